@@ -1,9 +1,12 @@
 //! Access control entries: who may do what to which resources (`StandardAcl`). What a request comes to
 //! under them is `security/authorizer`'s.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 
 use crate::base::{Principal, Uuid};
 
@@ -247,22 +250,46 @@ impl<'a> AclFilter<'a> {
         named
             && (self.pattern <= MATCH || self.pattern == i32::from(r.pattern.code()))
             && self.kind.is_none_or(|kind| kind == r.kind)
-            && self.principal.is_none_or(|p| acl.principal.to_string() == p)
+            && self.principal.is_none_or(|p| is_named(&acl.principal, p))
             && self.host.is_none_or(|host| *acl.host == *host)
             && self.operation.is_none_or(|o| o == acl.operation)
             && self.permission.is_none_or(|p| p == acl.permission)
     }
 }
 
-/// The rules about one resource.
-type OfResource = Arc<[(Uuid, Arc<Acl>)]>;
+fn is_named(principal: &Principal, text: &str) -> bool {
+    let name = text.strip_prefix(&*principal.kind).and_then(|rest| rest.strip_prefix(':'));
+    name == Some(&*principal.name)
+}
+
+type Rule = (Uuid, Arc<Acl>);
+
+/// Those of the `rules` on one resource that name `principal`, found by binary search.
+#[must_use]
+pub fn of_principal<'a>(rules: &'a [Rule], (kind, name): (&str, &str)) -> &'a [Rule] {
+    let order = |(_, acl): &Rule| (&*acl.principal.kind, &*acl.principal.name).cmp(&(kind, name));
+    let from = &rules[rules.partition_point(|rule| order(rule).is_lt())..];
+    &from[..from.partition_point(|rule| order(rule).is_eq())]
+}
 
 /// All rules, found by the resources that they are about.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Acls {
     by_id: OrdMap<Uuid, Arc<Acl>>,
-    by_resource: OrdMap<ResourcePattern, OfResource>,
+    /// By resource, then by principal.
+    sorted: OrdSet<(Arc<Acl>, Uuid)>,
+    /// The part of `sorted` for each resource, copied at its first use: a change must not cost as
+    /// much as the resource has rules.
+    by_resource: OrdMap<ResourcePattern, Arc<OnceLock<Box<[Rule]>>>>,
 }
+
+impl PartialEq for Acls {
+    fn eq(&self, other: &Self) -> bool {
+        self.by_id == other.by_id
+    }
+}
+
+impl Eq for Acls {}
 
 impl Acls {
     /// How many there are.
@@ -279,7 +306,23 @@ impl Acls {
 
     /// All rules, by resource.
     pub fn iter(&self) -> impl Iterator<Item = (Uuid, &Arc<Acl>)> {
-        self.by_resource.values().flat_map(|all| all.iter().map(|(id, acl)| (*id, acl)))
+        self.sorted.iter().map(|(acl, id)| (*id, acl))
+    }
+
+    /// The rules that `filter` matches, by resource.
+    #[must_use]
+    pub fn matching(&self, filter: &AclFilter<'_>) -> Vec<(Uuid, &Arc<Acl>)> {
+        let matches = |(_, acl): &(Uuid, &Arc<Acl>)| filter.matches(acl);
+        let Some((kind, name)) = filter.kind.zip(filter.name).filter(|_| filter.pattern != MATCH)
+        else {
+            return self.iter().filter(matches).collect();
+        };
+        let principal = filter.principal.and_then(|text| text.split_once(':'));
+        let named = PatternKind::ALL.iter().flat_map(|pattern| {
+            let rules = self.on(&ResourcePattern { kind, pattern: *pattern, name: name.into() });
+            principal.map_or(rules, |principal| of_principal(rules, principal))
+        });
+        named.map(|(id, acl)| (*id, acl)).filter(matches).collect()
     }
 
     /// The rule of that id.
@@ -288,23 +331,37 @@ impl Acls {
         self.by_id.get(&id)
     }
 
-    /// The rules on exactly these resources.
+    /// The rules on exactly these resources, by principal.
     #[must_use]
     pub fn on(&self, resource: &ResourcePattern) -> &[(Uuid, Arc<Acl>)] {
-        self.by_resource.get(resource).map_or(&[], |all| all)
+        let list = || self.sorted_on(resource).map(|(acl, id)| (*id, Arc::clone(acl))).collect();
+        self.by_resource.get(resource).map_or(&[], |listed| listed.get_or_init(list))
+    }
+
+    fn sorted_on(&self, resource: &ResourcePattern) -> impl Iterator<Item = &(Arc<Acl>, Uuid)> {
+        let lowest = Acl {
+            resource: resource.clone(),
+            principal: Principal { kind: Arc::default(), name: Arc::default() },
+            host: Arc::default(),
+            operation: Operation::All,
+            permission: Permission::Deny,
+        };
+        let from = self.sorted.range((Arc::new(lowest), Uuid::ZERO)..);
+        from.take_while(move |(acl, _)| acl.resource == *resource)
     }
 
     /// Whether there is such a rule.
     #[must_use]
     pub fn contains(&self, acl: &Acl) -> bool {
-        self.on(&acl.resource).iter().any(|(_, known)| **known == *acl)
+        let next = self.sorted.get_next(&(Arc::new(acl.clone()), Uuid::ZERO));
+        next.is_some_and(|(known, _)| **known == *acl)
     }
 
     /// All rules on resources of `kind`.
     pub fn of_kind(&self, kind: ResourceKind) -> impl Iterator<Item = &Arc<Acl>> {
         let first = ResourcePattern { kind, pattern: PatternKind::Literal, name: "".into() };
         let from = self.by_resource.range(first..).take_while(move |(r, _)| r.kind == kind);
-        from.flat_map(|(_, all)| all.iter().map(|(_, acl)| acl))
+        from.flat_map(|(resource, _)| self.on(resource).iter().map(|(_, acl)| acl))
     }
 
     /// Visits the rules that concern the resource `name` of `kind`: those on its name, on all, and on
@@ -316,7 +373,16 @@ impl Acls {
         name: &str,
         mut visit: impl FnMut(&'a Arc<Acl>),
     ) {
-        let mut all = |found: &'a [(Uuid, Arc<Acl>)]| found.iter().for_each(|(_, acl)| visit(acl));
+        self.patterns_for(kind, name, |rules| rules.iter().for_each(|(_, acl)| visit(acl)));
+    }
+
+    /// As [`Acls::concerning`], with all rules of a pattern at once, as [`Acls::on`] returns them.
+    pub fn patterns_for<'a>(
+        &'a self,
+        kind: ResourceKind,
+        name: &str,
+        mut all: impl FnMut(&'a [Rule]),
+    ) {
         let literal =
             |name: &str| ResourcePattern { kind, pattern: PatternKind::Literal, name: name.into() };
         if self.by_resource.is_empty() {
@@ -330,12 +396,12 @@ impl Acls {
         loop {
             let pattern = PatternKind::Prefixed;
             let at = ResourcePattern { kind, pattern, name: rest.into() };
-            let Some((found, acls)) = self.by_resource.range(..=at).next_back() else { return };
+            let Some((found, _)) = self.by_resource.get_prev(&at) else { return };
             if found.kind != kind || found.pattern != pattern {
                 return;
             }
             if rest.starts_with(&*found.name) {
-                all(acls);
+                all(self.on(found));
                 // Only shorter beginnings are left.
                 let Some((last, _)) = found.name.char_indices().next_back() else { return };
                 rest = &rest[..last];
@@ -351,22 +417,18 @@ impl Acls {
             return false;
         }
         self.by_id.insert(id, Arc::clone(acl));
-        let mut all = self.on(&acl.resource).to_vec();
-        all.push((id, Arc::clone(acl)));
-        // Two nodes that learned of them in another order have equal images.
-        all.sort_by_key(|(id, _)| *id);
-        self.by_resource.insert(acl.resource.clone(), all.into());
+        self.sorted.insert((Arc::clone(acl), id));
+        self.by_resource.insert(acl.resource.clone(), Arc::default());
         true
     }
 
     pub(super) fn remove(&mut self, id: Uuid) -> bool {
         let Some(acl) = self.by_id.remove(&id) else { return false };
-        let rest = self.on(&acl.resource).iter().filter(|(other, _)| *other != id);
-        let rest: Vec<_> = rest.cloned().collect();
-        if rest.is_empty() {
+        self.sorted.remove(&(Arc::clone(&acl), id));
+        if self.sorted_on(&acl.resource).next().is_none() {
             self.by_resource.remove(&acl.resource);
         } else {
-            self.by_resource.insert(acl.resource.clone(), rest.into());
+            self.by_resource.insert(acl.resource.clone(), Arc::default());
         }
         true
     }
@@ -422,7 +484,30 @@ mod tests {
             for id in all.by_id.keys().copied().collect::<Vec<_>>() {
                 assert!(all.remove(id) && !all.remove(id));
             }
-            prop_assert_eq!(all, Acls::default());
+            prop_assert!(all.is_empty() && all.sorted.is_empty() && all.by_resource.is_empty());
+        }
+
+        #[test]
+        fn a_filter_finds_what_a_scan_would(
+            rules in prop::collection::vec((any::<bool>(), "[ab]{1,2}", "[xy:]{0,2}"), 0..40),
+            pattern in 1..5,
+            name in prop::option::of("[ab]{1,2}"),
+            principal in prop::option::of("(User:)?[xy:]{0,2}"),
+        ) {
+            let mut all = Acls::default();
+            for (i, (literal, text, user)) in rules.iter().enumerate() {
+                let pattern = if *literal { PatternKind::Literal } else { PatternKind::Prefixed };
+                let principal = Principal::user(user.as_str());
+                let rule = Arc::new(Acl { principal, ..Acl::clone(&acl(pattern, text)) });
+                let before = all.clone();
+                assert_eq!(all.contains(&rule), all.on(&rule.resource).iter().any(|r| r.1 == rule));
+                all.add(Uuid([u8::try_from(i).unwrap(); 16]), &rule);
+                assert_eq!(all.on(&rule.resource).len(), before.on(&rule.resource).len() + 1);
+            }
+            let texts = (name.as_deref(), principal.as_deref(), None);
+            let filter = AclFilter::new((2, pattern, ANY, ANY), texts).unwrap();
+            let scanned: Vec<_> = all.iter().filter(|(_, acl)| filter.matches(acl)).collect();
+            prop_assert_eq!(all.matching(&filter), scanned);
         }
     }
 }

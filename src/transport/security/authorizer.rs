@@ -8,7 +8,9 @@ use ipnet::IpNet;
 use crate::{
     base::{Principal, principal::USER},
     config::ServerConfig,
-    metadata::acls::{Acl, Acls, Operation, PatternKind, Permission, ResourceKind, WILDCARD},
+    metadata::acls::{
+        Acl, Acls, Operation, PatternKind, Permission, ResourceKind, WILDCARD, of_principal,
+    },
 };
 
 /// Who asks, and from where.
@@ -121,9 +123,9 @@ impl Authorizer {
 
     /// Whether `asker` may do `operation` to the resource `name` of `kind`.
     #[must_use]
-    pub fn decide(
+    pub fn decide<'a>(
         &self,
-        acls: &Acls,
+        acls: &'a Acls,
         asker: Asker<'_>,
         operation: Operation,
         kind: ResourceKind,
@@ -133,8 +135,7 @@ impl Authorizer {
             return Decision { allowed: true, why: Why::SuperUser };
         }
         let (mut allows, mut denies, mut any) = (None, None, false);
-        acls.concerning(kind, name, |acl| {
-            any = true;
+        let mut consider = |acl: &'a Arc<Acl>| {
             let fits = acl.operation == operation
                 || acl.operation == Operation::All
                 || (acl.permission == Permission::Allow && implies(acl.operation, operation));
@@ -145,6 +146,13 @@ impl Authorizer {
                 Permission::Deny => denies.get_or_insert(acl),
                 Permission::Allow => allows.get_or_insert(acl),
             };
+        };
+        let own = (&*asker.principal.kind, &*asker.principal.name);
+        acls.patterns_for(kind, name, |rules| {
+            any |= !rules.is_empty();
+            for principal in [own, (USER, WILDCARD)] {
+                of_principal(rules, principal).iter().for_each(|(_, acl)| consider(acl));
+            }
         });
         match (denies, allows) {
             (Some(acl), _) => Decision { allowed: false, why: Why::Rule(Arc::clone(acl)) },

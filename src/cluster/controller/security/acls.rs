@@ -130,7 +130,7 @@ impl Turn<'_> {
         for filter in &c.filters {
             let mut acls = Vec::new();
             let found = filter_of(filter).map(|filter| {
-                for (id, acl) in self.image().acls().iter().filter(|(_, acl)| filter.matches(acl)) {
+                for (id, acl) in self.image().acls().matching(&filter) {
                     gone.insert(id, Record::RemoveAcl { id });
                     acls.push(shown(acl));
                 }

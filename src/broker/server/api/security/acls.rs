@@ -49,7 +49,7 @@ pub(crate) fn describe_acls(
     };
     let image = node.image();
     let mut resources: Vec<DescribeAclsResource> = Vec::new();
-    for (_, acl) in image.acls().iter().filter(|(_, acl)| filter.matches(acl)) {
+    for (_, acl) in image.acls().matching(&filter) {
         let at = &acl.resource;
         let entry = AclDescription {
             principal: acl.principal.to_string(),
