@@ -29,6 +29,8 @@ use crate::{
 const DEFAULT_CONFIG: i8 = 5;
 /// Partitions in one answer if nothing else was asked for.
 const PARTITIONS_PER_RESPONSE: i32 = 2000;
+/// Every page's request repeats all names.
+const TOPICS_PER_REQUEST: usize = 500;
 
 /// The reassignments of one topic that are under way, by partition.
 type Moves = BTreeMap<i32, Reassignment>;
@@ -56,7 +58,10 @@ pub(super) async fn describe(
         return Ok(());
     }
     let limit = a.partition_size_limit_per_response.unwrap_or(PARTITIONS_PER_RESPONSE);
-    let topics = partitions(admin, &names, limit).await?;
+    let mut topics = BTreeMap::new();
+    for names in names.chunks(TOPICS_PER_REQUEST) {
+        topics.append(&mut partitions(admin, names, limit).await?);
+    }
     let configs = configs(admin, &names).await?;
     let moves = reassignments(admin, &topics).await?;
     let live = admin.describe_cluster(false).await?.brokers;

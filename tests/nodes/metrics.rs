@@ -1,6 +1,7 @@
 //! What operators look at: metrics and health of real nodes, while they work and while they do not.
 
 use std::{
+    process::Command,
     thread,
     time::{Duration, SystemTime},
 };
@@ -161,6 +162,29 @@ fn lag_is_of_records_that_are_there_and_of_groups_that_read() {
     node.ask(&request, 6);
     eventually("nothing is told of the deleted topic", || !node.metrics().contains("\"gone\""));
     assert!(waits("compacted").is_some());
+}
+
+#[test]
+fn describing_all_groups_takes_fewer_requests_than_there_are_groups() {
+    let node = Node::alone(HTTP);
+    node.create("t", 1);
+    (0..20).for_each(|n| node.commit(&format!("g{n}"), "t", n));
+    let requests = || -> f64 {
+        let text = node.metrics();
+        let counts =
+            text.lines().filter(|l| l.starts_with("vltava_request_duration_seconds_count"));
+        counts.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
+    };
+    let before = requests();
+    let mut tool = Command::new(env!("CARGO_BIN_EXE_vltava"));
+    tool.args(["consumer-groups", "--describe", "--all-groups", "--bootstrap-server"]);
+    let text = String::from_utf8(tool.arg(node.address()).output().unwrap().stdout).unwrap();
+    for n in 0..20 {
+        let row = [format!("g{n}"), "t".into(), "0".into(), n.to_string()];
+        assert!(text.lines().any(|line| line.split_whitespace().take(4).eq(&row)), "{text}");
+    }
+    let sent = requests() - before;
+    assert!(sent < 20.0, "{sent} requests");
 }
 
 #[test]

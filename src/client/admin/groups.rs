@@ -1,10 +1,11 @@
 //! Questions about groups, each to the group's coordinator: who is in them, what they committed.
 //! Classic and consumer groups (KIP-848) are one to those who ask (`DescribeConsumerGroupsHandler`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Address, Admin, AdminError, KeyType,
+    coordinators::Coordinators,
     partitions::{TopicPartition, address, by_topic},
 };
 use crate::{
@@ -17,6 +18,7 @@ use crate::{
         group_offsets::{
             OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
             OffsetCommitResponse, OffsetFetchRequest, OffsetFetchRequestGroup,
+            OffsetFetchResponseGroup,
         },
         groups::{
             DescribeGroupsRequest, DescribedGroup, DescribedGroupMember, ListGroupsRequest,
@@ -146,6 +148,69 @@ impl Admin {
         Ok(group)
     }
 
+    /// [`Admin::describe_group`] for each of `ids`, in a few requests to their `coordinators`.
+    ///
+    /// # Errors
+    /// That of the first group that has one.
+    pub async fn describe_groups(
+        &mut self,
+        ids: &[String],
+        coordinators: &Coordinators,
+    ) -> Result<BTreeMap<String, Group>, AdminError> {
+        let request = |group_ids| ConsumerGroupDescribeRequest { group_ids, ..Default::default() };
+        let responses = coordinators.ask(self, request).await.into_iter().flat_map(|r| r.groups);
+        let (mut found, mut failed) = (BTreeMap::new(), BTreeSet::new());
+        for group in responses {
+            match group.error_code {
+                ErrorCode::None => _ = found.insert(group.group_id.clone(), consumer(group)),
+                ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion => {}
+                _ => _ = failed.insert(group.group_id),
+            }
+        }
+        let classic = coordinators.only(|id| !found.contains_key(id) && !failed.contains(id));
+        let request = |groups| DescribeGroupsRequest { groups, ..Default::default() };
+        for group in classic.ask(self, request).await.into_iter().flat_map(|r| r.groups) {
+            let is_of_consumers = matches!(group.protocol_type.as_str(), "" | "consumer");
+            // Kafka before 4.0 calls a group of the other protocol dead.
+            if group.error_code == ErrorCode::None && is_of_consumers && group.group_state != "Dead"
+            {
+                found.insert(group.group_id.clone(), classic_group(group));
+            }
+        }
+        for id in ids {
+            match found.get_mut(id) {
+                Some(group) => group.coordinator = coordinators.of(self, id).await?,
+                None => _ = found.insert(id.clone(), self.describe_group(id).await?),
+            }
+        }
+        Ok(found)
+    }
+
+    /// [`Admin::committed`] for each of `ids`, in a few requests to their `coordinators`.
+    ///
+    /// # Errors
+    /// That of the first group that has one.
+    pub async fn committed_of_groups(
+        &mut self,
+        ids: &[String],
+        coordinators: &Coordinators,
+    ) -> Result<BTreeMap<String, BTreeMap<TopicPartition, Committed>>, AdminError> {
+        let group = |group_id| OffsetFetchRequestGroup { group_id, ..Default::default() };
+        let request = |ids: Vec<String>| OffsetFetchRequest {
+            groups: ids.into_iter().map(group).collect(),
+            ..Default::default()
+        };
+        let groups = coordinators.ask(self, request).await.into_iter().flat_map(|r| r.groups);
+        let groups = groups.filter_map(|g| Some((g.group_id.clone(), committed_in(g).ok()?)));
+        let mut found: BTreeMap<_, _> = groups.collect();
+        for id in ids {
+            if !found.contains_key(id) {
+                found.insert(id.clone(), self.committed(id).await?);
+            }
+        }
+        Ok(found)
+    }
+
     async fn describe_classic(&mut self, id: &str) -> Result<Group, AdminError> {
         let request = DescribeGroupsRequest {
             groups: vec![id.to_owned()],
@@ -185,19 +250,7 @@ impl Admin {
                 r.groups.first().map_or(r.error_code, |g| g.error_code)
             })
             .await?;
-        let group = answer.groups.into_iter().next().unwrap_or_default();
-        AdminError::check(group.error_code, None)?;
-        let mut out = BTreeMap::new();
-        for topic in group.topics {
-            for p in topic.partitions.into_iter().filter(|p| p.committed_offset >= 0) {
-                AdminError::check(p.error_code, None)?;
-                let leader_epoch = Some(p.committed_leader_epoch).filter(|e| *e >= 0);
-                let metadata = p.metadata.unwrap_or_default();
-                let committed = Committed { offset: p.committed_offset, leader_epoch, metadata };
-                out.insert(TopicPartition::new(topic.name.clone(), p.partition_index), committed);
-            }
-        }
-        Ok(out)
+        committed_in(answer.groups.into_iter().next().unwrap_or_default())
     }
 
     /// Commits offsets for a group without members.
@@ -235,6 +288,23 @@ impl Admin {
         let answer = self.ask_coordinator(KeyType::Group, group, &request, first).await?;
         AdminError::check(first(&answer), None)
     }
+}
+
+fn committed_in(
+    group: OffsetFetchResponseGroup,
+) -> Result<BTreeMap<TopicPartition, Committed>, AdminError> {
+    AdminError::check(group.error_code, None)?;
+    let mut out = BTreeMap::new();
+    for topic in group.topics {
+        for p in topic.partitions.into_iter().filter(|p| p.committed_offset >= 0) {
+            AdminError::check(p.error_code, None)?;
+            let leader_epoch = Some(p.committed_leader_epoch).filter(|e| *e >= 0);
+            let metadata = p.metadata.unwrap_or_default();
+            let committed = Committed { offset: p.committed_offset, leader_epoch, metadata };
+            out.insert(TopicPartition::new(topic.name.clone(), p.partition_index), committed);
+        }
+    }
+    Ok(out)
 }
 
 fn consumer(group: ConsumerGroupDescribed) -> Group {

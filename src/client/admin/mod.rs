@@ -8,6 +8,7 @@
 
 pub mod acls;
 pub mod configs;
+pub mod coordinators;
 pub mod credentials;
 pub mod delegation_tokens;
 pub mod error;

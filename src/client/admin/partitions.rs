@@ -243,11 +243,14 @@ fn unknown(
     metadata: &MetadataResponse,
     partitions: &BTreeSet<TopicPartition>,
 ) -> Vec<(TopicPartition, ErrorCode)> {
+    let numbers = |t: &MetadataResponseTopic| -> BTreeSet<i32> {
+        t.partitions.iter().map(|p| p.partition_index).collect()
+    };
+    let topics = metadata.topics.iter().map(|t| (t.name.as_deref(), (t.error_code, numbers(t))));
+    let topics: BTreeMap<_, _> = topics.collect();
     let why = |tp: &TopicPartition| {
-        let topic = metadata.topics.iter().find(|t| t.name.as_deref() == Some(&tp.topic));
-        match topic
-            .map(|t| (t.error_code, t.partitions.iter().any(|p| p.partition_index == tp.partition)))
-        {
+        let topic = topics.get(&Some(tp.topic.as_str()));
+        match topic.map(|(code, numbers)| (*code, numbers.contains(&tp.partition))) {
             Some((ErrorCode::None, true)) => None,
             Some((ErrorCode::None, false)) | None => Some(ErrorCode::UnknownTopicOrPartition),
             Some((code, _)) => Some(code),

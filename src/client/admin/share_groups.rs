@@ -1,7 +1,10 @@
 //! Members and start offsets of share groups.
 
+use std::collections::BTreeMap;
+
 use super::{
     Admin, AdminError, KeyType,
+    coordinators::Coordinators,
     partitions::{Offsets, TopicPartition, by_topic},
 };
 use crate::{
@@ -9,8 +12,9 @@ use crate::{
     wire::api::share_groups::{
         AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
         AlterShareGroupOffsetsRequestTopic, DescribeShareGroupOffsetsRequest,
-        DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsResponsePartition as Start,
-        ShareGroupDescribeRequest, ShareGroupDescribed,
+        DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsResponseGroup,
+        DescribeShareGroupOffsetsResponsePartition as Start, ShareGroupDescribeRequest,
+        ShareGroupDescribed,
     },
 };
 
@@ -41,7 +45,35 @@ pub async fn starts(
     let answer = admin.ask_coordinator(KeyType::Group, id, &request, |r| {
         r.groups.first().map_or(ErrorCode::None, |g| g.error_code)
     });
-    let group = answer.await?.groups.into_iter().next().unwrap_or_default();
+    starts_in(answer.await?.groups.into_iter().next().unwrap_or_default())
+}
+
+/// What [`described`] returns, for those groups of `coordinators` that have no error.
+pub async fn described_at_once(
+    admin: &mut Admin,
+    coordinators: &Coordinators,
+) -> BTreeMap<String, ShareGroupDescribed> {
+    let request = |group_ids| ShareGroupDescribeRequest { group_ids, ..Default::default() };
+    let groups = coordinators.ask(admin, request).await.into_iter().flat_map(|r| r.groups);
+    groups.filter(|g| g.error_code == ErrorCode::None).map(|g| (g.group_id.clone(), g)).collect()
+}
+
+/// What [`starts`] returns, for those groups of `coordinators` that have no error.
+pub async fn starts_at_once(
+    admin: &mut Admin,
+    coordinators: &Coordinators,
+) -> BTreeMap<String, Vec<(TopicPartition, Start)>> {
+    let group = |group_id| DescribeShareGroupOffsetsRequestGroup { group_id, topics: None };
+    let request = |ids: Vec<String>| DescribeShareGroupOffsetsRequest {
+        groups: ids.into_iter().map(group).collect(),
+    };
+    let groups = coordinators.ask(admin, request).await.into_iter().flat_map(|r| r.groups);
+    groups.filter_map(|g| Some((g.group_id.clone(), starts_in(g).ok()?))).collect()
+}
+
+fn starts_in(
+    group: DescribeShareGroupOffsetsResponseGroup,
+) -> Result<Vec<(TopicPartition, Start)>, AdminError> {
     AdminError::check(group.error_code, group.error_message)?;
     let mut out = Vec::new();
     for topic in group.topics {

@@ -8,6 +8,7 @@ use super::{
     super::{
         admin::{
             Admin, AdminError,
+            coordinators::Coordinators,
             groups::{Committed, Group, Member},
             partitions::{LATEST, TopicPartition, by_topic},
         },
@@ -23,9 +24,15 @@ use super::{
 /// # Errors
 /// See [`AdminError`]: one group that is not there is enough, as in Kafka.
 pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
-    let mut groups = BTreeMap::new();
-    for id in wanted(admin, a).await? {
-        groups.insert(id.clone(), admin.describe_group(&id).await?);
+    let ids = wanted(admin, a).await?;
+    let coordinators = Coordinators::find(admin, &ids).await?;
+    let groups = admin.describe_groups(&ids, &coordinators).await?;
+    let (mut committed, mut ends) = (BTreeMap::new(), BTreeMap::new());
+    if !a.members && a.state.is_none() {
+        committed = admin.committed_of_groups(&ids, &coordinators).await?;
+        let assigned = groups.values().flat_map(|g| &g.members).flat_map(|m| &m.assignment);
+        let all = committed.values().flat_map(BTreeMap::keys).chain(assigned).cloned().collect();
+        ends = available(admin, &all, LATEST).await?;
     }
     let mut objects: Vec<Value> = Vec::new();
     for (id, group) in groups {
@@ -34,10 +41,7 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
         } else if a.state.is_some() {
             Some(state(&id, &group, a.verbose))
         } else {
-            let committed = admin.committed(&id).await?;
-            let assigned = group.members.iter().flat_map(|m| &m.assignment);
-            let all: BTreeSet<TopicPartition> = committed.keys().chain(assigned).cloned().collect();
-            let ends = available(admin, &all, LATEST).await?;
+            let committed = committed.remove(&id).unwrap_or_default();
             Some(offsets(&id, &group, &committed, &ends, a.verbose)).filter(|t| !t.rows.is_empty())
         };
         let alive = tell_state(&id, &group.state);

@@ -1,12 +1,16 @@
 //! `--describe`: where share groups begin, who is in them, or their state.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use super::{
     super::{
         admin::{
-            Address, Admin, AdminError, KeyType,
+            Address, Admin, AdminError,
+            coordinators::Coordinators,
             partitions::{TopicPartition, by_topic},
+            share_groups::{described_at_once, starts_at_once},
         },
         args,
         output::{note, print},
@@ -24,10 +28,19 @@ use crate::wire::api::share_groups::{
 /// # Errors
 /// See [`AdminError`]: one group that is not there is enough, as in Kafka.
 pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
-    let mut groups = Vec::new();
-    for id in wanted(admin, a).await? {
-        groups.push(described(admin, &id).await?);
+    let ids = wanted(admin, a).await?;
+    let coordinators = Coordinators::find(admin, &ids).await?;
+    let (mut known, mut groups) = (described_at_once(admin, &coordinators).await, Vec::new());
+    for id in &ids {
+        groups.push(match known.remove(id) {
+            Some(group) => group,
+            None => described(admin, id).await?,
+        });
     }
+    let mut known_starts = match a.members || a.state.is_some() {
+        true => BTreeMap::new(),
+        false => starts_at_once(admin, &coordinators).await,
+    };
     groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
     let mut objects: Vec<Value> = Vec::new();
     for group in groups {
@@ -37,10 +50,13 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
             members(&group, a.verbose)
         } else if a.state.is_some() {
             tell_state(&group);
-            let at = admin.coordinator(KeyType::Group, id).await?;
+            let at = coordinators.of(admin, id).await?;
             state(&group, &at, a.verbose)
         } else {
-            let starts = starts(admin, id).await?;
+            let starts = match known_starts.remove(id) {
+                Some(starts) => starts,
+                None => starts(admin, id).await?,
+            };
             if starts.is_empty() {
                 note(&format!("\nShare group '{id}' has no offset information."));
             }

@@ -7,7 +7,8 @@ use serde_json::Value;
 use super::{
     super::{
         admin::{
-            Address, Admin, AdminError, KeyType,
+            Address, Admin, AdminError,
+            coordinators::Coordinators,
             groups::Committed,
             partitions::{EARLIEST, LATEST, TopicPartition},
         },
@@ -17,8 +18,15 @@ use super::{
     },
     Arguments, described, topology, wanted,
 };
-use crate::wire::api::streams_groups::{
-    StreamsAssignment, StreamsDescribedSubtopology, StreamsGroupDescribed, StreamsTaskIds,
+use crate::{
+    base::ErrorCode,
+    wire::api::{
+        metadata::MetadataResponseTopic,
+        streams_groups::{
+            StreamsAssignment, StreamsDescribedSubtopology, StreamsGroupDescribeRequest,
+            StreamsGroupDescribed, StreamsTaskIds,
+        },
+    },
 };
 
 /// Describes the groups that are asked for.
@@ -26,11 +34,18 @@ use crate::wire::api::streams_groups::{
 /// # Errors
 /// See [`AdminError`]: one group that is not there is enough, as in Kafka.
 pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
-    let mut groups = Vec::new();
-    for id in wanted(admin, a).await? {
-        groups.push(described(admin, &id).await?);
+    let ids = wanted(admin, a).await?;
+    let coordinators = Coordinators::find(admin, &ids).await?;
+    let groups = described_all(admin, &ids, &coordinators).await?;
+    let (mut committed, mut topics) = (BTreeMap::new(), BTreeMap::new());
+    let (mut starts, mut ends) = (Offsets::new(), Offsets::new());
+    if !a.topology && !a.members && a.state.is_none() {
+        topics = admin.topics(&groups.iter().flat_map(inputs).collect()).await?;
+        let all = groups.iter().flat_map(|group| partitions(group, &topics)).collect();
+        starts = available(admin, &all, EARLIEST).await?;
+        ends = available(admin, &all, LATEST).await?;
+        committed = admin.committed_of_groups(&ids, &coordinators).await?;
     }
-    groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
     let mut objects: Vec<Value> = Vec::new();
     for group in groups {
         if a.topology {
@@ -45,14 +60,12 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
             tell_state(&group);
             members(&group, a.verbose)
         } else if a.state.is_some() {
-            let at = admin.coordinator(KeyType::Group, id).await?;
+            let at = coordinators.of(admin, id).await?;
             state(&group, &at, a.verbose)
         } else {
             tell_state(&group);
-            let partitions = partitions(admin, &group).await?;
-            let starts = available(admin, &partitions, EARLIEST).await?;
-            let ends = available(admin, &partitions, LATEST).await?;
-            offsets(id, &partitions, &admin.committed(id).await?, [&starts, &ends], a.verbose)
+            let committed = committed.get(id).cloned().unwrap_or_default();
+            offsets(id, &partitions(&group, &topics), &committed, [&starts, &ends], a.verbose)
         };
         if a.json {
             objects.extend(table.objects());
@@ -64,6 +77,31 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
         print(&json(objects));
     }
     Ok(())
+}
+
+/// The groups of `ids`, by name.
+async fn described_all(
+    admin: &mut Admin,
+    ids: &[String],
+    coordinators: &Coordinators,
+) -> Result<Vec<StreamsGroupDescribed>, AdminError> {
+    let request = |group_ids| StreamsGroupDescribeRequest {
+        group_ids,
+        include_topology_description: true,
+        ..Default::default()
+    };
+    let known = coordinators.ask(admin, request).await.into_iter().flat_map(|r| r.groups);
+    let known = known.filter(|g| g.error_code == ErrorCode::None);
+    let mut known: BTreeMap<_, _> = known.map(|g| (g.group_id.clone(), g)).collect();
+    let mut groups = Vec::new();
+    for id in ids {
+        groups.push(match known.remove(id) {
+            Some(group) => group,
+            None => described(admin, id).await?,
+        });
+    }
+    groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+    Ok(groups)
 }
 
 /// Says what a reader should know of the state.
@@ -93,15 +131,14 @@ pub(super) fn inputs(group: &StreamsGroupDescribed) -> BTreeSet<&str> {
 }
 
 /// The partitions that its members process.
-async fn partitions(
-    admin: &mut Admin,
+fn partitions(
     group: &StreamsGroupDescribed,
-) -> Result<BTreeSet<TopicPartition>, AdminError> {
+    topics: &BTreeMap<String, MetadataResponseTopic>,
+) -> BTreeSet<TopicPartition> {
     let mut tasks: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for task in group.members.iter().flat_map(|m| &m.assignment.active_tasks) {
         tasks.entry(&task.subtopology_id).or_default().extend(&task.partitions);
     }
-    let topics = admin.topics(&inputs(group)).await?;
     let mut out = BTreeSet::new();
     for sub in subtopologies(group) {
         let inner = sub.repartition_source_topics.iter().map(|t| &t.name);
@@ -113,7 +150,7 @@ async fn partitions(
             out.extend(there.map(|p| TopicPartition::new(name.as_str(), *p)));
         }
     }
-    Ok(out)
+    out
 }
 
 fn offsets(
