@@ -112,6 +112,20 @@ pub trait File: Send + Sync + fmt::Debug {
     /// Writes all of `parts`, one after the other, at `pos`. On an error some bytes may be there.
     fn write_all_at(&self, parts: &[&[u8]], pos: u64) -> io::Result<()>;
 
+    /// As [`File::write_all_at`], for bytes that [`File::read_tail`] will soon be asked for.
+    fn write_tail(&self, parts: &[&[u8]], pos: u64) -> io::Result<()> {
+        self.write_all_at(parts, pos)
+    }
+
+    /// Fills `buf` from `pos` without waiting for the disk. It may return a copy of what
+    /// [`File::write_tail`] wrote, so it cannot show that the file is intact.
+    ///
+    /// # Errors
+    /// As [`File::read_exact_at_if`].
+    fn read_tail(&self, buf: &mut [u8], pos: u64) -> io::Result<()> {
+        self.read_exact_at_if(false, buf, pos)
+    }
+
     /// The file's length in bytes.
     fn len(&self) -> io::Result<u64>;
 
@@ -160,6 +174,12 @@ pub struct FileSlice {
     pub pos: u64,
     /// Its length in bytes.
     pub len: usize,
+}
+
+impl FileSlice {
+    /// Up to this length a slice is sent by [`File::read_tail`]: the copy costs less than the three
+    /// system calls that `sendfile` needs.
+    pub const SHORT_BYTES: usize = 32 << 10;
 }
 
 /// What [`Fs::read_dir`] finds.

@@ -42,6 +42,7 @@ pub use log::{
     Log, LogInit, Recovery,
     append::Appended,
     clean::Assignment,
+    close::Closing,
     flush::{FlushMark, FlushTicket},
     read::{FoundBatch, ReadSlices},
     retention::{DeletionReason, Expired},

@@ -63,6 +63,7 @@ impl Writer {
     fn encrypt_step(&mut self, tls: &mut Session) -> io::Result<bool> {
         let mut room = STEP_BYTES;
         while room > 0 {
+            self.join_short();
             let n = match self.queue.front() {
                 None => break,
                 Some(Chunk::Bytes(_)) => {

@@ -1,5 +1,5 @@
-//! Answers into a socket, without a copy: pieces in memory by vectored writes, runs of files by
-//! `sendfile`. Keeps its place when the socket is full. What is not in memory is read by another
+//! Answers into a socket: pieces in memory by vectored writes, long runs of files by `sendfile`,
+//! short ones by a copy. Keeps its place when the socket is full. What is not in memory is read by another
 //! thread first, so that who reads old records does not hold up the others.
 
 use std::{
@@ -17,6 +17,8 @@ use crate::{base::ports::FileSlice, wire::Chunk};
 
 /// Pieces of memory in one write.
 const PIECES_MAX: usize = 32;
+/// Short pieces are joined up to this length.
+const JOINED_BYTES_MAX: usize = 120 << 10;
 /// Bytes of a file in one call, so that a disk that is slow does not hold a thread for long.
 const FILE_STEP_BYTES: usize = 1 << 20;
 /// Bytes of a file that are read ahead where they are not in memory.
@@ -96,6 +98,7 @@ impl Writer {
         }
         let mut turn = 0;
         loop {
+            self.join_short();
             let done = match self.queue.front() {
                 None => return Ok(Flushed::Done),
                 Some(Chunk::File(slice)) if self.warm == 0 && is_cold(slice) => {
@@ -117,6 +120,44 @@ impl Writer {
             if turn >= TURN_BYTES && !self.queue.is_empty() {
                 return Ok(Flushed::Turn);
             }
+        }
+    }
+
+    /// Replaces the short pieces in front by one in memory, if some are of files. It ends before one
+    /// that cannot be read at once, which `sendfile` then waits for or fails on.
+    pub(super) fn join_short(&mut self) {
+        let (mut len, mut count, mut has_file) = (0, 0, false);
+        for chunk in self.queue.iter().take_while(|chunk| chunk.len() <= FileSlice::SHORT_BYTES) {
+            if len + chunk.len() > JOINED_BYTES_MAX {
+                break;
+            }
+            (len, count) = (len + chunk.len(), count + 1);
+            has_file |= matches!(chunk, Chunk::File(_));
+        }
+        if !has_file || self.warm > 0 {
+            return;
+        }
+        let mut joined = Vec::with_capacity(len);
+        while count > 0
+            && let Some(chunk) = self.queue.front()
+        {
+            match chunk {
+                Chunk::Bytes(bytes) => joined.extend_from_slice(bytes),
+                Chunk::File(slice) => {
+                    let start = joined.len();
+                    joined.resize(start + slice.len, 0);
+                    if slice.file.read_tail(joined.split_at_mut(start).1, slice.pos).is_err() {
+                        joined.truncate(start);
+                        break;
+                    }
+                    self.memory_bytes += slice.len;
+                }
+            }
+            self.queue.pop_front();
+            count -= 1;
+        }
+        if !joined.is_empty() {
+            self.queue.push_front(Chunk::Bytes(joined.into()));
         }
     }
 
@@ -242,4 +283,56 @@ pub(super) fn short_file(slice: &FileSlice) -> io::Error {
         slice.pos, slice.len
     );
     io::Error::new(io::ErrorKind::UnexpectedEof, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::{
+        base::ports::{Fs as _, OpenMode},
+        testing::fs::SimFs,
+    };
+
+    /// The writer after joining a header and each of `slices` (position, length) of 100,000 bytes.
+    fn joined(slices: &[(u64, usize)]) -> (Writer, Vec<u8>) {
+        let content: Vec<u8> = (0..100_000).map(|n| (n % 251) as u8).collect();
+        let file = SimFs::new(1).open(Path::new("/f"), OpenMode::Truncate).unwrap();
+        file.write_all_at(&[&content], 0).unwrap();
+        let mut writer = Writer::default();
+        for &(pos, len) in slices {
+            let slice = FileSlice { file: file.clone(), pos, len };
+            writer.push(vec![Chunk::Bytes("head".into()), Chunk::File(slice)]);
+        }
+        writer.join_short();
+        (writer, content)
+    }
+
+    fn lengths(writer: &Writer) -> Vec<usize> {
+        writer.queue.iter().map(Chunk::len).collect()
+    }
+
+    #[test]
+    fn short_slices_become_one_write_up_to_a_long_one() {
+        let (writer, content) =
+            joined(&[(7, 100), (900, 50), (0, FileSlice::SHORT_BYTES + 1), (5, 1)]);
+        let want = [b"head", &content[7..107], b"head", &content[900..950], b"head"].concat();
+        assert!(matches!(&writer.queue[0], Chunk::Bytes(bytes) if *bytes == want));
+        assert_eq!(lengths(&writer), [162, FileSlice::SHORT_BYTES + 1, 4, 1]);
+        assert_eq!(writer.memory_bytes(), 166);
+    }
+
+    #[test]
+    fn a_slice_that_cannot_be_read_is_left_to_sendfile() {
+        let (writer, _) = joined(&[(7, 100), (99_990, 50), (5, 1)]);
+        assert_eq!(lengths(&writer), [108, 50, 4, 1]);
+        assert_eq!(writer.memory_bytes(), 112);
+    }
+
+    #[test]
+    fn joining_is_bounded() {
+        let (writer, _) = joined(&[(0, 30_000); 20]);
+        assert_eq!(writer.queue[0].len(), 4 * 30_004 + 4);
+    }
 }

@@ -13,6 +13,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
+use super::WHOLE_FROM;
 use crate::{
     base::Durations,
     log::{
@@ -20,9 +21,6 @@ use crate::{
         log::flush::{FlushMark, FlushTicket, Unsynced},
     },
 };
-
-/// So many logs must wait for a sync of the file system as a whole.
-const WHOLE_FROM: usize = 3;
 
 /// Called on a sync thread with the outcome: it should take its partition's lock, call
 /// [`Log::flushed`](crate::log::Log::flushed) and wake whoever waits, no more.

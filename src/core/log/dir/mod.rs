@@ -11,6 +11,7 @@ pub(super) mod removal;
 mod room;
 mod stall;
 pub(super) mod state;
+mod tail;
 
 use std::{
     collections::BTreeMap,
@@ -38,7 +39,7 @@ use super::{
 };
 use crate::{
     base::{
-        Mono, Mutant, Now, Offset, TopicPartition, Uuid, mutant,
+        Mono, Mutant, Now, Offset, TopicPartition, Uuid, blocking, mutant,
         ports::{FileLock, Fs, Space, Volume},
     },
     record::batch::crc32c,
@@ -52,6 +53,10 @@ pub const METADATA_LOG: &str = "__cluster_metadata-0";
 /// What may wait to be written, of whomever, for a sync of the whole file system: a fraction of a
 /// second for a disk.
 const QUIET_BYTES: u64 = 64 << 20;
+/// So many logs must wait for a sync of the file system as a whole.
+const WHOLE_FROM: usize = 3;
+/// Syncing the files of so many logs takes longer than whatever else waits to be written.
+const MANY_LOGS: usize = 256;
 /// Small files beside the logs: markers and `partition.metadata`.
 pub(super) const SMALL_FILE_BYTES_MAX: u64 = 4096;
 
@@ -90,6 +95,8 @@ pub struct LogDir {
     volume: Option<Box<dyn Volume>>,
     /// The volume has told of a failed write, which it does once.
     volume_failed: AtomicBool,
+    /// Of two syncs at once, only one would be told.
+    volume_syncing: blocking::Mutex<()>,
     offline: OnceLock<String>,
     room: Room,
     monitor: Arc<Monitor>,
@@ -97,6 +104,8 @@ pub struct LogDir {
     pub(super) removals: Mutex<Vec<Removal>>,
     pub(super) futures: Mutex<Futures>,
     next_log_id: AtomicU64,
+    /// The open logs that have files, by their ids.
+    stored: blocking::Mutex<BTreeMap<u64, TopicPartition>>,
     _lock: Box<dyn FileLock>,
 }
 
@@ -120,7 +129,7 @@ impl LogDir {
         let dir = Self {
             volume: fs.volume(&path),
             volume_failed: AtomicBool::new(false),
-            fs: Arc::new(MonitoredFs(Arc::clone(&monitor))),
+            fs: Arc::new(MonitoredFs::new(Arc::clone(&monitor))),
             path,
             files,
             offline: OnceLock::new(),
@@ -130,6 +139,8 @@ impl LogDir {
             removals: Mutex::default(),
             futures: Mutex::default(),
             next_log_id: AtomicU64::new(0),
+            stored: blocking::Mutex::default(),
+            volume_syncing: blocking::Mutex::default(),
             _lock: lock,
         };
         let state = dir.read_state()?;
@@ -224,19 +235,41 @@ impl LogDir {
         !self.volume_failed.load(Ordering::Acquire) && dirty.is_some_and(|n| n <= QUIET_BYTES)
     }
 
+    /// Whether one [`LogDir::sync_volume`] is cheaper than syncing the files of so many `logs`.
+    #[must_use]
+    pub fn prefers_volume_sync(&self, logs: usize) -> bool {
+        let is_usable = self.volume.is_some() && !self.volume_failed.load(Ordering::Acquire);
+        (logs >= MANY_LOGS && is_usable) || (logs >= WHOLE_FROM && self.is_volume_quiet())
+    }
+
     /// Makes all durable that was written in the directory. False if a write failed, perhaps one of
-    /// another log or process: from then on only a log's own files tell whether it was struck. Not
-    /// to be called by two threads at once, as one of them is told.
-    pub(super) fn sync_volume(&self) -> bool {
+    /// another log or process: from then on only a log's own files tell whether it was struck.
+    #[must_use]
+    pub fn sync_volume(&self) -> bool {
+        let _alone = self.volume_syncing.lock();
         let sync = || self.volume.as_ref().is_some_and(|v| v.sync().is_ok());
         let synced = mutant(Mutant::VolumeSyncSkipped) || self.monitor.track(Kind::Sync, sync);
-        self.volume_failed.fetch_or(!synced, Ordering::AcqRel);
-        synced
+        !self.volume_failed.fetch_or(!synced, Ordering::AcqRel) && synced
     }
 
     /// A number that no other log of this directory has.
     pub(super) fn log_id(&self) -> u64 {
         self.next_log_id.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// The partitions whose open logs have files here, future replicas included. Periodic work looks
+    /// only at these, so that a partition that was never written costs nothing.
+    #[must_use]
+    pub fn stored_logs(&self) -> Vec<TopicPartition> {
+        self.stored.lock().values().cloned().collect()
+    }
+
+    pub(super) fn add_stored(&self, log_id: u64, tp: &TopicPartition) {
+        self.stored.lock().insert(log_id, tp.clone());
+    }
+
+    pub(super) fn remove_stored(&self, log_id: u64) {
+        self.stored.lock().remove(&log_id);
     }
 
     /// The topic id in `partition.metadata`; `None` if the file is absent or unreadable.

@@ -4,7 +4,10 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use crate::base::{Offset, TopicPartition};
@@ -46,7 +49,7 @@ struct Registry {
 /// The corrupt logs of one directory. Reading it takes no partition lock and no I/O, so health
 /// checks can poll it.
 #[derive(Debug, Default)]
-pub struct CorruptLogs(Mutex<Registry>);
+pub struct CorruptLogs(Mutex<Registry>, AtomicU64);
 
 impl CorruptLogs {
     /// Every corrupt log with its ranges, in offset order.
@@ -79,6 +82,12 @@ impl CorruptLogs {
         ranges: &Arc<[CorruptRange]>,
     ) {
         self.lock().ranges.insert((tp.clone(), base), Arc::downgrade(ranges));
+        self.1.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Changes whenever a segment in this directory gets a corrupt range.
+    pub(in crate::log) fn version(&self) -> u64 {
+        self.1.load(Ordering::Relaxed)
     }
 
     pub(in crate::log) fn suspect(&self, tp: &TopicPartition) {

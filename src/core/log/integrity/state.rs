@@ -240,6 +240,7 @@ impl Log {
         };
         let taint =
             self.segments[at].holes().iter().filter(|old| !stays(old)).map(|h| h.taint).max();
+        self.txn_segments = None;
         // The old holes are cleared last, so that a crash in between repeats this.
         match taint {
             Some(Taint::Producers) => {

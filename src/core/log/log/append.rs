@@ -78,7 +78,7 @@ impl Log {
         let last_offset = base_offset + i64::from(header.last_offset_delta);
         let rolled = self.make_room(incoming(header, last_offset), base_offset, now)?;
         let prefix = prefix(base_offset, length, leader_epoch);
-        self.write(&[&prefix, rest])?;
+        self.write(&[&prefix, rest], true)?;
         self.epochs.assign(leader_epoch, base_offset);
         let stored = BatchHeader { base_offset, partition_leader_epoch: leader_epoch, ..*header };
         debug_assert_eq!(BatchHeader::read(batch).map(|h| h.crc).ok(), Some(header.crc));
@@ -114,7 +114,7 @@ impl Log {
             let fit = 1 + self.fits(rest, now)?;
             let (run, after) = rest.split_at(fit);
             let end = run.iter().map(|(at, h, _)| at + h.size).max().unwrap_or(*at);
-            self.write(&[&bytes[*at..end]])?;
+            self.write(&[&bytes[*at..end]], false)?;
             for (_, header, marker) in run {
                 self.epochs.assign(header.partition_leader_epoch, header.base_offset);
                 self.note(header, *marker, now)?;
@@ -284,10 +284,10 @@ impl Log {
         self.segments[at].write_summary(Home::of(&self.dir, &self.tp))
     }
 
-    fn write(&mut self, parts: &[&[u8]]) -> Result<(), LogError> {
+    fn write(&mut self, parts: &[&[u8]], is_awaited: bool) -> Result<(), LogError> {
         let home = Home::of(&self.dir, &self.tp);
         match self.segments.last_mut() {
-            Some(active) => active.write(home, parts),
+            Some(active) => active.write(home, parts, is_awaited),
             None => Ok(()),
         }
     }

@@ -13,9 +13,9 @@ use std::{
 
 use super::{Home, Log, Presence};
 use crate::{
-    base::{Mutant, Now, Offset, Uuid, mutant, ports::OpenMode},
+    base::{Mutant, Now, Offset, mutant, ports::OpenMode},
     log::{
-        dir::{LogDir, state::CleanEntry},
+        dir::LogDir,
         error::{LogError, is_missing},
         files::FileRef,
         names,
@@ -36,7 +36,7 @@ pub struct FlushMark {
 
 /// How much a ticket takes along.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Scope {
+pub(super) enum Scope {
     /// Batches, and the indexes of closed segments.
     Batches,
     /// These, and the epoch file.
@@ -259,70 +259,15 @@ impl Log {
         Ok(())
     }
 
-    /// Ends the use of the log such that the next start needs no recovery: flushes, completes the
-    /// index files, writes the producers' state and lets go of the files. Gives what
-    /// [`LogDir::mark_clean`] remembers; `None` for a log without a directory, and for a corrupt
-    /// one, which the next start must load at once.
-    ///
-    /// # Errors
-    /// `Full`, `Io`, `Offline`: the directory must not be marked clean.
-    pub fn close_clean(&mut self, now: Now) -> Result<Option<CleanEntry>, LogError> {
-        if self.presence == Presence::Absent {
-            return Ok(None);
-        }
-        self.abort_cleaning();
-        if self.presence == Presence::Loaded {
-            self.dir.check()?;
-            self.seal_all()?;
-            self.snapshot_at_close()?;
-            if let Some(ticket) = self.ticket_of(Offset::MAX, Scope::All)? {
-                let mark = ticket.sync()?;
-                self.flushed(mark, now);
-            }
-            self.check_complete()?;
-            self.recovery_point = self.end;
-        }
-        let (size, topic_id) = (self.size(), self.topic_id.unwrap_or(Uuid::ZERO));
-        self.close_files();
-        let entry = CleanEntry { topic_id, log_start: self.log_start, end: self.end, size };
-        // After a truncation into a gap that compaction left, the files do not reach the log end.
-        let reaches_end = self.segments.last().is_none_or(|s| s.contents.end == Some(self.end));
-        Ok((reaches_end && self.corruption().is_empty()).then_some(entry))
-    }
-
-    fn seal_all(&mut self) -> Result<(), LogError> {
-        let home = Home::of(&self.dir, &self.tp);
-        let last = self.segments.len().saturating_sub(1);
-        for (at, segment) in self.segments.iter_mut().enumerate() {
-            if at == last || !segment.is_stored() {
-                segment.seal(home)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn check_complete(&self) -> Result<(), LogError> {
-        let unstored = self.segments.iter().any(|s| !s.is_stored());
-        if unstored || self.epochs.unsaved_from() < self.end {
-            return Err(LogError::Full(format!("closing {}", self.folder().display())));
-        }
-        Ok(())
-    }
-
-    /// Without producers, now and before, there is nothing to remember: a clean start takes the
-    /// absence of a snapshot for that.
-    fn snapshot_at_close(&mut self) -> Result<(), LogError> {
-        if self.producers.len() > 0 || self.had_producers() || !self.snapshots()?.is_empty() {
-            self.take_snapshot(self.end)?;
-        }
-        Ok(())
-    }
-
     fn ticket(&mut self, upto: Offset) -> Result<Option<FlushTicket>, LogError> {
         self.ticket_of(upto, Scope::Usual)
     }
 
-    fn ticket_of(&mut self, upto: Offset, scope: Scope) -> Result<Option<FlushTicket>, LogError> {
+    pub(super) fn ticket_of(
+        &mut self,
+        upto: Offset,
+        scope: Scope,
+    ) -> Result<Option<FlushTicket>, LogError> {
         self.dir.check()?;
         let all = scope == Scope::All;
         let upto = upto.min(self.end);
@@ -349,15 +294,18 @@ impl Log {
         if files.is_empty() && folders.is_empty() {
             return Ok(None);
         }
+        let (log_id, dir) = (self.id, Arc::clone(&self.dir));
+        Ok(Some(FlushTicket { mark: self.mark(upto, scope), log_id, dir, files, folders }))
+    }
+
+    pub(super) fn mark(&self, upto: Offset, scope: Scope) -> FlushMark {
         let active = self.segments.last().map_or(self.end, |s| s.base);
-        let mark = FlushMark {
+        FlushMark {
             upto,
-            closed_below: if all { Offset::MAX } else { active },
+            closed_below: if scope == Scope::All { Offset::MAX } else { active },
             entries_changed: self.entries_changed,
             truncations: self.truncations,
-        };
-        let (log_id, dir) = (self.id, Arc::clone(&self.dir));
-        Ok(Some(FlushTicket { mark, log_id, dir, files, folders }))
+        }
     }
 
     fn closed(&self) -> &[Segment] {
@@ -425,8 +373,8 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::base::TopicPartition;
     use crate::base::ports::Fs;
+    use crate::base::{TopicPartition, Uuid};
     use crate::log::Recovery;
     use crate::log::fixture::{append, at, dir, new_log, open, sim, small};
     use crate::log::names::Fate;

@@ -7,6 +7,7 @@
 
 pub(super) mod append;
 pub(super) mod clean;
+pub(super) mod close;
 pub(super) mod flush;
 mod home;
 pub(super) mod read;
@@ -28,7 +29,7 @@ use super::{
     integrity::{expected::Expected, state::Integrity},
     names,
     producers::{
-        OpenTxn, ProducerEntry, Producers,
+        OpenTxn, ProducerEntry, Producers, TxnSegments,
         verification::{VerificationGuard, Verifications},
     },
     segment::Segment,
@@ -111,6 +112,7 @@ pub struct Log {
     pub(super) begun_epoch: Option<LeaderEpoch>,
     pub(super) producers: Producers,
     pub(super) verifications: Verifications,
+    pub(super) txn_segments: Option<Box<TxnSegments>>,
     /// Counts changes of the directory's entries, and how many of those are durable.
     pub(super) entries_changed: u32,
     pub(super) entries_synced: u32,
@@ -154,6 +156,7 @@ impl Log {
             begun_epoch: None,
             producers: Producers::default(),
             verifications: Verifications::default(),
+            txn_segments: None,
             entries_changed: 0,
             entries_synced: 0,
             truncations: 0,
@@ -184,6 +187,7 @@ impl Log {
     ) -> Result<Self, LogError> {
         dir.check()?;
         let mut log = Self::create(dir, init.tp, init.topic_id, init.config, now);
+        log.dir.add_stored(log.id, &log.tp);
         log.log_start = init.log_start;
         log.first_dirty = init.first_dirty;
         log.end = init.log_start;
@@ -517,6 +521,7 @@ impl Log {
     /// directory without it could be taken for another topic of the same name.
     pub(super) fn make_folder(&mut self) -> Result<(), LogError> {
         let folder = self.folder();
+        self.dir.add_stored(self.id, &self.tp);
         self.dir.fs().create_dir_all(&folder).map_err(|e| self.fault("making", &folder, e))?;
         self.write_topic_id()
     }
@@ -529,6 +534,12 @@ impl Log {
         let file = self.dir.fs().open(&path, OpenMode::Truncate);
         file.and_then(|f| f.write_all_at(&[text.as_bytes()], 0))
             .map_err(|e| self.fault("writing", &path, e))
+    }
+}
+
+impl Drop for Log {
+    fn drop(&mut self) {
+        self.dir.remove_stored(self.id);
     }
 }
 

@@ -10,6 +10,7 @@ pub(super) mod verification;
 
 use std::collections::BTreeMap;
 
+pub(in crate::log) use self::aborted::TxnSegments;
 use self::verification::{Origin, Verifications};
 use super::error::LogError;
 use crate::{

@@ -77,7 +77,23 @@ impl Segment {
             !self.txns_stale && self.txn_sum.is_none_or(|sum| sum == txn_index::sum(all))
         });
         self.txns_stale = entries.is_none();
+        if let Some(entries) = &entries {
+            self.last_abort = entries.last().map_or(-1, |last| last.last_offset);
+        }
         Ok(entries)
+    }
+
+    /// Whether it has aborted transactions, or corruption that may hide some.
+    pub(in crate::log) fn may_have_txns(&self) -> bool {
+        let is_empty = !self.has_txns && self.txns_unstored.is_empty();
+        let should_be_empty = self.txn_sum.is_none_or(|sum| sum == 0);
+        !(is_empty && should_be_empty) || self.txns_stale || !self.holes().is_empty()
+    }
+
+    /// Whether an abort marker may lie at or above `offset`. A live consumer is past the last one,
+    /// and need not read the whole index with each fetch.
+    pub(in crate::log) fn may_abort_from(&self, offset: Offset) -> bool {
+        self.txns_stale || self.last_abort >= offset
     }
 
     /// Counts a hole that lies at the end, as [`Segment::note`] does a batch.

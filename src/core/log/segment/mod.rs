@@ -75,6 +75,8 @@ pub(super) struct Segment {
     /// Index files changed since they were last durable.
     pub(super) index_unsynced: bool,
     has_txns: bool,
+    /// No abort marker lies above this offset; the maximum until the index was read.
+    last_abort: Offset,
     /// Entries of the transaction index that a full disk kept in memory.
     txns_unstored: Vec<TxnEntry>,
     /// The checksum that the transaction index must have; `None` if it was never verified.
@@ -139,6 +141,7 @@ impl Segment {
             reserved: 0,
             index_unsynced: false,
             has_txns: false,
+            last_abort: Offset::MAX,
             txns_unstored: Vec::new(),
             txn_sum: None,
             txns_stale: false,
@@ -241,14 +244,21 @@ impl Segment {
         i64::from(crc32c(&seed)) % config.segment_jitter_ms.saturating_add(1)
     }
 
-    /// Appends `parts` in one write. Nothing counts until [`Segment::note`] is called.
-    pub(super) fn write(&mut self, home: Home<'_>, parts: &[&[u8]]) -> Result<(), LogError> {
+    /// Appends `parts` in one write. Nothing counts until [`Segment::note`] is called. What a leader
+    /// appends `is_awaited` by readers.
+    pub(super) fn write(
+        &mut self,
+        home: Home<'_>,
+        parts: &[&[u8]],
+        is_awaited: bool,
+    ) -> Result<(), LogError> {
         let file = self.log_file(home)?;
         let end = self.size + parts.iter().map(|p| p.len() as u64).sum::<u64>();
         if end > self.reserved {
             self.reserve(home, &*file, end);
         }
-        if let Err(e) = file.write_all_at(parts, self.size) {
+        let write = if is_awaited { File::write_tail } else { File::write_all_at };
+        if let Err(e) = write(&*file, parts, self.size) {
             // What got there lies behind the end: the next append overwrites it.
             self.tail_dirty = file.set_len(self.size).is_err();
             self.reserved = 0;
@@ -477,6 +487,7 @@ impl Segment {
             let entry = TxnEntry::of(txn);
             self.txn_sum = self.txn_sum.map(|sum| sum.wrapping_add(txn_index::sum(&[entry])));
             self.txns_unstored.push(entry);
+            self.last_abort = self.last_abort.max(entry.last_offset);
             self.index_unsynced = true;
             self.store_txns(home)?;
         }

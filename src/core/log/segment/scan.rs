@@ -17,6 +17,7 @@ pub struct Scanner {
     end: u64,
     window: usize,
     may_wait: bool,
+    from_tail: bool,
     buf: Vec<u8>,
     buf_at: u64,
 }
@@ -25,13 +26,28 @@ impl Scanner {
     /// A walk over `file` from `pos` to `end`, which must be within the file. It reads `window` bytes at
     /// once, or a whole batch where its body is wanted.
     pub fn new(file: Arc<dyn File>, pos: u64, end: u64, window: usize) -> Self {
-        Self { file, pos, end, window, may_wait: true, buf: Vec::new(), buf_at: 0 }
+        Self {
+            file,
+            pos,
+            end,
+            window,
+            may_wait: true,
+            from_tail: false,
+            buf: Vec::new(),
+            buf_at: 0,
+        }
     }
 
     /// Unless it `may_wait` for the disk, the walk fails with `WouldBlock` where it would.
     #[must_use]
     pub fn waits_if(self, may_wait: bool) -> Self {
         Self { may_wait, ..self }
+    }
+
+    /// Where it may not wait, the walk reads by [`File::read_tail`].
+    #[must_use]
+    pub fn with_tail_cache(self) -> Self {
+        Self { from_tail: true, ..self }
     }
 
     /// Where the next batch begins, or the first bad one.
@@ -79,7 +95,10 @@ impl Scanner {
                 let left = usize::try_from(self.end - pos).unwrap_or(usize::MAX);
                 self.buf.resize(self.window.max(len).min(left), 0);
                 self.buf_at = pos;
-                self.file.read_exact_at_if(self.may_wait, &mut self.buf, pos)?;
+                match self.from_tail && !self.may_wait {
+                    true => self.file.read_tail(&mut self.buf, pos)?,
+                    false => self.file.read_exact_at_if(self.may_wait, &mut self.buf, pos)?,
+                }
                 0
             }
         };

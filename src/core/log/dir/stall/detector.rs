@@ -1,6 +1,8 @@
 //! Decides from the operations in flight whether a disk is stalled. Time is counted in ticks of the
 //! monitor thread, so that a pause of the whole process counts as one tick.
 
+use std::ops::DerefMut;
+
 /// Ticks in `vltava.log.dir.stall.timeout.ms`.
 pub(super) const TIMEOUT_TICKS: u32 = 8;
 const TIMEOUT: u64 = TIMEOUT_TICKS as u64;
@@ -82,6 +84,19 @@ impl<T> Detector<T> {
         self.last_slow.is_some()
     }
 
+    /// [`Detector::tick`] for detectors that each see some of the operations on one disk.
+    pub(super) fn tick_all(all: &mut [impl DerefMut<Target = Self>], may_end: bool) -> bool {
+        let last_write = all.iter().map(|one| one.last_write).max().unwrap_or(0);
+        let last_sync = all.iter().map(|one| one.last_sync).max().unwrap_or(0);
+        for one in all.iter_mut() {
+            (one.last_write, one.last_sync) = (last_write, last_sync);
+            one.tick(may_end);
+        }
+        let last_slow = all.iter().filter_map(|one| one.last_slow).max();
+        all.iter_mut().for_each(|one| one.last_slow = last_slow);
+        last_slow.is_some()
+    }
+
     /// The tasks that hang on the stalled disk.
     pub(super) fn hanging(&self) -> impl Iterator<Item = &T> {
         let hangs = |op: &&Operation<T>| self.last_slow.is_some() && self.now - op.began > 1;
@@ -132,5 +147,25 @@ mod tests {
         assert!((1..TIMEOUT).all(|_| detector.tick(true)));
         assert!(detector.tick(false), "deferred jobs finish first");
         assert!(!detector.tick(true));
+    }
+
+    #[test]
+    fn shards_share_progress_and_the_verdict() {
+        let (mut hung, mut busy) = (Detector::default(), Detector::default());
+        let id = hung.begin(Kind::Write, Some(7));
+        let stalled_after = (1..1000).find(|_| {
+            let id = busy.begin(Kind::Write, None);
+            busy.end(id);
+            Detector::tick_all(&mut [&mut hung, &mut busy], true)
+        });
+        assert_eq!(stalled_after, Some(LONG_TIMEOUT + 1));
+        busy.begin(Kind::Other, Some(8));
+        assert!((0..2).all(|_| Detector::tick_all(&mut [&mut hung, &mut busy], true)));
+        assert_eq!(busy.hanging().collect::<Vec<_>>(), [&8]);
+        hung.end(id);
+        busy.end(0);
+        let ended_after =
+            (1..1000).find(|_| !Detector::tick_all(&mut [&mut hung, &mut busy], true));
+        assert_eq!(ended_after, Some(TIMEOUT));
     }
 }

@@ -1,4 +1,5 @@
-//! The file system of a log directory: reports every operation that can block to the monitor.
+//! The file system of a log directory: reports every operation that can block to the monitor, and
+//! connects its files to the tail cache.
 
 use std::{
     io,
@@ -8,15 +9,28 @@ use std::{
 };
 
 use super::{Kind, Monitor};
-use crate::base::ports::{DirEntry, File, FileLock, Fs, OpenMode, Space, Volume};
+use crate::{
+    base::{
+        blocking::Mutex,
+        ports::{DirEntry, File, FileLock, Fs, OpenMode, Space, Volume},
+    },
+    log::dir::tail::{Tail, TailCache},
+};
 
 #[derive(Debug)]
-pub(in crate::log::dir) struct MonitoredFs(pub(in crate::log::dir) Arc<Monitor>);
+pub(in crate::log::dir) struct MonitoredFs(Arc<Monitor>, Arc<TailCache>);
+
+impl MonitoredFs {
+    pub(in crate::log::dir) fn new(monitor: Arc<Monitor>) -> Self {
+        Self(monitor, Arc::default())
+    }
+}
 
 impl Fs for MonitoredFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let file = self.0.track(Kind::Other, || self.0.fs.open(path, mode))?;
-        Ok(Arc::new(MonitoredFile { file: Some(file), monitor: Arc::clone(&self.0) }))
+        let (monitor, cache) = (Arc::clone(&self.0), Arc::clone(&self.1));
+        Ok(Arc::new(MonitoredFile { file: Some(file), monitor, cache, tail: Mutex::default() }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -73,6 +87,8 @@ struct MonitoredFile {
     /// `None` while it is dropped.
     file: Option<Arc<dyn File>>,
     monitor: Arc<Monitor>,
+    cache: Arc<TailCache>,
+    tail: Mutex<Tail>,
 }
 
 impl MonitoredFile {
@@ -107,7 +123,22 @@ impl File for MonitoredFile {
     }
 
     fn write_all_at(&self, parts: &[&[u8]], pos: u64) -> io::Result<()> {
+        self.tail.lock().clear();
         self.monitor.track(Kind::Write, || self.file()?.write_all_at(parts, pos))
+    }
+
+    fn write_tail(&self, parts: &[&[u8]], pos: u64) -> io::Result<()> {
+        let written = self.monitor.track(Kind::Write, || self.file()?.write_all_at(parts, pos));
+        match written {
+            Ok(()) => self.tail.lock().push(&self.cache, parts, pos),
+            Err(_) => self.tail.lock().clear(),
+        }
+        written
+    }
+
+    fn read_tail(&self, buf: &mut [u8], pos: u64) -> io::Result<()> {
+        let cached = self.tail.lock().read(&self.cache, buf, pos);
+        cached.map_or_else(|| self.read_exact_at_if(false, buf, pos), Ok)
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -115,6 +146,7 @@ impl File for MonitoredFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
+        self.tail.lock().clear();
         self.monitor.track(Kind::Other, || self.file()?.set_len(len))
     }
 

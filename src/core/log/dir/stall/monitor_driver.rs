@@ -6,7 +6,7 @@ use std::{
     fmt, io,
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
         mpsc::{self, RecvTimeoutError},
     },
     thread,
@@ -25,6 +25,19 @@ use crate::{
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const IDLE_HELPERS_MAX: usize = 4;
 
+/// Threads report to different detectors, so that appends share no lock.
+const DETECTORS: usize = 32;
+
+static NEXT_DETECTOR: AtomicUsize = AtomicUsize::new(0);
+
+thread_local! {
+    static DETECTOR: usize = NEXT_DETECTOR.fetch_add(1, Ordering::Relaxed) % DETECTORS;
+}
+
+#[derive(Default)]
+#[repr(align(128))]
+struct Shard(Mutex<Detector<Arc<Replaceable>>>);
+
 type Job = Box<dyn FnOnce() + Send>;
 
 #[derive(Default)]
@@ -42,7 +55,7 @@ pub(in crate::log::dir) struct Monitor {
     enabled: AtomicBool,
     /// Incremented, under `jobs`, when a stall begins and when it ends.
     transitions: AtomicU64,
-    detector: Mutex<Detector<Arc<Replaceable>>>,
+    detectors: [Shard; DETECTORS],
     jobs: Mutex<Jobs>,
 }
 
@@ -58,7 +71,7 @@ impl Monitor {
             fs,
             enabled: AtomicBool::new(false),
             transitions: AtomicU64::new(0),
-            detector: Mutex::default(),
+            detectors: Default::default(),
             jobs: Mutex::default(),
         })
     }
@@ -72,9 +85,10 @@ impl Monitor {
         if !self.enabled.load(Ordering::Relaxed) {
             return operation();
         }
-        let id = self.detector.lock().begin(kind, Replaceable::current());
+        let Shard(detector) = &self.detectors[DETECTOR.with(|own| *own)];
+        let id = detector.lock().begin(kind, Replaceable::current());
         let result = blocking::call(operation);
-        self.detector.lock().end(id);
+        detector.lock().end(id);
         result
     }
 
@@ -127,12 +141,13 @@ impl Monitor {
 
     /// Returns whether the directory is stalled, if that changed.
     fn tick(&self) -> Option<bool> {
-        let (jobs, mut detector) = (self.jobs.lock(), self.detector.lock());
-        let stalled = detector.tick(jobs.unfinished == 0);
+        let jobs = self.jobs.lock();
+        let mut detectors = self.detectors.each_ref().map(|shard| shard.0.lock());
+        let stalled = Detector::tick_all(&mut detectors, jobs.unfinished == 0);
         let changed = stalled != self.is_stalled();
         self.transitions.fetch_add(u64::from(changed), Ordering::AcqRel);
         // Under the lock, so that a task knows by the time its operation returns.
-        detector.hanging().for_each(|task| task.abandon());
+        detectors.iter().flat_map(|one| one.hanging()).for_each(|task| task.abandon());
         changed.then_some(stalled)
     }
 }
