@@ -2,6 +2,10 @@
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 
+// glibc's allocator takes a fifth of a failover with many partitions, and keeps what that freed.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> std::process::ExitCode {
     vltava::cli::run(std::env::args_os().collect())
 }
