@@ -1,6 +1,10 @@
 //! The broker as users of share state see it, and how share state starts.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    cell::RefCell,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use futures::future::{BoxFuture, FutureExt as _};
 
@@ -16,7 +20,7 @@ use crate::{
             settings::ShareSettings as StateSettings,
         },
     },
-    metadata::features::SHARE_VERSION,
+    metadata::{Image, features::SHARE_VERSION},
     net::PeerConfig,
     node::{
         boot::World,
@@ -25,7 +29,7 @@ use crate::{
         txn_broker::LateBroker,
     },
     replica::table::ReplicaTable,
-    server::{api::creation, dead_letters},
+    server::{Broker, api::creation, dead_letters},
     share::{
         SharePartitions,
         dead_letters::{DeadLetterQueues, DeadLetters},
@@ -100,25 +104,48 @@ pub(super) fn serve(
     SharePartitions::start(replicas, persister, settings, queues, clock, sessions)
 }
 
+thread_local! {
+    /// A request needs its group's settings for each partition, and resolving them takes a dozen
+    /// config lookups.
+    static LAST_RESOLVED: RefCell<Option<(Weak<Image>, String, ShareSettings)>> =
+        const { RefCell::new(None) };
+}
+
 impl GroupSettings for LateBroker {
     fn of(&self, group: &str) -> ShareSettings {
         let Some(broker) = self.get() else { return ShareSettings::default() };
         let image = broker.image();
-        let of_group = dead_letters::settings_of(&broker, &image, group);
-        let has_queue = !of_group.dead_letter_topic.is_empty();
-        ShareSettings {
-            lock_duration_ms: of_group.record_lock_ms,
-            delivery_count_limit: i16::try_from(of_group.delivery_count_limit).unwrap_or(i16::MAX),
-            max_record_locks: of_group.max_record_locks,
-            read_committed: of_group.isolation_level == "read_committed",
-            offset_reset: match of_group.reset {
-                ShareReset::Earliest => OffsetReset::Earliest,
-                ShareReset::Latest => OffsetReset::Latest,
-                ShareReset::ByDuration(ms) => OffsetReset::ByDuration(ms),
-            },
-            renews: of_group.renew,
-            dead_letters: has_queue && image.features().level(SHARE_VERSION) >= DEAD_LETTERS_FROM,
-        }
+        LAST_RESOLVED.with_borrow_mut(|last| match last {
+            Some((of, id, settings)) if of.as_ptr() == Arc::as_ptr(&image) && id == group => {
+                *settings
+            }
+            _ => {
+                last.insert((
+                    Arc::downgrade(&image),
+                    group.to_owned(),
+                    resolve(&broker, &image, group),
+                ))
+                .2
+            }
+        })
+    }
+}
+
+fn resolve(broker: &Broker, image: &Image, group: &str) -> ShareSettings {
+    let of_group = dead_letters::settings_of(broker, image, group);
+    let has_queue = !of_group.dead_letter_topic.is_empty();
+    ShareSettings {
+        lock_duration_ms: of_group.record_lock_ms,
+        delivery_count_limit: i16::try_from(of_group.delivery_count_limit).unwrap_or(i16::MAX),
+        max_record_locks: of_group.max_record_locks,
+        read_committed: of_group.isolation_level == "read_committed",
+        offset_reset: match of_group.reset {
+            ShareReset::Earliest => OffsetReset::Earliest,
+            ShareReset::Latest => OffsetReset::Latest,
+            ShareReset::ByDuration(ms) => OffsetReset::ByDuration(ms),
+        },
+        renews: of_group.renew,
+        dead_letters: has_queue && image.features().level(SHARE_VERSION) >= DEAD_LETTERS_FROM,
     }
 }
 

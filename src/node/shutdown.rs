@@ -16,6 +16,8 @@ use crate::{
 
 /// Once a controlled shutdown is forced, or was granted, leaders have so long to move.
 const LEADERS_MOVE_MAX: Duration = Duration::from_secs(10);
+/// Added for each replica, because the controller writes a record for each.
+const LEADERS_MOVE_PER_REPLICA: Duration = Duration::from_micros(30);
 /// Requests under way may take so long to finish.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(5);
 
@@ -125,7 +127,7 @@ async fn stop_broker(running: RunningBroker, dirs: &[Arc<LogDir>], signals: &mut
 async fn turn_away(replicas: &ReplicaTable) {
     loop {
         tokio::time::sleep(COMMITTED_MAX).await;
-        for slot in replicas.all() {
+        for slot in replicas.stored() {
             slot.dismiss(ErrorCode::NotLeaderOrFollower);
         }
     }
@@ -160,7 +162,8 @@ async fn leave(broker: &Broker, signals: &mut Signals) {
     }
     let mut gone = state;
     let gone = gone.wait_for(|s| *s == BrokerState::ShuttingDown);
-    match within(LEADERS_MOVE_MAX, signals, gone).await {
+    let replicas = u32::try_from(broker.replicas.len()).unwrap_or(u32::MAX);
+    match within(LEADERS_MOVE_MAX + LEADERS_MOVE_PER_REPLICA * replicas, signals, gone).await {
         End::Done => {}
         End::TimeUp => {
             tracing::warn!("Controlled shutdown timed out; stopping anyway");

@@ -209,7 +209,7 @@ impl Shared {
         let now = self.table.clock.now();
         let (mut best, mut loads) = (None, LOADS_A_LOOK);
         let mut known = BTreeSet::new();
-        for slot in self.table.all() {
+        for slot in self.table.stored() {
             let key = (slot.dir(), slot.topic_id, slot.id());
             if state.uncleanable.contains(&key) {
                 known.insert(key);

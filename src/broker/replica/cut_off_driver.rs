@@ -61,7 +61,7 @@ async fn run(
 fn turn_away(table: &ReplicaTable) -> usize {
     let now = table.clock.now().mono;
     let mut told = 0;
-    for slot in table.all() {
+    for slot in table.stored() {
         let Ok(mut partition) = slot.try_lock() else { continue };
         if partition.waits_in_vain(now, SILENT) {
             partition.dismiss(ErrorCode::NotLeaderOrFollower);

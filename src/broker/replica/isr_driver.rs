@@ -21,6 +21,8 @@ use crate::{
 
 /// Partitions in one request.
 const BATCH_MAX: usize = 2000;
+/// Changes of one response that get a log line each. A broker that returns joins every ISR.
+const LOGGED_MAX: usize = 100;
 /// First pause after a request that has to be made again; it doubles up to [`BACKOFF_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
@@ -109,7 +111,7 @@ impl IsrDriver {
         }
         let answers = self.ask(&asked).await;
         let now = self.table.clock.now();
-        let mut again = Vec::new();
+        let (mut again, mut changed) = (Vec::new(), 0);
         for (at, (slot, proposal, before)) in asked.into_iter().enumerate() {
             let answer = match &answers {
                 Ok(answers) => answers.get(at).map_or(Err(ErrorCode::UnknownServerError), answer),
@@ -125,35 +127,21 @@ impl IsrDriver {
             }
             // Not by comparing the partition: the metadata often gets there before the response.
             if let Ok(answer) = &answer {
-                self.report(&slot, &before, &isr_of(&answer.isr));
+                self.table.replication.isr_changed(before.len(), answer.isr.len());
+                changed += 1;
+                if changed <= LOGGED_MAX {
+                    log_change(&slot, &before, &isr_of(&answer.isr));
+                }
             }
             let answered = slot.update(move |p| p.isr_answered(&proposal, answer, now));
             if answered == Some(true) {
                 again.push(slot);
             }
         }
-        again
-    }
-
-    /// Logs and counts a change that the controller has accepted.
-    fn report(&self, slot: &Slot, before: &[i32], after: &[i32]) {
-        let only_in = |all: &[i32], others: &[i32]| -> Vec<i32> {
-            all.iter().filter(|id| !others.contains(id)).copied().collect()
-        };
-        let (removed, added) = (only_in(before, after), only_in(after, before));
-        if !removed.is_empty() {
-            tracing::info!(
-                partition = %slot.id(),
-                "Shrinking ISR from {before:?} to {after:?}. Out of sync replicas: {removed:?} did \
-                 not catch up within replica.lag.time.max.ms"
-            );
-        } else if !added.is_empty() {
-            tracing::info!(
-                partition = %slot.id(),
-                "Expanding ISR from {before:?} to {after:?}: {added:?} caught up"
-            );
+        if changed > LOGGED_MAX {
+            tracing::info!("Changed the ISR of {} more partitions", changed - LOGGED_MAX);
         }
-        self.table.replication.isr_changed(before.len(), after.len());
+        again
     }
 
     async fn ask(&self, asked: &[Asked]) -> Result<Vec<pb::AlterPartitionResult>, ErrorCode> {
@@ -179,6 +167,26 @@ impl IsrDriver {
             }
             _ => Err(ErrorCode::UnknownServerError),
         }
+    }
+}
+
+/// Logs a change that the controller has accepted.
+fn log_change(slot: &Slot, before: &[i32], after: &[i32]) {
+    let only_in = |all: &[i32], others: &[i32]| -> Vec<i32> {
+        all.iter().filter(|id| !others.contains(id)).copied().collect()
+    };
+    let (removed, added) = (only_in(before, after), only_in(after, before));
+    if !removed.is_empty() {
+        tracing::info!(
+            partition = %slot.id(),
+            "Shrinking ISR from {before:?} to {after:?}. Out of sync replicas: {removed:?} did \
+             not catch up within replica.lag.time.max.ms"
+        );
+    } else if !added.is_empty() {
+        tracing::info!(
+            partition = %slot.id(),
+            "Expanding ISR from {before:?} to {after:?}: {added:?} caught up"
+        );
     }
 }
 

@@ -64,7 +64,7 @@ impl LateTxns {
     /// how many it named.
     pub fn look(&mut self, table: &ReplicaTable, now: Now) -> usize {
         let (mut known, mut named) = (BTreeSet::new(), 0);
-        for slot in table.all() {
+        for slot in table.stored() {
             let Ok(partition) = slot.try_lock() else { continue };
             if !partition.leads() {
                 continue;

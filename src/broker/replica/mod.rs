@@ -4,6 +4,7 @@
 
 pub mod brokers;
 pub mod cleaner_driver;
+mod close_driver;
 pub mod cut_off_driver;
 pub mod dirs;
 pub mod fetcher;

@@ -4,14 +4,16 @@
 use std::{
     cell::RefCell,
     collections::BTreeMap,
+    ops::Bound,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak,
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
         atomic::{AtomicUsize, Ordering},
     },
 };
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
 use futures::channel::oneshot;
 
 pub use super::slot::Slot;
@@ -22,7 +24,7 @@ use super::{
     life::Life,
     partition::{Committed, Partition, Receipt, Refusal, Served, lead::FollowerRead},
     quota::Quotas,
-    read::session::FetchSessions,
+    read::shards::SessionShards,
     traffic::{Counted, Replication, Traffic},
 };
 use crate::{
@@ -35,6 +37,9 @@ use crate::{
     metadata::{self, Image},
     record::Scratch,
 };
+
+/// A walk over all replicas releases the table after so many: a waiting writer blocks all requests.
+const WALK_STEP: usize = 1024;
 
 thread_local! {
     /// Room to inflate in, one a thread: no batch allocates its own.
@@ -138,8 +143,9 @@ pub struct ReplicaTable {
     pub(super) postponed: blocking::Mutex<BTreeMap<(Uuid, PartitionId), bool>>,
     choice: DirChoice,
     pub(super) moves: Moves,
-    slots: RwLock<Slots>,
-    sessions: Mutex<FetchSessions>,
+    /// Readers on different threads take different locks.
+    slots: ShardedLock<Slots>,
+    pub(super) sessions: SessionShards,
     /// For each directory, what its `cleaner-offset-checkpoint` says. Held while any of its
     /// checkpoints is collected and written, so that the newest is written last.
     checkpointing: Vec<Mutex<CleanerPoints>>,
@@ -180,8 +186,8 @@ impl ReplicaTable {
             postponed: blocking::Mutex::default(),
             checkpointing: dirs.iter().map(|_| Mutex::default()).collect(),
             dirs,
-            slots: RwLock::default(),
-            sessions: Mutex::new(FetchSessions::new(sessions_max)),
+            slots: ShardedLock::default(),
+            sessions: SessionShards::new(sessions_max),
             isr: IsrQueue::default(),
             quotas: Quotas::default(),
             replication: Replication::default(),
@@ -203,21 +209,16 @@ impl ReplicaTable {
         &self.choice
     }
 
-    /// The fetch sessions.
-    pub(super) fn sessions(&self) -> MutexGuard<'_, FetchSessions> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Locks the checkpoint files of a directory.
     pub(super) fn checkpointing(&self, dir: usize) -> MutexGuard<'_, CleanerPoints> {
         self.checkpointing[dir].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn read_slots(&self) -> std::sync::RwLockReadGuard<'_, Slots> {
+    fn read_slots(&self) -> ShardedLockReadGuard<'_, Slots> {
         self.slots.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write_slots(&self) -> std::sync::RwLockWriteGuard<'_, Slots> {
+    fn write_slots(&self) -> ShardedLockWriteGuard<'_, Slots> {
         self.slots.write().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -267,13 +268,39 @@ impl ReplicaTable {
     /// All replicas, by topic id and partition.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Slot>> {
-        self.read_slots().by_id.values().cloned().collect()
+        let (mut all, mut after) = (Vec::new(), Bound::Unbounded);
+        loop {
+            let slots = self.read_slots();
+            let step = slots.by_id.range((after, Bound::Unbounded)).take(WALK_STEP);
+            let Some(last) = step.inspect(|(_, slot)| all.push(Arc::clone(slot))).last() else {
+                return all;
+            };
+            after = Bound::Excluded(*last.0);
+        }
     }
 
     /// The replicas in one directory.
     #[must_use]
     pub fn in_dir(&self, dir: usize) -> Vec<Arc<Slot>> {
-        self.read_slots().by_id.values().filter(|slot| slot.dir() == dir).cloned().collect()
+        self.all().into_iter().filter(|slot| slot.dir() == dir).collect()
+    }
+
+    /// The replicas that have files.
+    #[must_use]
+    pub fn stored(&self) -> Vec<Arc<Slot>> {
+        (0..self.dirs.len()).flat_map(|dir| self.stored_in(dir)).collect()
+    }
+
+    /// The replicas that have files in one directory, by topic id and partition.
+    #[must_use]
+    pub fn stored_in(&self, dir: usize) -> Vec<Arc<Slot>> {
+        let logs = self.log_dirs[dir].stored_logs();
+        let slots = logs.iter().filter_map(|tp| self.by_name(&tp.topic, tp.partition));
+        let mut slots: Vec<_> = slots.filter(|slot| slot.dir() == dir).collect();
+        slots.sort_by_cached_key(|slot| (slot.topic_id, slot.partition));
+        // The log of a deleted topic may still be open beside its successor's.
+        slots.dedup_by(|a, b| Arc::ptr_eq(a, b));
+        slots
     }
 
     /// The replicas of one topic.

@@ -1,12 +1,13 @@
 //! The periodic work on logs: retention, rolling by time, flushing by time, checkpoint files,
-//! expiry of producers, removal of deleted files; and the clean stop. One task for each directory:
-//! an idle partition has no timer of its own. Work that may touch the disk for long runs on the
+//! expiry of producers, removal of deleted files. One task for each directory, which
+//! looks only at the logs that have files. Work that may touch the disk for long runs on the
 //! blocking pool (`LogManager.java`).
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 
+pub use super::close_driver::{close_clean, close_responsive};
 use super::table::{ReplicaTable, Slot};
 use crate::{
     base::{Offset, TopicPartition},
@@ -15,7 +16,7 @@ use crate::{
 
 /// Removals and flushes by time are looked for so often.
 const TICK: Duration = Duration::from_secs(1);
-/// With more replicas in a directory, its manifest is written only along with the checkpoints.
+/// With more logs in a directory, its manifest is written only along with the checkpoints.
 const MANIFEST_EVERY_TICK_MAX: usize = 2000;
 /// The disk is left to others for so many times as long as a part of a removal took.
 const REST: u32 = 3;
@@ -124,10 +125,12 @@ impl Work {
         }
     }
 
-    fn run_in(self, table: &ReplicaTable, dir: usize) {
+    pub(super) fn run_in(self, table: &ReplicaTable, dir: usize) {
         match self {
             Self::Tick => tick(table, dir),
-            Self::Retention => table.in_dir(dir).iter().for_each(|slot| retention_of(table, slot)),
+            Self::Retention => {
+                table.stored_in(dir).iter().for_each(|slot| retention_of(table, slot))
+            }
             Self::HighWatermarks => write(table, dir, OffsetFile::HighWatermark, |slot| {
                 Some(slot.lock().high_watermark())
             }),
@@ -138,6 +141,7 @@ impl Work {
             Self::LogStarts => write(table, dir, OffsetFile::LogStart, |slot| {
                 slot.lock().log.log_start_to_checkpoint()
             }),
+            // A log without files may have transactions that were never verified.
             Self::Producers => {
                 for slot in table.in_dir(dir) {
                     slot.lock().log.expire_producers(table.clock.now());
@@ -174,7 +178,7 @@ fn remove_some(table: &ReplicaTable, dir: usize) -> Option<bool> {
 
 fn tick(table: &ReplicaTable, dir: usize) {
     let now = table.clock.now();
-    let slots = table.in_dir(dir);
+    let slots = table.stored_in(dir);
     for slot in &slots {
         let due = slot.lock().flush_due(now);
         if due {
@@ -202,7 +206,7 @@ fn write_manifest(table: &ReplicaTable, dir: usize, durable: bool) {
         let high_watermark = partition.high_watermark();
         Some((slot.id(), partition.log.manifest_entry(high_watermark)?))
     };
-    let logs: Vec<_> = table.in_dir(dir).iter().filter_map(entry).collect();
+    let logs: Vec<_> = table.stored_in(dir).iter().filter_map(entry).collect();
     let dir = &table.dirs()[dir];
     match Manifest::write(&dir.log_dir, &logs, durable) {
         // The directory has logged these itself.
@@ -245,7 +249,7 @@ fn collect(
     dir: usize,
     value: impl Fn(&Slot) -> Option<Offset>,
 ) -> BTreeMap<TopicPartition, Offset> {
-    table.in_dir(dir).iter().filter_map(|slot| Some((slot.id(), value(slot)?))).collect()
+    table.stored_in(dir).iter().filter_map(|slot| Some((slot.id(), value(slot)?))).collect()
 }
 
 fn write(
@@ -300,62 +304,5 @@ pub(super) fn write_cleaner_points_in(table: &ReplicaTable, dir: usize) {
         Err(e) => {
             tracing::warn!(dir = %dir.name, "Failed to write {}: {e}", OffsetFile::Cleaner.name());
         }
-    }
-}
-
-/// Closes every log and leaves the clean-shutdown marker in each directory where all went well.
-/// May take long: to be called where blocking is allowed.
-pub fn close_clean(table: &ReplicaTable, broker_epoch: i64) {
-    stop_moves(table);
-    (0..table.dirs().len()).for_each(|dir| close_dir(table, dir, broker_epoch));
-}
-
-/// As [`close_clean`], but leaves a directory that is or becomes stalled to the next start.
-pub fn close_responsive(table: &Arc<ReplicaTable>, broker_epoch: i64) {
-    stop_moves(table);
-    for (index, dir) in table.dirs().iter().enumerate() {
-        let table = Arc::clone(table);
-        let close = move || close_dir(&table, index, broker_epoch);
-        if dir.log_dir.is_stalled() || dir.log_dir.run(close).is_none() {
-            tracing::warn!(dir = %dir.name, "Log directory is stalled: the next start recovers it");
-        }
-    }
-}
-
-/// Afterwards no replica changes its directory.
-fn stop_moves(table: &ReplicaTable) {
-    table.moves.stop();
-    let moving = table.moves.all().into_iter().filter_map(|key| table.by_id(key.0, key.1));
-    moving.for_each(|slot| drop(slot.try_lock()));
-}
-
-fn close_dir(table: &ReplicaTable, index: usize, broker_epoch: i64) {
-    let now = table.clock.now();
-    let (mut entries, mut clean) = (BTreeMap::new(), true);
-    for slot in table.in_dir(index) {
-        let Ok(mut state) = slot.try_lock() else { return };
-        let closed = state.log.close_clean(now);
-        if let Some(copy) = state.future().cloned() {
-            // The next start looks through all of it.
-            table.dirs()[copy.dir].log_dir.run(move || copy.lock().close_files());
-        }
-        drop(state);
-        match closed {
-            Ok(entry) => entries.extend(entry.map(|entry| (slot.id(), entry))),
-            Err(e) => {
-                tracing::error!(partition = %slot.id(), "Failed to close the log cleanly: {e}");
-                clean = false;
-            }
-        }
-    }
-    for work in [Work::RecoveryPoints, Work::HighWatermarks, Work::LogStarts] {
-        work.run_in(table, index);
-    }
-    let dir = &table.dirs()[index];
-    if clean
-        && dir.log_dir.offline_reason().is_none()
-        && let Err(e) = dir.log_dir.mark_clean(broker_epoch, &entries)
-    {
-        tracing::error!(dir = %dir.name, "The next start will run log recovery: {e}");
     }
 }

@@ -9,6 +9,9 @@ use std::{
 
 use futures::channel::oneshot;
 
+/// Producers are spread over so many locks.
+const SHARDS: usize = 32;
+
 /// A producer: id and epoch.
 type Key = (i64, i16);
 
@@ -31,7 +34,7 @@ struct Line {
 
 /// All lines. A cheap handle; clones share everything.
 #[derive(Debug, Clone, Default)]
-pub struct Turns(Arc<Mutex<Line>>);
+pub struct Turns(Arc<[Mutex<Line>; SHARDS]>);
 
 /// A place in a line.
 #[derive(Debug)]
@@ -44,19 +47,21 @@ pub(crate) struct Place {
 }
 
 impl Turns {
-    fn lock(&self) -> MutexGuard<'_, Line> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self, (producer_id, _): Key) -> MutexGuard<'_, Line> {
+        self.0[usize::from(producer_id.to_le_bytes()[0]) % SHARDS]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether anybody stands in this line.
     pub(crate) fn is_taken(&self, key: Key) -> bool {
-        self.lock().last.contains_key(&key)
+        self.lock(key).last.contains_key(&key)
     }
 
     /// Takes the place behind the last.
     pub(crate) fn take(&self, key: Key) -> Place {
         let (here, gone) = oneshot::channel();
-        let mut line = self.lock();
+        let mut line = self.lock(key);
         line.given += 1;
         let number = line.given;
         let ahead = line.last.insert(key, Ahead { number, gone });
@@ -75,7 +80,7 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        let mut line = self.turns.lock();
+        let mut line = self.turns.lock(self.key);
         let ahead = self.ahead.take();
         if line.last.get(&self.key).is_some_and(|last| last.number == self.number) {
             match ahead {
@@ -107,7 +112,7 @@ mod tests {
         drop(a);
         assert!(turns.is_taken((7, 0)) && has_turn(&mut b));
         drop((b, other));
-        assert!(!turns.is_taken((7, 0)) && turns.lock().last.is_empty());
+        assert!(!turns.is_taken((7, 0)) && turns.lock((7, 0)).last.is_empty());
     }
 
     #[test]
@@ -122,6 +127,6 @@ mod tests {
         drop(e);
         assert!(turns.is_taken((7, 0)));
         drop(c);
-        assert!(turns.lock().last.is_empty());
+        assert!(turns.lock((7, 0)).last.is_empty());
     }
 }

@@ -60,8 +60,13 @@ pub fn headers(
     let mut out = Vec::new();
     for slice in slices {
         let end = slice.pos.saturating_add(slice.len as u64);
-        let mut walk =
-            Scanner::new(Arc::clone(&slice.file), slice.pos, end, WINDOW).waits_if(may_wait);
+        // Checks the bytes that will be sent: a short slice is read at once and from the tail cache.
+        let file = Arc::clone(&slice.file);
+        let mut walk = match slice.len <= FileSlice::SHORT_BYTES {
+            true => Scanner::new(file, slice.pos, end, slice.len).with_tail_cache(),
+            false => Scanner::new(file, slice.pos, end, WINDOW),
+        }
+        .waits_if(may_wait);
         let unread = |pos, e: io::Error| match e.kind() {
             io::ErrorKind::WouldBlock if !may_wait => {
                 let left = usize::try_from(end - pos).unwrap_or(usize::MAX);

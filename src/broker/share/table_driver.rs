@@ -9,12 +9,14 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak,
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use crossbeam_utils::sync::ShardedLock;
+use futures::FutureExt as _;
 use tokio::{
     runtime::Handle,
     sync::{Notify, Semaphore, oneshot, watch},
@@ -107,7 +109,7 @@ pub(super) struct Inner {
     to_queues: Semaphore,
     runtime: Handle,
     sessions: Mutex<ShareSessions>,
-    table: RwLock<BTreeMap<ShareKey, Arc<Slot>>>,
+    table: ShardedLock<BTreeMap<ShareKey, Arc<Slot>>>,
     /// By when they are due, and their id.
     timers: Mutex<BTreeMap<(Mono, u64), Weak<Slot>>>,
     /// Wakes the timer early.
@@ -141,7 +143,7 @@ impl SharePartitions {
             to_queues: Semaphore::new(TO_QUEUES_MAX),
             runtime: Handle::current(),
             sessions: Mutex::new(ShareSessions::new(sessions_max)),
-            table: RwLock::default(),
+            table: ShardedLock::default(),
             timers: Mutex::default(),
             earlier: Notify::new(),
             next_id: AtomicU64::new(0),
@@ -218,7 +220,15 @@ impl SharePartitions {
             Some(write) => state.acks.push((write, tell)),
             None => _ = tell.send(Ok(())),
         }
-        self.inner.settle(&slot, &mut state);
+        let writing = self.inner.begin_write(&slot, &mut state);
+        drop(state);
+        // This broker's own coordinator often answers at once. A task for each partition would
+        // cost more in thread wake-ups than the write itself.
+        if let Some(mut writing) = writing.map(Box::pin)
+            && (&mut writing).now_or_never().is_none()
+        {
+            self.inner.runtime.spawn(writing);
+        }
         Ok(told)
     }
 
@@ -293,7 +303,18 @@ impl Inner {
 
     /// After a step: the timer is set, and what changed is on its way to be written.
     pub(super) fn settle(self: &Arc<Self>, slot: &Arc<Slot>, state: &mut State) {
-        let Role::Active(partition) = &mut state.role else { return };
+        if let Some(writing) = self.begin_write(slot, state) {
+            self.runtime.spawn(writing);
+        }
+    }
+
+    /// As [`Inner::settle`], but returns the write, which needs the lock of `slot`.
+    fn begin_write(
+        self: &Arc<Self>,
+        slot: &Arc<Slot>,
+        state: &mut State,
+    ) -> Option<impl Future<Output = ()> + use<>> {
+        let Role::Active(partition) = &mut state.role else { return None };
         let due = partition.next_deadline();
         if due < state.scheduled {
             let mut timers = self.timers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -307,9 +328,8 @@ impl Inner {
             }
         }
         self.give_up(slot, partition);
-        if let Some((no, write)) = partition.begin_write() {
-            self.runtime.spawn(write_down(Arc::clone(self), Arc::clone(slot), no, write));
-        }
+        let (no, write) = partition.begin_write()?;
+        Some(write_down(Arc::clone(self), Arc::clone(slot), no, write))
     }
 
     /// Has what was given up carried to the group's dead-letter queue.

@@ -416,12 +416,13 @@ async fn a_corrupt_batch_is_an_error_and_is_not_acquired() {
     let node = Node::alone("");
     let mut a = Member::of(&node, "a").await;
     let topic = make_shared(&mut a.raw, "orders", 1).await;
-    for n in 0..3 {
-        append(&mut a.raw, "orders", Batch::of(10, 20, n)).await;
+    // The tail cache has intact copies of these, but a slice of so many is sent from the file.
+    for n in 0..5 {
+        append(&mut a.raw, "orders", Batch::of(10, 1200, n)).await;
     }
     let segment = node.data.join("orders-0/00000000000000000000.log");
     let segment = std::fs::File::options().write(true).open(segment).unwrap();
-    segment.write_all_at(b"bad", segment.metadata().unwrap().len() / 2).unwrap();
+    segment.write_all_at(b"bad", segment.metadata().unwrap().len() * 3 / 10).unwrap();
     assert_eq!(a.fetch(topic, 100).await, [(0, 9, 1)]);
     // More often than the delivery count limit.
     for _ in 0..7 {

@@ -3,8 +3,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, OnceLock, PoisonError, RwLock},
+    sync::{Arc, OnceLock, PoisonError},
 };
+
+use crossbeam_utils::sync::ShardedLock;
 
 use super::calls::Token;
 use crate::base::{
@@ -108,12 +110,12 @@ impl<W, S> SharedSlot<W, S> {
 /// All slots.
 #[derive(Debug)]
 pub struct Table<W, S> {
-    slots: RwLock<BTreeMap<PartitionId, SharedSlot<W, S>>>,
+    slots: ShardedLock<BTreeMap<PartitionId, SharedSlot<W, S>>>,
 }
 
 impl<W, S> Default for Table<W, S> {
     fn default() -> Self {
-        Self { slots: RwLock::default() }
+        Self { slots: ShardedLock::default() }
     }
 }
 

@@ -458,6 +458,8 @@ impl Fetcher {
                 self.plan.touch(key);
             }
             Followed::BackOff(code) => self.back_off(key, slot, code),
+            // Expected for each partition whose leader changes, and there may be a million.
+            Followed::Failed(ErrorCode::FencedLeaderEpoch) => self.forget(key),
             Followed::Failed(code) => {
                 let leader = self.leader;
                 tracing::warn!(

@@ -126,6 +126,11 @@ impl LogAccess for Replica<'_> {
     }
 }
 
+fn by_name(mut slots: Vec<Arc<Slot>>) -> Vec<Arc<Slot>> {
+    slots.sort_by_cached_key(|slot| slot.id());
+    slots
+}
+
 impl Scrubber {
     /// Starts the threads. They are never joined, as one may be stuck on a stalled disk. Must be
     /// called within a runtime.
@@ -182,12 +187,6 @@ impl Scrubber {
         thread::Builder::new().name(name.to_owned()).spawn(move || work(&scrubber)).map(drop)
     }
 
-    fn slots_in(&self, dir: usize) -> Vec<Arc<Slot>> {
-        let mut slots = self.init.table.in_dir(dir);
-        slots.sort_by_cached_key(|slot| slot.id());
-        slots
-    }
-
     fn size_of(&self, slots: &[Arc<Slot>]) -> u64 {
         slots.iter().filter_map(|slot| Replica(self, slot).with(|log| Ok(log.size())).ok()).sum()
     }
@@ -225,7 +224,7 @@ impl Scrubber {
     fn scrub_directory(&self, number: usize) {
         let dir = &self.init.table.dirs()[number];
         let (fs, path) = (dir.log_dir.fs(), dir.log_dir.path().join(POSITION_FILE));
-        let mut slots = self.slots_in(number);
+        let mut slots = by_name(self.init.table.stored_in(number));
         // The position only sets the order, so that frequent restarts starve no partition. Losing it
         // costs nothing else.
         let position = fs
@@ -267,8 +266,10 @@ impl Scrubber {
         wanted: impl Fn(&Slot) -> bool,
         bytes_per_second: u64,
     ) -> bool {
-        let mut by_dir: Vec<_> = (0..self.repairing.len()).map(|dir| self.slots_in(dir)).collect();
-        by_dir.iter_mut().for_each(|slots| slots.retain(|slot| wanted(slot)));
+        let wanted_in = |dir| {
+            by_name(self.init.table.in_dir(dir).into_iter().filter(|slot| wanted(slot)).collect())
+        };
+        let by_dir: Vec<_> = (0..self.repairing.len()).map(wanted_in).collect();
         let mut state = self.state();
         if state.run.is_running() {
             return false;

@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 
 use super::{
     read_driver::{Pass, Seen},
-    session::{FetchContext, Look, PartitionFetch, SessionAsk, Told},
+    session::{FetchContext, Look, NO_SESSION, PartitionFetch, SessionAsk, Told},
 };
 use crate::{
     base::{
@@ -137,8 +137,9 @@ impl Fetch {
         forgotten: Vec<PartitionFetch>,
     ) -> Result<(Self, Seen), ErrorCode> {
         let (now, entropy) = (table.clock.now(), table.entropy.u64());
-        let begun = table.sessions().begin(ask.session, wanted, forgotten, now.mono, entropy);
-        let mut context = begun?;
+        let mut shard = table.sessions.route(ask.session, entropy);
+        let mut context = shard.begin(ask.session, wanted, forgotten, now.mono, entropy)?;
+        drop(shard);
         let parts = take(&mut context.looks).into_iter().map(Part::new).collect();
         let places = BTreeMap::new();
         let mut fetch = Self { ask, context, parts, places, is_new: true, is_due: false };
@@ -320,7 +321,11 @@ impl Fetch {
                 part.done = None;
             }
         }
-        for look in table.sessions().woken(&self.context, ids) {
+        if self.context.session_id == NO_SESSION {
+            return;
+        }
+        let woken = table.sessions.of(self.context.session_id).woken(&self.context, ids);
+        for look in woken {
             if !self.places.contains_key(&look.id) {
                 self.places.insert(look.id, self.parts.len());
                 self.parts.push(Part::new(look));
@@ -340,7 +345,8 @@ impl Fetch {
         mut self,
         table: &ReplicaTable,
     ) -> impl Iterator<Item = (PartitionFetch, Result<Served, Refusal>)> {
-        let (mut sessions, mut throttled_bytes) = (table.sessions(), 0_usize);
+        let (session_id, mut throttled_bytes) = (self.context.session_id, 0_usize);
+        let mut sessions = (session_id != NO_SESSION).then(|| table.sessions.of(session_id));
         let is_follower = matches!(self.ask.reader, Reader::Follower { .. });
         self.parts.retain(|Part { look, done, .. }| {
             let Some(Done { result, settled, throttled, traffic }) = done else { return false };
@@ -361,7 +367,7 @@ impl Fetch {
                 high_watermark: read.map_or(-1, |read| read.found.marks.high_watermark),
                 log_start_offset: read.map_or(-1, |read| read.found.marks.log_start),
             };
-            sessions.tell(&self.context, look, told)
+            sessions.as_mut().is_none_or(|sessions| sessions.tell(&self.context, look, told))
         });
         drop(sessions);
         if throttled_bytes > 0 {

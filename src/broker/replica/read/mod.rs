@@ -4,3 +4,6 @@
 pub mod fetch;
 pub mod read_driver;
 pub mod session;
+#[cfg(test)]
+mod session_test;
+pub(super) mod shards;

@@ -1,5 +1,5 @@
 //! Fetch sessions (KIP-227): what a client asked for last time, so that it may send and receive
-//! only differences. A pure machine; the table holds its lock. Rules: `FetchSession.java`,
+//! only differences. A pure machine; `shards` holds its lock. Rules: `FetchSession.java`,
 //! `FetchSessionCacheShard.java`, `FetchManager.java`.
 //!
 //! Unlike there, a request does not look at every partition of its session: only at those it names,
@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// A session that was idle this long gives way to any newcomer.
-const EVICTION_IDLE: Duration = Duration::from_secs(120);
+pub(super) const EVICTION_IDLE: Duration = Duration::from_secs(120);
 /// The session id of a request without a session.
 pub const NO_SESSION: i32 = 0;
 /// The epoch of a full request that would like a session.
@@ -89,6 +89,8 @@ pub struct Look {
 struct Member {
     fetch: PartitionFetch,
     turn: u64,
+    /// The request since which it is to be looked at.
+    unsettled_since: u64,
     high_watermark: Offset,
     log_start_offset: Offset,
 }
@@ -100,6 +102,8 @@ struct Session {
     epoch: i32,
     created: Mono,
     last_used: Mono,
+    /// The number of its latest request.
+    request: u64,
     /// Gives out turns, and ids.
     next: u64,
     members: BTreeMap<u64, Member>,
@@ -117,6 +121,7 @@ impl Session {
             epoch: 1,
             created: now,
             last_used: now,
+            request: 0,
             next: 0,
             members: BTreeMap::new(),
             places: BTreeMap::new(),
@@ -130,7 +135,7 @@ impl Session {
         if let Some((id, member)) =
             self.places.get(&key).and_then(|id| Some((*id, self.members.get_mut(id)?)))
         {
-            member.fetch = fetch;
+            (member.fetch, member.unsettled_since) = (fetch, self.request);
             self.unsettled.insert((member.turn, id));
             return;
         }
@@ -138,7 +143,13 @@ impl Session {
         self.next += 1;
         self.places.insert(key, id);
         self.unsettled.insert((id, id));
-        let member = Member { fetch, turn: id, high_watermark: -1, log_start_offset: -1 };
+        let member = Member {
+            fetch,
+            turn: id,
+            unsettled_since: self.request,
+            high_watermark: -1,
+            log_start_offset: -1,
+        };
         self.members.insert(id, member);
     }
 
@@ -154,7 +165,8 @@ impl Session {
     fn woken(&mut self, ids: &[u64]) -> Vec<Look> {
         let mut out = Vec::with_capacity(ids.len());
         for id in ids {
-            if let Some(member) = self.members.get(id) {
+            if let Some(member) = self.members.get_mut(id) {
+                member.unsettled_since = self.request;
                 self.unsettled.insert((member.turn, *id));
                 out.push(Look { id: *id, fetch: member.fetch.clone() });
             }
@@ -183,9 +195,10 @@ impl Session {
         }
     }
 
-    /// Whether the response tells of this partition; notes what it says. A request that was
-    /// overtaken by another settles nothing: the position may be another by now.
-    fn note(&mut self, id: u64, told: Told, overtaken: bool) -> bool {
+    /// Whether the response tells of this partition; notes what it says. A `request` that was
+    /// overtaken settles only what no later one has named or found news for. If it settled nothing,
+    /// a follower that keeps adding partitions would have all of them read with each request.
+    fn note(&mut self, id: u64, told: Told, request: u64) -> bool {
         let Some(member) = self.members.get_mut(&id) else { return true };
         let changed = member.high_watermark != told.high_watermark
             || member.log_start_offset != told.log_start_offset;
@@ -196,7 +209,10 @@ impl Session {
             member.turn = self.next;
             self.next += 1;
         }
-        if !told.settled || (overtaken && was) {
+        if !told.settled {
+            member.unsettled_since = member.unsettled_since.max(request);
+        }
+        if !told.settled || (was && member.unsettled_since > request) {
             self.unsettled.insert((member.turn, id));
         }
         changed || told.must_tell
@@ -233,10 +249,12 @@ pub struct SessionAsk {
     pub follower: Option<i64>,
 }
 
-/// All sessions of this broker.
+/// The sessions of this broker, or a shard of them.
 #[derive(Debug)]
 pub struct FetchSessions {
     slots_max: usize,
+    /// Its ids leave the first as the remainder of a division by the second.
+    shard: (usize, usize),
     sessions: BTreeMap<i32, Session>,
 }
 
@@ -244,7 +262,22 @@ impl FetchSessions {
     /// A cache of at most `slots_max` sessions (`max.incremental.fetch.session.cache.slots`).
     #[must_use]
     pub fn new(slots_max: usize) -> Self {
-        Self { slots_max, sessions: BTreeMap::new() }
+        Self::shard(slots_max, 0, 1)
+    }
+
+    pub(super) fn shard(slots_max: usize, number: usize, shards: usize) -> Self {
+        Self { slots_max, shard: (number, shards), sessions: BTreeMap::new() }
+    }
+
+    pub(super) fn has_room(&self) -> bool {
+        self.sessions.len() < self.slots_max
+    }
+
+    pub(super) fn close(&mut self, id: i32) {
+        if let Some(closed) = self.sessions.remove(&id) {
+            // A reader that begins anew does not wait for the answer to what it asked before.
+            closed.wake_up.begin_request();
+        }
     }
 
     /// Sessions held now.
@@ -275,14 +308,10 @@ impl FetchSessions {
         if ask.epoch != INITIAL_EPOCH && ask.epoch != FINAL_EPOCH {
             return self.resume(ask, wanted, forgotten, now);
         }
-        if let Some(closed) = self.sessions.remove(&ask.id) {
-            // A reader that begins anew does not wait for the answer to what it asked before.
-            closed.wake_up.begin_request();
-        }
+        self.close(ask.id);
         let wants = ask.epoch == INITIAL_EPOCH && !wanted.is_empty();
-        let has_room = wants
-            && (self.sessions.len() < self.slots_max
-                || self.evict(ask.follower.is_some(), wanted.len(), now));
+        let has_room =
+            wants && (self.has_room() || self.evict(ask.follower.is_some(), wanted.len(), now));
         if has_room {
             return Ok(self.open(ask, wanted, now, entropy));
         }
@@ -313,13 +342,15 @@ impl FetchSessions {
         if session.by_id != ask.by_id {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
+        let request = session.wake_up.begin_request();
+        session.request = request;
         if session.follower != ask.follower {
             // It registered meanwhile. Partitions without news must hear of that too: in which life a
             // follower is decides whether it may be in sync (`Replica.updateFetchStateOrThrow`).
             session.follower = ask.follower;
             session.unsettled = session.members.iter().map(|(id, m)| (m.turn, *id)).collect();
+            session.members.values_mut().for_each(|m| m.unsettled_since = request);
         }
-        let request = session.wake_up.begin_request();
         for fetch in wanted {
             session.put(fetch);
         }
@@ -345,14 +376,16 @@ impl FetchSessions {
         entropy: u64,
     ) -> FetchContext {
         let mut id = i32::try_from(entropy & 0x7fff_ffff).unwrap_or(1).max(1);
-        while self.sessions.contains_key(&id) {
+        let (number, shards) = self.shard;
+        while id.unsigned_abs() as usize % shards != number || self.sessions.contains_key(&id) {
             id = if id == i32::MAX { 1 } else { id + 1 };
         }
         let mut session = Session::new(ask, now);
+        session.request = session.wake_up.begin_request();
         for fetch in wanted {
             session.put(fetch);
         }
-        let context = session.context(id, false, session.wake_up.begin_request());
+        let context = session.context(id, false, session.request);
         self.sessions.insert(id, session);
         context
     }
@@ -368,8 +401,7 @@ impl FetchSessions {
     /// for every partition that was looked at, when the response is final.
     pub fn tell(&mut self, context: &FetchContext, look: &Look, told: Told) -> bool {
         let Some(session) = self.sessions.get_mut(&context.session_id) else { return true };
-        let overtaken = context.wake_up.is_superseded(context.request);
-        session.note(look.id, told, overtaken) || !context.incremental
+        session.note(look.id, told, context.request) || !context.incremental
     }
 
     /// Makes room for a newcomer of `size` partitions; `false` if no session may be pushed out.
@@ -390,159 +422,5 @@ impl FetchSessions {
         let Some((&id, _)) = victim else { return false };
         self.sessions.remove(&id);
         true
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::replica::wake_up::Listeners;
-
-    fn fetch(topic: &str, partition: i32, fetch_offset: i64) -> PartitionFetch {
-        PartitionFetch {
-            topic: topic.into(),
-            topic_id: Uuid::ZERO,
-            partition,
-            fetch_offset,
-            max_bytes: 1024,
-            current_leader_epoch: -1,
-            last_fetched_epoch: -1,
-            log_start_offset: -1,
-        }
-    }
-
-    fn ask(id: i32, epoch: i32) -> SessionAsk {
-        SessionAsk { id, epoch, by_id: false, follower: None }
-    }
-
-    fn told(high_watermark: i64, has_records: bool) -> Told {
-        Told {
-            must_tell: has_records,
-            has_records,
-            settled: !has_records,
-            high_watermark,
-            log_start_offset: 0,
-        }
-    }
-
-    fn names(context: &FetchContext) -> Vec<(&str, i64)> {
-        context.looks.iter().map(|l| (&*l.fetch.topic, l.fetch.fetch_offset)).collect()
-    }
-
-    #[test]
-    fn a_session_sends_and_tells_differences() {
-        let (mut all, now) = (FetchSessions::new(10), Mono(0));
-        let both = vec![fetch("a", 0, 5), fetch("b", 0, 0)];
-        let first = all.begin(ask(0, 0), both, vec![], now, 77).unwrap();
-        assert_eq!((first.session_id, first.incremental), (77, false));
-        assert!(all.tell(&first, &first.looks[0], told(5, false)), "a full answer tells all");
-        assert!(all.tell(&first, &first.looks[1], told(9, true)));
-
-        let next = all.begin(ask(77, 1), vec![fetch("b", 0, 9)], vec![], now, 0).unwrap();
-        assert_eq!(names(&next), [("b", 9)], "nothing new of a");
-        assert!(all.tell(&next, &next.looks[0], told(10, false)), "the high watermark moved");
-        let next = all.begin(ask(77, 2), vec![fetch("b", 0, 9)], vec![], now, 0).unwrap();
-        assert!(!all.tell(&next, &next.looks[0], told(10, false)), "nothing changed");
-
-        assert_eq!(
-            all.begin(ask(77, 1), vec![], vec![], now, 0).err(),
-            Some(ErrorCode::InvalidFetchSessionEpoch)
-        );
-        let forgotten = vec![fetch("a", 0, 0), fetch("b", 0, 0)];
-        let last = all.begin(ask(77, 3), vec![], forgotten, now, 0).unwrap();
-        assert_eq!((last.session_id, last.looks.len()), (0, 0), "an empty session ends");
-        assert_eq!(
-            all.begin(ask(77, 4), vec![], vec![], now, 0).err(),
-            Some(ErrorCode::FetchSessionIdNotFound)
-        );
-    }
-
-    #[test]
-    fn only_what_rang_or_had_something_is_looked_at() {
-        let (mut all, now) = (FetchSessions::new(10), Mono(0));
-        let three = vec![fetch("a", 0, 0), fetch("b", 0, 0), fetch("c", 0, 0)];
-        let first = all.begin(ask(0, 0), three, vec![], now, 5).unwrap();
-        let mut listeners = [Listeners::default(), Listeners::default()];
-        for look in &first.looks {
-            let b = &*look.fetch.topic == "b";
-            all.tell(&first, look, told(1, b));
-            if let (false, Some(l)) = (b, listeners.get_mut(usize::from(look.id == 2))) {
-                l.add(&first.wake_up, look.id);
-            }
-        }
-        let next = all.begin(ask(5, 1), vec![], vec![], now, 0).unwrap();
-        assert_eq!(names(&next), [("b", 0)], "its records were there, and may be wanted again");
-        all.tell(&next, &next.looks[0], told(1, false));
-        listeners[1].wake();
-        let woken = all.woken(&next, &next.wake_up.take());
-        assert_eq!(&*woken[0].fetch.topic, "c");
-        // The connection is lost before the answer: nothing was told.
-        listeners[0].note();
-        let next = all.begin(ask(5, 2), vec![], vec![], now, 0).unwrap();
-        assert_eq!(names(&next), [("a", 0), ("c", 0)]);
-        let overtaking = all.begin(ask(5, 3), vec![fetch("a", 0, 8)], vec![], now, 0).unwrap();
-        for look in overtaking.looks.iter().chain(&next.looks) {
-            all.tell(&overtaking, look, told(1, &*look.fetch.topic == "a"));
-            all.tell(&next, look, told(1, false));
-        }
-        let next = all.begin(ask(5, 4), vec![], vec![], now, 0).unwrap();
-        assert_eq!(names(&next), [("a", 8)], "an answer that came late settles nothing");
-    }
-
-    #[test]
-    fn all_partitions_hear_of_a_follower_that_registered() {
-        let (mut all, now) = (FetchSessions::new(10), Mono(0));
-        let by = |id, epoch, broker| SessionAsk { follower: Some(broker), ..ask(id, epoch) };
-        let idle = vec![fetch("a", 0, 0), fetch("b", 0, 0)];
-        let first = all.begin(by(0, 0, -1), idle, vec![], now, 5).unwrap();
-        for look in &first.looks {
-            all.tell(&first, look, told(0, false));
-        }
-        assert_eq!(names(&all.begin(by(5, 1, -1), vec![], vec![], now, 0).unwrap()), []);
-        let next = all.begin(by(5, 2, 90), vec![], vec![], now, 0).unwrap();
-        assert_eq!(names(&next), [("a", 0), ("b", 0)]);
-        for look in &next.looks {
-            assert!(!all.tell(&next, look, told(0, false)), "nothing changed for the follower");
-        }
-        assert_eq!(names(&all.begin(by(5, 3, 90), vec![], vec![], now, 0).unwrap()), []);
-    }
-
-    #[test]
-    fn names_and_ids_do_not_mix() {
-        let mut all = FetchSessions::new(10);
-        all.begin(ask(0, 0), vec![fetch("a", 0, 0)], vec![], Mono(0), 3).unwrap();
-        let by_id = SessionAsk { by_id: true, ..ask(3, 1) };
-        assert_eq!(
-            all.begin(by_id, vec![], vec![], Mono(0), 0).err(),
-            Some(ErrorCode::FetchSessionTopicIdError)
-        );
-    }
-
-    #[test]
-    fn a_full_cache_gives_way_only_to_who_ranks_higher() {
-        let mut all = FetchSessions::new(1);
-        let one = || vec![fetch("a", 0, 0)];
-        let two = || vec![fetch("a", 0, 0), fetch("a", 1, 0)];
-        all.begin(ask(0, 0), one(), vec![], Mono(0), 1).unwrap();
-        let same = all.begin(ask(0, 0), one(), vec![], Mono(1), 2).unwrap();
-        assert_eq!(same.session_id, 0, "an equal newcomer goes without");
-        let follower = SessionAsk { follower: Some(7), ..ask(0, 0) };
-        let got = all.begin(follower, one(), vec![], Mono(2), 3).unwrap();
-        assert_eq!(got.session_id, 3, "a follower pushes a consumer out");
-        let bigger = all.begin(ask(0, 0), two(), vec![], Mono(3), 4).unwrap();
-        assert_eq!(bigger.session_id, 0, "a consumer never pushes a follower out");
-        let later = Mono(3).after(EVICTION_IDLE * 2);
-        assert_eq!(all.begin(ask(0, 0), one(), vec![], later, 5).unwrap().session_id, 5);
-        assert_eq!(all.len(), 1);
-    }
-
-    #[test]
-    fn closing_frees_the_slot() {
-        let mut all = FetchSessions::new(1);
-        let open = all.begin(ask(0, 0), vec![fetch("a", 0, 0)], vec![], Mono(0), 1).unwrap();
-        let bye = all.begin(ask(1, FINAL_EPOCH), vec![fetch("a", 0, 0)], vec![], Mono(0), 2);
-        assert_eq!(bye.unwrap().session_id, 0);
-        assert!(open.wake_up.is_superseded(open.request), "it need not wait any longer");
-        assert!(all.is_empty());
     }
 }

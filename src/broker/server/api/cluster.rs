@@ -4,6 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
+    sync::Arc,
 };
 
 use crate::{
@@ -77,22 +78,19 @@ pub(crate) fn describe_log_dirs(
     _caller: &Caller,
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
-    let wanted: Option<BTreeSet<(String, i32)>> = request.topics.map(|topics| {
-        let pairs = topics.into_iter().flat_map(|t| {
-            let topic = t.topic;
-            t.partitions.into_iter().map(move |p| (topic.clone(), p))
-        });
-        pairs.collect()
-    });
-    let mut by_dir: Vec<BTreeMap<String, Vec<DescribeLogDirsPartition>>> =
-        vec![BTreeMap::new(); broker.replicas.dirs().len()];
-    for slot in broker.replicas.all() {
-        let key = (slot.topic.to_string(), slot.partition);
-        if wanted.as_ref().is_some_and(|w| !w.contains(&key)) {
-            continue;
+    let slots = match request.topics {
+        None => broker.replicas.all(),
+        Some(topics) => {
+            let named = topics.iter().flat_map(|t| t.partitions.iter().map(|p| (&t.topic, *p)));
+            let named: BTreeSet<_> = named.collect();
+            named.into_iter().filter_map(|(topic, p)| broker.replicas.by_name(topic, p)).collect()
         }
+    };
+    let mut by_dir: Vec<BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>> =
+        vec![BTreeMap::new(); broker.replicas.dirs().len()];
+    for slot in slots {
         for Usage { dir, bytes, lag, is_copy } in slot.usage() {
-            let partitions = by_dir[dir].entry(key.0.clone()).or_default();
+            let partitions = by_dir[dir].entry(Arc::clone(&slot.topic)).or_default();
             partitions.push(DescribeLogDirsPartition {
                 partition_index: slot.partition,
                 partition_size: i64::try_from(bytes).unwrap_or(i64::MAX),
@@ -114,7 +112,10 @@ pub(crate) fn describe_log_dirs(
             topics: if error_code == ErrorCode::None {
                 topics
                     .into_iter()
-                    .map(|(name, partitions)| DescribeLogDirsTopic { name, partitions })
+                    .map(|(name, partitions)| DescribeLogDirsTopic {
+                        name: name.to_string(),
+                        partitions,
+                    })
                     .collect()
             } else {
                 Vec::new()

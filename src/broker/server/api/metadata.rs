@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    base::{ErrorCode, NodeId, Uuid, limits::TOPIC_NAME_LEN_MAX},
+    base::{ErrorCode, NodeId, Uuid, blocking, limits::TOPIC_NAME_LEN_MAX},
     metadata::{
         BrokerRegistration, Image, PartitionRegistration, Topic,
         acls::{Operation, ResourceKind},
@@ -22,6 +22,7 @@ use crate::{
         MetadataRequest, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
         MetadataResponseTopic, TopicRequest,
     },
+    wire::codec::Chunk,
 };
 
 /// The first version that may ask by id, though the field is older.
@@ -45,7 +46,7 @@ pub(crate) fn metadata(broker: &Arc<Broker>, caller: Caller, request: MetadataRe
     if to_create(broker, &caller, &request).is_empty()
         && in_doubt(broker, &caller, &request).is_none()
     {
-        return caller.ready(&answer(broker, &caller, &request));
+        return Outcome::Ready(encoded(broker, &caller, &request));
     }
     let broker = Arc::clone(broker);
     Outcome::Later(Box::pin(async move {
@@ -54,8 +55,14 @@ pub(crate) fn metadata(broker: &Arc<Broker>, caller: Caller, request: MetadataRe
         if !missing.is_empty() {
             creation::create_for(&broker, &caller, &missing).await;
         }
-        caller.chunks(&answer(&broker, &caller, &request))
+        encoded(&broker, &caller, &request)
     }))
+}
+
+/// All topics of a large cluster take a second, which the worker's other tasks must not wait for.
+fn encoded(broker: &Broker, caller: &Caller, request: &MetadataRequest) -> Vec<Chunk> {
+    let encode = || caller.chunks(&answer(broker, caller, request));
+    if request.topics.is_none() { blocking::call(encode) } else { encode() }
 }
 
 /// Whether some topic is not named by its name.
@@ -390,7 +397,8 @@ pub(crate) fn describe_topic_partitions(
         request.cursor.map_or((String::new(), 0), |c| (c.topic_name, c.partition_index));
     let names: BTreeSet<String> = if request.topics.is_empty() {
         let all = image.topics().names_from(&from).map(|(n, _)| n.to_string());
-        all.filter(|name| caller.sees_topic(name)).collect()
+        // Each fills a place, except perhaps the cursor's; one more is the next cursor.
+        all.filter(|name| caller.sees_topic(name)).take(room + 2).collect()
     } else {
         request.topics.into_iter().map(|t| t.name).filter(|n| *n >= from).collect()
     };

@@ -1,0 +1,142 @@
+//! Loads a shard from its log after this broker was elected its leader.
+
+use std::time::Duration;
+
+use super::{Host, Shared, Shell};
+use crate::{
+    base::{ErrorCode, PartitionId},
+    coordinator::runtime::{
+        load::{Load, LoadStep, ReplayError},
+        machine::Machine as _,
+        table::Role,
+    },
+};
+
+/// A log with more records than this is replayed on a blocking thread.
+const ASIDE_FROM: i64 = 1000;
+
+/// Waits until shards may be loaded. `false` if the broker stops first.
+async fn may_load<H: Host>(shell: &Shell<H>) -> bool {
+    let (mut serving, mut stopped) = (shell.inner.serving.subscribe(), shell.stopped());
+    tokio::select! {
+        served = async { serving.wait_for(|s| *s).await.is_ok() } => served,
+        () = async { _ = stopped.wait_for(|s| *s).await } => false,
+    }
+}
+
+/// Replays the log of a partition and makes its shard active.
+pub(super) async fn load<H: Host>(shell: Shell<H>, partition: PartitionId, shared: Shared<H>) {
+    if !may_load(&shell).await {
+        return;
+    }
+    let began = shell.inner.clock.now().mono;
+    const BACKOFF_MAX: Duration = Duration::from_secs(5);
+    let mut backoff = Duration::from_millis(100);
+    let (loaded, mut slot) = loop {
+        let Some(epoch) = loading::<H>(&shared) else { return };
+        let loaded = replay(&shell, partition, &shared).await;
+        // A repair brings no new election. Until then clients get COORDINATOR_LOAD_IN_PROGRESS.
+        if let Err(error) = &loaded
+            && !matches!(error, ReplayError::Log(ErrorCode::NotLeaderOrFollower))
+        {
+            tracing::error!(partition, "Failed to load {}, retrying: {error}", H::KEEPS);
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+            continue;
+        }
+        let slot = shared.lock();
+        // Elected again meanwhile: what failed was asked in the old epoch.
+        if loaded.is_ok() || slot.epoch == epoch {
+            break (loaded, slot);
+        }
+    };
+    if !matches!(slot.role, Role::Loading) {
+        return;
+    }
+    match loaded {
+        Ok(load) if load.next() == LoadStep::Done => {
+            let (shard, found) = load.done();
+            let took = shell.inner.clock.now().mono.since(began);
+            if let Some(cause) = found.first_damage {
+                let damaged = found.damaged;
+                tracing::error!(partition, damaged, %cause, "Skipping corrupt or unknown records");
+            }
+            let (records, passed_over) = (found.taken, found.passed_over);
+            if records > 0 {
+                tracing::info!(
+                    partition,
+                    records,
+                    passed_over,
+                    ?took,
+                    "Finished loading {}",
+                    shard.size()
+                );
+            }
+            slot.role = Role::Active(shard);
+            shell.step(partition, &shared, &mut slot, |shard, at, out| {
+                shell.host().loaded(shard, at, out);
+            });
+        }
+        // The broker stops.
+        Ok(_) => {}
+        Err(error) => {
+            tracing::error!(partition, %error, "Failed to load {}", H::KEEPS);
+            slot.role = Role::Failed;
+        }
+    }
+}
+
+async fn replay<H: Host>(
+    shell: &Shell<H>,
+    partition: PartitionId,
+    shared: &Shared<H>,
+) -> Result<Load<H::Shard>, ReplayError> {
+    let inner = &*shell.inner;
+    let epoch = shared.lock().epoch;
+    let bounds = inner.log.bounds(partition, epoch).map_err(ReplayError::Log)?;
+    let load = Load::new(inner.host.shard(), bounds);
+    let read = read(shell.clone(), partition, shared.clone(), load);
+    let mut load = if bounds.end.saturating_sub(bounds.start) <= ASIDE_FROM {
+        read.await?
+    } else {
+        // On a thread that may be busy for seconds: the runtime's own serve everybody else meanwhile.
+        // Nobody closes the semaphore; without a permit the load is only less orderly.
+        let _turn = inner.loads.acquire().await;
+        let runtime = inner.runtime.clone();
+        let done = inner.runtime.spawn_blocking(move || runtime.block_on(read)).await;
+        done.unwrap_or(Err(ReplayError::Log(ErrorCode::UnknownServerError)))?
+    };
+    let mut stopped = shell.stopped();
+    while let (LoadStep::Commit(offset), Some(epoch)) = (load.next(), loading::<H>(shared)) {
+        let passed = tokio::select! {
+            passed = inner.log.committed(partition, epoch, offset) => passed,
+            _ = stopped.changed() => break,
+        };
+        match passed {
+            Ok(_) => load.committed(),
+            Err(_) if shared.lock().epoch != epoch => {}
+            Err(error) => return Err(ReplayError::Log(error)),
+        }
+    }
+    Ok(load)
+}
+
+/// The leader epoch, while the shard is still to be loaded.
+fn loading<H: Host>(shared: &Shared<H>) -> Option<i32> {
+    let slot = shared.lock();
+    matches!(slot.role, Role::Loading).then_some(slot.epoch)
+}
+
+async fn read<H: Host>(
+    shell: Shell<H>,
+    partition: PartitionId,
+    shared: Shared<H>,
+    mut load: Load<H::Shard>,
+) -> Result<Load<H::Shard>, ReplayError> {
+    while let (LoadStep::Read(from), Some(epoch)) = (load.next(), loading::<H>(&shared)) {
+        let read = shell.inner.log.read(partition, epoch, from, shell.inner.load_buffer_bytes);
+        let chunk = read.await.map_err(ReplayError::Log)?;
+        load.chunk(&chunk, shell.at())?;
+    }
+    Ok(load)
+}
