@@ -21,6 +21,8 @@ use crate::{
 /// Pause before a registration that was refused is tried again; it doubles each time, up to the
 /// interval of heartbeats.
 const REGISTER_PAUSE: Duration = Duration::from_millis(100);
+/// After a restart, a duplicate registration is expected until the controller has ended the old session.
+const OLD_SESSION_MAX: Duration = Duration::from_secs(10);
 
 /// Where a broker is in its life (`BrokerState.java`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -298,7 +300,7 @@ impl Life {
     /// Registers until it is done; `None` if it cannot be done by `deadline`, or the node shuts
     /// down.
     async fn register(&mut self, deadline: Option<Instant>) -> Option<i64> {
-        let mut pause = REGISTER_PAUSE;
+        let (mut pause, began, mut warned) = (REGISTER_PAUSE, Instant::now(), false);
         loop {
             let left = deadline.map_or(self.settings.registration_timeout, |at| {
                 at.saturating_duration_since(Instant::now())
@@ -313,6 +315,14 @@ impl Life {
                 Ok(epoch) => {
                     tracing::info!(epoch, "Successfully registered with the controller");
                     return Some(epoch);
+                }
+                Err(why)
+                    if why.starts_with(ErrorCode::DuplicateBrokerRegistration.name())
+                        && began.elapsed() < OLD_SESSION_MAX =>
+                {
+                    if !std::mem::replace(&mut warned, true) {
+                        tracing::warn!("Retrying the registration: {why}");
+                    }
                 }
                 Err(why) if why != self.said => {
                     tracing::error!("The controller rejected the registration: {why}");
