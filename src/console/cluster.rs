@@ -23,7 +23,9 @@ use crate::{
         Request,
         api::{
             cluster::{DescribableLogDirTopic, DescribeLogDirsRequest},
-            metadata::{DescribeClusterBroker, MetadataResponseTopic},
+            metadata::{
+                DescribeClusterBroker, DescribeTopicPartitionsRequest, MetadataResponseTopic,
+            },
             offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic},
         },
     },
@@ -226,6 +228,29 @@ impl<'a> Cluster<'a> {
         Ok(topics)
     }
 
+    /// The leaders of the first `count` partitions or a few more, and whether there are others.
+    pub(super) async fn first_leaders(&self, count: usize) -> Result<(Leaders, bool), AdminError> {
+        let (mut admin, mut leaders) = (self.local()?, Leaders::new());
+        let mut request = DescribeTopicPartitionsRequest::default();
+        loop {
+            let response = admin.ask(&request, |_| ErrorCode::None).await?;
+            for topic in response.topics {
+                for p in topic.partitions {
+                    let tp = TopicPartition::new(
+                        topic.name.clone().unwrap_or_default(),
+                        p.partition_index,
+                    );
+                    leaders.insert(tp, (p.leader_id, topic.topic_id));
+                }
+            }
+            request.cursor = response.next_cursor;
+            if request.cursor.is_none() || leaders.len() >= count {
+                self.release(None, admin);
+                return Ok((leaders, request.cursor.is_some()));
+            }
+        }
+    }
+
     pub(super) async fn topic(&self, name: &str) -> Result<MetadataResponseTopic, AdminError> {
         let found = self.topics(Some(&BTreeSet::from([name]))).await?.pop();
         found.ok_or_else(|| AdminError::usage(format!("Topic {name} does not exist.")))
@@ -307,17 +332,16 @@ impl<'a> Cluster<'a> {
         offsets
     }
 
-    /// The bytes on disk by partition and broker; of `only` that topic, or of all.
+    /// The bytes on disk by partition and broker; of these `topics`.
     pub(super) async fn sizes(
         &self,
-        only: Option<&MetadataResponseTopic>,
+        topics: &[MetadataResponseTopic],
     ) -> BTreeMap<(TopicPartition, i32), i64> {
-        let topics = only.map(|topic| {
-            vec![DescribableLogDirTopic {
-                topic: topic_name(topic).to_owned(),
-                partitions: topic.partitions.iter().map(|p| p.partition_index).collect(),
-            }]
+        let named = topics.iter().map(|topic| DescribableLogDirTopic {
+            topic: topic_name(topic).to_owned(),
+            partitions: topic.partitions.iter().map(|p| p.partition_index).collect(),
         });
+        let topics = Some(named.collect::<Vec<_>>());
         let request = |id| (id, DescribeLogDirsRequest { topics: topics.clone() });
         let requests = self.unfenced().map(request).collect();
         let mut sizes = BTreeMap::new();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{
     Page, Viewer,
-    cluster::{Cluster, leaders},
+    cluster::Cluster,
     history::Sample,
     lag::{Group, add_lags, visible_groups},
 };
@@ -33,13 +33,16 @@ impl Page {
 
     async fn sample(&self) -> Result<(i64, Sample), AdminError> {
         let (cluster, mut sample) = (Cluster::open_patiently(self).await?, Sample::default());
-        let all = leaders(&cluster.topics(None).await?);
-        let first = all.iter().take(PARTITIONS_MAX).map(|(tp, at)| (tp.clone(), *at)).collect();
+        let (first, has_more) = cluster.first_leaders(PARTITIONS_MAX).await?;
         let at = now_ms();
         let ends = cluster.offsets(&first, LATEST).await;
-        for tp in all.into_keys() {
+        for tp in first.into_keys() {
             let end = ends.get(&tp).copied().filter(|end| *end >= 0);
             sample.ends.entry(tp.topic).or_default().push(end);
+        }
+        if let Some(mut last) = sample.ends.last_entry().filter(|_| has_more) {
+            // Stands for all that were left out, and makes the total a lower bound.
+            last.get_mut().push(None);
         }
         let mut groups = visible_groups(&cluster, &Viewer::unrestricted()).await?;
         add_lags(&cluster, &mut groups).await?;

@@ -86,7 +86,8 @@ impl Page {
         let leaders = leaders(topics.iter().take(LISTED_MAX));
         let starts = cluster.offsets(&leaders, EARLIEST).await;
         let ends = cluster.offsets(&leaders, LATEST).await;
-        let sizes = if viewer.sees_cluster() { Some(cluster.sizes(None).await) } else { None };
+        let listed = &topics[..topics.len().min(LISTED_MAX)];
+        let sizes = if viewer.sees_cluster() { Some(cluster.sizes(listed).await) } else { None };
         let rows = topics.iter().take(LISTED_MAX).map(|t| {
             let name = topic_name(t);
             let (offline, lacking) = cluster.count_problems(t);
@@ -153,8 +154,11 @@ impl Page {
         let leaders = leaders([&topic]);
         let starts = cluster.offsets(&leaders, EARLIEST).await;
         let ends = cluster.offsets(&leaders, LATEST).await;
-        let sizes =
-            if viewer.sees_cluster() { Some(cluster.sizes(Some(&topic)).await) } else { None };
+        let sizes = if viewer.sees_cluster() {
+            Some(cluster.sizes(std::slice::from_ref(&topic)).await)
+        } else {
+            None
+        };
         let configs = match may(Operation::DescribeConfigs) {
             true => settings(&cluster.local()?.configs(Kind::Topic, name, false).await?),
             false => needs("DescribeConfigs on the topic"),

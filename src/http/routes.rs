@@ -72,7 +72,7 @@ async fn scrape(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Response {
-    let mut detail = served.subject.settings.http.metrics_detail.clone();
+    let mut detail = metrics::default_detail(&served.subject).to_owned();
     for (name, value) in parameters(query.as_deref().unwrap_or_default()) {
         if name != "detail" {
             let name = printable(name);

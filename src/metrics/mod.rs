@@ -51,6 +51,17 @@ impl Detail {
     }
 }
 
+/// A replica has up to a dozen series, so that more would make a scrape of over 30 MB.
+const DETAILED_REPLICAS_MAX: usize = 50_000;
+
+/// The name of the detail of a scrape that asks for none.
+#[must_use]
+pub fn default_detail(subject: &Subject) -> &str {
+    let is_set = subject.settings.layers.given("vltava.http.metrics.detail").is_some();
+    let is_large = subject.replicas.get().is_some_and(|table| table.len() > DETAILED_REPLICAS_MAX);
+    if is_large && !is_set { "topic" } else { &subject.settings.http.metrics_detail }
+}
+
 /// All that is measured, as text.
 ///
 /// # Errors

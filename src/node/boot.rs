@@ -443,7 +443,8 @@ async fn start_controller(
     let quorum = Arc::new(Quorum::start(settings, dir, Arc::clone(&world.clock)).await?);
     let first = image_of(Position::START, bootstrap.iter().cloned());
     let first = Arc::new(first.map_err(|e| NodeError::Bootstrap(e.to_string()))?);
-    let core = Core::new(core_settings(config, world, dirs, controllers, bootstrap));
+    let core = Core::new(core_settings(config, world, dirs, controllers, bootstrap))
+        .with_partitions_max(config.cluster.max_partitions);
     let (driver, handle) =
         ControllerDriver::start(core, Arc::clone(&quorum), Arc::clone(&world.clock));
     let controller = Arc::new(Controller {

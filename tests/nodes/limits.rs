@@ -249,3 +249,31 @@ async fn what_clients_ask_again_and_again_is_said_once() {
     assert_eq!(node.said("appears to use HTTP").len(), 1);
     assert!(node.said("").len() < 60, "{:#?}", node.said(""));
 }
+
+#[test]
+fn the_partition_limit_rejects_topics_and_partitions_but_not_internal_topics() {
+    let node = Node::alone("vltava.cluster.max.partitions=10\n");
+    let topics = |args: &str| {
+        let mut tool = Command::new(env!("CARGO_BIN_EXE_vltava"));
+        tool.args(["topics", "--bootstrap-server", &node.address()]).args(args.split(' '));
+        let output = tool.output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.success(), text)
+    };
+    node.create("a", 8);
+    let refused = node.ask(&requests::create("b", 3, 1), 7).topics.remove(0);
+    assert_eq!(refused.error_code, ErrorCode::PolicyViolation);
+    let message = refused.error_message.unwrap();
+    let cause = "the cluster has 8, and vltava.cluster.max.partitions is 10";
+    assert!(message.contains(cause), "{message}");
+    let (done, text) = topics("--alter --topic a --partitions 11");
+    assert!(!done && text.contains(cause), "{text}");
+
+    eventually("the offsets topic is created", || {
+        node.ask(&requests::find(0, "g"), 4).coordinators[0].error_code == ErrorCode::None
+    });
+    node.create("b", 2);
+    assert!(!topics("--create --topic c").0);
+    assert!(topics("--delete --topic b").0);
+    assert!(topics("--alter --topic a --partitions 10").0);
+}

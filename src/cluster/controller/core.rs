@@ -83,6 +83,7 @@ pub struct Core {
     settings: Settings,
     rng: StdRng,
     active: Option<Active>,
+    partitions_max: usize,
 }
 
 impl Core {
@@ -90,7 +91,13 @@ impl Core {
     #[must_use]
     pub fn new(settings: Settings) -> Self {
         let rng = StdRng::from_seed(settings.seed);
-        Self { settings, rng, active: None }
+        Self { settings, rng, active: None, partitions_max: usize::MAX }
+    }
+
+    /// The same, but it creates no more than so many partitions (`vltava.cluster.max.partitions`).
+    #[must_use]
+    pub fn with_partitions_max(self, partitions_max: usize) -> Self {
+        Self { partitions_max, ..self }
     }
 
     /// This node became the active controller in `epoch`, and `image` holds all that was committed
@@ -286,6 +293,7 @@ impl Core {
         let now = Now { mono, ..now };
         Some(Turn {
             settings: &self.settings,
+            partitions_max: self.partitions_max,
             sessions: &mut active.sessions,
             reports: &mut active.reports,
             index: &active.index,

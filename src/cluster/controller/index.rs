@@ -1,5 +1,5 @@
 //! An index over the committed image, by broker: without it, fencing one broker would walk every
-//! partition. Rebuilt on activation, then kept up with what is committed.
+//! topic. Rebuilt on activation, then kept up with what is committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,8 @@ pub(super) type PartitionKey = (Uuid, PartitionId);
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct OfBroker {
-    replicas: BTreeSet<PartitionKey>,
+    /// How many replicas it has of each topic.
+    replicas: BTreeMap<Uuid, usize>,
     leads: usize,
 }
 
@@ -37,19 +38,8 @@ pub(super) fn is_imbalanced(p: &PartitionRegistration) -> bool {
 impl Index {
     pub(super) fn of(image: &Image) -> Self {
         let mut index = Self::default();
-        let mut replicas: BTreeMap<NodeId, Vec<PartitionKey>> = BTreeMap::new();
         for topic in image.topics().iter() {
-            for (p, state) in topic.iter() {
-                let key = (topic.id, p);
-                for r in &state.replicas {
-                    replicas.entry(*r).or_default().push(key);
-                }
-                index.add(key, state, false);
-            }
-        }
-        for (broker, keys) in replicas {
-            // Built in one go: much cheaper than one by one.
-            index.brokers.entry(broker).or_default().replicas = keys.into_iter().collect();
+            topic.iter().for_each(|(p, state)| index.add((topic.id, p), state, true));
         }
         index
     }
@@ -73,7 +63,7 @@ impl Index {
     fn add(&mut self, key: PartitionKey, state: &PartitionRegistration, moved: bool) {
         if moved {
             for r in &state.replicas {
-                self.brokers.entry(*r).or_default().replicas.insert(key);
+                *self.brokers.entry(*r).or_default().replicas.entry(key.0).or_default() += 1;
             }
         }
         match state.leader {
@@ -93,8 +83,10 @@ impl Index {
     fn remove(&mut self, key: PartitionKey, state: &PartitionRegistration, moved: bool) {
         if moved {
             for r in &state.replicas {
-                if let Some(b) = self.brokers.get_mut(r) {
-                    b.replicas.remove(&key);
+                let Some(b) = self.brokers.get_mut(r) else { continue };
+                match b.replicas.get_mut(&key.0) {
+                    Some(count @ 2..) => *count -= 1,
+                    _ => _ = b.replicas.remove(&key.0),
                 }
             }
         }
@@ -111,9 +103,9 @@ impl Index {
         self.brokers.get(&broker).map_or(0, |b| b.leads)
     }
 
-    /// Partitions with a replica on the broker.
-    pub(super) fn replicas_on(&self, broker: NodeId) -> impl Iterator<Item = PartitionKey> + '_ {
-        self.brokers.get(&broker).into_iter().flat_map(|b| b.replicas.iter().copied())
+    /// Topics with a replica on the broker.
+    pub(super) fn topics_on(&self, broker: NodeId) -> impl Iterator<Item = Uuid> + '_ {
+        self.brokers.get(&broker).into_iter().flat_map(|b| b.replicas.keys().copied())
     }
 
     /// Partitions without a leader.

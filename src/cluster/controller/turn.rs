@@ -21,6 +21,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Turn<'a> {
     pub(super) settings: &'a Settings,
+    pub(super) partitions_max: usize,
     pub(super) sessions: &'a mut Sessions,
     pub(super) reports: &'a mut Reports,
     /// Over the committed image: what the draft changed is not in it.

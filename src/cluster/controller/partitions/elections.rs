@@ -90,17 +90,13 @@ impl Turn<'_> {
         broker: NodeId,
         is: impl Fn(&PartitionRegistration) -> bool,
     ) -> Vec<PartitionKey> {
-        let drafted = self.draft.delta().changed_partitions().filter_map(|d| {
-            d.new.filter(|p| p.has_replica(broker)).map(|_| (d.topic_id, d.partition))
-        });
-        let drafted: BTreeSet<PartitionKey> = drafted.collect();
-        let committed = self.index.replicas_on(broker).filter(|key| !drafted.contains(key));
+        let drafted = self.draft.delta().changed_topics();
+        let topics: BTreeSet<Uuid> = self.index.topics_on(broker).chain(drafted).collect();
         let (mut leads, mut rest) = (Vec::new(), Vec::new());
-        for key in committed.chain(drafted.iter().copied()) {
-            match self.image().topics().partition(key.0, key.1) {
-                Some(p) if is(p) && p.leader == Some(broker) => leads.push(key),
-                Some(p) if is(p) => rest.push(key),
-                _ => {}
+        for topic in topics.into_iter().filter_map(|id| self.image().topics().by_id(id)) {
+            for (number, p) in topic.iter().filter(|(_, p)| p.has_replica(broker) && is(p)) {
+                let keys = if p.leader == Some(broker) { &mut leads } else { &mut rest };
+                keys.push((topic.id, number));
             }
         }
         leads.append(&mut rest);

@@ -68,6 +68,7 @@ impl Turn<'_> {
             let text = "Excessively large number of partitions per request.";
             return Err(Refusal::new(ErrorCode::PolicyViolation, text));
         }
+        self.check_partition_limit(&t.name, more)?;
         let placed = if t.has_assignments {
             if t.assignments.len() != more {
                 let text = format!(

@@ -26,6 +26,9 @@ use crate::{
     pb::controller as pb,
 };
 
+const INTERNAL_TOPICS: [&str; 3] =
+    ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+
 /// Replicas and in-sync replicas of one new partition.
 pub(super) type Placed = (Vec<NodeId>, Vec<NodeId>);
 
@@ -110,6 +113,7 @@ impl Turn<'_> {
             .validate(&resource, &configs, &Properties::new())
             .map_err(|text| Refusal::new(ErrorCode::InvalidConfig, text))?;
         let placed = if t.assignments.is_empty() { self.placed(t) } else { self.assigned(t) }?;
+        self.check_partition_limit(&t.name, placed.len())?;
         let origin = mirrored::origin(&configs)?;
         let mut id = match &origin {
             Some(origin) => self.copied_id(origin)?,
@@ -150,6 +154,22 @@ impl Turn<'_> {
             result.configs = self.shown_configs(&configs);
         }
         Ok(result)
+    }
+
+    /// The coordinators' topics are exempt: groups must still work in a full cluster.
+    fn check_partition_limit(&self, name: &str, more: usize) -> Result<(), Refusal> {
+        let (topics, max) = (self.image().topics(), self.partitions_max);
+        let internal = INTERNAL_TOPICS.iter().filter_map(|name| topics.by_name(name));
+        let count = topics.partition_count() - internal.map(|t| t.partitions.len()).sum::<usize>();
+        if count.saturating_add(more) <= max || INTERNAL_TOPICS.contains(&name) {
+            return Ok(());
+        }
+        let text = format!(
+            "Cannot add {more} partition(s) for topic '{name}': the cluster has {count}, and \
+             vltava.cluster.max.partitions is {max}. Delete topics, or raise that limit on the \
+             controllers if all nodes have the memory for it."
+        );
+        Err(Refusal::new(ErrorCode::PolicyViolation, text))
     }
 
     fn check_name(&self, name: &str, taken: &BTreeSet<String>) -> Result<(), Refusal> {

@@ -1,7 +1,7 @@
 //! Keeps `image.redb` behind the image, off every hot path: every so often the rows that changed
 //! are brought up to date in one step. Uses `metadata`.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, pin::pin, sync::Arc, time::Duration};
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::time::Instant;
@@ -22,8 +22,10 @@ use crate::{
 
 /// The store is this much behind at most, unless the disk is slower.
 const EVERY: Duration = Duration::from_secs(30);
-/// Or so many rows.
+/// With so many rows behind, it catches up as soon as the metadata has been [`QUIET`].
 const ROWS_MAX: usize = 64 * 1024;
+/// An update of the store reads all of it twice, which would slow down a failover.
+const QUIET: Duration = Duration::from_secs(2);
 
 /// What a node has besides the store.
 pub(crate) enum Beside {
@@ -83,14 +85,13 @@ impl ImageKeeper {
             tokio::select! {
                 update = self.subscription.updates.recv() => match update {
                     Some(update) => {
-                        image = self.note(update, &mut parts);
-                        if parts.len() < ROWS_MAX {
-                            continue;
-                        }
+                        image = note(update, self.store.is_some(), &mut parts);
+                        continue;
                     }
                     None => ended = true,
                 },
                 () = tokio::time::sleep_until(due) => {}
+                () = tokio::time::sleep(QUIET), if parts.len() >= ROWS_MAX => {}
             }
             due = Instant::now() + EVERY;
             let many = partitions(&image) >= self.beside.partitions_min();
@@ -98,27 +99,40 @@ impl ImageKeeper {
             if image.position == kept || !wanted {
                 continue;
             }
-            if let Err(e) = self.save(Arc::clone(&image), std::mem::take(&mut parts)).await {
-                // The next start has checkpoint and log.
-                tracing::warn!("Failed to store the metadata image, and no longer trying: {e}");
-                return;
-            }
             kept = image.position;
+            let (saved, changed) = (Arc::clone(&image), std::mem::take(&mut parts));
+            let saving = Self::save(&self.beside, &self.place, self.store.take(), saved, changed);
+            let mut saving = pin!(saving);
+            // Updates that wait in the queue would each keep an old image in memory.
+            let stored = loop {
+                tokio::select! {
+                    stored = &mut saving => break stored,
+                    Some(update) = self.subscription.updates.recv() => {
+                        image = note(update, true, &mut parts);
+                    }
+                }
+            };
+            match stored {
+                Ok(store) => self.store = Some(store),
+                Err(e) => {
+                    // The next start has checkpoint and log.
+                    tracing::warn!("Failed to store the metadata image, and no longer trying: {e}");
+                    return;
+                }
+            }
         }
     }
 
-    fn note(&self, update: Update, parts: &mut BTreeSet<Part>) -> Arc<Image> {
-        if self.store.is_some() {
-            Part::touched(&update.delta, parts);
-        }
-        update.image
-    }
-
-    async fn save(&mut self, image: Arc<Image>, parts: BTreeSet<Part>) -> Result<(), StoreError> {
+    async fn save(
+        beside: &Beside,
+        place: &StorePlace,
+        store: Option<Arc<ImageStore>>,
+        image: Arc<Image>,
+        parts: BTreeSet<Part>,
+    ) -> Result<Arc<ImageStore>, StoreError> {
         let last_log_id = types::log_id_at(image.position);
-        let header = Header { last_log_id, voters: self.beside.voters() };
-        self.beside.flush().await.map_err(redb::Error::Io)?;
-        let (store, place) = (self.store.take(), self.place.clone());
+        let (header, place) = (Header { last_log_id, voters: beside.voters() }, place.clone());
+        beside.flush().await.map_err(redb::Error::Io)?;
         let saving = tokio::task::spawn_blocking(move || {
             let saved = match store {
                 Some(store) => store.update(&header, &image, &parts).map(|()| store),
@@ -129,8 +143,14 @@ impl ImageKeeper {
             }
             saved
         });
-        let saved = saving.await.map_err(|e| redb::Error::Io(std::io::Error::other(e)))?;
-        self.store = Some(saved?);
-        Ok(())
+        saving.await.map_err(|e| redb::Error::Io(std::io::Error::other(e)))?
     }
+}
+
+/// Without a store all rows will be written, whatever changed.
+fn note(update: Update, has_store: bool, parts: &mut BTreeSet<Part>) -> Arc<Image> {
+    if has_store {
+        Part::touched(&update.delta, parts);
+    }
+    update.image
 }

@@ -32,6 +32,9 @@ keys! {
     /// partitions would fall below `min.insync.replicas`; a second signal ends the wait.
     "vltava.controlled.shutdown.wait.ms": long(15_000).min(0).broker()
         => controlled_shutdown_wait_ms: i64;
+    /// The most partitions that the cluster may have, not counting internal topics. The active
+    /// controller rejects topics and partitions beyond it with POLICY_VIOLATION.
+    "vltava.cluster.max.partitions": int(2_000_000).min(1).controller() => max_partitions: usize;
     /// Whether a metadata request for an unknown topic may create it.
     "auto.create.topics.enable": boolean(true).broker() => auto_create_topics: bool;
     /// Whether topics may be deleted.

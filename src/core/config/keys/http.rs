@@ -45,7 +45,8 @@ keys! {
     /// DNS rebinding. Metrics and health checks are served under any name.
     "vltava.http.allowed.hosts": list("") => allowed_hosts: Vec<String>;
     /// Metrics granularity: per `node`, also per `topic` and group, or also per `partition`. A
-    /// scrape can override it: `/metrics?detail=topic`.
+    /// scrape can override it: `/metrics?detail=topic`. If it is not set, a broker with more than
+    /// 50,000 replicas uses `topic`.
     "vltava.http.metrics.detail": string("partition").one_of(&["node", "topic", "partition"])
         => metrics_detail: String;
 }
