@@ -142,12 +142,12 @@ class Vltava:
     config/kraft/server.properties. The ports stay the same over restarts."""
     name = "vltava"
 
-    def __init__(self, folder, log_dir=None, **changes):
+    def __init__(self, folder, log_dir=None, program=None, **changes):
         self.folder, self.process = Path(folder), None
         self.log_dir = Path(log_dir or self.folder / "data")
         self.port, self.controller_port = free_ports(2)
         self.bootstrap = f"127.0.0.1:{self.port}"
-        self.program = binary()
+        self.program = program or binary()
         self.config = self.folder / "server.properties"
         self.changes = {k.replace("_", "."): v for k, v in changes.items()}
         self.starts = 0

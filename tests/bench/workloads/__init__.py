@@ -1,0 +1,1 @@
+"""Fixed-rate workloads of the Java client, for `scripts/bench-vs-kafka`."""

@@ -1,0 +1,69 @@
+"""The results as Markdown tables and as a plot."""
+import statistics
+import sys
+from dataclasses import astuple
+from pathlib import Path
+
+from harness import packages
+from harness.node import CACHE
+
+from .brokers import KAFKA
+from .generator import Window
+from .rows import Row
+
+OURS = "vltava"
+MATPLOTLIB = "matplotlib==3.10.7"
+Results = dict[str, Window]
+"""By the name of the broker."""
+
+
+def median(windows: list[Window]) -> Window:
+    return Window(*map(statistics.median, zip(*map(astuple, windows), strict=True)))
+
+
+def is_sustained(window: Window, rate: int) -> bool:
+    return window.rate >= 0.97 * rate and window.p99 < 1000
+
+
+def _line(*cells: str) -> str:
+    return f"| {' | '.join(cells)} |"
+
+
+def table(results: list[tuple[Row, Results]]) -> str:
+    names = list(results[0][1])
+    head = ["workload", *(f"CPU {name}" for name in names), "Kafka / Vltava", "goal",
+            *(f"p50, p99 {name}" for name in names)]
+    lines = [_line(*head), _line(*["---"] * len(head))]
+    for row, by in results:
+        cpu = [f"{by[n].cpu:.1f}" + ("" if is_sustained(by[n], row.rate) else ", saturated") for n in names]
+        ratio = f"{by[KAFKA].cpu / by[OURS].cpu:.1f}" if {KAFKA, OURS} <= set(by) else ""
+        lines.append(_line(row.title, *cpu, ratio, f"{row.goal:g}" if row.goal else "",
+                           *(f"{by[n].p50:.1f}, {by[n].p99:.1f}" for n in names)))
+    return "\n".join([*lines, "", "CPU: percent of a core. Latency: milliseconds, end to end."])
+
+
+def plot(results: list[tuple[Row, Results]], path: Path) -> None:
+    """Latency and CPU against the rate. A cross marks a rate that was not sustained."""
+    folder = CACHE / MATPLOTLIB.replace("==", "-")
+    if not (folder / "matplotlib").exists():
+        packages.fetch("pip", sys.executable, "-m", "pip", "install", "-q", "--target", folder, MATPLOTLIB)
+    sys.path.insert(0, str(folder))
+    from matplotlib.figure import Figure
+
+    figure = Figure(figsize=(11, 3.6), layout="constrained")
+    rates = [row.rate for row, _ in results]
+    panels = {"p50": "p50 latency, ms", "p99": "p99 latency, ms", "cpu": "broker CPU, % of a core"}
+    for axes, (field, label) in zip(figure.subplots(1, len(panels)), panels.items(), strict=True):
+        for name in results[0][1]:
+            values = [getattr(by[name], field) for _, by in results]
+            axes.plot(rates, values, marker="o", markersize=4, label=name)
+            for (row, by), value in zip(results, values, strict=True):
+                if not is_sustained(by[name], row.rate):
+                    axes.plot(row.rate, value, "kx", markersize=10)
+        axes.set(xscale="log", xlabel="thousand records a second", title=label)
+        axes.set_xticks(rates, [f"{rate / 1000:g}" for rate in rates])
+        axes.set_ylim(bottom=0)
+        axes.minorticks_off()
+        axes.grid(alpha=0.3)
+        axes.legend()
+    figure.savefig(path, dpi=100)
