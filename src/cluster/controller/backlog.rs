@@ -69,6 +69,10 @@ impl Turn<'_> {
         keys.reverse();
         let mut work = Work { task, keys };
         self.slice(&mut work);
+        // Later slices go by the image: the broker may be fenced again or stopping by then.
+        if let Task::Affect(effect) = &mut work.task {
+            effect.add = None;
+        }
         if !work.keys.is_empty() {
             self.backlog.works.push(work);
         }

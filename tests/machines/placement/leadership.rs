@@ -282,6 +282,27 @@ fn the_next_controller_goes_on_where_the_last_one_stopped() {
 }
 
 #[test]
+fn a_broker_that_is_fenced_between_the_slices_of_its_return_gets_no_more_partitions() {
+    for elr in [false, true] {
+        let mut w = World::with(elr, &[1]);
+        w.create("t", &vec![&[1][..]; 5000]);
+        let settled = |w: &mut World| {
+            while w.deadline_ms() == Some(0) {
+                w.tick();
+            }
+            (0..5000).filter(|p| w.partition("t", *p).leader.is_some()).count()
+        };
+        w.kill(1);
+        assert_eq!(settled(&mut w), 0);
+        assert!(!w.beat(1).is_fenced);
+        w.kill(1);
+        assert_eq!(settled(&mut w), 0, "a fenced broker leads nothing");
+        assert!(!w.beat(1).is_fenced);
+        assert_eq!(settled(&mut w), 5000);
+    }
+}
+
+#[test]
 fn an_unclean_return_waits_until_every_partition_knows() {
     let mut w = large(true, &[("min.insync.replicas", "3")]);
     w.kill(1);
