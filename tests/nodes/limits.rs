@@ -269,6 +269,12 @@ fn the_partition_limit_rejects_topics_and_partitions_but_not_internal_topics() {
     let (done, text) = topics("--alter --topic a --partitions 11");
     assert!(!done && text.contains(cause), "{text}");
 
+    let mut both = requests::create("b", 2, 1);
+    both.topics.extend(requests::create("c", 2, 1).topics);
+    both.validate_only = true;
+    let codes: Vec<_> = node.ask(&both, 7).topics.iter().map(|t| t.error_code).collect();
+    assert_eq!(codes, [ErrorCode::None, ErrorCode::PolicyViolation]);
+
     eventually("the offsets topic is created", || {
         node.ask(&requests::find(0, "g"), 4).coordinators[0].error_code == ErrorCode::None
     });

@@ -36,13 +36,13 @@ impl Turn<'_> {
         for t in &c.topics {
             *counts.entry(&t.name).or_default() += 1;
         }
-        let (mut seen, mut added) = (BTreeSet::new(), 0);
+        let (mut seen, mut added, mut validated) = (BTreeSet::new(), 0, 0);
         let mut topics = Vec::with_capacity(c.topics.len());
         for t in c.topics.iter().filter(|t| seen.insert(t.name.as_str())) {
             let result = if counts.get(t.name.as_str()).is_some_and(|n| *n > 1) {
                 Err(Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
             } else {
-                self.grow(t, c.validate_only, &mut added)
+                self.grow(t, c.validate_only, &mut added, &mut validated)
             };
             let (error, error_message) = error_fields(&result);
             topics.push(pb::TopicResult { name: t.name.clone(), error, error_message });
@@ -56,6 +56,7 @@ impl Turn<'_> {
         t: &pb::CreatePartitionsTopic,
         validate_only: bool,
         added: &mut usize,
+        validated: &mut usize,
     ) -> Result<(), Refusal> {
         let Some(topic) = self.image().topics().by_name(&t.name) else {
             return Err(Refusal::bare(ErrorCode::UnknownTopicOrPartition));
@@ -68,7 +69,7 @@ impl Turn<'_> {
             let text = "Excessively large number of partitions per request.";
             return Err(Refusal::new(ErrorCode::PolicyViolation, text));
         }
-        self.check_partition_limit(&t.name, more)?;
+        self.check_partition_limit(&t.name, more, *validated)?;
         let placed = if t.has_assignments {
             if t.assignments.len() != more {
                 let text = format!(
@@ -89,6 +90,8 @@ impl Turn<'_> {
             let origin = mirrored::origin(&self.image().configs().topic(&t.name))?;
             let records = self.partition_records(id, old, &placed, origin.as_ref());
             self.draft.push_group(records)?;
+        } else {
+            *validated += more;
         }
         Ok(())
     }

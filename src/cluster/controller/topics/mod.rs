@@ -80,7 +80,7 @@ impl Turn<'_> {
             *counts.entry(&t.name).or_default() += 1;
         }
         let describable: BTreeSet<&str> = c.describable.iter().map(String::as_str).collect();
-        let (mut seen, mut taken) = (BTreeSet::new(), BTreeSet::new());
+        let (mut seen, mut taken, mut validated) = (BTreeSet::new(), BTreeSet::new(), 0);
         let mut topics = Vec::with_capacity(c.topics.len());
         for t in c.topics.iter().filter(|t| seen.insert(t.name.as_str())) {
             let result = if too_many {
@@ -90,7 +90,7 @@ impl Turn<'_> {
                 Err(Refusal::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
             } else {
                 let may_show = describable.contains(t.name.as_str());
-                self.create_topic(t, c.validate_only, may_show, &mut taken)
+                self.create_topic(t, c.validate_only, may_show, &mut taken, &mut validated)
             };
             topics.push(result.unwrap_or_else(|e| failed(&t.name, e)));
         }
@@ -103,6 +103,7 @@ impl Turn<'_> {
         validate_only: bool,
         may_show: bool,
         taken: &mut BTreeSet<String>,
+        validated: &mut usize,
     ) -> Result<pb::CreatableTopicResult, Refusal> {
         self.check_name(&t.name, taken)?;
         let resource = ConfigResource::topic(t.name.as_str());
@@ -113,7 +114,7 @@ impl Turn<'_> {
             .validate(&resource, &configs, &Properties::new())
             .map_err(|text| Refusal::new(ErrorCode::InvalidConfig, text))?;
         let placed = if t.assignments.is_empty() { self.placed(t) } else { self.assigned(t) }?;
-        self.check_partition_limit(&t.name, placed.len())?;
+        self.check_partition_limit(&t.name, placed.len(), *validated)?;
         let origin = mirrored::origin(&configs)?;
         let mut id = match &origin {
             Some(origin) => self.copied_id(origin)?,
@@ -137,6 +138,8 @@ impl Turn<'_> {
             records.extend(self.partition_records(id, 0, &placed, origin.as_ref()));
             records.extend(origin.and_then(|origin| self.raised_producer_ids(&origin)));
             self.draft.push_group(records)?;
+        } else {
+            *validated += placed.len();
         }
         taken.insert(names::unified(&t.name));
         let mut result = pb::CreatableTopicResult {
@@ -156,11 +159,18 @@ impl Turn<'_> {
         Ok(result)
     }
 
-    /// The coordinators' topics are exempt: groups must still work in a full cluster.
-    fn check_partition_limit(&self, name: &str, more: usize) -> Result<(), Refusal> {
+    /// The coordinators' topics are exempt: groups must still work in a full cluster. `validated`
+    /// partitions of the same validate-only request count as if they existed.
+    fn check_partition_limit(
+        &self,
+        name: &str,
+        more: usize,
+        validated: usize,
+    ) -> Result<(), Refusal> {
         let (topics, max) = (self.image().topics(), self.partitions_max);
         let internal = INTERNAL_TOPICS.iter().filter_map(|name| topics.by_name(name));
-        let count = topics.partition_count() - internal.map(|t| t.partitions.len()).sum::<usize>();
+        let count = topics.partition_count() + validated
+            - internal.map(|t| t.partitions.len()).sum::<usize>();
         if count.saturating_add(more) <= max || INTERNAL_TOPICS.contains(&name) {
             return Ok(());
         }
