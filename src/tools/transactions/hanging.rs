@@ -10,7 +10,7 @@ use super::{
         Admin, AdminError,
         partitions::{TopicPartition, address},
     },
-    producers_of, state_of, table,
+    producers_of_each, state_of, table,
 };
 use crate::{
     base::{ErrorCode, ports::Clock as _},
@@ -19,6 +19,8 @@ use crate::{
 };
 
 const MINUTE_MS: i64 = 60_000;
+/// As in Kafka's tool.
+const PARTITIONS_PER_REQUEST: usize = 500;
 
 /// Where to look.
 #[derive(Debug, Args)]
@@ -62,12 +64,14 @@ pub(super) async fn find(
     let now = OsClock::new().now().wall_ms;
     let limit = now - scope.max_transaction_timeout.saturating_mul(MINUTE_MS);
     let mut open: Vec<Open> = Vec::new();
-    for tp in partitions(admin, scope).await? {
-        let producers = producers_of(admin, &tp, scope.broker_id).await?;
-        let late = producers
-            .into_iter()
-            .filter(|p| p.current_txn_start_offset >= 0 && p.last_timestamp < limit);
-        open.extend(late.map(|p| (tp.clone(), p)));
+    for chunk in partitions(admin, scope).await?.chunks(PARTITIONS_PER_REQUEST) {
+        let chunk = chunk.iter().cloned().collect();
+        for (tp, producers) in producers_of_each(admin, &chunk, scope.broker_id).await? {
+            let late = producers
+                .into_iter()
+                .filter(|p| p.current_txn_start_offset >= 0 && p.last_timestamp < limit);
+            open.extend(late.map(|p| (tp.clone(), p)));
+        }
     }
     let hanging = without_coordinator(admin, open).await?;
     let heads = [

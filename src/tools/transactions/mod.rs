@@ -4,14 +4,17 @@
 
 mod hanging;
 
-use std::{collections::BTreeSet, process::ExitCode};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    process::ExitCode,
+};
 
 use clap::{Args, Parser, Subcommand};
 
 use super::{
     admin::{
         self, Admin, AdminError, KeyType,
-        partitions::{TopicPartition, address},
+        partitions::{TopicPartition, address, by_topic},
     },
     args,
     table::{Cell, json, object, pretty},
@@ -22,7 +25,10 @@ use crate::{
     os::OsClock,
     wire::api::{
         cluster::InitProducerIdRequest,
-        offsets::{DescribeProducersRequest, DescribeProducersTopic, ProducerState},
+        offsets::{
+            DescribeProducersRequest, DescribeProducersResponse, DescribeProducersTopic,
+            ProducerState,
+        },
         txn::{
             DescribeTransactionsRequest, DescribedTransactionState, ListTransactionsRequest,
             WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
@@ -266,31 +272,44 @@ async fn producers_of(
     tp: &TopicPartition,
     broker: Option<i32>,
 ) -> Result<Vec<ProducerState>, AdminError> {
-    let request = || DescribeProducersRequest {
-        topics: vec![DescribeProducersTopic {
-            name: tp.topic.clone(),
-            partition_indexes: vec![tp.partition],
-        }],
+    let found = producers_of_each(admin, &BTreeSet::from([tp.clone()]), broker).await?;
+    Ok(found.into_values().next().unwrap_or_default())
+}
+
+/// The same for several partitions, with one request for each broker.
+async fn producers_of_each(
+    admin: &mut Admin,
+    partitions: &BTreeSet<TopicPartition>,
+    broker: Option<i32>,
+) -> Result<BTreeMap<TopicPartition, Vec<ProducerState>>, AdminError> {
+    let request = |partitions: &BTreeSet<TopicPartition>| {
+        let topics = by_topic(partitions.iter().map(|tp| (tp, ()))).into_iter();
+        let topics = topics.map(|(name, partitions)| DescribeProducersTopic {
+            name: name.to_owned(),
+            partition_indexes: partitions.into_iter().map(|(index, ())| index).collect(),
+        });
+        DescribeProducersRequest { topics: topics.collect() }
+    };
+    let each = |response: DescribeProducersResponse| {
+        response.topics.into_iter().flat_map(|topic| {
+            let named = move |index| TopicPartition::new(topic.name.as_str(), index);
+            topic.partitions.into_iter().map(move |p| (named(p.partition_index), p))
+        })
     };
     let Some(id) = broker else {
-        let one = BTreeSet::from([tp.clone()]);
-        let answers = admin.ask_leaders(
-            &one,
-            |_| request(),
-            |answer| {
-                let all = answer.topics.into_iter().flat_map(|t| t.partitions);
-                all.map(|p| (tp.clone(), p.error_code, p.active_producers)).collect()
-            },
-        );
-        return answers.await?.into_values().next().unwrap_or_else(|| Ok(Vec::new()));
+        let answers = admin.ask_leaders(partitions, request, |response| {
+            each(response).map(|(tp, p)| (tp, p.error_code, p.active_producers)).collect()
+        });
+        return answers.await?.into_iter().map(|(tp, found)| Ok((tp, found?))).collect();
     };
     let brokers = admin.describe_cluster(false).await?.brokers;
     let found = brokers.iter().find(|b| b.broker_id == id);
     let found = found.ok_or_else(|| AdminError::usage(format!("broker {id} does not exist")))?;
-    let answer = admin.ask_node(&address(found)?, &request()).await?;
-    let partition = answer.topics.into_iter().flat_map(|t| t.partitions).next().unwrap_or_default();
-    AdminError::check(partition.error_code, partition.error_message)?;
-    Ok(partition.active_producers)
+    each(admin.ask_node(&address(found)?, &request(partitions)).await?)
+        .map(|(tp, p)| {
+            AdminError::check(p.error_code, p.error_message).map(|()| (tp, p.active_producers))
+        })
+        .collect()
 }
 
 async fn abort(admin: &mut Admin, a: &Abort) -> Result<(), AdminError> {
