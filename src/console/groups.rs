@@ -131,8 +131,7 @@ impl Page {
         if reasons.is_empty() {
             return html! {
                 p.quiet {
-                    "Only the group coordinator has this data: see the web console or the metrics \
-                     of broker "
+                    "None on this node. They are counted by the group coordinator, broker "
                     (coordinator) "."
                 }
             };
