@@ -137,4 +137,4 @@ def measure(args: argparse.Namespace, parts: set[str], root: Path) -> str:
                     sections.append(bench.long(running))
     finally:
         generator.stop()
-    return "\n\n".join([report.table(results)] * bool(results) + sections)
+    return "\n\n".join([report.table(results), *sections] if results else sections)
