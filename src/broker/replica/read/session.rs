@@ -275,7 +275,7 @@ impl FetchSessions {
 
     pub(super) fn close(&mut self, id: i32) {
         if let Some(closed) = self.sessions.remove(&id) {
-            // A reader that begins anew does not wait for the answer to what it asked before.
+            // A client that restarts its session does not wait for its last response.
             closed.wake_up.begin_request();
         }
     }
