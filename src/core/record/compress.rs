@@ -280,6 +280,18 @@ mod tests {
     }
 
     #[test]
+    fn a_reused_gzip_decoder_reads_all_members_and_forgets_a_failed_batch() {
+        let mut scratch = Scratch::default();
+        let member = |data: &[u8]| packed(Compression::Gzip(6), data);
+        let members = [member(b"one"), member(b""), member(b"two")].concat();
+        let with_garbage = [&members[..], b"garbage after the last member"].concat();
+        for broken in [&members[..members.len() - 9], &with_garbage, &[]] {
+            assert!(inflate(Codec::Gzip, broken, 100, &mut scratch).is_err());
+            assert_eq!(*inflate(Codec::Gzip, &members, 100, &mut scratch).unwrap(), *b"onetwo");
+        }
+    }
+
+    #[test]
     fn levels_count() {
         let text: Vec<u8> = (0..20_000_u64)
             .flat_map(|n| {

@@ -1,9 +1,9 @@
 //! Inflating piece by piece: a bounded source of bytes for walking records without keeping them.
 //! Owns the reused buffers. Uses the codecs' crates.
 
-use std::io::Read as _;
+use std::io::{BufRead as _, Cursor, Read as _};
 
-use flate2::bufread::MultiGzDecoder;
+use flate2::bufread::GzDecoder;
 use zstd::{
     stream::raw::{DParameter, Decoder, InBuffer, Operation as _, OutBuffer},
     zstd_safe,
@@ -30,6 +30,7 @@ const SNAPPY_EXPANSION_MAX: usize = 22;
 pub struct Scratch {
     out: Vec<u8>,
     zstd: Option<Decoder<'static>>,
+    gzip: Option<Box<GzipStream>>,
 }
 
 impl std::fmt::Debug for Scratch {
@@ -39,7 +40,7 @@ impl std::fmt::Debug for Scratch {
 }
 
 impl Scratch {
-    /// Bytes of buffer held between batches, without the zstd context.
+    /// Bytes of buffer held between batches, without the codecs' contexts.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         self.out.capacity()
@@ -48,7 +49,7 @@ impl Scratch {
 
 enum Source<'a> {
     Stored(&'a [u8]),
-    Gzip(Box<MultiGzDecoder<&'a [u8]>>),
+    Gzip(Box<GzipStream>),
     SnappyRaw(&'a [u8]),
     SnappyFramed(&'a [u8]),
     Lz4(lz4::Frame<'a>),
@@ -57,6 +58,10 @@ enum Source<'a> {
     ZstdWhole(&'a [u8]),
     Ended,
 }
+
+/// Owns a copy of its input, so that the decoder can outlive the batch: copying a small batch is
+/// cheaper than setting up a decoder.
+struct GzipStream(GzDecoder<Cursor<Vec<u8>>>);
 
 struct ZstdStream<'a> {
     rest: &'a [u8],
@@ -90,7 +95,7 @@ impl<'a, 's> Inflater<'a, 's> {
     ) -> Result<Self, InflateError> {
         let source = match codec {
             Codec::None => Source::Stored(bytes),
-            Codec::Gzip => Source::Gzip(Box::new(MultiGzDecoder::new(bytes))),
+            Codec::Gzip => Source::Gzip(GzipStream::open(bytes, scratch.gzip.take())),
             Codec::Snappy
                 if bytes.starts_with(SNAPPY_HEADER.first_chunk::<8>().unwrap_or(&[0; 8])) =>
             {
@@ -160,8 +165,8 @@ impl<'a, 's> Inflater<'a, 's> {
                 *rest = later;
                 Ok(now.len())
             }
-            Source::Gzip(reader) => reader
-                .read(window(out, step))
+            Source::Gzip(stream) => stream
+                .step(window(out, step))
                 .map_err(|_| corrupt(Codec::Gzip, "decompression failed")),
             Source::SnappyRaw(bytes) => {
                 let n = snappy_block(bytes, out, self.room)?;
@@ -185,10 +190,12 @@ impl Drop for Inflater<'_, '_> {
         if self.scratch.out.capacity() > KEPT_BYTES_MAX {
             self.scratch.out = Vec::new();
         }
-        if let Source::Zstd(stream) = std::mem::replace(&mut self.source, Source::Ended)
-            && stream.keep
-        {
-            self.scratch.zstd = Some(stream.decoder);
+        match std::mem::replace(&mut self.source, Source::Ended) {
+            Source::Zstd(stream) if stream.keep => self.scratch.zstd = Some(stream.decoder),
+            Source::Gzip(stream) if stream.0.get_ref().get_ref().capacity() <= STEP_BYTES => {
+                self.scratch.gzip = Some(stream);
+            }
+            _ => {}
         }
     }
 }
@@ -235,6 +242,29 @@ fn snappy_chunk(rest: &mut &[u8], out: &mut Vec<u8>, room: usize) -> Result<usiz
         }
     }
     Ok(0)
+}
+
+impl GzipStream {
+    fn open(bytes: &[u8], used: Option<Box<Self>>) -> Box<Self> {
+        let mut stream = used.unwrap_or_else(|| Box::new(Self(GzDecoder::new(Cursor::default()))));
+        let mut input = std::mem::take(stream.0.get_mut()).into_inner();
+        input.clear();
+        input.extend_from_slice(bytes);
+        stream.0.reset(Cursor::new(input));
+        stream
+    }
+
+    fn step(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
+        loop {
+            let n = self.0.read(out)?;
+            if n > 0 || self.0.get_mut().fill_buf()?.is_empty() {
+                return Ok(n);
+            }
+            // Another member follows (RFC 1952, 2.2).
+            let input = std::mem::take(self.0.get_mut());
+            self.0.reset(input);
+        }
+    }
 }
 
 impl ZstdStream<'_> {

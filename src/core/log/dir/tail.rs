@@ -116,7 +116,7 @@ impl Tail {
 
     /// Fills `buf` with the bytes from `pos` on; `None` unless all of them are kept.
     pub(super) fn read(&self, cache: &TailCache, mut buf: &mut [u8], pos: u64) -> Option<()> {
-        let first = self.pieces.partition_point(|piece| piece.pos <= pos).checked_sub(1)?;
+        let first = self.pieces.iter().rposition(|piece| piece.pos <= pos)?;
         let mut skip = usize::try_from(pos - self.pieces[first].pos).ok()?;
         let ring = cache.rings[self.ring?].0.lock();
         for piece in self.pieces.range(first..) {

@@ -66,7 +66,8 @@ impl Recent {
         if self.places.front()?.base > offset {
             return None;
         }
-        let at = self.places.partition_point(|p| p.last() < offset);
+        // From the end, where readers are: a binary search would miss the cache several times.
+        let at = self.places.iter().rposition(|p| p.last() < offset).map_or(0, |before| before + 1);
         let place = self.places.get(at)?;
         let end = self.places.get(at + 1).map_or(size, |p| u64::from(p.pos));
         Some((place.base, u64::from(place.pos), end))
@@ -75,7 +76,7 @@ impl Recent {
     /// The largest batch boundary at or below position `limit`, with the offset of the batch that
     /// begins there.
     pub(super) fn boundary(&self, limit: u64) -> Option<(u64, Offset)> {
-        let at = self.places.partition_point(|p| u64::from(p.pos) <= limit).checked_sub(1)?;
+        let at = self.places.iter().rposition(|p| u64::from(p.pos) <= limit)?;
         let place = self.places.get(at)?;
         Some((u64::from(place.pos), place.base))
     }
