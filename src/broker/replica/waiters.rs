@@ -1,71 +1,76 @@
 //! Who waits for an offset: producers for the high watermark or for the disk. Plain data; the table
 //! holds its lock and completes what these return. Fetches wait by `wake_up`.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 
 use crate::base::Offset;
 
 /// So few waiters are not worth a look for those that are gone.
 const SWEEP_MIN: usize = 32;
 
-/// Waiters ordered by the offset they wait for.
+/// Waiters ordered by the offset they wait for. One word until somebody waits: a broker may have a
+/// million partitions that are never written.
 #[derive(Debug)]
-pub struct Waiters<T> {
-    next: u64,
+pub struct Waiters<T>(Option<Box<Queue<T>>>);
+
+#[derive(Debug)]
+struct Queue<T> {
     /// With so many it is worth looking for those that are gone.
     sweep_at: usize,
-    parked: BTreeMap<(Offset, u64), T>,
+    parked: VecDeque<(Offset, T)>,
 }
 
 impl<T> Default for Waiters<T> {
     fn default() -> Self {
-        Self { next: 0, sweep_at: SWEEP_MIN, parked: BTreeMap::new() }
+        Self(None)
     }
 }
 
 impl<T> Waiters<T> {
     /// Parks `waiter` until [`Waiters::reached`] is told of `offset` or one beyond.
     pub fn park(&mut self, offset: Offset, waiter: T) {
-        self.parked.insert((offset, self.next), waiter);
-        self.next += 1;
+        let empty = || Box::new(Queue { sweep_at: SWEEP_MIN, parked: VecDeque::new() });
+        let parked = &mut self.0.get_or_insert_with(empty).parked;
+        // Appends come in order of their offsets, so this is nearly always the end.
+        let at = parked.iter().rposition(|(other, _)| *other <= offset).map_or(0, |at| at + 1);
+        parked.insert(at, (offset, waiter));
     }
 
     /// Takes out all who wait for `offset` or one before it, in order of their offsets.
     pub fn reached(&mut self, offset: Offset) -> Vec<T> {
-        if self.parked.first_key_value().is_none_or(|((first, _), _)| *first > offset) {
-            return Vec::new();
+        let Some(queue) = &mut self.0 else { return Vec::new() };
+        let count = queue.parked.iter().take_while(|(other, _)| *other <= offset).count();
+        let reached = queue.parked.drain(..count).map(|(_, waiter)| waiter).collect();
+        if queue.parked.is_empty() {
+            queue.parked.shrink_to(SWEEP_MIN);
         }
-        let rest = match offset.checked_add(1) {
-            Some(after) => self.parked.split_off(&(after, 0)),
-            None => BTreeMap::new(),
-        };
-        std::mem::replace(&mut self.parked, rest).into_values().collect()
+        reached
     }
 
     /// Takes out everybody: the partition is lost to this broker.
     pub fn all(&mut self) -> Vec<T> {
-        std::mem::take(&mut self.parked).into_values().collect()
+        self.0.take().into_iter().flat_map(|queue| queue.parked).map(|(_, waiter)| waiter).collect()
     }
 
     /// Takes out those for whom `gone` holds, as their clients left: whenever the number of waiters
     /// has doubled since, so that it costs nothing in the long run.
     pub fn make_room(&mut self, mut gone: impl FnMut(&T) -> bool) {
-        if self.parked.len() >= self.sweep_at {
-            self.parked.retain(|_, w| !gone(w));
-            self.sweep_at = self.parked.len().saturating_mul(2).max(SWEEP_MIN);
+        if let Some(queue) = self.0.as_mut().filter(|queue| queue.parked.len() >= queue.sweep_at) {
+            queue.parked.retain(|(_, waiter)| !gone(waiter));
+            queue.sweep_at = queue.parked.len().saturating_mul(2).max(SWEEP_MIN);
         }
     }
 
     /// Waiters parked.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.parked.len()
+        self.0.as_ref().map_or(0, |queue| queue.parked.len())
     }
 
     /// Whether nobody waits.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.parked.is_empty()
+        self.len() == 0
     }
 }
 

@@ -48,7 +48,10 @@ impl WakeUp {
     /// Takes the ids of the partitions that told it something since the last time.
     pub fn take(&self) -> Vec<u64> {
         let mut news = self.news.lock().unwrap_or_else(PoisonError::into_inner);
-        std::mem::take(&mut *news).ids
+        let ids = std::mem::take(&mut *news).ids;
+        // About as many come next time, and growing to that takes several copies.
+        news.ids.reserve(ids.len());
+        ids
     }
 
     /// A new request of the session begins: one that still waits is woken, and is to be answered.

@@ -198,8 +198,8 @@ impl<T: Field> Nullable for Vec<T> {
             return Err(DecodeError::TooMany);
         }
         // An element can be larger in memory than in the frame: at first no more room than the
-        // frame itself takes, then the vector's own doubling as elements prove to be there.
-        let justified = r.remaining().checked_div(size_of::<T>()).unwrap_or_default();
+        // frame itself takes, or a page, then the vector's own doubling as elements prove to be there.
+        let justified = r.remaining().max(4096).checked_div(size_of::<T>()).unwrap_or_default();
         let mut out = Self::with_capacity(n.min(justified.max(1)));
         for _ in 0..n {
             out.push(T::read(r, ver)?);

@@ -325,6 +325,7 @@ impl Fetch {
             return;
         }
         let woken = table.sessions.of(self.context.session_id).woken(&self.context, ids);
+        self.parts.reserve(woken.len());
         for look in woken {
             if !self.places.contains_key(&look.id) {
                 self.places.insert(look.id, self.parts.len());
