@@ -18,6 +18,7 @@ pub mod http;
 pub mod metrics;
 pub mod node;
 mod preflight;
+mod recover;
 pub mod takeover;
 
 /// The released paths of the tools, the web console and the mirror.

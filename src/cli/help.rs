@@ -38,6 +38,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         "Topics and records",
         &[
             ("topics", "Create, describe, alter and delete topics"),
+            ("undelete", "Restore a deleted topic"),
             ("configs", "Describe and alter configs, quotas and SCRAM users"),
             ("console-producer", "Produce lines from standard input"),
             ("console-consumer", "Print the records of a topic"),
@@ -63,6 +64,9 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         &[
             ("cluster", "Show the cluster id and brokers, or unregister one"),
             ("metadata-quorum", "Describe the quorum, and add or remove controllers"),
+            ("balance", "Even out replicas, bytes and leaders"),
+            ("decommission", "Drain a node, and remove it from the cluster"),
+            ("recover", "Rebuild a quorum that has lost its majority"),
             ("reassign-partitions", "Move replicas between brokers and directories"),
             ("leader-election", "Run preferred or unclean leader elections"),
             ("features", "Describe, upgrade and downgrade feature levels"),

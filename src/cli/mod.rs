@@ -15,6 +15,7 @@ mod histcheck;
 mod init;
 mod manual;
 mod metadata_trace;
+mod recover;
 mod scram;
 mod scrub;
 mod server;
@@ -71,6 +72,12 @@ const COMMANDS: &[Command] = &[
         script: None,
         arguments: "plan|verify|run|rollback -c FILE …",
         run: takeover::run,
+    },
+    Command {
+        words: "recover",
+        script: None,
+        arguments: "plan|run|verify --dir DIR …",
+        run: recover::run,
     },
     Command {
         words: "scrub",

@@ -13,12 +13,13 @@ pub(super) const LISTED_MAX: usize = 1_000;
 pub(super) const STYLE: &str = include_str!("style.css");
 pub(super) const ICON: &str = include_str!("icon.svg");
 
-const VIEWS: [(&str, &str); 8] = [
+const VIEWS: [(&str, &str); 9] = [
     ("/", "Overview"),
     ("/brokers", "Brokers"),
     ("/topics", "Topics"),
     ("/groups", "Groups"),
     ("/transactions", "Transactions"),
+    ("/maintenance", "Maintenance"),
     ("/acls", "ACLs"),
     ("/users", "Users"),
     ("/quotas", "Quotas"),

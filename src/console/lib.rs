@@ -16,6 +16,7 @@ mod groups;
 mod history;
 mod lag;
 mod layout;
+mod maintenance;
 mod overview;
 mod plot;
 mod query;
@@ -196,6 +197,7 @@ impl Page {
             "/group" => self.group(cluster, viewer, query).await,
             "/share-group" => self.share_group(cluster, viewer, query).await,
             "/transactions" => transactions::transactions(cluster, viewer, query).await,
+            "/maintenance" => maintenance::maintenance(cluster, viewer).await,
             "/acls" => access::acls(cluster, viewer, query).await,
             "/users" => access::users(cluster, viewer, query).await,
             "/quotas" => access::quotas(cluster, viewer, query).await,

@@ -177,6 +177,10 @@ pub(super) fn checks(subject: &Subject, names: &[&str]) -> Vec<Check> {
 
 fn quorum(subject: &Subject) -> Check {
     const NAME: &str = "quorum";
+    if let Some(why) = subject.metadata.get().and_then(|source| source.caller().history_conflict())
+    {
+        return Check::bad(NAME, why, "see \"A lost quorum\" in docs/runbook.md");
+    }
     if let Some(quorum) = subject.quorum.get() {
         let seen = QuorumDescription { leader: subject.leader(), ..quorum.describe() };
         let patience_ms = i64::try_from(subject.silence_max().as_millis()).unwrap_or(i64::MAX);

@@ -1,11 +1,11 @@
 //! Metrics of the metadata quorum, and those of the cluster that the active controller reports.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use super::{page::Page, recent::Recent, subject::Subject, table as t};
 use crate::{
     base::{NodeId, counters},
-    metadata::Image,
+    metadata::{History, Image},
     quorum::{Election, MetadataSource as _, Quorum, STATISTICS},
 };
 
@@ -83,6 +83,15 @@ fn write_cluster(image: &Image, page: &mut Page<'_>) -> fmt::Result {
     page.one(&t::PARTITIONS, Some(image.topics().partition_count()))?;
     let elsewhere = partitions().filter(|p| p.leader != p.replicas.first().copied()).count();
     page.one(&t::IMBALANCE, Some(elsewhere))?;
+    let mut replicas: BTreeMap<_, usize> = image.brokers().iter().map(|b| (b.id, 0)).collect();
+    partitions().flat_map(|p| &p.replicas).for_each(|id| *replicas.entry(*id).or_default() += 1);
+    page.each(&t::BROKER_REPLICAS, replicas.into_iter().map(|(id, n)| ([("broker", id.0)], n)))?;
+    let management = image.management();
+    page.one(&t::BALANCER_RUNNING, Some(management.run().is_some()))?;
+    page.one(&t::BALANCER_MOVES, Some(management.moves().len()))?;
+    page.one(&t::DECOMMISSIONS, Some(management.leaving().count()))?;
+    page.one(&t::DELETED_TOPICS, Some(management.deleted().len()))?;
+    page.one(&t::RECOVERIES, Some(History::of(image).map_or(0, |h| i64::from(h.generation))))?;
     let alive = image.brokers().alive().count();
     page.one(&t::ACTIVE_BROKERS, Some(alive))?;
     page.one(&t::FENCED_BROKERS, Some(image.brokers().len() - alive))?;

@@ -371,6 +371,18 @@ metrics! {
             for "kafka.controller:type=KafkaController,name=FencedBrokerCount";
         /// 1 if the registered broker is fenced, else 0.
         BROKER_FENCED: Gauge "vltava_broker_fenced" ["broker"];
+        /// Replicas that are assigned to the broker.
+        BROKER_REPLICAS: Gauge "vltava_broker_replicas" ["broker"];
+        /// 1 while the balancer is in a run that an operator has started, else 0.
+        BALANCER_RUNNING: Gauge "vltava_balancer_running";
+        /// Replica moves that the balancer has started and that are not complete.
+        BALANCER_MOVES: Gauge "vltava_balancer_moves";
+        /// Nodes that are being decommissioned.
+        DECOMMISSIONS: Gauge "vltava_decommissioning_nodes";
+        /// Deleted topics that can be restored.
+        DELETED_TOPICS: Gauge "vltava_restorable_topics";
+        /// How often the quorum was rebuilt by `vltava recover`.
+        RECOVERIES: Gauge "vltava_quorum_recoveries";
     }
     "Metadata quorum" {
         /// State of the node: `leader`, `follower`, `candidate`, `unattached` (a voter without a

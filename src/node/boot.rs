@@ -3,10 +3,7 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use tokio::{
-    net::TcpListener,
-    signal::unix::{SignalKind, signal},
-};
+use tokio::net::TcpListener;
 
 use crate::{
     base::{
@@ -16,7 +13,7 @@ use crate::{
     config::{ServerConfig, meta_properties::IdentityError},
     controller::{
         ControllerClient, ControllerDriver, ControllerRegistration, ControllerSettings, Core,
-        Settings as CoreSettings, TopicDefaults, service_driver,
+        Policy, Settings as CoreSettings, TopicDefaults, service_driver,
     },
     log::LogDir,
     log::LogError,
@@ -29,7 +26,9 @@ use crate::{
         identity::{self, Directories},
         issuers_driver,
         schema::Schema,
-        shutdown, sockets, watchers,
+        shutdown,
+        signals::Signals,
+        sockets, watchers, witness_driver,
     },
     os::{OsClock, OsEntropy, OsFs, limits, process},
     quorum::{
@@ -39,7 +38,6 @@ use crate::{
     security::tls::{Certificates, TlsError},
     server::{Controller, integrity::MetadataScrubber, issuers::Issuers, members::Members},
     takeover::join::Joined,
-    telemetry,
 };
 
 /// Why a node does not start, or ends by itself.
@@ -51,8 +49,8 @@ pub enum NodeError {
     /// The metadata of a cluster is gone, whose partitions are here.
     #[error(
         "{} has no metadata, nor does any other controller, but the log directories contain \
-         {partitions} partitions. Nothing was changed. Restore that directory from a backup; to \
-         start an empty cluster, move the partition directories away",
+         {partitions} partitions. Nothing was changed. Restore that directory from a backup, or \
+         run `vltava recover`; to start an empty cluster, move the partition directories away",
         log.display()
     )]
     NoMetadata {
@@ -440,11 +438,13 @@ async fn start_controller(
         dial: certificates::dial_controllers(config, world),
     };
     let dir = Arc::clone(&dirs.metadata.1);
-    let quorum = Arc::new(Quorum::start(settings, dir, Arc::clone(&world.clock)).await?);
+    let (partitions, clock) = (dirs.partitions(), Arc::clone(&world.clock));
+    let quorum = Arc::new(Quorum::start_beside(partitions, settings, dir, clock).await?);
     let first = image_of(Position::START, bootstrap.iter().cloned());
     let first = Arc::new(first.map_err(|e| NodeError::Bootstrap(e.to_string()))?);
     let core = Core::new(core_settings(config, world, dirs, controllers, bootstrap))
-        .with_partitions_max(config.cluster.max_partitions);
+        .with_partitions_max(config.cluster.max_partitions)
+        .with_policy(policy(config, world));
     let (driver, handle) =
         ControllerDriver::start(core, Arc::clone(&quorum), Arc::clone(&world.clock));
     let controller = Arc::new(Controller {
@@ -485,6 +485,18 @@ fn registration(config: &ServerConfig, world: &World, port: u16) -> ControllerSe
         incarnation: world.entropy.uuid(),
         endpoints: config.advertised_controller_listeners.iter().map(endpoint).collect(),
         features: features::supported().map(|(n, r)| (n.to_owned(), r)).collect(),
+    }
+}
+
+fn policy(config: &ServerConfig, world: &World) -> Policy {
+    let c = &config.cluster;
+    Policy {
+        is_auto: c.balancer_mode == "auto",
+        throttle: c.balancer_throttle.unsigned_abs(),
+        dead_broker_ms: c.balancer_dead_broker_ms,
+        undelete_ms: c.undelete_ms,
+        trusts_witnesses: witness_driver::is_enabled(config),
+        history_id: Some(world.entropy.uuid()),
     }
 }
 
@@ -529,67 +541,5 @@ fn core_settings(
         bootstrap,
         schema: Arc::new(Schema { settings: Arc::clone(config) }),
         seed,
-    }
-}
-
-/// What ends a node.
-pub(crate) struct Signals {
-    terminate: tokio::signal::unix::Signal,
-    interrupt: tokio::signal::unix::Signal,
-    hang_up: tokio::signal::unix::Signal,
-}
-
-impl Signals {
-    fn new() -> Result<Self, NodeError> {
-        Ok(Self {
-            terminate: signal(SignalKind::terminate())?,
-            interrupt: signal(SignalKind::interrupt())?,
-            hang_up: signal(SignalKind::hangup())?,
-        })
-    }
-
-    /// Waits for another SIGTERM or SIGINT.
-    pub(crate) async fn again(&mut self) {
-        tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
-        }
-    }
-
-    /// Waits for SIGTERM or SIGINT, or for a failure that the node cannot go on with.
-    async fn wait(&mut self, node: &RunningNode) -> Result<(), NodeError> {
-        let controller = async {
-            match &node.controller {
-                Some(c) => {
-                    let mut failed = c.driver.failed();
-                    let why = failed.wait_for(Option::is_some).await;
-                    why.map_or_else(|_| None, |w| w.clone())
-                }
-                None => std::future::pending().await,
-            }
-        };
-        let broker = async {
-            match &node.broker {
-                Some(b) => b.ended().await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::pin!(controller, broker);
-        loop {
-            tokio::select! {
-                _ = self.terminate.recv() => return Ok(()),
-                _ = self.interrupt.recv() => return Ok(()),
-                _ = self.hang_up.recv() => {
-                    if let Err(e) = telemetry::reopen() {
-                        tracing::error!("Failed to reopen the log file: {e}");
-                    }
-                }
-                why = &mut controller => {
-                    let why = why.unwrap_or_else(|| "its task exited".to_owned());
-                    return Err(NodeError::Ended(format!("the controller failed: {why}")));
-                }
-                why = &mut broker => return Err(NodeError::Ended(why)),
-            }
-        }
     }
 }

@@ -37,7 +37,7 @@ use crate::{
         publish::{Publisher, watch_stalls},
         selftest, share_broker, sockets,
         txn_broker::LateBroker,
-        watchers,
+        usage_driver, watchers, witness_driver,
     },
     os::limits,
     quorum::{MetadataSource, Subscription},
@@ -249,6 +249,10 @@ pub(crate) async fn start(
     broker.share_states.serve();
     let listeners = sockets::open(config, bound, &broker, &watchers::requests(world));
     tasks.spawn(selftest::dial_back(Arc::clone(&broker)));
+    tasks.spawn(usage_driver::run(Arc::clone(&broker)));
+    if witness_driver::is_enabled(config) {
+        tasks.spawn(witness_driver::run(Arc::clone(&broker)));
+    }
     Ok(RunningBroker { broker, listeners, stop, following, cleaner, tasks, fatal })
 }
 

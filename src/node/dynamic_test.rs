@@ -110,6 +110,20 @@ const ELSEWHERE: &[(&str, &str, &[&str])] = &[
         ],
     ),
     (
+        "tests/nodes/healing/balance.rs",
+        "auto_mode_replaces_the_replicas_of_a_dead_broker",
+        &[
+            "vltava.balancer.dead.broker.ms",
+            "vltava.balancer.mode",
+            "vltava.balancer.throttle.bytes.per.second",
+        ],
+    ),
+    (
+        "tests/nodes/healing/undelete.rs",
+        "deleted_topics_are_purged_on_request_and_when_they_expire",
+        &["vltava.topic.undelete.ms"],
+    ),
+    (
         "tests/nodes/replicas/directories.rs",
         "cordoned_directories_take_no_new_replicas",
         &["cordoned.log.dirs"],

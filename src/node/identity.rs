@@ -50,7 +50,18 @@ pub(crate) struct Directories {
     pub(crate) previous_epoch: Option<i64>,
 }
 
-fn read_if_there(fs: &dyn Fs, path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
+impl Directories {
+    /// How many partitions the log directories held when they were opened.
+    pub(crate) fn partitions(&self) -> usize {
+        self.logs.iter().map(|(.., state)| state.partitions.len()).sum()
+    }
+}
+
+pub(crate) fn read_if_there(
+    fs: &dyn Fs,
+    path: &Path,
+    bytes_max: u64,
+) -> io::Result<Option<Vec<u8>>> {
     match fs.read(path, bytes_max) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -70,6 +81,21 @@ pub(crate) fn holds_stray_metadata(fs: &dyn Fs, config: &ServerConfig, dir: &Pat
     }
 }
 
+/// In the metadata directory while `vltava recover run` works there.
+pub(crate) const RECOVERY_STAGING: &str = ".vltava_recovery";
+
+/// Fails if a recovery was interrupted on this node.
+pub(crate) fn check_recovery(fs: &dyn Fs, config: &ServerConfig) -> Result<(), String> {
+    match fs.stat(&config.metadata_log_dir.join(RECOVERY_STAGING)) {
+        Ok(Some(_)) => Err(format!(
+            "`vltava recover run` was interrupted in {}: run it again with the same surveys",
+            config.metadata_log_dir.display()
+        )),
+        // Whoever reads the directory next reports its errors.
+        Ok(None) | Err(_) => Ok(()),
+    }
+}
+
 /// Checks and opens all directories of the node. Until all are found to be this node's, and nobody
 /// else uses them, nothing in them is changed.
 pub(crate) fn open(
@@ -79,6 +105,7 @@ pub(crate) fn open(
     entropy: &dyn Entropy,
     open_files_max: u64,
 ) -> Result<Directories, NodeError> {
+    check_recovery(&**fs, config).map_err(NodeError::Bootstrap)?;
     let has_metadata = takeover::has_metadata(&**fs, config)?;
     let read = |path: &Path| read_if_there(&**fs, path, META_PROPERTIES_BYTES_MAX);
     let ensemble = Ensemble::read(config.log_dirs.clone(), &config.metadata_log_dir, read);
@@ -147,7 +174,7 @@ pub(crate) fn check_metadata_is_there(
     if dirs.has_metadata || !config.roles.controller || !is_alone {
         return Ok(());
     }
-    let partitions = dirs.logs.iter().map(|(.., state)| state.partitions.len()).sum();
+    let partitions = dirs.partitions();
     if partitions == 0 {
         return Ok(());
     }

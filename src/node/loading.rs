@@ -47,6 +47,7 @@ pub fn load_all(
         // A failure takes the directory offline, and is told of then.
         _ = dir.log_dir.take_marker();
     }
+    settle_deleted(table, states, image, settings);
     let settled = moved::settle(table, states, image);
     let mut plans: Vec<VecDeque<Job>> = Vec::new();
     let found = states.iter().flat_map(|s| &s.partitions).map(|p| &p.tp);
@@ -56,7 +57,8 @@ pub fn load_all(
             belonging_here(table, dir, &manifests[dir], image).filter(|tp| found.insert(*tp));
         let promoted = settled.promoted.iter().filter(|(at, _)| *at == dir).map(|(_, tp)| tp);
         let unlisted = promoted.chain(lost).cloned().collect();
-        plans.push(plan(table, dir, state, unlisted, &settled, image, settings));
+        let here = Home { table, dir, state, manifest: &manifests[dir], image };
+        plans.push(plan(&here, unlisted, &settled, settings));
     }
     table.recovery.found(plans.iter().map(VecDeque::len).sum());
     std::thread::scope(|scope| {
@@ -68,7 +70,7 @@ pub fn load_all(
                 if !state.clean {
                     settle();
                 }
-                jobs.into_iter().for_each(|job| open(table, dir, states, manifests, job));
+                jobs.into_iter().for_each(|job| open(table, dir, (states, manifests), image, job));
                 continue;
             }
             if !state.clean {
@@ -82,7 +84,7 @@ pub fn load_all(
                     loop {
                         let job = jobs.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
                         let Some(job) = job else { break };
-                        open(table, dir, states, manifests, job);
+                        open(table, dir, (states, manifests), image, job);
                     }
                 });
             }
@@ -130,21 +132,52 @@ fn belonging_here<'a>(
     image: &Image,
 ) -> impl Iterator<Item = &'a TopicPartition> {
     manifest.logs.iter().filter_map(move |(tp, entry)| {
-        let assigned =
-            image.topics().partition(entry.topic_id, tp.partition)?.directory(table.node_id)?;
+        let topic = image.topics().by_id(entry.topic_id).filter(|t| t.name == tp.topic);
+        let topic = topic.filter(|_| table.shelf_of((entry.topic_id, tp.partition)).is_none())?;
+        let assigned = topic.partition(tp.partition)?.directory(table.node_id)?;
         (assigned.is_reserved() || assigned == table.dirs()[dir].id).then_some(tp)
     })
 }
 
-fn plan(
+/// Takes over the shelved logs that are still of use, and has the other deleted ones removed.
+fn settle_deleted(
     table: &ReplicaTable,
-    dir: usize,
-    state: &DirState,
-    unlisted: Vec<TopicPartition>,
-    settled: &Settled,
+    states: &[DirState],
     image: &Image,
     settings: &mut dyn FnMut(&str) -> Arc<PartitionSettings>,
+) {
+    for (dir, state) in table.dirs().iter().zip(states) {
+        let (log_dir, now) = (&dir.log_dir, table.clock.now().mono);
+        for leftover in state.leftovers.iter().filter(|l| l.fate == Fate::Delete) {
+            let key = leftover.id().map(|id| (id, leftover.tp.partition));
+            if let Some(key) = key.filter(|key| table.keeps_shelved(*key, image)) {
+                log_dir.adopt_shelved(key, leftover.name.clone());
+                continue;
+            }
+            // Nothing tells how much of the delay had passed.
+            let delay = settings(&leftover.tp.topic).log.file_delete_delay_ms;
+            let delay = if log_dir.is_roomy() { delay } else { 0 };
+            log_dir.remove_leftover(leftover, now.after_ms(delay));
+        }
+    }
+}
+
+/// One log directory as it was found.
+struct Home<'a> {
+    table: &'a ReplicaTable,
+    dir: usize,
+    state: &'a DirState,
+    manifest: &'a Manifest,
+    image: &'a Image,
+}
+
+fn plan(
+    here: &Home<'_>,
+    unlisted: Vec<TopicPartition>,
+    settled: &Settled,
+    settings: &mut dyn FnMut(&str) -> Arc<PartitionSettings>,
 ) -> VecDeque<Job> {
+    let Home { table, dir, state, image, .. } = *here;
     let mut jobs = VecDeque::new();
     let mut cache: BTreeMap<Arc<str>, Arc<PartitionSettings>> = BTreeMap::new();
     let unlisted = unlisted.into_iter().map(|tp| FoundPartition { tp, known: None });
@@ -168,7 +201,7 @@ fn plan(
             if strangers {
                 continue;
             }
-            set_aside(table, dir, &found.tp, "the partition is not assigned to this broker");
+            here.set_aside(&found.tp, "the partition is not assigned to this broker");
             continue;
         };
         let settings =
@@ -181,10 +214,6 @@ fn plan(
             settings: Arc::clone(settings),
         });
     }
-    let (log_dir, now) = (&table.dirs()[dir].log_dir, table.clock.now());
-    for leftover in state.leftovers.iter().filter(|l| l.fate == Fate::Delete) {
-        log_dir.remove_leftover(leftover, now.mono);
-    }
     jobs
 }
 
@@ -195,13 +224,21 @@ fn knows_any(table: &ReplicaTable, dir: usize, state: &DirState, image: &Image) 
     state.partitions.iter().any(|found| {
         let noted = found.known.map(|k| k.topic_id).filter(|id| !id.is_zero());
         match noted.or_else(|| log_dir.topic_id(&found.tp).ok().flatten()) {
-            Some(id) => image.topics().by_id(id).is_some(),
+            Some(id) => {
+                image.topics().by_id(id).is_some() || image.management().deleted().contains_key(&id)
+            }
             None => image.topics().by_name(&found.tp.topic).is_some(),
         }
     })
 }
 
-fn open(table: &ReplicaTable, dir: usize, states: &[DirState], manifests: &[Manifest], job: Job) {
+fn open(
+    table: &ReplicaTable,
+    dir: usize,
+    (states, manifests): (&[DirState], &[Manifest]),
+    image: &Image,
+    job: Job,
+) {
     let config = Arc::clone(&job.settings.log);
     // A log that was moved by hand must still hold what its old directory recorded.
     let has_log = |at: &usize| manifests[*at].has(&job.tp, job.topic_id);
@@ -228,7 +265,8 @@ fn open(table: &ReplicaTable, dir: usize, states: &[DirState], manifests: &[Mani
             table.add(&job.tp, job.topic_id, dir, partition);
         }
         Err(LogError::InconsistentTopicId { .. }) => {
-            set_aside(table, dir, &job.tp, "it belongs to another topic of the same name");
+            let here = Home { table, dir, state: &states[dir], manifest: &manifests[dir], image };
+            here.set_aside(&job.tp, "it belongs to another topic of the same name");
         }
         Err(e) => tracing::error!(partition = %job.tp, "Failed to open the log: {e}"),
     }
@@ -250,15 +288,30 @@ fn made_durable(
     Ok(log)
 }
 
-fn set_aside(table: &ReplicaTable, dir: usize, tp: &TopicPartition, why: &str) {
-    let (now, unique) = (table.clock.now(), table.entropy.uuid());
-    let log_dir = &table.dirs()[dir].log_dir;
-    tracing::warn!(partition = %tp, "Renaming the directory to *-stray: {why}");
-    if let Err(e) = log_dir.retire(tp, Fate::Stray, unique, 0, now) {
-        tracing::error!(partition = %tp, "Failed to rename the stray directory: {e}");
+impl Home<'_> {
+    /// Moves the directory of `tp` out of the way. Its topic may have been deleted while this
+    /// broker was down, and be kept for undelete or have another name now.
+    fn set_aside(&self, tp: &TopicPartition, why: &str) {
+        let Self { table, dir, image, .. } = *self;
+        let log_dir = &table.dirs()[dir].log_dir;
+        let id = log_dir.topic_id(tp).ok().flatten().filter(|id| {
+            let key = (*id, tp.partition);
+            table.keeps_shelved(key, image) && table.shelf_of(key).is_none()
+        });
+        let moved = match id {
+            Some(id) => {
+                log_dir.shelve(&[(tp.clone(), id, self.manifest.marks(self.state, tp, id))])
+            }
+            None => {
+                tracing::warn!(partition = %tp, "Renaming the directory to *-stray: {why}");
+                log_dir.retire(tp, Fate::Stray, table.entropy.uuid(), 0, table.clock.now())
+            }
+        };
+        if let Err(e) = moved {
+            tracing::error!(partition = %tp, "Failed to rename the stray directory: {e}");
+        }
     }
 }
-
 #[cfg(test)]
 mod tests {
     use std::path::Path;

@@ -19,9 +19,12 @@ mod schema;
 mod selftest;
 mod share_broker;
 mod shutdown;
+mod signals;
 mod sockets;
 mod txn_broker;
+mod usage_driver;
 mod watchers;
+mod witness_driver;
 
 pub(crate) use boot::run_with;
 pub use boot::{NodeError, run};

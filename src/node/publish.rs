@@ -10,11 +10,11 @@ use std::{
 use tokio::sync::mpsc;
 
 use crate::{
-    base::NodeId,
+    base::{NodeId, Uuid},
     config::ServerConfig,
     coordinator::{
         Coordinators, ShareStates, Transactions,
-        group::consumer::calls::ChangedTopics,
+        group::{consumer::calls::ChangedTopics, offsets::deleted::kept_name},
         runtime::shell_driver::{Host, Shell},
     },
     metadata::{Delta, Image, PartitionRegistration, ResourceType, features::TRANSACTION_VERSION},
@@ -134,10 +134,24 @@ impl Publisher {
         tell_shards(&self.transactions, TRANSACTIONS_TOPIC, image, changes);
         tell_shards(&self.share_states, SHARE_STATE_TOPIC, image, changes);
         self.tell_share_partitions(delta, image, changes);
-        let gone: Vec<_> = delta.deleted_topics().map(|t| (Arc::clone(&t.name), t.id)).collect();
-        if !gone.is_empty() {
+        self.tell_of_deleted(delta, image);
+    }
+
+    /// Topics that are kept for undelete lose their share state only when they are purged.
+    fn tell_of_deleted(&self, delta: &Delta, image: &Image) {
+        let mut gone: Vec<_> =
+            delta.deleted_topics().map(|t| (Arc::clone(&t.name), t.id)).collect();
+        let (before, after) = (delta.base().management().deleted(), image.management().deleted());
+        let is_news = kept_or_renamed(delta);
+        if is_news {
+            let is_purged =
+                |id: &&Uuid| !after.contains_key(*id) && image.topics().by_id(**id).is_none();
+            gone.extend(before.keys().filter(is_purged).map(|id| (kept_name(*id), *id)));
+        }
+        if is_news || !gone.is_empty() {
             self.groups.topics_deleted(&gone);
-            self.share_states.topics_deleted(&gone.iter().map(|(_, id)| *id).collect());
+            let ids = gone.iter().map(|(_, id)| *id);
+            self.share_states.topics_deleted(&ids.filter(|id| !after.contains_key(id)).collect());
         }
     }
 
@@ -158,6 +172,8 @@ impl Publisher {
             changed.names.insert(Arc::clone(&topic.name));
         }
         changed.names.extend(delta.deleted_topics().map(|t| Arc::clone(&t.name)));
+        changed.created |= renamed(delta).next().is_some();
+        changed.names.extend(renamed(delta).flatten().cloned());
         for p in delta.changed_partitions() {
             let replicas = |p: Option<&PartitionRegistration>| p.map(|p| p.replicas.clone());
             if replicas(p.old) != replicas(p.new) && !changed.names.contains(p.topic) {
@@ -168,7 +184,7 @@ impl Publisher {
             .changed_configs()
             .any(|c| matches!(c.kind, ResourceType::Group | ResourceType::Broker));
         let brokers = delta.changed_brokers().next().is_some();
-        if !changed.names.is_empty() || configured || brokers {
+        if !changed.names.is_empty() || configured || brokers || kept_or_renamed(delta) {
             let image = Arc::new(image.clone());
             self.groups.metadata_changed(&image, &changed);
             self.share_states.metadata_changed(&image);
@@ -198,6 +214,21 @@ impl Publisher {
             }
         }
     }
+}
+
+/// The old and new names of the topics that `delta` both deletes and restores.
+fn renamed(delta: &Delta) -> impl Iterator<Item = [&Arc<str>; 2]> {
+    delta.changed_topics().filter_map(|id| {
+        let (old, new) = (delta.base().topics().by_id(id)?, delta.image().topics().by_id(id)?);
+        (old.name != new.name).then_some([&old.name, &new.name])
+    })
+}
+
+/// Whether a topic was kept for undelete, restored or purged.
+fn kept_or_renamed(delta: &Delta) -> bool {
+    let (before, after) = (delta.base().management(), delta.image().management());
+    (delta.management_changed() && !before.deleted().keys().eq(after.deleted().keys()))
+        || renamed(delta).next().is_some()
 }
 
 /// Tells a coordinator how many partitions its topic has, and which of them this broker leads now, or

@@ -6,10 +6,7 @@ use crate::{
     base::{ErrorCode, blocking::CHECK_INTERVAL},
     controller::BrokerState,
     log::LogDir,
-    node::{
-        boot::{RunningNode, Signals},
-        broker::RunningBroker,
-    },
+    node::{boot::RunningNode, broker::RunningBroker, signals::Signals},
     replica::{table::ReplicaTable, upkeep_driver},
     server::Broker,
 };

@@ -174,6 +174,25 @@ impl StoppedNode<'_> {
                 file.display()
             ));
         }
+        let management = found.image.management();
+        let kept: Vec<_> =
+            management.deleted().values().map(|k| k.topic.name.to_string()).collect();
+        if !kept.is_empty() {
+            let kept = some("deleted topic", &kept);
+            out.add(
+                Weight::Refuses,
+                format!(
+                    "Apache Kafka would remove {kept} for good. Start the cluster, and restore or \
+                 purge them with `vltava undelete`"
+                ),
+            );
+        }
+        if !management.moves().is_empty() || management.leaving().next().is_some() {
+            out.add(
+                Weight::Changes,
+                "the balancer's reassignments go on without a throttle, and decommissions end",
+            );
+        }
         let mut oldest = oldest_for(&found.image);
         settings::judge_rollback(&found.image, oldest, out);
         let mut strays = Vec::new();
@@ -281,7 +300,9 @@ fn for_kafka(mut record: Record) -> Option<Record> {
         }
         Record::Config { key, .. } if key.starts_with(OURS) => return None,
         Record::Partition(p) => p.state.clear_unclean_epoch(),
-        Record::RegisterController(_) | Record::UnregisterController { .. } => return None,
+        Record::RegisterController(_)
+        | Record::UnregisterController { .. }
+        | Record::Management(_) => return None,
         Record::RegisterBroker(broker) => {
             broker.features.retain(|(name, _)| !name.starts_with(OURS));
         }

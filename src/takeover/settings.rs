@@ -11,7 +11,7 @@ use crate::{
         load,
         value::Value,
     },
-    metadata::{ConfigResource, Image, Record, ResourceType},
+    metadata::{ConfigResource, History, Image, Record, ResourceType},
 };
 
 /// The configs of one resource.
@@ -40,6 +40,7 @@ fn rewritten(
         (Vec::new(), BTreeMap::<_, Configs>::new(), BTreeMap::<_, Vec<_>>::new());
     for record in image.to_records() {
         match record {
+            Record::Config { resource, .. } if History::is_stored_in(&resource) => {}
             Record::Config { resource, key, value: Some(value) } => {
                 _ = all.entry(resource).or_default().insert(key, value)
             }

@@ -32,6 +32,7 @@ mod groups;
 mod leader_election;
 mod local_client;
 mod log_dirs;
+mod manage;
 pub mod mirror;
 mod new_offsets;
 mod quorum;
@@ -202,6 +203,24 @@ pub const COMMANDS: &[Command] = &[
         script: None,
         arguments: "NODE --bootstrap-server …",
         run: safe_to_stop::run,
+    },
+    Command {
+        words: "balance",
+        script: None,
+        arguments: "plan|run|status|cancel --bootstrap-server …",
+        run: manage::balance::run,
+    },
+    Command {
+        words: "decommission",
+        script: None,
+        arguments: "NODE [--cancel] --bootstrap-server …",
+        run: manage::decommission::run,
+    },
+    Command {
+        words: "undelete",
+        script: None,
+        arguments: "[TOPIC [--as NAME|--purge]] --bootstrap-server …",
+        run: manage::undelete::run,
     },
     Command {
         words: "console-producer",

@@ -7,7 +7,10 @@ use super::{
     table::{ReplicaTable, Slot},
     upkeep_driver::Work,
 };
-use crate::log::{CleanEntry, Closing, LogDir, LogError};
+use crate::{
+    base::Now,
+    log::{CleanEntry, Closing, LogDir, LogError},
+};
 
 /// Logs are closed side by side by at most so many threads, which mostly wait for the disk.
 const THREADS_MAX: usize = 16;
@@ -41,15 +44,8 @@ fn stop_moves(table: &ReplicaTable) {
 }
 
 fn close_dir(table: &ReplicaTable, index: usize, broker_epoch: i64) {
-    let (now, dir, slots) = (table.clock.now(), &table.dirs()[index], table.stored_in(index));
-    let begun = sync_together(&dir.log_dir, &slots);
-    let closed = side_by_side(&slots, |at, slot| -> Option<Result<Option<CleanEntry>, LogError>> {
-        let mut state = slot.try_lock().ok()?;
-        Some(match begun.get(at).and_then(Option::as_ref) {
-            Some(closing) => state.log.end_close(closing, now),
-            None => state.log.close_clean(now),
-        })
-    });
+    let (dir, slots) = (&table.dirs()[index], table.stored_in(index));
+    let closed = close_logs(&dir.log_dir, &slots, table.clock.now());
     let (mut entries, mut clean) = (BTreeMap::new(), true);
     for (slot, closed) in slots.iter().zip(closed) {
         match closed {
@@ -75,6 +71,23 @@ fn close_dir(table: &ReplicaTable, index: usize, broker_epoch: i64) {
     {
         tracing::error!(dir = %dir.name, "The next start will run log recovery: {e}");
     }
+}
+
+/// The result of [`Log::close_clean`](crate::log::Log::close_clean) for each of `slots`, which are
+/// in `dir`; `None` where that is stalled.
+pub(super) fn close_logs(
+    dir: &LogDir,
+    slots: &[Arc<Slot>],
+    now: Now,
+) -> Vec<Option<Result<Option<CleanEntry>, LogError>>> {
+    let begun = sync_together(dir, slots);
+    side_by_side(slots, |at, slot| {
+        let mut state = slot.try_lock().ok()?;
+        Some(match begun.get(at).and_then(Option::as_ref) {
+            Some(closing) => state.log.end_close(closing, now),
+            None => state.log.close_clean(now),
+        })
+    })
 }
 
 /// For each of `slots` whose log is now complete and durable, what ends its close. The others are

@@ -44,7 +44,7 @@ async fn run(
         tokio::time::sleep_until(last + session).await;
         let mut said = false;
         while *answered.borrow() == Some(last) {
-            let told = turn_away(&table);
+            let told = turn_away(&table, SILENT);
             if told > 0 && !std::mem::replace(&mut said, true) {
                 tracing::warn!(
                     partitions = told,
@@ -57,13 +57,14 @@ async fn run(
     }
 }
 
-/// How many partitions had somebody to tell.
-fn turn_away(table: &ReplicaTable) -> usize {
+/// Rejects the producers that wait for followers which have not fetched for `silence`. Returns how
+/// many partitions had any.
+pub fn turn_away(table: &ReplicaTable, silence: Duration) -> usize {
     let now = table.clock.now().mono;
     let mut told = 0;
     for slot in table.stored() {
         let Ok(mut partition) = slot.try_lock() else { continue };
-        if partition.waits_in_vain(now, SILENT) {
+        if partition.waits_in_vain(now, silence) {
             partition.dismiss(ErrorCode::NotLeaderOrFollower);
             told += 1;
         }

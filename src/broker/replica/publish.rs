@@ -1,12 +1,16 @@
 //! From metadata to replicas: what a delta means for this broker. Synchronous but for the logs' files.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{
     fetcher::plan::Key,
     partition::Partition,
     settings::{PartitionSettings, Writers},
     table::{ReplicaTable, Slot},
+    upkeep_driver::write_recovery_points_in,
 };
 use crate::{
     base::{LeaderEpoch, NodeId, Now, PartitionId, TopicPartition, Uuid},
@@ -45,6 +49,8 @@ pub struct Published {
     pub leadership_changes: Vec<LeadershipChange>,
     /// For the fetchers.
     pub following: Vec<Following>,
+    /// The directories whose checkpoints lack a restored log.
+    restored_in: BTreeSet<usize>,
 }
 
 fn abort_copied(partition: &mut Partition, now: Now) {
@@ -66,17 +72,32 @@ impl ReplicaTable {
         self.refresh_brokers(image.brokers());
         let admitted = self.life.admit(self.node_id, image.brokers());
         let mut published = Published::default();
+        self.throttle_moves(image);
+        self.shelve_deleted(delta, &mut published);
+        // A recovered quorum may have forgotten an assignment.
+        let fate = if delta.crosses_recovery() { Fate::Stray } else { Fate::Delete };
         for diff in delta.changed_partitions() {
             let mine =
                 |p: Option<&PartitionRegistration>| p.is_some_and(|p| p.has_replica(self.node_id));
             match diff.new.filter(|p| p.has_replica(self.node_id)) {
                 Some(new) => self.take_on(&diff, new, settings, &mut published),
-                None if mine(diff.old) => self.let_go(&diff, &mut published),
+                None if mine(diff.old) => self.let_go(&diff, fate, &mut published),
                 None => {}
             }
         }
         if admitted {
             self.apply_leadership(image, settings, &mut published);
+        }
+        for dir in std::mem::take(&mut published.restored_in) {
+            if !self.dirs()[dir].log_dir.is_stalled() {
+                write_recovery_points_in(self, dir);
+            }
+        }
+        if delta.management_changed() {
+            self.follow_directory_moves(delta);
+        }
+        if delta.management_changed() || delta.created_topics().next().is_some() {
+            self.purge_shelves(image);
         }
         published
     }
@@ -149,7 +170,9 @@ impl ReplicaTable {
             let key = (diff.topic_id, diff.partition);
             let is_new = self.postponed.lock().remove(&key).unwrap_or(is_new);
             let preferred = self.moves.take_preferred(&id);
-            match self.dir_for(said, is_new, preferred) {
+            let shelf = self.shelf_of(key);
+            published.restored_in.extend(shelf);
+            match shelf.or_else(|| self.dir_for(said, is_new, preferred)) {
                 Some(dir) => {
                     if self.make(&id, diff.topic_id, dir, settings(diff.topic)).is_none() {
                         self.postponed.lock().insert(key, is_new);
@@ -222,6 +245,9 @@ impl ReplicaTable {
         if !self.make_way(id, topic_id, dir)? {
             return Some(());
         }
+        if self.dirs()[dir].log_dir.is_shelved((topic_id, id.partition)) {
+            return self.unshelve(id, topic_id, dir, settings);
+        }
         let log_dir = Arc::clone(&self.dirs()[dir].log_dir);
         let config = Arc::clone(&settings.log);
         let log = Log::create(log_dir, id.clone(), Some(topic_id), config, self.clock.now());
@@ -257,9 +283,10 @@ impl ReplicaTable {
         log_dir.run(move || dir.retire(&id, Fate::Stray, unique, 0, now).is_ok())
     }
 
-    fn let_go(&self, diff: &PartitionDiff<'_>, published: &mut Published) {
-        self.postponed.lock().remove(&(diff.topic_id, diff.partition));
-        let Some(slot) = self.remove(diff.topic_id, diff.partition) else { return };
+    /// Takes a replica out of service. Its files stay where they are.
+    pub(super) fn take_out(&self, key: Key, published: &mut Published) -> Option<Arc<Slot>> {
+        self.postponed.lock().remove(&key);
+        let slot = self.remove(key.0, key.1)?;
         published.following.push(Following {
             slot: Arc::clone(&slot),
             leader: None,
@@ -272,21 +299,26 @@ impl ReplicaTable {
         });
         if let Some(leader_epoch) = led.unwrap_or(Some(i32::MAX)) {
             published.leadership_changes.push(LeadershipChange {
-                topic: Arc::clone(diff.topic),
-                partition: diff.partition,
+                topic: Arc::clone(&slot.topic),
+                partition: slot.partition,
                 leader_epoch,
                 leads: false,
             });
         }
-        let (now, unique) = (self.clock.now(), self.entropy.uuid());
         if let Ok(mut partition) = slot.try_lock() {
-            self.give_up(&slot, &mut partition, now);
+            self.give_up(&slot, &mut partition, self.clock.now());
         }
+        Some(slot)
+    }
+
+    fn let_go(&self, diff: &PartitionDiff<'_>, fate: Fate, published: &mut Published) {
+        let Some(slot) = self.take_out((diff.topic_id, diff.partition), published) else { return };
+        let (now, unique) = (self.clock.now(), self.entropy.uuid());
         Arc::clone(&slot).run(move || {
             let mut partition = slot.lock();
             partition.log.close_files();
             let delay = partition.log.config().file_delete_delay_ms;
-            if let Err(e) = slot.log_dir().retire(&slot.id(), Fate::Delete, unique, delay, now) {
+            if let Err(e) = slot.log_dir().retire(&slot.id(), fate, unique, delay, now) {
                 tracing::error!(partition = %slot.id(), "Failed to delete the replica: {e}");
             }
         });

@@ -177,6 +177,12 @@ impl Quota {
         self.bound.store(u64::try_from(bytes_a_second).unwrap_or(0), Ordering::Relaxed);
     }
 
+    /// Whether it has a limit.
+    #[must_use]
+    pub fn is_limited(&self) -> bool {
+        self.bound.load(Ordering::Relaxed) != UNLIMITED
+    }
+
     /// Counts `bytes`, whether or not the limit is exceeded.
     pub fn record(&self, bytes: usize, now: Mono) {
         self.rate().record(u64::try_from(bytes).unwrap_or(u64::MAX), now);
@@ -216,6 +222,8 @@ pub struct Quotas {
     pub follower: Quota,
     /// What moves between log directories.
     pub moves: Quota,
+    /// What the balancer's moves copy.
+    pub balancer: Quota,
 }
 
 #[cfg(test)]

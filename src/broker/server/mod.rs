@@ -14,6 +14,7 @@ mod guard;
 pub mod integrity;
 pub mod issuers;
 mod login;
+mod manage;
 pub mod members;
 pub mod producer_ids;
 pub mod requests;

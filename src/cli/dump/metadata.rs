@@ -11,6 +11,7 @@ use crate::{
     metadata::{
         Record, ResourceType,
         brokers::{Endpoint, VersionRange},
+        management::ManagementRecord,
         record::decode_batch,
     },
     takeover::kafka::decode,
@@ -115,6 +116,33 @@ fn features(all: &[(std::sync::Arc<str>, VersionRange)]) -> String {
         let object = Object::new().text("name", name).raw("minSupportedVersion", range.min);
         object.raw("maxSupportedVersion", range.max).done()
     })
+}
+
+fn management(record: &ManagementRecord) -> (&'static str, Object) {
+    let o = Object::new();
+    match record {
+        ManagementRecord::BalanceRun(throttle) => ("BALANCE_RUN", o.maybe("throttle", *throttle)),
+        ManagementRecord::Move((topic, partition), state) => {
+            let o = o.uuid("topicId", *topic).raw("partitionId", partition);
+            let o = o.maybe("goal", state.map(|m| quoted(m.goal.name())));
+            ("REPLICA_MOVE", o.maybe("throttle", state.map(|m| m.throttle)))
+        }
+        ManagementRecord::Decommission(node, state) => {
+            let o = o.raw("nodeId", node.0);
+            ("DECOMMISSION", o.maybe("done", state.as_ref().map(|d| d.is_done)))
+        }
+        ManagementRecord::DeletedTopic(topic) => {
+            let o = o.text("name", &topic.name).uuid("topicId", topic.id);
+            ("DELETED_TOPIC", o.raw("expirationTimestamp", topic.expires_ms))
+        }
+        ManagementRecord::DeletedPartition(p) => {
+            let o = o.uuid("topicId", p.topic_id).raw("partitionId", p.partition);
+            ("DELETED_PARTITION", o.raw("replicas", nodes(&p.state.replicas)))
+        }
+        ManagementRecord::ForgetDeletedTopic(id) => {
+            ("FORGET_DELETED_TOPIC", o.uuid("topicId", *id))
+        }
+    }
 }
 
 fn one(record: &Record, version: i16) -> String {
@@ -241,6 +269,7 @@ fn one(record: &Record, version: i16) -> String {
             ("DELEGATION_TOKEN", o.text("tokenId", &t.id))
         }
         Record::RemoveDelegationToken { id } => ("REMOVE_DELEGATION_TOKEN", o.text("tokenId", id)),
+        Record::Management(record) => management(record),
     };
     let data = data.done();
     let kind = format!("{kind}_RECORD");

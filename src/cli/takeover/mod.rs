@@ -13,8 +13,8 @@ use std::{
 
 use clap::{Args, Parser, Subcommand};
 
-pub(super) use self::single::Claim;
 use self::{node::Node, zookeeper::Zookeeper};
+pub(super) use self::{node::write_as_owner, single::Claim};
 use super::{args, container, fail, print, start_check};
 use crate::{
     base::Uuid,

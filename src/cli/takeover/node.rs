@@ -44,7 +44,7 @@ fn text(e: TakeoverError) -> String {
 }
 
 /// New files get the owner and mode of the node's own.
-fn write_as_owner(config: &ServerConfig) -> std::io::Result<()> {
+pub(in crate::cli) fn write_as_owner(config: &ServerConfig) -> std::io::Result<()> {
     let Some(owner) = preflight::owner(&config.metadata_log_dir) else { return Ok(()) };
     owner.adopt_mode();
     owner.impersonate().map_err(|e| std::io::Error::other(preflight::cannot_switch(&e)))

@@ -41,7 +41,11 @@ pub enum AdminError {
 fn unsupported(key: ApiKey) -> String {
     // Every broker has it.
     let controller = ": it seems to be a controller; specify the address of a broker";
-    let hint = if key == ApiKey::Metadata { controller } else { "" };
+    let hint = match key {
+        ApiKey::Metadata => controller,
+        ApiKey::VltavaManage => ": it runs Apache Kafka or an older Vltava",
+        _ => "",
+    };
     format!("The node does not support {key}{hint}")
 }
 

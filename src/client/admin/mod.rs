@@ -13,6 +13,7 @@ pub mod credentials;
 pub mod delegation_tokens;
 pub mod error;
 pub mod groups;
+mod manage;
 pub mod partitions;
 mod properties;
 pub mod rules;

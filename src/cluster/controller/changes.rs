@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use crate::{
     base::NodeId,
     metadata::{
-        BrokerRegistration, Delta, Image, PartitionRegistration,
+        BrokerRegistration, Delta, History, Image, PartitionRegistration,
         features::{
-            METADATA_VERSION, RECORDS_VERSION, RECORDS_VERSION_SECURITY, SHARE_VERSION,
-            STREAMS_VERSION,
+            METADATA_VERSION, RECORDS_VERSION, RECORDS_VERSION_MANAGEMENT,
+            RECORDS_VERSION_SECURITY, SHARE_VERSION, STREAMS_VERSION,
         },
     },
 };
@@ -56,9 +56,7 @@ fn broker_change(
         (false, true) if old.in_controlled_shutdown => {
             Some("was fenced after its controlled shutdown")
         }
-        (false, true) => {
-            Some("was fenced: it stopped, failed, or sent no heartbeat within the session timeout")
-        }
+        (false, true) => Some("was fenced: it stopped, failed, or sent no heartbeat in time"),
         (true, false) => Some("was unfenced"),
         _ => (new.in_controlled_shutdown && !old.in_controlled_shutdown)
             .then_some("began a controlled shutdown"),
@@ -99,7 +97,8 @@ impl Changes {
             .for_each(|topic| deleted.add(|| format!("{} (id {})", topic.name, topic.id)));
         let is_new_or_gone =
             |name: &str| delta.base().topics().id_of(name) != delta.image().topics().id_of(name);
-        for resource in delta.changed_configs().filter(|resource| !is_new_or_gone(&resource.name)) {
+        let changed = delta.changed_configs().filter(|resource| !History::is_stored_in(resource));
+        for resource in changed.filter(|resource| !is_new_or_gone(&resource.name)) {
             configs.add(|| resource.to_string().escape_debug().to_string().replace("\\'", "'"));
         }
         for (what, names) in [
@@ -111,6 +110,9 @@ impl Changes {
         }
         out.leaders(delta);
         out.isr_removals(delta);
+        if delta.management_changed() {
+            out.management(delta);
+        }
         if delta.features_changed() {
             out.features(delta);
         }
@@ -171,6 +173,42 @@ impl Changes {
         }
     }
 
+    fn management(&mut self, delta: &Delta) {
+        let (old, new) = (delta.base().management(), delta.image().management());
+        match (old.run(), new.run()) {
+            (None, Some(_)) => self.lines.push("Started a balancer run".to_owned()),
+            (Some(_), None) => self.lines.push("Ended the balancer run".to_owned()),
+            _ => {}
+        }
+        for (node, state) in new.decommissions() {
+            if old.decommission(node).is_none_or(|before| before.is_done != state.is_done) {
+                let verb = if state.is_done { "Completed" } else { "Started" };
+                self.lines.push(format!("{verb} the decommission of node {node}"));
+            }
+        }
+        let cancelled = old.leaving().filter(|node| new.decommission(*node).is_none());
+        self.lines
+            .extend(cancelled.map(|node| format!("Cancelled the decommission of node {node}")));
+        let mut started = BTreeMap::<&str, Names>::new();
+        for (key, m) in new.moves().iter().filter(|(key, _)| !old.moves().contains_key(*key)) {
+            let topic = delta.image().topics().by_id(key.0).map_or("", |topic| &topic.name);
+            started.entry(m.goal.name()).or_default().add(|| format!("{topic}-{}", key.1));
+        }
+        for (goal, names) in started {
+            self.lines.push(format!("Moving replicas (goal: {goal}) of {}", names.text()));
+        }
+        for (id, kept) in old.deleted().iter().filter(|(id, _)| !new.deleted().contains_key(*id)) {
+            let name = &kept.topic.name;
+            self.lines.push(match delta.image().topics().by_id(*id) {
+                Some(topic) => format!("Restored the deleted topic {name} as {}", topic.name),
+                None => format!(
+                    "Purged the deleted topic {name} (id {id}): it expired, an operator asked, or \
+                     a disk is over 90 % full"
+                ),
+            });
+        }
+    }
+
     fn features(&mut self, delta: &Delta) {
         let (old, new) = (delta.base().features(), delta.image().features());
         let mut causes = Vec::new();
@@ -180,6 +218,9 @@ impl Changes {
             causes.extend(match (&**name, level) {
                 (RECORDS_VERSION, RECORDS_VERSION_SECURITY) => {
                     Some(first_security_record(delta.image()).to_owned())
+                }
+                (RECORDS_VERSION, RECORDS_VERSION_MANAGEMENT) => {
+                    Some("the first balancer run, decommission or restorable topic".to_owned())
                 }
                 (RECORDS_VERSION, _) => Some("a producer id reset".to_owned()),
                 (METADATA_VERSION | SHARE_VERSION | STREAMS_VERSION, _) => {

@@ -8,7 +8,8 @@ use rand::{SeedableRng as _, rngs::StdRng};
 
 use super::{
     backlog::Backlog,
-    brokers::{reports::Reports, sessions::Sessions},
+    balance::{Balancer, Policy, Voters},
+    brokers::{reports::Reports, sessions::Sessions, witnesses::Witnesses},
     command::{Command, Outcome, Refusal, Reply, SubmitCommand},
     draft::Draft,
     index::Index,
@@ -17,7 +18,7 @@ use super::{
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, Mutant, NodeId, Now, mutant},
-    metadata::{ConfigResource, Delta, Image, Record},
+    metadata::{ConfigResource, Delta, History, Image, Record},
 };
 
 /// Static defaults of topics, from this node's configuration.
@@ -71,6 +72,8 @@ struct Active {
     reports: Reports,
     index: Index,
     backlog: Backlog,
+    balancer: Balancer,
+    witnesses: Witnesses,
     next_rebalance: Mono,
     next_unclean: Mono,
     /// When delegation tokens are looked through; never, while there are none.
@@ -84,6 +87,8 @@ pub struct Core {
     rng: StdRng,
     active: Option<Active>,
     partitions_max: usize,
+    policy: Policy,
+    voters: Voters,
 }
 
 impl Core {
@@ -91,7 +96,26 @@ impl Core {
     #[must_use]
     pub fn new(settings: Settings) -> Self {
         let rng = StdRng::from_seed(settings.seed);
-        Self { settings, rng, active: None, partitions_max: usize::MAX }
+        let (policy, voters) = Default::default();
+        Self { settings, rng, active: None, partitions_max: usize::MAX, policy, voters }
+    }
+
+    /// The same, with what it does by itself.
+    #[must_use]
+    pub fn with_policy(self, policy: Policy) -> Self {
+        Self { policy, ..self }
+    }
+
+    /// The voters as they are now. To be called before a `Manage` command, and before
+    /// [`Core::on_deadline`] while a node is being decommissioned.
+    pub fn set_voters(&mut self, voters: Voters) {
+        self.voters = voters;
+    }
+
+    /// The voter that a decommission waits for the quorum to remove.
+    #[must_use]
+    pub fn voter_to_remove(&self) -> Option<NodeId> {
+        self.active.as_ref()?.balancer.voter_to_remove
     }
 
     /// The same, but it creates no more than so many partitions (`vltava.cluster.max.partitions`).
@@ -112,12 +136,17 @@ impl Core {
             reports: Reports::default(),
             index: Index::of(image),
             backlog: Backlog::default(),
+            balancer: Balancer::new(image, self.policy, now.mono),
+            witnesses: Witnesses::new(now.mono),
             next_rebalance: every(self.settings.rebalance_interval_ms),
             next_unclean: every(Some(self.settings.unclean_interval_ms)),
             next_tokens: if image.tokens().is_empty() { Mono::NEVER } else { now.mono },
         });
         if image.features().metadata_version().is_none() {
             self.write_bootstrap(draft);
+        }
+        if let Some(id) = self.policy.history_id.filter(|_| History::of(draft.image()).is_none()) {
+            draft.push(History { generation: 0, id }.record());
         }
         if let Some(mut turn) = self.turn(draft, now) {
             turn.stragglers();
@@ -129,6 +158,7 @@ impl Core {
     pub fn heard_before(&mut self, broker: NodeId, heard: Mono, now: Now) {
         if let Some(active) = &mut self.active {
             active.sessions.heard_before(broker, heard, now.mono);
+            active.witnesses.heard_before(broker, heard);
         }
     }
 
@@ -162,6 +192,7 @@ impl Core {
     pub fn committed(&mut self, delta: &Delta) {
         let Some(active) = &mut self.active else { return };
         active.index.follow(delta);
+        active.balancer.committed(delta, self.policy);
         let offset = delta.image().position.offset;
         if active.sessions.any_shutting_down() {
             for d in delta.changed_partitions() {
@@ -227,6 +258,7 @@ impl Core {
     pub fn stood_still(&mut self, now: Now) {
         if let Some(active) = &mut self.active {
             active.sessions.renew(now.mono);
+            active.witnesses = Witnesses::new(now.mono);
         }
     }
 
@@ -238,6 +270,7 @@ impl Core {
             return Mono(0);
         }
         let mut next = a.sessions.next_end().min(a.next_tokens).min(a.reports.next_deadline());
+        next = next.min(a.balancer.next_deadline()).min(a.witnesses.next_deadline());
         if !a.index.imbalanced().is_empty() {
             next = next.min(a.next_rebalance);
         }
@@ -249,7 +282,7 @@ impl Core {
 
     /// Does what is due: a slice of the backlog, the end of one session (one a call, so that the
     /// effect of each is seen by the next), giving partitions back to preferred leaders, unclean
-    /// elections where they are wanted, the end of delegation tokens.
+    /// elections where they are wanted, the end of delegation tokens, the balancer's next steps.
     pub fn on_deadline(&mut self, draft: &mut Draft, now: Now) {
         let (mut rebalance, mut unclean, mut tokens) = (false, false, false);
         if let Some(a) = &mut self.active {
@@ -260,6 +293,8 @@ impl Core {
         let Some(mut turn) = self.turn(draft, now) else { return };
         turn.go_on();
         turn.end_one_session();
+        turn.fence_vanished();
+        turn.balance_if_due();
         if rebalance {
             turn.elect_preferred();
         }
@@ -294,6 +329,10 @@ impl Core {
         Some(Turn {
             settings: &self.settings,
             partitions_max: self.partitions_max,
+            policy: self.policy,
+            voters: &self.voters,
+            balancer: &mut active.balancer,
+            witnesses: &mut active.witnesses,
             sessions: &mut active.sessions,
             reports: &mut active.reports,
             index: &active.index,
@@ -336,6 +375,8 @@ impl Turn<'_> {
             SubmitCommand::DeleteAcls(c) => self.delete_acls(&c),
             SubmitCommand::CreateDelegationToken(c) => self.create_delegation_token(&c),
             SubmitCommand::ChangeDelegationToken(c) => self.change_delegation_token(&c),
+            SubmitCommand::Manage(c) => self.manage(&c),
+            SubmitCommand::ReportUsage(c) => self.report_usage(c),
             SubmitCommand::DescribeQuorum(_)
             | SubmitCommand::AddVoter(_)
             | SubmitCommand::RemoveVoter(_)

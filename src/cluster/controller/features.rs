@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::base::ErrorCode;
 use crate::metadata::features::{
     self, ELR_VERSION, KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_MAX, METADATA_VERSION_MIN,
-    METADATA_VERSIONS, RECORDS_VERSION,
+    METADATA_VERSIONS, RECORDS_VERSION, RECORDS_VERSION_MANAGEMENT,
 };
 use crate::metadata::{ConfigResource, Record, ResourceType, VersionRange};
 use crate::pb::controller as pb;
@@ -203,6 +203,35 @@ impl Turn<'_> {
         Err(Refusal::new(code, text))
     }
 
+    /// Writes records of this `level` of `vltava.records.version`, all or none: only once every
+    /// registered node supports it, and from then on no other registers. `what` needs them.
+    pub(super) fn write_gated(
+        &mut self,
+        level: i16,
+        what: &str,
+        mut records: Vec<Record>,
+    ) -> Result<(), Refusal> {
+        if !records.is_empty() && self.image().features().level(RECORDS_VERSION) < level {
+            if let Some(who) = self.who_does_not_support(RECORDS_VERSION, level) {
+                let text = format!(
+                    "{what} need a newer version of Vltava on all nodes. {who} Upgrade it, or \
+                     unregister it if it is gone."
+                );
+                return Err(Refusal::new(ErrorCode::UnsupportedVersion, text));
+            }
+            records.insert(0, Record::FeatureLevel { name: RECORDS_VERSION.into(), level });
+        }
+        self.draft.push_group(records)
+    }
+
+    /// Why the balancer cannot write its records yet.
+    pub(super) fn management_unsupported(&self) -> Option<String> {
+        let level = RECORDS_VERSION_MANAGEMENT;
+        let is_raised = self.image().features().level(RECORDS_VERSION) >= level;
+        let who = (!is_raised).then(|| self.who_does_not_support(RECORDS_VERSION, level))??;
+        Some(format!("not all nodes are upgraded: {who}"))
+    }
+
     /// Why the level cannot be: a controller or broker that does not support it.
     pub(super) fn who_does_not_support(&self, name: &str, level: i16) -> Option<String> {
         let none = VersionRange { min: 0, max: 0 };
@@ -224,7 +253,8 @@ impl Turn<'_> {
         let registered = brokers.controllers().map(|c| c.id);
         let controllers: BTreeSet<_> =
             self.settings.controllers.iter().copied().chain(registered).collect();
-        for id in controllers.into_iter().filter(|id| *id != here) {
+        let is_gone = |id| self.image().management().decommission(id).is_some_and(|d| d.is_done);
+        for id in controllers.into_iter().filter(|id| *id != here && !is_gone(*id)) {
             let Some(c) = brokers.controller(id) else {
                 return Some(format!(
                     "controller {id} has not registered, and may not support this feature"

@@ -5,6 +5,7 @@
 //! Uses `base`, `config`, `metadata`, `quorum`, `pb`.
 
 mod backlog;
+mod balance;
 mod brokers;
 mod changes;
 pub mod command;
@@ -21,6 +22,7 @@ mod security;
 mod topics;
 mod turn;
 
+pub use balance::{Policy, VoterState, Voters};
 pub use command::{Command, Outcome, Refusal, Reply};
 pub use core::{Core, Settings, TopicDefaults};
 pub use draft::Draft;

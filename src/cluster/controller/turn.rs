@@ -6,7 +6,8 @@ use rand::rngs::StdRng;
 
 use super::{
     backlog::Backlog,
-    brokers::{reports::Reports, sessions::Sessions},
+    balance::{Balancer, Policy, Voters},
+    brokers::{reports::Reports, sessions::Sessions, witnesses::Witnesses},
     command::Refusal,
     core::Settings,
     draft::Draft,
@@ -22,6 +23,11 @@ use crate::{
 pub(super) struct Turn<'a> {
     pub(super) settings: &'a Settings,
     pub(super) partitions_max: usize,
+    /// Without the dynamic configs; see [`Turn::policy`].
+    pub(super) policy: Policy,
+    pub(super) voters: &'a Voters,
+    pub(super) balancer: &'a mut Balancer,
+    pub(super) witnesses: &'a mut Witnesses,
     pub(super) sessions: &'a mut Sessions,
     pub(super) reports: &'a mut Reports,
     /// Over the committed image: what the draft changed is not in it.

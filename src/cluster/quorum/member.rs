@@ -11,8 +11,8 @@ use std::{
 
 use futures::future::BoxFuture;
 use openraft::{
-    ServerState, async_runtime::watch::WatchReceiver as _, errors::ClientWriteError,
-    impls::ProgressResponder, metrics::RaftMetrics, vote::RaftLeaderId as _,
+    async_runtime::watch::WatchReceiver as _, errors::ClientWriteError, impls::ProgressResponder,
+    vote::RaftLeaderId as _,
 };
 use tokio::{
     sync::{Mutex as AsyncMutex, mpsc, watch},
@@ -27,6 +27,7 @@ use super::{
         scrub::{self, Scrubber},
     },
     launch::launch,
+    lineage,
     machine::{Beginning, Growth, Machine, Raft},
     observe::{
         service::{Feed, ObserverService},
@@ -40,8 +41,8 @@ use super::{
         service::RaftService,
     },
     settings::{
-        ControllerEndpoint, Leadership, ProposeError, QuorumDescription, QuorumError,
-        QuorumSettings, ReplicaDescription, Voter, VoterChangeError, VoterKey,
+        ControllerEndpoint, Leadership, ProposeError, QuorumError, QuorumSettings, Voter,
+        VoterChangeError, VoterKey,
     },
     statistics::{self, Election},
     storage::{
@@ -50,7 +51,7 @@ use super::{
         image_keeper::{Beside, ImageKeeper},
         log_store::{LogStore, WriterThread},
     },
-    types::{self, Applied, LeaderId, Proposal, TypeConfig},
+    types::{self, Applied, LeaderId, Proposal},
     upkeep::{
         self,
         attend::{Granted, LeaderHeard, LeaderWatch},
@@ -78,30 +79,31 @@ const SUCCESSOR_HEARD: Duration = Duration::from_millis(500);
 /// A running voter.
 #[derive(Debug)]
 pub struct Quorum {
-    settings: QuorumSettings,
-    clock: Arc<dyn Clock>,
-    raft: RaftHandle,
+    pub(super) settings: QuorumSettings,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) raft: RaftHandle,
     log: LogStore,
     checkpoints: Arc<CheckpointDir>,
-    publisher: Arc<Publisher>,
-    followers: Arc<Followers>,
-    peer_check: PeerCheck,
+    pub(super) publisher: Arc<Publisher>,
+    pub(super) followers: Arc<Followers>,
+    pub(super) peer_check: PeerCheck,
     caller: Caller,
-    changes: Arc<VoterChanges>,
+    pub(super) changes: Arc<VoterChanges>,
     granted: Arc<Granted>,
     heard: Arc<LeaderHeard>,
     standings: Arc<Standings>,
-    leadership: watch::Receiver<Leadership>,
+    pub(super) leadership: watch::Receiver<Leadership>,
     /// The last entry of the log when this member began.
-    began: Position,
+    pub(super) began: Position,
     commit_point: Arc<CommitPoint>,
     scrubs: scrub::Requests,
+    partitions: usize,
     handed_over: AtomicBool,
     running: Mutex<Option<Running>>,
 }
 
 /// Raft's handle has no `Debug` of its own.
-struct RaftHandle(Raft);
+pub(super) struct RaftHandle(pub(super) Raft);
 
 impl std::fmt::Debug for RaftHandle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -127,6 +129,20 @@ impl Quorum {
         dir: Arc<LogDir>,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, QuorumError> {
+        Self::start_beside(0, settings, dir, clock).await
+    }
+
+    /// As [`Quorum::start`], on a node whose log directories contain so many `partitions`. With
+    /// any, it does not help to start a new cluster.
+    ///
+    /// # Errors
+    /// See [`QuorumError`].
+    pub async fn start_beside(
+        partitions: usize,
+        settings: QuorumSettings,
+        dir: Arc<LogDir>,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Self, QuorumError> {
         options::check(&settings)?;
         let config = Arc::new(options::raft_config(&settings)?);
         let dial = Arc::clone(&settings.dial);
@@ -136,9 +152,16 @@ impl Quorum {
         let policy = settings.log;
         let opening = Arc::clone(&clock);
         let voters: Vec<_> = settings.voters.iter().map(|v| v.id).collect();
-        let found =
-            tokio::task::spawn_blocking(move || Disk::open(dir, policy, opening, id, &voters));
-        let found = found.await.map_err(|e| QuorumError::Raft(e.to_string()))??;
+        let fs = Arc::clone(dir.fs());
+        let found = tokio::task::spawn_blocking(move || {
+            let found = Disk::open(dir, policy, opening, id, &voters)?;
+            let (fs, path) = (found.disk.dir.fs(), found.disk.folder.clone());
+            let history = lineage::read(&**fs, &path);
+            Ok((found, history.map_err(|source| QuorumError::Storage { path, source })?))
+        });
+        let found: Result<_, QuorumError> =
+            found.await.map_err(|e| QuorumError::Raft(e.to_string()))?;
+        let (found, history) = found?;
         let fatal = |e: &dyn std::fmt::Display| QuorumError::Raft(e.to_string());
         let (log, writer) =
             LogStore::start(found.disk, policy.own_thread).map_err(|e| fatal(&e))?;
@@ -153,7 +176,9 @@ impl Quorum {
         };
         let growth = Arc::clone(&beginning.growth);
         let (machine, publisher) = Machine::new(beginning);
-        let subscription = publisher.subscribe();
+        let (subscription, lineage) = (publisher.subscribe(), publisher.lineage.clone());
+        lineage.set(history.filter(|_| lineage.get().is_none()));
+        let caller = caller.with_lineage(&lineage);
         let configured = match settings.dynamic {
             Some(_) => Vec::new(),
             None => settings.voters.clone(),
@@ -197,7 +222,8 @@ impl Quorum {
             identity: MetaProperties::new(&settings.cluster_id, id, directory),
         };
         let quorum = Self {
-            peer_check: PeerCheck::new(&settings.cluster_id, id, settings.directory_id),
+            peer_check: PeerCheck::new(&settings.cluster_id, id, directory).with_lineage(&lineage),
+            partitions,
             settings,
             clock,
             raft: RaftHandle(raft),
@@ -223,6 +249,7 @@ impl Quorum {
         let keeper = ImageKeeper { beside, place, store, subscription };
         let mut tasks = quorum.tasks(leader_tx, growth, keeper);
         tasks.spawn(scrubber.run(requests));
+        tasks.spawn(lineage.keep(fs, quorum.log.disk().folder.clone(), history));
         let running = Some(Running { tasks, writer });
         *quorum.running.lock().unwrap_or_else(PoisonError::into_inner) = running;
         Ok(quorum)
@@ -282,6 +309,8 @@ impl Quorum {
             peers: peers(),
             granted: Arc::clone(&self.granted),
             standings: Arc::clone(&self.standings),
+            heard: Arc::clone(&self.heard),
+            publisher: Arc::clone(&self.publisher),
         };
         let recall = Recall {
             raft: raft(),
@@ -293,6 +322,7 @@ impl Quorum {
             bootstrap: s.dynamic.as_ref().map_or_else(Vec::new, |d| d.bootstrap.clone()),
             caller: self.caller.clone(),
             timeouts: s.timeouts,
+            partitions: self.partitions,
         };
         let mut tasks: Vec<BoxFuture<'static, ()>> = vec![
             Box::pin(upkeep::watch_followers(raft(), followers, self.peer_check.clone(), clock)),
@@ -328,6 +358,7 @@ impl Quorum {
             standings: Arc::clone(&self.standings),
             log: self.log.clone(),
             commit_point: Arc::clone(&self.commit_point),
+            publisher: Arc::clone(&self.publisher),
         };
         let feed = Feed {
             log: self.log.clone(),
@@ -337,7 +368,7 @@ impl Quorum {
             followers: Arc::clone(&self.followers),
             clock: Arc::clone(&self.clock),
             changes: Arc::clone(&self.changes),
-            news_every: self.settings.timeouts.fetch / 4,
+            news_every: self.settings.timeouts.fetch / 6,
         };
         let raft = RaftServer::new(raft)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -376,7 +407,12 @@ impl Quorum {
         key: VoterKey,
         timeout: Duration,
     ) -> Result<(), VoterChangeError> {
-        self.changes.remove(key, timeout).await
+        self.changes.remove(key, timeout).await?;
+        // Raft lets it lead as a learner, but brokers send their requests only to voters.
+        if key.id == self.settings.node_id {
+            self.transfer_leadership().await;
+        }
+        Ok(())
     }
 
     /// Records where the voter `key` listens (UpdateRaftVoter). To be asked of the leader.
@@ -469,78 +505,15 @@ impl Quorum {
         Election::of(&self.raft.0)
     }
 
-    /// The quorum as this member sees it. What followers have is known to the leader only.
-    #[must_use]
-    pub fn describe(&self) -> QuorumDescription {
-        let metrics = self.raft.0.metrics().borrow_watched().clone();
-        let leadership = *self.leadership.borrow();
-        let now_ms = self.clock.now().wall_ms;
-        let is_leader = metrics.state == ServerState::Leader;
-        let members = self.changes.voters();
-        let voter = |v: &Voter| self.describe_voter(v, &metrics, is_leader, now_ms);
-        let voters: Vec<_> = members.iter().map(voter).collect();
-        let is_voter = |id| members.iter().any(|v| v.id == id);
-        let observers = if is_leader { self.followers.list(now_ms) } else { Vec::new() };
-        QuorumDescription {
-            leader: leadership.leader,
-            epoch: leadership.epoch,
-            high_watermark: self.local_high_watermark(),
-            voters,
-            observers: observers.into_iter().filter(|o| !is_voter(o.id)).collect(),
-            endpoints: members,
-            dynamic: self.changes.is_dynamic(),
-            listener_name: self.settings.listener_name.clone(),
-        }
-    }
-
-    /// After a restart nothing tells which entries of the log had been committed, and so acted on,
-    /// before: all of them count as committed until they are applied, or until an entry of a later
-    /// epoch is, behind which none can be missing.
-    fn local_high_watermark(&self) -> i64 {
-        let applied = *self.publisher.position().borrow();
-        let known = match applied.epoch > self.began.epoch {
-            true => applied.offset,
-            false => applied.offset.max(self.began.offset),
-        };
-        known.saturating_add(1)
-    }
-
-    fn describe_voter(
-        &self,
-        voter: &Voter,
-        metrics: &RaftMetrics<TypeConfig>,
-        is_leader: bool,
-        now_ms: i64,
-    ) -> ReplicaDescription {
-        let id = voter.id;
-        let unknown = ReplicaDescription {
-            id,
-            directory_id: self.peer_check.directory_of_voter(voter),
-            log_end_offset: -1,
-            last_fetch_ms: -1,
-            last_caught_up_ms: -1,
-        };
-        if id == self.settings.node_id {
-            let end = metrics.last_log_index.map_or(0, |i| i + 1);
-            return ReplicaDescription {
-                directory_id: self.settings.directory_id,
-                log_end_offset: i64::try_from(end).unwrap_or(i64::MAX),
-                last_fetch_ms: if is_leader { now_ms } else { -1 },
-                last_caught_up_ms: if is_leader { now_ms } else { -1 },
-                ..unknown
-            };
-        }
-        if !is_leader {
-            return unknown;
-        }
-        self.followers.describe(id).unwrap_or(unknown)
-    }
-
     /// Hands leadership over if there is another voter to take it: to be called before
     /// [`Quorum::shutdown`]. `false` if this member leads and nobody can take over, so that nothing
     /// more may be committed.
     pub async fn hand_over(&self) -> bool {
         self.handed_over.store(true, Ordering::Relaxed);
+        self.transfer_leadership().await
+    }
+
+    async fn transfer_leadership(&self) -> bool {
         let (raft, node_id) = (&self.raft.0, self.settings.node_id);
         Handover { raft, node_id, caller: &self.caller, changes: &self.changes }.run().await
     }

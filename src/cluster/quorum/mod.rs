@@ -9,9 +9,11 @@
 //!                 -> machine -> image -> source (subscribers) -> observe/service (observers)
 //! ```
 
+mod describe;
 mod entry;
 mod integrity;
 mod launch;
+mod lineage;
 mod machine;
 mod member;
 mod observe;
@@ -46,7 +48,7 @@ pub use settings::{
 };
 pub use statistics::{Election, STATISTICS, Statistics};
 pub use storage::{
-    at_rest::{AtRest, begin_with, read_at_rest},
+    at_rest::{AtRest, Salvage, begin_with, read_at_rest, salvage},
     origin::has_metadata,
 };
 

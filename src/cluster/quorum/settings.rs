@@ -95,6 +95,16 @@ pub struct QuorumTimeouts {
     pub retry_backoff: Duration,
 }
 
+impl QuorumTimeouts {
+    /// How long a leader may be silent before it counts as gone, ahead of these timeouts; `None` if
+    /// the operator has chosen them. A leader sends something every 300 ms.
+    pub(crate) fn quick_silence(&self) -> Option<Duration> {
+        let default = Self::default();
+        let is_default = (self.election, self.fetch) == (default.election, default.fetch);
+        is_default.then_some(Duration::from_millis(800))
+    }
+}
+
 impl Default for QuorumTimeouts {
     fn default() -> Self {
         Self {

@@ -42,3 +42,10 @@ pub const fn descriptors_for_nodes(limit: u64) -> u64 {
 }
 
 const _: () = assert!(BATCH_HEADER_BYTES > LOG_OVERHEAD_BYTES);
+
+/// How much longer a node may be silent before it is suspected, in a cluster of so many partitions.
+/// Large metadata changes keep healthy nodes busy, and a false alarm there costs more.
+#[must_use]
+pub const fn suspicion_slack(partitions: usize) -> std::time::Duration {
+    std::time::Duration::from_millis(partitions as u64 / 100)
+}

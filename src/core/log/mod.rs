@@ -32,6 +32,7 @@ pub use clean::{
 pub use dir::{
     LogDir, OffsetFile,
     flush_driver::{FlushDone, FlushDriver},
+    shelf::ShelfMarks,
     state::{CleanEntry, DirState, FoundPartition, Leftover},
 };
 pub use epochs::EpochEnd;

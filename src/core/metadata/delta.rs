@@ -12,6 +12,7 @@ use crate::base::{NodeId, PartitionId, Uuid};
 use super::{
     brokers::BrokerRegistration,
     configs::ConfigResource,
+    history::History,
     image::{Image, Position},
     record::Record,
     topics::{PartitionRegistration, Topic},
@@ -116,6 +117,7 @@ struct Touched {
     scram: bool,
     acls: bool,
     tokens: bool,
+    management: bool,
 }
 
 /// An image before, the image after, and what lies between.
@@ -144,6 +146,7 @@ impl Delta {
             scram: old.scram != new.scram,
             acls: old.acls != new.acls,
             tokens: old.tokens != new.tokens,
+            management: old.management != new.management,
             ..Touched::default()
         };
         let ids = |i: &Image| -> BTreeSet<NodeId> { i.brokers.iter().map(|b| b.id).collect() };
@@ -284,6 +287,10 @@ impl Delta {
                 next.tokens.remove(id);
                 touched.tokens = true;
             }
+            Record::Management(record) => {
+                next.management.replay(record, &next.topics)?;
+                touched.management = true;
+            }
         }
         Ok(())
     }
@@ -306,6 +313,7 @@ impl Delta {
     fn remove_topic(next: &mut Image, touched: &mut Touched, id: Uuid) -> Result<(), ReplayError> {
         let topic = next.topics.remove(id)?;
         touched.topics.entry(id).or_default();
+        touched.management |= next.management.end_moves_of(id);
         let resource = ConfigResource::topic(topic.name);
         if next.configs.remove(&resource) {
             touched.configs.insert(resource);
@@ -346,13 +354,27 @@ impl Delta {
             && t.controllers.is_empty()
             && t.topics.is_empty()
             && t.configs.is_empty()
-            && !(t.quotas || t.scram || t.acls || t.tokens)
+            && !(t.quotas || t.scram || t.acls || t.tokens || t.management)
     }
 
     /// Whether a limit of clients changed.
     #[must_use]
     pub fn quotas_changed(&self) -> bool {
         self.touched.quotas && self.base.quotas != self.next.quotas
+    }
+
+    /// Whether a move, a decommission or the set of deleted topics may have changed.
+    #[must_use]
+    pub const fn management_changed(&self) -> bool {
+        self.touched.management
+    }
+
+    /// Whether the image after comes of a quorum recovery that the one before does not. What it
+    /// lacks was then not necessarily deleted.
+    #[must_use]
+    pub fn crosses_recovery(&self) -> bool {
+        let generation = |image| History::of(image).map_or(0, |history| history.generation);
+        generation(&self.base) != generation(&self.next)
     }
 
     /// Whether a finalized feature changed.

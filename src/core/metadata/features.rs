@@ -30,6 +30,8 @@ pub const RECORDS_VERSION: &str = "vltava.records.version";
 pub const RECORDS_VERSION_SECURITY: i16 = 1;
 /// Its level from which an exhausted producer id counter may be lowered.
 pub const RECORDS_VERSION_PRODUCER_ID_RESTART: i16 = 2;
+/// Its level from which there may be balancer moves, decommissions and deleted topics.
+pub const RECORDS_VERSION_MANAGEMENT: i16 = 3;
 
 /// The newest metadata version that binaries of data formats 1 and 2 support: 4.3-IV0.
 const METADATA_VERSION_MAX_OF_FORMAT_2: i16 = 30;
@@ -225,7 +227,7 @@ pub fn oldest_release<'a>(levels: impl IntoIterator<Item = (&'a str, i16)>) -> R
 
 /// What nodes of this build tell each other that they support, `metadata.version` first.
 pub fn supported() -> impl Iterator<Item = (&'static str, VersionRange)> {
-    let records = VersionRange { min: 0, max: RECORDS_VERSION_PRODUCER_ID_RESTART };
+    let records = VersionRange { min: 0, max: RECORDS_VERSION_MANAGEMENT };
     supported_of_kafka().chain([(RECORDS_VERSION, records)])
 }
 
@@ -269,7 +271,9 @@ impl Features {
         let is_of_kafka_4_4 = self.level(METADATA_VERSION) > METADATA_VERSION_MAX_OF_FORMAT_2
             || self.level(SHARE_VERSION) > 1
             || self.level(STREAMS_VERSION) > 0;
-        if records >= RECORDS_VERSION_PRODUCER_ID_RESTART {
+        if records >= RECORDS_VERSION_MANAGEMENT {
+            5
+        } else if records >= RECORDS_VERSION_PRODUCER_ID_RESTART {
             4
         } else if is_of_kafka_4_4 {
             3

@@ -9,6 +9,7 @@ use super::{
     configs::{ConfigResource, Configs},
     credentials::{DelegationTokens, ScramCredentials},
     features::{ELR_VERSION, Features},
+    management::Management,
     quotas::ClientQuotas,
     record::Record,
     topics::Topics,
@@ -48,6 +49,7 @@ pub struct Image {
     pub(super) scram: ScramCredentials,
     pub(super) acls: Acls,
     pub(super) tokens: DelegationTokens,
+    pub(super) management: Management,
 }
 
 impl Image {
@@ -105,6 +107,12 @@ impl Image {
         &self.tokens
     }
 
+    /// Balancer moves, decommissions and deleted topics.
+    #[must_use]
+    pub const fn management(&self) -> &Management {
+        &self.management
+    }
+
     /// Whether no record has shaped it: the cluster's first activation is still to come.
     #[must_use]
     pub fn is_blank(&self) -> bool {
@@ -138,6 +146,7 @@ impl Image {
             .chain(self.scram.records())
             .chain(self.acls.records())
             .chain(self.tokens.records())
+            .chain(self.management.records())
     }
 
     /// Whether eligible leader replicas are kept (`eligible.leader.replicas.version` >= 1).

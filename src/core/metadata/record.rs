@@ -10,6 +10,7 @@ use super::{
     brokers::{Endpoint, VersionRange},
     configs::ConfigResource,
     credentials::{DelegationToken, ScramCredential, ScramMechanism},
+    management::ManagementRecord,
     quotas::{Limit, QuotaEntity},
     topics::LeaderRecoveryState,
 };
@@ -129,6 +130,8 @@ pub enum Record {
         /// Its id.
         id: Arc<str>,
     },
+    /// Of the balancer, a decommission or a topic that is kept for undelete.
+    Management(ManagementRecord),
 }
 
 impl Record {
@@ -157,6 +160,7 @@ impl Record {
             Self::RemoveAcl { .. } => "RemoveAccessControlEntry",
             Self::DelegationToken(_) => "DelegationToken",
             Self::RemoveDelegationToken { .. } => "RemoveDelegationToken",
+            Self::Management(record) => record.kind(),
         }
     }
 }

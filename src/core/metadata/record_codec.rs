@@ -13,6 +13,8 @@ use crate::pb::metadata::record::Kind;
 use super::{
     brokers::{Endpoint, VersionRange},
     configs::{ConfigResource, ResourceType},
+    management::ManagementRecord,
+    management_codec::{self, decommission_from_pb, deleted_from_pb, move_from_pb},
     record::{
         BrokerRegistrationChange, Partition, PartitionChange, Record, RegisterBroker,
         RegisterController,
@@ -222,6 +224,7 @@ fn to_pb(record: &Record) -> pb::Record {
         Record::RemoveDelegationToken { id } => {
             Kind::RemoveDelegationToken(pb::RemoveDelegationToken { token_id: id.to_string() })
         }
+        Record::Management(record) => management_codec::to_pb(record),
     };
     pb::Record { kind: Some(kind) }
 }
@@ -241,7 +244,7 @@ fn broker_to_pb(r: &RegisterBroker) -> pb::RegisterBroker {
     }
 }
 
-fn partition_to_pb(p: &Partition) -> pb::Partition {
+pub(super) fn partition_to_pb(p: &Partition) -> pb::Partition {
     let s = &p.state;
     pb::Partition {
         topic_id: uuid_bytes(p.topic_id),
@@ -290,11 +293,15 @@ impl Check {
         id.map(Uuid).map_err(|_| self.wrong(field, "must be 16 bytes"))
     }
 
-    fn uuids(&self, field: &'static str, list: &[Bytes]) -> Result<Vec<Uuid>, RecordError> {
+    pub(super) fn uuids(
+        &self,
+        field: &'static str,
+        list: &[Bytes],
+    ) -> Result<Vec<Uuid>, RecordError> {
         list.iter().map(|b| self.uuid(field, b)).collect()
     }
 
-    fn node(&self, field: &'static str, id: i32) -> Result<NodeId, RecordError> {
+    pub(super) fn node(&self, field: &'static str, id: i32) -> Result<NodeId, RecordError> {
         if id < 0 {
             return Err(self.wrong(field, "must not be negative"));
         }
@@ -321,7 +328,7 @@ impl Check {
         list.map(|l| self.uuids(field, &l.ids)).transpose()
     }
 
-    fn partition(&self, p: PartitionId) -> Result<PartitionId, RecordError> {
+    pub(super) fn partition(&self, p: PartitionId) -> Result<PartitionId, RecordError> {
         if p < 0 {
             return Err(self.wrong("partition", "must not be negative"));
         }
@@ -443,6 +450,17 @@ fn from_pb(record: pb::Record) -> Result<Record, RecordError> {
         }
         Kind::DelegationToken(r) => token_from_pb(r)?,
         Kind::RemoveDelegationToken(r) => Record::RemoveDelegationToken { id: r.token_id.into() },
+        Kind::BalanceRun(r) => ManagementRecord::BalanceRun(r.throttle).into(),
+        Kind::ReplicaMove(r) => move_from_pb(r)?.into(),
+        Kind::Decommission(r) => decommission_from_pb(r)?.into(),
+        Kind::DeletedTopic(r) => deleted_from_pb(r)?.into(),
+        Kind::DeletedPartition(r) => {
+            ManagementRecord::DeletedPartition(partition_from_pb(&r)?).into()
+        }
+        Kind::ForgetDeletedTopic(r) => {
+            let id = Check("ForgetDeletedTopic").uuid("topic_id", &r.topic_id)?;
+            ManagementRecord::ForgetDeletedTopic(id).into()
+        }
     })
 }
 

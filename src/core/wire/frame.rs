@@ -155,6 +155,7 @@ apis! {
     UnregisterController = 94, 0..=0, Some(0);
     // Not Kafka's, and so not in `ALL`. The number spells "VL".
     VltavaScrub = 22092, 0..=0, Some(0);
+    VltavaManage = 22093, 0..=0, Some(0);
 }
 
 impl ApiKey {

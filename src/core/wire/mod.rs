@@ -17,6 +17,7 @@ pub mod api;
 pub mod codec;
 pub mod fields;
 pub mod frame;
+pub mod manage;
 pub mod metadata_log;
 pub mod records;
 #[cfg(any(test, feature = "sim"))]

@@ -1,4 +1,4 @@
-//! VltavaScrub, the one API that Kafka does not have: `vltava scrub` and the repair between replicas.
+//! VltavaScrub, an API that Kafka does not have: `vltava scrub` and the repair between replicas.
 //! Kafka's Fetch cannot serve for repair, as a leader must be able to read from a follower.
 
 use std::fmt;

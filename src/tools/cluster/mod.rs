@@ -11,12 +11,12 @@ use serde_json::{Value, json};
 use super::{
     admin::{self, Admin, AdminError, Bootstrap, ClientProperties},
     args,
-    output::print,
+    output::{note, print},
     table,
 };
 use crate::wire::api::{
     cluster::{UnregisterBrokerRequest, UnregisterControllerRequest},
-    metadata::{DescribeClusterBroker, DescribeClusterResponse},
+    metadata::{DescribeClusterBroker, DescribeClusterResponse, MetadataResponseTopic},
 };
 
 /// The Kafka cluster tool.
@@ -176,11 +176,40 @@ impl Client {
     }
 }
 
+/// A warning if partitions have their only in-sync replica on `broker`.
+fn sole_replicas(topics: &[MetadataResponseTopic], broker: i32) -> Option<String> {
+    let mut sole = topics.iter().flat_map(|topic| {
+        let here = topic
+            .partitions
+            .iter()
+            .filter(|p| p.replica_nodes == [broker] || p.isr_nodes == [broker]);
+        here.map(|p| format!("{}-{}", topic.name.as_deref().unwrap_or_default(), p.partition_index))
+    });
+    let first = sole.next()?;
+    Some(format!(
+        "WARNING: broker {broker} has the only in-sync replica of {} partition(s), such as \
+         {first}. They are offline until it registers again. To remove a broker without losing \
+         records, start it and run `vltava decommission {broker}`.",
+        sole.count() + 1
+    ))
+}
+
 fn unregister(admin: &mut Admin, broker_id: i32) -> Result<String, AdminError> {
-    let request = UnregisterBrokerRequest { broker_id };
-    match admin::run(admin.ask(&request, |r| r.error_code)) {
+    // Controllers do not describe topics.
+    let topics = admin::run(async {
+        let topics = if admin.speaks_to_controllers() {
+            Vec::new()
+        } else {
+            admin.metadata(None).await?.topics
+        };
+        let request = UnregisterBrokerRequest { broker_id };
+        Ok((topics, admin.ask(&request, |r| r.error_code).await))
+    });
+    let (topics, answer) = topics?;
+    match answer {
         Ok(answer) => {
             AdminError::check(answer.error_code, answer.error_message)?;
+            sole_replicas(&topics, broker_id).inspect(|warning| note(warning));
             Ok(format!("Broker {broker_id} is no longer registered.\n"))
         }
         Err(AdminError::Unsupported(_)) => {

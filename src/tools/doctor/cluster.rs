@@ -58,7 +58,7 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
     let all = client.describe_cluster(true).await?.brokers;
     for broker in all.iter().filter(|b| b.is_fenced) {
         let what = format!("broker {} is registered but not running", broker.broker_id);
-        let cure = "start it or, if it was removed permanently, run vltava cluster unregister --id";
+        let cure = "start it or, if it was removed permanently, run vltava decommission";
         out.push(Finding::new(what, cure));
     }
     let live: Vec<_> = all.iter().filter(|b| !b.is_fenced).collect();
@@ -73,6 +73,7 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
     }
     let (state, _) = quorum::describe(client).await?;
     out.extend(of_quorum(&state, OsClock::new().now().wall_ms));
+    out.extend(super::balance::examine(client).await?);
     let found = topics::matching(client, None, false).await?;
     let names: Vec<String> = found.keys().cloned().collect();
     if let Some(broker) = live.first() {

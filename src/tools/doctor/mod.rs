@@ -1,6 +1,7 @@
 //! `vltava doctor`: what is wrong with a node or a cluster, or soon will be, each with its cure. Looks and
 //! asks, and changes nothing.
 
+mod balance;
 mod cluster;
 mod listeners;
 mod node;

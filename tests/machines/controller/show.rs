@@ -115,6 +115,7 @@ pub(crate) fn show(r: &Record, update: &vltava::metadata::Update) -> String {
         Record::RemoveAcl { .. } => "remove a rule".to_owned(),
         Record::DelegationToken(token) => format!("token of {}", token.owner),
         Record::RemoveDelegationToken { .. } => "remove a token".to_owned(),
+        Record::Management(record) => format!("{record:?}"),
     }
 }
 
@@ -146,6 +147,7 @@ pub(crate) fn answer(reply: Reply) -> String {
         Reply::Submit(r) => r,
     };
     let lines: Vec<String> = match r.reply {
+        Some(SubmitBody::Manage(b)) => vec![format!("{b:?}")],
         None => vec![error("refused", r.error, r.error_message.as_ref())],
         Some(SubmitBody::RegisterBroker(b)) => {
             let text = error("registered", b.error, b.error_message.as_ref());

@@ -84,9 +84,7 @@ impl Machine for Shard {
             Call::DeleteGroups(groups) => shard.delete_groups(token, groups, turn),
             Call::DeleteOffsets(call) => shard.delete_offsets(token, &call, turn),
             Call::TopicsDeleted(topics) => {
-                let mut records = shard.offsets.delete_topics(&topics);
-                shard.txns.delete_topics(&topics, &mut records);
-                shard.share_topics_deleted(&topics, &mut records);
+                let records = shard.topics_deleted(&topics, turn.now);
                 finish(records, token, Reply::TopicsDeleted(ErrorCode::None), turn);
             }
             Call::TxnCommit(call) => shard.txn_commit(token, &call, turn),

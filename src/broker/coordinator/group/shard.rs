@@ -150,6 +150,7 @@ impl Shard {
             shard.consumers_loaded(turn);
             shard.shares_loaded(turn);
             shard.streams_loaded(turn);
+            shard.follow_deleted_topics(turn);
         });
     }
 

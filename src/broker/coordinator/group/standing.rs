@@ -3,7 +3,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{classic::group::ClassicGroup, offsets::commits::GroupOffsets, shard::Shard};
+use super::{
+    classic::group::ClassicGroup,
+    offsets::{commits::GroupOffsets, deleted::is_kept},
+    shard::Shard,
+};
 use crate::base::{Offset, PartitionId};
 
 /// A group.
@@ -25,7 +29,8 @@ pub struct GroupStanding {
 impl GroupStanding {
     /// Committed offsets by topic and partition, as readers see them.
     pub fn committed(&self) -> impl Iterator<Item = (&Arc<str>, PartitionId, Offset)> {
-        self.committed.iter().map(|((topic, partition), at)| (topic, *partition, at.offset))
+        let live = self.committed.iter().filter(|((topic, _), _)| !is_kept(topic));
+        live.map(|((topic, partition), at)| (topic, *partition, at.offset))
     }
 }
 

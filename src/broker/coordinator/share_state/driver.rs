@@ -35,6 +35,7 @@ impl ShareHost {
     fn has_partition(&self, key: &ShareKey) -> bool {
         let image = self.image.load();
         image.topics().by_id(key.topic).is_some_and(|t| key.partition < t.partition_count())
+            || image.management().deleted().contains_key(&key.topic)
     }
 }
 
@@ -54,7 +55,12 @@ impl Host for ShareHost {
         // The image is at least as new as this broker's election, and that is newer than any topic
         // of which an earlier coordinator has kept state.
         let image = self.image.load();
-        shard.loaded(|topic| image.topics().by_id(topic).is_some(), now, out);
+        let deleted = image.management().deleted();
+        shard.loaded(
+            |id| image.topics().by_id(id).is_some() || deleted.contains_key(&id),
+            now,
+            out,
+        );
     }
 
     fn carry_out(

@@ -2,8 +2,10 @@
 //! `LogManager.getOrCreateLog`), and where the cluster's metadata says another than is true
 //! (KIP-858). Uses `base`, `metadata`.
 
+mod balanced;
 pub mod moves;
 pub mod moves_driver;
+mod shelves;
 mod stalls;
 mod wait_driver;
 

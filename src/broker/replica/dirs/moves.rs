@@ -13,6 +13,7 @@ use std::{
     },
 };
 
+use arc_swap::ArcSwap;
 use futures::task::AtomicWaker;
 
 use super::Misplaced;
@@ -116,6 +117,8 @@ pub(in crate::replica) struct Moves {
     reverted: Mutex<Vec<Misplaced>>,
     /// Where partitions shall lie that are not here yet.
     preferred: Mutex<BTreeMap<TopicPartition, usize>>,
+    /// The replicas that the balancer copies to this broker or within it.
+    pub(super) balanced: ArcSwap<BTreeSet<Key>>,
     /// The broker closes its logs: nothing moves any more.
     stopped: AtomicBool,
     waker: AtomicWaker,

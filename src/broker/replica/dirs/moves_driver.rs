@@ -142,13 +142,15 @@ impl Mover {
     }
 
     async fn try_step(&self, key: Key, slot: &Arc<Slot>) -> Result<Step, LogError> {
-        if self.table.moves_pause(self.table.clock.now().mono).is_some() {
+        let (now, quota) = (self.table.clock.now().mono, self.table.balancer_quota(key));
+        if self.table.moves_pause(now).is_some() || quota.is_some_and(|q| q.is_exceeded(now)) {
             return Ok(Step::Waits);
         }
         let copied =
             self.work(slot, |table, slot| table.copy_more(slot, table.clock.now())).await?;
         if copied > 0 {
             self.table.quotas.moves.record(copied, self.table.clock.now().mono);
+            quota.inspect(|quota| quota.record(copied, now));
             return Ok(Step::Copied);
         }
         let Some((dir, true)) = self.table.move_of(slot) else { return Ok(Step::Waits) };

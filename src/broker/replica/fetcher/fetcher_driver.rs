@@ -326,9 +326,7 @@ impl Fetcher {
             if partition.asks(from_source) != leader {
                 return None;
             }
-            if partition.lags_throttled()
-                && let Some(pause) = table.quotas.follower.pause(now.mono)
-            {
+            if let Some(pause) = table.fetch_pause(key, &partition, now.mono) {
                 delayed.push((key, now.mono.after(pause)));
                 return None;
             }
@@ -425,12 +423,10 @@ impl Fetcher {
         let log_start = partition.log.log_start_offset();
         self.checkpoint.extend(partition.log.checkpoint_due().then(|| slot.dir()));
         // Whether it may be asked for again is to be looked at with each answer.
-        let lags = partition.lags_throttled();
+        let lags = self.table.lags_throttled(key, &partition);
         if let Followed::Moved { bytes } = followed {
             self.table.replication.took(bytes);
-            if partition.is_throttled_follower() {
-                self.table.quotas.follower.record(bytes, now.mono);
-            }
+            self.table.fetch_quotas(key, &partition).for_each(|q| q.record(bytes, now.mono));
         }
         drop(partition);
         if flush || flushed.is_some() {

@@ -154,12 +154,6 @@ impl Partition {
         self.settings.throttled.follower.has(self.log.topic_partition().partition)
     }
 
-    /// Whether its fetching may have to wait for the quota: it is throttled and lacks anything that is
-    /// committed, as far as it knows (`RemoteLeaderEndPoint.shouldFollowerThrottle`).
-    pub(super) fn lags_throttled(&self) -> bool {
-        self.is_throttled_follower() && self.lag().is_none_or(|lag| lag > 0)
-    }
-
     /// Takes over changed settings.
     pub fn configure(&mut self, settings: Arc<PartitionSettings>) {
         self.log.set_config(Arc::clone(&settings.log));

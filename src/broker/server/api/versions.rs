@@ -16,7 +16,7 @@ use crate::{
             SupportedFeatureKey,
         },
         frame::ApiKey,
-        scrub,
+        manage, scrub,
     },
 };
 
@@ -49,8 +49,10 @@ pub(crate) fn api_versions(
         api_keys: ROWS
             .iter()
             .filter(|r| r.is_served_by(node.role()) && is_on(r.key, node, &image))
-            .filter(|r| {
-                r.key != ApiKey::VltavaScrub || request.client_software_name == scrub::SOFTWARE
+            .filter(|r| match r.key {
+                ApiKey::VltavaScrub => request.client_software_name == scrub::SOFTWARE,
+                ApiKey::VltavaManage => request.client_software_name == manage::SOFTWARE,
+                _ => true,
             })
             .map(advertised)
             .collect(),

@@ -30,6 +30,7 @@ use crate::{
             },
             topics::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest},
         },
+        manage::{self, ManageRequest},
         scrub::{ScrubRequest, action},
     },
 };
@@ -56,6 +57,7 @@ pub(in crate::server) fn begin(
         ApiKey::AlterPartitionReassignments => {
             Pending::decode::<AlterPartitionReassignmentsRequest>
         }
+        ApiKey::VltavaManage => Pending::decode::<ManageRequest>,
         ApiKey::VltavaScrub => Pending::decode::<ScrubRequest>,
         ApiKey::AlterConfigs => Pending::decode::<AlterConfigsRequest>,
         ApiKey::IncrementalAlterConfigs => Pending::decode::<IncrementalAlterConfigsRequest>,
@@ -290,6 +292,33 @@ impl Audited for AlterPartitionReassignmentsRequest {
                 context.log_topic(&t.name, &detail, failed.as_ref().map_or(own, |code| code));
             }
         }
+    }
+}
+
+impl Audited for ManageRequest {
+    fn is_change(&self) -> bool {
+        !matches!(self.action, manage::action::STATUS | manage::action::PLAN)
+    }
+
+    fn log(&self, response: Option<&Self::Response>, context: &Context) {
+        use manage::action as a;
+        let (code, Self { node, topic_id, throttle, .. }) = (response.map(|r| r.error_code), self);
+        let kept = context.image.management().deleted().get(topic_id);
+        let topic = |detail: String| {
+            context.log_topic(kept.map_or("", |kept| &kept.topic.name), &detail, code.as_slice());
+        };
+        let detail = match self.action {
+            a::UNDELETE => {
+                return topic(format!("UNDELETE id={topic_id}, as={}", quote(&self.name)));
+            }
+            a::PURGE => return topic(format!("PURGE id={topic_id}")),
+            a::RUN => format!("BALANCE throttle={throttle}"),
+            a::CANCEL => "CANCEL_BALANCE".to_owned(),
+            a::DECOMMISSION => format!("DECOMMISSION node={node}, throttle={throttle}"),
+            a::CANCEL_DECOMMISSION => format!("CANCEL_DECOMMISSION node={node}"),
+            other => format!("action={other}"),
+        };
+        context.log("Cluster:kafka-cluster", &detail, code.as_slice());
     }
 }
 

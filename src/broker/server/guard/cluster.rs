@@ -55,6 +55,7 @@ use crate::{
         },
         versions::{ApiVersionsRequest, ApiVersionsResponse},
     },
+    wire::manage::{self, ManageRequest, ManageResponse},
     wire::scrub::{ScrubRange, ScrubRequest, ScrubResponse, action},
 };
 
@@ -259,6 +260,22 @@ impl Guarded for AlterReplicaLogDirsRequest {
         });
         let results = results.collect();
         Verdict::Refused(AlterReplicaLogDirsResponse { throttle_time_ms: 0, results })
+    }
+}
+
+impl Guarded for ManageRequest {
+    fn guard(&mut self, access: &Arc<Access>) -> Verdict<ManageResponse> {
+        let operation = match self.action {
+            manage::action::STATUS | manage::action::PLAN => Operation::Describe,
+            _ => Operation::Alter,
+        };
+        if access.cluster(operation) {
+            return Verdict::Pass;
+        }
+        let (error_code, principal) = (ClusterAuthorizationFailed, &access.principal);
+        let error_message =
+            Some(format!("authorization failed: {principal} needs {operation:?} on the cluster"));
+        Verdict::Refused(ManageResponse { error_code, error_message, ..Default::default() })
     }
 }
 

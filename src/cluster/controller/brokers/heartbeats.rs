@@ -48,6 +48,9 @@ impl Turn<'_> {
     ) -> pb::HeartbeatReply {
         let contact = Contact { offset: r.metadata_offset, stops: r.want_shut_down };
         self.sessions.touch(broker.id, broker.epoch, contact, self.now.mono);
+        if self.policy.trusts_witnesses {
+            self.witnesses.heard(broker.id, r.witness.as_ref(), self.now.mono);
+        }
         // Before unfencing, so that the elections that follow know which replicas are unfit.
         self.apply_report(broker, r);
         // The registration's offset is the epoch: the broker has caught up once it read that far.

@@ -4,6 +4,7 @@
 mod heartbeats;
 pub(super) mod reports;
 pub(super) mod sessions;
+pub(super) mod witnesses;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -82,6 +83,7 @@ impl Turn<'_> {
         let endpoints = endpoints_of(&c.endpoints)?;
         let features = ranges_of(&c.features)?;
         self.check_features(&features)?;
+        self.admit_after_decommission(id, &log_dirs)?;
         let same = existing.as_deref().filter(|b| b.incarnation == incarnation);
         if same.is_none() {
             let stored = existing.as_ref().map(|b| b.epoch);
@@ -89,6 +91,9 @@ impl Turn<'_> {
             self.incarnation_ended(id, clean || mutant(Mutant::UncleanStaysEligible));
             self.refuse_while_leaving(existing.as_deref(), id)?;
             self.sessions.forget(id);
+            if !clean {
+                self.distrust_deleted(id);
+            }
         }
         self.draft.push(Record::RegisterBroker(RegisterBroker {
             id,
@@ -241,6 +246,7 @@ impl Turn<'_> {
         if c.controller_id < 0 {
             return Err(invalid("The controller id is negative"));
         }
+        self.admit_after_decommission(NodeId(c.controller_id), &[])?;
         let record = RegisterController {
             id: NodeId(c.controller_id),
             incarnation: uuid_of(&c.incarnation_id),

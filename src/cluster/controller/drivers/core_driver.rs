@@ -175,6 +175,7 @@ impl ControllerDriver {
             asked,
             signed,
             failure,
+            removal: None,
         };
         let task = tokio::spawn(run.until(stopping));
         (Self { stop, task, failed }, handle)
@@ -226,6 +227,8 @@ struct Run {
     asked: mpsc::Receiver<Ask>,
     signed: mpsc::Receiver<Ask>,
     failure: watch::Sender<Option<String>>,
+    /// The removal of a decommissioned voter.
+    removal: Option<JoinHandle<()>>,
 }
 
 /// Answers that wait for the round's commit.
@@ -357,6 +360,9 @@ impl Run {
         asks.extend(std::iter::from_fn(|| self.signed.try_recv().ok()).take(QUEUED_MAX));
         loop {
             for ask in asks.drain(..) {
+                if matches!(ask.command, Command::Submit(SubmitCommand::Manage(_))) {
+                    self.core.set_voters(quorum_driver::voters(&self.quorum, now.wall_ms));
+                }
                 let outcome = self.core.handle(ask.command, &mut draft, now);
                 waiting.push((outcome, ask.answer));
             }
@@ -372,9 +378,18 @@ impl Run {
             self.core.stood_still(now);
         }
         if self.core.next_deadline() <= now.mono {
+            if draft.image().management().leaving().next().is_some() {
+                self.core.set_voters(quorum_driver::voters(&self.quorum, now.wall_ms));
+            }
             self.core.on_deadline(&mut draft, now);
         }
         self.commit(epoch, draft, waiting).await;
+        if let Some(voter) = self.core.voter_to_remove()
+            && self.removal.as_ref().is_none_or(JoinHandle::is_finished)
+        {
+            let removal = quorum_driver::remove_decommissioned(Arc::clone(&self.quorum), voter);
+            self.removal = Some(tokio::spawn(removal));
+        }
     }
 
     /// Proposes the draft entry by entry and answers what was decided with it.

@@ -22,6 +22,8 @@ use crate::{
 
 /// Pause before the heartbeat after the one that said the broker has caught up.
 const CAUGHT_UP_PAUSE: Duration = Duration::from_millis(10);
+/// Pause between the heartbeats of a witness.
+const WITNESS_PAUSE: Duration = Duration::from_millis(250);
 /// Pause between heartbeats while a controlled shutdown is under way.
 const SHUTDOWN_PAUSE: Duration = Duration::from_millis(50);
 /// Pause before a controlled shutdown that was refused is asked for again.
@@ -175,6 +177,7 @@ impl Life {
             force_shut_down: wishes.force,
             report_version: wishes.report_version,
             report: (wishes.report_version != self.confirmed_report).then(|| wishes.report.clone()),
+            witness: wishes.witness.clone(),
         }
     }
 
@@ -210,7 +213,7 @@ impl Life {
         if reply.is_caught_up && !std::mem::replace(&mut self.caught_up, true) {
             return Ok(CAUGHT_UP_PAUSE.min(interval));
         }
-        Ok(interval)
+        Ok(if self.wished.borrow().witness.is_some() { WITNESS_PAUSE } else { interval })
     }
 
     fn take_in_shutdown(

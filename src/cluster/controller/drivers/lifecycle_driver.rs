@@ -77,6 +77,7 @@ pub(super) struct Wishes {
     pub(super) cordoned_dirs: Option<Vec<Uuid>>,
     pub(super) report: pb::ReplicaReport,
     pub(super) report_version: u64,
+    pub(super) witness: Option<pb::WitnessReport>,
 }
 
 /// A broker's running life cycle. Dropping it ends the heartbeats.
@@ -184,6 +185,20 @@ impl BrokerLifecycle {
             let changed = w.report != report;
             w.report = report;
             w.report_version += u64::from(changed);
+            changed
+        });
+    }
+
+    /// Sets the brokers, with their epochs, that do not respond to this one; `None` while it probes
+    /// none. A witness sends several heartbeats a second.
+    pub fn set_silent_brokers(&self, silent: Option<&[(NodeId, i64)]>) {
+        let member =
+            |(id, epoch): &(NodeId, i64)| pb::IsrMember { broker_id: id.0, broker_epoch: *epoch };
+        let report =
+            silent.map(|all| pb::WitnessReport { silent: all.iter().map(member).collect() });
+        self.wishes.send_if_modified(|w| {
+            let changed = w.witness != report;
+            w.witness = report;
             changed
         });
     }

@@ -1,12 +1,15 @@
 //! What is asked of the quorum's member and not of the controller: its description, and changes of
 //! its voters. Only the leader answers. Uses `quorum`.
 
-use std::{cmp::Ordering, time::Duration};
+use std::{cmp::Ordering, sync::Arc, time::Duration};
 
 use super::core_driver::refused;
 use crate::{
     base::{ErrorCode, LeaderEpoch, NodeId, Uuid},
-    controller::command::{Outcome, Refusal, Reply, SubmitBody, SubmitCommand},
+    controller::{
+        balance::{VoterState, Voters},
+        command::{Outcome, Refusal, Reply, SubmitBody, SubmitCommand},
+    },
     metadata::features::KRAFT_VERSION,
     pb::controller as pb,
     quorum::{
@@ -17,6 +20,10 @@ use crate::{
 
 /// A change of the voters takes no longer, whatever its request says.
 const CHANGE_MAX: Duration = Duration::from_secs(60);
+/// A voter that has been silent for so long, in milliseconds, is not counted on.
+const SILENCE_MAX_MS: i64 = 2000;
+/// Pause after an attempt to remove a decommissioned voter.
+const REMOVAL_PAUSE: Duration = Duration::from_millis(500);
 /// The level of `kraft.version` at which voters are recorded and may change.
 const RECORDED_VOTERS: i32 = 1;
 
@@ -66,6 +73,25 @@ fn with_voters(quorum: &Quorum, command: SubmitCommand) -> SubmitCommand {
         }),
         other => other,
     }
+}
+
+pub(super) fn voters(quorum: &Quorum, now_ms: i64) -> Voters {
+    let seen = quorum.describe();
+    let state = |voter: &ReplicaDescription| VoterState {
+        id: voter.id,
+        is_up: now_ms.saturating_sub(voter.last_fetch_ms) < SILENCE_MAX_MS,
+    };
+    Voters { all: seen.voters.iter().map(state).collect(), is_dynamic: seen.dynamic }
+}
+
+pub(super) async fn remove_decommissioned(quorum: Arc<Quorum>, id: NodeId) {
+    let key = quorum.voters().iter().find(|voter| voter.id == id).map(Voter::key);
+    if let Some(key) = key
+        && let Err(e) = quorum.remove_voter(key, CHANGE_MAX).await
+    {
+        tracing::warn!("Failed to remove the decommissioned node {id} as a voter, retrying: {e}");
+    }
+    tokio::time::sleep(REMOVAL_PAUSE).await;
 }
 
 fn described(quorum: QuorumDescription) -> pb::DescribeQuorumReply {

@@ -107,6 +107,10 @@ impl Turn<'_> {
         self.partitions_where(broker, |p| p.isr.contains(&broker))
     }
 
+    pub(in crate::controller) fn has_replicas(&self, broker: NodeId) -> bool {
+        !self.partitions_where(broker, |_| true).is_empty()
+    }
+
     fn in_isr_or_elr_of(&self, broker: NodeId) -> Vec<PartitionKey> {
         self.partitions_where(broker, |p| p.isr.contains(&broker) || p.elr().contains(&broker))
     }

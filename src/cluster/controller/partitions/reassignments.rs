@@ -7,13 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ChangeBuilder, Election, elections::Effect};
 use crate::{
-    base::{ErrorCode, NodeId, PartitionId},
+    base::{ErrorCode, NodeId, PartitionId, Uuid},
     controller::{
         command::{Outcome, Refusal, SubmitBody, partition_result},
         index::{PartitionKey, is_reassigning},
         turn::Turn,
     },
-    metadata::{PartitionRegistration, Record, Topic, record::PartitionChange},
+    metadata::{
+        PartitionRegistration, Record, Topic, management::ManagementRecord, record::PartitionChange,
+    },
     pb::controller as pb,
 };
 
@@ -95,10 +97,41 @@ impl Turn<'_> {
             None => self.take_back(topic, number, p),
             Some(target) => self.move_to(topic, number, p, &target.nodes, allow_factor_change),
         }?;
+        // From now on it is the operator's: the balancer neither throttles nor reverts it.
+        let key = (topic.id, number);
+        if self.image().management().moves().contains_key(&key) {
+            self.draft.push(ManagementRecord::Move(key, None).into());
+        }
         if let Some(change) = change {
             self.draft.push(Record::PartitionChange(change));
         }
         Ok(())
+    }
+
+    /// The record that starts a move of the balancer. New replicas go to the given directories.
+    pub(in crate::controller) fn reassignment(
+        &self,
+        (id, number): PartitionKey,
+        target: &[(NodeId, Uuid)],
+    ) -> Option<Record> {
+        let topic = self.image().topics().by_id(id)?;
+        let brokers: Vec<_> = target.iter().map(|(broker, _)| *broker).collect();
+        let planned = |n| target.iter().find(|(broker, _)| *broker == n).map(|(_, dir)| *dir);
+        let dir = |n| planned(n).unwrap_or_else(|| self.default_dir(n));
+        let change = self.change_to(topic, number, topic.partition(number)?, &brokers, &dir);
+        change.map(Record::PartitionChange)
+    }
+
+    /// Reverts a move of the balancer, unless only its new replicas are in sync.
+    pub(in crate::controller) fn revert_reassignment(
+        &mut self,
+        (id, number): PartitionKey,
+    ) -> bool {
+        let Some(topic) = self.image().topics().by_id(id) else { return false };
+        let is_clean = |p: &&PartitionRegistration| original(p).any(|n| p.isr.contains(&n));
+        let p = topic.partition(number).map(AsRef::as_ref).filter(is_clean);
+        let change = p.and_then(|p| self.take_back(topic, number, p).ok().flatten());
+        change.map(|change| self.draft.push(Record::PartitionChange(change))).is_some()
     }
 
     fn move_to(
@@ -117,14 +150,25 @@ impl Turn<'_> {
             return Err(Refusal::new(ErrorCode::InvalidReplicationFactor, text));
         }
         let target: Vec<NodeId> = target.iter().map(|id| NodeId(*id)).collect();
-        let to = Move::to(&target, p);
+        Ok(self.change_to(topic, number, p, &target, &|n| self.default_dir(n)))
+    }
+
+    fn change_to(
+        &self,
+        topic: &Topic,
+        number: PartitionId,
+        p: &PartitionRegistration,
+        target: &[NodeId],
+        dir: &dyn Fn(NodeId) -> Uuid,
+    ) -> Option<PartitionChange> {
+        let to = Move::to(target, p);
         let may_lead = |n| self.may_lead(p, n, Effect::default());
         let rules = self.rules(topic, Election::Online);
-        Ok(ChangeBuilder::new(p, rules, &may_lead, &|n| self.default_dir(n))
+        ChangeBuilder::new(p, rules, &may_lead, dir)
             .advice(self.advice((topic.id, number), p, rules, Effect::default()))
             .replicas(to.replicas)
             .reassigning(to.adding, to.removing)
-            .build(topic.id, number))
+            .build(topic.id, number)
     }
 
     /// Undoes the reassignment under way.

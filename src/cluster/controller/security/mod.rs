@@ -12,10 +12,7 @@ use super::{
 };
 use crate::{
     base::ErrorCode,
-    metadata::{
-        Record,
-        features::{RECORDS_VERSION, RECORDS_VERSION_SECURITY},
-    },
+    metadata::{Record, features::RECORDS_VERSION_SECURITY},
     pb::controller as pb,
 };
 
@@ -33,23 +30,7 @@ fn results_of(results: impl IntoIterator<Item = Result<(), Refusal>>) -> Outcome
 }
 
 impl Turn<'_> {
-    /// Writes records that nodes of older versions do not know, all or none: only once every node that
-    /// is registered does, and from then on no other registers.
-    fn write_secured(&mut self, mut records: Vec<Record>) -> Result<(), Refusal> {
-        if records.is_empty() {
-            return Ok(());
-        }
-        let level = RECORDS_VERSION_SECURITY;
-        if self.image().features().level(RECORDS_VERSION) < level {
-            if let Some(who) = self.who_does_not_support(RECORDS_VERSION, level) {
-                let text = format!(
-                    "Quotas, users, ACLs and tokens need a newer version of Vltava on all nodes. \
-                     {who} Upgrade it, or unregister it if it is gone."
-                );
-                return Err(Refusal::new(ErrorCode::UnsupportedVersion, text));
-            }
-            records.insert(0, Record::FeatureLevel { name: RECORDS_VERSION.into(), level });
-        }
-        self.draft.push_group(records)
+    fn write_secured(&mut self, records: Vec<Record>) -> Result<(), Refusal> {
+        self.write_gated(RECORDS_VERSION_SECURITY, "Quotas, users, ACLs and tokens", records)
     }
 }

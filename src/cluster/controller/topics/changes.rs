@@ -9,7 +9,6 @@ use crate::{
         command::{Outcome, Refusal, SubmitBody, error_fields},
         turn::{Turn, uuid_of},
     },
-    metadata::Record,
     pb::controller as pb,
 };
 
@@ -19,11 +18,9 @@ impl Turn<'_> {
         let mut topics = Vec::with_capacity(c.topic_ids.len());
         for bytes in c.topic_ids.iter().filter(|b| seen.insert(uuid_of(b))) {
             let id = uuid_of(bytes);
-            let result = if self.image().topics().by_id(id).is_some() {
-                self.draft.push(Record::RemoveTopic { id });
-                Ok(())
-            } else {
-                Err(Refusal::bare(ErrorCode::UnknownTopicId))
+            let result = match self.image().topics().by_id(id).cloned() {
+                Some(topic) => self.delete(&topic),
+                None => Err(Refusal::bare(ErrorCode::UnknownTopicId)),
             };
             let (error, error_message) = error_fields(&result);
             topics.push(pb::DeleteTopicResult { topic_id: bytes.clone(), error, error_message });

@@ -32,6 +32,11 @@ impl Turn<'_> {
             let text = format!("Topic '{}' already has the id {id}.", topic.name);
             return Err(Refusal::new(ErrorCode::TopicAlreadyExists, text));
         }
+        if let Some(kept) = self.image().management().deleted().get(&id) {
+            let name = &kept.topic.name;
+            let text = format!("The deleted topic '{name}' has the id {id}: purge it first.");
+            return Err(Refusal::new(ErrorCode::InvalidConfig, text));
+        }
         Ok(id)
     }
 

@@ -4,6 +4,7 @@
 mod changes;
 pub(super) mod mirrored;
 pub(super) mod names;
+mod undelete;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -247,7 +248,9 @@ impl Turn<'_> {
         let brokers = self.draft.image().brokers();
         // One that is fenced has ended its shutdown, and may come back.
         let usable = brokers.iter().filter(|b| b.fenced || !b.in_controlled_shutdown);
-        let usable = usable.filter(|b| b.takes_replicas());
+        let management = self.draft.image().management();
+        let usable =
+            usable.filter(|b| b.takes_replicas() && management.decommission(b.id).is_none());
         let usable = usable.map(|b| Usable { id: b.id, rack: b.rack.clone(), fenced: b.fenced });
         let usable = self.avoid_unwritable(usable.collect(), factor);
         let placed = Placer::new(usable, self.rng).place(count, factor)?;

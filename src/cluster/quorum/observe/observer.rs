@@ -18,7 +18,7 @@ use tonic::Status;
 
 use super::source::{MetadataSource, Publisher, Subscription};
 use crate::{
-    base::NodeId,
+    base::{LeaderEpoch, NodeId, limits::suspicion_slack},
     config::meta_properties::MetaProperties,
     log::LogDir,
     metadata::{
@@ -29,8 +29,12 @@ use crate::{
     quorum::{
         entry::{EntryError, Frame, FrameKey},
         integrity::{MetadataFinding, small_files::scrub_identity},
+        lineage,
         rpc::{
-            network::{Caller, INCONSISTENT_CLUSTER_ID, MESSAGE_BYTES_MAX, said},
+            network::{
+                Caller, DIVERGED, INCONSISTENT_CLUSTER_ID, INCONSISTENT_HISTORY, MESSAGE_BYTES_MAX,
+                said,
+            },
             stranger::{self, Suspects},
         },
         settings::{Leadership, METADATA_DIR_NAME, ObserverSettings, QuorumError, Voter},
@@ -47,6 +51,8 @@ use crate::{
 
 /// How often an observer says where it stands, at least.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
+/// A silent leader is not called again for so long.
+const AVOID: Duration = Duration::from_secs(2);
 /// Pause after an address where no controller of ours listens.
 const STRANGER_PAUSE: Duration = Duration::from_secs(1);
 
@@ -111,6 +117,8 @@ struct Follower {
     high_watermark: watch::Sender<i64>,
     /// The checkpoint that is coming in, and its records so far.
     checkpoint: Option<(Parser, Vec<Record>)>,
+    /// The leader that has stopped responding, its epoch, and until when it is avoided.
+    suspect: Option<(NodeId, LeaderEpoch, Instant)>,
     keeper: Arc<Mutex<Option<JoinHandle<()>>>>,
 }
 
@@ -127,6 +135,7 @@ impl Observer {
         let caller = settings.caller()?;
         let loader = Loader::default();
         let publisher = Arc::new(Publisher::new(Arc::clone(loader.image())));
+        let caller = caller.with_lineage(&publisher.lineage);
         let leadership = watch::Sender::new(Leadership::default());
         // No leader has said yet what is committed.
         let high_watermark = watch::Sender::new(i64::MAX);
@@ -161,6 +170,7 @@ impl Observer {
             leadership,
             high_watermark,
             checkpoint: None,
+            suspect: None,
             keeper,
         };
         let task = tokio::spawn(follower.run(files));
@@ -266,9 +276,28 @@ impl Follower {
     }
 
     async fn run(mut self, files: Option<(Arc<LogDir>, StorePlace)>) {
-        if let Some((dir, place)) = files {
-            self.remember(&dir, place).await;
+        let Some((dir, place)) = files else { return self.follow_all().await };
+        self.remember(&dir, place).await;
+        let (fs, folder) = (Arc::clone(dir.fs()), dir.path().join(METADATA_DIR_NAME));
+        let stored = tokio::task::spawn_blocking({
+            let (fs, folder) = (Arc::clone(&fs), folder.clone());
+            move || lineage::read(&*fs, &folder)
+        });
+        let stored = stored.await.map_err(std::io::Error::other).and_then(|read| read);
+        let stored = stored.unwrap_or_else(|e| {
+            tracing::warn!("Failed to read the identity of the metadata history: {e}");
+            None
+        });
+        let lineage = self.publisher.lineage.clone();
+        lineage.set(stored);
+        tokio::select! {
+            () = self.follow_all() => {}
+            () = lineage.keep(fs, folder, stored) => {}
         }
+    }
+
+    /// Follows one controller after the other.
+    async fn follow_all(&mut self) {
         let mut at = 0;
         // What was said of each controller, so that it is not said again.
         let mut complaints: BTreeMap<String, String> = BTreeMap::new();
@@ -298,10 +327,21 @@ impl Follower {
                 continue;
             }
             let said = end.to_string();
+            let is_foreign = said.starts_with(INCONSISTENT_HISTORY) || said.starts_with(DIVERGED);
+            if is_foreign {
+                self.publisher.lineage.note_conflict(&said);
+                pause = pause.max(STRANGER_PAUSE);
+            }
+            if said.starts_with(DIVERGED) {
+                self.publisher.lineage.diverge();
+            }
             let before = complaints.insert(controller.clone(), said.clone());
             if before.as_ref() == Some(&said) {
                 tracing::debug!(controller, "The metadata stream ended: {said}");
-            } else if said.contains(INCONSISTENT_CLUSTER_ID) || matches!(end, StreamEnd::Load(_)) {
+            } else if is_foreign
+                || said.contains(INCONSISTENT_CLUSTER_ID)
+                || matches!(end, StreamEnd::Load(_))
+            {
                 tracing::error!(controller, "{said}");
             } else {
                 tracing::info!(controller, "The metadata stream ended: {said}");
@@ -315,14 +355,36 @@ impl Follower {
         let voters = Arc::clone(&self.voters.borrow());
         let leader = self.leadership.borrow().leader;
         let known = |v: &Voter| Target { id: Some(v.id), authority: v.authority() };
-        if let Some(leader) = voters.iter().find(|v| Some(v.id) == leader) {
+        if let Some(leader) = voters.iter().find(|v| Some(v.id) == leader && !self.avoids(v.id)) {
             return Some(known(leader));
+        }
+        let others: Vec<_> = voters.iter().filter(|v| !self.avoids(v.id)).collect();
+        if !others.is_empty() && others.len() < voters.len() {
+            return others.get(at % others.len()).map(|voter| known(voter));
         }
         let bootstrap = self.settings.bootstrap.iter();
         let bootstrap = bootstrap.map(|a| Target { id: None, authority: a.authority() });
         let configured = self.settings.voters.iter().map(known);
         let all: Vec<_> = voters.iter().map(known).chain(bootstrap).chain(configured).collect();
         all.get(at % all.len().max(1)).cloned()
+    }
+
+    /// Whether `id` has just stopped responding, and no later leader is known. The other voters
+    /// still name it until they have elected one.
+    fn avoids(&self, id: NodeId) -> bool {
+        let epoch = self.leadership.borrow().epoch;
+        self.suspect.is_some_and(|s| (s.0, s.1) == (id, epoch) && Instant::now() < s.2)
+    }
+
+    /// How long the leader `id` may be silent before the other voters are asked who leads.
+    fn quick_silence(&self, id: Option<NodeId>) -> Option<Duration> {
+        let image = self.loader.image();
+        let is_current = image.position.offset.saturating_add(1) >= *self.high_watermark.borrow();
+        let leads = id.is_some() && self.leadership.borrow().leader == id;
+        let has_successors = self.voters.borrow().len() > 2;
+        let silence = self.settings.timeouts.quick_silence()?;
+        (leads && is_current && has_successors && self.checkpoint.is_none())
+            .then(|| silence + suspicion_slack(image.topics().partition_count()))
     }
 
     /// Follows one controller until that ends.
@@ -341,7 +403,9 @@ impl Follower {
         // A controller says something every so often; and it may be one that nobody elects.
         let (mut heard, mut led) = (Instant::now(), Instant::now());
         loop {
+            let quick = self.quick_silence(target.id).filter(|quick| *quick < timeouts.fetch);
             tokio::select! {
+                biased;
                 next = stream.message() => {
                     let observation = next?.ok_or(StreamEnd::Closed)?;
                     STATISTICS.responses.add(1);
@@ -349,13 +413,19 @@ impl Follower {
                     heard = Instant::now();
                     if self.leadership.borrow().leader.is_some() {
                         led = heard;
+                    } else if heard >= led + timeouts.fetch {
+                        return Err(StreamEnd::Leaderless);
                     }
                     if applied {
                         self.report(&reports);
                     }
                 }
                 _ = tick.tick() => self.report(&reports),
-                () = sleep_until(heard + timeouts.fetch) => return Err(StreamEnd::Silent),
+                () = sleep_until(heard + quick.unwrap_or(timeouts.fetch)) => {
+                    let (epoch, until) = (self.leadership.borrow().epoch, Instant::now() + AVOID);
+                    self.suspect = quick.and(target.id).map(|id| (id, epoch, until));
+                    return Err(StreamEnd::Silent);
+                }
                 () = sleep_until(led + timeouts.fetch) => return Err(StreamEnd::Leaderless),
             }
         }
@@ -401,7 +471,7 @@ impl Follower {
                 }
                 newer
             });
-            let elsewhere = next.leader.filter(|id| Some(*id) != from);
+            let elsewhere = next.leader.filter(|id| Some(*id) != from && !self.avoids(*id));
             if elsewhere.is_some_and(|id| self.voters.borrow().iter().any(|v| v.id == id)) {
                 return Err(StreamEnd::OtherLeader);
             }

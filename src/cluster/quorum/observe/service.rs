@@ -15,7 +15,7 @@ use crate::{
     quorum::{
         entry,
         rpc::{
-            network::PART_BYTES,
+            network::{DIVERGED, PART_BYTES},
             peer_check::{PeerCheck, Visitor},
         },
         settings::Leadership,
@@ -67,7 +67,17 @@ impl observers_server::Observers for ObserverService {
         let mut feed = self.feed.clone();
         feed.leadership.mark_changed();
         let news_due = Instant::now();
-        let one = Follower { feed, visitor, reports, at, checkpoint: None, told: None, news_due };
+        let one = Follower {
+            feed,
+            peer_check: self.peer_check.clone(),
+            visitor,
+            reports,
+            at,
+            is_checked: false,
+            checkpoint: None,
+            told: None,
+            news_due,
+        };
         one.report(at);
         let stream = futures::stream::unfold(Some(one), |state| async move {
             let mut follower = state?;
@@ -84,10 +94,13 @@ impl observers_server::Observers for ObserverService {
 /// One observer.
 struct Follower {
     feed: Feed,
+    peer_check: PeerCheck,
     visitor: Visitor,
     reports: Streaming<pb::ObserverPosition>,
     /// The last entry that was sent.
     at: Position,
+    /// Whether the entry that it started from is known to be in this log.
+    is_checked: bool,
     /// A checkpoint being sent, and the bytes sent of it.
     checkpoint: Option<(CheckpointFile, u64)>,
     /// The voters that it was told.
@@ -146,6 +159,9 @@ impl Follower {
                 return self.checkpoint_part().await.map(Some);
             }
             let committed = *self.feed.position.borrow_and_update();
+            // This controller may have had no history yet when the stream began.
+            self.peer_check.check_history(self.visitor)?;
+            self.check_position(committed).await?;
             if self.at.offset > committed.offset && self.feed.leadership.borrow().is_self {
                 return Err(Status::out_of_range(format!(
                     "the image at offset {} is ahead of this quorum's, which is at {}",
@@ -175,6 +191,32 @@ impl Follower {
                 }
             }
         }
+    }
+
+    /// An observer has read only committed entries. If this log has another entry in the place of
+    /// its last one, or a leader's log ends before it, the quorum has lost committed entries.
+    async fn check_position(&mut self, committed: Position) -> Result<(), Status> {
+        let Some(at) = types::log_id_at(self.at).filter(|_| !self.is_checked) else {
+            self.is_checked = true;
+            return Ok(());
+        };
+        let (leadership, (purged, end)) = (*self.feed.leadership.borrow(), self.feed.log.bounds());
+        let is_lost = if self.at.offset <= committed.offset {
+            self.is_checked = true;
+            let entries = self.feed.log.read(at.index, at.index + 1, 1).await.map_err(io)?;
+            let ours = entries.first().map(|entry| entry.log_id).or(purged);
+            ours.is_some_and(|ours| ours.index == at.index && ours != at)
+        } else {
+            leadership.is_self && self.at.epoch <= leadership.epoch && at.index >= end
+        };
+        if !is_lost {
+            return Ok(());
+        }
+        Err(Status::out_of_range(format!(
+            "{DIVERGED}: the image of node {} at offset {} in epoch {} is ahead of this quorum's, \
+             which has lost committed metadata. Stop all nodes and run `vltava recover`",
+            self.visitor.node_id, self.at.offset, self.at.epoch
+        )))
     }
 
     /// The next run of batches; `None` after a checkpoint was begun instead.

@@ -12,6 +12,7 @@ use crate::{
     metadata::{Image, Position, Update},
     quorum::{
         integrity::MetadataFinding,
+        lineage::Lineage,
         rpc::network::Caller,
         settings::{Leadership, Voter},
     },
@@ -62,12 +63,16 @@ struct Fan {
 pub(crate) struct Publisher {
     fan: Mutex<Fan>,
     position: watch::Sender<Position>,
+    /// Follows the images.
+    pub(crate) lineage: Lineage,
 }
 
 impl Publisher {
     pub(crate) fn new(image: Arc<Image>) -> Self {
         let position = watch::Sender::new(image.position);
-        Self { fan: Mutex::new(Fan { image, subscribers: Vec::new() }), position }
+        let lineage = Lineage::default();
+        lineage.follow(&Image::default(), &image);
+        Self { fan: Mutex::new(Fan { image, subscribers: Vec::new() }), position, lineage }
     }
 
     fn fan(&self) -> MutexGuard<'_, Fan> {
@@ -79,6 +84,7 @@ impl Publisher {
     pub(crate) fn publish(&self, update: Update) {
         let position = update.image.position;
         let mut fan = self.fan();
+        self.lineage.follow(&fan.image, &update.image);
         fan.image = Arc::clone(&update.image);
         fan.subscribers.retain(|s| s.send(update.clone()).is_ok());
         drop(fan);

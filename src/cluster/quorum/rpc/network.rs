@@ -30,6 +30,7 @@ use crate::{
     pb::quorum::{self as pb, raft_client::RaftClient},
     quorum::{
         entry,
+        lineage::Lineage,
         settings::{QuorumTimeouts, Voter},
         statistics::STATISTICS,
         storage::checkpoint::CheckpointFile,
@@ -48,6 +49,7 @@ pub(crate) const PART_BYTES: usize = 256 * 1024;
 pub(crate) const CLUSTER_ID: &str = "vltava-cluster-id";
 pub(crate) const NODE_ID: &str = "vltava-node-id";
 pub(crate) const DIRECTORY_ID: &str = "vltava-directory-id";
+pub(crate) const HISTORY: &str = "vltava-history";
 pub(crate) const TO_NODE_ID: &str = "vltava-to-node-id";
 pub(crate) const TO_DIRECTORY_ID: &str = "vltava-to-directory-id";
 /// What the message of a refusal begins with if the cluster ids differ.
@@ -55,6 +57,10 @@ pub(crate) const INCONSISTENT_CLUSTER_ID: &str = "INCONSISTENT_CLUSTER_ID";
 /// What the message of a refusal begins with if a node id has another directory than the caller or
 /// the called one says.
 pub(crate) const INCONSISTENT_DIRECTORY_ID: &str = "INCONSISTENT_DIRECTORY_ID";
+/// What the message of a refusal begins with if the nodes have different metadata histories.
+pub(crate) const INCONSISTENT_HISTORY: &str = "INCONSISTENT_HISTORY";
+/// What it begins with if an observer has read entries that the quorum has lost.
+pub(crate) const DIVERGED: &str = "DIVERGED_METADATA";
 /// What the message of a refusal begins with if another node was called than is there.
 pub(crate) const OTHER_NODE: &str = "OTHER_NODE";
 /// What the message of a refusal begins with if the called node does not lead.
@@ -67,6 +73,7 @@ pub struct Caller {
     node_id: NodeId,
     directory_id: Uuid,
     dial: Arc<dyn Dial>,
+    lineage: Lineage,
 }
 
 impl Caller {
@@ -79,7 +86,17 @@ impl Caller {
         dial: Arc<dyn Dial>,
     ) -> Result<Self, BadMessage> {
         let cluster_id = cluster_id.parse().map_err(|_| BadMessage("cluster id"))?;
-        Ok(Self { cluster_id, node_id, directory_id, dial })
+        Ok(Self { cluster_id, node_id, directory_id, dial, lineage: Lineage::default() })
+    }
+
+    pub(crate) fn with_lineage(self, lineage: &Lineage) -> Self {
+        Self { lineage: lineage.clone(), ..self }
+    }
+
+    /// Why this node and one with another metadata history rejected each other just now.
+    #[must_use]
+    pub fn history_conflict(&self) -> Option<String> {
+        self.lineage.conflict()
     }
 
     /// The way to `authority`.
@@ -150,6 +167,9 @@ impl Caller {
         meta.insert(NODE_ID, MetadataValue::from(self.node_id.0));
         if let Ok(id) = self.directory_id.to_string().parse() {
             meta.insert(DIRECTORY_ID, id);
+        }
+        if let Some(history) = self.lineage.get().and_then(|h| h.to_string().parse().ok()) {
+            meta.insert(HISTORY, history);
         }
     }
 }
@@ -255,7 +275,8 @@ impl PeerLink {
     }
 
     fn refused(&self, number: u64, status: &Status) -> RPCError<TypeConfig> {
-        let refusals = [INCONSISTENT_CLUSTER_ID, INCONSISTENT_DIRECTORY_ID, OTHER_NODE];
+        let refusals =
+            [INCONSISTENT_CLUSTER_ID, INCONSISTENT_DIRECTORY_ID, INCONSISTENT_HISTORY, OTHER_NODE];
         let news = self.peers.failed(self.target, number, status);
         if news && refusals.iter().any(|word| status.message().starts_with(word)) {
             tracing::error!(peer = self.target.0, "{}", status.message());

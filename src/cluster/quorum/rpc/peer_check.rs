@@ -1,5 +1,5 @@
-//! Who may speak to this controller: nodes of this cluster only, and of two nodes with one id only
-//! the one whose directory is known. Uses `base`.
+//! Who may speak to this controller: nodes of this cluster and history only, and of two nodes with
+//! one id only the one whose directory is known. Uses `base`.
 
 use std::{
     collections::BTreeMap,
@@ -11,12 +11,13 @@ use tokio::time::Instant;
 use tonic::{Status, metadata::MetadataMap};
 
 use super::network::{
-    CLUSTER_ID, DIRECTORY_ID, INCONSISTENT_CLUSTER_ID, INCONSISTENT_DIRECTORY_ID, NODE_ID,
-    OTHER_NODE, TO_DIRECTORY_ID, TO_NODE_ID,
+    CLUSTER_ID, DIRECTORY_ID, HISTORY, INCONSISTENT_CLUSTER_ID, INCONSISTENT_DIRECTORY_ID,
+    INCONSISTENT_HISTORY, NODE_ID, OTHER_NODE, TO_DIRECTORY_ID, TO_NODE_ID,
 };
 use crate::{
     base::{NodeId, Uuid},
-    quorum::{settings::Voter, types::Voters},
+    metadata::History,
+    quorum::{lineage::Lineage, settings::Voter, types::Voters},
 };
 
 /// A refusal is logged again after so long.
@@ -36,6 +37,8 @@ pub(crate) struct Visitor {
     pub(crate) node_id: NodeId,
     /// Id of its metadata log directory; zero if it gave none.
     pub(crate) directory_id: Uuid,
+    /// `None` if it has no metadata yet, or runs an older version.
+    history: Option<History>,
 }
 
 /// Checks callers. Clones share what is remembered.
@@ -45,6 +48,7 @@ pub struct PeerCheck {
     node_id: NodeId,
     directory_id: Uuid,
     seen: Arc<Mutex<Seen>>,
+    lineage: Lineage,
 }
 
 #[derive(Debug, Default)]
@@ -55,9 +59,21 @@ struct Seen {
     said: BTreeMap<String, Instant>,
 }
 
+fn missed_recovery(controller: NodeId) -> String {
+    format!(
+        "Controller {controller} has missed a recovery: stop it, move __cluster_metadata-0 out of \
+         its metadata directory, and start it again"
+    )
+}
+
 impl PeerCheck {
     pub(crate) fn new(cluster_id: &str, node_id: NodeId, directory_id: Uuid) -> Self {
-        Self { cluster_id: cluster_id.into(), node_id, directory_id, seen: Arc::default() }
+        let (seen, lineage) = Default::default();
+        Self { cluster_id: cluster_id.into(), node_id, directory_id, seen, lineage }
+    }
+
+    pub(crate) fn with_lineage(self, lineage: &Lineage) -> Self {
+        Self { lineage: lineage.clone(), ..self }
     }
 
     fn seen(&self) -> MutexGuard<'_, Seen> {
@@ -90,7 +106,45 @@ impl PeerCheck {
             )));
         }
         let directory_id = text(DIRECTORY_ID).and_then(|s| s.parse().ok()).unwrap_or_default();
-        Ok(Visitor { node_id, directory_id })
+        let history = text(HISTORY).and_then(|s| s.parse().ok());
+        let visitor = Visitor { node_id, directory_id, history };
+        self.check_history(visitor).map(|()| visitor)
+    }
+
+    /// A broker may follow a recovered history: all its offsets and epochs are above the broker's.
+    pub(crate) fn check_history(&self, visitor: Visitor) -> Result<(), Status> {
+        let Some((ours, theirs)) = self.lineage.get().zip(visitor.history) else { return Ok(()) };
+        if ours == theirs || theirs.generation < ours.generation {
+            return Ok(());
+        }
+        let (caller, own) = (visitor.node_id, self.node_id);
+        let cause = match theirs.generation > ours.generation {
+            true => missed_recovery(own),
+            false => {
+                "Controllers have lost their metadata, or were formatted again. Stop all nodes \
+                      and run `vltava recover`"
+                    .to_owned()
+            }
+        };
+        let why = format!(
+            "{INCONSISTENT_HISTORY}: node {caller} has metadata history {theirs}, but controller \
+             {own} has {ours}. {cause}"
+        );
+        self.lineage.note_conflict(&why);
+        Err(self.refuse(why))
+    }
+
+    /// As [`PeerCheck::admit`], for a controller: one that missed a recovery has a log and votes
+    /// that no longer count.
+    pub(crate) fn admit_member(&self, meta: &MetadataMap) -> Result<Visitor, Status> {
+        let visitor = self.admit(meta)?;
+        match self.lineage.get().zip(visitor.history) {
+            Some((ours, theirs)) if ours != theirs => Err(self.refuse(format!(
+                "{INCONSISTENT_HISTORY}: the quorum has metadata history {ours}, not {theirs}. {}",
+                missed_recovery(visitor.node_id)
+            ))),
+            _ => Ok(visitor),
+        }
     }
 
     /// The caller, if it is of this cluster, called this very disk, and has the disk that is
@@ -104,7 +158,7 @@ impl PeerCheck {
         meta: &MetadataMap,
         voters: &Voters,
     ) -> Result<Visitor, Status> {
-        let visitor = self.admit(meta)?;
+        let visitor = self.admit_member(meta)?;
         let to = meta.get(TO_NODE_ID).and_then(|v| v.to_str().ok()?.parse().ok()).map(NodeId);
         if let Some(to) = to.filter(|to| *to != self.node_id) {
             return Err(self.refuse(format!(
@@ -228,7 +282,7 @@ mod tests {
         let configured = voters(0);
         assert!(door.admit_controller(&meta("ours", 2, 2, 0), &configured).is_ok());
         assert!(door.admit_controller(&meta("ours", 2, 3, 0), &configured).is_err());
-        let other = Visitor { node_id: NodeId(2), directory_id: Uuid([3; 16]) };
+        let other = Visitor { history: None, node_id: NodeId(2), directory_id: Uuid([3; 16]) };
         assert_eq!(door.face(other, Instant::now() + FACE_FADES * 2), other.directory_id);
         assert_eq!(door.directory_of(NodeId(2)), other.directory_id);
         assert!(door.admit_controller(&meta("ours", 2, 2, 0), &configured).is_err());

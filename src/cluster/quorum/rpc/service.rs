@@ -25,6 +25,7 @@ use crate::{
         entry,
         integrity::commit_point::CommitPoint,
         machine::Raft,
+        observe::source::Publisher,
         settings::{Voter, VoterChangeError},
         statistics::STATISTICS,
         storage::{
@@ -62,6 +63,7 @@ pub(crate) struct RaftService {
     pub(crate) standings: Arc<Standings>,
     pub(crate) log: LogStore,
     pub(crate) commit_point: Arc<CommitPoint>,
+    pub(crate) publisher: Arc<Publisher>,
 }
 
 impl RaftService {
@@ -173,6 +175,7 @@ impl raft_server::Raft for RaftService {
         request: Request<pb::AppendRequest>,
     ) -> Result<Response<pb::AppendReply>, Status> {
         self.admit(request.metadata())?;
+        let _appending = self.heard.appending();
         let request = append_request(request.into_inner())?;
         let leader = request.vote.leader_id.voted_for;
         let (epoch, commit) = (request.vote.leader_id.term, request.leader_commit);
@@ -282,10 +285,11 @@ impl raft_server::Raft for RaftService {
         request: Request<pb::EnrolRequest>,
     ) -> Result<Response<pb::EnrolReply>, Status> {
         // Not by directory: a node whose disk was replaced must be able to say so.
-        self.peer_check.check_cluster(request.metadata())?;
+        self.peer_check.admit_member(request.metadata())?;
         let r = request.into_inner();
         let node = types::voter_from_pb(r.node.ok_or(BadMessage("node"))?)?;
-        let done = self.changes.enrol(&node, r.as_voter, ENROL_TIMEOUT).await;
+        let is_leaving = self.publisher.image().management().decommission(node.id).is_some();
+        let done = self.changes.enrol(&node, r.as_voter && !is_leaving, ENROL_TIMEOUT).await;
         let mut reply = pb::EnrolReply { done: done.is_ok(), ..pb::EnrolReply::default() };
         match done {
             Ok(()) => {}

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::{
     checkpoint::{CheckpointDir, Header},
+    image_store::StorePlace,
     vote_file::{self, QuorumState},
 };
 use crate::{
@@ -15,10 +16,11 @@ use crate::{
         ports::{Fs, OpenMode},
     },
     log::Scanner,
-    metadata::{Image, Loader},
+    metadata::{History, Image, Loader},
     quorum::{
         entry::{self, EntryError},
         integrity::survey::{Checkpoints, Survey},
+        lineage,
         machine::fold,
         settings::{METADATA_DIR_NAME, QuorumError, Voter},
         types::{self, StoredVoters, Vote, Voters},
@@ -55,6 +57,48 @@ pub fn read_at_rest(fs: &Arc<dyn Fs>, metadata_dir: &Path) -> Result<AtRest, Quo
             "it lacks entries that it previously had: start this controller with the others first";
         return Err(QuorumError::Corrupt(what.to_owned()));
     }
+    replay(fs, &folder, survey)
+}
+
+/// What is left of a node's metadata.
+#[derive(Debug, Clone)]
+pub struct Salvage {
+    /// The newest that can be read; its image is empty if there is none.
+    pub metadata: AtRest,
+    /// The history that the node belongs to.
+    pub history: Option<History>,
+    /// What is corrupt or missing.
+    pub findings: Vec<String>,
+}
+
+/// Reads what can still be read in `metadata_dir`, of a controller or a broker. Of a controller
+/// that includes entries that were not committed.
+///
+/// # Errors
+/// `Storage`.
+pub fn salvage(fs: &Arc<dyn Fs>, metadata_dir: &Path) -> Result<Salvage, QuorumError> {
+    let folder = metadata_dir.join(METADATA_DIR_NAME);
+    let storage = |source| QuorumError::Storage { path: folder.clone(), source };
+    let survey = Survey::take(fs, &folder, Checkpoints::Newest).map_err(storage)?;
+    let mut findings: Vec<_> = survey.findings.iter().map(ToString::to_string).collect();
+    let mut metadata = replay(fs, &folder, survey)?;
+    let place = StorePlace::new(Arc::clone(fs), &folder);
+    match place.verify() {
+        Some(finding) => findings.push(finding.to_string()),
+        None => {
+            let stored = place.load().map_err(storage)?.map(|(.., image)| image);
+            if let Some(image) = stored.filter(|i| i.position > metadata.image.position) {
+                metadata.epoch = metadata.epoch.max(image.position.epoch);
+                metadata.image = Arc::new(image);
+            }
+        }
+    }
+    let history = lineage::read(&**fs, &folder).map_err(storage)?;
+    Ok(Salvage { history: history.or_else(|| History::of(&metadata.image)), metadata, findings })
+}
+
+fn replay(fs: &Arc<dyn Fs>, folder: &Path, survey: Survey) -> Result<AtRest, QuorumError> {
+    let storage = |source| QuorumError::Storage { path: folder.to_owned(), source };
     let (header, image) =
         survey.checkpoint.map_or_else(Default::default, |(_, header, image)| (header, image));
     let (mut loader, mut voters) = (Loader::new(Arc::new(image)), header.voters);

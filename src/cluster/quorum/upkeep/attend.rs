@@ -1,10 +1,14 @@
 //! A follower's watch over its leader's process: it holds a stream open to the leader, and a broken
 //! stream whose address then refuses connections, or whose other end no longer leads, is a failure
-//! signal. The follower lets go of the leader's lease and asks for votes; a majority must have seen
-//! the same, or have waited for the timeouts, to grant them. Uses `base`, `pb`.
+//! signal; so is a short silence. The follower lets go of the leader's lease and asks for votes; a
+//! majority must have seen the same, or have waited for the timeouts, to grant them. Uses `base`,
+//! `pb`.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
@@ -19,10 +23,11 @@ use tokio::{
 use tonic::Status;
 
 use crate::{
-    base::{Mono, NodeId, ports::Clock},
+    base::{Mono, NodeId, limits::suspicion_slack, ports::Clock},
     pb::quorum::{self as pb, raft_client::RaftClient},
     quorum::{
         machine::Raft,
+        observe::source::Publisher,
         rpc::{
             network::{Caller, NOT_LEADER},
             peers::Peers,
@@ -43,6 +48,8 @@ const STAGGER: Duration = Duration::from_millis(150);
 const ASK_AGAIN: Duration = Duration::from_millis(50);
 /// Time for an election to end before the same follower begins another: the votes may be split.
 const ROUND: Duration = Duration::from_millis(400);
+/// A timer that fires so late shows that this process stood still, not the leader.
+const LATE: Duration = Duration::from_millis(150);
 /// After this the timeouts are left to decide.
 const CAMPAIGN: Duration = Duration::from_millis(1600);
 
@@ -76,11 +83,38 @@ impl Granted {
 pub(crate) struct LeaderHeard {
     clock: Arc<dyn Clock>,
     last: Mutex<Option<(NodeId, Mono)>>,
+    /// Appends that wait for this member's disk: the leader sends no more meanwhile.
+    appending: AtomicUsize,
+    /// When the last append ended.
+    appended: Mutex<Instant>,
+}
+
+/// An append is in progress until this is dropped.
+pub(crate) struct Appending<'a>(&'a LeaderHeard);
+
+impl Drop for Appending<'_> {
+    fn drop(&mut self) {
+        *self.0.appended.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        self.0.appending.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 impl LeaderHeard {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, last: Mutex::default() }
+        let (appending, appended) = (AtomicUsize::new(0), Mutex::new(Instant::now()));
+        Self { clock, last: Mutex::default(), appending, appended }
+    }
+
+    pub(crate) fn appending(&self) -> Appending<'_> {
+        self.appending.fetch_add(1, Ordering::Relaxed);
+        Appending(self)
+    }
+
+    fn idle_since(&self) -> Instant {
+        match self.appending.load(Ordering::Relaxed) {
+            0 => *self.appended.lock().unwrap_or_else(PoisonError::into_inner),
+            _ => Instant::now(),
+        }
     }
 
     /// An append of `leader` was taken just now.
@@ -110,6 +144,8 @@ pub(crate) struct LeaderWatch {
     pub(crate) peers: Arc<Peers>,
     pub(crate) granted: Arc<Granted>,
     pub(crate) standings: Arc<Standings>,
+    pub(crate) heard: Arc<LeaderHeard>,
+    pub(crate) publisher: Arc<Publisher>,
 }
 
 /// What is known of the leader once its stream has ended.
@@ -124,6 +160,7 @@ impl LeaderWatch {
     /// Watches each leader in turn.
     pub(crate) async fn run(self) {
         let mut metrics = self.raft.server_metrics();
+        let mut watched = (metrics.borrow_watched().vote, Instant::now());
         loop {
             let (vote, leader) = self.look(&metrics.borrow_and_update());
             let known = self.peers.address(leader).filter(|_| vote.committed);
@@ -134,6 +171,9 @@ impl LeaderWatch {
                 }
                 continue;
             };
+            if watched.0 != vote {
+                watched = (vote, Instant::now());
+            }
             let moved_on = async {
                 while metrics.borrow_and_update().vote == vote {
                     if metrics.changed().await.is_err() {
@@ -143,6 +183,7 @@ impl LeaderWatch {
             };
             tokio::select! {
                 () = moved_on => {}
+                () = self.silence(&mut watched.1) => self.campaign(vote).await,
                 fate = self.attend(&voter, vote) => match fate {
                     Fate::Gone => self.campaign(vote).await,
                     Fate::Unknown => tokio::time::sleep(AGAIN).await,
@@ -159,6 +200,24 @@ impl LeaderWatch {
             self.peers.learn(leader, node);
         }
         (m.vote, leader)
+    }
+
+    /// Returns when no append has come for a while, counted from `since` at the earliest.
+    async fn silence(&self, since: &mut Instant) {
+        let Some(quick) = self.timeouts.quick_silence() else {
+            return std::future::pending().await;
+        };
+        loop {
+            let slack = suspicion_slack(self.publisher.image().topics().partition_count());
+            let from = self.heard.idle_since().max(*since);
+            tokio::time::sleep_until(from + quick + slack).await;
+            if from.elapsed() > quick + slack + LATE {
+                *since = Instant::now();
+            } else if self.heard.idle_since() <= from {
+                *since = Instant::now();
+                return;
+            }
+        }
     }
 
     /// Holds a stream open to the leader for as long as it leads.

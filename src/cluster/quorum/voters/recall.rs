@@ -48,6 +48,8 @@ pub(crate) struct Recall {
     pub(crate) bootstrap: Vec<Address>,
     pub(crate) caller: Caller,
     pub(crate) timeouts: QuorumTimeouts,
+    /// Partitions in this node's log directories: with any, the cluster is not new.
+    pub(crate) partitions: usize,
 }
 
 impl Recall {
@@ -109,14 +111,22 @@ impl Recall {
                 owed,
                 voters: self.changes.members().voter_ids().count(),
             };
-            let next = judge(&own, &answers);
+            let mut next = judge(&own, &answers);
+            let is_blank = own.last.is_none_or(|last| types::term(&last) == 0);
+            let is_orphaned = next == Standing::Whole && forgot && is_blank && self.partitions > 0;
+            if is_orphaned {
+                next = Standing::Away { forgot };
+            }
             match next {
                 Standing::Away { .. } => {
                     // As of now: it answers others that it remembers nothing.
                     self.standings.set(next);
                     if Instant::now() >= say {
                         say = Instant::now() + SAID_EVERY;
-                        tell(&answers);
+                        match is_orphaned {
+                            true => tell_orphaned(self.partitions),
+                            false => tell(&answers),
+                        }
                     }
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(AGAIN_MAX);
@@ -248,6 +258,15 @@ pub(crate) async fn keep_epoch(raft: &Raft) {
             tracing::error!("Failed to store the epoch of the metadata log: {e}");
         }
     }
+}
+
+fn tell_orphaned(partitions: usize) {
+    tracing::error!(
+        "No controller that responds has metadata, but the log directories contain {partitions} \
+         partitions, so this is not a new cluster. Start the other controllers. If their metadata \
+         is lost too, stop all nodes and run `vltava recover`; to start an empty cluster, move the \
+         partition directories away"
+    );
 }
 
 fn tell(answers: &[Answer]) {

@@ -15,7 +15,8 @@ keys! {
     "broker.heartbeat.interval.ms": int(2000).broker() => heartbeat_interval_ms: i32;
     /// Time, in milliseconds, without a heartbeat after which the controller fences a broker. A
     /// broker whose process died is fenced immediately; Kafka waits for the timeout in that case
-    /// too.
+    /// too. Unless this key or `broker.heartbeat.interval.ms` is set, a broker that no other
+    /// broker can reach either is fenced after about a second.
     "broker.session.timeout.ms": int(9000).controller() => session_timeout_ms: i32;
     /// How long, in milliseconds, a starting broker tries to register before it shuts down.
     "initial.broker.registration.timeout.ms": int(60_000).broker()
@@ -35,6 +36,22 @@ keys! {
     /// The most partitions that the cluster may have, not counting internal topics. The active
     /// controller rejects topics and partitions beyond it with POLICY_VIOLATION.
     "vltava.cluster.max.partitions": int(2_000_000).min(1).controller() => max_partitions: usize;
+    /// With `auto` the controller keeps the cluster balanced, and re-replicates the partitions of
+    /// dead brokers. With `off` replicas move only for `vltava balance run` and
+    /// `vltava decommission`.
+    "vltava.balancer.mode": string("off").one_of(&["off", "auto"]).cluster_wide()
+        => balancer_mode: String;
+    /// Bytes a second that the balancer copies into one broker, on top of what producers write to
+    /// the moving partitions.
+    "vltava.balancer.throttle.bytes.per.second": long(52_428_800).min(102_400).cluster_wide()
+        => balancer_throttle: i64;
+    /// How long, in milliseconds, a broker must be fenced before the balancer in `auto` mode
+    /// re-replicates its partitions.
+    "vltava.balancer.dead.broker.ms": long(1_800_000).min(1000).cluster_wide()
+        => balancer_dead_broker_ms: i64;
+    /// How long, in milliseconds, a deleted topic can be restored with `vltava undelete`; 0 for
+    /// not at all. A disk that is over 90 % full ends that earlier.
+    "vltava.topic.undelete.ms": long(0).min(0).cluster_wide() => undelete_ms: i64;
     /// Whether a metadata request for an unknown topic may create it.
     "auto.create.topics.enable": boolean(true).broker() => auto_create_topics: bool;
     /// Whether topics may be deleted.

@@ -9,6 +9,7 @@ pub mod flush_driver;
 mod future;
 pub(super) mod removal;
 mod room;
+pub(super) mod shelf;
 mod stall;
 pub(super) mod state;
 mod tail;
@@ -27,6 +28,7 @@ use self::{
     future::Futures,
     removal::Removal,
     room::Room,
+    shelf::Shelf,
     stall::{Kind, Monitor, MonitoredFs},
     state::{CleanEntry, DirState, Leftover},
 };
@@ -103,6 +105,7 @@ pub struct LogDir {
     corrupt_logs: CorruptLogs,
     pub(super) removals: Mutex<Vec<Removal>>,
     pub(super) futures: Mutex<Futures>,
+    shelf: blocking::Mutex<Shelf>,
     next_log_id: AtomicU64,
     /// The open logs that have files, by their ids.
     stored: blocking::Mutex<BTreeMap<u64, TopicPartition>>,
@@ -138,6 +141,7 @@ impl LogDir {
             corrupt_logs: CorruptLogs::default(),
             removals: Mutex::default(),
             futures: Mutex::default(),
+            shelf: blocking::Mutex::default(),
             next_log_id: AtomicU64::new(0),
             stored: blocking::Mutex::default(),
             volume_syncing: blocking::Mutex::default(),

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
 use crate::{
     base::{LeaderEpoch, Offset, TopicPartition, Uuid, ports::OpenMode},
     log::{
-        CleanEntry, DirState, Log, LogConfig, LogDir, LogError, LogInit, Recovery,
+        CleanEntry, DirState, Log, LogConfig, LogDir, LogError, LogInit, Recovery, ShelfMarks,
         checkpoint::{CHECKPOINT_BYTES_MAX, checksummed, field, verified},
         log::Presence,
         names,
@@ -249,6 +249,19 @@ impl Manifest {
     #[must_use]
     pub fn has(&self, tp: &TopicPartition, topic_id: Uuid) -> bool {
         self.logs.get(tp).is_some_and(|entry| entry.topic_id == topic_id)
+    }
+
+    /// The marks with which the log of `tp` is shelved without being opened.
+    #[must_use]
+    pub fn marks(&self, state: &DirState, tp: &TopicPartition, topic_id: Uuid) -> ShelfMarks {
+        let entry = self.logs.get(tp).filter(|entry| entry.topic_id == topic_id);
+        entry.map_or_else(ShelfMarks::default, |entry| ShelfMarks {
+            log_start: entry.start,
+            high_watermark: entry.acknowledged,
+            is_clean: state.clean,
+            recovery_point: state.recovery_points.get(tp).copied().unwrap_or(0),
+            first_dirty: Some(entry.first_dirty).filter(|at| *at >= 0),
+        })
     }
 
     /// How to open the log of `tp`. Kafka's checkpoints in `state`, and what a clean shutdown left

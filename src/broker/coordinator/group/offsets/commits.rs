@@ -12,6 +12,7 @@ use super::{
         CommitCall, CommitReply, CommitTopic, DeleteOffsetsCall, DeleteOffsetsReply, FetchCall,
         FetchReply, FetchTopic, FetchedPartition, FetchedTopic,
     },
+    deleted::is_kept,
     expiry::Owner,
 };
 use crate::{
@@ -118,7 +119,7 @@ impl Offsets {
     pub(crate) fn delete_topics(&self, topics: &[(Arc<str>, Uuid)]) -> Vec<Record> {
         let gone: BTreeMap<&Arc<str>, Uuid> = topics.iter().map(|(name, id)| (name, *id)).collect();
         let mut records = Vec::new();
-        for (group, offsets) in &self.groups {
+        for (group, offsets) in self.groups.iter().filter(|_| !gone.is_empty()) {
             for ((topic, partition), value) in offsets {
                 let same = |id: &Uuid| value.topic_id.is_zero() || value.topic_id == *id;
                 if gone.get(topic).is_some_and(same) {
@@ -263,7 +264,7 @@ fn fetch_topic(offsets: Option<&GroupOffsets>, asked: &FetchTopic) -> FetchedTop
 
 fn fetch_all(offsets: &GroupOffsets) -> Vec<FetchedTopic> {
     let mut topics: Vec<FetchedTopic> = Vec::new();
-    for ((name, partition), value) in offsets {
+    for ((name, partition), value) in offsets.iter().filter(|((name, _), _)| !is_kept(name)) {
         let partition = fetched(*partition, Some(value));
         match topics.last_mut() {
             Some(topic) if topic.name == *name => topic.partitions.push(partition),

@@ -11,5 +11,6 @@
 
 pub mod calls;
 pub(crate) mod commits;
+pub mod deleted;
 pub(crate) mod expiry;
 pub(crate) mod transactions;

@@ -1,0 +1,117 @@
+//! The committed offsets of topics that are kept for undelete. They wait under a name that no topic
+//! can have, so a new topic of the old name starts without any, and compaction cannot overwrite
+//! them.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::commits::tombstone;
+use crate::{
+    base::{Now, Uuid},
+    coordinator::group::{
+        records::{OffsetAndMetadata, Record},
+        shard::Shard,
+        turn::{Then, Turn},
+    },
+    metadata::{
+        Image,
+        features::{RECORDS_VERSION, RECORDS_VERSION_MANAGEMENT},
+    },
+};
+
+const PREFIX: &str = "deleted:";
+
+/// The name under which the offsets of the deleted topic `id` wait.
+#[must_use]
+pub fn kept_name(id: Uuid) -> Arc<str> {
+    format!("{PREFIX}{id}").into()
+}
+
+/// Whether `topic` is such a name.
+pub(crate) fn is_kept(topic: &str) -> bool {
+    topic.starts_with(PREFIX)
+}
+
+/// The topic that an offset was committed to. Old clients and old logs do not say its id.
+fn owner(name: &Arc<str>, said: Uuid, gone: &[(Arc<str>, Uuid)], image: &Image) -> Option<Uuid> {
+    if let Some(id) = name.strip_prefix(PREFIX) {
+        return id.parse().ok();
+    }
+    let just_deleted = || gone.iter().find(|(other, _)| other == name).map(|(_, id)| *id);
+    let last_deleted = || {
+        let kept = image.management().deleted().values().map(|kept| &kept.topic);
+        Some(kept.filter(|topic| topic.name == *name).max_by_key(|topic| topic.deleted_ms)?.id)
+    };
+    let known = Some(said).filter(|id| !id.is_zero()).or_else(just_deleted);
+    known.or_else(|| image.topics().id_of(name)).or_else(last_deleted)
+}
+
+impl Shard {
+    /// The records for the deletion of the topics `gone`, and for all that were kept, restored or
+    /// purged since the last call.
+    pub(crate) fn topics_deleted(&self, gone: &[(Arc<str>, Uuid)], now: Now) -> Vec<Record> {
+        let deleted = self.consumers.image.management().deleted();
+        let (mut records, mut removals) = (Vec::new(), self.offsets.delete_topics(gone));
+        self.move_offsets(gone, now, &mut records, &mut removals);
+        self.txns.delete_topics(gone, &mut removals);
+        let key = |record: &Record| match record {
+            Record::Offset { group, topic, partition, .. } => {
+                Some((Arc::clone(group), Arc::clone(topic), *partition))
+            }
+            _ => None,
+        };
+        // The copies come first: a long write is made in parts, and may end after any.
+        let mut written: BTreeSet<_> = records.iter().map(key).collect();
+        records.extend(removals.into_iter().filter(|record| written.insert(key(record))));
+        let purged = gone.iter().filter(|(_, id)| !deleted.contains_key(id));
+        self.share_topics_deleted(&purged.cloned().collect::<Vec<_>>(), &mut records);
+        records
+    }
+
+    fn move_offsets(
+        &self,
+        gone: &[(Arc<str>, Uuid)],
+        now: Now,
+        copies: &mut Vec<Record>,
+        removals: &mut Vec<Record>,
+    ) {
+        let image = &self.consumers.image;
+        if image.features().level(RECORDS_VERSION) < RECORDS_VERSION_MANAGEMENT {
+            return;
+        }
+        for (group, offsets) in &self.offsets.groups {
+            for ((name, partition), value) in offsets {
+                let Some(id) = owner(name, value.topic_id, gone, image) else { continue };
+                let live = image.topics().by_id(id).map(|topic| Arc::clone(&topic.name));
+                let kept = || image.management().deleted().contains_key(&id).then(|| kept_name(id));
+                let to = live.or_else(kept);
+                if to.as_ref().map_or(!is_kept(name), |to| to == name) {
+                    continue;
+                }
+                removals.push(tombstone(group, name, *partition));
+                let has_newer = |to: &Arc<str>| {
+                    let there = offsets.get(&(Arc::clone(to), *partition));
+                    there.is_some_and(|v| v.topic_id == id && v.commit_ms > value.commit_ms)
+                };
+                copies.extend(to.filter(|to| !has_newer(to)).map(|topic| Record::Offset {
+                    group: Arc::clone(group),
+                    topic,
+                    partition: *partition,
+                    // Retention starts again: nobody can commit to a deleted topic.
+                    value: Some(OffsetAndMetadata {
+                        topic_id: id,
+                        commit_ms: now.wall_ms,
+                        ..value.clone()
+                    }),
+                }));
+            }
+        }
+    }
+
+    /// Catches up on what was deleted or restored while this shard had no coordinator.
+    pub(crate) fn follow_deleted_topics(&self, turn: &mut Turn<'_>) {
+        let records = self.topics_deleted(&[], turn.now);
+        if !records.is_empty() {
+            turn.append(records, Then::Nothing);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The balancer's moves to this broker. Their throttle follows the metadata, so it ends with the
+//! last move and leaves Kafka's throttle configs alone.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use crate::{
+    base::Mono,
+    metadata::{Delta, Image, management::ReplicaMove},
+    replica::{fetcher::plan::Key, partition::Partition, quota::Quota, table::ReplicaTable},
+};
+
+impl ReplicaTable {
+    /// Throttles the replicas that the balancer is copying to this broker under `image`.
+    pub(in crate::replica) fn throttle_moves(&self, image: &Image) {
+        let (me, moves) = (self.node_id, image.management().moves());
+        if moves.is_empty() && !self.quotas.balancer.is_limited() {
+            return;
+        }
+        let comes_here = |(key, m): &(&Key, &ReplicaMove)| match m.directory {
+            Some((broker, _)) => broker == me,
+            None => {
+                let p = image.topics().partition(key.0, key.1);
+                p.is_some_and(|p| p.adding().contains(&me) && !p.isr.contains(&me))
+            }
+        };
+        let incoming: Vec<_> = moves.iter().filter(comes_here).collect();
+        let throttle = incoming.iter().map(|(_, m)| m.throttle).max();
+        let bound =
+            throttle.map(|t| incoming.iter().fold(t, |n, (_, m)| n.saturating_add(m.inflow)));
+        let keys: BTreeSet<_> = incoming.iter().map(|(key, _)| **key).collect();
+        self.moves.balanced.store(Arc::new(keys));
+        self.quotas.balancer.set_bound(bound.and_then(|n| n.try_into().ok()).unwrap_or(i64::MAX));
+    }
+
+    /// The quota for what is copied of `key`, if the balancer moves it.
+    pub(in crate::replica) fn balancer_quota(&self, key: Key) -> Option<&Quota> {
+        let quota = &self.quotas.balancer;
+        (quota.is_limited() && self.moves.balanced.load().contains(&key)).then_some(quota)
+    }
+
+    /// The quotas that what the follower `partition` fetches counts against.
+    pub(in crate::replica) fn fetch_quotas(
+        &self,
+        key: Key,
+        partition: &Partition,
+    ) -> impl Iterator<Item = &Quota> + use<'_> {
+        let configured = partition.is_throttled_follower().then_some(&self.quotas.follower);
+        configured.into_iter().chain(self.balancer_quota(key))
+    }
+
+    /// Whether its fetching may have to wait for one of those.
+    pub(in crate::replica) fn lags_throttled(&self, key: Key, partition: &Partition) -> bool {
+        self.fetch_quotas(key, partition).next().is_some() && partition.lag() != Some(0)
+    }
+
+    /// How long it has to wait now.
+    pub(in crate::replica) fn fetch_pause(
+        &self,
+        key: Key,
+        partition: &Partition,
+        now: Mono,
+    ) -> Option<Duration> {
+        let quotas = self.fetch_quotas(key, partition).filter(|_| partition.lag() != Some(0));
+        quotas.filter_map(|quota| quota.pause(now)).max()
+    }
+
+    /// Starts the moves between log directories that `delta` orders, and ends those that it
+    /// revokes.
+    pub(in crate::replica) fn follow_directory_moves(&self, delta: &Delta) {
+        let image = delta.image();
+        let (before, after) = (delta.base().management().moves(), image.management().moves());
+        let target = |m: &ReplicaMove| {
+            let (_, id) = m.directory.filter(|(broker, _)| *broker == self.node_id)?;
+            self.dirs().iter().position(|dir| dir.id == id)
+        };
+        for (key, old) in before {
+            let revoked = target(old).filter(|dir| after.get(key).and_then(target) != Some(*dir));
+            let Some((dir, slot)) = revoked.zip(self.by_id(key.0, key.1)) else { continue };
+            let said =
+                image.topics().partition(key.0, key.1).and_then(|p| p.directory(self.node_id));
+            if said != Some(self.dirs()[dir].id)
+                && slot.target() == dir
+                && let Ok(mut partition) = slot.try_lock()
+            {
+                self.give_up(&slot, &mut partition, self.clock.now());
+            }
+        }
+        for (key, new) in after {
+            let ordered = target(new).filter(|dir| before.get(key).and_then(target) != Some(*dir));
+            let Some((dir, slot)) = ordered.zip(self.by_id(key.0, key.1)) else { continue };
+            if let Err(code) = self.alter_dir(&slot.topic, slot.partition, dir) {
+                let to = &self.dirs()[dir].name;
+                tracing::warn!(partition = %slot.id(), to, "Cannot start the move: {code}");
+            }
+        }
+    }
+}

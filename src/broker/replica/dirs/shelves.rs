@@ -1,0 +1,109 @@
+//! The replicas of topics that are kept for undelete: their logs are shelved when the topic is
+//! deleted, opened again when it is restored, and removed when the metadata forgets it.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use crate::{
+    base::{TopicPartition, Uuid},
+    log::ShelfMarks,
+    metadata::{Delta, Image},
+    replica::{
+        close_driver::close_logs,
+        fetcher::plan::Key,
+        partition::Partition,
+        publish::Published,
+        settings::PartitionSettings,
+        table::{ReplicaTable, Slot},
+    },
+};
+
+impl ReplicaTable {
+    /// Whether a shelved log of this partition is of use under `image`.
+    #[must_use]
+    pub fn keeps_shelved(&self, (topic, partition): Key, image: &Image) -> bool {
+        let live = image.topics().partition(topic, partition);
+        image.management().deleted().contains_key(&topic)
+            || live.is_some_and(|p| p.has_replica(self.node_id))
+    }
+
+    /// The directory in which the log of `key` is shelved.
+    #[must_use]
+    pub fn shelf_of(&self, key: Key) -> Option<usize> {
+        self.dirs().iter().position(|dir| dir.log_dir.is_shelved(key))
+    }
+
+    /// Shelves the replicas of topics that `delta` deletes but keeps, or restores under another
+    /// name.
+    pub(in crate::replica) fn shelve_deleted(&self, delta: &Delta, published: &mut Published) {
+        let (before, after) = (delta.base().topics(), delta.image());
+        let leaves = |id: &Uuid| match (before.by_id(*id), after.topics().by_id(*id)) {
+            (Some(old), Some(new)) => old.name != new.name,
+            (Some(_), None) => after.management().deleted().contains_key(id),
+            (None, _) => false,
+        };
+        let mut by_dir = BTreeMap::<usize, Vec<Arc<Slot>>>::new();
+        for slot in delta.changed_topics().filter(leaves).flat_map(|id| self.of_topic(id)) {
+            self.take_out((slot.topic_id, slot.partition), published);
+            by_dir.entry(slot.dir()).or_default().push(slot);
+        }
+        for (dir, slots) in by_dir {
+            let (log_dir, now) = (Arc::clone(&self.dirs()[dir].log_dir), self.clock.now());
+            self.dirs()[dir].log_dir.run(move || {
+                let closed = close_logs(&log_dir, &slots, now);
+                let logs = slots.iter().zip(closed).map(|(slot, closed)| {
+                    let mut partition = slot.lock();
+                    partition.log.close_files();
+                    let marks = ShelfMarks {
+                        log_start: partition.log.log_start_offset(),
+                        high_watermark: partition.high_watermark(),
+                        is_clean: matches!(closed, Some(Ok(Some(_)))),
+                        recovery_point: partition.log.recovery_point(),
+                        first_dirty: partition.log.first_dirty(),
+                    };
+                    (slot.id(), slot.topic_id, marks)
+                });
+                if let Err(e) = log_dir.shelve(&logs.collect::<Vec<_>>()) {
+                    tracing::error!("Failed to keep the replicas of a deleted topic: {e}");
+                }
+            });
+        }
+    }
+
+    /// Adds the replica from the shelf in `dir`. Returns `None` if that is stalled.
+    pub(in crate::replica) fn unshelve(
+        &self,
+        id: &TopicPartition,
+        topic_id: Uuid,
+        dir: usize,
+        settings: Arc<PartitionSettings>,
+    ) -> Option<()> {
+        let (log_dir, now) = (&self.dirs()[dir].log_dir, self.clock.now());
+        let (owned, tp, config) = (Arc::clone(log_dir), id.clone(), Arc::clone(&settings.log));
+        match log_dir.run(move || owned.unshelve(tp, topic_id, config, now))? {
+            Ok(Some((log, mark))) => {
+                let partition = Partition::new(Arc::clone(&self.brokers), log, settings, mark);
+                self.add(id, topic_id, dir, partition);
+            }
+            Ok(None) => {}
+            Err(e) => tracing::error!(partition = %id, "Failed to restore the replica: {e}"),
+        }
+        Some(())
+    }
+
+    /// Removes the shelved logs that `image` has no use for.
+    pub(in crate::replica) fn purge_shelves(&self, image: &Image) {
+        for dir in self.dirs() {
+            let keys = dir.log_dir.shelved().into_iter().map(|(key, _)| key);
+            let is_spare =
+                |key: &Key| !self.keeps_shelved(*key, image) || self.by_id(key.0, key.1).is_some();
+            let logs: Vec<_> = keys.filter(is_spare).map(|k| (k, self.entropy.uuid())).collect();
+            if logs.is_empty() {
+                continue;
+            }
+            let (log_dir, now) = (Arc::clone(&dir.log_dir), self.clock.now().mono);
+            if let Some(Err(e)) = dir.log_dir.run(move || log_dir.purge_shelved(&logs, now)) {
+                tracing::error!(dir = %dir.name, "Failed to remove a deleted topic: {e}");
+            }
+        }
+    }
+}

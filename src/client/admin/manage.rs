@@ -1,0 +1,47 @@
+//! VltavaManage: the balancer, decommissions and undelete.
+
+use super::{Admin, AdminError, partitions::address};
+use crate::wire::manage::{self, ManageRequest, ManageResponse};
+
+impl Admin {
+    /// A client of the same nodes for [`Admin::manage`].
+    #[must_use]
+    pub fn manager(&self) -> Self {
+        Self {
+            bootstrap: self.bootstrap.clone(),
+            properties: self.properties.clone(),
+            open: None,
+            others: Vec::new(),
+            next: self.open.as_ref().map(|connection| connection.address.clone()),
+            software: manage::SOFTWARE,
+            ..*self
+        }
+    }
+
+    /// From now on any node but `except` may be asked, so that a long wait outlasts the first one.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn learn_nodes(&mut self, except: i32) -> Result<(), AdminError> {
+        let nodes = self.describe_cluster(false).await?.brokers;
+        let (left_out, others): (Vec<_>, Vec<_>) =
+            nodes.iter().partition(|n| n.broker_id == except);
+        self.bootstrap.extend(others.iter().filter_map(|node| address(node).ok()));
+        let left_out: Vec<_> = left_out.iter().filter_map(|node| address(node).ok()).collect();
+        if !others.is_empty() {
+            self.bootstrap.retain(|at| !left_out.contains(at));
+            self.open.take_if(|connection| left_out.contains(&connection.address));
+        }
+        Ok(())
+    }
+
+    /// Sends `request`, and returns the state after it.
+    ///
+    /// # Errors
+    /// See [`AdminError`]; `Unsupported` from Apache Kafka and older versions.
+    pub async fn manage(&mut self, request: &ManageRequest) -> Result<ManageResponse, AdminError> {
+        let response = self.ask(request, |r| r.error_code).await?;
+        AdminError::check(response.error_code, response.error_message.clone())?;
+        Ok(response)
+    }
+}

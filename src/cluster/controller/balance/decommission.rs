@@ -1,0 +1,243 @@
+//! The removal of a node: no new replicas go to it, the balancer drains it, the quorum removes it
+//! as a voter, and it is unregistered.
+
+use std::collections::BTreeSet;
+
+use super::{model::State, planner};
+use crate::{
+    base::{ErrorCode, NodeId, Uuid},
+    controller::{command::Refusal, index::is_reassigning, turn::Turn},
+    metadata::{
+        Record,
+        features::METADATA_VERSION_UNREGISTER,
+        management::{Decommission, ManagementRecord},
+    },
+};
+
+/// Blockers of one kind that are named.
+const NAMED_MAX: usize = 5;
+
+/// A voter, as the quorum's leader sees it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct VoterState {
+    /// Its node id.
+    pub id: NodeId,
+    /// Whether it has responded lately.
+    pub is_up: bool,
+}
+
+/// The voters of the quorum.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Voters {
+    /// All of them.
+    pub all: Vec<VoterState>,
+    /// Whether one can be removed (`kraft.version` 1).
+    pub is_dynamic: bool,
+}
+
+impl Voters {
+    pub(super) fn has(&self, id: NodeId) -> bool {
+        self.all.iter().any(|voter| voter.id == id)
+    }
+
+    /// Why `id` cannot be removed now.
+    fn obstacle(&self, id: NodeId) -> Option<String> {
+        let others = || self.all.iter().filter(|voter| voter.id != id);
+        let (left, up) = (others().count(), others().filter(|voter| voter.is_up).count());
+        if !self.has(id) {
+            None
+        } else if left == 0 {
+            Some(format!("node {id} is the only controller: add another one first"))
+        } else if !self.is_dynamic {
+            Some(format!(
+                "node {id} is a voter of a static quorum (controller.quorum.voters): first run \
+                 `vltava features upgrade --feature kraft.version=1`"
+            ))
+        } else {
+            (up * 2 <= left).then(|| {
+                format!(
+                    "without node {id} the quorum has no majority: {up} of the other {left} \
+                     controllers are running. Start the others, or decommission them first"
+                )
+            })
+        }
+    }
+}
+
+fn rejected(node: NodeId, why: &str) -> Refusal {
+    Refusal::new(ErrorCode::InvalidRequest, format!("Cannot decommission node {node}: {why}."))
+}
+
+impl Turn<'_> {
+    pub(super) fn begin_decommission(
+        &mut self,
+        node: NodeId,
+        throttle: u64,
+        allow_fewer_racks: bool,
+    ) -> Result<(), Refusal> {
+        let (image, brokers) = (self.image(), self.image().brokers());
+        match image.management().decommission(node) {
+            Some(known) if known.is_done || throttle == 0 => return Ok(()),
+            Some(_) => {}
+            None => {
+                let is_known = brokers.get(node).is_some()
+                    || brokers.controller(node).is_some()
+                    || self.voters.has(node)
+                    || self.index.topics_on(node).next().is_some();
+                if !is_known {
+                    return Err(rejected(node, "the cluster has no such node"));
+                }
+                self.check_removal(node, allow_fewer_racks).map_err(|why| rejected(node, &why))?;
+            }
+        }
+        let state = Decommission { throttle, is_done: false, log_dirs: Vec::new() };
+        self.write_managed(vec![ManagementRecord::Decommission(node, Some(state)).into()])?;
+        self.balancer.plan_again(self.now.mono);
+        Ok(())
+    }
+
+    /// Whether the cluster can do without `node`. Brokers that are down count as if they were back.
+    fn check_removal(&mut self, node: NodeId, allow_fewer_racks: bool) -> Result<(), String> {
+        let mut voters = self.voters.clone();
+        voters.all.retain(|voter| self.image().management().decommission(voter.id).is_none());
+        voters.obstacle(node).map_or(Ok(()), Err)?;
+        let states = self.broker_states();
+        let mut model = self.model(&states);
+        for broker in &mut model.brokers {
+            broker.state = match broker.state {
+                _ if broker.id == node => State::Leaving,
+                State::Down => State::Up,
+                state => state,
+            };
+        }
+        let staying = || model.brokers.iter().filter(|broker| broker.state == State::Up);
+        if staying().next().is_none() && self.image().brokers().get(node).is_some() {
+            return Err("it is the last broker".to_owned());
+        }
+        let racks = staying().map(|broker| broker.rack).collect::<BTreeSet<_>>().len();
+        let narrowed = model.partitions.iter().find(|p| {
+            let brokers = || p.places.iter().map(|place| &model.brokers[place.broker]);
+            let known = brokers().map(|broker| broker.rack).filter(|rack| *rack != usize::MAX);
+            brokers().any(|broker| broker.id == node)
+                && known.collect::<BTreeSet<_>>().len() > racks
+        });
+        let narrowed = narrowed.filter(|_| !allow_fewer_racks).map(|p| self.partition_name(p.key));
+        // Whatever holds these back may pass, but not the lack of a place to go.
+        model.partitions.iter_mut().for_each(|p| p.is_movable = true);
+        let plan = planner::plan(model, false);
+        if let Some((_, why)) = self.blockers(&plan).into_iter().next() {
+            return Err(why);
+        }
+        narrowed.map_or(Ok(()), |name| {
+            Err(format!(
+                "only {racks} rack(s) would be left, fewer than {name} spans now. Add a broker to \
+                 its rack, or pass --allow-fewer-racks"
+            ))
+        })
+    }
+
+    pub(super) fn cancel_decommission(&mut self, node: NodeId) -> Result<(), Refusal> {
+        if self.image().management().decommission(node).is_none() {
+            let text = format!("Node {node} is not being decommissioned.");
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
+        }
+        self.draft.push(ManagementRecord::Decommission(node, None).into());
+        self.balancer.plan_again(self.now.mono);
+        Ok(())
+    }
+
+    /// A deleted topic that could not be restored without `node`.
+    fn sole_keeper(&self, node: NodeId) -> Option<String> {
+        let management = self.image().management();
+        let stays = |id: &NodeId| {
+            management.decommission(*id).is_none() && self.image().brokers().get(*id).is_some()
+        };
+        let kept = management.deleted().values().find(|kept| {
+            let mut complete =
+                kept.partitions.iter().map(|p| [&p.isr[..], p.elr(), p.last_known_elr()].concat());
+            complete.any(|nodes| nodes.contains(&node) && !nodes.iter().any(stays))
+        })?;
+        let name = &kept.topic.name;
+        Some(format!(
+            "node {node} has the last copy of the deleted topic {name}: wait until it expires, \
+             restore it, or run `vltava undelete --purge {name}`"
+        ))
+    }
+
+    /// What holds the decommission of `node` back.
+    pub(super) fn decommission_blockers(&self, node: NodeId) -> Vec<String> {
+        let planned =
+            self.balancer.blockers.iter().filter(|(on, _)| on.is_none_or(|on| on == node));
+        let mut blockers: Vec<_> = planned.map(|(_, why)| why.clone()).collect();
+        let (image, moves) = (self.image(), self.image().management().moves());
+        let keys = self.index.leaderless().iter().chain(self.index.reassigning());
+        let stuck = keys.filter_map(|key| {
+            let p = image.topics().partition(key.0, key.1).filter(|p| p.has_replica(node))?;
+            let why = if p.leader.is_none() {
+                "has no leader to copy from: start its in-sync replicas, run an unclean election, \
+                 or delete the topic"
+            } else if is_reassigning(p) && !moves.contains_key(key) {
+                "is in a manual reassignment: wait for it, or cancel it"
+            } else {
+                return None;
+            };
+            Some(format!("{} {why}", self.partition_name(*key)))
+        });
+        blockers.extend(stuck.take(NAMED_MAX));
+        blockers.extend(self.sole_keeper(node));
+        blockers.extend(self.voters.obstacle(node));
+        blockers
+    }
+
+    pub(super) fn advance_decommissions(&mut self) {
+        self.balancer.voter_to_remove = None;
+        for node in self.image().management().leaving().collect::<Vec<_>>() {
+            let holds = self.index.topics_on(node).next().is_some() || self.has_replicas(node);
+            if holds || self.sole_keeper(node).is_some() {
+                continue;
+            }
+            if !self.voters.has(node) {
+                self.complete_decommission(node);
+            } else if self.voters.obstacle(node).is_none() {
+                self.balancer.voter_to_remove.get_or_insert(node);
+            }
+        }
+    }
+
+    fn complete_decommission(&mut self, node: NodeId) {
+        let brokers = self.image().brokers();
+        let broker = brokers.get(node);
+        let log_dirs = broker.map(|broker| broker.log_dirs.clone()).unwrap_or_default();
+        let done = Decommission { throttle: 0, is_done: true, log_dirs };
+        let mut records = vec![ManagementRecord::Decommission(node, Some(done)).into()];
+        records.extend(broker.map(|b| Record::UnregisterBroker { broker: node, epoch: b.epoch }));
+        if brokers.controller(node).is_some()
+            && self.metadata_version() >= METADATA_VERSION_UNREGISTER
+        {
+            records.push(Record::UnregisterController { id: node });
+        }
+        // Three small records always fit.
+        _ = self.draft.push_group(records);
+    }
+
+    /// Keeps the process of a decommissioned node out. A broker with new log directories is another
+    /// node, which may have the id.
+    pub(in crate::controller) fn admit_after_decommission(
+        &mut self,
+        node: NodeId,
+        log_dirs: &[Uuid],
+    ) -> Result<(), Refusal> {
+        let Some(done) = self.image().management().decommission(node).filter(|d| d.is_done) else {
+            return Ok(());
+        };
+        if log_dirs.is_empty() || log_dirs.iter().any(|dir| done.log_dirs.contains(dir)) {
+            let text = format!(
+                "Node {node} was decommissioned: stop it. To let it join again, run `vltava \
+                 decommission --cancel {node}`."
+            );
+            return Err(Refusal::new(ErrorCode::InvalidRegistration, text));
+        }
+        self.draft.push(ManagementRecord::Decommission(node, None).into());
+        Ok(())
+    }
+}

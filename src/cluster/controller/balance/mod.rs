@@ -1,0 +1,156 @@
+//! The balancer and decommissions. `usage` keeps what brokers report of their disks, `model` joins
+//! it with the image, `planner` decides on moves, `moves` makes them a few at a time, and
+//! `requests` answers operators. Only started moves are in the metadata: a new controller plans the
+//! rest again.
+
+mod decommission;
+mod model;
+mod moves;
+mod placement;
+mod planner;
+#[cfg(test)]
+mod planner_test;
+mod requests;
+mod usage;
+
+use std::collections::{BTreeMap, VecDeque};
+
+pub use self::decommission::{VoterState, Voters};
+use self::{model::State, planner::Step, usage::Usage};
+use super::{command::Refusal, index::PartitionKey, turn::Turn};
+use crate::{
+    base::{Mono, NodeId, Uuid},
+    metadata::{
+        ConfigResource, Delta, Image, Record, ResourceType, features::RECORDS_VERSION_MANAGEMENT,
+    },
+};
+
+/// What the controller does by itself. Cluster-wide dynamic configs override the first four.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Policy {
+    /// `vltava.balancer.mode=auto`.
+    pub is_auto: bool,
+    /// `vltava.balancer.throttle.bytes.per.second`.
+    pub throttle: u64,
+    /// `vltava.balancer.dead.broker.ms`.
+    pub dead_broker_ms: i64,
+    /// `vltava.topic.undelete.ms`.
+    pub undelete_ms: i64,
+    /// Whether witnesses can have a broker fenced before its session ends.
+    pub trusts_witnesses: bool,
+    /// The id that a metadata history without one gets.
+    pub history_id: Option<Uuid>,
+}
+
+impl Default for Policy {
+    fn default() -> Self {
+        Self {
+            is_auto: false,
+            throttle: 50 << 20,
+            dead_broker_ms: 1_800_000,
+            undelete_ms: 0,
+            trusts_witnesses: false,
+            history_id: None,
+        }
+    }
+}
+
+impl Policy {
+    /// With the dynamic configs of `image`.
+    #[must_use]
+    pub fn under(self, image: &Image) -> Self {
+        fn number<T: std::str::FromStr>(text: Option<&str>, otherwise: T) -> T {
+            text.and_then(|text| text.parse().ok()).unwrap_or(otherwise)
+        }
+        let all = image.configs().keys_of(&ConfigResource::all_brokers());
+        let value = |key: &str| all.get(key).map(|value| value.trim());
+        Self {
+            is_auto: value("vltava.balancer.mode").map_or(self.is_auto, |mode| mode == "auto"),
+            throttle: number(value("vltava.balancer.throttle.bytes.per.second"), self.throttle),
+            dead_broker_ms: number(value("vltava.balancer.dead.broker.ms"), self.dead_broker_ms),
+            undelete_ms: number(value("vltava.topic.undelete.ms"), self.undelete_ms),
+            ..self
+        }
+    }
+}
+
+/// What only the active controller knows of the balancer.
+#[derive(Debug)]
+pub(super) struct Balancer {
+    usage: Usage,
+    /// When each fenced broker was fenced, or this controller became active.
+    down_since: BTreeMap<NodeId, Mono>,
+    /// The brokers as the last plan saw them.
+    states: Vec<(NodeId, State)>,
+    /// Planned moves that have not started.
+    queue: VecDeque<Step>,
+    /// How much each started move has copied, and since when.
+    progress: BTreeMap<PartitionKey, (u64, Mono)>,
+    /// What the last plan could not do, with the broker that it should have left.
+    blockers: Vec<(Option<NodeId>, String)>,
+    /// Plans that the operator's run has completed.
+    passes: u32,
+    next_plan: Mono,
+    next_tick: Mono,
+    /// A drained node that the quorum is to remove.
+    pub(super) voter_to_remove: Option<NodeId>,
+}
+
+fn has_work(image: &Image, policy: Policy) -> bool {
+    let management = image.management();
+    policy.under(image).is_auto
+        || management.run().is_some()
+        || management.leaving().next().is_some()
+        || !management.moves().is_empty()
+        || !management.deleted().is_empty()
+}
+
+impl Balancer {
+    pub(super) fn new(image: &Image, policy: Policy, now: Mono) -> Self {
+        let fenced = image.brokers().iter().filter(|b| b.fenced);
+        Self {
+            usage: Usage::default(),
+            down_since: fenced.map(|b| (b.id, now)).collect(),
+            states: Vec::new(),
+            queue: VecDeque::new(),
+            progress: BTreeMap::new(),
+            blockers: Vec::new(),
+            passes: 0,
+            next_plan: now,
+            next_tick: if has_work(image, policy) { now } else { Mono::NEVER },
+            voter_to_remove: None,
+        }
+    }
+
+    pub(super) fn committed(&mut self, delta: &Delta, policy: Policy) {
+        delta.deleted_topics().for_each(|topic| self.usage.forget_topic(topic.id));
+        let is_news = delta.management_changed()
+            || delta.changed_configs().any(|c| c.kind == ResourceType::Broker);
+        if is_news && self.next_tick == Mono::NEVER && has_work(delta.image(), policy) {
+            self.next_tick = Mono(0);
+        }
+    }
+
+    pub(super) const fn next_deadline(&self) -> Mono {
+        self.next_tick
+    }
+
+    /// The goals have changed.
+    fn plan_again(&mut self, now: Mono) {
+        self.queue.clear();
+        self.blockers.clear();
+        (self.passes, self.next_plan, self.next_tick) = (0, now, now);
+    }
+}
+
+impl Turn<'_> {
+    pub(super) fn policy(&self) -> Policy {
+        self.policy.under(self.image())
+    }
+
+    /// Writes records of [`RECORDS_VERSION_MANAGEMENT`], all or none.
+    pub(super) fn write_managed(&mut self, records: Vec<Record>) -> Result<(), Refusal> {
+        let what = "The balancer, decommissions and undelete";
+        self.write_gated(RECORDS_VERSION_MANAGEMENT, what, records)
+    }
+}

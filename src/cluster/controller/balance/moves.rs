@@ -1,0 +1,310 @@
+//! Makes the planned moves a few at a time, as ordinary reassignments, and watches them.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{
+    has_work,
+    model::State,
+    planner::{self, Change, FULL, Obstacle, Plan, ROOMY, Step},
+};
+use crate::{
+    base::{Mono, NodeId, limits::suspicion_slack},
+    controller::{
+        backlog::Task,
+        index::{PartitionKey, is_reassigning},
+        turn::{Turn, uuid_of},
+    },
+    metadata::{
+        PartitionRegistration,
+        management::{Goal, ManagementRecord, ReplicaMove},
+    },
+};
+
+const BUSY_TICK_MS: i64 = 100;
+const IDLE_TICK_MS: i64 = 1000;
+/// After a plan without moves: the pause while an operator waits, and the one in `auto` mode.
+const RETRY_MS: i64 = 2000;
+const AUTO_INTERVAL_MS: i64 = 60_000;
+/// In `auto` mode brokers that join one after the other are planned for together.
+const SETTLE_MS: i64 = 10_000;
+/// An evacuation waits so long for a broker that may only be restarting.
+const RESTART_MS: i64 = 60_000;
+/// A move that copies nothing for so long is reverted, and planned again.
+const STALL_MS: i64 = 120_000;
+/// Twice the default of `file.delete.delay.ms`.
+const FREED_AFTER_MS: i64 = 120_000;
+/// Sizes change during a run, so it ends after so many plans even if another would move more.
+const PASSES_MAX: u32 = 5;
+/// A broker sends or receives five large replicas at a time, or 500 small ones.
+const BUDGET: u32 = 500;
+const LARGE_COST: u32 = 100;
+const LARGE_BYTES: u64 = 1 << 20;
+/// Planned steps that one tick looks at.
+const LOOKAHEAD: usize = 2000;
+/// Blockers that are named.
+const NAMED_MAX: usize = 10;
+
+type Spent = BTreeMap<NodeId, u32>;
+
+const fn cost(bytes: u64) -> u32 {
+    if bytes < LARGE_BYTES { 1 } else { LARGE_COST }
+}
+
+/// The brokers that a started move copies to.
+pub(super) fn receivers(m: &ReplicaMove, p: &PartitionRegistration) -> Vec<NodeId> {
+    m.directory.map_or_else(|| p.adding().to_vec(), |(broker, _)| vec![broker])
+}
+
+fn state_of(states: &[(NodeId, State)], id: NodeId) -> State {
+    states.iter().find(|(other, _)| *other == id).map_or(State::Dead, |(_, state)| *state)
+}
+
+impl Turn<'_> {
+    pub(in crate::controller) fn balance_if_due(&mut self) {
+        let now = self.now.mono;
+        if now < self.balancer.next_tick {
+            return;
+        }
+        self.purge_expired();
+        let states = self.broker_states();
+        if states != self.balancer.states {
+            let is_awaited = self.is_awaited() || states.iter().any(|(_, s)| *s == State::Dead);
+            self.balancer.queue.clear();
+            self.balancer.next_plan = now.after_ms(if is_awaited { 0 } else { SETTLE_MS });
+            self.balancer.states.clone_from(&states);
+        }
+        let spent = self.watch_moves(&states);
+        if !self.balances() && !self.is_awaited() {
+            self.balancer.queue.clear();
+        } else if self.balancer.queue.is_empty() && self.balancer.next_plan <= now {
+            self.make_plan(&states);
+        }
+        self.start_moves(spent);
+        self.advance_decommissions();
+        let is_busy = !self.image().management().moves().is_empty() || self.is_awaited();
+        self.balancer.next_tick = match is_busy || !self.balancer.queue.is_empty() {
+            true => now.after_ms(BUSY_TICK_MS),
+            false if has_work(self.image(), self.policy) => now.after_ms(IDLE_TICK_MS),
+            false => Mono::NEVER,
+        };
+    }
+
+    /// Whether all goals count, not only decommissions.
+    pub(super) fn balances(&self) -> bool {
+        self.image().management().run().is_some() || self.policy().is_auto
+    }
+
+    /// Whether an operator has asked for moves.
+    fn is_awaited(&self) -> bool {
+        let management = self.image().management();
+        management.run().is_some() || management.leaving().next().is_some()
+    }
+
+    /// The highest rate that an operator has asked for, else the configured one.
+    pub(super) fn throttle(&self) -> u64 {
+        let management = self.image().management();
+        let removals = management.decommissions().filter(|(_, d)| !d.is_done);
+        let asked = removals.map(|(_, d)| d.throttle).chain(management.run()).max();
+        asked.filter(|rate| *rate > 0).unwrap_or(self.policy().throttle)
+    }
+
+    /// Ends the moves that are complete, stalled or no longer wanted. Returns what the others
+    /// spend.
+    pub(super) fn watch_moves(&mut self, states: &[(NodeId, State)]) -> Spent {
+        let (mut spent, mut complete) = (Spent::new(), Vec::new());
+        let (now, throttle, balances) = (self.now.mono, self.throttle(), self.balances());
+        let moves = self.image().management().moves().clone();
+        self.balancer.progress.retain(|key, _| moves.contains_key(key));
+        for (key, m) in moves {
+            let Some(p) = self.image().topics().partition(key.0, key.1).cloned() else { continue };
+            let (size, copied) = (self.balancer.usage.size(key), self.balancer.usage.copied(key));
+            let progress = self.balancer.progress.entry(key).or_insert((copied, now));
+            if progress.0 != copied {
+                *progress = (copied, now);
+            }
+            let is_stalled = progress.1.after_ms(STALL_MS) <= now;
+            let is_complete = match m.directory {
+                Some((broker, dir)) => p.directory(broker).is_none_or(|now_in| now_in == dir),
+                None => !is_reassigning(&p),
+            };
+            let leaves =
+                |id: &NodeId| matches!(state_of(states, *id), State::Leaving | State::Dead);
+            let is_wanted = !receivers(&m, &p).iter().any(leaves)
+                && (p.removing().iter().any(|id| state_of(states, *id) == State::Leaving)
+                    || (balances && (m.goal != Goal::Evacuate || p.removing().iter().any(leaves))));
+            if is_complete || ((is_stalled || !is_wanted) && self.revert(key, &m)) {
+                complete.extend((is_complete && m.directory.is_none()).then_some(key));
+                self.balancer.usage.forget_move(key);
+                self.draft.push(ManagementRecord::Move(key, None).into());
+                continue;
+            }
+            let inflow = size.bytes_per_second;
+            if m.throttle != throttle || inflow > m.inflow + throttle / 10 {
+                let faster = ReplicaMove { throttle, inflow: inflow.max(m.inflow), ..m };
+                self.draft.push(ManagementRecord::Move(key, Some(faster)).into());
+            }
+            for broker in receivers(&m, &p).into_iter().chain(p.leader) {
+                *spent.entry(broker).or_default() += cost(size.bytes);
+            }
+            let left = p.removing().iter().copied().chain(m.directory.map(|(broker, _)| broker));
+            for dir in left.filter_map(|broker| p.directory(broker)) {
+                self.balancer.usage.settling.insert(dir, now.after_ms(FREED_AFTER_MS));
+            }
+        }
+        self.begin(Task::Prefer, complete);
+        spent
+    }
+
+    /// A broker gives up a move between its directories when the record goes.
+    fn revert(&mut self, key: PartitionKey, m: &ReplicaMove) -> bool {
+        m.directory.is_some() || self.revert_reassignment(key)
+    }
+
+    /// Why no plan can be made yet.
+    pub(super) fn unreported(&self, states: &[(NodeId, State)]) -> Option<String> {
+        let mut up = states.iter().filter(|(_, state)| *state == State::Up);
+        let (id, _) = up.find(|(id, _)| self.balancer.usage.dirs(*id).is_none())?;
+        Some(format!(
+            "broker {id} has not reported the sizes of its replicas: it has just started, or runs \
+             an older version"
+        ))
+    }
+
+    /// Why only evacuations can be planned.
+    pub(super) fn down_broker(states: &[(NodeId, State)]) -> Option<String> {
+        let (id, _) = states.iter().find(|(_, state)| *state == State::Down)?;
+        Some(format!("broker {id} is down: start it, or run `vltava decommission {id}`"))
+    }
+
+    fn make_plan(&mut self, states: &[(NodeId, State)]) {
+        let (now, balances) = (self.now.mono, self.balances());
+        let is_moving = !self.image().management().moves().is_empty();
+        let down = Self::down_broker(states);
+        let is_restarting = |(id, state): &(NodeId, State)| {
+            let since = self.balancer.down_since.get(id);
+            *state == State::Down && since.is_none_or(|at| now < at.after_ms(RESTART_MS))
+        };
+        let waits = down.clone().filter(|_| states.iter().any(is_restarting));
+        let unsupported = || self.management_unsupported();
+        if let Some(why) = waits.or_else(|| self.unreported(states)).or_else(unsupported) {
+            self.balancer.blockers = vec![(None, why)];
+            return;
+        }
+        let plan = planner::plan(self.model(states), balances);
+        self.balancer.blockers = self.blockers(&plan);
+        self.balancer
+            .blockers
+            .extend(down.iter().filter(|_| balances).map(|why| (None, why.clone())));
+        // The next plan follows the last move. Before that it would see sizes that are changing.
+        let pause = if self.is_awaited() { RETRY_MS } else { AUTO_INTERVAL_MS };
+        let slack = suspicion_slack(plan.after.partitions.len());
+        self.balancer.next_plan = now.after_ms(pause).after(slack);
+        let is_run = self.image().management().run().is_some();
+        let is_over = plan.steps.is_empty() || self.balancer.passes >= PASSES_MAX;
+        if is_run && is_over && !is_moving && down.is_none() {
+            self.draft.push(ManagementRecord::BalanceRun(None).into());
+            self.elect_preferred();
+        } else if !is_run || !is_over {
+            self.balancer.passes += u32::from(is_run && !is_moving && down.is_none());
+            self.balancer.queue = plan.steps.into();
+        }
+    }
+
+    pub(super) fn partition_name(&self, (topic, partition): PartitionKey) -> String {
+        let name = self.image().topics().by_id(topic).map_or("", |topic| &topic.name);
+        format!("{name}-{partition}")
+    }
+
+    pub(super) fn dir_name(&self, broker: NodeId, dir: crate::base::Uuid) -> String {
+        let dirs = self.balancer.usage.dirs(broker).unwrap_or_default();
+        let found = dirs.iter().find(|usage| uuid_of(&usage.id) == dir);
+        found.map_or_else(|| dir.to_string(), |usage| usage.path.clone())
+    }
+
+    /// The obstacles of `plan` as text, each with the broker that it concerns.
+    pub(super) fn blockers(&self, plan: &Plan) -> Vec<(Option<NodeId>, String)> {
+        let text = |obstacle: &Obstacle| match *obstacle {
+            Obstacle::TooFewBrokers(key, broker) => (
+                Some(broker),
+                format!(
+                    "{} cannot leave broker {broker}: there are too few brokers for its \
+                     replication factor. Add a broker, or lower the factor",
+                    self.partition_name(key)
+                ),
+            ),
+            Obstacle::NoSpace(key, broker) => (
+                Some(broker),
+                format!(
+                    "{} cannot leave broker {broker}: no log directory that could take it has \
+                     space and is not cordoned. Add a disk or a broker, or lower retention",
+                    self.partition_name(key)
+                ),
+            ),
+            Obstacle::StaysFull(broker, dir) => (
+                Some(broker),
+                format!(
+                    "{} on broker {broker} stays over {FULL} % full: no other disk has space for \
+                     its replicas. Add a disk or a broker, or lower retention",
+                    self.dir_name(broker, dir)
+                ),
+            ),
+            Obstacle::TakesNothing(broker) => (
+                Some(broker),
+                format!(
+                    "broker {broker} cannot take replicas: all its log directories are over \
+                     {ROOMY} % full or cordoned"
+                ),
+            ),
+        };
+        let mut named: Vec<_> = plan.obstacles.iter().take(NAMED_MAX).map(text).collect();
+        let more = plan.obstacles.len().saturating_sub(NAMED_MAX);
+        named.extend((more > 0).then(|| (None, format!("and {more} more"))));
+        named
+    }
+
+    fn start_moves(&mut self, mut spent: Spent) {
+        let (mut waiting, mut reordered) = (VecDeque::new(), Vec::new());
+        for _ in 0..LOOKAHEAD {
+            let Some(step) = self.balancer.queue.pop_front() else { break };
+            let (key, receivers) = (step.key, step.receivers());
+            let Some(p) = self.image().topics().partition(key.0, key.1).cloned() else { continue };
+            let involved = || receivers.iter().copied().chain(p.leader);
+            let is_spent = |id| spent.get(&id).is_some_and(|n| n + cost(step.bytes) > BUDGET);
+            let is_moving = self.image().management().moves().contains_key(&key);
+            if is_moving || (!receivers.is_empty() && involved().any(is_spent)) {
+                waiting.push_back(step);
+            } else if self.start(&step, &p) {
+                match receivers.is_empty() {
+                    true => reordered.push(key),
+                    false => {
+                        involved().for_each(|id| *spent.entry(id).or_default() += cost(step.bytes))
+                    }
+                }
+            }
+        }
+        waiting.into_iter().rev().for_each(|step| self.balancer.queue.push_front(step));
+        self.begin(Task::Prefer, reordered);
+    }
+
+    /// Returns `false` if the partition has changed since the plan; the next plan has it again.
+    fn start(&mut self, step: &Step, p: &PartitionRegistration) -> bool {
+        let (key, receivers) = (step.key, step.receivers());
+        let (is_unchanged, directory) = match step.change {
+            Change::Replicas { ref from, .. } => (**from == *p.replicas, None),
+            Change::Directory(broker, dir) => (p.has_replica(broker), Some((broker, dir))),
+        };
+        if !is_unchanged || is_reassigning(p) || p.leader.is_none() {
+            return false;
+        }
+        let inflow = self.balancer.usage.size(key).bytes_per_second;
+        let state = ReplicaMove { goal: step.goal, throttle: self.throttle(), inflow, directory };
+        let mut records = Vec::new();
+        if !receivers.is_empty() {
+            records.push(ManagementRecord::Move(key, Some(state)).into());
+        }
+        if let Change::Replicas { to, .. } = &step.change {
+            records.extend(self.reassignment(key, to));
+        }
+        self.write_managed(records).is_ok()
+    }
+}

@@ -1,0 +1,103 @@
+//! Fences a vanished broker before its session ends. Brokers probe each other, and name those that
+//! do not respond in their heartbeats. A broker is gone when neither the controller nor any witness
+//! that the controller hears has heard from it for a second.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use crate::{
+    base::{Mono, NodeId, limits::suspicion_slack},
+    controller::turn::Turn,
+    metadata::Image,
+    pb::controller as pb,
+};
+
+/// Four heartbeats of a witness.
+const SILENCE: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+struct Heard {
+    at: Mono,
+    /// The brokers, with their epochs, that do not respond to it; `None` if it is no witness, and
+    /// so sends heartbeats too seldom for its silence to mean much.
+    silent: Option<Vec<(NodeId, i64)>>,
+}
+
+#[derive(Debug)]
+pub(in crate::controller) struct Witnesses {
+    active_since: Mono,
+    by_broker: BTreeMap<NodeId, Heard>,
+    next_check: Mono,
+}
+
+impl Witnesses {
+    pub(in crate::controller) const fn new(now: Mono) -> Self {
+        Self { active_since: now, by_broker: BTreeMap::new(), next_check: Mono::NEVER }
+    }
+
+    pub(in crate::controller) const fn next_deadline(&self) -> Mono {
+        self.next_check
+    }
+
+    /// The node of the previous controller sent Raft's heartbeats until `at`.
+    pub(in crate::controller) fn heard_before(&mut self, broker: NodeId, at: Mono) {
+        self.by_broker.entry(broker).or_insert(Heard { at, silent: Some(Vec::new()) });
+    }
+
+    pub(super) fn heard(&mut self, broker: NodeId, report: Option<&pb::WitnessReport>, now: Mono) {
+        let named = |m: &pb::IsrMember| (NodeId(m.broker_id), m.broker_epoch);
+        let silent: Option<Vec<_>> = report.map(|r| r.silent.iter().map(named).collect());
+        // Not now: the suspect's own heartbeat may be next in the queue.
+        if silent.as_ref().is_some_and(|silent| !silent.is_empty()) {
+            self.next_check = now;
+        }
+        self.by_broker.insert(broker, Heard { at: now, silent });
+    }
+
+    /// Whether all witnesses that can be heard name the broker, and they are half of the cluster.
+    fn agree(&self, suspect: (NodeId, i64), image: &Image, silence: Duration, now: Mono) -> bool {
+        let mut agreeing = 0;
+        for other in image.brokers().alive().filter(|b| b.id != suspect.0) {
+            match self.by_broker.get(&other.id) {
+                None if now < self.active_since.after(silence) => return false,
+                Some(Heard { at, silent: Some(silent) }) if now < at.after(silence) => {
+                    if !silent.contains(&suspect) {
+                        return false;
+                    }
+                    agreeing += 1;
+                }
+                _ => {}
+            }
+        }
+        agreeing > 0 && agreeing * 2 >= image.brokers().alive().count()
+    }
+
+    fn take_vanished(&mut self, image: &Image, now: Mono) -> Vec<(NodeId, i64)> {
+        let silence = SILENCE + suspicion_slack(image.topics().partition_count());
+        let (mut vanished, mut next_check) = (Vec::new(), Mono::NEVER);
+        for broker in image.brokers().alive() {
+            let heard = self.by_broker.get(&broker.id).filter(|heard| heard.silent.is_some());
+            let Some(due) = heard.map(|heard| heard.at.after(silence)) else { continue };
+            if self.agree((broker.id, broker.epoch), image, silence, now) {
+                match due <= now {
+                    true => vanished.push((broker.id, broker.epoch)),
+                    false => next_check = next_check.min(due),
+                }
+            }
+        }
+        self.next_check = next_check;
+        vanished
+    }
+}
+
+impl Turn<'_> {
+    pub(in crate::controller) fn fence_vanished(&mut self) {
+        if self.witnesses.next_check <= self.now.mono {
+            for (broker, epoch) in self.witnesses.take_vanished(self.draft.image(), self.now.mono) {
+                // The session stays: the broker may only be paused, and keeps its id.
+                if let Ok(broker) = self.broker_at(broker, epoch) {
+                    self.fence(&broker);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! Deleted topics that are kept for `vltava.topic.undelete.ms`. Clients see an ordinary deletion;
+//! brokers keep the logs, and coordinators the offsets, for as long as the metadata lists the topic
+//! as deleted.
+
+use std::sync::Arc;
+
+use super::INTERNAL_TOPICS;
+use crate::{
+    base::{ErrorCode, NodeId, Uuid},
+    config::mirror::ORIGIN,
+    controller::{backlog::Task, command::Refusal, turn::Turn},
+    metadata::{
+        ConfigResource, PartitionRegistration, Record, Topic,
+        management::{DeletedTopic, ManagementRecord, Retained},
+        record::Partition,
+        topics::Exceptional,
+    },
+};
+
+impl Turn<'_> {
+    pub(super) fn delete(&mut self, topic: &Topic) -> Result<(), Refusal> {
+        let (id, keep_ms) = (topic.id, self.policy().undelete_ms);
+        let configs = self.image().configs().topic(&topic.name);
+        // A mirror creates its topics again, under the same ids.
+        if keep_ms == 0 || INTERNAL_TOPICS.contains(&&*topic.name) || configs.contains_key(ORIGIN) {
+            self.draft.push(Record::RemoveTopic { id });
+            return Ok(());
+        }
+        let (name, deleted_ms) = (Arc::clone(&topic.name), self.now.wall_ms);
+        let expires_ms = deleted_ms.saturating_add(keep_ms);
+        let kept = Arc::new(DeletedTopic { id, name, configs, deleted_ms, expires_ms });
+        self.write_managed(vec![
+            ManagementRecord::DeletedTopic(kept).into(),
+            Record::RemoveTopic { id },
+        ])
+    }
+
+    fn retained(&self, id: Uuid) -> Result<Retained, Refusal> {
+        let text = || format!("No deleted topic has the id {id}: it has expired, or was restored.");
+        let kept = self.image().management().deleted().get(&id).cloned();
+        kept.ok_or_else(|| Refusal::new(ErrorCode::UnknownTopicId, text()))
+    }
+
+    pub(in crate::controller) fn undelete(&mut self, id: Uuid, name: &str) -> Result<(), Refusal> {
+        let kept = self.retained(id)?;
+        if INTERNAL_TOPICS.contains(&name) {
+            let text = format!("Topic name '{name}' is reserved for an internal topic.");
+            return Err(Refusal::new(ErrorCode::InvalidTopicException, text));
+        }
+        self.check_name(name, &Default::default())?;
+        self.check_partition_limit(name, kept.partitions.len(), 0)?;
+        let mut records = vec![Record::Topic { name: name.into(), id }];
+        records.extend(kept.topic.configs.iter().map(|(key, value)| Record::Config {
+            resource: ConfigResource::topic(name),
+            key: key.clone(),
+            value: Some(value.clone()),
+        }));
+        for (partition, old) in (0..).zip(&kept.partitions) {
+            let state = self.revived(old).ok_or_else(|| {
+                let text = format!(
+                    "Cannot restore {}-{partition}: no broker that had all its records ({:?}) is \
+                     running with the log directory that it had then. Start one of them.",
+                    kept.topic.name,
+                    old.isr.iter().chain(old.elr()).map(|id| id.0).collect::<Vec<_>>(),
+                );
+                Refusal::new(ErrorCode::BrokerNotAvailable, text)
+            })?;
+            records.push(Record::Partition(Partition { topic_id: id, partition, state }));
+        }
+        records.push(ManagementRecord::ForgetDeletedTopic(id).into());
+        self.draft.push_group(records)?;
+        let keys = (0..).zip(&kept.partitions).map(|(partition, _)| (id, partition));
+        self.begin(Task::Prefer, keys.collect());
+        Ok(())
+    }
+
+    /// `old` in new epochs, led by a replica that had all committed records, and without the
+    /// reassignment that it may have been in.
+    fn revived(&self, old: &PartitionRegistration) -> Option<PartitionRegistration> {
+        let serves = |id: &NodeId| {
+            let broker = self.image().brokers().get(*id).filter(|b| b.is_active());
+            broker.zip(old.directory(*id)).is_some_and(|(b, dir)| b.has_online_dir(dir))
+        };
+        let complete = old.isr.iter().chain(old.elr()).copied();
+        let mut isr: Vec<_> = old.isr.iter().copied().filter(serves).collect();
+        let is_leaderless = old.needs_unclean_recovery();
+        if is_leaderless {
+            isr = old.isr.to_vec();
+        } else if isr.is_empty() {
+            isr.push(complete.clone().find(serves)?);
+        }
+        let stays = |id: &NodeId| !old.adding().contains(id) || isr.contains(id) || is_leaderless;
+        let replicas: Vec<_> = old.replicas.iter().copied().filter(stays).collect();
+        let dirs: Vec<_> = replicas.iter().filter_map(|id| old.directory(*id)).collect();
+        let mut state = PartitionRegistration {
+            leader_epoch: old.leader_epoch.checked_add(1)?,
+            partition_epoch: old.partition_epoch.checked_add(1)?,
+            ..PartitionRegistration::new(&replicas, &dirs, &isr)
+        };
+        let unclean_epoch = old.unclean_epoch();
+        // Its logs are still to be compared.
+        let last_known_elr = if is_leaderless { old.last_known_elr().to_vec() } else { Vec::new() };
+        state.leader.take_if(|_| is_leaderless);
+        state.set_exceptional(Exceptional {
+            unclean_epoch,
+            last_known_elr,
+            ..Exceptional::default()
+        });
+        Some(state)
+    }
+
+    /// `broker` has restarted uncleanly, perhaps before it had synced the logs of a deleted topic.
+    /// So it does not lead them after an undelete, unless no other replica can.
+    pub(in crate::controller) fn distrust_deleted(&mut self, broker: NodeId) {
+        let complete = |p: &PartitionRegistration| [&p.isr[..], p.elr()].concat();
+        let changes =
+            |p: &PartitionRegistration| complete(p).contains(&broker) && complete(p).len() > 1;
+        let deleted = self.image().management().deleted().clone();
+        for kept in deleted.values().filter(|kept| kept.partitions.iter().any(|p| changes(p))) {
+            let mut records = vec![ManagementRecord::DeletedTopic(Arc::clone(&kept.topic)).into()];
+            for (partition, old) in (0..).zip(&kept.partitions) {
+                let mut state = PartitionRegistration::clone(old);
+                if changes(old) {
+                    let mut rest = old.exceptional.as_deref().cloned().unwrap_or_default();
+                    rest.elr.retain(|id| *id != broker);
+                    state.set_exceptional(rest);
+                    state.isr = old.isr.iter().copied().filter(|id| *id != broker).collect();
+                    state.leader = None;
+                }
+                let partition = Partition { topic_id: kept.topic.id, partition, state };
+                records.push(ManagementRecord::DeletedPartition(partition).into());
+            }
+            // A topic that does not fit cannot be restored either.
+            _ = self.draft.push_group(records);
+        }
+    }
+
+    pub(in crate::controller) fn purge(&mut self, id: Uuid) -> Result<(), Refusal> {
+        self.retained(id)?;
+        self.draft.push(ManagementRecord::ForgetDeletedTopic(id).into());
+        Ok(())
+    }
+
+    pub(in crate::controller) fn purge_expired(&mut self) {
+        let deleted = self.image().management().deleted().clone();
+        for kept in deleted.values().filter(|kept| kept.topic.expires_ms <= self.now.wall_ms) {
+            self.draft.push(ManagementRecord::ForgetDeletedTopic(kept.topic.id).into());
+        }
+    }
+
+    /// A disk is nearly full: purges the oldest of the deleted `topics` on it. While the broker
+    /// still lists one that is purged already, its space is yet to come.
+    pub(in crate::controller) fn reclaim(&mut self, topics: impl Iterator<Item = Uuid>) {
+        let deleted = self.image().management().deleted();
+        let ages = topics.map(|id| Some((deleted.get(&id)?.topic.deleted_ms, id)));
+        if let Some(Some((_, id))) = ages.min() {
+            self.draft.push(ManagementRecord::ForgetDeletedTopic(id).into());
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! The balancer, decommissions, and deleted topics that can be restored.
+
+use maud::{Markup, html};
+
+use super::{
+    Shown, Viewer,
+    cluster::Cluster,
+    layout::{
+        Column::{Number, Text},
+        REFRESH_S, ago, bytes, document, figures, ids, number, seconds, table,
+    },
+};
+use crate::{
+    metadata::acls::{CLUSTER, Operation, ResourceKind},
+    now_ms,
+    wire::manage::{ManageRequest, ManageResponse},
+};
+
+pub(super) async fn maintenance(cluster: &Cluster<'_>, viewer: &Viewer) -> Shown {
+    viewer.require(Operation::Describe, ResourceKind::Cluster, CLUSTER)?;
+    let status = cluster.local()?.manager().manage(&ManageRequest::default()).await?;
+    let mode = match (status.is_running, status.is_auto) {
+        (true, _) => "running",
+        (false, true) => "auto",
+        (false, false) => "off",
+    };
+    let content = html! {
+        (figures([
+            ("Balancer", html! { (mode) }),
+            ("Moves left", html! { (number(status.moves_left)) }),
+            ("To copy", html! { (bytes(status.bytes_left)) }),
+            ("Time remaining", html! { (seconds(status.seconds_left)) }),
+        ]))
+        @for why in &status.blockers { p.notice { "Blocked: " (why) } }
+        h2 { "Brokers" } (brokers(&status))
+        h2 { "Moves" } (moves(&status, viewer))
+        h2 { "Decommissions" } (removals(&status))
+        h2 { "Deleted topics that can be restored" } (deleted(&status, viewer))
+    };
+    Ok(document("/maintenance", "Maintenance", Some(REFRESH_S), &content))
+}
+
+fn brokers(status: &ManageResponse) -> Markup {
+    let change = |now: i64, planned: i64, show: fn(i64) -> String| {
+        html! { (show(now)) @if planned != now { span.quiet { " → " (show(planned)) } } }
+    };
+    let rows = status.brokers.iter().map(|b| {
+        html! {
+            tr {
+                td { (b.id) }
+                td { (b.rack) }
+                td { span.good[b.state == "up"].bad[b.state != "up"] { (b.state) } }
+                td.n { (change(b.replicas, b.planned_replicas, number)) }
+                td.n { (change(b.leaders, b.planned_leaders, number)) }
+                td.n { (change(b.bytes, b.planned_bytes, bytes)) }
+                td.n { @if b.disk_percent >= 0 { (b.disk_percent) "\u{a0}%" } }
+            }
+        }
+    });
+    let [replicas, leaders, size, disk] =
+        ["Replicas", "Leaders", "Size", "Fullest disk"].map(Number);
+    table([Text("Id"), Text("Rack"), Text("State"), replicas, leaders, size, disk], rows)
+}
+
+fn moves(status: &ManageResponse, viewer: &Viewer) -> Markup {
+    let rows = status.moves.iter().filter(|m| viewer.sees_topic(&m.topic)).map(|m| {
+        html! {
+            tr {
+                td { (m.topic) "-" (m.partition) }
+                td { (ids(&m.from)) }
+                td { @if m.directory.is_empty() { (ids(&m.to)) } @else { (m.directory) } }
+                td { (m.goal) }
+                td.n { (bytes(m.bytes)) }
+                td.n { @if m.copied < 0 { span.quiet { "waiting" } } @else { (bytes(m.copied)) } }
+            }
+        }
+    });
+    let [partition, from, to, goal] = ["Partition", "From", "To", "Goal"].map(Text);
+    table([partition, from, to, goal, Number("Size"), Number("Copied")], rows)
+}
+
+fn removals(status: &ManageResponse) -> Markup {
+    let rows = status.decommissions.iter().map(|d| {
+        html! {
+            tr {
+                td { (d.node) }
+                td {
+                    @if d.is_done { span.good { "done" } }
+                    @else if d.blockers.is_empty() { "in progress" }
+                    @else { @for why in &d.blockers { div.bad { (why) } } }
+                }
+                td.n { (number(d.replicas)) }
+            }
+        }
+    });
+    table([Text("Node"), Text("State"), Number("Replicas left")], rows)
+}
+
+fn deleted(status: &ManageResponse, viewer: &Viewer) -> Markup {
+    let now = now_ms();
+    let rows = status.deleted.iter().filter(|t| viewer.sees_topic(&t.name)).map(|t| {
+        html! {
+            tr {
+                td { (t.name) }
+                td { (t.topic_id) }
+                td.n { (t.partitions) }
+                td.n { (bytes(t.bytes)) }
+                td.n { (ago(now, t.deleted_ms)) " ago" }
+                td.n { "in " (ago(t.expires_ms, now)) }
+            }
+        }
+    });
+    let [partitions, size, at, until] = ["Partitions", "Size", "Deleted", "Expires"].map(Number);
+    table([Text("Topic"), Text("Id"), partitions, size, at, until], rows)
+}

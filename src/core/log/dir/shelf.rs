@@ -1,0 +1,198 @@
+//! The logs of deleted topics that can still be restored. Each is closed and renamed like any
+//! deleted log, but with its topic id in the name. So older versions and Kafka simply remove it.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use super::{LogDir, SMALL_FILE_BYTES_MAX, removal::Removal, state::Leftover};
+use crate::{
+    base::{Mono, Now, Offset, PartitionId, TopicPartition, Uuid, ports::OpenMode},
+    log::{
+        Log, LogConfig, LogInit, Recovery,
+        checkpoint::{checksummed, field, verified},
+        error::{LogError, is_missing},
+        integrity::Expected,
+        names::{self, Fate},
+    },
+};
+
+/// In the log's directory: what the checkpoint files no longer say of it.
+const MARKS_FILE: &str = "vltava-shelved";
+
+/// The name of each log's directory, and its bytes.
+pub(super) type Shelf = BTreeMap<(Uuid, PartitionId), (String, u64)>;
+
+/// What is needed to open a shelved log. The default is safe, but slow.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ShelfMarks {
+    /// The log start offset.
+    pub log_start: Offset,
+    /// The high watermark.
+    pub high_watermark: Offset,
+    /// It needs no recovery.
+    pub is_clean: bool,
+    /// Otherwise, where the recovery starts.
+    pub recovery_point: Offset,
+    /// See [`Log::first_dirty`].
+    pub first_dirty: Option<Offset>,
+}
+
+impl ShelfMarks {
+    fn text(&self) -> String {
+        let Self { log_start, high_watermark, is_clean, recovery_point, first_dirty } = self;
+        let dirty = first_dirty.map(|at| format!(" {at}")).unwrap_or_default();
+        checksummed(&format!("{log_start} {high_watermark} {is_clean} {recovery_point}{dirty}\n"))
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let w = &mut verified(text)?.split_whitespace();
+        let marks = Self {
+            log_start: field(w)?,
+            high_watermark: field(w)?,
+            is_clean: field(w)?,
+            recovery_point: field(w)?,
+            first_dirty: field(w),
+        };
+        let offsets = [marks.log_start, marks.high_watermark, marks.recovery_point];
+        offsets.iter().all(|at| (0..=Offset::MAX / 2).contains(at)).then_some(marks)
+    }
+}
+
+impl Leftover {
+    /// The id in its name: the topic's, if it was shelved.
+    #[must_use]
+    pub fn id(&self) -> Option<Uuid> {
+        let hex = self.name.rsplit_once('.')?.1.get(..32)?;
+        u128::from_str_radix(hex, 16).ok().map(|id| Uuid(id.to_be_bytes()))
+    }
+}
+
+impl LogDir {
+    /// Shelves logs of which no file is open. A log without a directory needs no shelf.
+    ///
+    /// # Errors
+    /// `Full`, `Io`, `Offline`: the remaining logs stay where they are.
+    pub fn shelve(&self, logs: &[(TopicPartition, Uuid, ShelfMarks)]) -> Result<(), LogError> {
+        self.check()?;
+        for (tp, topic_id, marks) in logs {
+            let (from, name) = (self.folder(tp), names::doomed_dir(tp, *topic_id, Fate::Delete));
+            let file = self.fs.open(&from.join(MARKS_FILE), OpenMode::Truncate);
+            // On a full disk the default marks must do.
+            _ = file.and_then(|file| file.write_all_at(&[marks.text().as_bytes()], 0));
+            match self.fs.rename(&from, &self.path.join(&name)) {
+                Err(e) if is_missing(&e) => continue,
+                done => done.map_err(|e| self.fault("renaming", &from, e))?,
+            }
+            self.adopt_shelved((*topic_id, tp.partition), name);
+        }
+        self.sync_dir(&self.path)
+    }
+
+    /// Takes over the directory `name`, which an earlier run has shelved.
+    pub fn adopt_shelved(&self, key: (Uuid, PartitionId), name: String) {
+        let files = self.fs.read_dir(&self.path.join(&name)).unwrap_or_default();
+        self.shelf.lock().insert(key, (name, files.iter().map(|file| file.len).sum()));
+    }
+
+    /// Whether the log of this topic id and partition is shelved here.
+    #[must_use]
+    pub fn is_shelved(&self, key: (Uuid, PartitionId)) -> bool {
+        self.shelf.lock().contains_key(&key)
+    }
+
+    /// The shelved logs, with their bytes.
+    #[must_use]
+    pub fn shelved(&self) -> Vec<((Uuid, PartitionId), u64)> {
+        self.shelf.lock().iter().map(|(key, (_, bytes))| (*key, *bytes)).collect()
+    }
+
+    /// Opens a shelved log as `tp`, whose name must be free. Returns its high watermark too.
+    ///
+    /// # Errors
+    /// `Full`, `Io`, `Offline`, and those of [`Log::open`].
+    pub fn unshelve(
+        self: &Arc<Self>,
+        tp: TopicPartition,
+        topic_id: Uuid,
+        config: Arc<LogConfig>,
+        now: Now,
+    ) -> Result<Option<(Log, Offset)>, LogError> {
+        self.check()?;
+        let key = (topic_id, tp.partition);
+        let Some((name, _)) = self.shelf.lock().get(&key).cloned() else { return Ok(None) };
+        let (from, to) = (self.path.join(name), self.folder(&tp));
+        let file = from.join(MARKS_FILE);
+        let text = self.read_text(&file, SMALL_FILE_BYTES_MAX)?;
+        let marks = text.as_deref().and_then(ShelfMarks::parse).unwrap_or_default();
+        // The marks must not come back after the next append.
+        self.fs.remove_file(&file).map_err(|e| self.fault("removing", &file, e))?;
+        self.sync_dir(&from)?;
+        self.fs.rename(&from, &to).map_err(|e| self.fault("renaming", &from, e))?;
+        self.shelf.lock().remove(&key);
+        self.sync_dir(&self.path)?;
+        let ShelfMarks { log_start, high_watermark, recovery_point, first_dirty, .. } = marks;
+        let (recovery, end) = match marks.is_clean {
+            true => (Recovery::Clean, high_watermark),
+            false => (Recovery::Unclean { recovery_point }, 0),
+        };
+        let start = marks.is_clean.then_some(log_start);
+        let expected = Expected { start, end, acknowledged: end, ..Expected::default() };
+        let topic_id = Some(topic_id);
+        let init = LogInit { tp, topic_id, config, log_start, first_dirty, recovery };
+        Ok(Some((Log::open_expecting(Arc::clone(self), init, expected, now)?, high_watermark)))
+    }
+
+    /// Removes shelved logs. Each comes with a fresh id for its name, so that no start takes what
+    /// is left of it for a whole log.
+    ///
+    /// # Errors
+    /// `Full`, `Io`, `Offline`.
+    pub fn purge_shelved(
+        &self,
+        logs: &[((Uuid, PartitionId), Uuid)],
+        now: Mono,
+    ) -> Result<(), LogError> {
+        self.check()?;
+        let mut paths = Vec::new();
+        for (key, unique) in logs {
+            let Some((name, _)) = self.shelf.lock().get(key).cloned() else { continue };
+            let Some((tp, fate)) = names::parse_doomed_dir(&name) else { continue };
+            let to = self.path.join(names::doomed_dir(&tp, *unique, fate));
+            let from = self.path.join(name);
+            match self.fs.rename(&from, &to) {
+                Err(e) if is_missing(&e) => {}
+                done => done.map_err(|e| self.fault("renaming", &from, e))?,
+            }
+            self.shelf.lock().remove(key);
+            paths.push(to);
+        }
+        self.sync_dir(&self.path)?;
+        self.schedule(Removal { paths, dirs: true, due: now });
+        Ok(())
+    }
+
+    /// Whether deleted files are being removed now, so that the free space is about to grow.
+    #[must_use]
+    pub fn is_freeing(&self, now: Mono) -> bool {
+        self.next_removal() <= now
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn marks_are_read_back_and_corrupt_ones_are_not() {
+        for first_dirty in [None, Some(7)] {
+            let marks = ShelfMarks {
+                log_start: 3,
+                high_watermark: 9,
+                is_clean: true,
+                recovery_point: 10,
+                first_dirty,
+            };
+            assert_eq!(ShelfMarks::parse(&marks.text()), Some(marks));
+            assert_eq!(ShelfMarks::parse(&marks.text().replace("3 9", "4 9")), None);
+        }
+    }
+}

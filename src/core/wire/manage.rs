@@ -1,0 +1,114 @@
+//! VltavaManage, an API that Kafka does not have: `vltava balance`, `decommission` and `undelete`.
+
+use crate::base::{ErrorCode, Uuid};
+
+/// The API is advertised only to a client of this software name, so that all others see Kafka's
+/// APIs.
+pub const SOFTWARE: &str = "vltava-manage";
+
+/// The values of [`ManageRequest::action`]. They are those of `Manage.Action` in
+/// `controller.proto`.
+pub mod action {
+    /// Changes nothing.
+    pub const STATUS: i8 = 0;
+    /// Changes nothing, and returns the moves that a run would make.
+    pub const PLAN: i8 = 1;
+    /// Starts a balancer run.
+    pub const RUN: i8 = 2;
+    /// Ends the run and reverts its unfinished moves.
+    pub const CANCEL: i8 = 3;
+    /// Starts to remove `node`.
+    pub const DECOMMISSION: i8 = 4;
+    /// Ends or forgets the decommission of `node`.
+    pub const CANCEL_DECOMMISSION: i8 = 5;
+    /// Restores the deleted topic `topic_id` as `name`.
+    pub const UNDELETE: i8 = 6;
+    /// Removes the data of the deleted topic `topic_id`.
+    pub const PURGE: i8 = 7;
+}
+
+messages! {
+    /// For the active controller; brokers forward it. Key 22093.
+    request ManageRequest(VltavaManage) => ManageResponse {
+        action: i8;
+        node: i32, default -1;
+        topic_id: Uuid;
+        name: String;
+        /// Bytes a second into each broker; 0 for the configured rate.
+        throttle: i64;
+        /// For `DECOMMISSION`.
+        allow_fewer_racks: bool;
+    }
+
+    /// The state after the action.
+    response ManageResponse(VltavaManage) {
+        error_code: ErrorCode;
+        error_message: Option<String>, null 0..;
+        /// An operator's run is active.
+        is_running: bool;
+        is_auto: bool;
+        /// Planned and started moves; `moves` has the first of them.
+        moves_left: i64;
+        bytes_left: i64;
+        seconds_left: i64;
+        /// What keeps the balancer from a goal.
+        blockers: Vec<String>;
+        brokers: Vec<BrokerLoad>;
+        moves: Vec<PartitionMove>;
+        decommissions: Vec<NodeRemoval>;
+        deleted: Vec<RestorableTopic>;
+    }
+
+    /// A broker's share of the cluster.
+    part BrokerLoad {
+        id: i32;
+        rack: String;
+        /// `up`, `down`, `dead` or `leaving`.
+        state: String;
+        replicas: i64;
+        leaders: i64;
+        bytes: i64;
+        /// Produced to the partitions that it leads.
+        bytes_per_second: i64;
+        /// Of its fullest log directory; -1 if unknown.
+        disk_percent: i32;
+        /// This and the next two: when all moves have ended.
+        planned_replicas: i64;
+        planned_leaders: i64;
+        planned_bytes: i64;
+    }
+
+    /// A change of one partition.
+    part PartitionMove {
+        topic: String;
+        partition: i32;
+        from: Vec<i32>;
+        to: Vec<i32>;
+        /// For a move within a broker: `BROKER:PATH`.
+        directory: String;
+        goal: String;
+        bytes: i64;
+        /// -1 before it starts.
+        copied: i64;
+    }
+
+    /// A decommission.
+    part NodeRemoval {
+        node: i32;
+        is_done: bool;
+        replicas: i64;
+        is_voter: bool;
+        blockers: Vec<String>;
+    }
+
+    /// A deleted topic.
+    part RestorableTopic {
+        name: String;
+        topic_id: Uuid;
+        partitions: i32;
+        /// On all brokers together.
+        bytes: i64;
+        deleted_ms: i64;
+        expires_ms: i64;
+    }
+}

@@ -1,0 +1,68 @@
+//! Signals, and the failures that end a node.
+
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::boot::{NodeError, RunningNode};
+use crate::telemetry;
+
+/// What ends a node.
+pub(crate) struct Signals {
+    terminate: tokio::signal::unix::Signal,
+    interrupt: tokio::signal::unix::Signal,
+    hang_up: tokio::signal::unix::Signal,
+}
+
+impl Signals {
+    pub(super) fn new() -> Result<Self, NodeError> {
+        Ok(Self {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+            hang_up: signal(SignalKind::hangup())?,
+        })
+    }
+
+    /// Waits for another SIGTERM or SIGINT.
+    pub(crate) async fn again(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+
+    /// Waits for SIGTERM or SIGINT, or for a failure that the node cannot go on with.
+    pub(super) async fn wait(&mut self, node: &RunningNode) -> Result<(), NodeError> {
+        let controller = async {
+            match &node.controller {
+                Some(c) => {
+                    let mut failed = c.driver.failed();
+                    let why = failed.wait_for(Option::is_some).await;
+                    why.map_or_else(|_| None, |w| w.clone())
+                }
+                None => std::future::pending().await,
+            }
+        };
+        let broker = async {
+            match &node.broker {
+                Some(b) => b.ended().await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::pin!(controller, broker);
+        loop {
+            tokio::select! {
+                _ = self.terminate.recv() => return Ok(()),
+                _ = self.interrupt.recv() => return Ok(()),
+                _ = self.hang_up.recv() => {
+                    if let Err(e) = telemetry::reopen() {
+                        tracing::error!("Failed to reopen the log file: {e}");
+                    }
+                }
+                why = &mut controller => {
+                    let why = why.unwrap_or_else(|| "its task exited".to_owned());
+                    return Err(NodeError::Ended(format!("the controller failed: {why}")));
+                }
+                why = &mut broker => return Err(NodeError::Ended(why)),
+            }
+        }
+    }
+}

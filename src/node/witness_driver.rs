@@ -1,0 +1,127 @@
+//! Probes the other brokers, and names those that have stopped responding in this broker's
+//! heartbeats.
+//! The controller fences a broker early only if all its witnesses agree
+//! (`controller/brokers/witnesses`).
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use tokio::{
+    sync::watch,
+    task::{AbortHandle, JoinSet},
+    time::{Instant, sleep, sleep_until},
+};
+
+use crate::{
+    base::{NodeId, limits::suspicion_slack},
+    config::ServerConfig,
+    metadata::{Endpoint, Image},
+    net::{PeerClient, PeerConfig},
+    replica::cut_off_driver::turn_away,
+    server::Broker,
+    wire::{api::versions::ApiVersionsRequest, frame::encode_request},
+};
+
+const PROBE_INTERVAL: Duration = Duration::from_millis(200);
+const SILENCE: Duration = Duration::from_secs(1);
+/// A slow broker keeps its connection: a handshake would cost it more than a probe.
+const TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// A timer that is later than this shows that this process was paused, not the others.
+const LATE: Duration = Duration::from_millis(300);
+/// By then the others have elected new leaders, if this broker is the one that is cut off.
+const CUT_OFF: Duration = Duration::from_millis(1500);
+
+/// Whether the operator has left the timeouts to the cluster.
+pub(super) fn is_enabled(config: &ServerConfig) -> bool {
+    let keys = ["broker.session.timeout.ms", "broker.heartbeat.interval.ms"];
+    keys.iter().all(|key| config.layers.given(key).is_none())
+}
+
+struct Peer {
+    /// `None` until its first response: a listener that this broker cannot reach proves nothing.
+    heard: watch::Receiver<Option<Instant>>,
+    task: AbortHandle,
+}
+
+async fn probe(at: Endpoint, config: PeerConfig, heard: watch::Sender<Option<Instant>>) {
+    let mut pause = PROBE_INTERVAL;
+    loop {
+        if let Ok(mut peer) = PeerClient::connect(&at.host, at.port, &config).await {
+            let request = || encode_request(0, Some("witness"), &ApiVersionsRequest::default(), 0);
+            while let Ok(frame) = request()
+                && peer.call(frame).await.is_ok()
+            {
+                heard.send_replace(Some(Instant::now()));
+                pause = PROBE_INTERVAL / 2;
+                sleep(PROBE_INTERVAL).await;
+            }
+        }
+        sleep(pause).await;
+        pause = (pause * 2).min(RETRY_PAUSE_MAX);
+    }
+}
+
+struct Witness {
+    broker: Arc<Broker>,
+    /// By id and broker epoch.
+    peers: BTreeMap<(NodeId, i64), Peer>,
+    tasks: JoinSet<()>,
+}
+
+impl Witness {
+    /// Probes the brokers that are unfenced in `image`, and no others.
+    fn follow(&mut self, image: &Image) {
+        let broker = &self.broker;
+        let is_witness = broker.controller.carrier().is_none();
+        let others = image.brokers().alive().filter(|b| is_witness && b.id != broker.node_id);
+        let listener = &broker.settings.inter_broker_listener;
+        let others: BTreeMap<_, _> =
+            others.filter_map(|b| Some(((b.id, b.epoch), b.endpoint(listener)?))).collect();
+        let gone = self.peers.extract_if(.., |key, _| !others.contains_key(key));
+        gone.for_each(|(_, peer)| peer.task.abort());
+        while self.tasks.try_join_next().is_some() {}
+        for (key, at) in others {
+            self.peers.entry(key).or_insert_with(|| {
+                let config = PeerConfig {
+                    connect_timeout: TIMEOUT,
+                    request_timeout: TIMEOUT,
+                    credentials: broker.credentials.clone(),
+                    ..PeerConfig::default()
+                };
+                let (sender, heard) = watch::channel(None);
+                Peer { heard, task: self.tasks.spawn(probe(at.clone(), config, sender)) }
+            });
+        }
+    }
+}
+
+/// Probes until the task is dropped.
+pub(super) async fn run(broker: Arc<Broker>) {
+    let answered = broker.lifecycle.answered();
+    let mut witness =
+        Witness { broker: Arc::clone(&broker), peers: BTreeMap::new(), tasks: JoinSet::new() };
+    let (mut next, mut awake_since) = (Instant::now(), Instant::now());
+    loop {
+        sleep_until(next).await;
+        let (now, image) = (Instant::now(), broker.image());
+        if now > next + LATE {
+            awake_since = now;
+        }
+        witness.follow(&image);
+        let slack = suspicion_slack(image.topics().partition_count());
+        let mut silent = Vec::new();
+        next = now + PROBE_INTERVAL;
+        for (key, peer) in &witness.peers {
+            match peer.heard.borrow().map(|at| at.max(awake_since) + SILENCE + slack) {
+                Some(due) if due <= now => silent.push(*key),
+                Some(due) => next = next.min(due),
+                None => {}
+            }
+        }
+        broker.lifecycle.set_silent_brokers((!witness.peers.is_empty()).then_some(&silent));
+        let is_alone = answered.borrow().is_some_and(|at| at + CUT_OFF + slack <= now);
+        if is_alone && !silent.is_empty() {
+            turn_away(&broker.replicas, CUT_OFF + slack);
+        }
+    }
+}

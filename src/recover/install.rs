@@ -1,0 +1,80 @@
+//! Puts an outcome in the place of a controller's metadata. The old metadata is kept as a `-stray`
+//! directory. While the staging directory exists no node starts, and a repeated run completes the
+//! work.
+
+use std::{
+    net::{TcpStream, ToSocketAddrs as _},
+    sync::Arc,
+    time::Duration,
+};
+
+use super::{Outcome, Survey, at, some};
+use crate::{
+    base::{TopicPartition, ports::Fs},
+    config::{ServerConfig, meta_properties::METADATA_LOG},
+    log::names::{Fate, doomed_dir},
+    node::identity::RECOVERY_STAGING,
+    quorum::{begin_with, read_at_rest, salvage},
+    record::bootstrap::{FIRST_CHECKPOINT, encode_first},
+};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Fails if a majority of the controllers that this node knows accepts connections.
+pub(crate) fn check_quorum_is_lost(config: &ServerConfig, own: &Survey) -> Result<(), String> {
+    let configured = config.voters.iter().map(|v| (v.host.clone(), v.port)).collect();
+    let recorded = own.voters.iter().map(|(_, host, port)| (host.clone(), *port)).collect();
+    let lists: [Vec<_>; 3] = [configured, recorded, config.bootstrap_servers.clone()];
+    let all = lists.into_iter().find(|list| !list.is_empty()).unwrap_or_default();
+    let answers = |(host, port): &&(String, u16)| {
+        let mut addresses =
+            (host.trim_matches(['[', ']']), *port).to_socket_addrs().into_iter().flatten();
+        addresses.any(|at| TcpStream::connect_timeout(&at, CONNECT_TIMEOUT).is_ok())
+    };
+    let up: Vec<_> =
+        all.iter().filter(answers).map(|(host, port)| format!("{host}:{port}")).collect();
+    if up.len() * 2 <= all.len() {
+        return Ok(());
+    }
+    Err(format!(
+        "a majority of the controllers is running ({}), so nothing was changed. If the cluster \
+         works, it needs no recovery: a controller without metadata gets it from the others. \
+         Otherwise stop all nodes first",
+        some(up)
+    ))
+}
+
+/// Whether this node's metadata is that of `outcome`, or has grown from it.
+pub(crate) fn is_installed(fs: &Arc<dyn Fs>, config: &ServerConfig, outcome: &Outcome) -> bool {
+    salvage(fs, &config.metadata_log_dir).is_ok_and(|found| found.history == Some(outcome.history))
+}
+
+/// See the file's header. The node must not run.
+pub(crate) fn install(
+    fs: &Arc<dyn Fs>,
+    config: &ServerConfig,
+    outcome: &Outcome,
+    now_ms: i64,
+) -> Result<(), String> {
+    let (dir, staging) = (&config.metadata_log_dir, config.metadata_log_dir.join(RECOVERY_STAGING));
+    let (current, next) = (dir.join(METADATA_LOG), staging.join(METADATA_LOG));
+    if !is_installed(fs, config, outcome) {
+        fs.create_dir_all(&staging).and_then(|()| fs.sync_dir(dir)).map_err(at(&staging))?;
+        fs.remove_dir_all(&next).map_err(at(&next))?;
+        begin_with(fs, &staging, config.node_id, &outcome.metadata, now_ms).map_err(at(&next))?;
+        if let Some(voters) = &outcome.dynamic_voters {
+            let content = encode_first(&[], &[], Some((1, voters)), now_ms);
+            fs.write_atomic(&next.join(FIRST_CHECKPOINT), &content).map_err(at(&next))?;
+        }
+        if read_at_rest(fs, &staging).map_err(at(&next))? != outcome.metadata {
+            return Err(at(&next)("the metadata read back differs from what was written"));
+        }
+        if fs.stat(&current).map_err(at(&current))?.is_some() {
+            let old = TopicPartition::new("__cluster_metadata", 0);
+            let kept = dir.join(doomed_dir(&old, outcome.history.id, Fate::Stray));
+            fs.rename(&current, &kept).and_then(|()| fs.sync_dir(dir)).map_err(at(&current))?;
+        }
+        fs.rename(&next, &current).and_then(|()| fs.sync_dir(dir)).map_err(at(&next))?;
+    }
+    fs.remove_dir_all(&staging).and_then(|()| fs.sync_dir(dir)).map_err(at(&staging))
+}

@@ -1,0 +1,35 @@
+//! `vltava recover`: new metadata for a cluster whose quorum has lost its majority for good.
+//! Blocking.
+//!
+//! Each stopped node writes a [`Survey`] of its metadata and replicas. From the same surveys every
+//! controller computes the same [`Outcome`] and installs it, so they need not talk to each other.
+//! Brokers need no step: the outcome's history, offsets and epochs supersede theirs.
+
+mod install;
+mod outcome;
+#[cfg(test)]
+mod outcome_test;
+mod replicas;
+mod survey;
+mod topics;
+mod verify;
+
+pub(crate) use install::{check_quorum_is_lost, install, is_installed};
+pub(crate) use outcome::Outcome;
+pub(crate) use survey::Survey;
+pub(crate) use verify::verify;
+
+/// An error that names its file.
+fn at<E: std::fmt::Display>(path: &std::path::Path) -> impl FnOnce(E) -> String {
+    move |e| format!("{}: {e}", path.display())
+}
+
+/// `a, b, c and 7 more`.
+fn some<T: ToString>(all: impl IntoIterator<Item = T>) -> String {
+    let mut all = all.into_iter();
+    let named = all.by_ref().take(10).map(|one| one.to_string()).collect::<Vec<_>>().join(", ");
+    match all.count() {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}

@@ -1,0 +1,134 @@
+//! What is recovered from surveys that disagree.
+
+use super::{Outcome, Survey, replicas::Replica, survey::Controller};
+use crate::{
+    base::{NodeId, Uuid},
+    metadata::{
+        History, Image, PartitionRegistration, Position, Record,
+        features::{ELR_VERSION, METADATA_VERSION},
+        loader::image_of,
+        record::Partition,
+    },
+};
+
+const T: Uuid = Uuid([7; 16]);
+
+fn dir(node: i32) -> Uuid {
+    Uuid([0x40 + node as u8; 16])
+}
+
+/// With topic `t` on these brokers, of which the first is in sync.
+fn image(history: u8, (epoch, offset): (i32, i64), replicas: &[i32]) -> Image {
+    let level = |name: &str, level| Record::FeatureLevel { name: name.into(), level };
+    let history = History { generation: 0, id: Uuid([history; 16]) };
+    let mut records = vec![level(METADATA_VERSION, 33), level(ELR_VERSION, 1), history.record()];
+    if !replicas.is_empty() {
+        let (ids, dirs): (Vec<_>, Vec<_>) = replicas.iter().map(|n| (NodeId(*n), dir(*n))).unzip();
+        let state = PartitionRegistration::new(&ids, &dirs, &ids[..1]);
+        records.push(Record::Topic { name: "t".into(), id: T });
+        records.push(Record::Partition(Partition { topic_id: T, partition: 0, state }));
+    }
+    image_of(Position { epoch, offset }, records).unwrap()
+}
+
+/// Each log is a topic, its id, a partition, the last epoch and the end.
+fn node(id: i32, image: &Image, logs: &[(&str, Uuid, i32, i32, i64)]) -> Survey {
+    let replica =
+        |&(topic, topic_id, partition, last_epoch, end): &(&str, Uuid, _, _, _)| Replica {
+            topic: topic.to_owned(),
+            topic_id: topic_id.0,
+            partition,
+            directory: dir(id).0,
+            last_epoch,
+            end,
+        };
+    let mut survey = Survey {
+        node: id,
+        cluster_id: "c".to_owned(),
+        taken_ms: 1_800_000_000_000,
+        controller: Some(Controller { directory: dir(id).0, ..Controller::default() }),
+        log_dirs: vec![dir(id).0],
+        replicas: logs.iter().map(replica).collect(),
+        internal_partitions: [("__consumer_offsets".to_owned(), 50)].into(),
+        ..Survey::default()
+    };
+    survey.set_image(image);
+    survey
+}
+
+fn first(outcome: &Outcome, topic: &str) -> PartitionRegistration {
+    (*outcome.metadata.image.topics().by_name(topic).unwrap().partitions[0]).clone()
+}
+
+#[test]
+fn an_empty_history_with_higher_epochs_loses_and_every_counter_passes_it() {
+    let (real, empty) = (image(1, (3, 90), &[1, 2]), image(2, (50, 700), &[]));
+    let surveys = [node(1, &real, &[("t", T, 0, 4, 10)]), node(2, &empty, &[("t", T, 0, 6, 8)])];
+    let outcome = Outcome::of(&surveys).unwrap();
+    assert!(outcome.report[3].starts_with("metadata: from node 1"), "{:?}", outcome.report);
+    let (p, recovered) = (first(&outcome, "t"), &outcome.metadata.image);
+    assert!(p.needs_unclean_recovery());
+    assert_eq!((p.last_known_elr(), p.leader_epoch), (&[NodeId(2)][..], 100_006));
+    assert_eq!(recovered.position, Position { epoch: 100_050, offset: 1_000_000_700 });
+    assert_eq!(recovered.next_producer_id(), 1_800_001_000_000_000);
+    assert_eq!(Outcome::of(&surveys).unwrap().metadata, outcome.metadata);
+    assert_ne!(Outcome::of(&surveys[..1]).unwrap().history, outcome.history);
+}
+
+#[test]
+fn what_the_metadata_lacks_is_taken_from_the_disks() {
+    let old = image(1, (3, 90), &[1]);
+    let (new, again, offsets) = (Uuid([8; 16]), Uuid([9; 16]), Uuid([10; 16]));
+    let surveys = [
+        node(1, &old, &[("new", new, 2, 0, 5), ("t", again, 0, 0, 1)]),
+        node(
+            2,
+            &old,
+            &[("t", T, 0, 1, 20), ("t", T, 1, 0, 3), ("__consumer_offsets", offsets, 7, 0, 1)],
+        ),
+    ];
+    let outcome = Outcome::of(&surveys).unwrap();
+    let ends: Vec<_> = outcome.ends.iter().map(|(name, ends)| (&**name, ends.len())).collect();
+    assert_eq!(ends, [("__consumer_offsets", 50), ("new", 3), ("t", 2), ("t-recovered-1", 1)]);
+    assert_eq!(*first(&outcome, "t").replicas, [NodeId(2)], "it was reassigned");
+    let setting = |topic, key| outcome.metadata.image.topic_setting(topic, key, "");
+    assert_eq!(setting("new", "retention.ms"), Some("-1"));
+    assert_eq!(setting("__consumer_offsets", "cleanup.policy"), Some("compact"));
+}
+
+#[test]
+fn a_partition_waits_for_its_only_in_sync_replica_or_is_named_as_lost() {
+    let old = image(1, (3, 90), &[1, 2]);
+    let behind = node(2, &old, &[("t", T, 0, 0, 5)]);
+    let outcome = Outcome::of(std::slice::from_ref(&behind)).unwrap();
+    assert_eq!(first(&outcome, "t").last_known_elr(), [NodeId(1)]);
+    assert!(outcome.report.last().unwrap().starts_with("offline until"), "{:?}", outcome.report);
+
+    let formatted = Survey { log_dirs: vec![dir(9).0], ..node(1, &old, &[]) };
+    let outcome = Outcome::of(&[formatted, behind]).unwrap();
+    assert_eq!(first(&outcome, "t").last_known_elr(), [NodeId(2)]);
+    assert!(outcome.report.last().unwrap().starts_with("may be lost: records of t-0"));
+}
+
+#[test]
+fn surveys_of_another_cluster_and_changed_files_are_rejected() {
+    let own = node(1, &image(1, (3, 90), &[1]), &[]);
+    let foreign = Survey { node: 2, cluster_id: "d".to_owned(), ..own.clone() };
+    assert!(Outcome::of(&[own.clone(), foreign]).unwrap_err().contains("belongs to cluster"));
+
+    let json = own.json();
+    let text =
+        format!("vltava-survey-1 {}\r\n{json}\r\n", crate::record::batch::crc32c(json.as_bytes()));
+    assert_eq!(Survey::parse(&text), Ok(own));
+    for cut in 0..text.trim_end().len() {
+        assert!(Survey::parse(&text[..cut]).is_err(), "{cut}");
+    }
+}
+
+#[test]
+fn metadata_from_before_the_last_recovery_passes_the_counters_of_that_too() {
+    let stale = Survey { generation: 1, ..node(1, &image(1, (3, 90), &[1]), &[]) };
+    let outcome = Outcome::of(&[stale]).unwrap();
+    assert_eq!(outcome.metadata.image.position, Position { epoch: 200_003, offset: 2_000_000_090 });
+    assert_eq!((outcome.history.generation, first(&outcome, "t").leader_epoch), (2, 200_000));
+}

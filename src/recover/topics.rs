@@ -1,0 +1,265 @@
+//! The topics of the recovered metadata. An old ISR proves nothing, so every partition starts
+//! without a leader, and the controller compares the logs as after an unclean shutdown of all
+//! replicas. What is on a disk but not in the metadata is added.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::{
+    outcome::{Gaps, derived_id},
+    replicas::Replica,
+    some,
+    survey::Survey,
+};
+use crate::{
+    base::{NodeId, Offset, PartitionId, Uuid},
+    metadata::{
+        ConfigResource, Image, PartitionRegistration, Record,
+        features::METADATA_VERSION_DIRECTORIES, management::ManagementRecord, record::Partition,
+        topics::Exceptional,
+    },
+};
+
+/// A higher number in a directory's name is no partition's.
+const PARTITIONS_MAX: PartitionId = 2_000_000;
+/// Leaves room for a suffix.
+const NAME_CHARS_MAX: usize = 230;
+
+/// By topic, the end of each partition's best surveyed log.
+pub(super) type Ends = BTreeMap<Arc<str>, Vec<Offset>>;
+type Holders<'a> = BTreeMap<PartitionId, Vec<(NodeId, &'a Replica)>>;
+
+#[derive(Default)]
+pub(super) struct Topics {
+    pub(super) records: Vec<Record>,
+    pub(super) ends: Ends,
+    pub(super) report: Vec<String>,
+}
+
+struct Recovery<'a> {
+    image: &'a Image,
+    surveys: &'a [Survey],
+    gaps: Gaps,
+    out: Topics,
+    /// Partitions whose complete replicas are all on nodes without a survey.
+    waiting: Vec<String>,
+    /// Partitions whose complete replicas were all on lost disks.
+    at_risk: Vec<String>,
+}
+
+pub(super) fn recover(image: &Image, surveys: &[Survey], gaps: Gaps) -> Result<Topics, String> {
+    let mut on_disk = BTreeMap::<Uuid, Holders<'_>>::new();
+    for (node, r) in surveys.iter().flat_map(|s| s.replicas.iter().map(|r| (s.node, r))) {
+        if !(0..PARTITIONS_MAX).contains(&r.partition) {
+            let (topic, partition) = (&r.topic, r.partition);
+            return Err(format!(
+                "node {node} has a directory {topic}-{partition}, which cannot be a partition: \
+                 move it away, and run `vltava recover plan` there again"
+            ));
+        }
+        let said = Some(Uuid(r.topic_id)).filter(|id| !id.is_zero());
+        let id =
+            said.or_else(|| image.topics().id_of(&r.topic)).unwrap_or_else(|| derived_id(&r.topic));
+        on_disk.entry(id).or_default().entry(r.partition).or_default().push((NodeId(node), r));
+    }
+    let (out, waiting, at_risk) = Default::default();
+    let mut recovery = Recovery { image, surveys, gaps, out, waiting, at_risk };
+    for topic in image.topics().iter() {
+        let known: Vec<_> = topic.partitions.iter().cloned().collect();
+        let holders = on_disk.remove(&topic.id).unwrap_or_default();
+        let count = recovery.add(&topic.name, topic.id, &known, &holders);
+        if count > known.len() {
+            let name = &topic.name;
+            recovery
+                .out
+                .report
+                .push(format!("found on disk: topic {name} has {count} or more partitions"));
+        }
+    }
+    on_disk.iter().for_each(|(id, holders)| recovery.adopt(*id, holders));
+    let Recovery { mut out, waiting, at_risk, .. } = recovery;
+    if !at_risk.is_empty() {
+        let names = some(at_risk);
+        out.report.push(format!(
+            "may be lost: records of {names}, whose in-sync replicas were all on lost disks"
+        ));
+    }
+    if !waiting.is_empty() {
+        let names = some(waiting);
+        out.report.push(format!(
+            "offline until a node without a survey starts, or an unclean election is run: {names}"
+        ));
+    }
+    Ok(out)
+}
+
+impl Recovery<'_> {
+    fn survey(&self, node: NodeId) -> Option<&Survey> {
+        self.surveys.iter().find(|survey| survey.node == node.0)
+    }
+
+    /// Adds a topic that was created or restored after the metadata ends.
+    fn adopt(&mut self, id: Uuid, holders: &Holders<'_>) {
+        let Some((_, first)) = holders.values().flatten().next() else { return };
+        let stem: String = first.topic.chars().take(NAME_CHARS_MAX).collect();
+        let others = (1..).map(|n| format!("{stem}-recovered-{n}"));
+        let mut names = std::iter::once(first.topic.clone()).chain(others);
+        let name: Arc<str> =
+            names.find(|name| !self.out.ends.contains_key(&**name)).unwrap_or_default().into();
+        let kept = self.image.management().deleted().get(&id);
+        let known: Vec<_> = kept.iter().flat_map(|kept| kept.partitions.iter().cloned()).collect();
+        let count = self.add(&name, id, &known, holders);
+
+        let is_internal = self.surveys.iter().any(|s| s.internal_partitions.contains_key(&*name));
+        let policy =
+            if is_internal && &*name != "__share_group_state" { "compact" } else { "delete" };
+        let safe = [("cleanup.policy", policy), ("retention.ms", "-1"), ("retention.bytes", "-1")];
+        let configs: Vec<(String, String)> = match kept {
+            Some(kept) => kept.topic.configs.iter().map(|(k, v)| (k.clone(), v.clone())).collect(),
+            None => safe.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+        };
+        let config = |(key, value)| Record::Config {
+            resource: ConfigResource::topic(&*name),
+            key,
+            value: Some(value),
+        };
+        self.out.records.extend(configs.into_iter().map(config));
+        self.out.records.extend(kept.map(|_| ManagementRecord::ForgetDeletedTopic(id).into()));
+        let renamed = match *name == *first.topic {
+            true => String::new(),
+            false => format!(" (it was {}, but another topic has that name)", first.topic),
+        };
+        let advice = match kept.is_some() || is_internal {
+            true => "",
+            false => {
+                ". It keeps all records until you set its configs again; check its partition count"
+            }
+        };
+        self.out.report.push(format!(
+            "found on disk: topic {name}{renamed} with {count} partition(s){advice}"
+        ));
+    }
+
+    /// Returns the topic's partition count.
+    fn add(
+        &mut self,
+        name: &Arc<str>,
+        id: Uuid,
+        known: &[Arc<PartitionRegistration>],
+        holders: &Holders<'_>,
+    ) -> usize {
+        // A partition that was never written has no directory.
+        let configured = self.surveys.iter().filter(|s| !s.log_dirs.is_empty() && known.is_empty());
+        let configured = configured.filter_map(|s| s.internal_partitions.get(&**name)).max();
+        let last = holders.keys().next_back().map_or(0, |last| last + 1);
+        let count =
+            known.len().max(last.max(configured.map_or(0, |n| *n.min(&PARTITIONS_MAX))) as usize);
+        let factor =
+            holders.values().map(Vec::len).chain(known.first().map(|p| p.replicas.len())).max();
+        self.out.records.push(Record::Topic { name: Arc::clone(name), id });
+        let mut ends = Vec::with_capacity(count);
+        for (partition, at) in (0..).zip(0..count) {
+            let here = holders.get(&partition).map_or(&[][..], Vec::as_slice);
+            let old = known
+                .get(at)
+                .map_or_else(|| self.assign(at, here, factor.unwrap_or(1)), |p| (**p).clone());
+            let state = self.leaderless(format!("{name}-{partition}"), old, here);
+            ends.push(best(here).map_or(0, |(_, replica)| replica.end));
+            self.out.records.push(Record::Partition(Partition { topic_id: id, partition, state }));
+        }
+        self.out.ends.insert(Arc::clone(name), ends);
+        count
+    }
+
+    /// An assignment for a partition that the metadata lacks.
+    fn assign(
+        &self,
+        at: usize,
+        holders: &[(NodeId, &Replica)],
+        factor: usize,
+    ) -> PartitionRegistration {
+        let brokers =
+            self.surveys.iter().filter(|s| !s.log_dirs.is_empty()).map(|s| NodeId(s.node));
+        let mut spare: Vec<_> = brokers.collect();
+        let turn = at % spare.len().max(1);
+        spare.rotate_left(turn);
+        spare.sort_by_key(|id| holders.iter().all(|(holder, _)| holder != id));
+        spare.truncate(factor);
+        PartitionRegistration::new(&spare, &vec![Uuid::ZERO; spare.len()], &spare)
+    }
+
+    /// The directory that the metadata names for a replica.
+    fn directory(&self, node: NodeId, said: Option<Uuid>, holders: &[(NodeId, &Replica)]) -> Uuid {
+        if self.image.features().metadata_version() < Some(METADATA_VERSION_DIRECTORIES) {
+            return Uuid::ZERO;
+        }
+        let found = || holders.iter().filter(|(id, _)| *id == node).map(|(_, r)| Uuid(r.directory));
+        let exists = |dir: &Uuid| self.survey(node).is_none_or(|s| s.log_dirs.contains(&dir.0));
+        let confirmed = found().find(|dir| Some(*dir) == said).or_else(|| found().next());
+        confirmed.or(said.filter(exists)).unwrap_or(Uuid::UNASSIGNED_DIR)
+    }
+
+    fn leaderless(
+        &mut self,
+        name: String,
+        old: PartitionRegistration,
+        holders: &[(NodeId, &Replica)],
+    ) -> PartitionRegistration {
+        let holds = |id: &NodeId| holders.iter().any(|(holder, _)| holder == id);
+        let assigned: Vec<_> =
+            holders.iter().copied().filter(|(id, _)| old.has_replica(*id)).collect();
+        let rank = |found: Option<(NodeId, &Replica)>| found.map(|(_, r)| (r.last_epoch, r.end));
+        let was_moved = rank(best(holders)) > rank(best(&assigned));
+        let (mut replicas, mut rest) = (old.replicas.to_vec(), Exceptional::default());
+        if was_moved {
+            replicas.retain(|id| holds(id) || self.survey(*id).is_none());
+            let added = holders.iter().map(|(id, _)| *id).filter(|id| !old.has_replica(*id));
+            replicas.extend(added.collect::<BTreeSet<_>>());
+        } else {
+            (rest.adding, rest.removing) = (old.adding().to_vec(), old.removing().to_vec());
+        }
+        let best = best(if was_moved { holders } else { &assigned });
+        let disk_epoch = best.map_or(-1, |(_, replica)| replica.last_epoch);
+
+        let complete = || old.isr.iter().chain(old.elr()).chain(old.last_known_elr()).copied();
+        let has_its_disk = |id: NodeId| {
+            let dir = old.directory(id).filter(|dir| !dir.is_reserved());
+            self.survey(id)
+                .is_some_and(|s| holds(&id) || dir.is_none_or(|dir| s.log_dirs.contains(&dir.0)))
+        };
+        let is_covered = was_moved || disk_epoch > old.leader_epoch || complete().any(has_its_disk);
+        let absent =
+            complete().find(|id| !is_covered && old.has_replica(*id) && self.survey(*id).is_none());
+        let present = replicas.iter().copied().find(|id| self.survey(*id).is_some());
+        // The controller waits for this replica's log before it elects any.
+        let last = absent.or(best.map(|(id, _)| id)).or(present).or(replicas.first().copied());
+        match (absent, is_covered) {
+            (Some(_), _) => self.waiting.push(name),
+            (None, false) => self.at_risk.push(name),
+            (None, true) => {}
+        }
+        let dirs: Vec<_> =
+            replicas.iter().map(|id| self.directory(*id, old.directory(*id), holders)).collect();
+        let isr: Vec<_> = last.filter(|_| !self.image.elr_enabled()).into_iter().collect();
+        let mut state = PartitionRegistration {
+            leader: None,
+            leader_epoch: self.gaps.epoch(old.leader_epoch.max(disk_epoch)),
+            partition_epoch: self.gaps.epoch(old.partition_epoch),
+            ..PartitionRegistration::new(&replicas, &dirs, &isr)
+        };
+        let last_known_elr = last.into_iter().collect();
+        state.set_exceptional(Exceptional {
+            last_known_elr,
+            unclean_epoch: old.unclean_epoch(),
+            ..rest
+        });
+        state
+    }
+}
+
+/// The log with the newest epoch, and the longest of those.
+fn best<'a>(holders: &[(NodeId, &'a Replica)]) -> Option<(NodeId, &'a Replica)> {
+    holders.iter().copied().max_by_key(|(_, replica)| (replica.last_epoch, replica.end))
+}

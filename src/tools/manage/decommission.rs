@@ -1,0 +1,76 @@
+//! `vltava decommission`.
+
+use std::process::ExitCode;
+
+use clap::Parser;
+
+use super::{rate, report, wait};
+use crate::{
+    admin::{Admin, AdminError},
+    bootstrap::Nodes,
+    output::{fail, note, print},
+    wire::manage::{ManageRequest, ManageResponse, NodeRemoval, action},
+};
+
+/// Remove a node from the cluster: move its replicas away, remove it as a voter, and unregister it.
+/// The node may be running or dead.
+#[derive(Debug, Parser)]
+#[command(name = "vltava decommission")]
+struct Arguments {
+    /// The id of the broker or controller.
+    #[arg(value_parser = clap::value_parser!(i32).range(0..))]
+    node: i32,
+    #[command(flatten)]
+    nodes: Nodes,
+    /// Stop the decommission, or let a decommissioned node join again.
+    #[arg(long, conflicts_with_all = ["throttle", "allow_fewer_racks", "no_wait"])]
+    cancel: bool,
+    /// Bytes a second to copy into each broker, such as 50M. Default:
+    /// vltava.balancer.throttle.bytes.per.second.
+    #[arg(long, value_name = "BYTES", value_parser = rate)]
+    throttle: Option<i64>,
+    /// Proceed even if partitions will span fewer racks.
+    #[arg(long)]
+    allow_fewer_racks: bool,
+    /// Return once it has started; `vltava balance status` shows the progress.
+    #[arg(long)]
+    no_wait: bool,
+}
+
+/// Runs the tool.
+pub(crate) fn run(words: &[String]) -> ExitCode {
+    super::run(words, |a: &Arguments| &a.nodes, decommission)
+}
+
+fn find(status: &ManageResponse, node: i32) -> Option<&NodeRemoval> {
+    status.decommissions.iter().find(|removal| removal.node == node)
+}
+
+async fn decommission(a: &Arguments, mut client: Admin) -> Result<ExitCode, AdminError> {
+    let Arguments { node, allow_fewer_racks, .. } = *a;
+    let action = if a.cancel { action::CANCEL_DECOMMISSION } else { action::DECOMMISSION };
+    let throttle = a.throttle.unwrap_or(0);
+    let request = ManageRequest { action, node, throttle, allow_fewer_racks, ..Default::default() };
+    client.learn_nodes(node).await?;
+    let mut status = client.manage(&request).await?;
+    if a.cancel {
+        return Ok(print(&format!(
+            "The decommission of node {node} is cancelled. Replicas that have moved stay where \
+             they are: `vltava balance run` evens them out.\n"
+        )));
+    }
+    if !a.no_wait && find(&status, node).is_some_and(|removal| !removal.is_done) {
+        note(&format!("Decommissioning node {node}: {}", report::remaining(&status)));
+        status = wait(&mut client, status, |s| {
+            find(s, node).filter(|removal| !removal.is_done).map(|removal| &removal.blockers)
+        })
+        .await?;
+    }
+    Ok(match find(&status, node) {
+        None => fail(&format!("The decommission of node {node} was cancelled.")),
+        Some(removal) if removal.is_done => print(&format!(
+            "Node {node} is decommissioned. Stop its process; its disks are no longer needed.\n"
+        )),
+        Some(removal) => print(&report::removal(removal)),
+    })
+}
