@@ -4,7 +4,9 @@
 //! * 1: commit `6b1ef67`.
 //! * 2: commit `69c94ea`. The metadata holds a quota, a SCRAM user and an ACL.
 //! * 3: commit `252ba0f`. The same, with metadata version 33 and a streams group.
-//! * 4: commit `f7996ba`, which this build writes. Segments have summaries, and log directories a manifest.
+//! * 4: commit `f7996ba`. Segments have summaries, and log directories a manifest.
+//! * 5: commit `f57ec69`, which this build writes. The metadata has a history, and a deleted topic that can be
+//! restored.
 //!
 //! `OLD=path/to/vltava FORMAT=N cargo test --test nodes formats::write -- --ignored` makes one.
 
@@ -34,7 +36,7 @@ use crate::{
     streams::join_streams_group,
 };
 
-const FORMATS: [u32; 4] = [1, 2, 3, 4];
+const FORMATS: [u32; 5] = [1, 2, 3, 4, 5];
 const SETTINGS: &str = "log.segment.bytes=1048576\nallow.everyone.if.no.acl.found=true\n\
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
 
@@ -186,7 +188,11 @@ fn data_of_every_format_opens_whole_and_takes_what_is_new() {
         node.await_listening();
         check(node);
         // Format 4 differs in its logs only.
-        node.await_log(&format!("Metadata format level {}", format.min(3)));
+        node.await_log(&format!("Metadata format level {}", if format == 4 { 3 } else { format }));
+        if format == 5 {
+            tool(node, "undelete gone");
+            assert_eq!(read(node.client(), "gone", 1, 10).len(), 10);
+        }
         for (_, show, shown) in SECURITY.iter().filter(|_| matches!(format, 2 | 3)) {
             assert!(tool(node, show).contains(shown), "format {format}: {show}");
         }
@@ -248,6 +254,13 @@ fn write() {
     }
     if format >= 3 {
         join_streams_group(node);
+    }
+    if format >= 5 {
+        // For ever, or the sample would expire.
+        node.alter((4, ""), &[("vltava.topic.undelete.ms", Some("9223372036854775807"))]);
+        node.create("gone", 1);
+        send(&node.client().create().unwrap(), "gone", &records(0, 10));
+        tool(node, "topics --delete --topic gone");
     }
     std::thread::sleep(Duration::from_secs(1));
     node.stop();

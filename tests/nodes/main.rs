@@ -12,6 +12,7 @@ mod container;
 mod dev;
 mod formats;
 mod harness;
+mod healing;
 mod integrity;
 mod limits;
 mod logins;

@@ -12,6 +12,7 @@ mod clients;
 mod corruption;
 mod faults;
 mod invariants;
+mod management;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod net;
@@ -31,7 +32,7 @@ use std::{
     thread,
 };
 
-use plan::{BAD_DISK_SEEDS, Plan};
+use plan::{BAD_DISK_SEEDS, MANAGED_SEEDS, Plan};
 use world::{Summary, Violation, World};
 
 /// Runs one seed. A panic of the product is a violation too.
@@ -147,8 +148,15 @@ fn seeds_with_a_bad_disk_hold() {
 }
 
 #[test]
+fn seeds_of_a_cluster_that_manages_itself_hold() {
+    let count = number("SEEDS").unwrap_or(300).div_ceil(3);
+    let bad = run_all(MANAGED_SEEDS + number("SEED").unwrap_or(1) % BAD_DISK_SEEDS, count, jobs());
+    assert!(bad.is_empty(), "{} of {count} seeds fail: {:?}", bad.len(), bad.first());
+}
+
+#[test]
 fn the_same_seed_is_the_same_run() {
-    for seed in [3, 4, 5, BAD_DISK_SEEDS] {
+    for seed in [3, 4, 5, BAD_DISK_SEEDS, MANAGED_SEEDS] {
         let (a, b) = (run(seed, false), run(seed, false));
         assert_eq!(a, b, "seed {seed}");
     }

@@ -12,6 +12,9 @@ pub const SECOND: u64 = 1_000_000;
 /// From this seed on, one broker has a disk that corrupts files.
 pub const BAD_DISK_SEEDS: u64 = 1_000_000_000_000;
 
+/// From this seed on, the cluster manages itself (`management.rs`), and no disk is bad.
+pub const MANAGED_SEEDS: u64 = 2 * BAD_DISK_SEEDS;
+
 /// Something that goes wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
@@ -188,10 +191,14 @@ impl Plan {
             plan.classic_members = 1 + r.below(3);
         }
         plan.choose_more(&mut Seeded::new(seed ^ 0xc1ea_0000));
-        if seed >= BAD_DISK_SEEDS {
+        if (BAD_DISK_SEEDS..MANAGED_SEEDS).contains(&seed) {
             plan.add_bad_disk(&mut r);
         }
         plan
+    }
+
+    pub const fn is_managed(&self) -> bool {
+        self.seed >= MANAGED_SEEDS
     }
 
     /// Every committed record must also be on a healthy disk, and stay there.

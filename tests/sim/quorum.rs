@@ -153,7 +153,8 @@ impl World {
         self.quorum.active_since = self.now;
         let mut loader = std::mem::take(&mut self.quorum.seats[seat].loader);
         self.quorum.follow(&mut loader, end);
-        let mut core = Core::new(schema::controller_settings(&self.plan, seat, epoch));
+        let core = Core::new(schema::controller_settings(&self.plan, seat, epoch));
+        let mut core = core.with_policy(self.policy());
         let mut draft = Draft::new(loader.image());
         core.became_active(epoch, &mut draft, now);
         let s = &mut self.quorum.seats[seat];

@@ -40,6 +40,7 @@ impl World {
     /// Registers, or sends a heartbeat.
     pub fn speak_up(&mut self, b: usize) {
         let (id, dir) = (self.brokers[b].id.0, self.brokers[b].dir_id);
+        let witness = self.witness(b);
         let Some(life) = self.life(b) else { return };
         let bytes = |id: &Uuid| Bytes::copy_from_slice(&id.0);
         if life.epoch < 0 {
@@ -71,6 +72,7 @@ impl World {
             broker_epoch: life.epoch,
             metadata_offset: life.loader.image().position.offset,
             want_fence: false,
+            witness,
             want_shut_down: life.stopping,
             ..pb::HeartbeatRequest::default()
         };

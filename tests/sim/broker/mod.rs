@@ -511,6 +511,7 @@ impl World {
         }
         Work::Tick.run(&table);
         self.scrub_and_repair(b, round);
+        self.report_usage(b);
         if round % 4 == 3 {
             Work::Retention.run(&table);
             Work::HighWatermarks.run(&table);

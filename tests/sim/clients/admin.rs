@@ -40,7 +40,7 @@ impl World {
             wanted.push((SHARE_STATE_TOPIC, COORDINATOR_PARTITIONS));
         }
         for (name, num_partitions) in wanted {
-            if self.quorum.image().topics().by_name(name).is_some() {
+            if self.quorum.image().topics().by_name(name).is_some() || self.is_restorable(name) {
                 continue;
             }
             let topic = pb::CreatableTopic {
@@ -56,10 +56,13 @@ impl World {
         if self.plan.churns && self.healing_since.is_none() && self.rng.one_in(8) {
             self.churn_topic(client);
         }
+        if self.plan.is_managed() {
+            self.manage(client);
+        }
         100 * MS
     }
 
-    fn command(&mut self, client: usize, command: SubmitCommand) {
+    pub fn command(&mut self, client: usize, command: SubmitCommand) {
         let req = self.request();
         let seat = self.quorum.leader.unwrap_or_else(|| self.rng.below(SEATS));
         let command = Command::Submit(command);

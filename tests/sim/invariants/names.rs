@@ -52,7 +52,8 @@ impl World {
             names.named.entry(topic.name.to_string()).or_default().push((now, None));
         }
         for topic in delta.created_topics() {
-            if !names.ids.insert(topic.id) {
+            let is_restored = delta.base().management().deleted().contains_key(&topic.id);
+            if !names.ids.insert(topic.id) && !is_restored {
                 again = Some(format!("{} has an id that was another's: {}", topic.name, topic.id));
             }
             names.named.entry(topic.name.to_string()).or_default().push((now, Some(topic.id)));

@@ -41,6 +41,7 @@ impl World {
             }
         }
         self.corruption_left()
+            .or_else(|| self.management_left())
             .or_else(|| self.clients_lack())
             .or_else(|| self.oracle.histories.hanging())
     }

@@ -20,7 +20,8 @@ impl World {
     }
 
     pub fn check_fencing(&mut self, delta: &Delta) {
-        let session = SESSION_MS as u64 * MS;
+        // Witnesses shorten it.
+        let session = if self.plan.is_managed() { SECOND } else { SESSION_MS as u64 * MS };
         for (id, old, new) in delta.changed_brokers() {
             let (Some(old), Some(new)) = (old, new) else { continue };
             let same_life = old.epoch == new.epoch;

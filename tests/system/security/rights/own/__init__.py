@@ -1,4 +1,4 @@
-"""What Kafka lacks and so cannot be compared with: gRPC, HTTP, `vltava.*` keys and VltavaScrub.
+"""What Kafka lacks and so cannot be compared with: gRPC, HTTP, `vltava.*` keys, VltavaScrub and VltavaManage.
 
 Each case states its exact expected response.
 """
@@ -10,7 +10,8 @@ from ..messages import Messages
 from . import console, grpc, keys
 from .node import SecuredNode
 
-PARTS = {"http": console.cases, "grpc": grpc.cases, "vltavascrub": keys.scrub_cases, "keys": keys.cases}
+PARTS = {"http": console.cases, "grpc": grpc.cases, "vltavascrub": keys.scrub_cases,
+         "vltavamanage": keys.manage_cases, "keys": keys.cases}
 
 
 def run(folder: Path, messages: Messages, authority: Authority, only: set[str], full: bool) -> tuple[int, int]:

@@ -1,4 +1,4 @@
-"""Every `vltava.*` key of docs/config.md, and every action of VltavaScrub."""
+"""Every `vltava.*` key of docs/config.md, and every action of VltavaScrub and VltavaManage."""
 import re
 import struct
 import time
@@ -19,7 +19,10 @@ ORIGIN, AN_ORIGIN = "vltava.mirror.origin", "BwcHBwcHBwcHBwcHBwcHBw/0/0"
 UNFINISHED = "vltava.mirror.unfinished"
 #: Without ACLs; with AlterConfigs and Create; with every ACL, so ClusterAction too; a super user.
 COLUMNS = ["nobody", "configurer", "all", "root"]
-SCRUB = 22092
+SCRUB, MANAGE = 22092, 22093
+#: Cluster-wide dynamic keys, each with a valid value.
+DYNAMIC = {"vltava.balancer.mode": "off", "vltava.balancer.throttle.bytes.per.second": "102400",
+           "vltava.balancer.dead.broker.ms": "1000", "vltava.topic.undelete.ms": "1"}
 
 
 def ask(node: SecuredNode, door: str, user: str, key: int, body: dict) -> dict:
@@ -44,7 +47,7 @@ def list_requests(mirror: dict[str, str]) -> list[tuple[str, int, dict, list[int
     switch = {f"vltava.mirror.{name}": brokers_too for name in ["report", "watch.until.ms", "late"]}
     switch["vltava.mirror.promote"] = super_only
     static = sorted({*documented, "vltava.jaas.config", "vltava.oauth.overrides"}
-                    - {*mirror, *switch, ORIGIN, UNFINISHED})
+                    - {*mirror, *switch, *DYNAMIC, ORIGIN, UNFINISHED})
     # AlterConfigs replaces all keys, and is rejected if it would remove this one.
     rows, kept = [], {"min.insync.replicas": "1"}
     for api in [ALTER, INCREMENTAL]:
@@ -53,6 +56,8 @@ def list_requests(mirror: dict[str, str]) -> list[tuple[str, int, dict, list[int
         rows += [(f"set {key}", api, alter(ALL_BROKERS, {key: value} | kept), super_only)
                  for key, value in mirror.items()]
         rows += [(f"set {key}", api, alter(ALL_BROKERS, {key: "1"} | kept), codes) for key, codes in switch.items()]
+        rows += [(f"set {key}", api, alter(ALL_BROKERS, {key: value} | kept), [CLUSTER_DENIED, OK, OK, OK])
+                 for key, value in DYNAMIC.items()]
         rows.append((f"set {UNFINISHED}", api, alter(ORDERS, {UNFINISHED: AN_ORIGIN}),
                      [TOPIC_DENIED, CLUSTER_DENIED, OK, OK]))
         rows.append((f"set {ORIGIN}", api, alter(ORDERS, {ORIGIN: AN_ORIGIN}), [TOPIC_DENIED] + [INVALID_CONFIG] * 3))
@@ -110,3 +115,16 @@ def scrub_cases(node: SecuredNode) -> Results:
                 time.sleep(0.05)
                 found = scrub(node, user, action)
             yield f"{name}, {user}", (code, name == "READ" and code == OK), found
+
+
+def manage_cases(node: SecuredNode) -> Results:
+    """No request names a node or a topic that exists, so none changes anything."""
+    may_alter = ["root", "all", "denied", "alterer", "deleter"]
+    for action in range(9):
+        frame = struct.pack(">hhihx", MANAGE, 0, 7, -1) + struct.pack(">bi16sBq?x", action, 999, b"", 1, 0, False)
+        for user in USERS:
+            with node.enter(Asker(user, BROKER, user)) as line:
+                line.sendall(struct.pack(">i", len(frame)) + frame)
+                response = exact(line, struct.unpack(">i", exact(line, 4))[0])
+            is_allowed = user in may_alter or (action < 2 and user == "operator")
+            yield f"action {action}, {user}", is_allowed, struct.unpack_from(">h", response, 5)[0] != CLUSTER_DENIED

@@ -1,0 +1,92 @@
+//! `vltava undelete`.
+
+use rdkafka::Offset;
+
+use super::{assert_fails, assert_has, commit, committed, entries, placement, tool, write};
+use crate::harness::{Cluster, Node, eventually, requests};
+
+const KEY: &str = "vltava.topic.undelete.ms";
+
+fn delete(cluster: &Cluster) {
+    tool(cluster.node(1), "topics --delete --topic t").unwrap();
+    assert_eq!(placement(cluster.node(1), "t"), []);
+}
+
+fn deleted_dirs(node: &Node) -> usize {
+    entries(node, "data").iter().filter(|name| name.ends_with("-delete")).count()
+}
+
+#[test]
+fn records_configs_and_offsets_come_back_after_restarts_and_under_another_name() {
+    let mut cluster = Cluster::of(3, &format!("{KEY}=3600000\n"));
+    cluster.create("t", 3);
+    cluster.node(1).alter((requests::TOPIC, "t"), &[("retention.ms", Some("123456789"))]);
+    write(&cluster, "t", 3, 0..300);
+    commit(&cluster, "t", 42);
+    delete(&cluster);
+    eventually("the offset is gone", || committed(&cluster, "t") == Offset::Invalid);
+    assert!(
+        !tool(cluster.node(1), "consumer-groups --describe --group g").unwrap().contains("deleted")
+    );
+    tool(cluster.node(2), "undelete t").unwrap();
+    assert_has(&cluster, "t", 3, 300);
+    eventually("the offset is back", || committed(&cluster, "t") == Offset::Offset(42));
+
+    // Node 3 misses the deletion, the new topic and the undelete.
+    write(&cluster, "t", 3, 300..600);
+    cluster.node_mut(3).kill();
+    delete(&cluster);
+    cluster.node(1).make(&requests::create("t", 1, 2));
+    write(&cluster, "t", 1, 0..5);
+    commit(&cluster, "t", 3);
+    cluster.node_mut(1).kill_and_restart();
+    cluster.node_mut(2).kill_and_restart();
+    assert_fails(tool(cluster.node(1), "undelete t"), "--as NAME");
+    eventually("its last leader is back", || tool(cluster.node(1), "undelete t --as old").is_ok());
+    cluster.node_mut(3).restart();
+    assert_has(&cluster, "old", 3, 600);
+    assert_has(&cluster, "t", 1, 5);
+    eventually("the offset has moved", || committed(&cluster, "old") == Offset::Offset(42));
+    assert_eq!(committed(&cluster, "t"), Offset::Offset(3));
+    assert!(tool(cluster.node(1), "configs --describe --topic old").unwrap().contains("123456789"));
+    let names = entries(cluster.node(3), "data");
+    assert!(
+        names.contains(&"old-2".to_owned()) && !names.iter().any(|n| n.ends_with("-stray")),
+        "{names:?}"
+    );
+    assert_fails(tool(cluster.node(1), "undelete t"), "No deleted topic t");
+}
+
+#[test]
+fn deleted_topics_are_purged_on_request_and_when_they_expire() {
+    let cluster = Cluster::of(1, "");
+    let node = cluster.node(1);
+    for (keep_ms, is_purged) in [("3600000", true), ("1500", false)] {
+        assert_eq!(node.alter((requests::BROKER, ""), &[(KEY, Some(keep_ms))]).error_message, None);
+        cluster.create("t", 2);
+        write(&cluster, "t", 2, 0..10);
+        delete(&cluster);
+        if is_purged {
+            assert_eq!(
+                (deleted_dirs(node), tool(node, "undelete").unwrap().lines().count()),
+                (2, 2)
+            );
+            tool(node, "undelete --purge t").unwrap();
+        }
+        eventually("its files are gone", || deleted_dirs(node) == 0);
+        assert!(tool(node, "undelete").unwrap().starts_with("No topic can be restored"));
+    }
+}
+
+#[test]
+fn a_restart_respects_the_delay_of_an_ordinary_deletion() {
+    let mut cluster = Cluster::of(1, "log.segment.delete.delay.ms=3600000\n");
+    cluster.create("t", 1);
+    write(&cluster, "t", 1, 0..10);
+    delete(&cluster);
+    cluster.node_mut(1).kill_and_restart();
+    // Removals are looked for once a second.
+    std::thread::sleep(std::time::Duration::from_millis(2500));
+    assert_eq!(deleted_dirs(cluster.node(1)), 1);
+    assert_fails(tool(cluster.node(1), "undelete t"), KEY);
+}

@@ -1,0 +1,32 @@
+//! A broker that freezes is fenced long before its session ends, unless the operator has set that.
+
+use std::time::{Duration, Instant};
+
+use super::placement;
+use crate::harness::{Cluster, eventually, requests};
+
+/// How long it takes until a partition of the frozen active controller has another leader.
+fn failover(settings: &str) -> Duration {
+    let cluster = Cluster::of(3, settings);
+    let at = cluster.active();
+    let (frozen, other) = (&cluster.nodes[at], &cluster.nodes[(at + 1) % 3]);
+    other.make(&requests::place("t", &[&[frozen.id, other.id]]));
+    // Witnesses name only brokers that have responded to them.
+    std::thread::sleep(Duration::from_secs(2));
+    frozen.freeze();
+    let began = Instant::now();
+    eventually("another leader", || placement(other, "t")[0].0 == other.id);
+    let took = began.elapsed();
+    frozen.thaw();
+    cluster.await_brokers();
+    took
+}
+
+/// `scripts/failover` checks the exact bound, on a machine that does nothing else.
+#[test]
+fn witnesses_are_faster_than_the_session_but_an_explicit_one_is_respected() {
+    // The last heartbeat may be 2 s old.
+    let session = Duration::from_secs(7);
+    assert!(failover("") < session);
+    assert!(failover("broker.session.timeout.ms=9000\n") >= session);
+}
