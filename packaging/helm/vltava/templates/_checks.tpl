@@ -109,7 +109,7 @@ API server rejects the first two, because a StatefulSet's selector is immutable.
   {{- else if ne $id (include "vltava.clusterId" $) -}}
     {{- fail (printf "the volumes belong to cluster %s: set clusterId=%s" $id $id) -}}
   {{- else if and (lt (int $.Values.broker.replicas) (int .spec.replicas)) (not $.Values.broker.allowScaleDown) -}}
-    {{- fail (printf "broker.replicas=%d removes the brokers with ids from %d, and their partitions do not move by themselves: reassign them, then set broker.allowScaleDown=true" (int $.Values.broker.replicas) (int $.Values.broker.replicas)) -}}
+    {{- fail (printf "broker.replicas=%d removes the brokers with ids from %d, and their partitions do not move by themselves: decommission them, then set broker.allowScaleDown=true" (int $.Values.broker.replicas) (int $.Values.broker.replicas)) -}}
   {{- end -}}
 {{- end -}}
 {{- end }}
