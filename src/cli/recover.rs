@@ -189,6 +189,11 @@ fn install(fs: &Arc<dyn Fs>, config: &ServerConfig, a: &Run) -> Result<String, S
     }
     let (surveys, outcome) = outcome_in(&**fs, &a.node.dir)?;
     let missing = ids(outcome.missing.iter().copied().filter(|id| !a.without.contains(id)));
+    if let Some(id) = a.without.iter().find(|id| !outcome.missing.contains(id)) {
+        return Err(format!(
+            "--without {id}: that node has a survey, or the recovery does not expect one of it"
+        ));
+    }
     as_owner(config, || {
         let is_begun =
             check_recovery(&**fs, config).is_err() || recover::is_installed(fs, config, &outcome);

@@ -41,6 +41,7 @@ fn node(id: i32, image: &Image, logs: &[(&str, Uuid, i32, i32, i64)]) -> Survey 
             directory: dir(id).0,
             last_epoch,
             end,
+            is_shelved: topic == "shelved",
         };
     let mut survey = Survey {
         node: id,
@@ -131,4 +132,16 @@ fn metadata_from_before_the_last_recovery_passes_the_counters_of_that_too() {
     let outcome = Outcome::of(&[stale]).unwrap();
     assert_eq!(outcome.metadata.image.position, Position { epoch: 200_003, offset: 2_000_000_090 });
     assert_eq!((outcome.history.generation, first(&outcome, "t").leader_epoch), (2, 200_000));
+}
+
+#[test]
+fn a_deleted_topic_that_the_metadata_lacks_stays_restorable() {
+    let id = Uuid([8; 16]);
+    let outcome =
+        Outcome::of(&[node(1, &image(1, (3, 90), &[]), &[("shelved", id, 1, 0, 5)])]).unwrap();
+    let recovered = &outcome.metadata.image;
+    assert!(recovered.topics().is_empty() && outcome.ends.is_empty());
+    let kept = &recovered.management().deleted()[&id];
+    assert_eq!((&*kept.topic.name, kept.partitions.len()), ("shelved", 2));
+    assert_eq!(recovered.features().format_level(), 5);
 }

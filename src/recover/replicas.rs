@@ -30,6 +30,8 @@ pub(super) struct Replica {
     /// Of its last intact batch; -1 without one.
     pub(super) last_epoch: LeaderEpoch,
     pub(super) end: Offset,
+    /// Its topic is deleted, and kept for undelete.
+    pub(super) is_shelved: bool,
 }
 
 fn read_if_there(fs: &dyn Fs, path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
@@ -77,9 +79,12 @@ fn tail(fs: &dyn Fs, folder: &Path) -> io::Result<(LeaderEpoch, Offset)> {
 pub(super) fn find(fs: &dyn Fs, dir: &Path, directory: Uuid) -> Result<Vec<Replica>, String> {
     let mut found = Vec::new();
     for entry in fs.read_dir(dir).map_err(super::at(dir))? {
-        let tp = TopicPartition::from_dir_name(&entry.name);
-        let Some(tp) = tp.filter(|_| entry.is_dir && entry.name != METADATA_LOG) else { continue };
         let folder = dir.join(&entry.name);
+        let has_marks = || matches!(fs.stat(&folder.join(names::SHELVED)), Ok(Some(_)));
+        let shelved = names::parse_doomed_dir(&entry.name).filter(|_| has_marks());
+        let (is_shelved, live) = (shelved.is_some(), TopicPartition::from_dir_name(&entry.name));
+        let tp = shelved.map(|(tp, _)| tp).or(live);
+        let Some(tp) = tp.filter(|_| entry.is_dir && entry.name != METADATA_LOG) else { continue };
         let text = read_if_there(fs, &folder.join(names::PARTITION_METADATA), SMALL_BYTES_MAX);
         let topic_id =
             names::topic_id_in(&String::from_utf8_lossy(&text.map_err(super::at(&folder))?));
@@ -91,6 +96,7 @@ pub(super) fn find(fs: &dyn Fs, dir: &Path, directory: Uuid) -> Result<Vec<Repli
             directory: directory.0,
             last_epoch,
             end,
+            is_shelved,
         });
     }
     Ok(found)

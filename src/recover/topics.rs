@@ -17,13 +17,17 @@ use crate::{
     base::{NodeId, Offset, PartitionId, Uuid},
     metadata::{
         ConfigResource, Image, PartitionRegistration, Record,
-        features::METADATA_VERSION_DIRECTORIES, management::ManagementRecord, record::Partition,
+        features::{METADATA_VERSION_DIRECTORIES, RECORDS_VERSION, RECORDS_VERSION_MANAGEMENT},
+        management::{DeletedTopic, ManagementRecord},
+        record::Partition,
         topics::Exceptional,
     },
 };
 
 /// A higher number in a directory's name is no partition's.
 const PARTITIONS_MAX: PartitionId = 2_000_000;
+/// For a deleted topic whose expiry is lost.
+const KEPT_DAYS: i64 = 7;
 /// Leaves room for a suffix.
 const NAME_CHARS_MAX: usize = 230;
 
@@ -78,7 +82,12 @@ pub(super) fn recover(image: &Image, surveys: &[Survey], gaps: Gaps) -> Result<T
                 .push(format!("found on disk: topic {name} has {count} or more partitions"));
         }
     }
-    on_disk.iter().for_each(|(id, holders)| recovery.adopt(*id, holders));
+    for (id, holders) in &on_disk {
+        match holders.values().flatten().all(|(_, replica)| replica.is_shelved) {
+            true => recovery.keep_deleted(*id, holders),
+            false => recovery.adopt(*id, holders),
+        }
+    }
     let Recovery { mut out, waiting, at_risk, .. } = recovery;
     if !at_risk.is_empty() {
         let names = some(at_risk);
@@ -100,6 +109,37 @@ impl Recovery<'_> {
         self.surveys.iter().find(|survey| survey.node == node.0)
     }
 
+    /// Keeps a deleted topic restorable, or brokers would remove its logs.
+    fn keep_deleted(&mut self, id: Uuid, holders: &Holders<'_>) {
+        let first = holders.values().flatten().next();
+        let is_known = self.image.management().deleted().contains_key(&id);
+        let Some((_, Replica { topic, .. })) = first.filter(|_| !is_known) else { return };
+        // The record of a deletion takes the partitions from a topic.
+        let interim: Arc<str> = format!("deleted:{id}").into();
+        let count = self.add(&interim, id, &[], holders);
+        self.out.ends.remove(&interim);
+        let deleted_ms = self.surveys.iter().map(|survey| survey.taken_ms).max().unwrap_or(0);
+        let kept = DeletedTopic {
+            id,
+            name: topic.as_str().into(),
+            configs: Arc::new(keeping_all("delete").into_iter().collect()),
+            deleted_ms,
+            expires_ms: deleted_ms.saturating_add(KEPT_DAYS * 86_400_000),
+        };
+        self.out.records.extend([
+            Record::FeatureLevel {
+                name: RECORDS_VERSION.into(),
+                level: RECORDS_VERSION_MANAGEMENT,
+            },
+            ManagementRecord::DeletedTopic(Arc::new(kept)).into(),
+            Record::RemoveTopic { id },
+        ]);
+        self.out.report.push(format!(
+            "found on disk: deleted topic {topic} with {count} partition(s). It can be restored \
+             for {KEPT_DAYS} days, without its configs"
+        ));
+    }
+
     /// Adds a topic that was created or restored after the metadata ends.
     fn adopt(&mut self, id: Uuid, holders: &Holders<'_>) {
         let Some((_, first)) = holders.values().flatten().next() else { return };
@@ -115,10 +155,9 @@ impl Recovery<'_> {
         let is_internal = self.surveys.iter().any(|s| s.internal_partitions.contains_key(&*name));
         let policy =
             if is_internal && &*name != "__share_group_state" { "compact" } else { "delete" };
-        let safe = [("cleanup.policy", policy), ("retention.ms", "-1"), ("retention.bytes", "-1")];
         let configs: Vec<(String, String)> = match kept {
             Some(kept) => kept.topic.configs.iter().map(|(k, v)| (k.clone(), v.clone())).collect(),
-            None => safe.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+            None => keeping_all(policy).into(),
         };
         let config = |(key, value)| Record::Config {
             resource: ConfigResource::topic(&*name),
@@ -257,6 +296,12 @@ impl Recovery<'_> {
         });
         state
     }
+}
+
+/// The configs of a topic whose own are lost.
+fn keeping_all(policy: &str) -> [(String, String); 3] {
+    let configs = [("cleanup.policy", policy), ("retention.ms", "-1"), ("retention.bytes", "-1")];
+    configs.map(|(key, value)| (key.to_owned(), value.to_owned()))
 }
 
 /// The log with the newest epoch, and the longest of those.

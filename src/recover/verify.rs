@@ -9,6 +9,7 @@ use vltava_client::admin::{
 };
 
 use super::{Outcome, some};
+use crate::tools::output::note;
 
 const POLL: Duration = Duration::from_millis(500);
 
@@ -25,10 +26,15 @@ pub(crate) async fn verify(
         )));
     }
     let deadline = Instant::now() + patience;
+    let mut is_told = false;
     loop {
         let problems = problems(client, outcome).await?;
         if problems.is_empty() || Instant::now() >= deadline {
             return Ok(problems);
+        }
+        if !std::mem::replace(&mut is_told, true) {
+            let what = problems.iter().filter_map(|problem| problem.lines().next());
+            note(&format!("waiting up to {} s; {}", patience.as_secs(), some(what)));
         }
         sleep(POLL).await;
     }
@@ -68,7 +74,7 @@ async fn problems(client: &mut Admin, outcome: &Outcome) -> Result<Vec<String>, 
         (
             absent,
             "missing topics",
-            "unless they were deleted since, the user needs Describe on them",
+            "check that this is the recovered cluster, and that the user may describe them",
         ),
         (old, "not recovered", "run `vltava recover run` on every controller, with these surveys"),
         (offline, "without a leader", "start all brokers; if one is lost, run an unclean election"),

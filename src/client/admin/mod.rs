@@ -233,7 +233,12 @@ impl Admin {
                     if self.controllers {
                         self.find_active_controller().await;
                     }
-                    code.to_string()
+                    match code == ErrorCode::NotController && !self.controllers {
+                        true => {
+                            format!("{code} (a controller's port needs --bootstrap-controller)")
+                        }
+                        false => code.to_string(),
+                    }
                 }
                 Err(Failure::Final(e)) => return Err(e),
                 Err(Failure::Passing(why)) => {

@@ -213,8 +213,9 @@ impl Turn<'_> {
     ) -> Result<(), Refusal> {
         if !records.is_empty() && self.image().features().level(RECORDS_VERSION) < level {
             if let Some(who) = self.who_does_not_support(RECORDS_VERSION, level) {
+                let who = who.trim_end_matches('.');
                 let text = format!(
-                    "{what} need a newer version of Vltava on all nodes. {who} Upgrade it, or \
+                    "{what} need a newer version of Vltava on all nodes. {who}. Upgrade it, or \
                      unregister it if it is gone."
                 );
                 return Err(Refusal::new(ErrorCode::UnsupportedVersion, text));

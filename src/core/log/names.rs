@@ -30,6 +30,8 @@ pub const TMP: &str = ".tmp";
 pub const EPOCHS: &str = "leader-epoch-checkpoint";
 /// Text file with the topic id in a partition's directory.
 pub const PARTITION_METADATA: &str = "partition.metadata";
+/// In a shelved log's directory: what the checkpoint files no longer say of it.
+pub const SHELVED: &str = "vltava-shelved";
 /// The longest name of a file or directory.
 const NAME_LEN_MAX: usize = 255;
 

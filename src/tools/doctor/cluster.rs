@@ -101,6 +101,14 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
                 "increase its replication factor, or lower its min.insync.replicas",
             ));
         }
+        let offline = topic.partitions.iter().filter(|p| p.leader_id < 0).count();
+        if offline > 0 {
+            let all = topic.partitions.len();
+            let what = format!("topic {name}: {offline} of {all} partitions are offline");
+            let cure = "start the brokers of their last in-sync replicas, which kafka-topics.sh \
+                        --describe --unavailable-partitions lists";
+            out.insert(0, Finding::new(what, cure));
+        }
         let short = |isr: &Vec<i32>, replicas: &Vec<i32>| isr.len() < replicas.len();
         let behind =
             topic.partitions.iter().filter(|p| short(&p.isr_nodes, &p.replica_nodes)).count();

@@ -57,8 +57,10 @@ async fn balance(a: &Arguments, mut client: Admin) -> Result<ExitCode, AdminErro
         Action::Cancel => action::CANCEL,
     };
     let request = ManageRequest { action, throttle: a.throttle.unwrap_or(0), ..Default::default() };
+    let cancels =
+        a.action == Action::Cancel && client.manage(&ManageRequest::default()).await?.is_running;
     let mut status = when_reported(&mut client, &request).await?;
-    let has_begun = status.is_running;
+    let has_begun = status.is_running || cancels;
     if a.action == Action::Run && has_begun && !a.no_wait {
         note(&format!("Balancing: {}", report::remaining(&status)));
         client.learn_nodes(-1).await?;
@@ -76,12 +78,18 @@ async fn balance(a: &Arguments, mut client: Admin) -> Result<ExitCode, AdminErro
 /// The last line, and whether the command has succeeded.
 fn verdict(action: Action, has_begun: bool, status: &ManageResponse) -> (&'static str, bool) {
     let (has_moves, is_free) = (status.moves_left > 0, status.blockers.is_empty());
+    let is_draining = status.decommissions.iter().any(|removal| !removal.is_done);
     match action {
         Action::Cancel if status.is_auto => {
             ("No run is in progress, but vltava.balancer.mode=auto goes on balancing.", true)
         }
-        Action::Cancel => ("The run is cancelled. Completed moves stay.", true),
+        Action::Cancel if has_begun => ("The run is cancelled. Completed moves stay.", true),
+        Action::Cancel if is_draining => {
+            ("No run to cancel. To stop a decommission: vltava decommission NODE --cancel", false)
+        }
+        Action::Cancel => ("No run to cancel.", true),
         _ if status.is_running => ("A run is in progress.", true),
+        Action::Status if is_draining => ("A decommission is in progress.", true),
         Action::Status if status.is_auto => ("The balancer is in auto mode.", true),
         Action::Status => ("No run is in progress.", true),
         Action::Plan if has_moves => ("Next step: vltava balance run", true),

@@ -83,7 +83,7 @@ fn moves_are_throttled_visible_and_reverted_but_manual_ones_are_left_alone() {
         &format!("reassign-partitions --execute --reassignment-json-file {}", file.display()),
     )
     .unwrap();
-    tool(cluster.node(2), "balance cancel").unwrap();
+    assert!(tool(cluster.node(2), "balance cancel").unwrap().contains("No run to cancel"));
     assert!(listed(&cluster).contains("wide-0"));
     cluster.node(4).thaw();
     assert_has(&cluster, "t", 4, 16_000);
@@ -124,6 +124,7 @@ fn auto_mode_replaces_the_replicas_of_a_dead_broker() {
     cluster.node_mut(4).kill();
     eventually("its replicas are elsewhere", || replicas_on(cluster.node(1), 4) == 0);
     assert_eq!([1, 2, 3].map(|id| replicas_on(cluster.node(1), id)), [8; 3]);
+    assert_fails(tool(cluster.node(1), "doctor"), "topic sole: 1 of 1 partitions are offline");
     let blocked = tool(cluster.node(1), "decommission 4 --no-wait").unwrap();
     assert!(blocked.contains("sole-0 has no leader"), "{blocked}");
     tool(cluster.node(1), "decommission 4 --cancel").unwrap();

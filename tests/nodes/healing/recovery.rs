@@ -157,6 +157,7 @@ fn bad_input_changes_nothing_and_an_interrupted_run_is_repeated() {
     assert_fails(recover("run", cluster.node(1), dir), "has no surveys");
     recover("plan", cluster.node(1), dir).unwrap();
     assert_fails(recover("run", cluster.node(1), dir), "--without 2,3");
+    assert_fails(recover("run --without 2,33", cluster.node(1), dir), "--without 33");
     fs::remove_dir_all(&cluster.node(2).data).unwrap();
     assert_fails(recover("plan", cluster.node(2), dir), "storage format");
     cluster.node(2).format("AAAAAAAAAAAAAAAAAAAACA", &[]);
@@ -210,4 +211,22 @@ fn old_voters_that_return_are_kept_out() {
     write(&cluster, "after", 1, 0..5);
     assert_has(&cluster, "after", 1, 5);
     assert_has(&cluster, "t", 1, 10);
+}
+
+#[test]
+fn a_deleted_topic_can_be_restored_after_all_metadata_was_lost() {
+    let mut cluster =
+        Cluster::of(1, "metadata.log.dir=DIR/meta\nvltava.topic.undelete.ms=3600000\n");
+    cluster.create("t", 2);
+    write(&cluster, "t", 2, 0..10);
+    let (node, dir) = (cluster.node_mut(1), tempfile::tempdir().unwrap());
+    tool(node, "topics --delete --topic t").unwrap();
+    node.stop();
+    fs::remove_dir_all(node.dir.join("meta")).unwrap();
+    node.format(CLUSTER_ID, &["-g"]);
+    assert!(recover("plan", node, dir.path()).unwrap().contains("deleted topic t with 2"));
+    recover("run", node, dir.path()).unwrap();
+    node.restart();
+    tool(node, "undelete t").unwrap();
+    assert_has(&cluster, "t", 2, 10);
 }

@@ -11,6 +11,7 @@ use crate::{
     controller::{backlog::Task, command::Refusal, turn::Turn},
     metadata::{
         ConfigResource, PartitionRegistration, Record, Topic,
+        features::RECORDS_VERSION_MANAGEMENT,
         management::{DeletedTopic, ManagementRecord, Retained},
         record::Partition,
         topics::Exceptional,
@@ -29,10 +30,9 @@ impl Turn<'_> {
         let (name, deleted_ms) = (Arc::clone(&topic.name), self.now.wall_ms);
         let expires_ms = deleted_ms.saturating_add(keep_ms);
         let kept = Arc::new(DeletedTopic { id, name, configs, deleted_ms, expires_ms });
-        self.write_managed(vec![
-            ManagementRecord::DeletedTopic(kept).into(),
-            Record::RemoveTopic { id },
-        ])
+        let records = vec![ManagementRecord::DeletedTopic(kept).into(), Record::RemoveTopic { id }];
+        let what = "Deletions under vltava.topic.undelete.ms (unset it to delete for good)";
+        self.write_gated(RECORDS_VERSION_MANAGEMENT, what, records)
     }
 
     fn retained(&self, id: Uuid) -> Result<Retained, Refusal> {

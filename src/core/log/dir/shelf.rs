@@ -15,9 +15,6 @@ use crate::{
     },
 };
 
-/// In the log's directory: what the checkpoint files no longer say of it.
-const MARKS_FILE: &str = "vltava-shelved";
-
 /// The name of each log's directory, and its bytes.
 pub(super) type Shelf = BTreeMap<(Uuid, PartitionId), (String, u64)>;
 
@@ -75,7 +72,7 @@ impl LogDir {
         self.check()?;
         for (tp, topic_id, marks) in logs {
             let (from, name) = (self.folder(tp), names::doomed_dir(tp, *topic_id, Fate::Delete));
-            let file = self.fs.open(&from.join(MARKS_FILE), OpenMode::Truncate);
+            let file = self.fs.open(&from.join(names::SHELVED), OpenMode::Truncate);
             // On a full disk the default marks must do.
             _ = file.and_then(|file| file.write_all_at(&[marks.text().as_bytes()], 0));
             match self.fs.rename(&from, &self.path.join(&name)) {
@@ -120,7 +117,7 @@ impl LogDir {
         let key = (topic_id, tp.partition);
         let Some((name, _)) = self.shelf.lock().get(&key).cloned() else { return Ok(None) };
         let (from, to) = (self.path.join(name), self.folder(&tp));
-        let file = from.join(MARKS_FILE);
+        let file = from.join(names::SHELVED);
         let text = self.read_text(&file, SMALL_FILE_BYTES_MAX)?;
         let marks = text.as_deref().and_then(ShelfMarks::parse).unwrap_or_default();
         // The marks must not come back after the next append.

@@ -46,7 +46,7 @@ VIEWS = {
     "/acls": {f"{FULL} operator": "200 topic group txn acl", "*": "403"},
     "/users": {f"{FULL} operator": "200 user", "*": "403"},
     "/quotas": {f"{FULL} configurer": "200 quota", "*": "403"},
-    "/maintenance": {f"{FULL} operator": "200", "*": "403"},
+    "/maintenance": {f"{FULL} operator": "200 size", "*": "403"},
     "/absent": {"*": "404"},
 }
 PROBES = ["/metrics", "/livez", "/readyz", "/healthz"]
