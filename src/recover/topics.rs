@@ -237,7 +237,7 @@ impl Recovery<'_> {
         let found = || holders.iter().filter(|(id, _)| *id == node).map(|(_, r)| Uuid(r.directory));
         let exists = |dir: &Uuid| self.survey(node).is_none_or(|s| s.log_dirs.contains(&dir.0));
         let confirmed = found().find(|dir| Some(*dir) == said).or_else(|| found().next());
-        confirmed.or(said.filter(exists)).unwrap_or(Uuid::UNASSIGNED_DIR)
+        confirmed.or_else(|| said.filter(exists)).unwrap_or(Uuid::UNASSIGNED_DIR)
     }
 
     fn leaderless(
@@ -273,7 +273,10 @@ impl Recovery<'_> {
             complete().find(|id| !is_covered && old.has_replica(*id) && self.survey(*id).is_none());
         let present = replicas.iter().copied().find(|id| self.survey(*id).is_some());
         // The controller waits for this replica's log before it elects any.
-        let last = absent.or(best.map(|(id, _)| id)).or(present).or(replicas.first().copied());
+        let last = absent
+            .or_else(|| best.map(|(id, _)| id))
+            .or(present)
+            .or_else(|| replicas.first().copied());
         match (absent, is_covered) {
             (Some(_), _) => self.waiting.push(name),
             (None, false) => self.at_risk.push(name),

@@ -6,7 +6,7 @@
 //! * 3: commit `252ba0f`. The same, with metadata version 33 and a streams group.
 //! * 4: commit `f7996ba`. Segments have summaries, and log directories a manifest.
 //! * 5: commit `f57ec69`, which this build writes. The metadata has a history, and a deleted topic that can be
-//! restored.
+//!   restored.
 //!
 //! `OLD=path/to/vltava FORMAT=N cargo test --test nodes formats::write -- --ignored` makes one.
 

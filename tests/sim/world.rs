@@ -26,6 +26,7 @@ const DRAIN_US: u64 = 60 * SECOND;
 
 /// Something that will happen.
 #[derive(Debug, Clone)]
+#[expect(clippy::large_enum_variant, reason = "most events are deliveries")]
 pub enum Event {
     Deliver {
         from: Place,

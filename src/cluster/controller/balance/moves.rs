@@ -105,7 +105,7 @@ impl Turn<'_> {
         let management = self.image().management();
         let removals = management.decommissions().filter(|(_, d)| !d.is_done);
         let asked = removals.map(|(_, d)| d.throttle).chain(management.run()).max();
-        asked.filter(|rate| *rate > 0).unwrap_or(self.policy().throttle)
+        asked.filter(|rate| *rate > 0).unwrap_or_else(|| self.policy().throttle)
     }
 
     /// Ends the moves that are complete, stalled or no longer wanted. Returns what the others

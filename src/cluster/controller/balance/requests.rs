@@ -104,7 +104,7 @@ impl Turn<'_> {
         if self.image().management().run().is_none() {
             let (plan, states) = self.full_plan()?;
             let blocked = self.blockers(&plan).into_iter().next().filter(|_| plan.steps.is_empty());
-            if let Some(why) = Self::down_broker(&states).or(blocked.map(|(_, why)| why)) {
+            if let Some(why) = Self::down_broker(&states).or_else(|| blocked.map(|(_, why)| why)) {
                 return Err(invalid(format!("Cannot balance: {why}.")));
             }
             if plan.steps.is_empty() {

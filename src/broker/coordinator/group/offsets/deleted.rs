@@ -84,7 +84,7 @@ impl Shard {
                 let live = image.topics().by_id(id).map(|topic| Arc::clone(&topic.name));
                 let kept = || image.management().deleted().contains_key(&id).then(|| kept_name(id));
                 let to = live.or_else(kept);
-                if to.as_ref().map_or(!is_kept(name), |to| to == name) {
+                if to.as_ref().map_or_else(|| !is_kept(name), |to| to == name) {
                     continue;
                 }
                 removals.push(tombstone(group, name, *partition));
