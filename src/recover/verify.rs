@@ -13,11 +13,11 @@ use crate::tools::output::note;
 
 const POLL: Duration = Duration::from_millis(500);
 
-/// What is wrong after `patience`, a line each; nothing as soon as all is well.
+/// What is wrong after `timeout`, a line each; nothing as soon as all is well.
 pub(crate) async fn verify(
     client: &mut Admin,
     outcome: &Outcome,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Vec<String>, AdminError> {
     let (found, expected) = (client.describe_cluster(false).await?.cluster_id, &outcome.cluster_id);
     if found != *expected {
@@ -25,7 +25,7 @@ pub(crate) async fn verify(
             "the surveys are of cluster {expected}, not of {found}"
         )));
     }
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     let mut is_told = false;
     loop {
         let problems = problems(client, outcome).await?;
@@ -34,7 +34,7 @@ pub(crate) async fn verify(
         }
         if !std::mem::replace(&mut is_told, true) {
             let what = problems.iter().filter_map(|problem| problem.lines().next());
-            note(&format!("waiting up to {} s; {}", patience.as_secs(), some(what)));
+            note(&format!("waiting up to {} s; {}", timeout.as_secs(), some(what)));
         }
         sleep(POLL).await;
     }

@@ -42,7 +42,7 @@ impl World {
         name == TOPIC && deleted.any(|kept| &*kept.topic.name == TOPIC)
     }
 
-    /// A witness names every broker that it cannot reach at this moment, without any patience.
+    /// A witness names every broker that it cannot reach at this moment, with no timeout.
     pub fn witness(&self, b: usize) -> Option<pb::WitnessReport> {
         let is_silent = |other: usize| {
             let (here, there) = (Place::Broker(b), Place::Broker(other));
