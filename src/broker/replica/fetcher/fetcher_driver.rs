@@ -279,7 +279,10 @@ impl Fetcher {
             let ask = self.ask();
             self.settle().await;
             let Some(ask) = ask else { continue };
-            let request = fetch_request(&ask, self.asker(), self.terms.size);
+            let mut request = fetch_request(&ask, self.asker(), self.terms.size);
+            if self.plan.needs_prompt_response() {
+                request.max_wait_ms = 0;
+            }
             self.send(peer, &request, self.versions.fetch).await?;
             self.calls.push_back(Call::Fetch(ask.number));
         }

@@ -80,6 +80,8 @@ pub struct FetchPlan {
     delayed: BTreeSet<(Mono, Key)>,
     /// Whether something came that a question on its way does not have to be waited for.
     urgent: bool,
+    /// Whether the last response came without a session.
+    is_sessionless: bool,
     last_number: u64,
     /// Answers to questions up to this one do not count.
     void_upto: u64,
@@ -95,6 +97,7 @@ impl Default for FetchPlan {
             forgotten: BTreeSet::new(),
             delayed: BTreeSet::new(),
             urgent: false,
+            is_sessionless: false,
             last_number: 0,
             void_upto: 0,
         }
@@ -271,7 +274,16 @@ impl FetchPlan {
         }
     }
 
+    /// Whether the leader should respond to the last request at once. Nothing else can be sent
+    /// while a session opens, so a partition that is added meanwhile would wait for a whole poll,
+    /// and its producers with it. A leader without free sessions would be polled in a busy loop.
+    #[must_use]
+    pub fn needs_prompt_response(&self) -> bool {
+        self.session == Session::Opening && !self.is_sessionless
+    }
+
     fn note_session(&mut self, told: i32) {
+        self.is_sessionless = told == NO_SESSION;
         match self.session {
             Session::Opening if told != NO_SESSION => {
                 self.session = Session::Open { id: told, epoch: 1 };
@@ -464,5 +476,20 @@ mod tests {
         plan.session = Session::Open { id: 9, epoch: i32::MAX };
         assert_eq!(ask(&mut plan, 5).session_epoch, i32::MAX);
         assert_eq!(ask(&mut plan, 5).session_epoch, 1);
+    }
+
+    #[test]
+    fn a_session_opens_without_a_poll_unless_the_leader_has_none() {
+        for (session, next_is_prompt) in [(77, true), (NO_SESSION, false)] {
+            let mut plan = plan(&[0]);
+            ask(&mut plan, 5);
+            assert!(plan.needs_prompt_response());
+            plan.answered(1, ErrorCode::None, session);
+            ask(&mut plan, 5);
+            assert!(!plan.needs_prompt_response());
+            plan.disconnected();
+            ask(&mut plan, 5);
+            assert_eq!(plan.needs_prompt_response(), next_is_prompt);
+        }
     }
 }
