@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     base::{Mono, Offset, PartitionId, Uuid},
+    metadata::Image,
     pb::controller::{self as pb, submit_request::Command},
     replica::table::{Dir, ReplicaTable},
     server::Broker,
@@ -24,13 +25,39 @@ const REPLICAS_MAX: usize = 200_000;
 /// Free space is rounded down to this part of the disk, or any write would cause a report.
 const SPACE_STEPS: u64 = 1000;
 
-/// A replica at the last report.
+/// Rates are averages over this time, so that a burst or a failover moves no leaders.
+const AVERAGE_OVER: Duration = Duration::from_secs(60);
+/// A rate is unknown until it covers this time.
+const OBSERVED_MIN: Duration = Duration::from_secs(5);
+
+/// An in-sync replica at the last report. What another one copies is no traffic of producers.
 #[derive(Debug, Clone, Copy)]
 struct Sample {
     at: Mono,
     high_watermark: Offset,
     bytes: u64,
-    rate: u64,
+    rate: f64,
+    /// The time that `rate` covers.
+    observed: Duration,
+}
+
+impl Sample {
+    /// The sample after `self`, of a log with records of `record_bytes` on average.
+    fn then(self, at: Mono, high_watermark: Offset, bytes: u64, record_bytes: u64) -> Self {
+        // Retention hides growth in bytes, and compaction hides the size of records.
+        let records = high_watermark.saturating_sub(self.high_watermark).max(0).unsigned_abs();
+        let grown = records.saturating_mul(record_bytes).max(bytes.saturating_sub(self.bytes));
+        let elapsed = at.since(self.at).max(POLL);
+        let observed = (self.observed + elapsed).min(AVERAGE_OVER.max(elapsed));
+        let earlier = self.rate * (observed - elapsed).as_secs_f64();
+        let rate = (earlier + grown as f64) / observed.as_secs_f64();
+        Self { at, high_watermark, bytes, rate, observed }
+    }
+
+    /// Rounded down to KiB, so that the reports of an idle broker stop changing.
+    fn known_rate(self) -> Option<u64> {
+        (self.observed >= OBSERVED_MIN).then_some(self.rate as u64 & !1023)
+    }
 }
 
 type Samples = BTreeMap<(Uuid, PartitionId), Sample>;
@@ -60,7 +87,7 @@ fn dir_usage(dir: &Dir, now: Mono) -> Option<pb::DirUsage> {
 }
 
 /// May wait for the disks.
-fn measure(table: &ReplicaTable, before: &Samples) -> (pb::ReportUsage, Samples) {
+fn measure(table: &ReplicaTable, image: &Image, before: &Samples) -> (pb::ReportUsage, Samples) {
     let (now, mut samples) = (table.clock.now(), Samples::new());
     let usable = |dir: &&Dir| !dir.log_dir.is_stalled() && dir.log_dir.offline_reason().is_none();
     let dirs = table.dirs().iter().filter(usable).filter_map(|dir| dir_usage(dir, now.mono));
@@ -69,21 +96,21 @@ fn measure(table: &ReplicaTable, before: &Samples) -> (pb::ReportUsage, Samples)
         let Some(log) = slot.try_standing(now) else { continue };
         let (key, high_watermark, bytes) =
             ((slot.topic_id, slot.partition), log.high_watermark, log.bytes);
-        let rate = before.get(&key).map_or(0, |old| {
-            // Retention hides growth in bytes, and compaction hides the size of records.
-            let record = bytes / high_watermark.abs_diff(log.log_start).max(1);
-            let records = high_watermark.saturating_sub(old.high_watermark).max(0).unsigned_abs();
-            let grown = records.saturating_mul(record).max(bytes.saturating_sub(old.bytes));
-            let seconds = now.mono.since(old.at).max(POLL).as_secs_f64();
-            old.rate.midpoint((grown as f64 / seconds) as u64)
-        });
-        samples.insert(key, Sample { at: now.mono, high_watermark, bytes, rate });
+        let first =
+            Sample { at: now.mono, high_watermark, bytes, rate: 0.0, observed: Duration::ZERO };
+        let record_bytes = bytes / high_watermark.abs_diff(log.log_start).max(1);
+        let sample = before
+            .get(&key)
+            .map_or(first, |old| old.then(now.mono, high_watermark, bytes, record_bytes));
+        let registration = image.topics().partition(key.0, key.1);
+        let sample = registration.filter(|p| p.isr.contains(&table.node_id)).map(|_| sample);
+        samples.extend(sample.map(|sample| (key, sample)));
         let copy = slot.usage().into_iter().find(|usage| usage.is_copy);
         report.replicas.push(pb::ReplicaUsage {
             topic_id: id_bytes(slot.topic_id),
             partition: slot.partition,
             bytes,
-            bytes_per_second: rate,
+            bytes_per_second: sample.and_then(Sample::known_rate),
             copied_bytes: copy.map_or(0, |copy| copy.bytes),
         });
     }
@@ -106,9 +133,10 @@ pub(super) async fn run(broker: Arc<Broker>) {
             continue;
         }
         let (table, before) = (Arc::clone(&broker.replicas), Arc::clone(&samples));
-        let measured = tokio::task::spawn_blocking(move || measure(&table, &before)).await;
+        let image = broker.image();
+        let measured = tokio::task::spawn_blocking(move || measure(&table, &image, &before)).await;
         let Ok((report, after)) = measured else { return };
-        due = Instant::now() + INTERVAL + PER_REPLICA * after.len() as u32;
+        due = Instant::now() + INTERVAL + PER_REPLICA * report.replicas.len() as u32;
         samples = Arc::new(after);
         let report = pb::ReportUsage { broker_id: broker.node_id.0, broker_epoch, ..report };
         // A full disk is reported again and again: each report purges one deleted topic.
@@ -125,5 +153,24 @@ pub(super) async fn run(broker: Arc<Broker>) {
                 sleep(TIMEOUT).await;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rate_is_unknown_at_first_and_a_burst_hardly_changes_it() {
+        let observed = Duration::ZERO;
+        let mut sample = Sample { at: Mono(0), high_watermark: 0, bytes: 0, rate: 0.0, observed };
+        let mut append = |records: i64| {
+            let end = sample.high_watermark + records;
+            sample = sample.then(sample.at.after_ms(1000), end, end as u64 * 1024, 1024);
+            sample.known_rate().map(|rate| rate / 1024)
+        };
+        let rates: Vec<_> = (0..60).map(|_| append(1000)).collect();
+        assert_eq!((rates[3], rates[4], rates[59]), (None, Some(1000), Some(1000)));
+        assert_eq!(append(7000), Some(1100));
     }
 }

@@ -79,9 +79,10 @@ impl Turn<'_> {
         for replica in &report.replicas {
             let key = (uuid_of(&replica.topic_id), replica.partition);
             let Some(p) = image.topics().partition(key.0, key.1) else { continue };
+            let known = usage.size(key).bytes_per_second;
             let size = Size {
                 bytes: replica.bytes.min(BYTES_MAX),
-                bytes_per_second: replica.bytes_per_second.min(BYTES_MAX),
+                bytes_per_second: replica.bytes_per_second.unwrap_or(known).min(BYTES_MAX),
             };
             if p.leader == Some(broker) {
                 usage.sizes.insert(key, size);
