@@ -210,6 +210,18 @@ impl Turn<'_> {
         }
     }
 
+    /// After a drain: partitions that were moving when it was planned could not get other leaders.
+    pub(super) fn even_leaders_once(&mut self) {
+        let states = self.broker_states();
+        let steps = planner::plan(self.model(&states), false).steps.into_iter();
+        let mut reordered = Vec::new();
+        for step in steps.filter(|step| step.goal == Goal::Leaders).take(LOOKAHEAD) {
+            let p = self.image().topics().partition(step.key.0, step.key.1).cloned();
+            reordered.extend(p.filter(|p| self.start(&step, p)).map(|_| step.key));
+        }
+        self.begin(Task::Prefer, reordered);
+    }
+
     pub(super) fn partition_name(&self, (topic, partition): PartitionKey) -> String {
         let name = self.image().topics().by_id(topic).map_or("", |topic| &topic.name);
         format!("{name}-{partition}")

@@ -109,6 +109,7 @@ struct Planner {
 /// Empties the brokers that leave and, if it `balances`, those that are dead; then meets the other
 /// goals.
 pub(super) fn plan(model: Model, balances: bool) -> Plan {
+    let has_leaving = model.brokers.iter().any(|b| b.state == State::Leaving);
     let mut planner = Planner { cluster: Placement::new(model), obstacles: Vec::new() };
     planner.evacuate(|state| state == State::Leaving || (balances && state == State::Dead));
     // The means would be wrong without a broker that comes back.
@@ -120,7 +121,7 @@ pub(super) fn plan(model: Model, balances: bool) -> Plan {
         planner.even_leaders();
         planner.even_traffic();
         planner.even_directories();
-    } else if !planner.cluster.changed.is_empty() {
+    } else if !planner.cluster.changed.is_empty() || has_leaving {
         planner.even_leaders();
     }
     let steps = planner.steps();
