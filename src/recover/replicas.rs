@@ -10,7 +10,10 @@ use crate::{
         ports::{Fs, OpenMode},
     },
     config::meta_properties::METADATA_LOG,
-    log::{Scanner, names},
+    log::{
+        Scanner,
+        names::{self, Fate, doomed_dir},
+    },
     record::batch::check_crc,
 };
 
@@ -80,14 +83,17 @@ pub(super) fn find(fs: &dyn Fs, dir: &Path, directory: Uuid) -> Result<Vec<Repli
     let mut found = Vec::new();
     for entry in fs.read_dir(dir).map_err(super::at(dir))? {
         let folder = dir.join(&entry.name);
-        let has_marks = || matches!(fs.stat(&folder.join(names::SHELVED)), Ok(Some(_)));
-        let shelved = names::parse_doomed_dir(&entry.name).filter(|_| has_marks());
-        let (is_shelved, live) = (shelved.is_some(), TopicPartition::from_dir_name(&entry.name));
-        let tp = shelved.map(|(tp, _)| tp).or(live);
+        let doomed = names::parse_doomed_dir(&entry.name).map(|(tp, _)| tp);
+        let is_shelved = doomed.is_some();
+        let tp = doomed.or_else(|| TopicPartition::from_dir_name(&entry.name));
         let Some(tp) = tp.filter(|_| entry.is_dir && entry.name != METADATA_LOG) else { continue };
         let text = read_if_there(fs, &folder.join(names::PARTITION_METADATA), SMALL_BYTES_MAX);
         let topic_id =
             names::topic_id_in(&String::from_utf8_lossy(&text.map_err(super::at(&folder))?));
+        // Only a shelved log has the topic id in its name. Its marks may be missing.
+        if is_shelved && topic_id.is_none_or(|id| entry.name != doomed_dir(&tp, id, Fate::Delete)) {
+            continue;
+        }
         let (last_epoch, end) = tail(fs, &folder).map_err(super::at(&folder))?;
         found.push(Replica {
             topic: tp.topic.to_string(),
