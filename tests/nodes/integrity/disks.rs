@@ -382,3 +382,31 @@ fn an_idle_directory_is_full_for_as_long_as_its_disk_is() {
     node.create("second", 4);
     eventually("new replicas use it", || count_in(node, B, "second") == 4);
 }
+
+#[test]
+fn a_filling_disk_purges_deleted_topics_and_is_relieved_by_the_balancer() {
+    let Some((cluster, disks)) = start(&[Roles::Both], "vltava.topic.undelete.ms=3600000\n") else {
+        return;
+    };
+    let node = cluster.node(1);
+    for (topic, dir) in [("gone", B), ("elsewhere", "a"), ("live", B)] {
+        create(node, topic, dir, &[1]);
+        node.ask(&requests::produce(topic, &Batch::of(100, 1000, -1), None), 9);
+    }
+    tool(node, "topics --delete --topic gone,elsewhere", 0, &[]);
+    tool(node, "undelete", 0, &["gone", "elsewhere"]);
+    disks[0].fill();
+    let has_deleted = |dir: &str| {
+        let mut entries = node.dir.join(dir).read_dir().unwrap();
+        entries.any(|entry| entry.unwrap().file_name().to_string_lossy().ends_with("-delete"))
+    };
+    eventually("the topic on the full disk is purged", || !has_deleted(B));
+    tool(node, "undelete gone", 1, &["No deleted topic gone"]);
+    tool(node, "undelete elsewhere", 0, &[]);
+    tool(node, "balance plan", 0, &["live-0", "full-disk"]);
+    tool(node, "balance run --no-wait", 0, &[]);
+    eventually("the replica has moved", || {
+        (count_in(node, "a", "live"), count_in(node, B, "live")) == (1, 0)
+    });
+    assert_eq!(read(node.client(), "live", 1, 100).len(), 100);
+}

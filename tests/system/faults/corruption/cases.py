@@ -50,11 +50,12 @@ NODE = {
     "metadata-epochs": METADATA + "leader-epoch-checkpoint",
     "metadata-topic-id": METADATA + "partition.metadata",
     "vote": METADATA + "quorum-state",
+    "history": METADATA + "history",
     "flushed-position": METADATA + "flushed-position",
     "image": METADATA + "image.redb",
     "image-checksum": METADATA + "image.redb.crc",
 }
-IMMUTABLE = ("identity", "bootstrap", "topic-id", "metadata-topic-id")
+IMMUTABLE = ("identity", "bootstrap", "history", "topic-id", "metadata-topic-id")
 CLEAN_STOP_ONLY = (
     "clean-marker",
     "clean-logs",
