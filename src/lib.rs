@@ -9,7 +9,7 @@
 pub use vltava_broker::testing;
 pub use vltava_broker::{
     base, config, controller, coordinator, log, metadata, net, os, pb, quorum, record, replica,
-    security, server, share, telemetry, wire,
+    security, server, share, telemetry, tier, wire,
 };
 pub use vltava_histcheck as histcheck;
 
@@ -19,6 +19,7 @@ pub mod metrics;
 pub mod node;
 mod preflight;
 mod recover;
+mod restore;
 pub mod takeover;
 
 /// The released paths of the tools, the web console and the mirror.

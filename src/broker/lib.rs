@@ -12,3 +12,4 @@ pub mod coordinator;
 pub mod replica;
 pub mod server;
 pub mod share;
+pub mod tier;

@@ -67,6 +67,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("balance", "Even out replicas, bytes and leaders"),
             ("decommission", "Drain a node, and remove it from the cluster"),
             ("recover", "Rebuild a quorum that has lost its majority"),
+            ("restore", "Restore a cluster from tiered storage"),
             ("reassign-partitions", "Move replicas between brokers and directories"),
             ("leader-election", "Run preferred or unclean leader elections"),
             ("features", "Describe, upgrade and downgrade feature levels"),

@@ -16,6 +16,7 @@ mod init;
 mod manual;
 mod metadata_trace;
 mod recover;
+mod restore;
 mod scram;
 mod scrub;
 mod server;
@@ -78,6 +79,12 @@ const COMMANDS: &[Command] = &[
         script: None,
         arguments: "plan|run|verify --dir DIR …",
         run: recover::run,
+    },
+    Command {
+        words: "restore",
+        script: None,
+        arguments: "plan|run [-c FILE] …",
+        run: restore::run,
     },
     Command {
         words: "scrub",

@@ -27,7 +27,7 @@ mod fetcher;
 pub mod files;
 mod group;
 pub mod notice;
-mod partitioner;
+pub mod partitioner;
 pub mod pattern;
 mod positions;
 pub mod producer;

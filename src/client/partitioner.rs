@@ -8,7 +8,7 @@ pub(super) fn of_key(key: &[u8], count: usize) -> i32 {
 }
 
 /// MurmurHash2 by Austin Appleby, with Kafka's seed.
-fn murmur2(data: &[u8]) -> u32 {
+pub fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     let length = u32::try_from(data.len()).unwrap_or(u32::MAX);
     let mut h = 0x9747_b28c ^ length;

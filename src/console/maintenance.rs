@@ -1,4 +1,4 @@
-//! The balancer, decommissions, and deleted topics that can be restored.
+//! The balancer, decommissions, deleted topics that can be restored, and tiered storage.
 
 use maud::{Markup, html};
 
@@ -13,12 +13,16 @@ use super::{
 use crate::{
     metadata::acls::{CLUSTER, Operation, ResourceKind},
     now_ms,
-    wire::manage::{ManageRequest, ManageResponse},
+    wire::{
+        manage::{ManageRequest, ManageResponse},
+        tier::{TierResponse, TieredTopic},
+    },
 };
 
 pub(super) async fn maintenance(cluster: &Cluster<'_>, viewer: &Viewer) -> Shown {
     viewer.require(Operation::Describe, ResourceKind::Cluster, CLUSTER)?;
     let status = cluster.local()?.manager().manage(&ManageRequest::default()).await?;
+    let states = cluster.local()?.tier_states(false).await?;
     let mode = match (status.is_running, status.is_auto) {
         (true, _) => "running",
         (false, true) => "auto",
@@ -36,6 +40,7 @@ pub(super) async fn maintenance(cluster: &Cluster<'_>, viewer: &Viewer) -> Shown
         h2 { "Moves" } (moves(&status, viewer))
         h2 { "Decommissions" } (removals(&status))
         h2 { "Deleted topics that can be restored" } (deleted(&status, viewer))
+        (tiered(&states, viewer))
     };
     Ok(document("/maintenance", "Maintenance", Some(REFRESH_S), &content))
 }
@@ -112,4 +117,45 @@ fn deleted(status: &ManageResponse, viewer: &Viewer) -> Markup {
     });
     let [partitions, size, at, until] = ["Partitions", "Size", "Deleted", "Expires"].map(Number);
     table([Text("Topic"), Text("Id"), partitions, size, at, until], rows)
+}
+
+/// Nothing if no broker has a bucket.
+fn tiered<E: std::fmt::Display>(
+    states: &[(i32, Result<TierResponse, E>)],
+    viewer: &Viewer,
+) -> Markup {
+    let known = || states.iter().filter_map(|(_, state)| state.as_ref().ok());
+    let mut all: Vec<_> =
+        known().flat_map(|state| &state.topics).filter(|t| viewer.sees_topic(&t.name)).collect();
+    all.sort_by_key(|topic| &topic.name);
+    let rows = all.chunk_by(|a, b| a.name == b.name).map(|parts| {
+        let sum = |of: fn(&TieredTopic) -> i64| parts.iter().map(|part| of(part)).sum();
+        html! {
+            tr {
+                td {
+                            (parts[0].name)
+                            @for part in parts.iter().filter(|part| !part.problem.is_empty()) {
+                                div.bad { (part.problem) }
+                            }
+                        }
+                td.n { (bytes(sum(|t| t.local_bytes))) }
+                td.n { (bytes(sum(|t| t.remote_bytes))) }
+                td.n { (number(sum(|t| t.remote_segments))) }
+                td.n { (bytes(sum(|t| t.lag_bytes))) }
+                td.n { (seconds(parts.iter().map(|part| part.lag_seconds).max().unwrap_or(0))) }
+            }
+        }
+    });
+    let [local, remote, segments, lag, waiting] =
+        ["Local", "Remote", "Remote segments", "Upload lag", "Waiting for"].map(Number);
+    html! {
+        @if known().any(|state| !state.url.is_empty()) {
+            h2 { "Tiered storage" }
+            @for (id, state) in states {
+                @let why = state.as_ref().map_or_else(ToString::to_string, |s| s.problem.clone());
+                @if !why.is_empty() { p.notice { "Broker " (id) ": " (why) } }
+            }
+            (table([Text("Topic"), local, remote, segments, lag, waiting], rows))
+        }
+    }
 }

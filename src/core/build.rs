@@ -2,8 +2,8 @@
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=../../proto");
-    let files =
-        ["../../proto/metadata.proto", "../../proto/quorum.proto", "../../proto/controller.proto"];
+    let files = ["metadata", "quorum", "controller", "tier"]
+        .map(|name| format!("../../proto/{name}.proto"));
     let set = protox::compile(files, ["../../proto"])?;
     tonic_prost_build::configure().bytes(".").compile_fds(set)?;
     Ok(())

@@ -20,3 +20,7 @@ pub mod quorum {
 pub mod controller {
     tonic::include_proto!("vltava.controller");
 }
+/// Tiered storage (`proto/tier.proto`).
+pub mod tier {
+    tonic::include_proto!("vltava.tier");
+}

@@ -17,6 +17,7 @@ mod quorum;
 mod recent;
 pub mod subject;
 pub mod table;
+mod tier;
 mod topics;
 
 use std::sync::Arc;
@@ -84,6 +85,7 @@ pub async fn scrape(
             node::write(&subject, &replicas, recent, page)?;
             quorum::write(&subject, recent, page)?;
             topics::write_traffic(&subject, detail, page)?;
+            subject.broker.get().map_or(Ok(()), |broker| tier::write(broker, page))?;
             if detail > Detail::Node {
                 topics::write(&subject, &replicas, detail, page)?;
                 groups::write(&groups, detail, page)?;

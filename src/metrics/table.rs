@@ -315,6 +315,50 @@ metrics! {
         /// 1 while the directory rejects writes for lack of space, else 0.
         DIR_FULL: Gauge "vltava_log_directory_full" ["logDirectory"];
     }
+    "Tiered storage" {
+        /// Bytes of segments that were uploaded.
+        REMOTE_COPY_BYTES: Counter "kafka_server_brokertopicmetrics_remotecopybytes"
+            for "kafka.server:type=BrokerTopicMetrics,name=RemoteCopyBytesPerSec";
+        /// Attempts to upload a segment.
+        REMOTE_COPY_REQUESTS: Counter "kafka_server_brokertopicmetrics_remotecopyrequests"
+            for "kafka.server:type=BrokerTopicMetrics,name=RemoteCopyRequestsPerSec";
+        /// Those that failed.
+        REMOTE_COPY_ERRORS: Counter "kafka_server_brokertopicmetrics_remotecopyerrors"
+            for "kafka.server:type=BrokerTopicMetrics,name=RemoteCopyErrorsPerSec";
+        /// Bytes of records that were downloaded.
+        REMOTE_FETCH_BYTES: Counter "kafka_server_brokertopicmetrics_remotefetchbytes"
+            for "kafka.server:type=BrokerTopicMetrics,name=RemoteFetchBytesPerSec";
+        /// Downloads of records, indexes and lists for readers.
+        REMOTE_FETCH_REQUESTS: Counter "kafka_server_brokertopicmetrics_remotefetchrequests"
+            for "kafka.server:type=BrokerTopicMetrics,name=RemoteFetchRequestsPerSec";
+        /// Those that failed.
+        REMOTE_FETCH_ERRORS: Counter "kafka_server_brokertopicmetrics_remotefetcherrors"
+            for "kafka.server:type=BrokerTopicMetrics,name=RemoteFetchErrorsPerSec";
+        /// Attempts to delete objects.
+        REMOTE_DELETE_REQUESTS: Counter "kafka_server_brokertopicmetrics_remotedeleterequests"
+            for "kafka.server:type=BrokerTopicMetrics,name=RemoteDeleteRequestsPerSec";
+        /// Those that failed.
+        REMOTE_DELETE_ERRORS: Counter "kafka_server_brokertopicmetrics_remotedeleteerrors"
+            for "kafka.server:type=BrokerTopicMetrics,name=RemoteDeleteErrorsPerSec";
+        /// Failed attempts to upload the metadata or group offsets.
+        REMOTE_BACKUP_ERRORS: Counter "vltava_remote_backup_errors";
+        /// Bytes in the cache of remote records.
+        REMOTE_CACHE_BYTES: Gauge "vltava_remote_cache_bytes";
+        /// Bytes in the bucket of the partitions that this broker leads.
+        REMOTE_SIZE: Gauge "kafka_server_brokertopicmetrics_remotelogsizebytes" ["topic"]
+            for "kafka.server:type=BrokerTopicMetrics,name=RemoteLogSizeBytes";
+        /// Their remote segments.
+        REMOTE_SEGMENTS: Gauge "kafka_server_brokertopicmetrics_remotelogmetadatacount" ["topic"]
+            for "kafka.server:type=BrokerTopicMetrics,name=RemoteLogMetadataCount";
+        /// Bytes of their segments that are due for upload.
+        REMOTE_LAG_BYTES: Gauge "kafka_server_brokertopicmetrics_remotecopylagbytes" ["topic"]
+            for "kafka.server:type=BrokerTopicMetrics,name=RemoteCopyLagBytes";
+        /// The number of those segments.
+        REMOTE_LAG_SEGMENTS: Gauge "kafka_server_brokertopicmetrics_remotecopylagsegments" ["topic"]
+            for "kafka.server:type=BrokerTopicMetrics,name=RemoteCopyLagSegments";
+        /// The longest time for which one of them has had a segment due, and uploaded none.
+        REMOTE_LAG_SECONDS: Gauge "vltava_remote_copy_lag_seconds" ["topic"];
+    }
     "Log cleaner" {
         /// Compactions of a partition's log.
         CLEANINGS: Counter "vltava_log_cleaner_runs";

@@ -35,7 +35,7 @@ use crate::{
         loading, mirror,
         offsets_log::{OFFSETS_TOPIC, ReplicaOffsetsLog, TRANSACTIONS_TOPIC},
         publish::{Publisher, watch_stalls},
-        selftest, share_broker, sockets,
+        selftest, share_broker, sockets, tier_driver,
         txn_broker::LateBroker,
         usage_driver, watchers, witness_driver,
     },
@@ -108,7 +108,9 @@ pub(crate) async fn start(
     // Bound early, so that port 0 is known before it is advertised; accepted from late.
     let bound = sockets::bind(config, &world.certificates).await?;
     let subscription = first_image(client.source()).await;
+    let tier = tier_driver::of_broker(config, world, &dirs.cluster_id, &subscription.image)?;
     let replicas = load(config, world, dirs, &subscription.image)?;
+    tier.into_iter().for_each(|tier| tier_driver::attach(tier, &replicas));
     let log = Arc::new(ReplicaOffsetsLog(Arc::clone(&replicas), OFFSETS_TOPIC));
     let (clock, entropy) = (Arc::clone(&world.clock), Arc::clone(&world.entropy));
     let late = Arc::new(LateBroker::default());
@@ -135,7 +137,10 @@ pub(crate) async fn start(
         share: share.clone(),
     };
     let image = Arc::clone(&subscription.image);
-    let settings = registration(config, world, dirs, &bound);
+    let mut settings = registration(config, world, dirs, &bound);
+    let has_bucket =
+        replicas.tiered.tier.get().map(|_| crate::metadata::VersionRange { min: 0, max: 1 });
+    settings.features.extend(has_bucket.map(|range| (features::REMOTE_STORAGE.to_owned(), range)));
     replicas.life.begin(settings.incarnation);
     let following = publisher.publish(&Delta::between(&Image::default(), &image), &image);
     replicas.settled();
@@ -249,6 +254,7 @@ pub(crate) async fn start(
     broker.share_states.serve();
     let listeners = sockets::open(config, bound, &broker, &watchers::requests(world));
     tasks.spawn(selftest::dial_back(Arc::clone(&broker)));
+    tier_driver::start(&mut tasks, &broker);
     tasks.spawn(usage_driver::run(Arc::clone(&broker)));
     if witness_driver::is_enabled(config) {
         tasks.spawn(witness_driver::run(Arc::clone(&broker)));
@@ -521,6 +527,7 @@ fn reconfigure(broker: &Broker, image: &Image) {
     let layers = context::layers(&broker.settings, broker.node_id, image);
     net::limits::configure(&broker.connections, &broker.settings, &layers, false);
     broker.connections.set_rates(sockets::address_rates(image));
+    tier_driver::reconfigure(&broker.replicas, &layers);
     let rates = ServerConfig::replication_rates(&layers);
     broker.replicas.quotas.leader.set_bound(rates.leader);
     broker.replicas.quotas.follower.set_bound(rates.follower);

@@ -119,6 +119,23 @@ const ELSEWHERE: &[(&str, &str, &[&str])] = &[
         ],
     ),
     (
+        "tests/nodes/tiered/features.rs",
+        "copying_waits_for_its_lag_its_quota_and_its_switch_but_not_beyond_the_age",
+        &["remote.log.manager.copy.max.bytes.per.second", "vltava.remote.storage.max.age.ms"],
+    ),
+    (
+        "tests/nodes/tiered/features.rs",
+        "broker_defaults_and_limits_on_reads_change_while_brokers_run",
+        &[
+            "log.local.retention.bytes",
+            "log.local.retention.ms",
+            "log.remote.copy.lag.bytes",
+            "log.remote.copy.lag.ms",
+            "remote.list.offsets.request.timeout.ms",
+            "remote.log.manager.fetch.max.bytes.per.second",
+        ],
+    ),
+    (
         "tests/nodes/healing/undelete.rs",
         "deleted_topics_are_purged_on_request_and_when_they_expire",
         &["vltava.topic.undelete.ms"],

@@ -21,6 +21,7 @@ mod share_broker;
 mod shutdown;
 mod signals;
 mod sockets;
+pub(crate) mod tier_driver;
 mod txn_broker;
 mod usage_driver;
 mod watchers;

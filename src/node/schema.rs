@@ -34,6 +34,7 @@ pub(crate) fn partition_settings(
     let keys = image.configs().topic(topic);
     let writers = writers(image, &keys);
     let mut config = TopicConfig::resolve(&owned(&keys), layers);
+    config.remote_storage = crate::metadata::tiers::is_tiered(topic, &keys);
     if writers != Writers::Clients {
         // The source says what is deleted: the copy begins where its log begins.
         (config.retention_ms, config.retention_bytes) = (-1, -1);
@@ -132,6 +133,7 @@ impl ConfigSchema for Schema {
                 };
                 let (old, mut checked) = (owned(old), owned(new));
                 checked.retain(|name, text| is_valid(name, text) || old.get(name) != Some(text));
+                crate::config::tier::check_disabling(&old, new)?;
                 validate_topic_configs(&checked, &self.settings.layers).map_err(|e| e.to_string())
             }
             ResourceType::Broker => {

@@ -98,7 +98,7 @@ fn measure(table: &ReplicaTable, image: &Image, before: &Samples) -> (pb::Report
             ((slot.topic_id, slot.partition), log.high_watermark, log.bytes);
         let first =
             Sample { at: now.mono, high_watermark, bytes, rate: 0.0, observed: Duration::ZERO };
-        let record_bytes = bytes / high_watermark.abs_diff(log.log_start).max(1);
+        let record_bytes = bytes / high_watermark.abs_diff(log.local_start).max(1);
         let sample = before
             .get(&key)
             .map_or(first, |old| old.then(now.mono, high_watermark, bytes, record_bytes));

@@ -14,7 +14,7 @@ use crate::{
     base::{LeaderEpoch, NodeId, Uuid, civil::Civil},
     metadata::{
         History, Image, Position, Record, features::KRAFT_VERSION, loader::image_of,
-        management::ManagementRecord,
+        management::ManagementRecord, tiers,
     },
     quorum::{AtRest, Voter},
     record::{batch::crc32c, bootstrap::DynamicVoter},
@@ -180,6 +180,7 @@ impl Outcome {
         let kraft = Record::FeatureLevel { name: KRAFT_VERSION.into(), level: 1 };
         let records = image.to_records().filter_map(carried_over).chain(topics.records);
         let records = records.chain(dynamic_voters.is_some().then_some(kraft));
+        let records = records.chain(tiers::unsettled(&image, tiers::State::Recovered));
         let ids = Record::ProducerIds { broker: NodeId(-1), epoch: -1, next };
         let recovered = image_of(position, records.chain([ids, history.record()]));
         let recovered = recovered.map_err(|e| format!("the surveys contradict each other: {e}"))?;

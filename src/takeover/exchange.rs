@@ -454,6 +454,7 @@ impl<'a> StoppedNode<'a> {
                 (dir.join(PARTITION_METADATA), dir.join(format!("{PARTITION_METADATA}.zookeeper")));
             self.fs.rename(&old, &kept).and_then(|()| self.fs.sync_dir(dir)).map_err(at(&old))?;
         }
+        self.save_tiered_epochs(&found.image)?;
         let next = self.swap().make_next().map_err(at(self.metadata_dir()))?;
         if self.config.roles.controller {
             begin_with(self.fs, &next, self.config.node_id, &begin, self.now_ms)?;
@@ -521,6 +522,7 @@ impl<'a> StoppedNode<'a> {
         let own = own.into_iter().filter(|(.., is_needed)| *is_needed);
         records
             .extend(own.map(|(name, level, _)| Record::FeatureLevel { name: name.into(), level }));
+        records.extend(super::tiered::records(found));
         // The offset after Kafka's last is used up by the checkpoint itself.
         let position = Position { offset: found.id.end, epoch: found.id.epoch };
         let voters = match &found.voters {

@@ -20,6 +20,7 @@ pub(crate) mod settings;
 pub(crate) mod single;
 mod survey;
 pub mod swap;
+pub(crate) mod tiered;
 pub mod zookeeper;
 #[cfg(test)]
 mod zookeeper_test;

@@ -5,7 +5,7 @@ use std::{fmt, path::PathBuf, sync::Arc};
 use super::{kafka::log::KafkaMetadata, survey::Survey};
 use crate::config::{ServerConfig, legacy::Release, mirror::is_mirror_key};
 use crate::metadata::{
-    BrokerRegistration, ConfigResource, Image, ResourceType,
+    BrokerRegistration, ConfigResource, Image,
     features::{
         FEATURES, METADATA_VERSION, METADATA_VERSION_MAX, METADATA_VERSION_MIN, RECORDS_VERSION,
     },
@@ -112,21 +112,6 @@ pub(super) fn judge_metadata(found: &KafkaMetadata, out: &mut Findings) {
             "the metadata log ends with a partial batch, as after a power failure: that batch was \
              never committed and is skipped",
         );
-    }
-    let tiered = image.configs().of_kind(ResourceType::Topic);
-    let tiered = tiered.filter(|(_, keys)| {
-        keys.get("remote.storage.enable").is_some_and(|v| v.eq_ignore_ascii_case("true"))
-    });
-    let tiered: Vec<_> = tiered.map(|(name, _)| name.to_owned()).collect();
-    if !tiered.is_empty() {
-        let text = format!(
-            "tiered storage is not supported, and {} may have records only in remote storage. To \
-             keep them, copy the cluster with vltava mirror, or the topic to one without tiering. \
-             remote.storage.enable=false with remote.log.delete.on.disable=true also allows the \
-             takeover, but PERMANENTLY DELETES all records that are not on local disk",
-            some("topic", &tiered)
-        );
-        out.add(Weight::Refuses, text);
     }
 }
 

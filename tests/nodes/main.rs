@@ -28,6 +28,7 @@ mod share;
 mod storage_tool;
 mod streams;
 mod takeover;
+mod tiered;
 mod tls;
 mod tokens;
 mod tools;

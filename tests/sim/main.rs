@@ -21,6 +21,7 @@ mod plan;
 mod quorum;
 mod records;
 mod schema;
+mod tiered;
 mod trace;
 mod txn_log;
 mod world;

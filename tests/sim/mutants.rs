@@ -87,3 +87,26 @@ fn every_planted_bug_is_found() {
     }
     assert!(missed.is_empty(), "not found: {missed:?}");
 }
+
+#[test]
+fn every_planted_bug_of_tiered_storage_is_found() {
+    let _alone = ONE_AT_A_TIME.lock().unwrap();
+    let bugs = [
+        Mutant::TierUnfenced,
+        Mutant::TierSweepsUnfenced,
+        Mutant::TierDeletesEarly,
+        Mutant::TierUploadsUnstable,
+        Mutant::TierAbortMissed,
+        Mutant::TierStartIsLocal,
+        Mutant::TierLogWins,
+        Mutant::TierSnapshotSkipped,
+    ];
+    let is_missed = |bug: &Mutant| {
+        plant(Some(*bug));
+        let found = (1..=100).find_map(|seed| crate::tiered::run(seed).err());
+        plant(None);
+        println!("{bug:?}: {found:?}");
+        found.is_none()
+    };
+    assert_eq!(bugs.into_iter().filter(is_missed).collect::<Vec<_>>(), [], "not found");
+}

@@ -27,7 +27,7 @@ pub const LAG_MS: u64 = 1_500;
 
 /// A configuration table that takes everything.
 #[derive(Debug)]
-struct AnyKey;
+pub struct AnyKey;
 
 impl ConfigSchema for AnyKey {
     fn is_list(&self, _: ResourceType, _: &str) -> bool {

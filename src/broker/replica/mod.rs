@@ -22,6 +22,7 @@ mod released;
 pub mod settings;
 pub mod slot;
 pub mod table;
+pub mod tiered;
 pub mod traffic;
 pub mod txn;
 pub mod upkeep_driver;

@@ -73,6 +73,7 @@ impl ReplicaTable {
         let admitted = self.life.admit(self.node_id, image.brokers());
         let mut published = Published::default();
         self.throttle_moves(image);
+        self.publish_heads(delta, image);
         self.shelve_deleted(delta, &mut published);
         // A recovered quorum may have forgotten an assignment.
         let fate = if delta.crosses_recovery() { Fate::Stray } else { Fate::Delete };
@@ -189,7 +190,11 @@ impl ReplicaTable {
         let (now, mut registration) = (self.clock.now(), new.clone());
         // If this broker may not lead yet, nobody does until then.
         registration.leader.take_if(|leader| *leader == self.node_id && !leads);
+        let key = (diff.topic_id, diff.partition);
+        let head = self.tiered.tiers.load().heads().get(&key).cloned();
+        let (tier, has_head) = (head.as_ref().and(self.tiered.tier.get()).cloned(), head.is_some());
         let applied = slot.update(move |partition| {
+            partition.set_head(tier.as_ref(), head);
             let led = partition.leads();
             let news = led != leads || partition.leader_epoch() != registration.leader_epoch;
             let mut anew = led != leads;
@@ -203,6 +208,9 @@ impl ReplicaTable {
         let (led, news, anew) = applied.unwrap_or((true, true, true));
         if leads && slot.try_lock().is_ok_and(|mut p| self.look_after(&slot, &mut p, now)) {
             self.flush_isolated(&slot);
+        }
+        if leads && has_head {
+            self.tiered.hurry(key);
         }
         if anew {
             published.following.push(Following {
@@ -224,7 +232,7 @@ impl ReplicaTable {
     /// A leader's first steps: its followers may lag from the start, an election may have to be
     /// confirmed, and in the durable mode what it has must get to the disk before it counts: tells
     /// whether a flush is due.
-    fn look_after(&self, slot: &Arc<Slot>, partition: &mut Partition, now: Now) -> bool {
+    pub(super) fn look_after(&self, slot: &Arc<Slot>, partition: &mut Partition, now: Now) -> bool {
         if partition.begins_to_lag(now) {
             self.isr.watch(slot);
         }

@@ -86,6 +86,8 @@ pub struct Usage {
 pub struct Standing {
     /// Offset of the first record.
     pub log_start: Offset,
+    /// The same of the local segments, if the topic is tiered.
+    pub local_start: Offset,
     /// Offset after the last record that consumers see.
     pub high_watermark: Offset,
     /// The same for `read_committed` consumers; `None` until the log was used.
@@ -245,6 +247,11 @@ impl Slot {
         TopicPartition::new(Arc::clone(&self.topic), self.partition)
     }
 
+    /// Has the fetches that wait for it read again.
+    pub fn wake_readers(&self) {
+        self.update(|partition| partition.readers.wake());
+    }
+
     /// Whether its recovery point must be written down before anything is appended.
     #[must_use]
     pub fn checkpoint_due(&self) -> bool {
@@ -296,7 +303,8 @@ impl Slot {
         let high_watermark = partition.high_watermark;
         let needed = partition.settings.min_insync_replicas;
         Standing {
-            log_start: partition.log.log_start_offset(),
+            log_start: partition.log_start(),
+            local_start: partition.log.log_start_offset(),
             high_watermark,
             last_stable: partition.log.known_stable_offset(high_watermark, now),
             bytes: partition.log.size(),
@@ -318,8 +326,10 @@ impl Slot {
         Unread::run(offset, |from| {
             let mut partition = self.lock_led(-1)?;
             // What it did not read may be deleted by now.
-            let from = from.max(partition.log.log_start_offset());
-            partition.read(from, 1, true, Isolation::ReadCommitted, now)
+            let from = from.max(partition.log_start());
+            let found = partition.read(from, 1, true, Isolation::ReadCommitted, now)?;
+            let waits = found.len == 0 && partition.is_remote(from);
+            if waits { Err(super::partition::AWAITS_BUCKET.into()) } else { Ok(found) }
         })
     }
 
@@ -380,7 +390,7 @@ impl Slot {
     /// `NotLeaderOrFollower`.
     pub fn bounds(&self, leader_epoch: LeaderEpoch) -> Result<(Offset, Offset), ErrorCode> {
         let partition = self.lock_led(leader_epoch)?;
-        Ok((partition.log.log_start_offset(), partition.log.log_end_offset()))
+        Ok((partition.log_start(), partition.log.log_end_offset()))
     }
 
     /// Whole batches of this leader up to the log end, at least one, and the high watermark. Waits

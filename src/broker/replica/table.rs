@@ -151,6 +151,8 @@ pub struct ReplicaTable {
     checkpointing: Vec<Mutex<CleanerPoints>>,
     /// What the ISR driver has to look at.
     pub isr: IsrQueue,
+    /// Tiered storage.
+    pub tiered: super::tiered::Work,
     /// Limits of replication traffic.
     pub quotas: Quotas,
     /// What is sent between brokers.
@@ -189,6 +191,7 @@ impl ReplicaTable {
             slots: ShardedLock::default(),
             sessions: SessionShards::new(sessions_max),
             isr: IsrQueue::default(),
+            tiered: super::tiered::Work::default(),
             quotas: Quotas::default(),
             replication: Replication::default(),
             gone: Traffic::default(),

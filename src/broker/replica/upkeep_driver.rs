@@ -220,11 +220,10 @@ fn write_manifest(table: &ReplicaTable, dir: usize, durable: bool) {
 pub fn retention_of(table: &ReplicaTable, slot: &Slot) {
     let now = table.clock.now();
     let Ok(mut partition) = slot.lock_for_io() else { return };
-    let high_watermark = partition.high_watermark();
     let rolled = partition.log.rest_if_idle(now).and_then(|()| partition.log.roll_if_due(now));
     let expired = rolled.and_then(|_| match partition.log.is_cleaning() {
         true => Ok(None),
-        false => partition.log.delete_expired(high_watermark, now),
+        false => partition.delete_expired(now),
     });
     if matches!(expired, Ok(Some(_))) {
         partition.log_start_moved();

@@ -19,6 +19,7 @@ pub mod members;
 pub mod producer_ids;
 pub mod requests;
 pub mod throttle;
+mod tier;
 pub mod turns;
 pub mod txn_verifier;
 

@@ -13,6 +13,7 @@ use crate::{
         brokers::{Endpoint, VersionRange},
         management::ManagementRecord,
         record::decode_batch,
+        tiers::TierRecord,
     },
     takeover::kafka::decode,
     tools::schema::quoted,
@@ -269,6 +270,13 @@ fn one(record: &Record, version: i16) -> String {
             ("DELEGATION_TOKEN", o.text("tokenId", &t.id))
         }
         Record::RemoveDelegationToken { id } => ("REMOVE_DELEGATION_TOKEN", o.text("tokenId", id)),
+        Record::Tier(TierRecord::Owner(_)) => ("TIER_OWNER", Object::new()),
+        Record::Tier(TierRecord::Head((topic, partition), head)) => {
+            let o = Object::new().uuid("topicId", *topic).raw("partitionId", partition.to_string());
+            let o = o.maybe("sequence", head.as_ref().map(|head| head.sequence));
+            let o = o.maybe("logStartOffset", head.as_ref().map(|head| head.start));
+            ("TIER_HEAD", o.maybe("endOffset", head.as_ref().map(|head| head.end())))
+        }
         Record::Management(record) => management(record),
     };
     let data = data.done();

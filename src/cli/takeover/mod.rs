@@ -3,6 +3,7 @@
 mod files;
 mod node;
 mod single;
+mod tiered;
 mod zookeeper;
 
 use std::{

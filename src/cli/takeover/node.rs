@@ -124,8 +124,10 @@ impl<'a> Node<'a> {
         if plan.way == Way::ToKafka {
             rollback::judge_file(config, &self.keys, findings);
             rollback::judge_release(&plan.metadata.image, self.kafka_version, findings);
+            super::tiered::judge_rollback(&self.fs, config, &self.keys, findings);
             return Ok(plan);
         }
+        super::tiered::judge(node, config, &self.keys, &plan.metadata.image, findings);
         let layers = config.roles.broker.then(|| settings::layers(&plan.metadata.image, config));
         let problems = preflight::ahead(config, self.state, layers.as_ref());
         for problem in problems.into_iter().chain(self.wrong_cluster.clone()) {
@@ -165,6 +167,10 @@ impl<'a> Node<'a> {
             if let Some(plan) = &plan {
                 if !plan.findings.can_go() {
                     return Err(plan.findings.refusals());
+                }
+                if way == Way::ToKafka {
+                    write_as_owner(&self.config).map_err(|e| e.to_string())?;
+                    super::tiered::give_back(&self.fs, &node, &self.config)?;
                 }
                 if let (Some(zookeeper), Way::ToVltava) = (self.zookeeper, way) {
                     zookeeper.claim(&self.config)?;

@@ -20,6 +20,7 @@ pub mod rules;
 pub mod scram;
 pub mod scrubbers;
 pub mod share_groups;
+mod tier;
 pub mod topics;
 
 use std::time::Duration;

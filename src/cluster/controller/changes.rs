@@ -222,6 +222,9 @@ impl Changes {
                 (RECORDS_VERSION, RECORDS_VERSION_MANAGEMENT) => {
                     Some("the first balancer run, decommission or restorable topic".to_owned())
                 }
+                (RECORDS_VERSION, crate::metadata::features::RECORDS_VERSION_TIERS) => {
+                    Some("the first tiered partition".to_owned())
+                }
                 (RECORDS_VERSION, _) => Some("a producer id reset".to_owned()),
                 (METADATA_VERSION | SHARE_VERSION | STREAMS_VERSION, _) => {
                     Some(format!("{name}={level}"))

@@ -183,6 +183,9 @@ impl Turn<'_> {
                 invalid_config(text)
             }
         })?;
+        if resource.kind == ResourceType::Topic {
+            self.check_tiering(&new, &old)?;
+        }
         self.check_exists(resource)?;
         if validate_only {
             return Ok(());

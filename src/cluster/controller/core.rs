@@ -377,6 +377,8 @@ impl Turn<'_> {
             SubmitCommand::ChangeDelegationToken(c) => self.change_delegation_token(&c),
             SubmitCommand::Manage(c) => self.manage(&c),
             SubmitCommand::ReportUsage(c) => self.report_usage(c),
+            SubmitCommand::ChangeTier(c) => self.change_tier(c),
+            SubmitCommand::Restore(c) => self.restore(&c),
             SubmitCommand::DescribeQuorum(_)
             | SubmitCommand::AddVoter(_)
             | SubmitCommand::RemoveVoter(_)

@@ -90,6 +90,22 @@ pub enum Mutant {
     TxnIndexTrusted,
     /// With an empty ISR and ELR, the last known leader is elected without comparing logs.
     ShortReplicaElected,
+    /// The controller takes a head from any broker, on any previous one.
+    TierUnfenced,
+    /// A sweep deletes without a commit that proves its leadership.
+    TierSweepsUnfenced,
+    /// Local retention does not wait for the upload.
+    TierDeletesEarly,
+    /// Segments above the last stable offset are uploaded.
+    TierUploadsUnstable,
+    /// Remote reads miss the aborts whose markers are in later segments.
+    TierAbortMissed,
+    /// The log start offset is that of the local log.
+    TierStartIsLocal,
+    /// A leader keeps a log that is shorter than the remote one, or differs.
+    TierLogWins,
+    /// A replica that skips the remote records does not get their producers.
+    TierSnapshotSkipped,
 }
 
 /// Whether that bug is planted.

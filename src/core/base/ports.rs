@@ -159,6 +159,11 @@ pub trait File: Send + Sync + fmt::Debug {
     /// When the content last changed, in milliseconds since the Unix epoch.
     fn modified_ms(&self) -> io::Result<i64>;
 
+    /// All its bytes, if it is only memory.
+    fn in_memory(&self) -> Option<&bytes::Bytes> {
+        None
+    }
+
     /// The descriptor, for `sendfile`; `None` where there is none (simulation).
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         None

@@ -25,6 +25,7 @@ mod roles;
 pub mod sasl;
 pub mod server;
 pub mod share_group;
+pub mod tier;
 pub mod tls;
 pub mod topic;
 pub mod value;

@@ -333,6 +333,9 @@ impl Parsed {
             .filter(|text| !text.is_empty())
             .and_then(|text| out.ok("vltava.http.listener", endpoint::parse_http_listener(&text)));
         let between = roles::inter_broker(&map, out);
+        if let Err((key, rule)) = super::tier::Location::read(layers) {
+            out.add(key, rule);
+        }
         let ip_limits = ip_limits?;
         let between = between?;
         Some(Self {

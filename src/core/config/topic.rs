@@ -172,13 +172,8 @@ pub fn validate_topic_configs(
              ({max})"
         )));
     }
-    let remote = overrides.get("remote.storage.enable");
-    if remote.is_some_and(|v| v.trim().eq_ignore_ascii_case("true")) {
-        return Err(TopicConfigError::Conflict(
-            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured \
-             with remote log storage."
-                .to_owned(),
-        ));
+    if topic.remote_storage {
+        super::tier::check_topic(&topic, layers).map_err(TopicConfigError::Conflict)?;
     }
     Ok(())
 }
@@ -250,12 +245,6 @@ mod tests {
                 "5",
                 "conflict topic config setting min.compaction.lag.ms (10) > \
                  max.compaction.lag.ms (5)",
-            ),
-            (
-                "remote.storage.enable",
-                "true",
-                "Tiered Storage functionality is disabled in the broker. Topic cannot be \
-                 configured with remote log storage.",
             ),
         ] {
             let overrides = map(&[("min.compaction.lag.ms", "10"), (key, value)]);

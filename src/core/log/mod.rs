@@ -47,6 +47,7 @@ pub use log::{
     flush::{FlushMark, FlushTicket},
     read::{FoundBatch, ReadSlices},
     retention::{DeletionReason, Expired},
+    tiered::{AbortEntry, Span},
 };
 pub use producers::{
     AbortedTxn, OpenTxn, ProducerEntry,

@@ -32,6 +32,8 @@ pub const EPOCHS: &str = "leader-epoch-checkpoint";
 pub const PARTITION_METADATA: &str = "partition.metadata";
 /// In a shelved log's directory: what the checkpoint files no longer say of it.
 pub const SHELVED: &str = "vltava-shelved";
+/// In a tiered partition: Kafka's epochs from the log start on, which a takeover has saved.
+pub const KAFKA_EPOCHS: &str = "vltava-kafka-epochs";
 /// The longest name of a file or directory.
 const NAME_LEN_MAX: usize = 255;
 

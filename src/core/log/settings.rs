@@ -49,6 +49,8 @@ pub struct LogConfig {
     pub verify_transactions: bool,
     /// `preallocate`: a new segment takes its full size at once.
     pub preallocate: bool,
+    /// Of a tiered topic. Then `retention_ms` and `retention_bytes` are the local ones.
+    pub tier: Option<crate::config::tier::TierConfig>,
 }
 
 /// Kafka's defaults.
@@ -63,19 +65,21 @@ impl LogConfig {
     #[must_use]
     pub fn new(topic: &TopicConfig, layers: &Layers) -> Self {
         let size = |n: i32| u64::try_from(n).unwrap_or(0);
+        let tier =
+            topic.remote_storage.then(|| crate::config::tier::TierConfig::new(topic, layers));
         Self {
             segment_bytes: size(topic.max_segment_bytes()),
             segment_ms: topic.segment_ms,
             segment_jitter_ms: topic.segment_jitter_ms,
             segment_index_bytes: size(topic.segment_index_bytes),
             index_interval_bytes: size(topic.index_interval_bytes),
-            retention_ms: topic.retention_ms,
-            retention_bytes: topic.retention_bytes,
+            retention_ms: tier.map_or(topic.retention_ms, |tier| tier.local_ms),
+            retention_bytes: tier.map_or(topic.retention_bytes, |tier| tier.local_bytes),
             flush_messages: topic.flush_messages,
             flush_ms: topic.flush_ms,
             file_delete_delay_ms: topic.file_delete_delay_ms,
-            delete: topic.cleanup.delete,
-            compact: topic.cleanup.compact,
+            delete: topic.cleanup.delete || tier.is_some(),
+            compact: topic.cleanup.compact && tier.is_none(),
             max_compaction_lag_ms: topic.max_compaction_lag_ms,
             min_compaction_lag_ms: topic.min_compaction_lag_ms,
             min_cleanable_ratio: (topic.min_cleanable_dirty_ratio * RATIO_WHOLE as f64) as u64,
@@ -84,6 +88,7 @@ impl LogConfig {
             producer_id_expiration_ms: layers.get("producer.id.expiration.ms"),
             verify_transactions: layers.get("transaction.partition.verification.enable"),
             preallocate: topic.preallocate,
+            tier,
         }
     }
 

@@ -118,6 +118,8 @@ struct Touched {
     acls: bool,
     tokens: bool,
     management: bool,
+    heads: BTreeSet<(Uuid, PartitionId)>,
+    tiers: bool,
 }
 
 /// An image before, the image after, and what lies between.
@@ -147,6 +149,7 @@ impl Delta {
             acls: old.acls != new.acls,
             tokens: old.tokens != new.tokens,
             management: old.management != new.management,
+            tiers: old.tiers != new.tiers,
             ..Touched::default()
         };
         let ids = |i: &Image| -> BTreeSet<NodeId> { i.brokers.iter().map(|b| b.id).collect() };
@@ -161,6 +164,9 @@ impl Delta {
                 touched.controllers.insert(*id);
             }
         }
+        let (before, after) = (old.tiers.heads(), new.tiers.heads());
+        let heads = before.keys().chain(after.keys());
+        touched.heads.extend(heads.filter(|key| before.get(*key) != after.get(*key)));
         for (resource, keys) in old.configs.iter() {
             if new.configs.get(resource) != Some(keys) {
                 touched.configs.insert(resource.clone());
@@ -287,6 +293,13 @@ impl Delta {
                 next.tokens.remove(id);
                 touched.tokens = true;
             }
+            Record::Tier(record) => {
+                next.tiers.replay(record);
+                touched.tiers = true;
+                if let super::tiers::TierRecord::Head(key, _) = record {
+                    touched.heads.insert(*key);
+                }
+            }
             Record::Management(record) => {
                 next.management.replay(record, &next.topics)?;
                 touched.management = true;
@@ -354,7 +367,7 @@ impl Delta {
             && t.controllers.is_empty()
             && t.topics.is_empty()
             && t.configs.is_empty()
-            && !(t.quotas || t.scram || t.acls || t.tokens || t.management)
+            && !(t.quotas || t.scram || t.acls || t.tokens || t.management || t.tiers)
     }
 
     /// Whether a limit of clients changed.
@@ -367,6 +380,11 @@ impl Delta {
     #[must_use]
     pub const fn management_changed(&self) -> bool {
         self.touched.management
+    }
+
+    /// The tiered partitions whose heads may have changed.
+    pub fn changed_heads(&self) -> impl Iterator<Item = (Uuid, PartitionId)> + '_ {
+        self.touched.heads.iter().copied()
     }
 
     /// Whether the image after comes of a quorum recovery that the one before does not. What it

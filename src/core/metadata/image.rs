@@ -12,6 +12,7 @@ use super::{
     management::Management,
     quotas::ClientQuotas,
     record::Record,
+    tiers::Tiers,
     topics::Topics,
 };
 
@@ -50,6 +51,7 @@ pub struct Image {
     pub(super) acls: Acls,
     pub(super) tokens: DelegationTokens,
     pub(super) management: Management,
+    pub(super) tiers: Tiers,
 }
 
 impl Image {
@@ -113,6 +115,12 @@ impl Image {
         &self.management
     }
 
+    /// The heads of tiered partitions.
+    #[must_use]
+    pub const fn tiers(&self) -> &Tiers {
+        &self.tiers
+    }
+
     /// Whether no record has shaped it: the cluster's first activation is still to come.
     #[must_use]
     pub fn is_blank(&self) -> bool {
@@ -147,6 +155,7 @@ impl Image {
             .chain(self.acls.records())
             .chain(self.tokens.records())
             .chain(self.management.records())
+            .chain(self.tiers.records())
     }
 
     /// Whether eligible leader replicas are kept (`eligible.leader.replicas.version` >= 1).

@@ -19,6 +19,7 @@ pub mod quotas;
 pub mod record;
 mod record_codec;
 mod security_codec;
+pub mod tiers;
 pub mod topics;
 
 pub use brokers::{BrokerRegistration, ControllerRegistration, Endpoint, VersionRange};

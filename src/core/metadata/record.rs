@@ -12,6 +12,7 @@ use super::{
     credentials::{DelegationToken, ScramCredential, ScramMechanism},
     management::ManagementRecord,
     quotas::{Limit, QuotaEntity},
+    tiers::TierRecord,
     topics::LeaderRecoveryState,
 };
 
@@ -132,6 +133,8 @@ pub enum Record {
     },
     /// Of the balancer, a decommission or a topic that is kept for undelete.
     Management(ManagementRecord),
+    /// Tiered storage.
+    Tier(TierRecord),
 }
 
 impl Record {
@@ -161,6 +164,8 @@ impl Record {
             Self::DelegationToken(_) => "DelegationToken",
             Self::RemoveDelegationToken { .. } => "RemoveDelegationToken",
             Self::Management(record) => record.kind(),
+            Self::Tier(TierRecord::Head(..)) => "TierHead",
+            Self::Tier(TierRecord::Owner(_)) => "TierOwner",
         }
     }
 }

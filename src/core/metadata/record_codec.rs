@@ -23,6 +23,7 @@ use super::{
         acl_from_pb, acl_to_pb, quota_from_pb, quota_to_pb, scram_from_pb, scram_removal_from_pb,
         scram_to_pb, token_from_pb, token_to_pb,
     },
+    tiers::TierRecord,
     topics::{Exceptional, LeaderRecoveryState, PartitionRegistration},
 };
 
@@ -225,6 +226,7 @@ fn to_pb(record: &Record) -> pb::Record {
             Kind::RemoveDelegationToken(pb::RemoveDelegationToken { token_id: id.to_string() })
         }
         Record::Management(record) => management_codec::to_pb(record),
+        Record::Tier(record) => record.to_pb(),
     };
     pb::Record { kind: Some(kind) }
 }
@@ -450,6 +452,8 @@ fn from_pb(record: pb::Record) -> Result<Record, RecordError> {
         }
         Kind::DelegationToken(r) => token_from_pb(r)?,
         Kind::RemoveDelegationToken(r) => Record::RemoveDelegationToken { id: r.token_id.into() },
+        Kind::TierHead(r) => TierRecord::from_pb(r)?.into(),
+        Kind::TierOwner(token) => TierRecord::Owner(token.into()).into(),
         Kind::BalanceRun(r) => ManagementRecord::BalanceRun(r.throttle).into(),
         Kind::ReplicaMove(r) => move_from_pb(r)?.into(),
         Kind::Decommission(r) => decommission_from_pb(r)?.into(),

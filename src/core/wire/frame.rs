@@ -156,6 +156,7 @@ apis! {
     // Not Kafka's, and so not in `ALL`. The number spells "VL".
     VltavaScrub = 22092, 0..=0, Some(0);
     VltavaManage = 22093, 0..=0, Some(0);
+    VltavaTier = 22094, 0..=0, Some(0);
 }
 
 impl ApiKey {

@@ -23,6 +23,7 @@ pub mod records;
 #[cfg(any(test, feature = "sim"))]
 pub mod sample;
 pub mod scrub;
+pub mod tier;
 
 pub use codec::{Chunk, DecodeError, EncodeError, Reader, Ver, Writer};
 pub use frame::{ApiKey, RequestHeader};

@@ -49,8 +49,8 @@ pub(super) fn refusal(found: &KafkaMetadata) -> Option<String> {
     let tiered: Vec<_> = tiered.map(|(name, _)| name.to_owned()).collect();
     (!tiered.is_empty()).then(|| {
         format!(
-            "tiered storage is not supported, and {} has records in remote storage: set \
-             remote.storage.enable=false with remote.log.delete.on.disable=true, or delete it",
+            "tiered storage is not supported under Apache Kafka's controllers, and {} has records \
+             in remote storage: take the whole cluster over at once, with `vltava takeover run`",
             some("topic", &tiered)
         )
     })

@@ -74,6 +74,7 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
     let (state, _) = quorum::describe(client).await?;
     out.extend(of_quorum(&state, OsClock::new().now().wall_ms));
     out.extend(super::balance::examine(client).await?);
+    out.extend(super::tier::examine(client).await?);
     let found = topics::matching(client, None, false).await?;
     let names: Vec<String> = found.keys().cloned().collect();
     if let Some(broker) = live.first() {

@@ -13,6 +13,7 @@
 //! * `kerberos`: service tickets from the KDC.
 //! * [`peer`]: a client for frames: the self-test of listeners, follower fetch.
 
+pub mod bucket;
 mod conn;
 pub mod credentials;
 pub mod descriptors;

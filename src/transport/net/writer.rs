@@ -59,6 +59,14 @@ impl Writer {
     /// Adds the pieces of an answer.
     pub(super) fn push(&mut self, chunks: Vec<Chunk>) {
         for chunk in chunks {
+            let in_memory = |s: &FileSlice| {
+                let (all, from) = (s.file.in_memory()?, usize::try_from(s.pos).ok()?);
+                Some(all.slice_ref(all.get(from..from + s.len)?))
+            };
+            let chunk = match chunk {
+                Chunk::File(slice) => in_memory(&slice).map_or(Chunk::File(slice), Chunk::Bytes),
+                bytes => bytes,
+            };
             if let Chunk::Bytes(b) = &chunk {
                 self.memory_bytes += b.len();
             }

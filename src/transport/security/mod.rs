@@ -9,6 +9,7 @@ pub mod oauth;
 pub mod plain;
 pub mod quota;
 pub mod scram;
+pub mod sealed;
 pub mod tls;
 pub mod tokens;
 

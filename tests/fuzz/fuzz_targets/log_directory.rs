@@ -8,7 +8,7 @@ use std::{path::Path, sync::Arc};
 use libfuzzer_sys::fuzz_target;
 use vltava::{
     base::{Mono, Now, ports::Fs},
-    log::{FileCache, LogDir, integrity::scrub_offline},
+    log::{FileCache, LogDir, ShelfMarks, integrity::scrub_offline},
     record::batch::crc32c,
     testing::fs::SimFs,
 };
@@ -33,6 +33,7 @@ fuzz_target!(|data: &[u8]| {
         let head = if checksummed { format!("0 {:08x}\n", crc32c(body)) } else { String::new() };
         fs.write_atomic(&root.join(name), &[head.as_bytes(), body].concat()).unwrap();
     }
+    _ = ShelfMarks::parse(&format!("0 {:08x}\n{}", crc32c(data), String::from_utf8_lossy(data)));
     let (dir, state) = LogDir::open(fs, root, Arc::new(FileCache::new(8))).unwrap();
     let now = Now { mono: Mono(0), wall_ms: 0 };
     let _ = scrub_offline(&dir, &state, &|_| true, now, &mut |_, _| {});

@@ -115,6 +115,7 @@ pub(crate) fn show(r: &Record, update: &vltava::metadata::Update) -> String {
         Record::RemoveAcl { .. } => "remove a rule".to_owned(),
         Record::DelegationToken(token) => format!("token of {}", token.owner),
         Record::RemoveDelegationToken { .. } => "remove a token".to_owned(),
+        Record::Tier(record) => format!("{record:?}"),
         Record::Management(record) => format!("{record:?}"),
     }
 }

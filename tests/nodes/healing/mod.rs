@@ -16,18 +16,18 @@ use rdkafka::{
 use crate::harness::{Cluster, Node, PATIENCE, read};
 
 /// The output of a command; `Err` if it fails.
-fn vltava(line: &str) -> Result<String, String> {
+pub(crate) fn vltava(line: &str) -> Result<String, String> {
     let ran = Command::new(env!("CARGO_BIN_EXE_vltava")).args(line.split(' ')).output().unwrap();
     let text = String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap();
     if ran.status.success() { Ok(text) } else { Err(text) }
 }
 
-fn tool(node: &Node, line: &str) -> Result<String, String> {
+pub(crate) fn tool(node: &Node, line: &str) -> Result<String, String> {
     vltava(&format!("{line} --bootstrap-server {}", node.address()))
 }
 
 #[track_caller]
-fn assert_fails(result: Result<String, String>, cause: &str) {
+pub(crate) fn assert_fails(result: Result<String, String>, cause: &str) {
     assert!(result.as_ref().is_err_and(|text| text.contains(cause)), "{cause}: {result:?}");
 }
 
@@ -65,20 +65,20 @@ fn group(mut client: ClientConfig) -> BaseConsumer {
     client.set("group.id", "g").create().unwrap()
 }
 
-fn commit(cluster: &Cluster, topic: &str, offset: i64) {
+pub(crate) fn commit(cluster: &Cluster, topic: &str, offset: i64) {
     let mut offsets = TopicPartitionList::new();
     offsets.add_partition_offset(topic, 0, Offset::Offset(offset)).unwrap();
     group(cluster.client()).commit(&offsets, CommitMode::Sync).unwrap();
 }
 
-fn committed(cluster: &Cluster, topic: &str) -> Offset {
+pub(crate) fn committed(cluster: &Cluster, topic: &str) -> Offset {
     let mut asked = TopicPartitionList::new();
     asked.add_partition(topic, 0);
     group(cluster.client()).committed_offsets(asked, PATIENCE).unwrap().elements()[0].offset()
 }
 
 /// The leader and the replicas of each partition, as `node` sees them.
-fn placement(node: &Node, topic: &str) -> Vec<(i32, Vec<i32>)> {
+pub(crate) fn placement(node: &Node, topic: &str) -> Vec<(i32, Vec<i32>)> {
     let topics = node.metadata().unwrap().topics.into_iter();
     let partitions = topics.filter(|t| t.name.as_deref() == Some(topic)).flat_map(|t| t.partitions);
     partitions.map(|p| (p.leader_id, p.replica_nodes)).collect()

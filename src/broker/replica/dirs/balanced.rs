@@ -9,6 +9,9 @@ use crate::{
     replica::{fetcher::plan::Key, partition::Partition, quota::Quota, table::ReplicaTable},
 };
 
+/// How often a follower that waits for the bucket is looked at.
+const TIER_PAUSE: Duration = Duration::from_millis(200);
+
 impl ReplicaTable {
     /// Throttles the replicas that the balancer is copying to this broker under `image`.
     pub(in crate::replica) fn throttle_moves(&self, image: &Image) {
@@ -60,6 +63,10 @@ impl ReplicaTable {
         partition: &Partition,
         now: Mono,
     ) -> Option<Duration> {
+        if partition.awaits_tier() {
+            self.tiered.hurry(key);
+            return Some(TIER_PAUSE);
+        }
         let quotas = self.fetch_quotas(key, partition).filter(|_| partition.lag() != Some(0));
         quotas.filter_map(|quota| quota.pause(now)).max()
     }

@@ -478,6 +478,7 @@ impl Fetcher {
             ErrorCode::NotLeaderOrFollower
                 | ErrorCode::UnknownLeaderEpoch
                 | ErrorCode::UnknownTopicId
+                | ErrorCode::OffsetMovedToTieredStorage
                 | ErrorCode::UnknownTopicOrPartition
         );
         let pause = if soon { growing(*refusals, self.terms.backoff) } else { self.terms.backoff };

@@ -30,6 +30,7 @@ pub(super) struct RemotePeers<'a> {
     brokers: Vec<NodeId>,
     connections: &'a mut Connections,
     failures: BTreeMap<NodeId, String>,
+    bucket_failure: Option<String>,
 }
 
 impl<'a> RemotePeers<'a> {
@@ -43,11 +44,22 @@ impl<'a> RemotePeers<'a> {
             brokers.extend(p.replicas.iter().filter(|id| **id != scrubber.init.table.node_id));
             brokers.sort_by_key(|id| (p.leader != Some(*id), !p.isr.contains(id)));
         }
-        Self { scrubber, slot, image, brokers, connections, failures: BTreeMap::new() }
+        Self {
+            scrubber,
+            slot,
+            image,
+            brokers,
+            connections,
+            failures: BTreeMap::new(),
+            bucket_failure: None,
+        }
     }
 
     /// Why records could not be fetched, and what to do.
     pub(super) fn explain(&self) -> String {
+        if let Some(why) = &self.bucket_failure {
+            return format!("waiting for tiered storage, which may have the records: {why}");
+        }
         if !self.failures.is_empty() {
             let failures: Vec<_> =
                 self.failures.iter().map(|(id, why)| format!("broker {id} ({why})")).collect();
@@ -99,6 +111,23 @@ impl<'a> RemotePeers<'a> {
         futures::executor::block_on(task).map_err(|e| e.to_string())?
     }
 
+    fn head(&self) -> Option<&Arc<crate::metadata::tiers::Head>> {
+        let head = self.image.tiers().heads().get(&(self.slot.topic_id, self.slot.partition));
+        head.filter(|head| head.has_segments())
+    }
+
+    fn read_bucket(&self, offsets: Range<Offset>) -> Result<PeerRead, String> {
+        let found = self.scrubber.init.table.tiered.tier.get().zip(self.head());
+        let (tier, head) = found.ok_or("this broker has no vltava.remote.storage.url")?;
+        let (tier, head, key) =
+            (Arc::clone(tier), Arc::clone(head), (self.slot.topic_id, self.slot.partition));
+        let task = self
+            .scrubber
+            .runtime
+            .spawn(async move { tier.read_for_repair(key, &head, offsets).await });
+        futures::executor::block_on(task).map_err(|e| e.to_string())?.map_err(|e| e.to_string())
+    }
+
     fn try_read(&mut self, broker: NodeId, offsets: Range<Offset>) -> Result<PeerRead, String> {
         let range = ScrubRange {
             topic_id: self.slot.topic_id,
@@ -131,11 +160,14 @@ impl<'a> RemotePeers<'a> {
 
 impl Peers for RemotePeers<'_> {
     fn count(&self) -> usize {
-        self.brokers.len()
+        // The bucket is the last one.
+        self.brokers.len() + usize::from(self.head().is_some())
     }
 
     fn read(&mut self, peer: usize, offsets: Range<Offset>) -> Option<PeerRead> {
-        let broker = *self.brokers.get(peer)?;
+        let Some(&broker) = self.brokers.get(peer) else {
+            return self.read_bucket(offsets).map_err(|why| self.bucket_failure = Some(why)).ok();
+        };
         self.try_read(broker, offsets).map_err(|why| self.failures.insert(broker, why)).ok()
     }
 }

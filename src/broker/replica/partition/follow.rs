@@ -104,7 +104,12 @@ impl Partition {
         let done = match verdict {
             Verdict::Stale => return Followed::Stale,
             Verdict::AskBounds => return Followed::AskBounds,
-            Verdict::BackOff(code) => return Followed::BackOff(code),
+            Verdict::BackOff(code) => {
+                if code == ErrorCode::OffsetMovedToTieredStorage {
+                    self.fall_behind();
+                }
+                return Followed::BackOff(code);
+            }
             Verdict::Fail(code) => return Followed::Failed(code),
             Verdict::Diverged(at) => self.cut_at(at, answer.high_watermark, now),
             Verdict::Take => self.take(answer, now),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::channel::oneshot;
 
 use super::{
-    Committed, Isolation, Partition, Reading, Receipt, Refusal, Role, Served,
+    Committed, Isolation, Marks, Partition, Reading, Receipt, Refusal, Role, Served,
     leader::{FollowerAt, IsrAnswer, IsrNext, IsrProposal, Leader, Standing},
 };
 use crate::{
@@ -50,6 +50,12 @@ impl Partition {
         if registration.partition_epoch < self.partition_epoch || (same_epoch && known) {
             return;
         }
+        if self.leads() || !self.defers_leading(registration, now) {
+            self.begin_leading(registration, now);
+        }
+    }
+
+    pub(super) fn begin_leading(&mut self, registration: &PartitionRegistration, now: Now) {
         let begins = registration.leader_epoch != self.leader_epoch || !self.leads();
         // The epochs of a copy are those of its batches.
         if begins && self.settings.writers == Writers::Clients {
@@ -195,7 +201,12 @@ impl Partition {
         Ok(())
     }
 
-    fn append(&mut self, batch: &Validated, origin: Origin, now: Now) -> Result<Receipt, Refusal> {
+    pub(super) fn append(
+        &mut self,
+        batch: &Validated,
+        origin: Origin,
+        now: Now,
+    ) -> Result<Receipt, Refusal> {
         let old_end = self.log.log_end_offset();
         let (bytes, header) = (&batch.batch, &batch.header);
         let done = self.log.append_leader(bytes, header, self.leader_epoch, origin, now)?;
@@ -212,7 +223,7 @@ impl Partition {
             base_offset: done.base_offset,
             last_offset: done.last_offset,
             log_append_time_ms: if stamped { done.duplicate_of.unwrap_or(now.wall_ms) } else { -1 },
-            log_start_offset: self.log.log_start_offset(),
+            log_start_offset: self.log_start(),
         })
     }
 
@@ -233,6 +244,10 @@ impl Partition {
     /// Below which offset no live replica has records any more; `None` if another broker leads.
     #[must_use]
     pub fn low_watermark(&self) -> Option<Offset> {
+        if self.is_tiered() {
+            // The quorum has it, so no replica can go back below it.
+            return self.leads().then(|| self.log_start());
+        }
         let own = self.log.log_start_offset();
         let own = self.future().map_or(own, |copy| own.min(copy.start()));
         Some(self.leader()?.low_watermark(own, &self.brokers))
@@ -250,7 +265,7 @@ impl Partition {
         Some(receiver)
     }
 
-    fn tell_deleted(&mut self) {
+    pub(super) fn tell_deleted(&mut self) {
         if self.deleted.is_empty() {
             return;
         }
@@ -295,7 +310,7 @@ impl Partition {
             };
             leader.fetched(&at, self.log.log_end_offset(), now.mono);
             self.advance(now.mono);
-            got.found.marks = self.marks(now)?;
+            got.found.marks = Marks { log_start: got.found.marks.log_start, ..self.marks(now)? };
         }
         Ok(got)
     }
@@ -318,7 +333,14 @@ impl Partition {
             isolation: Isolation::LogEnd,
             may_wait: read.may_wait,
         };
-        self.serve(reading, read.last_fetched_epoch, now)
+        if self.is_remote(read.fetch_offset) {
+            return Err(ErrorCode::OffsetMovedToTieredStorage.into());
+        }
+        let mut served = self.serve(reading, read.last_fetched_epoch, now)?;
+        // A follower keeps no records whose epochs this log could not confirm.
+        served.found.marks.log_start =
+            served.found.marks.log_start.max(self.log.log_start_offset());
+        Ok(served)
     }
 
     /// What this leader asks the controller for now, if anything. It counts as sent: the answer

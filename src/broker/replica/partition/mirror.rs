@@ -120,9 +120,11 @@ impl Partition {
     /// # Errors
     /// As [`Partition::append_own`]; those that are left stay open.
     pub fn abort_copied(&mut self, now: Now) -> Result<(), Refusal> {
-        if !self.leads() {
-            return Ok(());
-        }
+        if self.leads() { self.abort_open(now) } else { Ok(()) }
+    }
+
+    /// Aborts the open transactions, whose markers can no longer come.
+    pub(super) fn abort_open(&mut self, now: Now) -> Result<(), Refusal> {
         let open = self.log.producers(now)?.filter(|(_, p)| p.txn_first_offset.is_some());
         let open: Vec<_> = open.map(|(id, p)| (id, p.epoch, p.coordinator_epoch)).collect();
         for (id, epoch, coordinator_epoch) in open {
@@ -131,11 +133,11 @@ impl Partition {
             let batch = Validated::built(marker.batch(id, epoch, now.wall_ms));
             let batch = batch.map_err(|_| ErrorCode::UnknownServerError)?;
             let origin = Origin::Marker { transaction_version: 1 };
-            self.append_own(&batch, self.leader_epoch, origin, now)?;
+            self.append(&batch, origin, now)?;
             tracing::warn!(
                 partition = %self.log.topic_partition(),
                 producer_id = id,
-                "Aborting a transaction that was open when the mirror ended",
+                "Aborting a transaction that was open where the copied records end",
             );
         }
         Ok(())

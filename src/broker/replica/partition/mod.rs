@@ -15,6 +15,7 @@ mod leader_test;
 mod mirror;
 mod read;
 mod report;
+mod tiered;
 pub mod timed;
 mod truncation;
 mod turned_away;
@@ -23,7 +24,10 @@ use std::sync::Arc;
 
 use futures::channel::oneshot;
 
-pub use self::answer::{Found, Isolation, Marks, Reading, Receipt, Refusal, Served, TimedOffset};
+pub use self::{
+    answer::{Found, Isolation, Marks, Reading, Receipt, Refusal, Served, TimedOffset},
+    tiered::AWAITS_BUCKET,
+};
 use self::{follower::Follower, leader::Leader, report::ReportReason, turned_away::TurnedAway};
 use super::{
     brokers::Brokers, dirs::moves::FutureReplica, settings::PartitionSettings, waiters::Waiters,
@@ -81,6 +85,7 @@ pub struct Partition {
     report_reason: Option<ReportReason>,
     /// Kept here too, as a move to another directory replaces the log.
     pub(super) holds_tombstones: bool,
+    pub(super) tiered: Option<Box<tiered::Tiered>>,
 }
 
 /// A flush of this partition.
@@ -127,6 +132,7 @@ impl Partition {
             unclean_epoch: None,
             report_reason: None,
             holds_tombstones: true,
+            tiered: None,
         }
     }
 
@@ -293,6 +299,7 @@ impl Partition {
     /// Gives up the role; whoever waits is told.
     pub(super) fn stop_leading(&mut self) {
         self.role = Role::None;
+        self.leave_tier_role();
         self.set_report_reason(None);
         self.upstream = None;
         self.dismiss(ErrorCode::NotLeaderOrFollower);

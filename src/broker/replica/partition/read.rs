@@ -19,7 +19,7 @@ impl Partition {
     /// The directory failed.
     pub fn marks(&mut self, now: Now) -> Result<Marks, Refusal> {
         Ok(Marks {
-            log_start: self.log.log_start_offset(),
+            log_start: self.log_start(),
             high_watermark: self.high_watermark,
             last_stable: self.log.last_stable_offset(self.high_watermark, now)?,
             log_end: self.log.log_end_offset(),
@@ -55,6 +55,9 @@ impl Partition {
         if deleted || from > marks.log_end {
             let (offset, start, end) = (from, marks.log_start, marks.log_end);
             return Err(LogError::OutOfRange { offset, start, end }.into());
+        }
+        if self.is_remote(from) {
+            return self.read_remote(reading, marks, now);
         }
         let upper = match isolation {
             Isolation::ReadUncommitted if mutant(Mutant::ServePastHighWatermark) => marks.log_end,
@@ -124,7 +127,8 @@ impl Partition {
         now: Now,
     ) -> Result<Served, Refusal> {
         let mut diverging = None;
-        if last_epoch >= 0 && !mutant(Mutant::SkipEpochTruncation) {
+        if last_epoch >= 0 && !self.is_remote(reading.from) && !mutant(Mutant::SkipEpochTruncation)
+        {
             let end = self.log.end_offset_for(last_epoch, now)?;
             let end = end.filter(|_| reading.from >= self.log.log_start_offset());
             let end = end.ok_or(ErrorCode::OffsetOutOfRange)?;
@@ -170,10 +174,10 @@ impl Partition {
                 let latest = TimedOffset { timestamp: -1, offset: end, leader_epoch };
                 return Ok(ControlFlow::Break(latest));
             }
-            // Earliest; without tiered storage the earliest local one is the same.
-            -2 | -4 => (-1, marks.log_start),
-            // Last tiered, earliest pending upload: there is no tiered storage.
-            -5 | -6 => (-1, -1),
+            -2 | -6..=-4 => {
+                let (offset, leader_epoch) = self.tier_bound(seek.timestamp, now)?;
+                return Ok(ControlFlow::Break(TimedOffset { timestamp: -1, offset, leader_epoch }));
+            }
             -3 | 0.. => {
                 if !seek.is_over {
                     seek.from = seek.from.max(marks.log_start);
@@ -187,15 +191,20 @@ impl Partition {
             _ => return Err(ErrorCode::UnsupportedVersion.into()),
         };
         let epoch = if offset >= 0 { self.log.epoch_at(offset, now)? } else { None };
-        let leader_epoch = epoch.unwrap_or(-1);
+        let leader_epoch = epoch.unwrap_or(if offset >= 0 { seek.epoch } else { -1 });
         Ok(ControlFlow::Break(TimedOffset { timestamp, offset, leader_epoch }))
     }
 
     /// The next batch that may have the record, or what must be read to find it.
-    fn batch_for(&mut self, seek: &Seek, now: Now) -> Result<Option<Work>, LogError> {
+    fn batch_for(&mut self, seek: &Seek, now: Now) -> Result<Option<Work>, Refusal> {
+        let timestamp = Some(seek.timestamp).filter(|timestamp| *timestamp >= 0);
+        if let Some(batch) = self.remote_batch(timestamp, seek.from, now)? {
+            return Ok(Some(Work::Search(batch)));
+        }
+        let from = seek.from.max(self.log.log_start_offset());
         let found = match seek.timestamp {
             -3 => self.log.batch_with_max_timestamp(seek.may_wait, now),
-            ts => self.log.batch_for_timestamp_from(seek.may_wait, ts, seek.from, now),
+            ts => self.log.batch_for_timestamp_from(seek.may_wait, ts, from, now),
         };
         match found {
             Err(LogError::Cold(slice)) => Ok(Some(Work::Read(slice))),
@@ -230,7 +239,9 @@ impl Partition {
         if to < 0 || to > self.high_watermark {
             return Err(ErrorCode::OffsetOutOfRange.into());
         }
-        if self.log.advance_log_start(to, now)? {
+        if self.is_tiered() {
+            self.want_start(to);
+        } else if self.log.advance_log_start(to, now)? {
             self.log_start_moved();
         }
         Ok(to)

@@ -26,6 +26,8 @@ pub(in crate::replica) struct Seek {
     pub(in crate::replica) end: Offset,
     /// Timestamp and offset of the record.
     pub(in crate::replica) found: Option<(i64, Offset)>,
+    /// The leader epoch of its batch.
+    pub(in crate::replica) epoch: i32,
     /// Whether no batch is left to look into.
     pub(in crate::replica) is_over: bool,
     pub(in crate::replica) may_wait: bool,
@@ -54,6 +56,7 @@ impl Seek {
             from: 0,
             end: 0,
             found: None,
+            epoch: -1,
             is_over: false,
             may_wait: false,
             reads: 0,
@@ -78,6 +81,7 @@ impl Seek {
         let by_time = self.timestamp >= 0;
         let timestamp = if by_time { self.timestamp } else { batch.header.max_timestamp };
         self.found = first_at_or_after(batch, timestamp, self.from)?;
+        self.epoch = batch.header.partition_leader_epoch;
         // A batch may have lost the record that its largest timestamp speaks of to compaction.
         self.is_over = self.found.is_some() || !by_time;
         self.from = self.from.max(batch.header.next_offset());

@@ -288,7 +288,8 @@ impl Fetch {
         };
         let (goes_on, end) = (!read.sends_away(), read.found.marks.end(reading.isolation));
         let settled = goes_on && read.found.len == 0 && reading.from >= end;
-        if settled || (goes_on && !is_new) {
+        // A download wakes the partition's readers.
+        if settled || (goes_on && (!is_new || partition.is_remote(reading.from))) {
             let listeners = match self.ask.reader {
                 Reader::Follower { .. } => &mut partition.followers,
                 Reader::Consumer { .. } => &mut partition.readers,

@@ -273,6 +273,7 @@ pub(crate) static ROWS: &[Row] = &[
     Row { key: ApiKey::UnregisterController, run: in_time!(Admin, cluster::unregister_controller) },
     Row { key: ApiKey::VltavaScrub, run: in_time!(super::integrity::scrub) },
     Row { key: ApiKey::VltavaManage, run: in_time!(Admin, super::manage::manage) },
+    Row { key: ApiKey::VltavaTier, run: in_time!(super::tier::tier) },
 ];
 
 /// Topics that brokers keep for themselves (`Topic.java`).

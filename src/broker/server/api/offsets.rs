@@ -10,7 +10,7 @@ use crate::{
     log::ProducerEntry,
     metadata::acls::{Operation, ResourceKind},
     replica::{
-        partition::{Committed, Isolation, Refusal, TimedOffset},
+        partition::{AWAITS_BUCKET, Committed, Isolation, Refusal, TimedOffset},
         table::{Slot, TopicRef},
     },
     server::{
@@ -44,20 +44,56 @@ pub(crate) fn list_offsets(
     request: ListOffsetsRequest,
 ) -> Outcome {
     let mut asked = request.topics.iter().flat_map(|t| &t.partitions);
-    if !asked.any(|p| matches!(p.timestamp, -3 | 0..) || unread_from(p.timestamp).is_some()) {
-        return caller.ready(&listed(broker, &caller, request));
+    let searches =
+        asked.any(|p| matches!(p.timestamp, -3 | 0..) || unread_from(p.timestamp).is_some());
+    if !searches {
+        let response = listed(broker, &caller, &request);
+        if !awaits_bucket(&response) {
+            return caller.ready(&response);
+        }
     }
-    let broker = Arc::clone(broker);
+    let (broker, asked) = (Arc::clone(broker), Arc::new((caller, request)));
     Outcome::Later(Box::pin(async move {
-        let place = SEARCHES.acquire().await;
-        let answer = move || {
-            // Held until the thread is free, even if the client has gone.
-            let _place = place;
-            caller.chunks(&listed(&broker, &caller, request))
-        };
-        // Without an answer, as the process ends, the connection is closed.
-        spawn_blocking(answer).await.unwrap_or_default()
+        let (began, mut pause) = (tokio::time::Instant::now(), BUCKET_PAUSES.0);
+        loop {
+            let place = SEARCHES.acquire().await;
+            let (own, shared) = (Arc::clone(&broker), Arc::clone(&asked));
+            let search = move || {
+                // Held until the thread is free, even if the client has gone.
+                let _place = place;
+                listed(&own, &shared.0, &shared.1)
+            };
+            // Without an answer, as the process ends, the connection is closed.
+            let Ok(mut response) = spawn_blocking(search).await else { return Vec::new() };
+            if !awaits_bucket(&response)
+                || began.elapsed() + pause >= bucket_timeout(&broker, &asked.1)
+            {
+                let all = response.topics.iter_mut().flat_map(|t| &mut t.partitions);
+                all.filter(|p| p.error_code == AWAITS_BUCKET)
+                    .for_each(|p| p.error_code = ErrorCode::RequestTimedOut);
+                return asked.0.chunks(&response);
+            }
+            // Without a place, so that a slow bucket delays no search of a local partition.
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(BUCKET_PAUSES.1);
+        }
     }))
+}
+
+/// The first and the longest pause of a search that waits for the bucket.
+const BUCKET_PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(100));
+
+fn awaits_bucket(response: &ListOffsetsResponse) -> bool {
+    response.topics.iter().flat_map(|t| &t.partitions).any(|p| p.error_code == AWAITS_BUCKET)
+}
+
+fn bucket_timeout(broker: &Broker, request: &ListOffsetsRequest) -> Duration {
+    let layers =
+        || crate::server::context::layers(&broker.settings, broker.node_id, &broker.image());
+    let asked = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0);
+    let configured =
+        || layers().get::<i64>("remote.list.offsets.request.timeout.ms").unsigned_abs();
+    Duration::from_millis(asked.unwrap_or_else(configured))
 }
 
 /// Partitions that a request names more than once: it is not clear what it asks of them
@@ -70,8 +106,8 @@ fn named_twice(request: &ListOffsetsRequest) -> BTreeSet<(String, PartitionId)> 
     twice.map(|(topic, partition)| (topic.to_owned(), partition)).collect()
 }
 
-fn listed(broker: &Broker, caller: &Caller, request: ListOffsetsRequest) -> ListOffsetsResponse {
-    let twice = named_twice(&request);
+fn listed(broker: &Broker, caller: &Caller, request: &ListOffsetsRequest) -> ListOffsetsResponse {
+    let twice = named_twice(request);
     let mut told = BTreeSet::new();
     let isolation = match request.isolation_level {
         _ if request.replica_id >= 0 => Isolation::LogEnd,
@@ -81,7 +117,7 @@ fn listed(broker: &Broker, caller: &Caller, request: ListOffsetsRequest) -> List
     let may = |name: &str| caller.may(Operation::Describe, ResourceKind::Topic, name);
     let denied = request.topics.iter().filter(|topic| !may(&topic.name));
     let denied: BTreeSet<String> = denied.map(|topic| topic.name.clone()).collect();
-    let topics = request.topics.into_iter().map(|topic| ListOffsetsTopicResponse {
+    let topics = request.topics.iter().map(|topic| ListOffsetsTopicResponse {
         partitions: topic
             .partitions
             .iter()
@@ -107,7 +143,7 @@ fn listed(broker: &Broker, caller: &Caller, request: ListOffsetsRequest) -> List
                 })
             })
             .collect(),
-        name: topic.name,
+        name: topic.name.clone(),
     });
     ListOffsetsResponse { throttle_time_ms: 0, topics: topics.collect() }
 }
@@ -267,6 +303,7 @@ fn delete_one(
     }
     let slot = slot?;
     let (low, wait) = slot.delete_records(-1, before, broker.clock.now())?;
+    broker.replicas.tiered.hurry((slot.topic_id, partition));
     Ok((low, wait.map(|wait| (slot, wait))))
 }
 

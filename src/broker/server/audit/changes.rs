@@ -32,6 +32,7 @@ use crate::{
         },
         manage::{self, ManageRequest},
         scrub::{ScrubRequest, action},
+        tier::{self, TierRequest},
     },
 };
 
@@ -58,6 +59,7 @@ pub(in crate::server) fn begin(
             Pending::decode::<AlterPartitionReassignmentsRequest>
         }
         ApiKey::VltavaManage => Pending::decode::<ManageRequest>,
+        ApiKey::VltavaTier => Pending::decode::<TierRequest>,
         ApiKey::VltavaScrub => Pending::decode::<ScrubRequest>,
         ApiKey::AlterConfigs => Pending::decode::<AlterConfigsRequest>,
         ApiKey::IncrementalAlterConfigs => Pending::decode::<IncrementalAlterConfigsRequest>,
@@ -318,6 +320,18 @@ impl Audited for ManageRequest {
             a::CANCEL_DECOMMISSION => format!("CANCEL_DECOMMISSION node={node}"),
             other => format!("action={other}"),
         };
+        context.log("Cluster:kafka-cluster", &detail, code.as_slice());
+    }
+}
+
+impl Audited for TierRequest {
+    fn is_change(&self) -> bool {
+        self.action == tier::action::RESTORE
+    }
+
+    fn log(&self, response: Option<&Self::Response>, context: &Context) {
+        let (code, detail) =
+            (response.map(|r| r.error_code), format!("RESTORE bytes={}", self.backup.len()));
         context.log("Cluster:kafka-cluster", &detail, code.as_slice());
     }
 }

@@ -57,6 +57,7 @@ use crate::{
     },
     wire::manage::{self, ManageRequest, ManageResponse},
     wire::scrub::{ScrubRange, ScrubRequest, ScrubResponse, action},
+    wire::tier::{self, TierRequest, TierResponse},
 };
 
 /// Requests that are refused as a whole, with one error.
@@ -260,6 +261,25 @@ impl Guarded for AlterReplicaLogDirsRequest {
         });
         let results = results.collect();
         Verdict::Refused(AlterReplicaLogDirsResponse { throttle_time_ms: 0, results })
+    }
+}
+
+/// A restore creates topics, users and ACLs, and sets what only brokers may set.
+impl Guarded for TierRequest {
+    fn guard(&mut self, access: &Arc<Access>) -> Verdict<TierResponse> {
+        let needed: &[Operation] = match self.action {
+            tier::action::STATUS | tier::action::PROBE => &[Operation::Describe],
+            _ => &[Operation::Alter, Operation::ClusterAction],
+        };
+        if needed.iter().all(|operation| access.cluster(*operation)) {
+            return Verdict::Pass;
+        }
+        let error_message = Some(format!("This needs the ACLs {needed:?} on the cluster."));
+        Verdict::Refused(TierResponse {
+            error_code: ClusterAuthorizationFailed,
+            error_message,
+            ..Default::default()
+        })
     }
 }
 

@@ -4,6 +4,7 @@
 mod changes;
 pub(super) mod mirrored;
 pub(super) mod names;
+mod tiered;
 mod undelete;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,6 +115,7 @@ impl Turn<'_> {
             .schema
             .validate(&resource, &configs, &Properties::new())
             .map_err(|text| Refusal::new(ErrorCode::InvalidConfig, text))?;
+        self.check_tiering(&configs, &Properties::new())?;
         let placed = if t.assignments.is_empty() { self.placed(t) } else { self.assigned(t) }?;
         self.check_partition_limit(&t.name, placed.len(), *validated)?;
         let origin = mirrored::origin(&configs)?;

@@ -18,7 +18,8 @@ const NO_ZOOKEEPER: &str = "ZooKeeper is not used; the controller quorum replace
 const VERSION_FEATURE: &str = "the metadata.version feature replaces it in Kafka 4";
 const ONE_FORMAT: &str = "Kafka 4 has one record format, version 2";
 const CLIENT: &str = "it is a client config, not a server config";
-const NO_TIERS: &str = "tiered storage is not implemented yet";
+const OWN_TIERS: &str = "tiered storage is built in, and needs only the bucket's URL";
+const NO_LIST_TOPIC: &str = "the lists of remote segments are in the bucket, not in a topic";
 const NO_JMX: &str = "Java metrics reporters are not supported";
 const OWN_SHARE: &str = "share partition initialization is retried immediately";
 const NO_KINIT: &str = "a node obtains a new ticket from its keytab when a connection needs one";
@@ -78,10 +79,29 @@ const ROWS: &[Row] = &[
     Row("metrics.*", NO_JMX, None),
     Row("kafka.metrics.*", NO_JMX, None),
     Row("auto.include.jmx.reporter", NO_JMX, None),
-    Row("remote.*", NO_TIERS, None),
-    Row("rsm.config.*", NO_TIERS, None),
-    Row("rlmm.config.*", NO_TIERS, None),
-    Row("follower.fetch.last.tiered.offset.enable", NO_TIERS, None),
+    Row("remote.log.storage.*", OWN_TIERS, Some("vltava.remote.storage.url")),
+    Row("rsm.config.*", OWN_TIERS, Some("vltava.remote.storage.url")),
+    Row("remote.log.metadata.*", NO_LIST_TOPIC, None),
+    Row("remote.log.index.*", TUNING, Some("vltava.remote.storage.cache.bytes")),
+    Row("remote.log.reader.*", TUNING, None),
+    Row("remote.log.manager.thread.*", TUNING, None),
+    Row("remote.log.manager.copier.*", TUNING, None),
+    Row("remote.log.manager.expiration.*", TUNING, None),
+    Row("remote.log.manager.follower.*", TUNING, None),
+    Row("remote.log.manager.task.retry.*", TUNING, None),
+    Row("remote.log.manager.copy.quota.*", TUNING, None),
+    Row("remote.log.manager.fetch.quota.*", TUNING, None),
+    Row(
+        "remote.fetch.max.wait.ms",
+        "a fetch waits for the bucket as long as it asks to wait",
+        None,
+    ),
+    Row("rlmm.config.*", NO_LIST_TOPIC, None),
+    Row(
+        "follower.fetch.last.tiered.offset.enable",
+        "an empty replica always skips uploaded records",
+        None,
+    ),
     Row("share.coordinator.threads", TUNING, None),
     Row("share.coordinator.append.linger.ms", TUNING, None),
     Row("share.coordinator.cached.buffer.max.bytes", TUNING, None),

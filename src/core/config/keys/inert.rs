@@ -28,18 +28,12 @@ keys! {
     "follower.fetch.last.tiered.offset.enable": boolean().cluster_wide();
     /// Timeout of a fetch from tiered storage. No effect.
     "remote.fetch.max.wait.ms": int().min(1).cluster_wide();
-    /// Timeout of an offset lookup in tiered storage. No effect.
-    "remote.list.offsets.request.timeout.ms": long().min(1).cluster_wide();
     /// Size of the cache for indexes of tiered segments. No effect.
     "remote.log.index.file.cache.total.size.bytes": long().min(1).cluster_wide();
     /// Threads that copy segments to tiered storage. No effect.
     "remote.log.manager.copier.thread.pool.size": int().min(1).cluster_wide();
-    /// Quota for copying segments to tiered storage. No effect.
-    "remote.log.manager.copy.max.bytes.per.second": long().min(1).cluster_wide();
     /// Threads that delete tiered segments. No effect.
     "remote.log.manager.expiration.thread.pool.size": int().min(1).cluster_wide();
-    /// Quota for fetching from tiered storage. No effect.
-    "remote.log.manager.fetch.max.bytes.per.second": long().min(1).cluster_wide();
     /// Threads that track tiered segments on followers. No effect.
     "remote.log.manager.follower.thread.pool.size": int().min(1).cluster_wide();
     /// Threads that read from tiered storage. No effect.

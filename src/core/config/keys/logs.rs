@@ -1,7 +1,7 @@
 //! Partition logs: directories, segments, retention, flushing, compaction, compression. Most are
 //! what a topic has that does not say otherwise (`topics.rs`).
 
-use super::row::{TIERS, keys};
+use super::row::keys;
 
 // Names of one setting in several units, the strongest first.
 const ROLL: &[&str] = &["log.roll.ms", "log.roll.hours"];
@@ -131,14 +131,14 @@ keys! {
     "log.cleaner.max.compaction.lag.ms": long(9_223_372_036_854_775_807).min(1).cluster_wide();
     /// How long, in milliseconds, records are kept locally with tiered storage; -2 uses
     /// `log.retention.ms`.
-    "log.local.retention.ms": long(-2).min(-2).cluster_wide().unused(TIERS);
+    "log.local.retention.ms": long(-2).min(-2).cluster_wide();
     /// Bytes of a partition kept locally with tiered storage; -2 uses `log.retention.bytes`.
-    "log.local.retention.bytes": long(-2).min(-2).cluster_wide().unused(TIERS);
+    "log.local.retention.bytes": long(-2).min(-2).cluster_wide();
     /// Age, in milliseconds, at which a closed segment is copied to tiered storage; 0 copies it
     /// immediately.
-    "log.remote.copy.lag.ms": long(0).min(-1).cluster_wide().unused(TIERS);
+    "log.remote.copy.lag.ms": long(0).min(-1).cluster_wide();
     /// Distance, in bytes, from the log end at which a closed segment is copied to tiered storage.
-    "log.remote.copy.lag.bytes": long(-1).min(-1).cluster_wide().unused(TIERS);
+    "log.remote.copy.lag.bytes": long(-1).min(-1).cluster_wide();
     /// Idle time, in milliseconds, after which a producer ID expires on a partition.
     "producer.id.expiration.ms": int(86_400_000).min(1).cluster_wide().broker();
     /// Interval, in milliseconds, between checks for expired producer IDs.

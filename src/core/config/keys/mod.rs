@@ -38,6 +38,7 @@ pub mod security;
 pub mod share_coordinator;
 pub mod share_groups;
 pub mod streams_groups;
+pub mod tier;
 pub mod topics;
 pub mod transactions;
 
@@ -50,6 +51,7 @@ pub(super) const SERVER: &[(&str, &[Key])] = &[
     ("Quorum and metadata log", quorum::KEYS),
     ("Brokers, topics and elections", cluster::KEYS),
     ("Logs", logs::KEYS),
+    ("Tiered storage", tier::KEYS),
     ("Replication, fetches and quotas", replication::KEYS),
     ("Groups and offsets", group_coordinator::KEYS),
     ("Share groups", share_groups::KEYS),

@@ -254,7 +254,6 @@ setters! {
 pub(super) const ONE_POOL: &str =
     "one pool, with a thread per CPU, serves sockets, requests and coordinators";
 pub(super) const SASL: &str = "Java classes are not loaded";
-pub(super) const TIERS: &str = "tiered storage is not implemented yet";
 
 impl Key {
     const fn new(

@@ -1,6 +1,6 @@
 //! What a topic may set for itself. `broker_key` names the key that counts where it does not.
 
-use super::row::{TIERS, keys};
+use super::row::keys;
 use crate::config::{CompressionType, TimestampType, topic::Cleanup};
 
 keys! {
@@ -49,9 +49,11 @@ keys! {
         => index_interval_bytes: i32;
     /// How long, in milliseconds, records are kept locally with tiered storage; -2 uses
     /// `retention.ms`.
-    "local.retention.ms": long(-2).min(-2).broker_key("log.local.retention.ms").unused(TIERS);
+    "local.retention.ms": long(-2).min(-2).broker_key("log.local.retention.ms")
+        => local_retention_ms: i64;
     /// Bytes of a partition kept locally with tiered storage; -2 uses `retention.bytes`.
-    "local.retention.bytes": long(-2).min(-2).broker_key("log.local.retention.bytes").unused(TIERS);
+    "local.retention.bytes": long(-2).min(-2).broker_key("log.local.retention.bytes")
+        => local_retention_bytes: i64;
     /// How long, in milliseconds, a record may stay uncompacted.
     "max.compaction.lag.ms": long(9_223_372_036_854_775_807)
         .min(1).broker_key("log.cleaner.max.compaction.lag.ms") => max_compaction_lag_ms: i64;
@@ -85,18 +87,21 @@ keys! {
     /// Whether to preallocate the full size of a new segment. Otherwise, unlike in Kafka, space is
     /// preallocated as the segment grows, at most 16 MiB ahead.
     "preallocate": boolean(false).broker_key("log.preallocate") => preallocate: bool;
-    /// Whether tiered storage is enabled for the topic; not implemented in this version.
-    "remote.storage.enable": boolean(false);
+    /// Whether tiered storage is enabled for the topic.
+    "remote.storage.enable": boolean(false) => remote_storage: bool;
     /// Age, in milliseconds, at which a closed segment is copied to tiered storage; 0 copies it
     /// immediately.
-    "remote.copy.lag.ms": long(0).min(-1).broker_key("log.remote.copy.lag.ms").unused(TIERS);
+    "remote.copy.lag.ms": long(0).min(-1).broker_key("log.remote.copy.lag.ms")
+        => remote_copy_lag_ms: i64;
     /// Distance, in bytes, from the log end at which a closed segment is copied to tiered storage.
     "remote.copy.lag.bytes": long(-1)
-        .min(-1).broker_key("log.remote.copy.lag.bytes").unused(TIERS);
+        .min(-1).broker_key("log.remote.copy.lag.bytes")
+        => remote_copy_lag_bytes: i64;
     /// Whether copying to tiered storage is paused.
-    "remote.log.copy.disable": boolean(false).unused(TIERS);
+    "remote.log.copy.disable": boolean(false)
+        => remote_copy_disabled: bool;
     /// Whether remote data is deleted when tiered storage is disabled.
-    "remote.log.delete.on.disable": boolean(false).unused(TIERS);
+    "remote.log.delete.on.disable": boolean(false);
     /// Maximum bytes retained per partition; -1 for no limit.
     "retention.bytes": long(-1).broker_key("log.retention.bytes") => retention_bytes: i64;
     /// Retention time in milliseconds; -1 for no limit. A segment's age is measured from its

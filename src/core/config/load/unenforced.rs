@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 
 use super::{Problem, Sources, java};
-use crate::config::{oauth::strimzi, value::split_list};
+use crate::config::{oauth::strimzi, tier, value::split_list};
 
 const WAIVED: &str = "vltava.security.waived.settings";
+/// Of Aiven's plug-in for tiered storage.
+const ENCRYPTION: &str = "rsm.config.encryption.enabled";
 const HANDLER: &str = "sasl.server.callback.handler.class";
 
 /// Keys whose class decides who gets in, with the classes below [`PACKAGE`] whose behaviour is built in.
@@ -34,6 +36,12 @@ pub(super) fn problems(given: &BTreeMap<&str, &str>, sources: &Sources<'_>) -> V
     let why = "Java classes are not loaded, so its checks would be skipped: remove it";
     let mut found: Vec<_> = custom.map(|(name, _)| (*name, why.to_owned())).collect();
     found.extend(java_properties(given, sources).map(|(name, why)| (name, why.to_owned())));
+    let encrypts = given.get(ENCRYPTION).is_some_and(|on| on.trim().eq_ignore_ascii_case("true"));
+    if encrypts && given.get(tier::URL).is_some_and(|url| !url.is_empty()) {
+        let why = "segments would be uploaded unencrypted, and encrypted ones cannot be read: \
+                   use the bucket's own encryption and remove it";
+        found.push((ENCRYPTION, why.to_owned()));
+    }
     let waived = split_list(given.get(WAIVED).copied().unwrap_or_default());
     found.retain(|(name, _)| !waived.iter().any(|waived| waived == name));
     let problem = |(name, why): (&str, String)| {

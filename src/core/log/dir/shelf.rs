@@ -40,7 +40,9 @@ impl ShelfMarks {
         checksummed(&format!("{log_start} {high_watermark} {is_clean} {recovery_point}{dirty}\n"))
     }
 
-    fn parse(text: &str) -> Option<Self> {
+    /// `None` if the file is corrupt.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
         let w = &mut verified(text)?.split_whitespace();
         let marks = Self {
             log_start: field(w)?,

@@ -13,6 +13,7 @@ mod home;
 pub(super) mod read;
 mod recent;
 pub(super) mod retention;
+pub(super) mod tiered;
 mod truncate;
 
 use std::{

@@ -97,7 +97,7 @@ fn plan<E>(
 }
 
 /// The time from which the age of `segment` counts.
-fn newest_ms(
+pub(super) fn newest_ms(
     segment: &mut Segment,
     home: Home<'_>,
     config: &LogConfig,

@@ -128,7 +128,12 @@ impl Log {
         }
         self.log_start = offset;
         self.epochs.truncate_start(offset);
+        let snapshot_end = self.producers.snapshot_end;
         self.producers.on_log_start(offset);
+        if self.config.tier.is_some() {
+            // The next roll must still write the producers of the remote records.
+            self.producers.snapshot_end = snapshot_end;
+        }
         self.forget_deleted_holes()?;
         Ok(true)
     }

@@ -13,10 +13,18 @@ use crate::{
 };
 
 impl Log {
+    /// From where snapshots count. In a tiered log the records below its start still exist, and the
+    /// snapshot at its first segment stands for their producers.
+    fn producers_start(&self) -> Offset {
+        let first = self.segments.first().filter(|_| self.config.tier.is_some());
+        first.map_or(self.log_start, |first| first.base.min(self.log_start))
+    }
+
     /// Reads the newest usable snapshot and replays the batches after it: after a truncation.
     pub(in crate::log) fn reload_producers(&mut self, now: Now) -> Result<(), LogError> {
-        let (start, end) = (self.log_start, self.end);
-        self.drop_snapshots(|at| at > end || at <= start)?;
+        let end = self.end;
+        let oldest = self.producers_start() + Offset::from(self.config.tier.is_none());
+        self.drop_snapshots(|at| at > end || at < oldest)?;
         self.load_producers(self.end, false, now)
     }
 
@@ -39,7 +47,7 @@ impl Log {
                 self.remove(&name)?;
                 continue;
             }
-            if offset > at_most || offset < self.log_start {
+            if offset > at_most || offset < self.producers_start() {
                 continue;
             }
             if let Some(found) = self.read_snapshot(offset)? {
@@ -105,7 +113,7 @@ impl Log {
 impl Producers {
     /// Applies the batches of `segment` from `from` on, and indexes the transactions that were
     /// aborted from `txns_from` on. Holes get `taint`.
-    pub(super) fn replay(
+    pub(in crate::log) fn replay(
         &mut self,
         segment: &mut Segment,
         home: Home<'_>,

@@ -164,7 +164,10 @@ async fn client_for(
         }
     });
     let (target, tls, fs) = (url.clone(), tls.clone(), Arc::clone(fs));
-    let client = spawn_blocking(move || build_client(&target, redirects, tls, &*fs));
+    let client = spawn_blocking(move || {
+        let client = builder(&target, tls, &*fs)?.timeout(TIMEOUT).redirect(redirects);
+        client.pool_max_idle_per_host(0).build().map_err(describe)
+    });
     client.await.map_err(|e| e.to_string())?
 }
 
@@ -200,12 +203,7 @@ async fn exchange(
 }
 
 /// Requests are rare, and a client for each picks up a renewed truststore. Reads files.
-fn build_client(
-    url: &Url,
-    redirects: Policy,
-    mut tls: Tls,
-    fs: &dyn Fs,
-) -> Result<reqwest::Client, String> {
+fn builder(url: &Url, mut tls: Tls, fs: &dyn Fs) -> Result<reqwest::ClientBuilder, String> {
     let environment = Environment::of_process();
     tls.trusted = tls.trusted.or_else(|| environment.truststore());
     let tls = match Client::open(&tls, fs) {
@@ -219,11 +217,20 @@ fn build_client(
     let client = reqwest::Client::builder()
         .tls_backend_preconfigured(tls)
         .user_agent(USER_AGENT)
-        .timeout(TIMEOUT)
-        .redirect(redirects)
-        .pool_max_idle_per_host(0)
         .referer(false);
-    environment.apply_proxies(client, url)?.build().map_err(describe)
+    environment.apply_proxies(client, url)
+}
+
+/// A client for many and long requests, to `endpoint` or to a cloud provider.
+pub(super) fn pooled_client(
+    endpoint: Option<&str>,
+    fs: &dyn Fs,
+) -> Result<reqwest::Client, String> {
+    let url = parse(endpoint.unwrap_or("https://provider"))?;
+    let tls = Tls::of(&|_| None).map_err(|broken| format!("{broken:?}"))?;
+    // The read timeout also covers the sending of a part, until the response begins.
+    let client = builder(&url, tls, fs)?.connect_timeout(TIMEOUT / 4).read_timeout(TIMEOUT * 3 / 2);
+    client.timeout(TIMEOUT * 15).redirect(Policy::none()).http1_only().build().map_err(describe)
 }
 
 /// Whether the redirect to `next` may be followed after the requests to `previous`.

@@ -1,4 +1,4 @@
-"""What Kafka lacks and so cannot be compared with: gRPC, HTTP, `vltava.*` keys, VltavaScrub and VltavaManage.
+"""What Kafka lacks and so cannot be compared with: gRPC, HTTP, `vltava.*` keys, VltavaScrub, VltavaManage and VltavaTier.
 
 Each case states its exact expected response.
 """
@@ -11,7 +11,7 @@ from . import console, grpc, keys
 from .node import SecuredNode
 
 PARTS = {"http": console.cases, "grpc": grpc.cases, "vltavascrub": keys.scrub_cases,
-         "vltavamanage": keys.manage_cases, "keys": keys.cases}
+         "vltavamanage": keys.manage_cases, "vltavatier": keys.tier_cases, "keys": keys.cases}
 
 
 def run(folder: Path, messages: Messages, authority: Authority, only: set[str], full: bool) -> tuple[int, int]:

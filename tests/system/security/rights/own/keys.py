@@ -1,4 +1,4 @@
-"""Every `vltava.*` key of docs/config.md, and every action of VltavaScrub and VltavaManage."""
+"""Every `vltava.*` key of docs/config.md, and every action of VltavaScrub, VltavaManage and VltavaTier."""
 import re
 import struct
 import time
@@ -19,10 +19,11 @@ ORIGIN, AN_ORIGIN = "vltava.mirror.origin", "BwcHBwcHBwcHBwcHBwcHBw/0/0"
 UNFINISHED = "vltava.mirror.unfinished"
 #: Without ACLs; with AlterConfigs and Create; with every ACL, so ClusterAction too; a super user.
 COLUMNS = ["nobody", "configurer", "all", "root"]
-SCRUB, MANAGE = 22092, 22093
+SCRUB, MANAGE, TIER = 22092, 22093, 22094
 #: Cluster-wide dynamic keys, each with a valid value.
 DYNAMIC = {"vltava.balancer.mode": "off", "vltava.balancer.throttle.bytes.per.second": "102400",
-           "vltava.balancer.dead.broker.ms": "1000", "vltava.topic.undelete.ms": "1"}
+           "vltava.balancer.dead.broker.ms": "1000", "vltava.topic.undelete.ms": "1",
+           "vltava.remote.storage.max.age.ms": "1"}
 
 
 def ask(node: SecuredNode, door: str, user: str, key: int, body: dict) -> dict:
@@ -128,3 +129,16 @@ def manage_cases(node: SecuredNode) -> Results:
                 response = exact(line, struct.unpack(">i", exact(line, 4))[0])
             is_allowed = user in may_alter or (action < 2 and user == "operator")
             yield f"action {action}, {user}", is_allowed, struct.unpack_from(">h", response, 5)[0] != CLUSTER_DENIED
+
+
+def tier_cases(node: SecuredNode) -> Results:
+    """The backup is no valid message, so nothing is restored."""
+    may_look = ["root", "all", "denied", "alterer", "deleter", "operator"]
+    for action in range(4):
+        frame = struct.pack(">hhihx", TIER, 0, 7, -1) + struct.pack(">bBBx", action, 2, 0xff)
+        for user in USERS:
+            with node.enter(Asker(user, BROKER, user)) as line:
+                line.sendall(struct.pack(">i", len(frame)) + frame)
+                response = exact(line, struct.unpack(">i", exact(line, 4))[0])
+            allowed, code = (may_look, OK) if action < 2 else (["root", "all"], INVALID_REQUEST)
+            yield f"action {action}, {user}", code if user in allowed else CLUSTER_DENIED, struct.unpack_from(">h", response, 5)[0]

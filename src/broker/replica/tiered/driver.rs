@@ -1,0 +1,285 @@
+//! Schedules the steps of tiered partitions in three lanes, so that neither DeleteRecords nor a new
+//! replica waits for uploads, or for a bucket that is down.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    future::poll_fn,
+    sync::Arc,
+    task::Poll,
+    time::Duration,
+};
+
+use futures::future::BoxFuture;
+use tokio::{
+    sync::watch,
+    task::{JoinSet, spawn_blocking},
+    time::{MissedTickBehavior, interval, sleep},
+};
+
+use super::{Backlog, Host, Job, Worker};
+use crate::{
+    base::{ErrorCode, LeaderEpoch, Mono, NodeId},
+    controller::ControllerClient,
+    metadata::{
+        Image,
+        tiers::{Head, Key, Tiers},
+    },
+    pb::{controller as pb, controller::submit_request::Command, tier::PartitionHead},
+    replica::{table::ReplicaTable, upkeep_driver::write_recovery_points_in},
+    tier::Tier,
+};
+
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Steps that run at a time in each lane.
+const STEPS_MAX: usize = 16;
+/// After a failure a partition's lane rests for so long.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const LOG_EVERY_MS: i64 = 10_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Lane {
+    Start,
+    CatchUp,
+    Copy,
+}
+
+const LANES: [Lane; 3] = [Lane::Start, Lane::CatchUp, Lane::Copy];
+
+/// What the driver needs of its broker.
+pub struct TierDriver {
+    /// The replicas.
+    pub table: Arc<ReplicaTable>,
+    /// The bucket.
+    pub tier: Arc<Tier>,
+    /// The way to the controller, and to the metadata.
+    pub client: ControllerClient,
+    /// This broker's epoch.
+    pub epoch: watch::Receiver<i64>,
+    /// `remote.log.manager.task.interval.ms`.
+    pub interval: Duration,
+    /// `log.segment.delete.delay.ms`: uploads of a deleted topic have ended by then.
+    pub purge_delay_ms: i64,
+}
+
+impl Host for TierDriver {
+    fn node_id(&self) -> NodeId {
+        self.table.node_id
+    }
+
+    fn tiers(&self) -> Tiers {
+        Tiers::clone(&self.table.tiered.tiers.load())
+    }
+
+    fn run(&self, key: Key, job: Job) -> BoxFuture<'_, ()> {
+        let table = Arc::clone(&self.table);
+        let run = move || {
+            let slot = table.by_id(key.0, key.1)?;
+            job(&mut *slot.lock_for_io().ok()?, table.clock.now());
+            Some(())
+        };
+        Box::pin(async { _ = spawn_blocking(run).await })
+    }
+
+    fn settle(&self, key: Key) -> BoxFuture<'_, ()> {
+        let table = Arc::clone(&self.table);
+        let settle = move || {
+            let slot = table.by_id(key.0, key.1)?;
+            if slot.lock_for_io().ok()?.log.checkpoint_due() {
+                write_recovery_points_in(&table, slot.dir());
+            }
+            let flush = table.look_after(&slot, &mut *slot.lock_for_io().ok()?, table.clock.now());
+            flush.then(|| table.flush(&slot))
+        };
+        Box::pin(async { _ = spawn_blocking(settle).await })
+    }
+
+    fn commit(
+        &self,
+        key: Key,
+        leader_epoch: LeaderEpoch,
+        previous: u64,
+        head: Option<Head>,
+    ) -> BoxFuture<'_, Result<(), String>> {
+        let (broker_id, broker_epoch) = (self.table.node_id.0, *self.epoch.borrow());
+        let change = Some(PartitionHead::of(key, head));
+        let command = Command::ChangeTier(pb::ChangeTier {
+            broker_id,
+            broker_epoch,
+            leader_epoch,
+            previous,
+            change,
+        });
+        Box::pin(async {
+            let reply = self.client.submit(command, COMMIT_TIMEOUT).await;
+            let reply = reply.map_err(|e| format!("no response from the controller: {e}"))?;
+            match i16::try_from(reply.error)
+                .map_or(ErrorCode::UnknownServerError, ErrorCode::from_code)
+            {
+                ErrorCode::None => Ok(()),
+                code => Err(format!(
+                    "the controller responded with {code} {}",
+                    reply.error_message.unwrap_or_default()
+                )),
+            }
+        })
+    }
+}
+
+/// The partitions of one lane, each at most once.
+#[derive(Debug, Default)]
+struct Queue {
+    order: VecDeque<Key>,
+    queued: BTreeSet<Key>,
+    /// Whether each was asked for again since its step began.
+    running: BTreeMap<Key, bool>,
+}
+
+impl Queue {
+    fn add(&mut self, key: Key) {
+        if let Some(again) = self.running.get_mut(&key) {
+            *again = true;
+        } else if self.queued.insert(key) {
+            self.order.push_back(key);
+        }
+    }
+
+    fn next(&mut self) -> Option<Key> {
+        let key = (self.running.len() < STEPS_MAX).then(|| self.order.pop_front())??;
+        self.queued.remove(&key);
+        self.running.insert(key, false);
+        Some(key)
+    }
+}
+
+/// Whether the broker that deletes the objects of deleted topics, and uploads the metadata, is
+/// `me`.
+#[must_use]
+pub fn is_janitor(image: &Image, me: NodeId) -> bool {
+    let able = image
+        .brokers()
+        .alive()
+        .filter(|b| b.features.contains_key(crate::metadata::features::REMOTE_STORAGE));
+    able.map(|b| b.id).min() == Some(me)
+}
+
+fn is_gone(image: &Image, (topic, _): Key) -> bool {
+    image.topics().by_id(topic).is_none() && !image.management().deleted().contains_key(&topic)
+}
+
+impl TierDriver {
+    async fn step(&self, lane: Lane, key: Key, backlog: &mut Backlog) -> Result<bool, String> {
+        let (worker, image) =
+            (Worker { host: self, tier: &self.tier, key }, self.client.source().image());
+        if let Some(head) =
+            image.tiers().heads().get(&key).filter(|_| lane == Lane::Copy && is_gone(&image, key))
+        {
+            let is_due = backlog.is_purge_due(self.table.clock.now().mono, self.purge_delay_ms);
+            return if is_due && is_janitor(&image, self.table.node_id) {
+                worker.purge(head).await.map(|()| false)
+            } else {
+                Ok(false)
+            };
+        }
+        drop(image);
+        let Some(slot) = self.table.by_id(key.0, key.1) else { return Ok(false) };
+        let epoch = slot.leader();
+        let done = match lane {
+            Lane::Start => worker.move_start().await,
+            Lane::CatchUp => worker.catch_up().await,
+            Lane::Copy => Box::pin(worker.copy(backlog)).await,
+        };
+        // A change of the leader explains any failure.
+        let is_same = slot.leader() == epoch && self.table.by_id(key.0, key.1).is_some();
+        let done = done.or_else(|why| if is_same { Err(why) } else { Ok(false) });
+        let problem = done.as_ref().err().cloned();
+        slot.update(move |p| {
+            p.tiered
+                .iter_mut()
+                .for_each(|tiered| tiered.problems[lane as usize].clone_from(&problem))
+        });
+        done.map_err(|why| format!("{}: {why}", slot.id()))
+    }
+
+    /// The partitions that have work in some lane, each with whether that may be the first two.
+    fn round(&self) -> Vec<(Key, bool)> {
+        let image = self.client.source().image();
+        let has_work = |slot: &Arc<crate::replica::table::Slot>| {
+            slot.try_lock().is_ok_and(|p| {
+                p.awaits_tier() || (p.leads() && (p.head().is_some() || p.log.is_on_disk()))
+            })
+        };
+        let slots = self.table.tiered_slots(&image).into_iter().filter(has_work);
+        let mut all: Vec<_> = slots.map(|slot| ((slot.topic_id, slot.partition), true)).collect();
+        if is_janitor(&image, self.table.node_id) {
+            all.extend(
+                image
+                    .tiers()
+                    .heads()
+                    .keys()
+                    .filter(|key| is_gone(&image, **key))
+                    .map(|key| (*key, false)),
+            );
+        }
+        all
+    }
+
+    /// Works until the task is dropped.
+    pub async fn run(self) {
+        let (driver, mut steps) = (Arc::new(self), JoinSet::new());
+        let (mut queues, mut backlogs) = (<[Queue; 3]>::default(), BTreeMap::<Key, Backlog>::new());
+        let (mut rounds, mut logged_until) = (interval(driver.interval), Mono(0));
+        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            for (lane, queue) in LANES.into_iter().zip(&mut queues) {
+                while let Some(key) = queue.next() {
+                    let taken = (lane == Lane::Copy).then(|| backlogs.remove(&key)).flatten();
+                    let (driver, mut backlog) = (Arc::clone(&driver), taken.unwrap_or_default());
+                    steps.spawn(async move {
+                        let done = driver.step(lane, key, &mut backlog).await;
+                        if done.is_err() {
+                            sleep(RETRY_PAUSE.min(driver.interval)).await;
+                        }
+                        (lane, key, backlog, done)
+                    });
+                }
+            }
+            let work = &driver.table.tiered;
+            let urgent = poll_fn(|cx| {
+                work.waker.register(cx.waker());
+                let keys = std::mem::take(&mut *work.urgent.lock());
+                if keys.is_empty() { Poll::Pending } else { Poll::Ready(keys) }
+            });
+            tokio::select! {
+                keys = urgent => for key in keys {
+                    queues[..2].iter_mut().for_each(|queue| queue.add(key));
+                },
+                _ = rounds.tick() => {
+                    let own = Arc::clone(&driver);
+                    let all = spawn_blocking(move || own.round()).await.unwrap_or_default();
+                    let keys: BTreeSet<_> = all.iter().map(|(key, _)| *key).collect();
+                    backlogs.retain(|key, _| keys.contains(key));
+                    for (key, is_replica) in all {
+                        let first = if is_replica { Lane::Start } else { Lane::Copy };
+                        queues[first as usize..].iter_mut().for_each(|queue| queue.add(key));
+                    }
+                }
+                Some(Ok((lane, key, backlog, done))) = steps.join_next() => {
+                    let again = queues[lane as usize].running.remove(&key) == Some(true);
+                    if again || done == Ok(true) || (done.is_err() && lane != Lane::Copy) {
+                        queues[lane as usize].add(key);
+                    }
+                    if lane == Lane::Copy {
+                        backlogs.insert(key, backlog);
+                    } else if done == Ok(true) {
+                        queues[Lane::Copy as usize].add(key);
+                    }
+                    let now = driver.table.clock.now().mono;
+                    if let Some(why) = done.err().filter(|_| logged_until <= now) {
+                        tracing::warn!("Tiered storage failed, and will be retried: {why}");
+                        logged_until = now.after_ms(LOG_EVERY_MS);
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! The steps of one tiered partition that upload nothing: a new start, the search for an unknown
+//! remote log, and a local log that continues the remote one.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{channel::oneshot, future::BoxFuture};
+
+use super::plan::View;
+use crate::{
+    base::{LeaderEpoch, NodeId, Now, Offset},
+    config::tier::URL,
+    metadata::tiers::{Head, Key, State, Tiers},
+    pb::tier::Epoch,
+    replica::partition::Partition,
+    tier::{Edit, Tier, adopt, names::Folder},
+};
+
+/// A committed head reaches its leader within these pauses.
+const APPLY_PAUSES_MS: [u64; 12] = [0, 1, 2, 4, 8, 16, 50, 100, 300, 1000, 2000, 5000];
+
+/// Work under a partition's lock.
+pub type Job = Box<dyn FnOnce(&mut Partition, Now) + Send>;
+
+/// What a [`Worker`] needs of its broker.
+pub trait Host: Send + Sync {
+    /// This broker.
+    fn node_id(&self) -> NodeId;
+
+    /// What the metadata says of tiered storage.
+    fn tiers(&self) -> Tiers;
+
+    /// Runs `job`, or drops it if the replica is gone or its disk is stalled.
+    fn run(&self, key: Key, job: Job) -> BoxFuture<'_, ()>;
+
+    /// Writes the checkpoints that a truncation has made due, and starts what a new leader needs.
+    fn settle(&self, key: Key) -> BoxFuture<'_, ()>;
+
+    /// Asks the controller to replace the head with the sequence `previous`. After an error it may
+    /// have done so, or may still.
+    fn commit(
+        &self,
+        key: Key,
+        epoch: LeaderEpoch,
+        previous: u64,
+        head: Option<Head>,
+    ) -> BoxFuture<'_, Result<(), String>>;
+}
+
+/// Takes steps for one partition. Each returns whether another may be due at once.
+pub struct Worker<'a> {
+    /// The broker.
+    pub host: &'a dyn Host,
+    /// The bucket.
+    pub tier: &'a Tier,
+    /// The partition.
+    pub key: Key,
+}
+
+pub(super) fn text(error: impl ToString) -> String {
+    error.to_string()
+}
+
+pub(super) fn epochs(starts: Vec<(LeaderEpoch, Offset)>) -> Vec<Epoch> {
+    starts.into_iter().map(|(epoch, start)| Epoch { epoch, start }).collect()
+}
+
+impl Worker<'_> {
+    pub(super) async fn with<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&mut Partition, Now) -> T + Send + 'static,
+    ) -> Result<T, String> {
+        let (sender, result) = oneshot::channel();
+        self.host
+            .run(self.key, Box::new(|partition, now| _ = sender.send(job(partition, now))))
+            .await;
+        result.await.map_err(|_| "the replica is gone, or its log directory is stalled".to_owned())
+    }
+
+    pub(super) async fn view(&self) -> Result<Option<View>, String> {
+        self.with(Partition::tier_view).await?.map_err(text)
+    }
+
+    /// Replaces the head of `view`, and waits until the replica knows that.
+    pub(super) async fn commit(&self, view: &View, head: Option<Head>) -> Result<(), String> {
+        let previous = view.head.as_ref().map_or(0, |head| head.sequence);
+        self.host.commit(self.key, view.leader_epoch, previous, head).await?;
+        for pause in APPLY_PAUSES_MS {
+            tokio::time::sleep(Duration::from_millis(pause)).await;
+            if self.with(|partition, _| partition.head().map_or(0, |head| head.sequence)).await?
+                != previous
+            {
+                return Ok(());
+            }
+        }
+        Err("this broker's metadata is behind the controller's".to_owned())
+    }
+
+    /// Moves the log start without the bucket.
+    ///
+    /// # Errors
+    /// Why the step failed.
+    pub async fn move_start(&self) -> Result<bool, String> {
+        let Some(view) = self.view().await? else { return Ok(false) };
+        let Some(head) = view.next_start() else { return Ok(false) };
+        self.commit(&view, Some(head)).await.map(|()| true)
+    }
+
+    /// Settles the head, and lets a replica that waits for it lead or fetch.
+    ///
+    /// # Errors
+    /// Why the step failed.
+    pub async fn catch_up(&self) -> Result<bool, String> {
+        let look = |p: &mut Partition, now| {
+            let head = p.head().cloned()?;
+            Some((p.awaits_tier(), p.must_restart(&head, now), head))
+        };
+        let Some((awaits, must_restart, head)) = self.with(look).await? else { return Ok(false) };
+        let folder = Folder::of(self.key, &head);
+        if !head.is_settled() {
+            let Some(view) = self.view().await?.filter(|view| view.head.as_ref() == Some(&head))
+            else {
+                return Ok(false);
+            };
+            let settled = match head.state() {
+                State::TakenOver => self.adopt(&view, &head, folder).await?,
+                _ => self.find(&view, &head, &folder).await?,
+            };
+            return self.commit(&view, Some(settled)).await.map(|()| true);
+        }
+        if must_restart {
+            let producers = self.tier.load_producers(&folder, &head).await.map_err(text)?;
+            self.with(move |p, now| p.restart_at(&head, producers, now)).await?.map_err(text)?;
+            self.host.settle(self.key).await;
+        }
+        if awaits {
+            let resumed = self.with(Partition::resume_leading).await?;
+            resumed.map_err(|refusal| refusal.message.unwrap_or_else(|| text(refusal.code)))?;
+            self.host.settle(self.key).await;
+        }
+        Ok(must_restart)
+    }
+
+    /// After a quorum recovery the bucket may be ahead of the head.
+    async fn find(&self, view: &View, head: &Head, folder: &Folder) -> Result<Head, String> {
+        let tiers = self.host.tiers();
+        // Without an owner it is the wrong bucket, or nothing was ever uploaded.
+        if tiers.heads().values().any(|head| head.has_segments())
+            && self.tier.owners().await.map_err(text)?.is_empty()
+        {
+            self.tier.check_owner(&tiers).await?;
+        }
+        let newest = self.tier.newest(folder).await.map_err(text)?;
+        let sequence = newest.sequence.max(head.sequence) + 1;
+        newest
+            .problems
+            .iter()
+            .take(10)
+            .for_each(|e| tracing::warn!(topic = %view.topic, "In tiered storage: {e}"));
+        // A root that ends below the local log has expired since.
+        match newest
+            .found
+            .filter(|(found, ..)| found.end() >= view.local_start && found.end() > head.start)
+        {
+            Some((found, ..)) if found.start >= head.start => Ok(Head { sequence, ..found }),
+            Some((found, ..)) => Ok(Head { sequence, start: head.start, start_epoch: -1, ..found }),
+            None => match newest.problems.first() {
+                Some(problem) => Err(text(problem)),
+                None => Ok(Head::empty(&head.folder, view.local_start.max(head.start), sequence)),
+            },
+        }
+    }
+
+    /// Lists the segments that Apache Kafka has uploaded.
+    async fn adopt(&self, view: &View, head: &Head, folder: Folder) -> Result<Head, String> {
+        self.tier.check_owner(&self.host.tiers()).await?;
+        let saved = self.with(|p, _| p.log.kafka_epochs()).await?.map_err(text)?;
+        let none = "this replica was not taken over from Apache Kafka, so it does not know the \
+                    remote log: make one the leader that was";
+        let history = epochs(saved.or_else(|| (view.local_start == 0).then(Vec::new)).ok_or(none)?);
+        let all = if history.is_empty() {
+            Vec::new()
+        } else {
+            self.tier.load_candidates(&folder, usize::MAX).await.map_err(text)?
+        };
+        let segments = adopt::chain(all, &history, (view.local_start, view.log_end)).map_err(|gap| {
+            format!(
+                "offsets {} to {} are neither local nor in {}: check {URL}, or give up the remote \
+                 records with `vltava delete-records` up to offset {}",
+                gap.start, gap.end - 1, self.tier.store.url(&folder.segments()), view.local_start
+            )
+        })?;
+        let start = segments
+            .first()
+            .zip(history.first())
+            .map_or(view.local_start, |(s, e)| s.base.max(e.start));
+        // Above the lists from before a rollback.
+        let lists = self.tier.store.list(&folder.lists(), &|_| true).await.map_err(text)?;
+        let sequence = lists
+            .iter()
+            .filter_map(|name| crate::tier::names::sequence_of(name))
+            .fold(head.sequence, u64::max);
+        let empty = Head::empty(&head.folder, start, sequence);
+        let mut edit =
+            Edit::of(self.tier, folder, &empty, view.leader_epoch).await.map_err(text)?;
+        edit.append(start, segments, &history);
+        Ok(edit.finish().await.map_err(text)?.0)
+    }
+
+    pub(super) async fn check_owner(&self) -> Result<(), String> {
+        self.tier.check_owner(&self.host.tiers()).await
+    }
+
+    /// Deletes the objects of a topic that is gone for good, and then its head.
+    ///
+    /// # Errors
+    /// Why the step failed.
+    pub async fn purge(&self, head: &Arc<Head>) -> Result<(), String> {
+        let all = self.tier.unlisted(&Folder::of(self.key, head), None).await.map_err(text)?;
+        self.check_owner().await?;
+        self.tier.delete(&all).await.map_err(text)?;
+        self.host.commit(self.key, -1, head.sequence, None).await
+    }
+}

@@ -1,0 +1,193 @@
+//! The metadata and group offsets in the bucket, which a restore needs besides the segments.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message;
+
+use super::Tier;
+use crate::{
+    base::PartitionId,
+    config::{
+        keys,
+        mirror::{ORIGIN, is_mirror_key},
+        tier::{ENCRYPTION_KEY, is_never_tiered},
+    },
+    metadata::{History, Image, Record, ResourceType, record::encode_batch},
+    net::bucket::StoreError,
+    pb::tier::{Backup, Commit, Config, Offsets, PartitionHead, Topic},
+    record::batch::crc32c,
+    security::sealed,
+};
+
+const METADATA: &str = "vltava/metadata";
+const OFFSETS: &str = "vltava/offsets";
+/// Backups of the metadata that are kept, in case that the newest is corrupt.
+const KEPT: usize = 3;
+/// The first byte of an object.
+const PLAIN: u8 = 0;
+const SEALED: u8 = 1;
+
+/// What a restore needs of `image`. Configs of single brokers and delegation tokens are of no use
+/// in another cluster.
+#[must_use]
+pub fn backup_of(image: &Image, cluster_id: &str, with_secrets: bool) -> Backup {
+    let is_kept = |record: &Record| match record {
+        Record::Acl { .. } | Record::ClientQuota { .. } => true,
+        Record::ScramCredential { .. } => with_secrets,
+        Record::Config { resource, key, .. } => match resource.kind {
+            _ if History::is_stored_in(resource) || is_mirror_key(key) => false,
+            ResourceType::Topic => false,
+            ResourceType::Broker => {
+                resource.name.is_empty()
+                    && keys::server_key(key).is_some_and(|key| !key.is_sensitive())
+            }
+            ResourceType::Group | ResourceType::ClientMetrics => true,
+        },
+        _ => false,
+    };
+    let topics = image.topics().iter().filter(|topic| !is_never_tiered(&topic.name)).map(|topic| {
+        let configs = image.configs().topic(&topic.name);
+        let configs = configs.iter().filter(|(key, _)| *key != ORIGIN);
+        let heads = image
+            .tiers()
+            .of_topic(topic.id)
+            .map(|(key, head)| PartitionHead::of(*key, Some((**head).clone())));
+        let factor = topic.partitions.iter().map(|p| p.replicas.len() - p.adding().len()).max();
+        Topic {
+            name: topic.name.to_string(),
+            id: Bytes::copy_from_slice(&topic.id.0),
+            partitions: topic.partition_count(),
+            replication_factor: factor.unwrap_or(1) as i32,
+            leader_epoch: topic.partitions.iter().map(|p| p.leader_epoch).max().unwrap_or(0),
+            configs: configs
+                .map(|(key, value)| Config { key: key.clone(), value: value.clone() })
+                .collect(),
+            heads: heads.collect(),
+        }
+    });
+    Backup {
+        cluster_id: cluster_id.to_owned(),
+        next_producer_id: image.next_producer_id(),
+        topics: topics.collect(),
+        records: encode_batch(&image.to_records().filter(is_kept).collect::<Vec<_>>()),
+        omitted_credentials: if with_secrets { 0 } else { image.scram().iter().count() as u32 },
+        ..Backup::default()
+    }
+}
+
+impl Tier {
+    async fn put_sealed(&self, name: &str, message: &impl Message) -> Result<(), StoreError> {
+        let plain = message.encode_to_vec();
+        let content = match &self.settings.encryption_key {
+            None => [&[PLAIN][..], &crc32c(&plain).to_be_bytes(), &plain].concat(),
+            Some(key) => {
+                let sealed = sealed::seal(key, name, &plain, &*self.entropy);
+                [vec![SEALED], sealed.ok_or_else(|| self.corrupt(name, "it is too long"))?].concat()
+            }
+        };
+        self.store.put(name, content.into()).await
+    }
+
+    async fn get_sealed<M: Message + Default>(&self, name: &str) -> Result<M, StoreError> {
+        let content = self.store.get(name, None).await?;
+        let unusable = |why: String| StoreError::Failed(self.store.url(name), why);
+        let plain = match (content.split_first(), &self.settings.encryption_key) {
+            (Some((&SEALED, sealed)), Some(key)) => {
+                sealed::open(key, name, sealed).ok_or_else(|| {
+                    self.corrupt(
+                        name,
+                        format!("it has changed, or {ENCRYPTION_KEY} is not the old cluster's"),
+                    )
+                })?
+            }
+            (Some((&SEALED, _)), None) => {
+                return Err(unusable(format!("it is encrypted: set {ENCRYPTION_KEY}")));
+            }
+            // Whoever can write to the bucket could otherwise add users and ACLs.
+            (Some((&PLAIN, _)), Some(_)) => {
+                return Err(unusable(format!(
+                    "it is not encrypted: if the old cluster had no {ENCRYPTION_KEY}, use a file \
+                     without it"
+                )));
+            }
+            (Some((&PLAIN, [a, b, c, d, plain @ ..])), None)
+                if crc32c(plain) == u32::from_be_bytes([*a, *b, *c, *d]) =>
+            {
+                plain.to_vec()
+            }
+            _ => return Err(self.corrupt(name, "its checksum is wrong")),
+        };
+        M::decode(Bytes::from(plain)).map_err(|e| self.corrupt(name, e))
+    }
+
+    /// Uploads the metadata, and deletes old backups of it.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub async fn put_backup(&self, backup: &Backup) -> Result<(), StoreError> {
+        let all = self.store.list(METADATA, &|_| true).await?;
+        // Not by the time, which may go back.
+        let number = all.iter().filter_map(|name| name.parse::<u64>().ok()).max().unwrap_or(0);
+        self.put_sealed(&format!("{METADATA}/{:020}", number.saturating_add(1)), backup).await?;
+        self.store
+            .delete(
+                all.iter().rev().skip(KEPT - 1).map(|name| format!("{METADATA}/{name}")).collect(),
+            )
+            .await
+    }
+
+    /// The newest intact backup of the metadata, and what is wrong with the newer ones.
+    ///
+    /// # Errors
+    /// A request failed, or the key does not fit.
+    pub async fn newest_backup(&self) -> Result<(Option<Backup>, Vec<StoreError>), StoreError> {
+        let mut problems = Vec::new();
+        for name in
+            self.store.list(METADATA, &|name| name.parse::<u64>().is_ok()).await?.iter().rev()
+        {
+            match self.get_sealed(&format!("{METADATA}/{name}")).await {
+                Ok(backup) => return Ok((Some(backup), problems)),
+                Err(e @ StoreError::Failed(..)) => return Err(e),
+                Err(e) => problems.push(e),
+            }
+        }
+        Ok((None, problems))
+    }
+
+    /// Uploads the offsets in one partition of `__consumer_offsets`.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub async fn put_offsets(
+        &self,
+        shard: PartitionId,
+        offsets: &Offsets,
+    ) -> Result<(), StoreError> {
+        self.put_sealed(&format!("{OFFSETS}/{shard}"), offsets).await
+    }
+
+    /// The newest offsets of each group, and the objects that cannot be used.
+    ///
+    /// # Errors
+    /// The objects cannot be listed.
+    pub async fn all_offsets(
+        &self,
+    ) -> Result<(BTreeMap<String, Vec<Commit>>, Vec<StoreError>), StoreError> {
+        let (mut shards, mut problems) = (Vec::<Offsets>::new(), Vec::new());
+        for name in self.store.list(OFFSETS, &|name| name.parse::<u32>().is_ok()).await? {
+            match self.get_sealed(&format!("{OFFSETS}/{name}")).await {
+                Ok(offsets) => shards.push(offsets),
+                Err(e) => problems.push(e),
+            }
+        }
+        // A group is in two objects if the number of partitions has changed with a restore.
+        shards.sort_by_key(|shard| shard.taken_ms);
+        let mut groups = BTreeMap::new();
+        for shard in &shards {
+            let each = shard.commits.chunk_by(|a, b| a.group == b.group);
+            groups.extend(each.map(|commits| (commits[0].group.clone(), commits.to_vec())));
+        }
+        Ok((groups, problems))
+    }
+}

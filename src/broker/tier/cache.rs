@@ -1,0 +1,179 @@
+//! What was downloaded, within a budget that also counts downloads in flight. An item is *held*
+//! until it has been read, so that many readers cannot evict each other's items before any is
+//! served: those who find no room wait.
+
+use std::collections::BTreeMap;
+
+use crate::{base::Mono, net::bucket::StoreError};
+
+/// An item that nobody comes for is held for so long.
+const HOLD_MS: i64 = 5000;
+/// A failed download is not repeated for so long.
+const FAILURE_MS: i64 = 1000;
+/// What any item counts for, which bounds their number.
+const BYTES_MIN: u64 = 4096;
+
+/// A list's name or a segment's id, and the number of a chunk.
+pub(super) type Id = (String, Option<usize>);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum State<T> {
+    Loading,
+    Ready(T),
+    Failed(StoreError),
+}
+
+#[derive(Debug)]
+struct Entry<T> {
+    state: State<T>,
+    bytes: u64,
+    /// Its place in `by_use`.
+    used: u64,
+    held_until: Option<Mono>,
+}
+
+#[derive(Debug)]
+pub(super) struct Cache<T> {
+    budget: u64,
+    bytes: u64,
+    held_bytes: u64,
+    entries: BTreeMap<Id, Entry<T>>,
+    /// The entries that are not held, least recently used first.
+    by_use: BTreeMap<u64, Id>,
+    /// The held entries that have arrived.
+    by_hold: BTreeMap<(Mono, u64), Id>,
+    uses: u64,
+}
+
+impl<T: Clone> Cache<T> {
+    pub(super) fn new(budget: u64) -> Self {
+        let (entries, by_use, by_hold) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        Self { budget, bytes: 0, held_bytes: 0, entries, by_use, by_hold, uses: 0 }
+    }
+
+    pub(super) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(super) fn get(&mut self, id: &Id, now: Mono) -> Option<State<T>> {
+        self.end_holds(now);
+        self.entries.get(id).map(|entry| entry.state.clone())
+    }
+
+    /// The item has been read: it is no longer held, and the last to be evicted.
+    pub(super) fn release(&mut self, id: &Id) {
+        let Some(entry) = self.entries.get_mut(id).filter(|e| matches!(e.state, State::Ready(_)))
+        else {
+            return;
+        };
+        let id = match entry.held_until.take() {
+            Some(until) => {
+                self.held_bytes -= entry.bytes;
+                self.by_hold.remove(&(until, entry.used))
+            }
+            None => self.by_use.remove(&entry.used),
+        };
+        self.uses += 1;
+        entry.used = self.uses;
+        self.by_use.extend(id.map(|id| (self.uses, id)));
+    }
+
+    fn end_holds(&mut self, now: Mono) {
+        while let Some(first) = self.by_hold.first_entry().filter(|first| first.key().0 <= now) {
+            let id = first.remove();
+            let Some(entry) = self.entries.get_mut(&id) else { continue };
+            (entry.held_until, self.held_bytes) = (None, self.held_bytes - entry.bytes);
+            if matches!(entry.state, State::Failed(_)) {
+                self.bytes -= entry.bytes;
+                self.entries.remove(&id);
+            } else {
+                self.by_use.insert(entry.used, id);
+            }
+        }
+    }
+
+    fn evict(&mut self) {
+        while self.bytes > self.budget
+            && let Some((_, id)) = self.by_use.pop_first()
+        {
+            self.bytes -= self.entries.remove(&id).map_or(0, |entry| entry.bytes);
+        }
+    }
+
+    /// Makes room for the download of an absent item. Read-ahead may hold only half of the budget,
+    /// and records leave an eighth to the lists and layouts that lead to them.
+    pub(super) fn admit(&mut self, id: Id, bytes: u64, is_ahead: bool) -> bool {
+        let bytes = bytes.max(BYTES_MIN);
+        let eighths = if is_ahead {
+            4
+        } else if id.1.is_some() {
+            7
+        } else {
+            8
+        };
+        let is_alone = self.held_bytes == 0 && !is_ahead;
+        if self.held_bytes.saturating_add(bytes) > self.budget / 8 * eighths && !is_alone {
+            return false;
+        }
+        (self.bytes, self.held_bytes, self.uses) =
+            (self.bytes + bytes, self.held_bytes + bytes, self.uses + 1);
+        self.entries
+            .insert(id, Entry { state: State::Loading, bytes, used: self.uses, held_until: None });
+        self.evict();
+        true
+    }
+
+    /// Ends a download, with the item's real size.
+    pub(super) fn complete(&mut self, id: Id, result: Result<(T, u64), StoreError>, now: Mono) {
+        let Some(entry) = self.entries.get_mut(&id) else { return };
+        let (state, bytes, hold_ms) = match result {
+            Ok((item, bytes)) => (State::Ready(item), bytes.max(BYTES_MIN), HOLD_MS),
+            Err(error) => (State::Failed(error), BYTES_MIN, FAILURE_MS),
+        };
+        self.bytes = self.bytes - entry.bytes + bytes;
+        self.held_bytes = self.held_bytes - entry.bytes + bytes;
+        let until = now.after_ms(hold_ms);
+        *entry = Entry { state, bytes, used: entry.used, held_until: Some(until) };
+        self.by_hold.insert((until, entry.used), id);
+        self.evict();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn id(n: usize) -> Id {
+        ("s".to_owned(), Some(n))
+    }
+
+    #[test]
+    fn what_is_unread_is_not_evicted_until_its_reader_has_left() {
+        let mut cache = Cache::new(8 * MIB);
+        let admitted = |cache: &mut Cache<u8>, from, is_ahead| {
+            (from..from + 10).take_while(|n| cache.admit(id(*n), MIB, is_ahead)).count()
+        };
+        assert_eq!((admitted(&mut cache, 0, true), admitted(&mut cache, 4, false)), (4, 3));
+        (0..7).for_each(|n| cache.complete(id(n), Ok((0, MIB)), Mono(0)));
+        assert_eq!(admitted(&mut cache, 10, false), 0);
+        [3, 2].iter().for_each(|n| cache.release(&id(*n)));
+        assert_eq!(admitted(&mut cache, 10, false), 2);
+        assert_eq!(
+            (cache.get(&id(3), Mono(0)), cache.get(&id(2), Mono(0))),
+            (None, Some(State::Ready(0)))
+        );
+        cache.get(&id(0), Mono(0).after_ms(HOLD_MS));
+        assert_eq!((admitted(&mut cache, 20, false), cache.bytes()), (5, 8 * MIB));
+    }
+
+    #[test]
+    fn a_failure_is_remembered_briefly_and_a_huge_item_is_loaded_alone() {
+        let (mut cache, error) = (Cache::<u8>::new(8 * MIB), StoreError::Missing("s".into()));
+        assert!(cache.admit(id(0), 100 * MIB, false) && !cache.admit(id(1), 1, false));
+        cache.complete(id(0), Err(error.clone()), Mono(0));
+        assert_eq!(cache.get(&id(0), Mono(0)), Some(State::Failed(error)));
+        assert_eq!((cache.get(&id(0), Mono(0).after_ms(FAILURE_MS)), cache.bytes()), (None, 0));
+    }
+}

@@ -1,0 +1,143 @@
+//! A broker's connection to its bucket, and the state that the other drivers here share.
+
+use std::{
+    fmt,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use tokio::{runtime::Handle, sync::Semaphore};
+
+use super::{Pace, cache, owner_driver, read_driver};
+use crate::{
+    base::{
+        Mono, blocking,
+        ports::{Clock, Entropy},
+    },
+    config::jaas::Secret,
+    metadata::tiers::Key,
+    net::bucket::Store,
+};
+
+/// Downloads in flight.
+const DOWNLOADS_MAX: usize = 64;
+/// The memory of all uploads.
+const UPLOADS_BYTES_MAX: usize = 64 << 20;
+
+/// What a [`Tier`] is made with.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// This cluster's id.
+    pub cluster_id: String,
+    /// `vltava.remote.storage.cache.bytes`.
+    pub cache_bytes: u64,
+    /// `vltava.remote.storage.encryption.key`.
+    pub encryption_key: Option<Secret>,
+    /// Whether blocking work runs on the calling thread, as a simulation needs it.
+    pub is_single_threaded: bool,
+}
+
+/// Operations of one kind.
+#[derive(Debug, Default)]
+pub struct Counter {
+    /// All attempts.
+    pub requests: AtomicU64,
+    /// Those that failed.
+    pub errors: AtomicU64,
+    /// Of those that succeeded.
+    pub bytes: AtomicU64,
+}
+
+impl Counter {
+    /// Counts one attempt, with its bytes if it succeeded.
+    pub fn count(&self, bytes: Option<u64>) {
+        self.requests.fetch_add(1, Ordering::Relaxed);
+        self.errors.fetch_add(bytes.is_none().into(), Ordering::Relaxed);
+        self.bytes.fetch_add(bytes.unwrap_or(0), Ordering::Relaxed);
+    }
+}
+
+/// A broker's or a tool's access to the bucket.
+pub struct Tier {
+    /// The bucket.
+    pub store: Arc<dyn Store>,
+    /// Uploads of segments.
+    pub copies: Counter,
+    /// Downloads for readers.
+    pub fetches: Counter,
+    /// Rounds of deletions.
+    pub deletions: Counter,
+    /// Rounds of backups.
+    pub backups: Counter,
+    /// `remote.log.manager.copy.max.bytes.per.second`.
+    pub copy_pace: Pace,
+    /// `remote.log.manager.fetch.max.bytes.per.second`.
+    pub fetch_pace: Pace,
+    /// A permit for each byte of memory that uploads may take.
+    pub upload_memory: Semaphore,
+    /// The clocks.
+    pub clock: Arc<dyn Clock>,
+    /// For ids.
+    pub entropy: Arc<dyn Entropy>,
+    pub(super) settings: Settings,
+    pub(super) runtime: Handle,
+    pub(super) cache: blocking::Mutex<cache::Cache<read_driver::Item>>,
+    pub(super) downloads: Semaphore,
+    pub(super) on_loaded: OnceLock<Box<dyn Fn(Key) + Send + Sync>>,
+    pub(super) ownership: tokio::sync::Mutex<Option<owner_driver::Check>>,
+    /// The last download that failed, and when that was logged.
+    pub(super) read_failure: blocking::Mutex<Option<(Mono, String)>>,
+}
+
+impl fmt::Debug for Tier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Tier({})", self.store.url(""))
+    }
+}
+
+impl Tier {
+    /// Sends nothing yet. Must be called within a runtime.
+    pub fn new(
+        store: Arc<dyn Store>,
+        settings: Settings,
+        clock: Arc<dyn Clock>,
+        entropy: Arc<dyn Entropy>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            store,
+            copies: Counter::default(),
+            fetches: Counter::default(),
+            deletions: Counter::default(),
+            backups: Counter::default(),
+            copy_pace: Pace::default(),
+            fetch_pace: Pace::default(),
+            upload_memory: Semaphore::new(UPLOADS_BYTES_MAX),
+            clock,
+            entropy,
+            runtime: Handle::current(),
+            cache: blocking::Mutex::new(cache::Cache::new(settings.cache_bytes)),
+            settings,
+            downloads: Semaphore::new(DOWNLOADS_MAX),
+            on_loaded: OnceLock::new(),
+            ownership: tokio::sync::Mutex::default(),
+            read_failure: blocking::Mutex::default(),
+        })
+    }
+
+    /// `wake` is called with a partition whose [`Miss::Pending`] may be over. It is set once.
+    pub fn on_loaded(&self, wake: impl Fn(Key) + Send + Sync + 'static) {
+        _ = self.on_loaded.set(Box::new(wake));
+    }
+
+    /// Bytes in the cache, or on their way into it.
+    pub fn cached_bytes(&self) -> u64 {
+        self.cache.lock().bytes()
+    }
+
+    /// Whether backups are encrypted.
+    pub const fn encrypts(&self) -> bool {
+        self.settings.encryption_key.is_some()
+    }
+}

@@ -1,0 +1,26 @@
+//! The remote tier: segments in a bucket, in the layout of Aiven's plug-in, and the lists of them
+//! that a partition's head names. It knows objects, not replicas: `replica/tiered` decides what is
+//! uploaded and deleted.
+
+pub mod adopt;
+pub mod backup_driver;
+pub mod build;
+mod cache;
+mod driver;
+mod edit_driver;
+pub mod foreign;
+pub mod list;
+pub mod names;
+mod objects_driver;
+pub mod owner_driver;
+mod pace_driver;
+mod read_driver;
+mod repair_driver;
+
+pub use self::{
+    driver::{Counter, Settings, Tier},
+    edit_driver::Edit,
+    objects_driver::{Newest, SegmentIndex},
+    pace_driver::Pace,
+    read_driver::{Miss, Remote, RemoteRead},
+};

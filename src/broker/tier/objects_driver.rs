@@ -1,0 +1,352 @@
+//! Reads objects past the cache, and verifies them.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use prost::Message as _;
+
+use super::{
+    Tier,
+    adopt::Candidate,
+    foreign::{Frames, Manifest},
+    list::{self, Summarized as _},
+    names::{self, Folder, INDEXES, LOG, MANIFEST, SUFFIXES},
+};
+use crate::{
+    base::{Offset, Uuid},
+    log::{ProducerEntry, producers::snapshot},
+    metadata::tiers::Head,
+    net::bucket::StoreError,
+    pb::tier::{Extent, Layout, List, Segment},
+    record::batch::{batches, check_crc, crc32c},
+};
+
+/// Requests that one operation has in flight.
+const CONCURRENCY: usize = 16;
+/// No part of an object is longer than Kafka's largest segment.
+const EXTENT_BYTES_MAX: u64 = i32::MAX as u64;
+
+/// How a segment is read.
+#[derive(Debug)]
+pub struct SegmentIndex {
+    /// Its chunks and aborted transactions.
+    pub layout: Layout,
+    /// Transactions that begin below this offset have their markers in the segment, or their
+    /// outcome in `layout`.
+    pub(super) decided_below: Offset,
+    frames: Option<Frames>,
+}
+
+/// The newest root of a partition in the bucket.
+#[derive(Debug, Default)]
+pub struct Newest {
+    /// The highest sequence in the name of any list.
+    pub sequence: u64,
+    /// Its head, but for the sequence; its root; and all its segments.
+    pub found: Option<(Head, List, Vec<Segment>)>,
+    /// The objects that it lacks, and the newer roots that cannot be used.
+    pub problems: Vec<StoreError>,
+}
+
+impl Tier {
+    pub(super) fn corrupt(&self, name: &str, why: impl ToString) -> StoreError {
+        StoreError::Corrupt(self.store.url(name), why.to_string())
+    }
+
+    /// Runs work that may block, or takes long.
+    pub async fn offload<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
+        if self.settings.is_single_threaded {
+            return work();
+        }
+        match self.runtime.spawn_blocking(work).await {
+            Ok(done) => done,
+            // The runtime is shutting down, and drops this task too.
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    async fn extent(&self, name: &str, extent: Option<Extent>) -> Result<Bytes, StoreError> {
+        let extent = extent.filter(|e| e.position.max(e.length) <= EXTENT_BYTES_MAX);
+        let Extent { position, length, crc } =
+            extent.ok_or_else(|| self.corrupt(name, "its layout is invalid"))?;
+        let content = self.store.get(name, Some(position..position + length)).await?;
+        match crc32c(&content) == crc {
+            true => Ok(content),
+            false => Err(self.corrupt(
+                name,
+                format!("the checksum of {length} bytes at position {position} is wrong"),
+            )),
+        }
+    }
+
+    /// A root or a page.
+    ///
+    /// # Errors
+    /// As the store's.
+    pub async fn load_list(&self, folder: &Folder, name: &str) -> Result<List, StoreError> {
+        let object = folder.list(name);
+        list::decode(name, &self.store.get(&object, None).await?)
+            .map_err(|why| self.corrupt(&object, why))
+    }
+
+    /// The segments of `root` that reach beyond `from`.
+    ///
+    /// # Errors
+    /// As the store's.
+    pub async fn load_segments(
+        &self,
+        folder: &Folder,
+        root: &List,
+        from: Offset,
+    ) -> Result<Vec<Segment>, StoreError> {
+        let mut all = Vec::new();
+        for page in root.pages.iter().filter(|page| page.sum().end > from) {
+            all.extend(self.load_list(folder, &page.name).await?.segments);
+        }
+        all.extend(root.segments.iter().cloned());
+        all.retain(|segment| segment.sum().end > from);
+        Ok(all)
+    }
+
+    async fn load_manifest(&self, name: &str) -> Result<Manifest, StoreError> {
+        Manifest::parse(&self.store.get(name, None).await?).map_err(|why| self.corrupt(name, why))
+    }
+
+    /// # Errors
+    /// As the store's.
+    pub async fn load_index(
+        &self,
+        folder: &Folder,
+        segment: &Segment,
+    ) -> Result<SegmentIndex, StoreError> {
+        let name = folder.object(segment, INDEXES);
+        if segment.layout.is_some() {
+            let layout = Layout::decode(self.extent(&name, segment.layout).await?);
+            let layout = layout.map_err(|e| self.corrupt(&name, e))?;
+            return Ok(SegmentIndex { layout, decided_below: Offset::MAX, frames: None });
+        }
+        let described = folder.object(segment, MANIFEST);
+        let (manifest, indexes) =
+            futures::try_join!(self.load_manifest(&described), self.store.get(&name, None))?;
+        let frames = manifest.frames().map_err(|why| self.corrupt(&described, why))?;
+        let (mut layout, open_from) =
+            manifest.layout(&indexes).map_err(|why| self.corrupt(&name, why))?;
+        layout.aborts.retain(|abort| abort.last_offset < segment.sum().end);
+        let by_markers = layout.aborts.last().map_or(0, |abort| abort.last_stable_offset);
+        let decided_below = if segment.is_cut { by_markers } else { open_from };
+        Ok(SegmentIndex { layout, decided_below, frames })
+    }
+
+    /// The whole, intact batches of one chunk.
+    ///
+    /// # Errors
+    /// As the store's.
+    pub async fn load_chunk(
+        &self,
+        folder: &Folder,
+        segment: &Segment,
+        index: &SegmentIndex,
+        chunk: usize,
+    ) -> Result<Bytes, StoreError> {
+        let name = folder.object(segment, LOG);
+        let extent = index.layout.chunks.get(chunk).and_then(|chunk| chunk.extent);
+        self.fetch_pace.take(extent.map_or(0, |extent| extent.length)).await;
+        let Some(extent) = extent.filter(|_| segment.layout.is_none()) else {
+            return self.extent(&name, extent).await;
+        };
+        let undecodable = || {
+            self.corrupt(
+                &name,
+                format!("the chunk at position {} does not inflate", extent.position),
+            )
+        };
+        let content = match index.frames.clone() {
+            None => {
+                self.store
+                    .get(&name, Some(extent.position..extent.position + extent.length))
+                    .await?
+            }
+            Some(frames) => {
+                let content = self
+                    .store
+                    .get(&name, Some(frames.range(extent).ok_or_else(undecodable)?))
+                    .await?;
+                self.offload(move || frames.inflate(extent, &content))
+                    .await
+                    .ok_or_else(undecodable)?
+                    .into()
+            }
+        };
+        // The base offset is outside a batch's checksum. Only compaction leaves gaps, and then the
+        // next batch still cannot begin before this one ends.
+        let bounds = |at: usize| index.layout.chunks.get(at).map(|chunk| chunk.offset);
+        let (mut next, end) = (
+            segment.base,
+            bounds(chunk + 1).unwrap_or(if segment.is_cut {
+                Offset::MAX
+            } else {
+                segment.sum().end
+            }),
+        );
+        for batch in batches(&content) {
+            let at = |e: &dyn std::fmt::Display| {
+                self.corrupt(&name, format!("the batch after offset {next}: {e}"))
+            };
+            let (h, bytes) = batch.map_err(|e| at(&e))?;
+            check_crc(&h, bytes).map_err(|e| at(&e))?;
+            if h.base_offset < next || h.last_offset_delta < 0 || h.next_offset() > end {
+                return Err(at(&"its offsets are out of order"));
+            }
+            next = h.next_offset();
+        }
+        Ok(content)
+    }
+
+    /// The producers at the end of the remote log.
+    ///
+    /// # Errors
+    /// As the store's.
+    pub async fn load_producers(
+        &self,
+        folder: &Folder,
+        head: &Head,
+    ) -> Result<Vec<(i64, ProducerEntry)>, StoreError> {
+        if !head.has_segments() {
+            return Ok(Vec::new());
+        }
+        let root = self.load_list(folder, &head.root).await?;
+        let last = self.load_segments(folder, &root, head.end() - 1).await?.pop();
+        // The snapshot of a cut segment is for another offset.
+        let Some(last) = last.filter(|last| !last.is_cut) else { return Ok(Vec::new()) };
+        let (index, name) = (self.load_index(folder, &last).await?, folder.object(&last, INDEXES));
+        let content = self.extent(&name, index.layout.snapshot).await?;
+        snapshot::decode(&content)
+            .ok_or_else(|| self.corrupt(&name, "its producer snapshot is corrupt"))
+    }
+
+    /// The segments of `folder` that have a manifest, or the newest `count` of them.
+    ///
+    /// # Errors
+    /// As the store's.
+    pub async fn load_candidates(
+        &self,
+        folder: &Folder,
+        count: usize,
+    ) -> Result<Vec<Candidate>, StoreError> {
+        let is_manifest =
+            |name: &str| names::parse_object(name).is_some_and(|(.., suffix)| suffix == MANIFEST);
+        let all = self.store.list(&folder.segments(), &is_manifest).await?;
+        let load = |name: String| async move {
+            let id = names::parse_object(&name).map_or(Uuid::ZERO, |(_, id, _)| id);
+            let manifest = self.load_manifest(&format!("{}/{name}", folder.segments())).await?;
+            Ok(Candidate {
+                id,
+                bytes: manifest.bytes(),
+                described: manifest.remote_log_segment_metadata,
+            })
+        };
+        stream::iter(all.into_iter().rev().take(count))
+            .map(load)
+            .buffered(CONCURRENCY)
+            .try_collect()
+            .await
+    }
+
+    /// For when the metadata does not know. A root that no head has named has only committed
+    /// records too, but its last segment may have been swept.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub async fn newest(&self, folder: &Folder) -> Result<Newest, StoreError> {
+        let lists = self.store.list(&folder.lists(), &|_| true).await?;
+        let sequence = lists.iter().filter_map(|name| names::sequence_of(name)).max().unwrap_or(0);
+        let mut newest = Newest { sequence, ..Newest::default() };
+        for name in lists.iter().rev().filter(|name| names::is_root(name)) {
+            match self.try_root(folder, name, &mut newest).await {
+                Ok(()) => break,
+                Err(e @ StoreError::Failed(..)) => return Err(e),
+                Err(e) => newest.problems.push(e),
+            }
+        }
+        Ok(newest)
+    }
+
+    async fn try_root(
+        &self,
+        folder: &Folder,
+        name: &str,
+        out: &mut Newest,
+    ) -> Result<(), StoreError> {
+        let root = self.load_list(folder, name).await?;
+        let folder = &Folder { topic: root.folder.clone(), key: folder.key };
+        let segments = self.load_segments(folder, &root, -1).await?;
+        let head =
+            segments.first().map(|first| super::edit_driver::head_of(&root, name, first.sum(), 1));
+        let head = head
+            .filter(Head::is_valid)
+            .ok_or_else(|| self.corrupt(&folder.list(name), "it is no root"))?;
+        let listed = self.store.list(&folder.segments(), &|_| true).await?;
+        let present: BTreeSet<_> =
+            listed.iter().map(|name| format!("{}/{name}", folder.segments())).collect();
+        let absent = |segment| {
+            let all = SUFFIXES.map(|suffix| folder.object(segment, suffix)).into_iter();
+            all.filter(|name| !present.contains(name))
+                .map(|name| StoreError::Missing(self.store.url(&name)))
+        };
+        if let Some(missing) = segments.last().and_then(|last| absent(last).next()) {
+            return Err(missing);
+        }
+        out.problems.extend(segments.iter().flat_map(absent));
+        out.found = Some((head, root, segments));
+        Ok(())
+    }
+
+    /// Deletes lists before segments, so that no root is left that names a deleted object.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub async fn delete(&self, names: &[String]) -> Result<(), StoreError> {
+        let kind = |name: &String| (!name.ends_with(names::ROOT), !name.starts_with(names::LISTS));
+        for turn in [(false, false), (true, false), (true, true)] {
+            let some: Vec<_> = names.iter().filter(|name| kind(name) == turn).cloned().collect();
+            if !some.is_empty() {
+                let done = self.store.delete(some).await;
+                self.deletions.count(done.as_ref().ok().map(|()| 0));
+                done?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The objects in `folder` that `head` does not name. Names that are not ours are left out.
+    ///
+    /// # Errors
+    /// As the store's.
+    pub async fn unlisted(
+        &self,
+        folder: &Folder,
+        head: Option<&Head>,
+    ) -> Result<Vec<String>, StoreError> {
+        let (mut lists, mut ids) = (BTreeSet::new(), BTreeSet::<Uuid>::new());
+        if let Some(head) = head.filter(|head| head.has_segments()) {
+            let root = self.load_list(folder, &head.root).await?;
+            for page in &root.pages {
+                let segments = self.load_list(folder, &page.name).await?.segments;
+                ids.extend(segments.iter().flat_map(|segment| segment.id.parse::<Uuid>()));
+            }
+            ids.extend(root.segments.iter().flat_map(|segment| segment.id.parse::<Uuid>()));
+            lists.extend(root.pages.into_iter().map(|page| page.name).chain([head.root.clone()]));
+        }
+        let is_spare_list =
+            |name: &str| names::sequence_of(name).is_some() && !lists.contains(name);
+        let is_spare = |name: &str| {
+            names::parse_object(name)
+                .is_some_and(|(_, id, suffix)| !ids.contains(&id) || suffix.contains('#'))
+        };
+        let lists = self.store.list(&folder.lists(), &is_spare_list).await?;
+        let segments = self.store.list(&folder.segments(), &is_spare).await?;
+        let segments = segments.iter().map(|name| format!("{}/{name}", folder.segments()));
+        Ok(lists.iter().map(|name| folder.list(name)).chain(segments).collect())
+    }
+}

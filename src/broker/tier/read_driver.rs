@@ -1,0 +1,404 @@
+//! Reads of remote records. They never wait: what is not in the cache is downloaded by a task of
+//! its own, which outlives the fetch and then wakes the partition's readers.
+
+use std::{io, sync::Arc};
+
+use bytes::Bytes;
+use prost::Message as _;
+
+use super::{
+    SegmentIndex, Tier,
+    build::CHUNK_BYTES,
+    cache::{Id, State},
+    list::Summarized as _,
+    names::Folder,
+};
+use crate::{
+    base::{
+        Mutant, Offset, mutant,
+        ports::{File, FileSlice},
+    },
+    log::{AbortedTxn, FoundBatch},
+    metadata::tiers::{Head, Key, Summary},
+    net::bucket::StoreError,
+    pb::tier::{List, Segment},
+    record::batch::batches,
+};
+
+/// Chunks that are read ahead of one reader: 100 MB/s needs ten in flight at 100 ms each.
+const AHEAD_MAX: usize = 40;
+/// What a list or a layout counts for until it has arrived.
+const ESTIMATED_BYTES: u64 = 8 << 10;
+/// In memory they take about so many times their encoded length.
+const DECODED_FACTOR: u64 = 3;
+const LOG_EVERY_MS: i64 = 10_000;
+/// A failed download is reported for so long.
+const FAILURE_LASTS_MS: i64 = 60_000;
+
+#[derive(Debug, Clone)]
+pub(super) enum Item {
+    List(Arc<List>),
+    Index(Arc<SegmentIndex>),
+    /// With the number of chunks that were read ahead along with it.
+    Chunk(Bytes, usize),
+}
+
+/// Why there is no result now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Miss {
+    /// It is being downloaded, or waits for room in the cache.
+    Pending,
+    /// Its download has just failed.
+    Failed(StoreError),
+}
+
+/// Whole batches of one segment.
+#[derive(Debug, Default)]
+pub struct RemoteRead {
+    /// Empty if the first batch does not fit, or if there is none.
+    pub slices: Vec<FileSlice>,
+    /// Of all slices.
+    pub bytes: usize,
+    /// The offset after them. Without a batch it is the remote log's end: compaction leaves gaps.
+    pub next: Offset,
+    /// The aborted transactions among them, if they were asked for.
+    pub aborted: Vec<AbortedTxn>,
+    /// The markers of further ones may be in the local log.
+    pub needs_local_aborts: bool,
+}
+
+/// A chunk as a response's writer wants it.
+#[derive(Debug)]
+struct Memory(Bytes);
+
+impl File for Memory {
+    fn read_at(&self, buf: &mut [u8], pos: u64) -> io::Result<usize> {
+        let rest = usize::try_from(pos).ok().and_then(|pos| self.0.get(pos..));
+        io::Read::read(&mut rest.unwrap_or_default(), buf)
+    }
+
+    fn write_all_at(&self, _: &[&[u8]], _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.0.len() as u64)
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn modified_ms(&self) -> io::Result<i64> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn in_memory(&self) -> Option<&Bytes> {
+        Some(&self.0)
+    }
+}
+
+fn slice(chunk: &Bytes, pos: usize, len: usize) -> FileSlice {
+    FileSlice { file: Arc::new(Memory(chunk.clone())), pos: pos as u64, len }
+}
+
+impl Tier {
+    /// Why a download has failed lately.
+    pub fn read_failure(&self) -> Option<String> {
+        let (failure, now) = (self.read_failure.lock(), self.clock.now().mono);
+        failure
+            .as_ref()
+            .filter(|(at, _)| now < at.after_ms(FAILURE_LASTS_MS))
+            .map(|(_, why)| why.clone())
+    }
+
+    fn loaded(&self, key: Key, id: Id, result: Result<Item, StoreError>) {
+        let now = self.clock.now().mono;
+        let sized = result.map(|item| {
+            let bytes = match &item {
+                Item::List(list) => list.encoded_len() as u64 * DECODED_FACTOR,
+                Item::Index(index) => index.layout.encoded_len() as u64 * DECODED_FACTOR,
+                Item::Chunk(chunk, _) => chunk.len() as u64,
+            };
+            (item, bytes)
+        });
+        self.fetches
+            .count(sized.as_ref().ok().map(|(_, bytes)| if id.1.is_some() { *bytes } else { 0 }));
+        if let Err(e) = &sized {
+            let mut last = self.read_failure.lock();
+            if last.as_ref().is_none_or(|(at, _)| at.after_ms(LOG_EVERY_MS) <= now) {
+                tracing::error!("Failed to read from tiered storage: {e}");
+                *last = Some((now, e.to_string()));
+            }
+        }
+        self.cache.lock().complete(id, sized, now);
+        self.on_loaded.get().inspect(|wake| wake(key));
+    }
+}
+
+/// The remote log of one partition.
+#[derive(Debug, Clone, Copy)]
+pub struct Remote<'a> {
+    /// The bucket.
+    pub tier: &'a Arc<Tier>,
+    /// The partition.
+    pub key: Key,
+    /// It has segments.
+    pub head: &'a Head,
+}
+
+impl Remote<'_> {
+    fn get<F>(
+        &self,
+        id: &Id,
+        (bytes, is_ahead): (u64, bool),
+        load: impl FnOnce(Arc<Tier>, Folder) -> F,
+    ) -> Result<Item, Miss>
+    where
+        F: Future<Output = Result<Item, StoreError>> + Send + 'static,
+    {
+        let mut cache = self.tier.cache.lock();
+        match cache.get(id, self.tier.clock.now().mono) {
+            Some(State::Ready(item)) => {
+                if id.1.is_none() {
+                    cache.release(id);
+                }
+                return Ok(item);
+            }
+            Some(State::Failed(error)) => return Err(Miss::Failed(error)),
+            None if cache.admit(id.clone(), bytes, is_ahead) => drop(cache),
+            Some(State::Loading) | None => return Err(Miss::Pending),
+        }
+        let (tier, key, id) = (Arc::clone(self.tier), self.key, id.clone());
+        let loading = load(Arc::clone(&tier), Folder::of(key, self.head));
+        self.tier.runtime.spawn(async move {
+            let turn = tier.downloads.acquire().await;
+            let result = loading.await;
+            drop(turn);
+            tier.loaded(key, id, result);
+        });
+        Err(Miss::Pending)
+    }
+
+    fn list(&self, name: &str) -> Result<Arc<List>, Miss> {
+        let load = |tier: Arc<Tier>, folder| {
+            let name = name.to_owned();
+            async move { Ok(Item::List(tier.load_list(&folder, &name).await?.into())) }
+        };
+        match self.get(&(name.to_owned(), None), (ESTIMATED_BYTES, false), load)? {
+            Item::List(list) => Ok(list),
+            _ => Err(Miss::Pending),
+        }
+    }
+
+    fn index(&self, segment: &Segment) -> Result<Arc<SegmentIndex>, Miss> {
+        let load = |tier: Arc<Tier>, folder| {
+            let segment = segment.clone();
+            async move { Ok(Item::Index(tier.load_index(&folder, &segment).await?.into())) }
+        };
+        match self.get(&(segment.id.clone(), None), (ESTIMATED_BYTES, false), load)? {
+            Item::Index(index) => Ok(index),
+            _ => Err(Miss::Pending),
+        }
+    }
+
+    /// With the number of chunks that were read `ahead` when it was first asked for.
+    fn chunk(
+        &self,
+        segment: &Segment,
+        index: &Arc<SegmentIndex>,
+        number: usize,
+        ahead: usize,
+    ) -> Result<(Bytes, usize), Miss> {
+        let load = |tier: Arc<Tier>, folder| {
+            let (segment, index) = (segment.clone(), Arc::clone(index));
+            async move {
+                Ok(Item::Chunk(tier.load_chunk(&folder, &segment, &index, number).await?, ahead))
+            }
+        };
+        let bytes = index.layout.chunks[number].extent.map_or(0, |extent| extent.length);
+        match self.get(&(segment.id.clone(), Some(number)), (bytes, ahead > 0), load)? {
+            Item::Chunk(chunk, ahead) => Ok((chunk, ahead)),
+            _ => Err(Miss::Pending),
+        }
+    }
+
+    fn release(&self, segment: &Segment, number: usize) {
+        self.tier.cache.lock().release(&(segment.id.clone(), Some(number)));
+    }
+
+    /// The first segment that reaches beyond `from` and has a timestamp of at least `timestamp`.
+    fn segment(&self, from: Offset, timestamp: i64) -> Result<Option<Segment>, Miss> {
+        let fits = |run: Summary| run.max_timestamp >= timestamp;
+        let first_in = |list: &List| {
+            let at = list.segments.partition_point(|segment| segment.sum().end <= from);
+            list.segments[at..].iter().find(|segment| fits(segment.sum())).cloned()
+        };
+        let root = self.list(&self.head.root)?;
+        let at = root.pages.partition_point(|page| page.sum().end <= from);
+        for page in root.pages[at..].iter().filter(|page| fits(page.sum())) {
+            if let Some(segment) = first_in(&*self.list(&page.name)?) {
+                return Ok(Some(segment));
+            }
+        }
+        Ok(first_in(&root))
+    }
+
+    /// Downloads `count` chunks, from chunk `number` of `segment` on.
+    fn read_ahead(&self, mut segment: Segment, mut number: usize, count: usize) -> Option<()> {
+        let mut left = count;
+        loop {
+            let mut taken = segment.sum().bytes.div_ceil(CHUNK_BYTES as u64).max(1) as usize;
+            if let Ok(index) = self.index(&segment) {
+                let numbers = (number..index.layout.chunks.len()).take(left);
+                taken = numbers.inspect(|n| _ = self.chunk(&segment, &index, *n, count)).count();
+            }
+            left = left.checked_sub(taken).filter(|left| *left > 0)?;
+            (segment, number) = (self.segment(segment.sum().end, i64::MIN).ok()??, 0);
+        }
+    }
+
+    /// Fills `out` from `segment`. Returns whether that has a batch from `from` on.
+    fn read_in(
+        &self,
+        segment: &Segment,
+        from: Offset,
+        (max_bytes, at_least_one): (usize, bool),
+        out: &mut RemoteRead,
+    ) -> Result<bool, Miss> {
+        let index = self.index(segment)?;
+        let chunks = &index.layout.chunks;
+        let (first, mut ahead) =
+            (chunks.partition_point(|c| c.offset <= from).saturating_sub(1), 0);
+        let (mut unread, mut is_full) = (first, false);
+        while unread < chunks.len() && !is_full {
+            let (chunk, its_ahead) = match self.chunk(segment, &index, unread, 0) {
+                Err(_) if out.bytes > 0 => break,
+                found => found?,
+            };
+            let (mut start, mut end) = (0, 0);
+            for (h, _) in batches(&chunk)
+                .map_while(Result::ok)
+                .take_while(|(h, _)| h.base_offset < segment.sum().end)
+            {
+                if h.last_offset() < from {
+                    start += h.size;
+                } else if out.bytes + h.size <= max_bytes || (out.bytes == 0 && at_least_one) {
+                    (out.bytes, out.next) = (out.bytes + h.size, h.next_offset());
+                } else {
+                    is_full = true;
+                    break;
+                }
+                end += h.size;
+            }
+            out.slices.extend((end > start).then(|| slice(&chunk, start, end - start)));
+            ahead = ahead.max(its_ahead);
+            if !is_full {
+                self.release(segment, unread);
+                unread += 1;
+            }
+        }
+        if out.bytes > 0 {
+            // It grows while a reader goes on, so that a look at one record costs little.
+            self.read_ahead(segment.clone(), unread, (ahead * 4 + 4).min(AHEAD_MAX));
+        }
+        Ok(out.bytes > 0 || is_full)
+    }
+
+    /// Kafka indexes an abort where its marker is, which may be segments later.
+    fn collect_aborts(
+        &self,
+        mut segment: Segment,
+        from: Offset,
+        out: &mut RemoteRead,
+    ) -> Result<(), Miss> {
+        loop {
+            let index = self.index(&segment)?;
+            let is_missed = |marker| mutant(Mutant::TierAbortMissed) && marker >= segment.sum().end;
+            let among = index.layout.aborts.iter().filter(|a| {
+                a.last_offset >= from && a.first_offset < out.next && !is_missed(a.last_offset)
+            });
+            out.aborted.extend(
+                among.map(|a| AbortedTxn {
+                    producer_id: a.producer_id,
+                    first_offset: a.first_offset,
+                }),
+            );
+            if index.decided_below >= out.next {
+                return Ok(());
+            }
+            let Some(next) = self.segment(segment.sum().end, i64::MIN)? else {
+                out.needs_local_aborts = true;
+                return Ok(());
+            };
+            segment = next;
+        }
+    }
+
+    /// Whole batches from the one that has `from` on: at most `limit.0` bytes, or with `limit.1` at
+    /// least one batch.
+    ///
+    /// # Errors
+    /// See [`Miss`].
+    pub fn read(
+        &self,
+        from: Offset,
+        limit: (usize, bool),
+        wants_aborts: bool,
+    ) -> Result<RemoteRead, Miss> {
+        let (mut out, mut at) = (RemoteRead { next: from, ..RemoteRead::default() }, from);
+        if limit == (0, false) {
+            return Ok(out);
+        }
+        while let Some(segment) = self.segment(at, i64::MIN)? {
+            if self.read_in(&segment, at, limit, &mut out)? {
+                if wants_aborts && out.bytes > 0 {
+                    self.collect_aborts(segment, from, &mut out)?;
+                }
+                return Ok(out);
+            }
+            at = segment.sum().end;
+        }
+        Ok(RemoteRead { next: at, ..out })
+    }
+
+    /// The first batch that reaches `from` and has a timestamp of at least `timestamp`.
+    ///
+    /// # Errors
+    /// See [`Miss`].
+    pub fn batch_for_timestamp(
+        &self,
+        timestamp: i64,
+        mut from: Offset,
+    ) -> Result<Option<FoundBatch>, Miss> {
+        if from >= self.head.end() || self.head.summary().max_timestamp < timestamp {
+            return Ok(None);
+        }
+        while let Some(segment) = self.segment(from, timestamp)? {
+            let (index, end) = (self.index(&segment)?, segment.sum().end);
+            let chunks = &index.layout.chunks;
+            let first = chunks.partition_point(|c| c.offset <= from).saturating_sub(1);
+            for number in (first..chunks.len()).filter(|n| chunks[*n].max_timestamp >= timestamp) {
+                let ((chunk, _), mut pos) = (self.chunk(&segment, &index, number, 0)?, 0);
+                self.release(&segment, number);
+                for (header, _) in batches(&chunk).map_while(Result::ok) {
+                    if (from..end).contains(&header.last_offset())
+                        && header.max_timestamp >= timestamp
+                    {
+                        return Ok(Some(FoundBatch {
+                            slice: slice(&chunk, pos, header.size),
+                            header,
+                        }));
+                    }
+                    pos += header.size;
+                }
+            }
+            from = end;
+        }
+        Ok(None)
+    }
+}

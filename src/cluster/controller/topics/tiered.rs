@@ -1,0 +1,218 @@
+//! Tiered storage: the controller orders the changes of each head, and so fences old leaders. It
+//! also takes the parts of a backup from `vltava restore`.
+
+use std::sync::Arc;
+
+use crate::{
+    base::{
+        ErrorCode, LeaderEpoch, NodeId,
+        mutant::{Mutant, mutant},
+    },
+    config::{
+        mirror::{ORIGIN, is_mirror_key},
+        tier::URL,
+    },
+    controller::{
+        command::{Outcome, Refusal, SubmitBody},
+        turn::{Turn, uuid_of},
+    },
+    metadata::{
+        ConfigResource, History, Record, ResourceType,
+        configs::Properties,
+        features::{RECORDS_VERSION_TIERS, REMOTE_STORAGE},
+        record::decode_batch,
+        tiers::{ENABLE, TierRecord, is_tiered},
+    },
+    pb::{controller as pb, tier},
+};
+
+/// More than the old cluster can have used after its last backup.
+const EPOCH_GAP: LeaderEpoch = 100_000;
+const PRODUCER_ID_GAP: i64 = 1_000_000_000;
+
+fn invalid(text: impl ToString) -> Refusal {
+    Refusal::new(ErrorCode::InvalidRequest, text.to_string())
+}
+
+fn outcome(done: Result<(), Refusal>) -> Outcome {
+    match done {
+        Ok(()) => Outcome::submit(0, None, SubmitBody::Results(pb::Results::default())),
+        Err(refusal) => Outcome::refused(&refusal),
+    }
+}
+
+impl Turn<'_> {
+    fn write_tiered(&mut self, records: Vec<Record>) -> Result<(), Refusal> {
+        self.write_gated(RECORDS_VERSION_TIERS, "Tiered topics", records)
+    }
+
+    /// Tiering is turned on only if every broker has a bucket.
+    pub(in crate::controller) fn check_tiering(
+        &self,
+        new: &Properties,
+        old: &Properties,
+    ) -> Result<(), Refusal> {
+        let refuse = |text| Err(Refusal::new(ErrorCode::InvalidConfig, text));
+        if !is_tiered("", new) || is_tiered("", old) {
+            return Ok(());
+        }
+        if let Some(b) =
+            self.image().brokers().iter().find(|b| !b.features.contains_key(REMOTE_STORAGE))
+        {
+            return refuse(format!(
+                "Tiered Storage functionality is disabled in the broker. Topic cannot be \
+                 configured with remote log storage. Set {URL} on broker {}.",
+                b.id
+            ));
+        }
+        match new.contains_key(ORIGIN) {
+            true => refuse(format!("A mirror topic cannot have {ENABLE}=true: promote it first.")),
+            false => Ok(()),
+        }
+    }
+
+    pub(in crate::controller) fn change_tier(&mut self, c: pb::ChangeTier) -> Outcome {
+        outcome(self.try_change_tier(c))
+    }
+
+    fn try_change_tier(&mut self, c: pb::ChangeTier) -> Result<(), Refusal> {
+        let broker = self.broker_at(NodeId(c.broker_id), c.broker_epoch)?.id;
+        let record = TierRecord::from_pb(c.change.unwrap_or_default()).map_err(invalid)?;
+        let TierRecord::Head((id, number), new) = &record else { return Ok(()) };
+        let image = self.image();
+        let old = image.tiers().heads().get(&(*id, *number));
+        match image.topics().by_id(*id) {
+            Some(topic) => {
+                let p = topic
+                    .partition(*number)
+                    .ok_or_else(|| Refusal::bare(ErrorCode::UnknownTopicOrPartition))?;
+                let leads = (p.leader, p.leader_epoch) == (Some(broker), c.leader_epoch);
+                if !leads && !mutant(Mutant::TierUnfenced) {
+                    return Err(Refusal::bare(ErrorCode::FencedLeaderEpoch));
+                }
+                let end = old.map_or(-1, |old| old.end());
+                let grows = new.as_ref().is_some_and(|new| new.has_segments() && new.end() > end);
+                if grows && !is_tiered(&topic.name, &image.configs().topic(&topic.name)) {
+                    return Err(invalid("The topic is no longer tiered."));
+                }
+            }
+            // Any broker may have deleted the objects of a topic that is gone for good.
+            None if new.is_none() && !image.management().deleted().contains_key(id) => {}
+            None => return Err(Refusal::bare(ErrorCode::UnknownTopicId)),
+        }
+        let follows = old.map_or(0, |old| old.sequence) == c.previous
+            && new.as_ref().is_none_or(|new| new.sequence > c.previous);
+        if !follows && !mutant(Mutant::TierUnfenced) {
+            return Err(Refusal::bare(ErrorCode::InvalidUpdateVersion));
+        }
+        let mut records = vec![record.into()];
+        if image.tiers().owner().is_none() {
+            records.push(TierRecord::Owner(self.draw_topic_id().to_string().into()).into());
+        }
+        self.write_tiered(records)
+    }
+
+    pub(in crate::controller) fn restore(&mut self, part: &tier::Backup) -> Outcome {
+        outcome(self.try_restore(part))
+    }
+
+    /// What is there already is skipped, so that a restore can be repeated.
+    fn try_restore(&mut self, part: &tier::Backup) -> Result<(), Refusal> {
+        let next =
+            part.next_producer_id.checked_add(PRODUCER_ID_GAP).filter(|next| *next < i64::MAX / 2);
+        let next = next.ok_or_else(|| invalid("The backup has no producer ids left."))?;
+        let given_out = self.image().next_producer_id();
+        // Brokers hold blocks of ids, and a second producer of an id would lose records as
+        // duplicates.
+        if (1..next).contains(&given_out) {
+            return Err(invalid(
+                "Producers have used this cluster already: restore into a newly formatted one.",
+            ));
+        }
+        let mut records = Vec::new();
+        if given_out < next {
+            records.push(Record::ProducerIds { broker: NodeId(-1), epoch: -1, next });
+        }
+        self.write_tiered(records)?;
+        if !part.records.is_empty() {
+            for record in decode_batch(part.records.clone()).map_err(invalid)? {
+                if self.is_restored(&record)? {
+                    self.write_tiered(vec![record])?;
+                }
+            }
+        }
+        for topic in &part.topics {
+            let named = |e: Refusal| {
+                let why = e.message.clone().unwrap_or_default();
+                Refusal::new(e.code, format!("Cannot restore topic {}: {why}", topic.name))
+            };
+            self.restore_topic(topic).map_err(named)?;
+        }
+        match part.owner.as_str() {
+            "" => Ok(()),
+            token => self.write_tiered(vec![TierRecord::Owner(token.into()).into()]),
+        }
+    }
+
+    /// Whether `record` is to be written.
+    fn is_restored(&self, record: &Record) -> Result<bool, Refusal> {
+        let acls = self.image().acls();
+        match record {
+            Record::Acl { id, acl } => Ok(acls.get(*id).is_none() && !acls.contains(acl)),
+            Record::ScramCredential { .. } | Record::ClientQuota { .. } => Ok(true),
+            Record::Config { resource, key, value: Some(_) }
+                if resource.kind != ResourceType::Topic
+                    && !History::is_stored_in(resource)
+                    && !is_mirror_key(key) =>
+            {
+                Ok(true)
+            }
+            other => Err(invalid(format!("A backup cannot have this {} record.", other.kind()))),
+        }
+    }
+
+    fn restore_topic(&mut self, t: &tier::Topic) -> Result<(), Refusal> {
+        let id = uuid_of(&t.id);
+        if self.image().topics().by_id(id).is_some() {
+            return Ok(());
+        }
+        let is_taken = self.image().tiers().of_topic(id).next().is_some()
+            || self.image().management().deleted().contains_key(&id);
+        let count =
+            usize::try_from(t.partitions).ok().filter(|n| *n > 0 && !id.is_zero() && !is_taken);
+        let count =
+            count.ok_or_else(|| invalid("it was deleted here, or has no id or partitions."))?;
+        let epoch = t.leader_epoch.checked_add(EPOCH_GAP).filter(|e| (0..i32::MAX / 2).contains(e));
+        let leader_epoch = epoch.ok_or_else(|| invalid("it has no leader epochs left."))?;
+        self.check_name(&t.name, &Default::default())?;
+        self.check_partition_limit(&t.name, count, 0)?;
+        let configs: Properties =
+            t.configs.iter().map(|c| (c.key.clone(), c.value.clone())).collect();
+        self.check_tiering(&configs, &Properties::new())?;
+        let placed = self.place(count, usize::try_from(t.replication_factor).unwrap_or(0))?;
+        let mut records = vec![Record::Topic { name: t.name.as_str().into(), id }];
+        records.extend(configs.into_iter().map(|(key, value)| Record::Config {
+            resource: ConfigResource::topic(t.name.as_str()),
+            key,
+            value: Some(value),
+        }));
+        for mut record in self.partition_records(id, 0, &placed, None) {
+            if let Record::Partition(p) = &mut record {
+                p.state.leader_epoch = leader_epoch;
+            }
+            records.push(record);
+        }
+        // With the topic, so that no leader takes records at offset 0.
+        for head in &t.heads {
+            match TierRecord::from_pb(head.clone()).map_err(invalid)? {
+                TierRecord::Head((_, number), Some(head))
+                    if (0..t.partitions).contains(&number) =>
+                {
+                    records.push(TierRecord::Head((id, number), Some(Arc::clone(&head))).into());
+                }
+                _ => return Err(invalid("it has a remote log without a partition.")),
+            }
+        }
+        self.write_tiered(records)
+    }
+}

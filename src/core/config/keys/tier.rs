@@ -1,0 +1,46 @@
+//! Tiered storage.
+
+use super::row::keys;
+
+keys! {
+    /// The bucket, and the work on it.
+    pub struct TierKeys;
+
+    /// Where tiered topics keep their old segments: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`,
+    /// `az://CONTAINER/PREFIX` or `file:///DIRECTORY`. Setting it on all brokers enables tiered
+    /// storage. A prefix that ends with `*` is joined to object names without a slash.
+    "vltava.remote.storage.url": string().broker().literal() => url: Option<String>;
+    /// URL of a server that speaks the API of S3 or Azure, such as `https://minio:9000`.
+    "vltava.remote.storage.endpoint": string().broker().literal() => endpoint: Option<String>;
+    /// The region of an S3 bucket.
+    "vltava.remote.storage.region": string().broker() => region: Option<String>;
+    /// The S3 access key id, or the name of the Azure storage account. Without it, credentials come
+    /// from the provider's environment variables, workload identity or instance metadata.
+    "vltava.remote.storage.access.key.id": string().broker() => access_key_id: Option<String>;
+    /// The S3 secret access key, or the key of the Azure storage account.
+    "vltava.remote.storage.secret.access.key": password().broker();
+    /// The JSON file of a Google Cloud service account.
+    "vltava.remote.storage.credentials.file": string().broker().path()
+        => credentials_file: Option<String>;
+    /// At least 32 random characters, the same on all brokers. It encrypts the metadata and group
+    /// offsets in the bucket. Without it, SCRAM credentials are not uploaded and cannot be
+    /// restored.
+    "vltava.remote.storage.encryption.key": password().broker();
+    /// Memory, in bytes, for records that are read from the bucket, with their indexes.
+    "vltava.remote.storage.cache.bytes": long(134_217_728).min(8_388_608).broker()
+        => cache_bytes: i64;
+    /// How long, in milliseconds, a record of a tiered topic may wait for its upload. Then its
+    /// segment is rolled and uploaded, whatever its size and the copy lag. -1 for no limit.
+    "vltava.remote.storage.max.age.ms": long(-1).min(-1).cluster_wide() => max_age_ms: i64;
+    /// Interval, in milliseconds, between checks for segments to upload and to expire.
+    "remote.log.manager.task.interval.ms": long(30_000).min(1).broker() => interval_ms: i64;
+    /// Bytes a second that a broker uploads.
+    "remote.log.manager.copy.max.bytes.per.second": long(9_223_372_036_854_775_807).min(1)
+        .cluster_wide() => copy_bytes_per_second: i64;
+    /// Bytes of records a second that a broker downloads.
+    "remote.log.manager.fetch.max.bytes.per.second": long(9_223_372_036_854_775_807).min(1)
+        .cluster_wide() => fetch_bytes_per_second: i64;
+    /// How long, in milliseconds, ListOffsets waits for the bucket if the request has no timeout.
+    "remote.list.offsets.request.timeout.ms": long(30_000).min(1).cluster_wide()
+        => list_offsets_timeout_ms: i64;
+}

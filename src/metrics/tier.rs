@@ -1,0 +1,38 @@
+//! Metrics of tiered storage.
+
+use std::{fmt, sync::atomic::Ordering::Relaxed};
+
+use super::{page::Page, table as t};
+use crate::{replica::tiered::TopicStatus, server::Broker};
+
+/// A gauge of each topic.
+type OfTopic = fn(&TopicStatus) -> u64;
+
+pub(super) fn write(broker: &Broker, page: &mut Page<'_>) -> fmt::Result {
+    let Some(tier) = broker.replicas.tiered.tier.get() else { return Ok(()) };
+    for (metric, count) in [
+        (&t::REMOTE_COPY_BYTES, &tier.copies.bytes),
+        (&t::REMOTE_COPY_REQUESTS, &tier.copies.requests),
+        (&t::REMOTE_COPY_ERRORS, &tier.copies.errors),
+        (&t::REMOTE_FETCH_BYTES, &tier.fetches.bytes),
+        (&t::REMOTE_FETCH_REQUESTS, &tier.fetches.requests),
+        (&t::REMOTE_FETCH_ERRORS, &tier.fetches.errors),
+        (&t::REMOTE_DELETE_REQUESTS, &tier.deletions.requests),
+        (&t::REMOTE_DELETE_ERRORS, &tier.deletions.errors),
+        (&t::REMOTE_BACKUP_ERRORS, &tier.backups.errors),
+    ] {
+        page.one(metric, Some(count.load(Relaxed)))?;
+    }
+    page.one(&t::REMOTE_CACHE_BYTES, Some(tier.cached_bytes()))?;
+    let topics = broker.replicas.tier_status(&broker.image());
+    let gauges: [(_, OfTopic); 5] = [
+        (&t::REMOTE_SIZE, |topic| topic.remote_bytes),
+        (&t::REMOTE_SEGMENTS, |topic| topic.remote_segments),
+        (&t::REMOTE_LAG_BYTES, |topic| topic.lag_bytes),
+        (&t::REMOTE_LAG_SEGMENTS, |topic| topic.lag_segments),
+        (&t::REMOTE_LAG_SECONDS, |topic| topic.lag_seconds),
+    ];
+    gauges.into_iter().try_for_each(|(metric, of)| {
+        page.each(metric, topics.iter().map(|(name, topic)| ([("topic", &**name)], of(topic))))
+    })
+}

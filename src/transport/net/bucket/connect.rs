@@ -1,0 +1,142 @@
+//! Clients for S3, Google Cloud Storage, Azure and directories. Nothing is sent here.
+
+use std::{sync::Arc, time::Duration};
+
+use object_store::{
+    BackoffConfig, ClientOptions, ObjectStore, RetryConfig,
+    aws::AmazonS3Builder,
+    azure::MicrosoftAzureBuilder,
+    client::{HttpClient, HttpConnector},
+    gcp::GoogleCloudStorageBuilder,
+    local::LocalFileSystem,
+};
+
+use super::{Store, cloud::Cloud};
+use crate::{
+    base::ports::Fs,
+    config::tier::{Location, Service, URL},
+    net::fetch,
+};
+
+/// Our TLS client trusts the same CAs as for every other HTTPS request.
+#[derive(Debug)]
+struct Connector(reqwest::Client);
+
+impl HttpConnector for Connector {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.0.clone()))
+    }
+}
+
+/// Short: callers try again, and should learn the cause soon.
+fn retries() -> RetryConfig {
+    let (init_backoff, max_backoff) = (Duration::from_millis(100), Duration::from_secs(2));
+    RetryConfig {
+        backoff: BackoffConfig { init_backoff, max_backoff, base: 2.0 },
+        max_retries: 4,
+        retry_timeout: Duration::from_secs(15),
+    }
+}
+
+/// Calls the setter of a builder for each value that is there.
+macro_rules! with {
+    ($builder:expr $(, $setter:ident($value:expr))*) => {{
+        let builder = $builder;
+        $(let builder = match $value {
+            Some(value) => builder.$setter(value),
+            None => builder,
+        };)*
+        builder
+    }};
+}
+
+fn client(at: &Location, fs: &dyn Fs) -> Result<Arc<dyn ObjectStore>, Box<dyn std::error::Error>> {
+    let (keys, secret) = (&at.keys, at.secret_access_key.as_ref().map(|key| key.expose()));
+    let endpoint = keys.endpoint.as_deref().map(|url| url.trim_end_matches('/').to_owned());
+    let connector = || fetch::pooled_client(endpoint.as_deref(), fs).map(Connector);
+    // Credentials of the environment must not mix with configured ones.
+    let is_configured = secret.is_some() || keys.credentials_file.is_some();
+    Ok(match &at.service {
+        Service::S3(bucket) => {
+            let builder =
+                if is_configured { AmazonS3Builder::new() } else { AmazonS3Builder::from_env() };
+            let builder = with!(
+                builder,
+                with_endpoint(&endpoint),
+                with_region(&keys.region),
+                with_access_key_id(&keys.access_key_id),
+                with_secret_access_key(secret)
+            );
+            Arc::new(
+                builder
+                    .with_bucket_name(bucket)
+                    .with_retry(retries())
+                    .with_http_connector(connector()?)
+                    .build()?,
+            )
+        }
+        Service::Google(bucket) => {
+            let builder = if is_configured {
+                GoogleCloudStorageBuilder::new()
+            } else {
+                GoogleCloudStorageBuilder::from_env()
+            };
+            let builder = with!(
+                builder,
+                with_base_url(&endpoint),
+                with_service_account_path(&keys.credentials_file)
+            );
+            Arc::new(
+                builder
+                    .with_bucket_name(bucket)
+                    .with_retry(retries())
+                    .with_http_connector(connector()?)
+                    .build()?,
+            )
+        }
+        Service::Azure(container) => {
+            let builder = if is_configured {
+                MicrosoftAzureBuilder::new()
+            } else {
+                MicrosoftAzureBuilder::from_env()
+            };
+            let builder = with!(
+                builder,
+                with_endpoint(endpoint.clone()),
+                with_account(&keys.access_key_id),
+                with_access_key(secret)
+            );
+            Arc::new(
+                builder
+                    .with_container_name(container)
+                    .with_retry(retries())
+                    .with_http_connector(connector()?)
+                    .build()?,
+            )
+        }
+        Service::Directory(path) => {
+            if !fs.stat(path)?.is_some_and(|entry| entry.is_dir) {
+                return Err("there is no such directory: mount or create it".into());
+            }
+            let directory = LocalFileSystem::new_with_prefix(path)?;
+            Arc::new(directory.with_fsync(true))
+        }
+    })
+}
+
+/// The bucket at a location.
+///
+/// # Errors
+/// Its settings cannot be used.
+pub fn open(at: &Location, fs: &Arc<dyn Fs>) -> Result<Arc<dyn Store>, String> {
+    let client = client(at, &**fs).map_err(|e| format!("{URL}={}: {e}", at.url))?;
+    let (base, directory) = match &at.service {
+        Service::S3(bucket) => (format!("s3://{bucket}"), None),
+        Service::Google(bucket) => (format!("gs://{bucket}"), None),
+        Service::Azure(container) => (format!("az://{container}"), None),
+        Service::Directory(path) => {
+            (format!("file://{}", path.display()), Some((path.clone(), Arc::clone(fs))))
+        }
+    };
+    Ok(Arc::new(Cloud { client, base, prefix: at.prefix.clone(), directory }))
+}

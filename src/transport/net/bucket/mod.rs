@@ -1,0 +1,68 @@
+//! The port to object storage. Names are relative to the configured prefix.
+
+mod cloud;
+mod connect;
+
+use std::{fmt, ops::Range};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+pub use self::{cloud::UPLOAD_BYTES_MAX, connect::open};
+
+/// Why a request did not succeed, by what the caller can do.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum StoreError {
+    /// There is no such object.
+    #[error("{0} does not exist")]
+    Missing(String),
+    /// The object is not what was written. Another attempt reads the same.
+    #[error("{0} is corrupt: {1}")]
+    Corrupt(String, String),
+    /// Another attempt may succeed. A write may have taken place all the same, or may still.
+    #[error("request for {0} failed: {1}")]
+    Failed(String, String),
+}
+
+/// A request.
+pub type Call<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
+
+/// A bucket.
+pub trait Store: fmt::Debug + Send + Sync {
+    /// The URL of an object, for messages.
+    fn url(&self, name: &str) -> String;
+
+    /// Exactly `range` of an object, or all of it. A shorter object is corrupt.
+    fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Call<'a, Bytes>;
+
+    /// Writes an object, all or nothing.
+    fn put<'a>(&'a self, name: &'a str, content: Bytes) -> Call<'a, ()>;
+
+    /// As [`Store::put`], unless the object exists: then nothing happens.
+    fn create<'a>(&'a self, name: &'a str, content: Bytes) -> Call<'a, ()>;
+
+    /// Begins an object that is written piece by piece.
+    fn upload<'a>(&'a self, name: &'a str) -> Call<'a, Box<dyn Upload>>;
+
+    /// The names below `folder` that `wanted` accepts, without the folder, in order.
+    fn list<'a>(
+        &'a self,
+        folder: &'a str,
+        wanted: &'a (dyn Fn(&str) -> bool + Sync),
+    ) -> Call<'a, Vec<String>>;
+
+    /// Deletes objects. One that does not exist is no error.
+    fn delete(&self, names: Vec<String>) -> Call<'_, ()>;
+}
+
+/// An object that does not exist until it is finished.
+pub trait Upload: Send {
+    /// Appends to it.
+    fn write(&mut self, piece: Bytes) -> Call<'_, ()>;
+
+    /// Completes it.
+    fn finish(self: Box<Self>) -> Call<'static, ()>;
+
+    /// Frees what the service keeps of it, as far as possible.
+    fn abort(self: Box<Self>) -> BoxFuture<'static, ()>;
+}

@@ -1,0 +1,156 @@
+//! A bucket that is down, corrupt or another cluster's, and corruption on the disk.
+
+use super::*;
+
+fn flip(path: &Path, at: usize) {
+    let mut bytes = fs::read(path).unwrap();
+    bytes[at] ^= 1;
+    fs::write(path, bytes).unwrap();
+}
+
+#[test]
+fn a_bucket_that_is_down_delays_no_local_partition_and_loses_no_offset() {
+    let (cluster, bucket) = start(1, "");
+    let node = cluster.node(1);
+    node.make(&tiered(requests::create("t", 2, 1), &[]));
+    write(node, 0..200);
+    write_at(node, 1, 0..10, now_ms());
+    await_offset(node, LOCAL, 180);
+    bucket.unmount();
+    let all = fetch(node, &[0, 0], 1 << 20);
+    assert_eq!(
+        all.iter().map(|data| (data.error_code, end_of(data))).collect::<Vec<_>>(),
+        [(ErrorCode::None, None), (ErrorCode::None, Some(10))]
+    );
+    assert_eq!(
+        [EARLIEST, 0].map(|kind| offset(node, kind)),
+        [0, -100 - i64::from(ErrorCode::RequestTimedOut.code())]
+    );
+    assert_fails(tool(node, "doctor"), "the directory does not exist");
+    delete_records(node, 95);
+    bucket.mount();
+    assert_reads(&cluster, 95..200);
+}
+
+#[test]
+fn a_missing_truncated_or_corrupt_object_is_named_and_nothing_is_skipped() {
+    let (cluster, bucket) = start(1, "");
+    let node = cluster.node(1);
+    create(node, &[]);
+    write(node, 0..460);
+    await_offset(node, LOCAL, 450);
+    let (logs, indexes) = (bucket.objects(".log"), bucket.objects(".indexes"));
+    let saved: Vec<_> =
+        logs.iter().chain(&indexes).map(|path| (path, fs::read(path).unwrap())).collect();
+    // The base offset, which is outside the batch's checksum.
+    flip(&logs[0], 7);
+    fs::remove_file(&logs[1]).unwrap();
+    fs::write(&logs[2], &saved[2].1[..5000]).unwrap();
+    fs::write(&logs[3], b"").unwrap();
+    flip(&indexes[4], saved[9].1.len() - 1);
+    for n in 0..5 {
+        let code = if n == 1 { ErrorCode::KafkaStorageError } else { ErrorCode::CorruptMessage };
+        eventually(&format!("{code} for segment {n}"), || {
+            let data = fetch(node, &[n * SEGMENT], 1 << 20).remove(0);
+            assert!(data.records.is_empty());
+            data.error_code == code
+        });
+    }
+    let named = format!("{} is corrupt", logs[0].display());
+    node.await_log(&named);
+    assert_fails(tool(node, "doctor"), "is corrupt");
+    saved.iter().for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
+    assert_reads(&cluster, 0..460);
+}
+
+#[test]
+fn a_corrupt_local_segment_is_repaired_from_the_bucket_but_never_uploaded() {
+    let (cluster, bucket) = start(1, "");
+    let node = cluster.node(1);
+    create(node, &[("local.retention.bytes", "-2")]);
+    write(node, 0..220);
+    await_offset(node, PENDING, 180);
+    flip(&node.data.join("t-0/00000000000000000090.log"), 3 * BATCH_BYTES + 100);
+    _ = tool(node, "scrub");
+    node.await_log("Repaired corrupt segments");
+    assert_reads(&cluster, 0..220);
+    flip(&node.data.join("t-0/00000000000000000180.log"), 100);
+    write(node, 220..400);
+    eventually("the upload fails", || metric(node, "remotecopyerrors") >= 1.0);
+    assert_eq!((offset(node, PENDING), bucket.objects(".log").len()), (180, 2));
+}
+
+#[test]
+fn another_cluster_with_the_same_id_neither_writes_nor_deletes() {
+    let (cluster, bucket) = start(1, "");
+    create(cluster.node(1), &[]);
+    write(cluster.node(1), 0..200);
+    await_offset(cluster.node(1), LOCAL, 180);
+    eventually("old lists are gone", || bucket.objects(".root").len() == 1);
+    drop(cluster);
+    let (before, cluster) = (bucket.objects(""), Cluster::of(1, &bucket.settings()));
+    let node = cluster.node(1);
+    create(node, &[]);
+    write(node, 0..200);
+    node.await_log("belongs to another cluster");
+    assert_fails(tool(node, "doctor"), "vltava restore");
+    assert_eq!((offset(node, LOCAL), bucket.objects("")), (0, before));
+}
+
+#[test]
+fn orphans_are_swept_and_strangers_are_left() {
+    let (mut cluster, bucket) = start(1, "");
+    create(cluster.node(1), &[]);
+    write(cluster.node(1), 0..100);
+    await_offset(cluster.node(1), LOCAL, SEGMENT);
+    cluster.node_mut(1).kill();
+    let (before, log) = (bucket.objects(""), bucket.objects(".log").remove(0));
+    let [finished, unfinished, stranger] = [
+        "00000000000000000090-BBBBBBBBBBBBBBBBBBBBBA.log",
+        "00000000000000000090-CCCCCCCCCCCCCCCCCCCCCA.log#1",
+        "notes.txt",
+    ]
+    .map(|name| log.with_file_name(name));
+    [&finished, &unfinished, &stranger].iter().for_each(|path| fs::write(path, "x").unwrap());
+    cluster.node_mut(1).restart();
+    eventually("the orphans are gone", || !finished.exists() && !unfinished.exists());
+    fs::remove_file(stranger).unwrap();
+    assert_eq!(bucket.objects(""), before);
+}
+
+#[test]
+fn a_quorum_recovered_from_older_metadata_finds_the_newer_segments() {
+    let (mut cluster, _bucket) = start(1, "");
+    let node = cluster.node_mut(1);
+    let (metadata, old) = (node.data.join("__cluster_metadata-0"), node.dir.join("old"));
+    create(node, &[]);
+    write(node, 0..100);
+    await_offset(node, LOCAL, SEGMENT);
+    node.stop();
+    assert!(
+        std::process::Command::new("cp")
+            .arg("-a")
+            .args([&metadata, &old])
+            .status()
+            .unwrap()
+            .success()
+    );
+    node.restart();
+    write(node, 100..400);
+    await_offset(node, LOCAL, 360);
+    node.stop();
+    fs::remove_dir_all(&metadata).unwrap();
+    fs::rename(old, metadata).unwrap();
+    for step in ["plan", "run"] {
+        vltava(&format!(
+            "recover {step} -c {} --dir {}/surveys",
+            node.config(),
+            node.dir.display()
+        ))
+        .unwrap();
+    }
+    node.restart();
+    write(node, 400..500);
+    await_offset(node, LOCAL, 450);
+    assert_reads(&cluster, 0..500);
+}

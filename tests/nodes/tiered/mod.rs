@@ -1,0 +1,234 @@
+//! Tiered storage on a directory. `scripts/tiered-rounds` has S3, Azure and Apache Kafka.
+
+mod faults;
+mod features;
+mod reports;
+mod restore;
+
+use std::{
+    fs,
+    ops::Range,
+    path::{Path, PathBuf},
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use vltava::{
+    base::ErrorCode,
+    record::batch::batches,
+    testing::batches::Batch,
+    wire::api::{
+        fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData},
+        offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic},
+    },
+};
+
+use crate::harness::{Cluster, Node, eventually, read, requests};
+use crate::healing::{assert_fails, tool, vltava};
+
+const EARLIEST: i64 = -2;
+const LATEST: i64 = -1;
+const LOCAL: i64 = -4;
+const TIERED: i64 = -5;
+const PENDING: i64 = -6;
+/// Of each batch that [`write`] sends: ten records. A segment has nine.
+const BATCH_BYTES: usize = 10_151;
+const SEGMENT: i64 = 90;
+
+/// The directory that stands for a bucket.
+struct Bucket(tempfile::TempDir);
+
+impl Bucket {
+    fn new() -> Self {
+        let bucket = Self(tempfile::tempdir().unwrap());
+        fs::create_dir(bucket.path()).unwrap();
+        bucket
+    }
+
+    fn path(&self) -> PathBuf {
+        self.0.path().join("bucket")
+    }
+
+    fn settings(&self) -> String {
+        format!(
+            "vltava.remote.storage.url=file://{}\nremote.log.manager.task.interval.ms=100\n\
+             log.retention.check.interval.ms=100\nlog.segment.delete.delay.ms=200\n\
+             vltava.http.listener=127.0.0.1:HTTP\n",
+            self.path().display()
+        )
+    }
+
+    fn unmount(&self) {
+        fs::rename(self.path(), self.0.path().join("away")).unwrap();
+    }
+
+    fn mount(&self) {
+        fs::rename(self.0.path().join("away"), self.path()).unwrap();
+    }
+
+    /// The objects of segments and lists whose names end with `suffix`, in order.
+    fn objects(&self, suffix: &str) -> Vec<PathBuf> {
+        fn below(dir: &Path) -> Vec<PathBuf> {
+            let entries = dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+            entries.flat_map(|path| if path.is_dir() { below(&path) } else { vec![path] }).collect()
+        }
+        let mut all = below(&self.path());
+        all.retain(|path| path.extension().is_some() && path.to_str().unwrap().ends_with(suffix));
+        all.sort();
+        all
+    }
+}
+
+fn start(nodes: usize, settings: &str) -> (Cluster, Bucket) {
+    let bucket = Bucket::new();
+    (Cluster::of(nodes, &(bucket.settings() + settings)), bucket)
+}
+
+/// A tiered topic that keeps little locally.
+fn tiered(
+    request: vltava::wire::api::topics::CreateTopicsRequest,
+    more: &[(&str, &str)],
+) -> vltava::wire::api::topics::CreateTopicsRequest {
+    let own = [
+        ("remote.storage.enable", "true"),
+        ("internal.segment.bytes", "100000"),
+        ("local.retention.bytes", "1"),
+    ];
+    let own = own.into_iter().filter(|(key, _)| more.iter().all(|(other, _)| other != key));
+    requests::with(request, &own.chain(more.iter().copied()).collect::<Vec<_>>())
+}
+
+fn create(node: &Node, more: &[(&str, &str)]) {
+    node.make(&tiered(requests::create("t", 1, 1), more));
+}
+
+fn alter(node: &Node, configs: &[(&str, &str)]) -> Option<String> {
+    let configs: Vec<_> = configs.iter().map(|(key, value)| (*key, Some(*value))).collect();
+    node.alter((requests::TOPIC, "t"), &configs).error_message
+}
+
+fn now_ms() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64
+}
+
+fn value(offset: i64) -> Vec<u8> {
+    format!("{offset:01000}").into_bytes()
+}
+
+fn send(node: &Node, partition: i32, batch: &Batch) {
+    let mut request =
+        requests::produce("t", batch, (batch.attributes != 0).then_some("transaction"));
+    request.topic_data[0].partition_data[0].index = partition;
+    eventually("the batch is written", || {
+        node.ask(&request, 9).responses[0].partition_responses[0].error_code == ErrorCode::None
+    });
+}
+
+/// Records that say their offsets, with the timestamps `base_ms` + offset.
+fn write_at(node: &Node, partition: i32, offsets: Range<i64>, base_ms: i64) {
+    for first in offsets.step_by(10) {
+        let values = (first..first + 10).map(value).collect();
+        send(node, partition, &Batch { values, timestamp: base_ms + first, ..Batch::default() });
+    }
+}
+
+fn write(node: &Node, offsets: Range<i64>) {
+    write_at(node, 0, offsets, now_ms() - 10_000);
+}
+
+/// ListOffsets of partition 0: the offset, or the error's negated code less 100.
+fn offset(node: &Node, timestamp: i64) -> i64 {
+    let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];
+    let topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
+    let request =
+        ListOffsetsRequest { replica_id: -1, topics, timeout_ms: 3000, ..Default::default() };
+    let found = node.ask(&request, 11).topics.remove(0).partitions.remove(0);
+    if found.error_code == ErrorCode::None {
+        found.offset
+    } else {
+        -100 - i64::from(found.error_code.code())
+    }
+}
+
+#[track_caller]
+fn await_offset(node: &Node, timestamp: i64, wanted: i64) {
+    eventually(&format!("offset {wanted} for {timestamp}"), || offset(node, timestamp) == wanted);
+}
+
+/// One `read_committed` fetch of each partition from its offset.
+fn fetch(node: &Node, from: &[i64], max_bytes: i32) -> Vec<PartitionData> {
+    let partition = |(partition, offset): (i32, &i64)| FetchPartition {
+        partition,
+        fetch_offset: *offset,
+        partition_max_bytes: 1 << 20,
+        ..Default::default()
+    };
+    let topics = vec![FetchTopic {
+        topic: "t".into(),
+        partitions: (0..).zip(from).map(partition).collect(),
+        ..Default::default()
+    }];
+    let request = FetchRequest {
+        max_wait_ms: 300,
+        min_bytes: 1,
+        max_bytes,
+        isolation_level: 1,
+        topics,
+        ..Default::default()
+    };
+    node.ask(&request, 12).responses.remove(0).partitions
+}
+
+/// The offset after the batches of `data`.
+fn end_of(data: &PartitionData) -> Option<i64> {
+    batches(data.records.bytes()?).map(|batch| batch.unwrap().0.next_offset()).last()
+}
+
+/// What a consumer reads from the beginning is exactly these offsets, each with its value.
+#[track_caller]
+fn assert_reads(cluster: &Cluster, offsets: Range<i64>) {
+    use rdkafka::Message as _;
+    let records = read(cluster.client(), "t", 1, offsets.clone().count());
+    assert!(
+        records.iter().map(|r| r.offset()).eq(offsets.clone()),
+        "{} records for {offsets:?}",
+        records.len()
+    );
+    assert!(records.iter().all(|r| r.payload().unwrap() == value(r.offset())));
+}
+
+fn delete_records(node: &Node, before: i64) {
+    let file = node.dir.join("offsets.json");
+    fs::write(
+        &file,
+        format!(
+            r#"{{"version":1,"partitions":[{{"topic":"t","partition":0,"offset":{before}}}]}}"#
+        ),
+    )
+    .unwrap();
+    let said =
+        tool(node, &format!("delete-records --offset-json-file {}", file.display())).unwrap();
+    assert!(said.contains(&format!("low_watermark: {before}")), "{said}");
+}
+
+/// The first sample of the metric whose name contains `part`.
+fn metric(node: &Node, part: &str) -> f64 {
+    let page = node.get("/metrics", "*/*").unwrap().1;
+    let line = page.lines().find(|line| !line.starts_with('#') && line.contains(part));
+    line.map_or(-1.0, |line| line.rsplit(' ').next().unwrap().parse().unwrap())
+}
+
+/// The base offsets of the local segments.
+fn segments(node: &Node) -> Vec<i64> {
+    let names = node
+        .data
+        .join("t-0")
+        .read_dir()
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.file_name());
+    let mut bases: Vec<_> =
+        names.filter_map(|name| name.to_str()?.strip_suffix(".log")?.parse().ok()).collect();
+    bases.sort_unstable();
+    bases
+}
