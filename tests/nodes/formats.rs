@@ -5,8 +5,8 @@
 //! * 2: commit `69c94ea`. The metadata holds a quota, a SCRAM user and an ACL.
 //! * 3: commit `252ba0f`. The same, with metadata version 33 and a streams group.
 //! * 4: commit `f7996ba`. Segments have summaries, and log directories a manifest.
-//! * 5: commit `f57ec69`, which this build writes. The metadata has a history, and a deleted topic that can be
-//!   restored.
+//! * 5: commit `f57ec69`. The metadata has a history, and a deleted topic that can be restored.
+//! * 6: commit `128f21b`, which this build writes. A topic is tiered, and its bucket is included.
 //!
 //! `OLD=path/to/vltava FORMAT=N cargo test --test nodes formats::write -- --ignored` makes one.
 
@@ -36,7 +36,7 @@ use crate::{
     streams::join_streams_group,
 };
 
-const FORMATS: [u32; 5] = [1, 2, 3, 4, 5];
+const FORMATS: [u32; 6] = [1, 2, 3, 4, 5, 6];
 const SETTINGS: &str = "log.segment.bytes=1048576\nallow.everyone.if.no.acl.found=true\n\
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
 
@@ -74,13 +74,32 @@ fn archive(format: u32) -> PathBuf {
 fn tar(words: &[&str], archive: &Path, folder: &Path) {
     let mut command = Command::new("tar");
     command.args(words).arg("-f").arg(archive).arg("-C").arg(folder);
-    let fine = if words.contains(&"-c") { command.arg("data") } else { &mut command };
-    assert!(fine.status().unwrap().success(), "{}", archive.display());
+    if words.contains(&"-c") {
+        command.args(["data", "bucket"].iter().filter(|name| folder.join(name).exists()));
+    }
+    assert!(command.status().unwrap().success(), "{}", archive.display());
 }
 
 fn node() -> Cluster {
     let cluster = Cluster::unformatted(&[Roles::Both]);
     cluster.nodes[0].configure(&cluster.settings(SETTINGS));
+    cluster
+}
+
+/// Gives the node a bucket if that format has one.
+fn node_of(format: u32) -> Cluster {
+    let cluster = node();
+    if format >= 6 {
+        let bucket = cluster.nodes[0].dir.join("bucket");
+        std::fs::create_dir(&bucket).unwrap();
+        cluster.nodes[0].configure(&cluster.settings(&format!(
+            "{SETTINGS}vltava.remote.storage.url=file://{}\n\
+             vltava.remote.storage.encryption.key=0123456789abcdef0123456789abcdef\n\
+             remote.log.manager.task.interval.ms=100\nlog.retention.check.interval.ms=100\n\
+             log.retention.ms=-1\n",
+            bucket.display()
+        )));
+    }
     cluster
 }
 
@@ -181,7 +200,7 @@ fn upgrade(node: &Node) {
 #[test]
 fn data_of_every_format_opens_whole_and_takes_what_is_new() {
     for format in FORMATS {
-        let mut cluster = node();
+        let mut cluster = node_of(format);
         let node = &mut cluster.nodes[0];
         tar(&["-x", "-z"], &archive(format), &node.dir);
         node.start();
@@ -192,6 +211,12 @@ fn data_of_every_format_opens_whole_and_takes_what_is_new() {
         if format == 5 {
             tool(node, "undelete gone");
             assert_eq!(read(node.client(), "gone", 1, 10).len(), 10);
+        }
+        if format == 6 {
+            assert_eq!(tool(node, "get-offsets --topic old --time earliest-local"), "old:0:10\n");
+            assert_eq!(read(node.client(), "old", 1, 10).len(), 10);
+            let plan = crate::healing::vltava(&format!("restore plan -c {}", node.config()));
+            assert!(plan.unwrap().contains("1 ACLs, 1 SCRAM credentials, 1 quotas, 1 groups"));
         }
         for (_, show, shown) in SECURITY.iter().filter(|_| matches!(format, 2 | 3)) {
             assert!(tool(node, show).contains(shown), "format {format}: {show}");
@@ -241,7 +266,7 @@ fn a_new_disk_that_was_formatted_first_starts_when_listed_last() {
 fn write() {
     let old = env::var("OLD").unwrap();
     let format = env::var("FORMAT").unwrap().parse().unwrap();
-    let mut cluster = node();
+    let mut cluster = node_of(format);
     let node = &mut cluster.nodes[0];
     let config = node.config();
     let words = ["storage", "format", "-t", CLUSTER_ID, "-c", &config];
@@ -261,6 +286,14 @@ fn write() {
         node.create("gone", 1);
         send(&node.client().create().unwrap(), "gone", &records(0, 10));
         tool(node, "topics --delete --topic gone");
+    }
+    if format >= 6 {
+        let kept = "--config retention.ms=-1 --config local.retention.ms=1";
+        tool(
+            node,
+            &format!("topics --create --topic old --config remote.storage.enable=true {kept}"),
+        );
+        send(&node.client().create().unwrap(), "old", &records(0, 10));
     }
     std::thread::sleep(Duration::from_secs(1));
     node.stop();
