@@ -258,6 +258,24 @@ groups:
         annotations:
           summary: 'The certificate of listener {{ $labels.listener }} on {{ $labels.instance }} expires soon'
           description: 'Replace its file: the node reloads it without a restart.'
+      - alert: RemoteUploadsBehind
+        expr: vltava_remote_copy_lag_seconds > 900
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} has not uploaded a due segment of {{ $labels.topic }} for {{ $value | humanizeDuration }}'
+          description: 'The local disk fills meanwhile. `vltava doctor` names the cause.'
+      - alert: RemoteStorageFails
+        expr: |
+          rate(kafka_server_brokertopicmetrics_remotefetcherrors_total[3m])
+          + rate(kafka_server_brokertopicmetrics_remotedeleteerrors_total[3m])
+          + rate(vltava_remote_backup_errors_total[3m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Reads, deletions or metadata backups in the bucket fail on {{ $labels.instance }}'
+          description: '`vltava doctor` and the log name the object and the cause.'
       - alert: MirrorIsSilent
         expr: min without (topic, partition) (vltava_mirror_records_behind) < 0
         for: 5m

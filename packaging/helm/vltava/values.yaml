@@ -105,6 +105,20 @@ external:
   # {id} in a value is the broker id.
   brokerAnnotations: {}
 
+tieredStorage:
+  # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, or file:///DIRECTORY with extraVolumes.
+  url: ""
+  endpoint: ""
+  region: ""
+  # A Secret with accessKeyId and secretAccessKey (for Azure: the account's name and key), or for
+  # gs:// with credentials.json. The default is the workload identity: see serviceAccount.annotations.
+  credentialsSecret: ""
+  # A Secret with encryptionKey. Without it, SCRAM users cannot be restored from the bucket.
+  encryptionSecret: ""
+
+serviceAccount:
+  annotations: {}
+
 # How long a pod waits for `vltava safe-to-stop`. Its termination grace period is 90 s longer.
 safeToStopTimeoutSeconds: 600
 # Time for DNS caches and clients to learn the new address of a restarted pod.

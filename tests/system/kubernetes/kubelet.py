@@ -164,9 +164,14 @@ class Pod:
         found = {"PATH": "/opt/kafka/bin:/image", "KUBERNETES_SERVICE_HOST": API_SERVICE,
                  "KUBERNETES_SERVICE_PORT": "443"}
         for variable in container["env"]:
-            found[variable["name"]] = (
-                self._field(variable["valueFrom"]["fieldRef"]["fieldPath"]) if "valueFrom" in variable
-                else re.sub(r"\$\((\w+)\)", lambda m: found.get(m[1], m[0]), variable.get("value", "")))
+            source = variable.get("valueFrom", {})
+            if secret := source.get("secretKeyRef"):
+                value = base64.b64decode(self.kubelet.secrets[self.namespace, secret["name"]]["data"][secret["key"]]).decode()
+            elif source:
+                value = self._field(source["fieldRef"]["fieldPath"])
+            else:
+                value = re.sub(r"\$\((\w+)\)", lambda m: found.get(m[1], m[0]), variable.get("value", ""))
+            found[variable["name"]] = value
         return found
 
     def _chroot(self, container: Json) -> list[str]:

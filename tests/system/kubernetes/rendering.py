@@ -43,6 +43,8 @@ REJECTED: list[tuple[Json, str, str]] = [
     ({"config": {"num": {"partitions": 6}}}, "is a map", "with its dots"),
     ({"config": {"log.retention.ms": 2**63 - 1}}, "would round", "in quotes"),
     ({"extraEnv": [{"name": "KAFKA_LISTENERS", "value": "x"}]}, "KAFKA_LISTENERS", "set the key in config"),
+    ({"tieredStorage": {"credentialsSecret": "keys"}}, "names no bucket", "set tieredStorage.url"),
+    ({"config": {"vltava.remote.storage.secret.access.key": "x"}}, "the chart sets", "values tieredStorage"),
     ({"podLabels": {"app.kubernetes.io/name": "x"}}, "selects its pods", "another label"),
 ]
 
@@ -59,6 +61,11 @@ ACCEPTED: dict[str, tuple[str, Json]] = {
     "separate roles, node ports and the longest name": ("1." + "long-" * 10 + "x", {
         **TLS, "roles": "separate", "broker": {"replicas": 11}, "auth": {"type": "mtls", "nodeSecret": "nodes"},
         "external": {"type": "NodePort", "nodePort": 31000}}),
+    "Google Cloud Storage": ("kafka", {
+        "roles": "separate", "tieredStorage": {"url": "gs://logs", "credentialsSecret": "keys"},
+        "serviceAccount": {"annotations": {"example.com/role": "a: b"}}}),
+    "S3": ("kafka", {"tieredStorage": {"url": "s3://logs/prod", "endpoint": "https://minio.test", "region": "eu",
+                                       "credentialsSecret": "keys", "encryptionSecret": "keys"}}),
     "scheduling, extras and users assigned by the platform": ("kafka", {
         "broker": {"nodeSelector": {"disk": "ssd"}, "tolerations": [{"operator": "Exists"}],
                    "persistence": {"storageClass": "-"}, "affinity": {"nodeAffinity": {}},

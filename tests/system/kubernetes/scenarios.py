@@ -187,6 +187,17 @@ def single(release: Release) -> Iterator[str]:
     release.assert_clean()
     yield "a single node advertises its Kubernetes node, and restarts without waiting"
 
+    release.set_secret("backups", {"encryptionKey": AWKWARD * 2 + "\n"})
+    release.apply({"tieredStorage": {"url": "file:///tier", "encryptionSecret": "backups"},
+                   "extraVolumes": [{"name": "tier", "emptyDir": {}}], "extraVolumeMounts": [{"name": "tier", "mountPath": "/tier"}],
+                   "config": {"remote.log.manager.task.interval.ms": 200, "vltava.remote.storage.max.age.ms": 0}})
+    release.wait_ready()
+    release.admin("configs --alter --topic orders --add-config remote.storage.enable=true")
+    wait("the uploads", lambda: re.search(r"orders-0 +0 +[1-9]", release.pod(0).exec("vltava", "restore", "plan")[1]))
+    _, said = release.pod(0).exec("/bin/bash", "-c", "unset VLTAVA_REMOTE_STORAGE_ENCRYPTION_KEY; vltava restore plan")
+    assert "it is encrypted" in said, said
+    yield "a tiered topic is uploaded, with the key of the Secret"
+
     release.uninstall()
     release.apply({"broker": {"replicas": 3}, "controller": {"replicas": 3}})
     wait("the error", lambda: "roles=combined and controller.replicas=1: restore" in release.pod(0).log)

@@ -195,6 +195,11 @@ def node_faults() -> Iterator[Scenario]:
         return {bucket % "1": lambda m: (1000 - slow) * m, bucket % "2.5": lambda m: 1000 * m,
                 bucket % "+Inf": lambda m: 1000 * m}
 
+    def bucket_errors(backups: Value) -> dict[str, Value]:
+        others = [f"kafka_server_brokertopicmetrics_remote{kind}errors_total" for kind in ("fetch", "delete")]
+        return {"vltava_remote_backup_errors_total": backups} | dict.fromkeys(others, since(0, 0))
+
+    upload_lag = 'vltava_remote_copy_lag_seconds{topic="t"}'
     corrupt = 'vltava_corrupt_range_info{topic="t",partition="0",file="0.log",offsets="3-9"}'
     repaired = "vltava_repair_segments_total"
     rebalances = 'vltava_consumergroup_rebalances_total{consumergroup="g",reason="join"}'
@@ -214,6 +219,8 @@ def node_faults() -> Iterator[Scenario]:
         ("SlowFlushes", 11, flushes(20), flushes(5)),
         ("ProduceRefused", 6, {refused: lambda m: 600 * m}, {refused: since(6, 100_000)}),
         ("CertificateExpires", 60, {expiry: since(0, 13 * 86400)}, {expiry: since(0, 15 * 86400)}),
+        ("RemoteUploadsBehind", 16, {upload_lag: lambda m: 60 * m}, {upload_lag: lambda m: 60 * (m % 5)}),
+        ("RemoteStorageFails", 11, bucket_errors(lambda m: 2 * m), bucket_errors(since(3, 9))),
         ("MirrorIsSilent", 5, {behind: since(0, -1)}, {behind: since(0, 1000)}),
     ]
     for alert, minute, bad, good in cases:

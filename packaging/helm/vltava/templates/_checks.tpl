@@ -5,6 +5,7 @@
 {{- $tls := .Values.tls -}}
 {{- $auth := .Values.auth -}}
 {{- $external := .Values.external -}}
+{{- $tier := .Values.tieredStorage | default dict -}}
 
 {{- if eq (mod $controllers 2) 0 -}}
   {{- fail (printf "controller.replicas=%d tolerates no more failures than %d: use an odd number" $controllers (sub $controllers 1)) -}}
@@ -42,6 +43,9 @@
   {{- fail "external.host is set, but external.type=none creates no external listener: set it to NodePort or LoadBalancer" -}}
 {{- else if and $external.host (eq $external.type "LoadBalancer") (not (contains "{id}" $external.host)) -}}
   {{- fail (printf "external.host=%s is the same for all brokers, but each has its own load balancer: include {id}, as in kafka-{id}.example.com" $external.host) -}}
+
+{{- else if and (not $tier.url) (or $tier.endpoint $tier.region $tier.credentialsSecret $tier.encryptionSecret) -}}
+  {{- fail "tieredStorage has values, but names no bucket: set tieredStorage.url, or remove them" -}}
 {{- end -}}
 
 {{- range $key, $_ := .Values.podLabels -}}
@@ -64,6 +68,7 @@
   "(advertised\\.)?listeners|listener\\.security\\.protocol\\.map|controller\\.listener\\.names|inter\\.broker\\.listener\\.name|security\\.inter\\.broker\\.protocol|vltava\\.http\\.listener" "tls, auth and external"
   "log\\.dirs?|metadata\\.log\\.dir" "broker.persistence"
   "broker\\.rack" "rack"
+  "vltava\\.remote\\.storage\\.(url|endpoint|region|(secret\\.)?access\\.key.*|credentials\\.file|encryption\\.key)" "tieredStorage"
   "authorizer\\.class\\.name|super\\.users" "acls"
   (print $listener "ssl\\.(keystore|truststore|key)\\..*") "tls"
   (print $listener "(ssl\\.client\\.auth|([^.]+\\.)?sasl\\.(jaas\\.config|enabled\\.mechanisms|mechanism\\..*))|vltava\\.jaas\\..*") "auth" -}}

@@ -74,6 +74,9 @@
     {{- end -}}
   {{- end -}}
 {{- end -}}
+{{- range $key, $value := pick (.Values.tieredStorage | default dict) "url" "endpoint" "region" -}}
+  {{- if $value }}{{ $_ := set $keys (print "vltava.remote.storage." $key) $value }}{{ end -}}
+{{- end -}}
 {{- if .Values.acls.enabled -}}
   {{- $_ := set $keys "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer" -}}
   {{- $_ := set $keys "super.users" (join ";" .Values.acls.superUsers) -}}

@@ -12,6 +12,8 @@
 {{- $setName := ternary $name (print $name "-controller") $isBroker }}
 {{- $external := ternary .Values.external.type "none" $isBroker }}
 {{- $hasUsers := and $isBroker .Values.auth.usersSecret }}
+{{- $tier := ternary (.Values.tieredStorage | default dict) dict $isBroker }}
+{{- $hasKeyFile := and $tier.credentialsSecret (hasPrefix "gs:" $tier.url) }}
 {{- $pods := set (include "vltava.selector" . | fromYaml) "app.kubernetes.io/component" $role }}
 {{- /* In the selector, so that the API server rejects a change of either. */}}
 {{- $selector := merge (dict "vltava/quorum" (include "vltava.quorum" .) "vltava/node-protocol" (include "vltava.nodeProtocol" .)) $pods }}
@@ -154,6 +156,19 @@ spec:
             - name: CHART_EXTERNAL_HOST
               valueFrom: {fieldRef: {fieldPath: status.hostIP}}
             {{- end }}
+            {{- if $hasKeyFile }}
+            - name: VLTAVA_REMOTE_STORAGE_CREDENTIALS_FILE
+              value: /mnt/bucket/credentials.json
+            {{- else if $tier.credentialsSecret }}
+            - name: VLTAVA_REMOTE_STORAGE_ACCESS_KEY_ID
+              valueFrom: {secretKeyRef: {name: {{ quote $tier.credentialsSecret }}, key: accessKeyId}}
+            - name: VLTAVA_REMOTE_STORAGE_SECRET_ACCESS_KEY
+              valueFrom: {secretKeyRef: {name: {{ quote $tier.credentialsSecret }}, key: secretAccessKey}}
+            {{- end }}
+            {{- with $tier.encryptionSecret }}
+            - name: VLTAVA_REMOTE_STORAGE_ENCRYPTION_KEY
+              valueFrom: {secretKeyRef: {name: {{ quote . }}, key: encryptionKey}}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -204,6 +219,9 @@ spec:
             {{- if $hasUsers }}
             - {name: users, mountPath: /mnt/users, readOnly: true}
             {{- end }}
+            {{- if $hasKeyFile }}
+            - {name: bucket-credentials, mountPath: /mnt/bucket, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -244,6 +262,10 @@ spec:
         {{- if $hasUsers }}
         - name: users
           secret: {secretName: {{ quote .Values.auth.usersSecret }}, defaultMode: 288}
+        {{- end }}
+        {{- if $hasKeyFile }}
+        - name: bucket-credentials
+          secret: {secretName: {{ quote $tier.credentialsSecret }}, defaultMode: 288}
         {{- end }}
         {{- if not $pool.persistence.enabled }}
         - name: data
