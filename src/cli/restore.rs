@@ -1,15 +1,15 @@
 //! `vltava restore`: a new cluster from the bucket of an old one.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
 
 use clap::{Args, Parser, Subcommand};
 use vltava_client::admin::{Admin, Bootstrap, ClientProperties};
 
 use super::{args, container, fail, print};
 use crate::{
-    config::ServerConfig,
+    config::{ServerConfig, describe::describe_topic},
     node::tier_driver::with_bucket,
-    restore::{self, Plan},
+    restore::{self, Options, Plan, Target},
     tools::server_file,
 };
 
@@ -37,6 +37,9 @@ struct Bucket {
     /// `vltava container`.
     #[arg(short, long, value_name = "CONFIG")]
     config: Option<PathBuf>,
+    /// Set retention.ms=-1 on topics whose records have all expired by now.
+    #[arg(long)]
+    keep_expired: bool,
 }
 
 #[derive(Debug, Args)]
@@ -52,7 +55,7 @@ struct Run {
     /// Lower replication factors to this, for a smaller cluster.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     max_replication_factor: Option<i32>,
-    /// Go on although the plan lists problems, without what is missing or corrupt.
+    /// Restore although objects are missing or truncated, topics expire, or ACLs are not enforced.
     #[arg(long)]
     ignore_problems: bool,
 }
@@ -70,35 +73,33 @@ impl Bucket {
 }
 
 fn plan(bucket: &Bucket) -> Result<String, String> {
-    let plan = with_bucket(&bucket.load()?, Plan::read)?;
+    let config = bucket.load()?;
+    let defaults = describe_topic(&BTreeMap::new(), &config.layers).into_iter();
+    let defaults = vec![defaults.filter_map(|entry| Some((entry.name, entry.value?))).collect()];
+    let plan = with_bucket(&config, async |tier| {
+        let (keeps_expired, now_ms) = (bucket.keep_expired, tier.clock.now().wall_ms);
+        Plan::read(tier, &Target { defaults, keeps_expired, now_ms }).await
+    })?;
     if plan.problems.is_empty() {
         return Ok(format!(
             "{plan}next step: stop the old cluster, and run `vltava restore run`\n"
         ));
     }
     print(&plan.to_string());
-    Err("objects are missing or corrupt: put them back, or pass --ignore-problems to `run`"
-        .to_owned())
+    Err("fix these problems, or pass --ignore-problems to `run`".to_owned())
 }
 
 fn restore(a: &Run) -> Result<String, String> {
     let properties = ClientProperties::read(a.command_config.as_deref())?;
-    let accept = |plan: &Plan| match plan.problems.first().filter(|_| !a.ignore_problems) {
-        Some(first) => Err(format!(
-            "{first}\nSee `vltava restore plan`, and put the objects back or pass --ignore-problems"
-        )),
-        None => Ok(()),
+    let options = Options {
+        replication_factor_max: a.max_replication_factor.unwrap_or(i32::MAX),
+        ignores_problems: a.ignore_problems,
+        keeps_expired: a.bucket.keep_expired,
     };
     let plan = with_bucket(&a.bucket.load()?, async |tier| {
         let mut admin = Admin::new(&Bootstrap::Servers(a.bootstrap_server.clone()), properties)
             .map_err(|e| e.to_string())?;
-        Box::pin(restore::run(
-            &mut admin,
-            tier,
-            a.max_replication_factor.unwrap_or(i32::MAX),
-            accept,
-        ))
-        .await
+        Box::pin(restore::run(&mut admin, tier, &options)).await
     })?;
     Ok(format!(
         "{plan}restored: every partition has these offsets, and this cluster now owns the bucket\n"

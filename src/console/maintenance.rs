@@ -134,8 +134,8 @@ fn tiered<E: std::fmt::Display>(
             tr {
                 td {
                             (parts[0].name)
-                            @for part in parts.iter().filter(|part| !part.problem.is_empty()) {
-                                div.bad { (part.problem) }
+                            @for why in parts.iter().flat_map(|part| &part.problems) {
+                                div.bad { (why) }
                             }
                         }
                 td.n { (bytes(sum(|t| t.local_bytes))) }

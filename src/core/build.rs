@@ -5,6 +5,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = ["metadata", "quorum", "controller", "tier"]
         .map(|name| format!("../../proto/{name}.proto"));
     let set = protox::compile(files, ["../../proto"])?;
-    tonic_prost_build::configure().bytes(".").compile_fds(set)?;
+    // Every command would otherwise be as large as a head.
+    tonic_prost_build::configure().bytes(".").boxed("ChangeTier.change").compile_fds(set)?;
     Ok(())
 }

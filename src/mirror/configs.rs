@@ -1,22 +1,16 @@
 //! The configs of copied topics. A copy must behave as its source does, so what counts is the effective
 //! value, wherever the source has it from. Uses `admin`, `config`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::fence;
 use crate::{
     admin::topics::{self, Configs},
     admin::{
         Admin, AdminError,
-        configs::{Change, Kind},
+        configs::{Change, Kind, topic_defaults},
     },
-    config::{
-        ConfigSource, Layers, Sources,
-        describe::describe_topic,
-        keys, legacy,
-        load::{self, properties},
-        value::Value,
-    },
+    config::{ConfigSource, keys, legacy, value::Value},
     wire::api::{configs::DescribeConfigsResourceResult as Entry, metadata::MetadataResponse},
 };
 
@@ -72,20 +66,7 @@ pub(super) async fn defaults(
     here: &mut Admin,
     known: &MetadataResponse,
 ) -> Result<Values, AdminError> {
-    let inherited: BTreeSet<&str> = keys::topic_keys()
-        .filter_map(|key| key.broker_key)
-        .flat_map(|name| keys::server_synonyms(name).iter().copied().chain([name]))
-        .collect();
-    let entries = of_broker(here, known).await?;
-    let text: String = entries
-        .iter()
-        .filter(|e| e.config_source != ConfigSource::Default.code() && inherited.contains(&*e.name))
-        .filter_map(|e| Some(properties::line(&e.name, e.value.as_deref()?) + "\n"))
-        .collect();
-    let loaded = load::load(&Sources { text: &text, ..Sources::default() });
-    let layers = Layers::fixed(loaded.map_err(|e| AdminError::usage(e.to_string()))?.settings);
-    let topic = describe_topic(&Values::new(), &layers);
-    Ok(topic.into_iter().filter_map(|e| Some((e.name, e.value?))).collect())
+    topic_defaults(&of_broker(here, known).await?)
 }
 
 /// The values that belong to a copy, of entries that `keep` selects.
@@ -125,6 +106,12 @@ impl Wanted {
                  last copied values or this cluster's defaults"
                     .to_owned(),
             );
+        }
+        if there
+            .iter()
+            .any(|e| e.name == "remote.storage.enable" && e.value.as_deref() == Some("true"))
+        {
+            notes.push("it is tiered at the source, but all its records are local here".to_owned());
         }
         let mut overrides = Values::new();
         for (name, value) in &mut all {

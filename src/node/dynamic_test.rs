@@ -131,6 +131,7 @@ const ELSEWHERE: &[(&str, &str, &[&str])] = &[
             "log.local.retention.ms",
             "log.remote.copy.lag.bytes",
             "log.remote.copy.lag.ms",
+            "remote.fetch.max.wait.ms",
             "remote.list.offsets.request.timeout.ms",
             "remote.log.manager.fetch.max.bytes.per.second",
         ],

@@ -1,6 +1,10 @@
 //! Tiered storage on a broker: its bucket, and the backups that `vltava restore` needs.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use tokio::task::{JoinSet, spawn_blocking};
 
@@ -18,7 +22,7 @@ use crate::{
         table::ReplicaTable,
         tiered::driver::{TierDriver, is_janitor},
     },
-    server::Broker,
+    server::{Broker, context},
     tier::{Settings, Tier, backup_driver::backup_of},
 };
 
@@ -57,7 +61,7 @@ pub(crate) fn with_bucket<T>(
         use crate::os::{OsClock, OsEntropy, OsFs};
         let ports: Ports<'_> =
             (&(Arc::new(OsFs) as _), &(Arc::new(OsClock::new()) as _), &(Arc::new(OsEntropy) as _));
-        work(&*open(config, "", ports)?.ok_or(format!("{URL} is not set"))?).await
+        work(&*open(config, "", ports)?.ok_or_else(|| format!("{URL} is not set"))?).await
     })
 }
 
@@ -97,6 +101,7 @@ pub(super) fn reconfigure(table: &ReplicaTable, layers: &Layers) {
         let keys = TierKeys::read(|name| layers.value(name));
         tier.copy_pace.set(keys.copy_bytes_per_second);
         tier.fetch_pace.set(keys.fetch_bytes_per_second);
+        tier.fetch_wait_ms.store(keys.fetch_wait_ms.unsigned_abs().into(), Relaxed);
     }
 }
 
@@ -155,10 +160,9 @@ async fn upload_changes(
     }
     let (own, seen, encrypts) = (Arc::clone(broker), Arc::clone(&image), tier.encrypts());
     let collect = move || {
-        (
-            is_janitor(&seen, own.node_id).then(|| backup_of(&seen, &own.cluster_id, encrypts)),
-            offsets(&own),
-        )
+        let layers = context::layers(&own.settings, own.node_id, &seen);
+        let backup = || backup_of(&seen, &layers, &own.cluster_id, encrypts);
+        (is_janitor(&seen, own.node_id).then(backup), offsets(&own))
     };
     let (metadata, shards) = spawn_blocking(collect).await.map_err(|e| e.to_string())?;
     let taken_ms = broker.clock.now().wall_ms;

@@ -2,6 +2,11 @@
 //! `run` passes it to a running, newly formatted cluster.
 
 mod plan;
+mod retention;
 mod run;
 
-pub(crate) use self::{plan::Plan, run::run};
+pub(crate) use self::{
+    plan::Plan,
+    retention::Target,
+    run::{Options, run},
+};

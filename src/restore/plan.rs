@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fmt};
 use futures::{StreamExt as _, stream};
 use vltava_client::admin::partitions::TopicPartition;
 
+use super::Target;
 use crate::{
     base::{Offset, PartitionId, Uuid, civil::Civil},
     config::tier::{ENCRYPTION_KEY, URL},
@@ -25,7 +26,7 @@ use crate::{
 const CONCURRENCY: usize = 16;
 
 /// See the file's header.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Plan {
     /// Its heads are those of the newest lists in the bucket.
     pub(super) backup: Backup,
@@ -34,9 +35,9 @@ pub(crate) struct Plan {
     pub(super) offsets: BTreeMap<String, BTreeMap<TopicPartition, Offset>>,
     /// Offsets that were beyond the end of their partition.
     lowered: usize,
-    /// Topics that have lists, but no metadata.
-    unknown: Vec<String>,
-    /// Objects that are missing or corrupt.
+    /// What is left out or changed.
+    pub(super) notes: Vec<String>,
+    /// Objects that are missing or truncated, and topics that would expire.
     pub(crate) problems: Vec<String>,
 }
 
@@ -94,7 +95,7 @@ async fn find(
 }
 
 impl Plan {
-    pub(crate) async fn read(tier: &Tier) -> Result<Self, String> {
+    pub(crate) async fn read(tier: &Tier, target: &Target) -> Result<Self, String> {
         let (backup, skipped) = tier.newest_backup().await.map_err(|e| e.to_string())?;
         let mut problems: Vec<_> = skipped.iter().map(ToString::to_string).collect();
         let none =
@@ -156,10 +157,12 @@ impl Plan {
             offsets.entry(commit.group).or_default().insert(partition, commit.offset.min(end));
         }
         let unknown = counts.keys().map(|id| {
-            format!("the topic with the id {id} is not in the backup: it was deleted, or is newer")
+            format!("topic {id} is not restored: it was deleted, or is newer than the backup")
         });
-        let unknown: Vec<_> = unknown.collect();
-        Ok(Self { backup, records, offsets, lowered, problems, unknown })
+        let notes = unknown.collect();
+        let mut plan = Self { backup, records, offsets, lowered, problems, notes };
+        plan.keep_retention(target);
+        Ok(plan)
     }
 
     /// Where each tiered partition starts and ends.
@@ -219,7 +222,7 @@ impl fmt::Display for Plan {
                  {ENCRYPTION_KEY}"
             )?;
         }
-        self.unknown.iter().try_for_each(|line| writeln!(f, "not restored: {line}"))?;
+        self.notes.iter().try_for_each(|line| writeln!(f, "note: {line}"))?;
         self.problems.iter().try_for_each(|problem| writeln!(f, "problem: {problem}"))
     }
 }

@@ -1,20 +1,26 @@
 //! Passes a plan to the new cluster. The cluster gets the bucket's token last: until then it
 //! uploads and deletes nothing, so a run that was interrupted can be repeated.
 
-use std::collections::BTreeMap;
-
-use prost::Message as _;
-use vltava_client::admin::{
-    Admin, AdminError,
-    groups::Committed,
-    partitions::{TopicPartition, found},
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, Instant},
 };
 
-use super::Plan;
+use prost::Message as _;
+use tokio::time::sleep;
+use vltava_client::admin::{
+    Admin, AdminError, acls,
+    configs::{Kind, topic_defaults},
+    groups::Committed,
+    partitions::{TopicPartition, found},
+    scram,
+};
+
+use super::{Plan, Target};
 use crate::{
-    base::Uuid,
+    base::{ErrorCode, Uuid},
     config::tier::URL,
-    metadata::record::encode_batch,
+    metadata::{Record, record::encode_batch},
     pb::tier::Backup,
     tier::{Tier, owner_driver::CHECK_LASTS_MS},
     wire::{
@@ -25,6 +31,16 @@ use crate::{
 
 /// Records in one request.
 const RECORDS_MAX: usize = 1000;
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// The options of `vltava restore run`.
+#[derive(Debug)]
+pub(crate) struct Options {
+    pub(crate) replication_factor_max: i32,
+    pub(crate) ignores_problems: bool,
+    pub(crate) keeps_expired: bool,
+}
 
 fn text(e: AdminError) -> String {
     e.to_string()
@@ -73,15 +89,22 @@ async fn send(manager: &mut Admin, plan: &Plan, part: Backup) -> Result<(), Stri
 
 /// Compares where the partitions start and end with the plan.
 async fn verify(admin: &mut Admin, plan: &Plan) -> Result<(), String> {
-    let partitions: std::collections::BTreeSet<TopicPartition> =
+    let partitions: BTreeSet<TopicPartition> =
         plan.heads().map(|(partition, _)| partition).collect();
-    let mut ask =
-        async |timestamp| {
-            admin.offsets(&partitions, timestamp).await.and_then(found).map_err(|e| format!(
-                "the restored partitions do not respond yet ({e}): see `vltava doctor`, and run \
-                 this again"
-        ))
-        };
+    let deadline = Instant::now() + START_TIMEOUT;
+    // The brokers learn of the topics, and load each partition's producers from the bucket.
+    let mut ask = async |timestamp| loop {
+        match admin.offsets(&partitions, timestamp).await.and_then(found) {
+            Ok(offsets) => return Ok(offsets),
+            Err(_) if Instant::now() < deadline => sleep(RETRY_PAUSE).await,
+            Err(e) => {
+                return Err(format!(
+                    "the restored partitions do not respond yet ({e}): see `vltava doctor`, and \
+                     run this again"
+                ));
+            }
+        }
+    };
     let (starts, ends) = (ask(-2).await?, ask(-1).await?);
     // Retention may have taken some since, and markers of aborts follow the end.
     let differs = |(partition, head): &(TopicPartition, &crate::metadata::tiers::Head)| {
@@ -98,24 +121,74 @@ async fn verify(admin: &mut Admin, plan: &Plan) -> Result<(), String> {
     })
 }
 
-/// Restores, with at most `factor_max` replicas. `accept` sees each plan before anything is done
-/// for it.
-pub(crate) async fn run(
-    admin: &mut Admin,
-    tier: &Tier,
-    factor_max: i32,
-    accept: impl Fn(&Plan) -> Result<(), String>,
-) -> Result<Plan, String> {
+/// What topics inherit on each broker.
+async fn defaults(admin: &mut Admin) -> Result<Vec<BTreeMap<String, String>>, AdminError> {
+    let mut all = Vec::new();
+    for broker in admin.ask(&MetadataRequest::default(), |_| ErrorCode::None).await?.brokers {
+        let entries = admin.configs(Kind::Broker, &broker.node_id.to_string(), false).await?;
+        all.push(topic_defaults(&entries)?);
+    }
+    Ok(all)
+}
+
+async fn check_authorizer(admin: &mut Admin, plan: &Plan) -> Result<(), String> {
+    if !plan.records.iter().any(|record| matches!(record, Record::Acl { .. })) {
+        return Ok(());
+    }
+    acls::describe(admin, None, &mut Default::default()).await.map_err(|e| match e {
+        AdminError::Refused { code: ErrorCode::SecurityDisabled, .. } => {
+            "the old cluster had ACLs, but this one would let everyone in: set \
+             authorizer.class.name, or pass --ignore-problems"
+                .to_owned()
+        }
+        other => text(other),
+    })
+}
+
+/// Leaves out the users that the cluster has: an old password must not replace a new one, with
+/// which the brokers may authenticate.
+async fn keep_passwords(admin: &mut Admin, plan: &mut Plan) -> Result<(), String> {
+    let present = scram::find(admin, &[]).await.map_err(text)?;
+    let present: BTreeSet<_> = present.into_iter().map(|found| found.user).collect();
+    let is_present = |record: &mut Record| user_of(record).is_some_and(|u| present.contains(u));
+    let left_out: Vec<_> = plan.records.extract_if(.., is_present).collect();
+    let users: BTreeSet<_> = left_out.iter().filter_map(user_of).collect();
+    let note = |user| format!("user {user:?} keeps the password that it has in this cluster");
+    plan.notes.extend(users.into_iter().map(note));
+    Ok(())
+}
+
+fn user_of(record: &Record) -> Option<&str> {
+    match record {
+        Record::ScramCredential { user, .. } => Some(user),
+        _ => None,
+    }
+}
+
+pub(crate) async fn run(admin: &mut Admin, tier: &Tier, options: &Options) -> Result<Plan, String> {
+    let target = Target {
+        defaults: defaults(admin).await.map_err(text)?,
+        keeps_expired: options.keeps_expired,
+        now_ms: tier.clock.now().wall_ms,
+    };
     let read = async || {
-        let mut plan = Plan::read(tier).await?;
-        plan.backup
-            .topics
-            .iter_mut()
-            .for_each(|t| t.replication_factor = t.replication_factor.min(factor_max));
-        accept(&plan).map(|()| plan)
+        let mut plan = Plan::read(tier, &target).await?;
+        for topic in &mut plan.backup.topics {
+            topic.replication_factor = topic.replication_factor.min(options.replication_factor_max);
+        }
+        match plan.problems.first().filter(|_| !options.ignores_problems) {
+            None => Ok(plan),
+            Some(first) => Err(format!(
+                "{first}\n`vltava restore plan` lists all problems: fix them, or pass \
+                 --ignore-problems"
+            )),
+        }
     };
     let (first, mut manager) = (read().await?, admin.manager());
     let cluster_id = check_cluster(admin, tier, &first).await?;
+    if !options.ignores_problems {
+        check_authorizer(admin, &first).await?;
+    }
     // An empty part fails if the cluster has been in use, or the caller lacks a permission.
     send(&mut manager, &first, Backup::default()).await?;
     let token = tier.entropy.uuid().to_string();
@@ -126,12 +199,16 @@ pub(crate) async fn run(
         return Err("another restore from this bucket is running".to_owned());
     }
     // An old cluster that still runs goes on until its next check.
-    tokio::time::sleep(std::time::Duration::from_millis(CHECK_LASTS_MS.unsigned_abs())).await;
-    let plan = read().await?;
+    sleep(Duration::from_millis(CHECK_LASTS_MS.unsigned_abs())).await;
+    let mut plan = read().await?;
+    keep_passwords(admin, &mut plan).await?;
+    // A user's credentials go together, as a repeated run leaves that user out.
+    let is_same_user = |a: &Record, b: &Record| user_of(a).is_some() && user_of(a) == user_of(b);
+    let runs: Vec<_> = plan.records.chunk_by(is_same_user).collect();
     // ACLs before topics, so that no topic is open to all meanwhile.
-    for records in plan.records.chunks(RECORDS_MAX) {
-        send(&mut manager, &plan, Backup { records: encode_batch(records), ..Backup::default() })
-            .await?;
+    for some in runs.chunks(RECORDS_MAX) {
+        let records = encode_batch(&some.concat());
+        send(&mut manager, &plan, Backup { records, ..Backup::default() }).await?;
     }
     for topic in &plan.backup.topics {
         send(&mut manager, &plan, Backup { topics: vec![topic.clone()], ..Backup::default() })

@@ -192,7 +192,8 @@ impl ReplicaTable {
         registration.leader.take_if(|leader| *leader == self.node_id && !leads);
         let key = (diff.topic_id, diff.partition);
         let head = self.tiered.tiers.load().heads().get(&key).cloned();
-        let (tier, has_head) = (head.as_ref().and(self.tiered.tier.get()).cloned(), head.is_some());
+        let (tier, has_head) =
+            (head.as_ref().and_then(|_| self.tiered.tier.get()).cloned(), head.is_some());
         let applied = slot.update(move |partition| {
             partition.set_head(tier.as_ref(), head);
             let led = partition.leads();

@@ -72,7 +72,7 @@ async fn status(broker: &Broker, caller: &Caller, probes: bool) -> TierResponse 
         lag_bytes: signed(t.lag_bytes),
         lag_segments: signed(t.lag_segments),
         lag_seconds: signed(t.lag_seconds),
-        problem: t.problem.unwrap_or_default(),
+        problems: t.problems,
     }));
     response
 }

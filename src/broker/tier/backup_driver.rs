@@ -9,6 +9,8 @@ use super::Tier;
 use crate::{
     base::PartitionId,
     config::{
+        Layers,
+        describe::describe_topic,
         keys,
         mirror::{ORIGIN, is_mirror_key},
         tier::{ENCRYPTION_KEY, is_never_tiered},
@@ -27,11 +29,18 @@ const KEPT: usize = 3;
 /// The first byte of an object.
 const PLAIN: u8 = 0;
 const SEALED: u8 = 1;
+const RETENTION_KEYS: [&str; 5] = [
+    "cleanup.policy",
+    "local.retention.bytes",
+    "local.retention.ms",
+    "retention.bytes",
+    "retention.ms",
+];
 
 /// What a restore needs of `image`. Configs of single brokers and delegation tokens are of no use
 /// in another cluster.
 #[must_use]
-pub fn backup_of(image: &Image, cluster_id: &str, with_secrets: bool) -> Backup {
+pub fn backup_of(image: &Image, layers: &Layers, cluster_id: &str, with_secrets: bool) -> Backup {
     let is_kept = |record: &Record| match record {
         Record::Acl { .. } | Record::ClientQuota { .. } => true,
         Record::ScramCredential { .. } => with_secrets,
@@ -66,7 +75,12 @@ pub fn backup_of(image: &Image, cluster_id: &str, with_secrets: bool) -> Backup 
             heads: heads.collect(),
         }
     });
+    let defaults = describe_topic(&BTreeMap::new(), layers).into_iter();
+    let retention = defaults.filter(|entry| RETENTION_KEYS.contains(&&*entry.name));
     Backup {
+        retention: retention
+            .filter_map(|e| Some(Config { key: e.name, value: e.value? }))
+            .collect(),
         cluster_id: cluster_id.to_owned(),
         next_producer_id: image.next_producer_id(),
         topics: topics.collect(),

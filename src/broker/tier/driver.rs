@@ -10,10 +10,10 @@ use std::{
 
 use tokio::{runtime::Handle, sync::Semaphore};
 
-use super::{Pace, cache, owner_driver, read_driver};
+use super::{Pace, cache, failures::Failures, owner_driver, read_driver};
 use crate::{
     base::{
-        Mono, blocking,
+        blocking,
         ports::{Clock, Entropy},
     },
     config::jaas::Secret,
@@ -75,6 +75,8 @@ pub struct Tier {
     pub copy_pace: Pace,
     /// `remote.log.manager.fetch.max.bytes.per.second`.
     pub fetch_pace: Pace,
+    /// `remote.fetch.max.wait.ms`.
+    pub fetch_wait_ms: AtomicU64,
     /// A permit for each byte of memory that uploads may take.
     pub upload_memory: Semaphore,
     /// The clocks.
@@ -87,8 +89,7 @@ pub struct Tier {
     pub(super) downloads: Semaphore,
     pub(super) on_loaded: OnceLock<Box<dyn Fn(Key) + Send + Sync>>,
     pub(super) ownership: tokio::sync::Mutex<Option<owner_driver::Check>>,
-    /// The last download that failed, and when that was logged.
-    pub(super) read_failure: blocking::Mutex<Option<(Mono, String)>>,
+    pub(super) failures: blocking::Mutex<Failures>,
 }
 
 impl fmt::Debug for Tier {
@@ -122,7 +123,8 @@ impl Tier {
             downloads: Semaphore::new(DOWNLOADS_MAX),
             on_loaded: OnceLock::new(),
             ownership: tokio::sync::Mutex::default(),
-            read_failure: blocking::Mutex::default(),
+            failures: blocking::Mutex::default(),
+            fetch_wait_ms: AtomicU64::default(),
         })
     }
 

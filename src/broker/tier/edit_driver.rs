@@ -30,7 +30,7 @@ pub struct Edit<'a> {
 
 /// The head of the root `name`, whose oldest segment is `first`.
 pub(super) fn head_of(root: &List, name: &str, first: Summary, sequence: u64) -> Head {
-    let all = list::total(root).unwrap_or(Summary::empty(root.start));
+    let all = list::total(root).unwrap_or_else(|| Summary::empty(root.start));
     Head {
         start_epoch: list::epoch_at(&root.epochs, root.start),
         end_epoch: list::epoch_at(&root.epochs, all.end - 1),

@@ -8,6 +8,7 @@ pub mod build;
 mod cache;
 mod driver;
 mod edit_driver;
+mod failures;
 pub mod foreign;
 pub mod list;
 pub mod names;

@@ -183,11 +183,8 @@ impl Tier {
         let bounds = |at: usize| index.layout.chunks.get(at).map(|chunk| chunk.offset);
         let (mut next, end) = (
             segment.base,
-            bounds(chunk + 1).unwrap_or(if segment.is_cut {
-                Offset::MAX
-            } else {
-                segment.sum().end
-            }),
+            bounds(chunk + 1)
+                .unwrap_or_else(|| if segment.is_cut { Offset::MAX } else { segment.sum().end }),
         );
         for batch in batches(&content) {
             let at = |e: &dyn std::fmt::Display| {
@@ -286,18 +283,26 @@ impl Tier {
         let head = head
             .filter(Head::is_valid)
             .ok_or_else(|| self.corrupt(&folder.list(name), "it is no root"))?;
-        let listed = self.store.list(&folder.segments(), &|_| true).await?;
-        let present: BTreeSet<_> =
-            listed.iter().map(|name| format!("{}/{name}", folder.segments())).collect();
-        let absent = |segment| {
-            let all = SUFFIXES.map(|suffix| folder.object(segment, suffix)).into_iter();
-            all.filter(|name| !present.contains(name))
-                .map(|name| StoreError::Missing(self.store.url(&name)))
+        let sizes = self.store.sizes(&folder.segments(), &|_| true).await?;
+        let problem = |segment: &Segment, suffix| {
+            let name = folder.object(segment, suffix);
+            let Some(&size) = name.rsplit('/').next().and_then(|name| sizes.get(name)) else {
+                return Some(StoreError::Missing(self.store.url(&name)));
+            };
+            // Only their manifests have the sizes of the plug-in's objects.
+            let least = match (suffix, segment.layout) {
+                (LOG, Some(_)) => segment.sum().bytes,
+                (INDEXES, Some(layout)) => layout.position.saturating_add(layout.length),
+                _ => 1,
+            };
+            (size < least).then(|| self.corrupt(&name, format!("it is truncated to {size} bytes")))
         };
-        if let Some(missing) = segments.last().and_then(|last| absent(last).next()) {
+        let problems = |segment| SUFFIXES.into_iter().filter_map(move |s| problem(segment, s));
+        let is_missing = |e: &StoreError| matches!(e, StoreError::Missing(_));
+        if let Some(missing) = segments.last().and_then(|last| problems(last).find(is_missing)) {
             return Err(missing);
         }
-        out.problems.extend(segments.iter().flat_map(absent));
+        out.problems.extend(segments.iter().flat_map(problems));
         out.found = Some((head, root, segments));
         Ok(())
     }

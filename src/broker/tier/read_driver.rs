@@ -31,9 +31,6 @@ const AHEAD_MAX: usize = 40;
 const ESTIMATED_BYTES: u64 = 8 << 10;
 /// In memory they take about so many times their encoded length.
 const DECODED_FACTOR: u64 = 3;
-const LOG_EVERY_MS: i64 = 10_000;
-/// A failed download is reported for so long.
-const FAILURE_LASTS_MS: i64 = 60_000;
 
 #[derive(Debug, Clone)]
 pub(super) enum Item {
@@ -107,16 +104,17 @@ fn slice(chunk: &Bytes, pos: usize, len: usize) -> FileSlice {
 }
 
 impl Tier {
-    /// Why a download has failed lately.
+    /// Why the last download has failed, if it was not for its object.
     pub fn read_failure(&self) -> Option<String> {
-        let (failure, now) = (self.read_failure.lock(), self.clock.now().mono);
-        failure
-            .as_ref()
-            .filter(|(at, _)| now < at.after_ms(FAILURE_LASTS_MS))
-            .map(|(_, why)| why.clone())
+        self.failures.lock().of_requests(self.clock.now().mono)
     }
 
-    fn loaded(&self, key: Key, id: Id, result: Result<Item, StoreError>) {
+    /// The objects of a partition that readers have lately found missing or corrupt.
+    pub fn bad_objects(&self, key: Key, head: &Head) -> Vec<String> {
+        self.failures.lock().of_partition(key, head, self.clock.now().mono)
+    }
+
+    fn loaded(&self, (key, id, end): (Key, Id, Offset), result: Result<Item, StoreError>) {
         let now = self.clock.now().mono;
         let sized = result.map(|item| {
             let bytes = match &item {
@@ -128,11 +126,11 @@ impl Tier {
         });
         self.fetches
             .count(sized.as_ref().ok().map(|(_, bytes)| if id.1.is_some() { *bytes } else { 0 }));
-        if let Err(e) = &sized {
-            let mut last = self.read_failure.lock();
-            if last.as_ref().is_none_or(|(at, _)| at.after_ms(LOG_EVERY_MS) <= now) {
-                tracing::error!("Failed to read from tiered storage: {e}");
-                *last = Some((now, e.to_string()));
+        match &sized {
+            Ok(_) => self.failures.lock().succeeded(key, &id),
+            Err(e) => {
+                let news = self.failures.lock().failed((key, &id, end), e, now);
+                news.inspect(|why| tracing::error!("Failed to read from tiered storage: {why}"));
             }
         }
         self.cache.lock().complete(id, sized, now);
@@ -152,9 +150,10 @@ pub struct Remote<'a> {
 }
 
 impl Remote<'_> {
+    /// `end` is the offset after the records that need the item.
     fn get<F>(
         &self,
-        id: &Id,
+        (id, end): (&Id, Offset),
         (bytes, is_ahead): (u64, bool),
         load: impl FnOnce(Arc<Tier>, Folder) -> F,
     ) -> Result<Item, Miss>
@@ -179,17 +178,17 @@ impl Remote<'_> {
             let turn = tier.downloads.acquire().await;
             let result = loading.await;
             drop(turn);
-            tier.loaded(key, id, result);
+            tier.loaded((key, id, end), result);
         });
         Err(Miss::Pending)
     }
 
-    fn list(&self, name: &str) -> Result<Arc<List>, Miss> {
+    fn list(&self, name: &str, end: Offset) -> Result<Arc<List>, Miss> {
         let load = |tier: Arc<Tier>, folder| {
             let name = name.to_owned();
             async move { Ok(Item::List(tier.load_list(&folder, &name).await?.into())) }
         };
-        match self.get(&(name.to_owned(), None), (ESTIMATED_BYTES, false), load)? {
+        match self.get((&(name.to_owned(), None), end), (ESTIMATED_BYTES, false), load)? {
             Item::List(list) => Ok(list),
             _ => Err(Miss::Pending),
         }
@@ -200,7 +199,8 @@ impl Remote<'_> {
             let segment = segment.clone();
             async move { Ok(Item::Index(tier.load_index(&folder, &segment).await?.into())) }
         };
-        match self.get(&(segment.id.clone(), None), (ESTIMATED_BYTES, false), load)? {
+        let id = (segment.id.clone(), None);
+        match self.get((&id, segment.sum().end), (ESTIMATED_BYTES, false), load)? {
             Item::Index(index) => Ok(index),
             _ => Err(Miss::Pending),
         }
@@ -221,7 +221,8 @@ impl Remote<'_> {
             }
         };
         let bytes = index.layout.chunks[number].extent.map_or(0, |extent| extent.length);
-        match self.get(&(segment.id.clone(), Some(number)), (bytes, ahead > 0), load)? {
+        let id = (segment.id.clone(), Some(number));
+        match self.get((&id, segment.sum().end), (bytes, ahead > 0), load)? {
             Item::Chunk(chunk, ahead) => Ok((chunk, ahead)),
             _ => Err(Miss::Pending),
         }
@@ -238,10 +239,10 @@ impl Remote<'_> {
             let at = list.segments.partition_point(|segment| segment.sum().end <= from);
             list.segments[at..].iter().find(|segment| fits(segment.sum())).cloned()
         };
-        let root = self.list(&self.head.root)?;
+        let root = self.list(&self.head.root, self.head.end())?;
         let at = root.pages.partition_point(|page| page.sum().end <= from);
         for page in root.pages[at..].iter().filter(|page| fits(page.sum())) {
-            if let Some(segment) = first_in(&*self.list(&page.name)?) {
+            if let Some(segment) = first_in(&*self.list(&page.name, page.sum().end)?) {
                 return Ok(Some(segment));
             }
         }

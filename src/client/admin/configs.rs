@@ -1,8 +1,16 @@
 //! Configuration values, read and changed.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Admin, AdminError, partitions::address};
 use crate::{
     base::ErrorCode,
+    config::{
+        ConfigSource, Layers, Sources,
+        describe::describe_topic,
+        keys,
+        load::{self, properties},
+    },
     wire::api::configs::{
         AlterConfigsResourceResponse, ConfigResource, DescribeConfigsRequest,
         DescribeConfigsResource, DescribeConfigsResourceResult, IncrementalAlterConfigsRequest,
@@ -140,4 +148,26 @@ pub fn own_source(kind: Kind, name: &str) -> Option<i8> {
         Kind::ClientMetrics => Some(7),
         Kind::Group => Some(8),
     }
+}
+
+/// The effective configs of a topic that has none of its own, on a broker with these `entries`.
+///
+/// # Errors
+/// The broker has a value that this version cannot read.
+pub fn topic_defaults(
+    entries: &[DescribeConfigsResourceResult],
+) -> Result<BTreeMap<String, String>, AdminError> {
+    let inherited: BTreeSet<&str> = keys::topic_keys()
+        .filter_map(|key| key.broker_key)
+        .flat_map(|name| keys::server_synonyms(name).iter().copied().chain([name]))
+        .collect();
+    let text: String = entries
+        .iter()
+        .filter(|e| e.config_source != ConfigSource::Default.code() && inherited.contains(&*e.name))
+        .filter_map(|e| Some(properties::line(&e.name, e.value.as_deref()?) + "\n"))
+        .collect();
+    let loaded = load::load(&Sources { text: &text, ..Sources::default() });
+    let layers = Layers::fixed(loaded.map_err(|e| AdminError::usage(e.to_string()))?.settings);
+    let topic = describe_topic(&BTreeMap::new(), &layers);
+    Ok(topic.into_iter().filter_map(|e| Some((e.name, e.value?))).collect())
 }

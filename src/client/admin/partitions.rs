@@ -26,6 +26,8 @@ use crate::{
 pub const LATEST: i64 = -1;
 /// ListOffsets' timestamp that stands for the start of a log.
 pub const EARLIEST: i64 = -2;
+/// The timestamp that stands for the first offset that is not only in tiered storage.
+pub const EARLIEST_LOCAL: i64 = -4;
 
 /// A partition, shown as `topic-0`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

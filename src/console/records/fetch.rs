@@ -4,24 +4,68 @@ use std::ops::Range;
 
 use super::lane::{Fetched, Lane};
 use crate::{
-    admin::{AdminError, partitions::TopicPartition},
+    admin::{
+        AdminError,
+        partitions::{EARLIEST_LOCAL, TopicPartition},
+    },
+    base::Uuid,
     cluster::{Cluster, Leaders},
-    wire::api::fetch::{FetchPartition, FetchRequest, FetchTopic},
+    wire::api::{
+        fetch::{FetchPartition, FetchRequest, FetchTopic},
+        offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic},
+    },
     worker,
 };
 
 /// How much one request reads at most; a batch that is larger comes whole.
 pub(super) const BYTES_MAX: usize = 1 << 20;
+/// Each waits `remote.fetch.max.wait.ms` for the bucket.
+const REMOTE_ATTEMPTS: usize = 4;
 
 /// Reads from `offset`, with isolation `read_committed` or not.
 pub(super) async fn fetch(
     cluster: &Cluster<'_>,
     leaders: &Leaders,
     tp: &TopicPartition,
+    from: (i64, bool),
+    bytes_max: usize,
+) -> Result<Fetched, String> {
+    let &leader = leaders.get(tp).filter(|(id, _)| *id >= 0).ok_or("no leader")?;
+    for _ in 0..REMOTE_ATTEMPTS {
+        let fetched = fetch_once(cluster, leader, tp, from, bytes_max).await?;
+        let is_short = fetched.bytes.is_empty() && from.0 < fetched.visible_end;
+        if !is_short || local_start(cluster, leader.0, tp).await? <= from.0 {
+            return Ok(fetched);
+        }
+    }
+    Err("tiered storage has not responded in time; reload the page".to_owned())
+}
+
+async fn local_start(
+    cluster: &Cluster<'_>,
+    leader: i32,
+    tp: &TopicPartition,
+) -> Result<i64, String> {
+    let partition = ListOffsetsPartition {
+        partition_index: tp.partition,
+        timestamp: EARLIEST_LOCAL,
+        ..Default::default()
+    };
+    let topics = vec![ListOffsetsTopic { name: tp.topic.clone(), partitions: vec![partition] }];
+    let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+    let response = cluster.ask(leader, &request).await.map_err(|e| e.to_string())?;
+    let part = response.topics.into_iter().flat_map(|t| t.partitions).next().unwrap_or_default();
+    AdminError::check(part.error_code, None).map_err(|e| e.to_string())?;
+    Ok(part.offset)
+}
+
+async fn fetch_once(
+    cluster: &Cluster<'_>,
+    (leader, topic_id): (i32, Uuid),
+    tp: &TopicPartition,
     (offset, is_committed): (i64, bool),
     bytes_max: usize,
 ) -> Result<Fetched, String> {
-    let &(leader, topic_id) = leaders.get(tp).filter(|(id, _)| *id >= 0).ok_or("no leader")?;
     let max_bytes = i32::try_from(bytes_max).unwrap_or(i32::MAX);
     let partition = FetchPartition {
         partition: tp.partition,
@@ -41,7 +85,7 @@ pub(super) async fn fetch(
     let part = part.ok_or("the fetch was throttled")?;
     AdminError::check(part.error_code, None).map_err(|e| e.to_string())?;
     let bytes = part.records.bytes().cloned().unwrap_or_default();
-    // Otherwise an empty response means that compaction left no record before the visible end.
+    // Otherwise, in the local log, it means that compaction left no record before the visible end.
     if bytes.is_empty() && response.throttle_time_ms > 0 {
         return Err("the fetch was throttled".to_owned());
     }

@@ -79,7 +79,7 @@ impl Head {
     /// All its segments.
     #[must_use]
     pub fn summary(&self) -> Summary {
-        self.all.unwrap_or(Summary::empty(self.start))
+        self.all.unwrap_or_else(|| Summary::empty(self.start))
     }
 
     /// The offset after the last remote record.

@@ -47,7 +47,7 @@ messages! {
         lag_segments: i64;
         /// For how long a segment has been due without any upload.
         lag_seconds: i64;
-        /// Why the last attempt failed; empty if it did not.
-        problem: String;
+        /// Steps that have failed, and objects that are missing or corrupt.
+        problems: Vec<String>;
     }
 }

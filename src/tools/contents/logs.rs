@@ -1,13 +1,16 @@
 //! The records of a running cluster, read from their leaders.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use crate::{
     admin::{
         Address, Admin, AdminError,
-        partitions::{EARLIEST, LATEST, TopicPartition, leaders},
+        partitions::{EARLIEST, EARLIEST_LOCAL, LATEST, TopicPartition, leaders},
     },
-    base::{Offset, Uuid},
+    base::{ErrorCode::UnsupportedVersion, Offset, Uuid},
     new_offsets::found,
     record::{
         BatchError, LogDigest,
@@ -24,6 +27,7 @@ const AT_A_TIME: usize = 100;
 /// Bytes that one answer may have.
 const ANSWER_BYTES: i32 = 16 << 20;
 const PARTITION_BYTES: i32 = 1 << 20;
+const BUCKET_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How far a log is read, and up to where it will be.
 #[derive(Debug)]
@@ -69,6 +73,7 @@ async fn read(
     mut open: BTreeMap<TopicPartition, Reading>,
     lines: &mut Vec<String>,
 ) -> Result<(), AdminError> {
+    let mut advanced_at = Instant::now();
     loop {
         let mut is_further = false;
         let done = open.extract_if(.., |_, log| log.next >= log.end);
@@ -102,9 +107,27 @@ async fn read(
         if let Ok(ms @ 1..) = u64::try_from(answer.throttle_time_ms) {
             // A quota holds back records, too.
             tokio::time::sleep(Duration::from_millis(ms)).await;
-        } else if !is_further {
-            // Compaction has taken what was last, or it is not confirmed any more.
-            open.values_mut().for_each(|log| log.next = log.end);
+        } else if is_further {
+            advanced_at = Instant::now();
+        } else {
+            let mut local = admin.offsets(&open.keys().cloned().collect(), EARLIEST_LOCAL).await?;
+            // Brokers that are too old for this have no tiered storage.
+            local.retain(|_, start| {
+                !matches!(start, Err(AdminError::Refused { code: UnsupportedVersion, .. }))
+            });
+            let local = found(local)?;
+            for (tp, log) in &mut open {
+                if local.get(tp).is_none_or(|start| *start <= log.next) {
+                    // Compaction has taken what was last, or it is not confirmed any more.
+                    log.next = log.end;
+                } else if advanced_at.elapsed() > BUCKET_TIMEOUT {
+                    return Err(AdminError::usage(format!(
+                        "offset {} of {tp} has not come from tiered storage within \
+                         {BUCKET_TIMEOUT:?}: see the broker's log",
+                        log.next
+                    )));
+                }
+            }
         }
     }
 }

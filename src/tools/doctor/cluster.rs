@@ -94,8 +94,8 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
         let copies = topic.partitions.iter().map(|p| p.replica_nodes.len()).min().unwrap_or(0);
         if copies < min_isr {
             let what = format!(
-                "topic {name} rejects writes with acks=all: it has replication factor {copies} \
-                 and min.insync.replicas={min_isr}"
+                "topic {name} acknowledges acks=all with too few replicas: it has replication \
+                 factor {copies} and min.insync.replicas={min_isr}"
             );
             out.push(Finding::new(
                 what,

@@ -18,11 +18,9 @@ pub(super) async fn examine(client: &mut Admin) -> Result<Vec<Finding>, AdminErr
             out.push(Finding::new(format!("broker {id} cannot use its bucket"), &state.problem));
         }
         for topic in state.topics {
-            if !topic.problem.is_empty() && state.problem.is_empty() {
-                out.push(Finding::new(
-                    format!("tiering of topic {} fails on broker {id}", topic.name),
-                    topic.problem,
-                ));
+            if !topic.problems.is_empty() && state.problem.is_empty() {
+                let what = format!("tiered storage of topic {} fails on broker {id}", topic.name);
+                out.extend(topic.problems.iter().map(|why| Finding::new(&what, why)));
             } else if topic.lag_seconds > LAG_SECONDS_MAX {
                 let what = format!(
                     "broker {id} has {} segments of topic {} that have waited {} s for their \
@@ -32,7 +30,7 @@ pub(super) async fn examine(client: &mut Admin) -> Result<Vec<Finding>, AdminErr
                 out.push(Finding::new(
                     what,
                     "look for a hanging transaction, and at \
-                         remote.log.manager.copy.max.bytes.per.second",
+                     remote.log.manager.copy.max.bytes.per.second",
                 ));
             }
         }

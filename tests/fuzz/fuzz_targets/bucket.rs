@@ -14,10 +14,10 @@ use vltava::{
 fuzz_target!(|input: &[u8]| {
     let name = names::list_name(1, 0, Uuid::ZERO, input, names::ROOT);
     let list = list::decode(&name, &Bytes::copy_from_slice(input)).unwrap_or_default();
-    list::total(&list);
+    _ = list::total(&list);
     let mut parts = input.splitn(2, |byte| *byte == 0);
     let (text, rest) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
-    names::parse_object(&String::from_utf8_lossy(text));
+    _ = names::parse_object(&String::from_utf8_lossy(text));
     let Ok(manifest) = Manifest::parse(text) else { return };
     if let (Ok(Some(frames)), Ok((layout, _))) = (manifest.frames(), manifest.layout(rest)) {
         for extent in layout.chunks.iter().filter_map(|chunk| chunk.extent) {

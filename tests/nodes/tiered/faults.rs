@@ -56,11 +56,17 @@ fn a_missing_truncated_or_corrupt_object_is_named_and_nothing_is_skipped() {
             data.error_code == code
         });
     }
-    let named = format!("{} is corrupt", logs[0].display());
-    node.await_log(&named);
-    assert_fails(tool(node, "doctor"), "is corrupt");
-    saved.iter().for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
-    assert_reads(&cluster, 0..460);
+    let said = tool(node, "doctor").unwrap_err();
+    for (path, end) in logs[..4].iter().chain(&indexes[4..]).zip((1..).map(|n| n * SEGMENT)) {
+        let name = path.display().to_string();
+        node.await_log(&name);
+        let fix = format!("before offset {end} of partition 0");
+        assert!(said.lines().any(|line| line.contains(&name) && line.contains(&fix)), "{said}");
+    }
+    saved.iter().skip(1).for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
+    delete_records(node, SEGMENT);
+    assert_reads(&cluster, SEGMENT..460);
+    tool(node, "doctor").unwrap();
 }
 
 #[test]
@@ -153,4 +159,40 @@ fn a_quorum_recovered_from_older_metadata_finds_the_newer_segments() {
     write(node, 400..500);
     await_offset(node, LOCAL, 450);
     assert_reads(&cluster, 0..500);
+}
+
+#[test]
+fn no_reader_takes_a_pending_download_for_the_end_of_the_log() {
+    let (mut cluster, bucket) = start(1, "vltava.http.page=true\n");
+    create(cluster.node(1), &[]);
+    write(cluster.node(1), 0..400);
+    await_offset(cluster.node(1), LOCAL, 360);
+    cluster.node_mut(1).stop();
+    let verify = format!("takeover verify --bootstrap-server {}", cluster.node(1).address());
+    cluster.node_mut(1).restart();
+    let node = cluster.node(1);
+    await_offset(node, LATEST, 400);
+    let wait = |ms| node.alter((requests::BROKER, ""), &[("remote.fetch.max.wait.ms", Some(ms))]);
+    let page = || node.get("/messages?topic=t&partition=0&offset=0", "text/html").unwrap().1;
+    wait("1");
+    bucket.unmount();
+    assert!(page().contains("tiered storage has not responded"));
+    let listed = std::thread::scope(|scope| {
+        let listed = scope.spawn(|| vltava(&verify).unwrap());
+        std::thread::sleep(std::time::Duration::from_secs(1));
+        bucket.mount();
+        listed.join().unwrap()
+    });
+    assert!(listed.contains("log t-0 from 0 to 400, 40 batches"), "{listed}");
+
+    wait("20000");
+    cluster.node_mut(1).kill_and_restart();
+    await_offset(cluster.node(1), LATEST, 400);
+    let partitions = vec![FetchPartition { partition_max_bytes: 1, ..Default::default() }];
+    let topics = vec![FetchTopic { topic: "t".into(), partitions, ..Default::default() }];
+    let without_wait = FetchRequest { max_bytes: 1, topics, ..Default::default() };
+    assert_eq!(
+        end_of(&cluster.node(1).ask(&without_wait, 12).responses[0].partitions[0]),
+        Some(10)
+    );
 }

@@ -78,6 +78,10 @@ fn what_cannot_be_restored_is_named_and_changes_nothing() {
     node.create("t", 1);
     assert_fails(run(node, one), "has another topic t");
     tool(node, "topics --delete --topic t").unwrap();
+    assert_fails(run(node, one), "would let everyone in");
+    let last = bucket.objects(".log").remove(3);
+    fs::write(&last, [0; 500]).unwrap();
+    assert_fails(plan(node), &format!("{} is corrupt: it is truncated to 500", last.display()));
     let log = bucket.objects(".log").remove(1);
     fs::remove_file(&log).unwrap();
     assert_fails(run(node, one), &format!("{} does not exist", log.display()));
@@ -87,4 +91,34 @@ fn what_cannot_be_restored_is_named_and_changes_nothing() {
     assert_eq!(bucket.path().join("vltava/owner").read_dir().unwrap().count(), 1);
     run(node, &format!("{one} --ignore-problems")).unwrap();
     eventually("the rest is readable", || end_of(&fetch(node, &[180], 1 << 20)[0]) == Some(270));
+}
+
+#[test]
+fn a_restore_deletes_no_record_by_retention_and_replaces_no_password() {
+    const DAY_MS: i64 = 86_400_000;
+    let (old, bucket) = start(1, &format!("{KEY}log.retention.hours=8760\n"));
+    let users = |node: &Node, names: &[&str], credential| {
+        for name in names {
+            tool(node, &format!("configs --alter --user {name} --add-config {credential}"))
+                .unwrap();
+        }
+    };
+    users(old.node(1), &["admin", "bob"], "SCRAM-SHA-256=[password=old]");
+    create(old.node(1), &[]);
+    eventually("a backup without any record", || plan(old.node(1)).is_ok());
+    write_at(old.node(1), 0, 0..100, now_ms() - 30 * DAY_MS);
+    await_offset(old.node(1), PENDING, SEGMENT);
+    drop(old);
+    let cluster = Cluster::of(1, &(bucket.settings() + KEY));
+    let node = cluster.node(1);
+    users(node, &["admin"], "SCRAM-SHA-512=[password=new]");
+    let pinned = format!("retention.ms={}", 365 * DAY_MS);
+    assert!(plan(node).unwrap().contains(&pinned));
+    assert!(run(node, "").unwrap().contains("user \"admin\" keeps the password"));
+    assert!(tool(node, "configs --describe --topic t").unwrap().contains(&pinned));
+    let has_old = |name| {
+        tool(node, &format!("configs --describe --user {name}")).unwrap().contains("SHA-256")
+    };
+    assert_eq!(["admin", "bob"].map(has_old), [false, true]);
+    assert_reads(&cluster, 0..SEGMENT);
 }

@@ -100,19 +100,20 @@ impl Store for Bucket {
         )
     }
 
-    fn list<'a>(
+    fn sizes<'a>(
         &'a self,
         folder: &'a str,
         wanted: &'a (dyn Fn(&str) -> bool + Sync),
-    ) -> Call<'a, Vec<String>> {
+    ) -> Call<'a, BTreeMap<String, u64>> {
         let stem = format!("{folder}/");
         Box::pin(async move {
-            let below = move |all: &mut BTreeMap<String, _>| {
-                all.keys()
-                    .filter_map(|name| Some(name.strip_prefix(&stem)?.to_owned()))
-                    .collect::<Vec<_>>()
+            let below = move |all: &mut BTreeMap<String, Bytes>| {
+                let sized = |(name, content): (&String, &Bytes)| {
+                    Some((name.strip_prefix(&stem)?.to_owned(), content.len() as u64))
+                };
+                all.iter().filter_map(sized).collect::<Vec<_>>()
             };
-            Ok(self.call(below).await?.into_iter().filter(|name| wanted(name)).collect())
+            Ok(self.call(below).await?.into_iter().filter(|(name, _)| wanted(name)).collect())
         })
     }
 

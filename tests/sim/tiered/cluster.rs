@@ -181,7 +181,7 @@ impl Host for Broker {
             broker_epoch,
             leader_epoch,
             previous,
-            change: Some(PartitionHead::of(key, head)),
+            change: Some(PartitionHead::of(key, head).into()),
         };
         let Shared { controller, time, .. } = self.shared.clone();
         let effect = move || controller.lock().unwrap().change(change, time.now());

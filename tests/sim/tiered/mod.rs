@@ -147,7 +147,7 @@ impl World {
             recovery,
             ..PartitionChange::of(KEY.0, 0)
         };
-        self.shared.controller.lock().unwrap().write(&[Record::PartitionChange(change.into())]);
+        self.shared.controller.lock().unwrap().write(&[Record::PartitionChange(change)]);
         self.leader().learn();
     }
 

@@ -42,7 +42,7 @@ impl Oracle {
                 for (b, _) in own {
                     self.outcomes
                         .entry(b.base_offset)
-                        .or_insert(Some((h.base_offset, is_abort(batch))));
+                        .or_insert_with(|| Some((h.base_offset, is_abort(batch))));
                 }
             }
             self.end = h.next_offset();

@@ -43,7 +43,7 @@ def reads(folder: Path, args: argparse.Namespace) -> None:
     (folder / "own").mkdir()
     with ExitStack() as stack:
         # The plug-in's own advice: a cache with prefetching. It gets as much memory as ours.
-        cache = {"class": f"{aiven.PLUGIN}.fetch.cache.MemoryChunkCache", "size": str(128 << 20), "prefetch.max.size": str(16 << 20)}
+        cache = {"class": f"{aiven.PLUGIN}.fetch.cache.MemoryChunkCache", "size": str(96 << 20), "prefetch.max.size": str(16 << 20)}
         keys = aiven.plugin_keys(folder / "bucket") | {f"rsm.config.fetch.chunk.cache.{key}": value for key, value in cache.items()}
         kafka = aiven.one_node(folder, keys, stack, heap=2048)
         del kafka.environment["KAFKA_JVM_PERFORMANCE_OPTS"]

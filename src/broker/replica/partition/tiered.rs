@@ -308,7 +308,7 @@ impl Partition {
         }
         // Only an unclean election leaves acknowledged records that the bucket lacks.
         if !self.log.is_empty()
-            && !self.follows().is_some()
+            && self.follows().is_none()
             && (self.log.log_end_offset() >= head.end()
                 || self.log.latest_epoch(now)? > Some(head.end_epoch))
         {

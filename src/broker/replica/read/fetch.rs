@@ -1,7 +1,12 @@
 //! What a fetch reads of each partition, and when that is enough to answer
 //! (`ReplicaManager.fetchMessages`, `DelayedFetch`). `read_driver` has it wait.
 
-use std::{collections::BTreeMap, mem::take, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    mem::take,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use arc_swap::ArcSwap;
 
@@ -79,6 +84,8 @@ struct Done {
     result: Result<Served, Refusal>,
     /// Whether it wakes the fetch when there is more, so that nobody needs to look before.
     settled: bool,
+    /// Whether its records are being downloaded.
+    awaits_bucket: bool,
     /// Whether its records count against the quota of throttled leaders.
     throttled: bool,
     /// Where a consumer's records are counted.
@@ -87,7 +94,8 @@ struct Done {
 
 impl From<Refusal> for Done {
     fn from(refusal: Refusal) -> Self {
-        Self { result: Err(refusal), settled: false, throttled: false, traffic: None }
+        let (settled, awaits_bucket, throttled) = (false, false, false);
+        Self { result: Err(refusal), settled, awaits_bucket, throttled, traffic: None }
     }
 }
 
@@ -199,6 +207,15 @@ impl Fetch {
             }
         }
         at_once |= self.context.looks_at_all && parts.iter().all(|part| part.is_unknown);
+        // As in Kafka, whatever the request says: tools take an empty response for the log's end.
+        let awaits = |part: &Part| part.done.as_ref().is_some_and(|done| done.awaits_bucket);
+        if let Some(tier) = table.tiered.tier.get().filter(|_| is_new && total == 0)
+            && parts.iter().any(awaits)
+        {
+            let wait = Duration::from_millis(tier.fetch_wait_ms.load(Ordering::Relaxed));
+            self.ask.wait = self.ask.wait.max(wait);
+            self.ask.bytes_min = self.ask.bytes_min.max(1);
+        }
         self.parts = parts;
         self.is_due |= at_once || available >= self.ask.bytes_min;
         if !cold.is_empty() {
@@ -289,7 +306,8 @@ impl Fetch {
         let (goes_on, end) = (!read.sends_away(), read.found.marks.end(reading.isolation));
         let settled = goes_on && read.found.len == 0 && reading.from >= end;
         // A download wakes the partition's readers.
-        if settled || (goes_on && (!is_new || partition.is_remote(reading.from))) {
+        let is_remote = goes_on && partition.is_remote(reading.from);
+        if settled || is_remote || (goes_on && !is_new) {
             let listeners = match self.ask.reader {
                 Reader::Follower { .. } => &mut partition.followers,
                 Reader::Consumer { .. } => &mut partition.readers,
@@ -297,7 +315,8 @@ impl Fetch {
             listeners.add(&self.context.wake_up, *id);
         }
         let traffic = traffic.filter(|_| read.found.len > 0).cloned();
-        Ok(Done { result: Ok(read), settled, throttled, traffic })
+        let awaits_bucket = is_remote && read.found.len == 0;
+        Ok(Done { result: Ok(read), settled, awaits_bucket, throttled, traffic })
     }
 
     /// # Errors
@@ -351,7 +370,7 @@ impl Fetch {
         let mut sessions = (session_id != NO_SESSION).then(|| table.sessions.of(session_id));
         let is_follower = matches!(self.ask.reader, Reader::Follower { .. });
         self.parts.retain(|Part { look, done, .. }| {
-            let Some(Done { result, settled, throttled, traffic }) = done else { return false };
+            let Some(Done { result, settled, throttled, traffic, .. }) = done else { return false };
             let read = result.as_ref().ok();
             let len = read.map_or(0, |read| read.found.len);
             if *throttled {

@@ -101,7 +101,7 @@ impl Host for TierDriver {
         head: Option<Head>,
     ) -> BoxFuture<'_, Result<(), String>> {
         let (broker_id, broker_epoch) = (self.table.node_id.0, *self.epoch.borrow());
-        let change = Some(PartitionHead::of(key, head));
+        let change = Some(PartitionHead::of(key, head).into());
         let command = Command::ChangeTier(pb::ChangeTier {
             broker_id,
             broker_epoch,
@@ -205,7 +205,9 @@ impl TierDriver {
         let image = self.client.source().image();
         let has_work = |slot: &Arc<crate::replica::table::Slot>| {
             slot.try_lock().is_ok_and(|p| {
-                p.awaits_tier() || (p.leads() && (p.head().is_some() || p.log.is_on_disk()))
+                // The cluster's first head starts its backups, also if nothing is written.
+                let is_used = p.head().is_some() || p.log.is_on_disk() || slot.partition == 0;
+                p.awaits_tier() || (p.leads() && is_used)
             })
         };
         let slots = self.table.tiered_slots(&image).into_iter().filter(has_work);

@@ -137,7 +137,7 @@ impl View {
     #[must_use]
     pub fn next_start(&self) -> Option<Head> {
         let Some(head) = &self.head else {
-            let is_needed = self.config.is_some() && self.log_end > 0;
+            let is_needed = self.config.is_some();
             return is_needed
                 .then(|| Head::empty(&self.topic, self.local_start.max(self.wanted_start), 1));
         };
@@ -161,7 +161,7 @@ impl View {
                 .spans
                 .iter()
                 .take_while(|span| span.end <= self.stable && expiry.takes(summary(span)));
-            start = expired.last().map_or(head.end(), |span| span.end).max(start);
+            start = expired.last().map_or_else(|| head.end(), |span| span.end).max(start);
         }
         match start {
             _ if start == head.start => None,

@@ -19,6 +19,9 @@ use crate::{
     tier::Tier,
 };
 
+/// Of one topic.
+const PROBLEMS_MAX: usize = 10;
+
 /// The table's part.
 #[derive(Debug, Default)]
 pub struct Work {
@@ -54,8 +57,8 @@ pub struct TopicStatus {
     pub lag_segments: u64,
     /// The longest time for which a segment has been due without any upload.
     pub lag_seconds: u64,
-    /// Why a step failed, on a follower too.
-    pub problem: Option<String>,
+    /// Steps that have failed, and objects that are missing or corrupt.
+    pub problems: Vec<String>,
 }
 
 impl ReplicaTable {
@@ -92,15 +95,16 @@ impl ReplicaTable {
         for slot in self.tiered_slots(image) {
             let Ok(partition) = slot.try_lock() else { continue };
             let tiered = partition.tiered.as_deref();
-            let problem = tiered.and_then(|tiered| tiered.problems.iter().flatten().next());
-            if !partition.leads() && problem.is_none() {
+            let steps = tiered.into_iter().flat_map(|tiered| tiered.problems.iter().flatten());
+            let mut problems: Vec<_> = steps.map(|why| format!("{}: {why}", slot.id())).collect();
+            if let Some((tier, head)) = self.tiered.tier.get().zip(partition.head()) {
+                problems.extend(tier.bad_objects((slot.topic_id, slot.partition), head));
+            }
+            if !partition.leads() && problems.is_empty() {
                 continue;
             }
             let status = all.entry(Arc::clone(&slot.topic)).or_default();
-            status.problem = status
-                .problem
-                .take()
-                .or_else(|| problem.map(|why| format!("{}: {why}", slot.id())));
+            status.problems.extend(problems.into_iter().take(PROBLEMS_MAX - status.problems.len()));
             if partition.leads() {
                 let remote = partition.head().map(|head| head.summary()).unwrap_or_default();
                 let lag = tiered.map(|tiered| tiered.lag).unwrap_or_default();

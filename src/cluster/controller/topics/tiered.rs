@@ -77,7 +77,7 @@ impl Turn<'_> {
 
     fn try_change_tier(&mut self, c: pb::ChangeTier) -> Result<(), Refusal> {
         let broker = self.broker_at(NodeId(c.broker_id), c.broker_epoch)?.id;
-        let record = TierRecord::from_pb(c.change.unwrap_or_default()).map_err(invalid)?;
+        let record = TierRecord::from_pb(*c.change.unwrap_or_default()).map_err(invalid)?;
         let TierRecord::Head((id, number), new) = &record else { return Ok(()) };
         let image = self.image();
         let old = image.tiers().heads().get(&(*id, *number));

@@ -91,11 +91,6 @@ const ROWS: &[Row] = &[
     Row("remote.log.manager.task.retry.*", TUNING, None),
     Row("remote.log.manager.copy.quota.*", TUNING, None),
     Row("remote.log.manager.fetch.quota.*", TUNING, None),
-    Row(
-        "remote.fetch.max.wait.ms",
-        "a fetch waits for the bucket as long as it asks to wait",
-        None,
-    ),
     Row("rlmm.config.*", NO_LIST_TOPIC, None),
     Row(
         "follower.fetch.last.tiered.offset.enable",

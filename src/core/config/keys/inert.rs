@@ -26,8 +26,6 @@ keys! {
     "share.coordinator.cached.buffer.max.bytes": int().min(524_288).cluster_wide();
     /// Whether new followers skip tiered segments. No effect.
     "follower.fetch.last.tiered.offset.enable": boolean().cluster_wide();
-    /// Timeout of a fetch from tiered storage. No effect.
-    "remote.fetch.max.wait.ms": int().min(1).cluster_wide();
     /// Size of the cache for indexes of tiered segments. No effect.
     "remote.log.index.file.cache.total.size.bytes": long().min(1).cluster_wide();
     /// Threads that copy segments to tiered storage. No effect.

@@ -9,9 +9,9 @@ keys! {
     /// Where tiered topics keep their old segments: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`,
     /// `az://CONTAINER/PREFIX` or `file:///DIRECTORY`. Setting it on all brokers enables tiered
     /// storage. A prefix that ends with `*` is joined to object names without a slash.
-    "vltava.remote.storage.url": string().broker().literal() => url: Option<String>;
+    "vltava.remote.storage.url": string().broker().name() => url: Option<String>;
     /// URL of a server that speaks the API of S3 or Azure, such as `https://minio:9000`.
-    "vltava.remote.storage.endpoint": string().broker().literal() => endpoint: Option<String>;
+    "vltava.remote.storage.endpoint": string().broker().name() => endpoint: Option<String>;
     /// The region of an S3 bucket.
     "vltava.remote.storage.region": string().broker() => region: Option<String>;
     /// The S3 access key id, or the name of the Azure storage account. Without it, credentials come
@@ -27,7 +27,7 @@ keys! {
     /// restored.
     "vltava.remote.storage.encryption.key": password().broker();
     /// Memory, in bytes, for records that are read from the bucket, with their indexes.
-    "vltava.remote.storage.cache.bytes": long(134_217_728).min(8_388_608).broker()
+    "vltava.remote.storage.cache.bytes": long(100_663_296).min(8_388_608).broker()
         => cache_bytes: i64;
     /// How long, in milliseconds, a record of a tiered topic may wait for its upload. Then its
     /// segment is rolled and uploaded, whatever its size and the copy lag. -1 for no limit.
@@ -40,6 +40,8 @@ keys! {
     /// Bytes of records a second that a broker downloads.
     "remote.log.manager.fetch.max.bytes.per.second": long(9_223_372_036_854_775_807).min(1)
         .cluster_wide() => fetch_bytes_per_second: i64;
+    /// How long, in milliseconds, a fetch that has no other records waits for the bucket at least.
+    "remote.fetch.max.wait.ms": int(500).min(1).cluster_wide() => fetch_wait_ms: i32;
     /// How long, in milliseconds, ListOffsets waits for the bucket if the request has no timeout.
     "remote.list.offsets.request.timeout.ms": long(30_000).min(1).cluster_wide()
         => list_offsets_timeout_ms: i64;

@@ -1,6 +1,6 @@
 //! [`Store`] over the `object_store` crate.
 
-use std::{error::Error, io, ops::Range, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, error::Error, io, ops::Range, path::PathBuf, sync::Arc};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, future::BoxFuture, stream};
@@ -27,6 +27,8 @@ pub(super) struct Cloud {
     pub(super) prefix: String,
     /// The crate neither lists nor deletes the files that a killed upload leaves in a directory.
     pub(super) directory: Option<(PathBuf, Arc<dyn Fs>)>,
+    /// A directory is read whole before it is filtered, so only one is at a time.
+    pub(super) listing: tokio::sync::Mutex<()>,
 }
 
 /// An error with its causes, on one line, and the fix if it is a known one.
@@ -43,6 +45,14 @@ fn describe(error: &(dyn Error + 'static)) -> String {
     } else if has(&["403 Forbidden", "401 Unauthorized"]) {
         "access is denied: check the credentials, the clock, and the permissions to get, put, list \
          and delete. "
+    } else if has(&["PermanentRedirect", "AuthorizationHeaderMalformed", "redirect without"]) {
+        "the bucket is in another region: set vltava.remote.storage.region. "
+    } else if has(&["InvalidContentType"]) {
+        "the server does not use TLS: check the scheme of vltava.remote.storage.endpoint. "
+    } else if has(&["list request"]) && has(&["NoSuchKey", "invalid list response"]) {
+        "check that vltava.remote.storage.endpoint names only the server, without the bucket. "
+    } else if has(&["error sending request"]) {
+        "the server is unreachable: check it, and vltava.remote.storage.endpoint. "
     } else {
         ""
     };
@@ -103,7 +113,7 @@ impl Cloud {
     }
 }
 
-fn files_below(fs: &dyn Fs, folder: PathBuf) -> io::Result<Vec<String>> {
+fn files_below(fs: &dyn Fs, folder: PathBuf) -> io::Result<Vec<(String, u64)>> {
     let entries = match fs.read_dir(&folder) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
         entries => entries?,
@@ -112,9 +122,11 @@ fn files_below(fs: &dyn Fs, folder: PathBuf) -> io::Result<Vec<String>> {
     for entry in entries {
         if entry.is_dir {
             let below = files_below(fs, folder.join(&entry.name))?;
-            names.extend(below.into_iter().map(|name| format!("{}/{name}", entry.name)));
+            names.extend(
+                below.into_iter().map(|(name, len)| (format!("{}/{name}", entry.name), len)),
+            );
         } else {
-            names.push(entry.name);
+            names.push((entry.name, entry.len));
         }
     }
     Ok(names)
@@ -166,26 +178,25 @@ impl Store for Cloud {
         })
     }
 
-    fn list<'a>(
+    fn sizes<'a>(
         &'a self,
         folder: &'a str,
         wanted: &'a (dyn Fn(&str) -> bool + Sync),
-    ) -> Call<'a, Vec<String>> {
+    ) -> Call<'a, BTreeMap<String, u64>> {
         Box::pin(async move {
-            let mut names = Vec::new();
-            if let Some(files) = self.in_directory(folder, files_below).await {
-                names.extend(files?.into_iter().filter(|name| wanted(name)));
-            } else {
-                let path = self.path(folder)?;
-                let (mut all, stem) = (self.client.list(Some(&path)), format!("{path}/"));
-                while let Some(object) = all.next().await {
-                    let object = object.map_err(|e| failed(self.url(folder), &e))?;
-                    let name = object.location.as_ref().strip_prefix(&stem);
-                    names.extend(name.filter(|name| wanted(name)).map(str::to_owned));
-                }
+            if self.directory.is_some() {
+                let _turn = self.listing.lock().await;
+                let files = self.in_directory(folder, files_below).await.transpose()?;
+                return Ok(files.into_iter().flatten().filter(|(name, _)| wanted(name)).collect());
             }
-            names.sort_unstable();
-            Ok(names)
+            let (path, mut sizes) = (self.path(folder)?, BTreeMap::new());
+            let (mut all, stem) = (self.client.list(Some(&path)), format!("{path}/"));
+            while let Some(object) = all.next().await {
+                let object = object.map_err(|e| failed(self.url(folder), &e))?;
+                let name = object.location.as_ref().strip_prefix(&stem).filter(|name| wanted(name));
+                sizes.extend(name.map(|name| (name.to_owned(), object.size)));
+            }
+            Ok(sizes)
         })
     }
 

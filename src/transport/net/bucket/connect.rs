@@ -138,5 +138,11 @@ pub fn open(at: &Location, fs: &Arc<dyn Fs>) -> Result<Arc<dyn Store>, String> {
             (format!("file://{}", path.display()), Some((path.clone(), Arc::clone(fs))))
         }
     };
-    Ok(Arc::new(Cloud { client, base, prefix: at.prefix.clone(), directory }))
+    Ok(Arc::new(Cloud {
+        client,
+        base,
+        prefix: at.prefix.clone(),
+        directory,
+        listing: Default::default(),
+    }))
 }

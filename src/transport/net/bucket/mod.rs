@@ -3,7 +3,7 @@
 mod cloud;
 mod connect;
 
-use std::{fmt, ops::Range};
+use std::{collections::BTreeMap, fmt, ops::Range};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -44,12 +44,22 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// Begins an object that is written piece by piece.
     fn upload<'a>(&'a self, name: &'a str) -> Call<'a, Box<dyn Upload>>;
 
-    /// The names below `folder` that `wanted` accepts, without the folder, in order.
+    /// The objects below `folder` whose names `wanted` accepts, without the folder, with their
+    /// sizes.
+    fn sizes<'a>(
+        &'a self,
+        folder: &'a str,
+        wanted: &'a (dyn Fn(&str) -> bool + Sync),
+    ) -> Call<'a, BTreeMap<String, u64>>;
+
+    /// The names of [`Self::sizes`], in order.
     fn list<'a>(
         &'a self,
         folder: &'a str,
         wanted: &'a (dyn Fn(&str) -> bool + Sync),
-    ) -> Call<'a, Vec<String>>;
+    ) -> Call<'a, Vec<String>> {
+        Box::pin(async move { Ok(self.sizes(folder, wanted).await?.into_keys().collect()) })
+    }
 
     /// Deletes objects. One that does not exist is no error.
     fn delete(&self, names: Vec<String>) -> Call<'_, ()>;

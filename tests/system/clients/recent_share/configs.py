@@ -1,4 +1,4 @@
-"""The broker keys that Kafka 4.4.0 updates dynamically and that have no effect in Vltava."""
+"""The broker keys that Kafka 4.4.0 updates dynamically and that have no effect in Vltava, or none without a bucket."""
 from . import case
 from .client import BROKER, INVALID_REQUEST, NONE, Client
 

@@ -63,7 +63,7 @@ TRACE = "Kafka's tool shows the exception, too"
 EXPLAINED = [Reason(*row) for row in [
     ("*", "*--help", r"[<>] exit [01]", "asking for help is no failure here"),
     ("metadata-quorum", "* --help", r"< --bootstrap-controller", "it stands in the help of the tool itself"),
-    ("dump-log", "--help", r"< --remote-log-metadata-decoder", "there is no tiered storage here"),
+    ("dump-log", "--help", r"< --remote-log-metadata-decoder", "there is no __remote_log_metadata here"),
     ("*", "a server that *", r"([<>]|[<>]err) .*(Timed out waiting|waiting for|TimeoutException|Timeout waiting"
      r"|METADATA failed|Failed to find brokers|not present in metadata|terminating consumer)",
      "ours says what it waits for, and what went wrong last"),
