@@ -397,7 +397,7 @@ impl Slot {
     /// for the disk, mostly without the lock.
     ///
     /// # Errors
-    /// `NotLeaderOrFollower`, `OffsetOutOfRange`, storage errors.
+    /// `NotLeaderOrFollower`, `OffsetOutOfRange`, storage errors; `AWAITS_BUCKET` during a download.
     pub fn read(
         &self,
         leader_epoch: LeaderEpoch,
@@ -405,8 +405,12 @@ impl Slot {
         max_bytes: usize,
         now: Now,
     ) -> Result<(Vec<u8>, Offset), Refusal> {
-        let found =
-            self.lock_led(leader_epoch)?.read(from, max_bytes, true, Isolation::LogEnd, now)?;
+        let mut partition = self.lock_led(leader_epoch)?;
+        let found = partition.read(from, max_bytes, true, Isolation::LogEnd, now)?;
+        if found.len == 0 && partition.is_remote(from) {
+            return Err(super::partition::AWAITS_BUCKET.into());
+        }
+        drop(partition);
         let bytes = moves::read(&found.slices).map_err(|_| ErrorCode::KafkaStorageError)?;
         Ok((bytes, found.marks.high_watermark))
     }

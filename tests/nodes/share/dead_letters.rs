@@ -136,3 +136,24 @@ async fn large_dead_letters_keep_key_and_value() {
     let found: Vec<_> = found.iter().map(|r| (r.key(), r.payload().map(<[u8]>::len))).collect();
     assert_eq!(found, sizes.map(|size| (Some(&b"k"[..]), Some(size))));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_waits_for_its_value_in_tiered_storage() {
+    let bucket = crate::tiered::Bucket::new();
+    let node = Node::alone(&(bucket.settings() + MAKES));
+    let group = [
+        ("errors.deadletterqueue.topic.name", Some("dlq.orders")),
+        ("errors.deadletterqueue.copy.record.enable", Some("true")),
+    ];
+    assert_eq!(node.alter((requests::GROUP, GROUP), &group).error_code, ErrorCode::None);
+    let mut a = Member::of(&node, "a").await;
+    let topic = make_shared(&mut a.raw, "orders", 1).await;
+    append(&mut a.raw, "orders", Batch::of(1, 20, crate::tiered::now_ms())).await;
+    assert_eq!(a.fetch(topic, 1).await, [(0, 0, 1)]);
+    let tiered = [("remote.storage.enable", Some("true")), ("local.retention.ms", Some("1"))];
+    assert_eq!(node.alter((requests::TOPIC, "orders"), &tiered).error_code, ErrorCode::None);
+    let local = || crate::healing::tool(&node, "get-offsets --topic orders --time earliest-local");
+    eventually("the record is remote", || local().unwrap() == "orders:0:1\n");
+    assert_eq!(a.say(topic, &[(0, 0, &[REJECT])]).await, ErrorCode::None);
+    assert_eq!(read(node.client(), "dlq.orders", 1, 1)[0].payload().map(<[u8]>::len), Some(20));
+}

@@ -35,10 +35,10 @@ const BATCH_BYTES: usize = 10_151;
 const SEGMENT: i64 = 90;
 
 /// The directory that stands for a bucket.
-struct Bucket(tempfile::TempDir);
+pub(crate) struct Bucket(tempfile::TempDir);
 
 impl Bucket {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let bucket = Self(tempfile::tempdir().unwrap());
         fs::create_dir(bucket.path()).unwrap();
         bucket
@@ -48,7 +48,7 @@ impl Bucket {
         self.0.path().join("bucket")
     }
 
-    fn settings(&self) -> String {
+    pub(crate) fn settings(&self) -> String {
         format!(
             "vltava.remote.storage.url=file://{}\nremote.log.manager.task.interval.ms=100\n\
              log.retention.check.interval.ms=100\nlog.segment.delete.delay.ms=200\n\
@@ -106,7 +106,7 @@ fn alter(node: &Node, configs: &[(&str, &str)]) -> Option<String> {
     node.alter((requests::TOPIC, "t"), &configs).error_message
 }
 
-fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64
 }
 
