@@ -385,6 +385,21 @@ fn a_longer_follower_is_cut_at_the_new_leaders_epoch() {
 }
 
 #[test]
+fn a_leader_that_missed_an_epoch_forgets_where_its_followers_were() {
+    let mut w = World::new(&[1, 2, 3], 2, false);
+    let mut waiting = w.produce(1, 4).unwrap().unwrap();
+    w.catch_up(3, 1);
+    // 2 leads for a while, unknown to 1, and 3 truncates the records that only 1 had given it.
+    w.elect(2, &[1, 2, 3], &[2, 3]);
+    w.fetch(3, 2).unwrap();
+    assert_eq!(w.marks(3), (0, 0));
+    w.elect(1, &[1, 3], &[1, 3]);
+    assert_eq!((w.marks(1), waiting.try_recv()), ((0, 4), Ok(None)));
+    w.catch_up(3, 1);
+    assert_eq!(waiting.try_recv(), Ok(Some(Ok(4))));
+}
+
+#[test]
 fn a_new_leader_does_not_guess_what_is_committed() {
     let mut w = World::new(&[1, 2, 3], 1, false);
     w.produce(1, 4).unwrap();

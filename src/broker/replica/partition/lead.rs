@@ -50,7 +50,8 @@ impl Partition {
         if registration.partition_epoch < self.partition_epoch || (same_epoch && known) {
             return;
         }
-        if self.leads() || !self.defers_leading(registration, now) {
+        let skipped = registration.leader_epoch.saturating_sub(self.leader_epoch) > 1;
+        if (self.leads() && !skipped) || !self.defers_leading(registration, now) {
             self.begin_leading(registration, now);
         }
     }

@@ -213,6 +213,11 @@ impl Leader {
     /// controller takes one only for the partition epoch it was made at.
     pub fn update(&mut self, registration: &PartitionRegistration, end: Offset, now: Mono) {
         self.assign(registration);
+        if registration.leader_epoch.saturating_sub(self.epoch) > 1 {
+            // Another broker may have led in between, and the followers truncated their logs to
+            // its.
+            self.remotes.iter_mut().for_each(|remote| *remote = Remote::new(remote.id));
+        }
         if registration.leader_epoch != self.epoch {
             self.epoch = registration.leader_epoch;
             self.epoch_start = end;
