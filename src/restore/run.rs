@@ -3,11 +3,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use prost::Message as _;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use vltava_client::admin::{
     Admin, AdminError, acls,
     configs::{Kind, topic_defaults},

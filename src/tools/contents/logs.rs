@@ -1,9 +1,8 @@
 //! The records of a running cluster, read from their leaders.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, time::Duration};
+
+use tokio::time::Instant;
 
 use crate::{
     admin::{
