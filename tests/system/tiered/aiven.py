@@ -107,7 +107,7 @@ def takeover_and_back(folder: Path, args: argparse.Namespace) -> None:
 def refusals(node: takeover.Node, url: str) -> None:
     """Ends with the line in the file that the plan has asked for."""
     text, line = node.config.read_text(), f"vltava.remote.storage.url={url}"
-    for more, cause in [("", f"add {line} "), (f"{line}\nrsm.config.encryption.enabled=true", "encrypted"),
+    for more, cause in [("", f"add {line} "), ("rsm.config.encryption.enabled=true", "they are encrypted"),
                         (f"{line}\nrsm.config.segment.format=iceberg", "Iceberg"), (line.replace("prod-", "x"), "neither local nor")]:
         node.config.write_text(f"{text}\n{more}\n")
         done = node.takeover("plan")
