@@ -268,6 +268,7 @@ async fn alter(node: &RunningBroker, name: &str, keys: Vec<(&str, Option<&str>)>
         correlation_id: 1,
         access: None,
         allowance: None,
+        pipeline: Arc::default(),
     };
     let done = incremental_alter_configs(&*node.broker, &caller, request).await;
     assert_eq!(done.responses[0].error_code, ErrorCode::None, "{done:?}");

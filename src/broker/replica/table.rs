@@ -68,7 +68,7 @@ struct Slots {
 }
 
 /// How a client names a topic.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Hash)]
 pub enum TopicRef<'a> {
     /// By its id.
     Id(Uuid),
@@ -387,8 +387,7 @@ impl ReplicaTable {
         now: Now,
     ) -> Result<(Receipt, Option<oneshot::Receiver<Committed>>), Refusal> {
         let done = SCRATCH.with_borrow_mut(|scratch| {
-            let mut partition =
-                slot.lock_for_io().inspect_err(|code| slot.reject(records, *code, now))?;
+            let mut partition = slot.lock_for_io()?;
             let all = acks == Acks::All;
             let receipt =
                 partition.produce_in_txn(records, guard, all, api_version, now, scratch)?;

@@ -12,7 +12,7 @@ use super::{
 pub use crate::log::{Origin, VerificationGuard};
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mutant, Now, Offset, blocking::Replaceable, mutant},
-    record::{BatchHeader, Validated},
+    record::Validated,
 };
 
 impl Partition {
@@ -39,12 +39,6 @@ impl Partition {
             return Ok(None);
         }
         Ok(self.log.begin_verification(producer, sequence, bumps_epoch, now)?)
-    }
-
-    /// The first batch of a transaction was refused with `code`, as its coordinator did not answer:
-    /// what the producer has sent after it is told the same, not of a gap.
-    pub fn turn_away(&mut self, producer: (i64, i16), code: ErrorCode, now: Now) {
-        _ = self.turned_away.tell(|| Some(producer), Err(code.into()), now.mono);
     }
 }
 
@@ -73,20 +67,6 @@ impl Slot {
         partition.check_leader(-1)?;
         let mut producers = partition.log.producers(now)?;
         Ok(producers.any(|(own, p)| own == id && p.epoch <= epoch && p.txn_first_offset.is_some()))
-    }
-
-    /// As [`Partition::turn_away`].
-    pub fn turn_away(&self, producer: (i64, i16), code: ErrorCode, now: Now) {
-        if let Ok(mut partition) = self.try_lock() {
-            partition.turn_away(producer, code, now);
-        }
-    }
-
-    /// Notes that `records` were rejected by a stall, which may end before the producer's next batch.
-    pub(super) fn reject(&self, records: &[u8], code: ErrorCode, now: Now) {
-        if let Some(header) = BatchHeader::read(records).ok().filter(BatchHeader::has_producer_id) {
-            self.turn_away((header.producer_id, header.producer_epoch), code, now);
-        }
     }
 }
 

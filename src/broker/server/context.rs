@@ -214,6 +214,8 @@ pub struct Caller {
     pub access: Option<Arc<Access>>,
     /// How much they may do; `None` where nobody is limited.
     pub allowance: Option<Arc<Allowance>>,
+    /// The batches of this connection that its producer has to send again.
+    pub pipeline: Arc<super::pipeline::Pipeline>,
 }
 
 /// All layers of broker `node`: what it was started with, and what the image says of it.

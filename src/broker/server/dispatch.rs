@@ -18,6 +18,7 @@ use crate::{
         controller::Controller,
         guard::Access,
         login::Login,
+        pipeline::Pipeline,
         requests::Requests,
         throttle::Allowance,
     },
@@ -115,6 +116,7 @@ pub struct Session {
     software: Arc<Software>,
     /// Of the request at hand.
     allowance: Option<Arc<Allowance>>,
+    pipeline: Arc<Pipeline>,
     conn: u64,
     broker: Option<Arc<Broker>>,
 }
@@ -144,6 +146,7 @@ impl Session {
             version: header.version,
             correlation_id: header.correlation_id,
             access: None,
+            pipeline: Arc::clone(&self.pipeline),
             allowance: None,
         }
     }
@@ -181,6 +184,7 @@ impl Service for Clients {
             login: Login::at(&*self.admin, conn),
             client_id: "".into(),
             software: Arc::default(),
+            pipeline: Arc::default(),
             allowance: None,
             conn: conn.id,
             broker: self.broker.clone(),

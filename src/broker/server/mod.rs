@@ -16,6 +16,7 @@ pub mod issuers;
 mod login;
 mod manage;
 pub mod members;
+pub mod pipeline;
 pub mod producer_ids;
 pub mod requests;
 pub mod throttle;

@@ -115,11 +115,10 @@ fn a_marker_between_the_question_and_the_append_voids_the_answer() {
     let again = begin(&node, &slot, 0);
     assert_ne!(again, guard);
     assert_eq!(refusal(write(&node, &slot, 0, again)), ErrorCode::None);
-    // The coordinator could not be asked for the next one's first batch: what follows is told so.
+    // The coordinator could not be asked for the next one's first batch: no later one passes it.
     end(&node, &slot, true);
     begin(&node, &slot, 2);
-    slot.lock().turn_away(PRODUCER, ErrorCode::NotEnoughReplicas, node.now());
     let guard = begin(&node, &slot, 4);
-    assert_eq!(refusal(write(&node, &slot, 4, guard)), ErrorCode::NotEnoughReplicas);
+    assert_eq!(refusal(write(&node, &slot, 4, guard)), ErrorCode::OutOfOrderSequenceNumber);
     assert_eq!(refusal(write(&node, &slot, 2, guard)), ErrorCode::None);
 }

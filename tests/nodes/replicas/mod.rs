@@ -6,6 +6,7 @@ mod deletion;
 mod directories;
 mod dynamic;
 mod moves;
+mod pipelined;
 mod throttle;
 
 use std::fs;

@@ -14,7 +14,7 @@ use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, Mutant, NodeId, Now, Offset, mutant},
     log::{Origin, VerificationGuard},
     metadata::PartitionRegistration,
-    record::{BatchHeader, ProduceContext, Scratch, TimestampType, Validated, validate},
+    record::{ProduceContext, Scratch, TimestampType, Validated, validate},
     replica::settings::Writers,
 };
 
@@ -140,23 +140,6 @@ impl Partition {
     /// # Errors
     /// As there; `InvalidTxnState` if the batch would begin a transaction without that word.
     pub fn produce_in_txn(
-        &mut self,
-        records: &Bytes,
-        guard: Option<VerificationGuard>,
-        acks_all: bool,
-        api_version: i16,
-        now: Now,
-        scratch: &mut Scratch,
-    ) -> Result<Receipt, Refusal> {
-        let outcome = self.try_produce(records, guard, acks_all, api_version, now, scratch);
-        let producer = || {
-            let header = BatchHeader::read(records).ok().filter(BatchHeader::has_producer_id)?;
-            Some((header.producer_id, header.producer_epoch))
-        };
-        self.turned_away.tell(producer, outcome, now.mono)
-    }
-
-    fn try_produce(
         &mut self,
         records: &Bytes,
         guard: Option<VerificationGuard>,

@@ -18,7 +18,6 @@ mod report;
 mod tiered;
 pub mod timed;
 mod truncation;
-mod turned_away;
 
 use std::sync::Arc;
 
@@ -28,7 +27,7 @@ pub use self::{
     answer::{Found, Isolation, Marks, Reading, Receipt, Refusal, Served, TimedOffset},
     tiered::AWAITS_BUCKET,
 };
-use self::{follower::Follower, leader::Leader, report::ReportReason, turned_away::TurnedAway};
+use self::{follower::Follower, leader::Leader, report::ReportReason};
 use super::{
     brokers::Brokers, dirs::moves::FutureReplica, settings::PartitionSettings, waiters::Waiters,
     wake_up::Listeners,
@@ -75,7 +74,6 @@ pub struct Partition {
     flush: Flush,
     /// Whether a segment was closed and is not yet on its way to the disk.
     pub(super) rolled: bool,
-    pub(super) turned_away: TurnedAway,
     /// Of a leader whose topic is a copy of another cluster's: whom it follows there.
     pub(super) upstream: Option<Box<Follower>>,
     /// A copy that is being made in another directory.
@@ -126,7 +124,6 @@ impl Partition {
             followers: Listeners::default(),
             flush: Flush::Idle,
             rolled: false,
-            turned_away: TurnedAway::default(),
             upstream: None,
             future: None,
             unclean_epoch: None,

@@ -541,6 +541,7 @@ mod tests {
             correlation_id: 1,
             access: None,
             allowance: None,
+            pipeline: Arc::default(),
         }
     }
 

@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, mem::take, sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use futures::channel::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -21,8 +22,8 @@ use crate::{
         txn_verifier::Admission,
     },
     wire::api::produce::{
-        BatchIndexAndErrorMessage, PartitionProduceData, PartitionProduceResponse, ProduceRequest,
-        ProduceResponse, TopicProduceData, TopicProduceResponse,
+        BatchIndexAndErrorMessage, PartitionProduceResponse, ProduceRequest, ProduceResponse,
+        TopicProduceData, TopicProduceResponse,
     },
 };
 
@@ -138,9 +139,12 @@ impl Stage<'_> {
         let mut partition_responses = Vec::with_capacity(partition_data.len());
         for data in partition_data {
             let (index, place) = (data.index, (at, partition_responses.len()));
-            let slot =
-                may.and_then(|()| self.broker.replicas.find(named, index, &self.broker.image));
-            let done = slot.map_err(Refusal::from).and_then(|slot| self.append(&slot, data, place));
+            let records = data.records.bytes().cloned().unwrap_or_default();
+            let (broker, caller) = (self.broker, self.caller);
+            let done = caller.pipeline.in_order((named, index), &records, || {
+                let slot = may.and_then(|()| broker.replicas.find(named, index, &broker.image))?;
+                self.append(&slot, &records, place)
+            });
             partition_responses.push(answer(index, done));
         }
         let TopicProduceData { name, topic_id, .. } = topic;
@@ -150,18 +154,17 @@ impl Stage<'_> {
     fn append(
         &mut self,
         slot: &Arc<Slot>,
-        data: PartitionProduceData,
+        records: &Bytes,
         (topic, partition): (usize, usize),
     ) -> Result<Receipt, Refusal> {
         if is_internal(&slot.topic) && &*self.caller.client_id != ADMIN_CLIENT_ID {
             return Err(ErrorCode::InvalidTopicException.into());
         }
-        let records = data.records.bytes().cloned().unwrap_or_default();
         let now = self.broker.clock.now();
         let version = self.caller.version;
         let guard = self.admitted.remove(&(topic, partition)).unwrap_or(Ok(None))?;
         let replicas = &self.broker.replicas;
-        let (receipt, wait) = replicas.produce(slot, &records, guard, self.acks, version, now)?;
+        let (receipt, wait) = replicas.produce(slot, records, guard, self.acks, version, now)?;
         self.waits.extend(wait.map(|w| (topic, partition, Arc::clone(slot), w)));
         Ok(receipt)
     }

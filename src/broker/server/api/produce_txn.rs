@@ -3,7 +3,7 @@
 //! it all that its producer sends later: a producer's batches are appended in the order they came.
 //! Where the transaction is open already nobody is asked, and nothing waits.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
 
@@ -55,7 +55,7 @@ pub(super) fn produce(
     if !broker.turns.is_taken(producer) {
         let found = writer.begin(broker, &batches.wanted);
         if !found.iter().any(|f| matches!(f, Ok(Some(_)))) {
-            let admitted = admitted(broker, &writer, &batches, found);
+            let admitted = admitted(&writer, &batches, found);
             return append(broker, caller, acks, request, admitted);
         }
     }
@@ -64,7 +64,7 @@ pub(super) fn produce(
     Outcome::InTurn(Box::pin(async move {
         place.reached().await;
         let found = verify(&broker, &writer, &batches.wanted).await;
-        let admitted = admitted(&broker, &writer, &batches, found);
+        let admitted = admitted(&writer, &batches, found);
         append(&broker, caller, acks, request, admitted)
     }))
 }
@@ -126,27 +126,10 @@ async fn verify(broker: &Broker, writer: &Writer, wanted: &[Wanted]) -> Vec<Admi
     }
 }
 
-/// What was found out, as producers are told. Where that is to try again, so are their later batches
-/// told.
-fn admitted(
-    broker: &Broker,
-    writer: &Writer,
-    batches: &Batches,
-    found: Vec<Admission>,
-) -> Admitted {
-    let now = broker.clock.now();
-    let of = batches.places.iter().zip(&batches.wanted).zip(found);
-    of.map(|((place, (slot, _)), found)| {
-        let found = found.map_err(|refusal| {
-            let refusal = told(refusal, writer.operation);
-            if refusal.code == ErrorCode::NotEnoughReplicas {
-                slot.turn_away(writer.producer, refusal.code, now);
-            }
-            refusal
-        });
-        (*place, found)
-    })
-    .collect::<BTreeMap<_, _>>()
+/// What was found out, as producers are told.
+fn admitted(writer: &Writer, batches: &Batches, found: Vec<Admission>) -> Admitted {
+    let found = found.into_iter().map(|f| f.map_err(|refusal| told(refusal, writer.operation)));
+    batches.places.iter().copied().zip(found).collect()
 }
 
 /// Older clients try the right thing again on NOT_ENOUGH_REPLICAS, and ask for no metadata.

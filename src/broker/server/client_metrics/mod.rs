@@ -348,6 +348,7 @@ mod tests {
             correlation_id: 1,
             access: None,
             allowance: None,
+            pipeline: Arc::default(),
         }
     }
 
