@@ -130,7 +130,7 @@ impl IsrDriver {
                 self.table.replication.isr_changed(before.len(), answer.isr.len());
                 changed += 1;
                 if changed <= LOGGED_MAX {
-                    log_change(&slot, &before, &isr_of(&answer.isr));
+                    log_change(&slot, &before, &proposal, &isr_of(&answer.isr));
                 }
             }
             let answered = slot.update(move |p| p.isr_answered(&proposal, answer, now));
@@ -171,12 +171,18 @@ impl IsrDriver {
 }
 
 /// Logs a change that the controller has accepted.
-fn log_change(slot: &Slot, before: &[i32], after: &[i32]) {
+fn log_change(slot: &Slot, before: &[i32], proposal: &IsrProposal, after: &[i32]) {
     let only_in = |all: &[i32], others: &[i32]| -> Vec<i32> {
         all.iter().filter(|id| !others.contains(id)).copied().collect()
     };
     let (removed, added) = (only_in(before, after), only_in(after, before));
-    if !removed.is_empty() {
+    let was_proposed = |id: &i32| proposal.isr.iter().any(|(node, _)| node.0 == *id);
+    if !removed.is_empty() && removed.iter().all(was_proposed) {
+        tracing::info!(
+            partition = %slot.id(),
+            "Changing ISR from {before:?} to {after:?}: the reassignment is complete"
+        );
+    } else if !removed.is_empty() {
         tracing::info!(
             partition = %slot.id(),
             "Shrinking ISR from {before:?} to {after:?}. Out of sync replicas: {removed:?} did \

@@ -107,3 +107,21 @@ fn every_isr_change_that_a_leader_requests_is_logged() {
     follower.thaw();
     eventually("the ISR expands", || count("Expanding ISR from [1] to [1, 2]") == 1);
 }
+
+#[test]
+fn a_replica_that_is_reassigned_away_is_not_logged_as_lagging() {
+    let cluster = Cluster::with(&[Roles::Both, Roles::Broker, Roles::Broker], "");
+    cluster.await_brokers();
+    let leader = cluster.node(1);
+    let port = leader.address().rsplit(':').next().unwrap().parse().unwrap();
+    tool(port, "topics --create --topic t --replica-assignment 1:2");
+    let plan = leader.dir.join("plan.json");
+    let moves = r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,3]}]}"#;
+    fs::write(&plan, moves).unwrap();
+    tool(
+        port,
+        &format!("reassign-partitions --execute --reassignment-json-file {}", plan.display()),
+    );
+    leader.await_log("Changing ISR from [1, 2] to [1, 3]: the reassignment is complete");
+    assert!(!leader.log().contains("Out of sync"));
+}

@@ -63,7 +63,10 @@ impl ReplicaTable {
                     (slot.id(), slot.topic_id, marks)
                 });
                 if let Err(e) = log_dir.shelve(&logs.collect::<Vec<_>>()) {
-                    tracing::error!("Failed to keep the replicas of a deleted topic: {e}");
+                    tracing::error!(
+                        "Failed to set aside the replicas of a deleted topic: {e}. Fix the disk \
+                         and restart this broker before you undelete it or reuse its name"
+                    );
                 }
             });
         }
