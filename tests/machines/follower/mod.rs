@@ -3,6 +3,7 @@
 
 mod direct;
 mod fetcher;
+mod gaps;
 mod mirror;
 mod transactions;
 mod world;

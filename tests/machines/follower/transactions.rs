@@ -108,7 +108,7 @@ fn a_marker_between_the_question_and_the_append_voids_the_answer() {
     let clock = Arc::new(SimClock::new(1_000_000));
     let node = Node::new(1, &clock, false);
     let slot = node.make(0);
-    node.learn(&slot, &registration(1, 1));
+    node.learn(&slot, &registration(1, 0));
     let guard = begin(&node, &slot, 0);
     end(&node, &slot, false);
     assert_eq!(refusal(write(&node, &slot, 0, guard)), ErrorCode::InvalidTxnState);

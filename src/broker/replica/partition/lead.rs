@@ -8,13 +8,14 @@ use futures::channel::oneshot;
 
 use super::{
     Committed, Isolation, Marks, Partition, Reading, Receipt, Refusal, Role, Served,
+    gaps::Gaps,
     leader::{FollowerAt, IsrAnswer, IsrNext, IsrProposal, Leader, Standing},
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, Mutant, NodeId, Now, Offset, mutant},
     log::{Origin, VerificationGuard},
     metadata::PartitionRegistration,
-    record::{ProduceContext, Scratch, TimestampType, Validated, validate},
+    record::{BatchHeader, ProduceContext, Scratch, TimestampType, Validated, validate},
     replica::settings::Writers,
 };
 
@@ -69,6 +70,10 @@ impl Partition {
         match &mut self.role {
             Role::Leader(leader) => leader.update(registration, end, now.mono),
             Role::None | Role::Follower(_) => {
+                let has_peer = registration.replicas.len() > 1 || self.follows().is_some();
+                if has_peer && registration.leader_epoch > 0 {
+                    self.gaps = Gaps::after_election(now.mono);
+                }
                 self.dismiss(ErrorCode::NotLeaderOrFollower);
                 self.upstream = None;
                 self.set_report_reason(None);
@@ -152,7 +157,22 @@ impl Partition {
         self.check_writers()?;
         let context = ProduceContext { now_ms: now.wall_ms, api_version };
         let batch = validate(records, &self.settings.rules, context, scratch)?;
+        self.check_gap(&batch.header, now)?;
         self.append(&batch, Origin::Client(guard), now)
+    }
+
+    fn check_gap(&mut self, batch: &BatchHeader, now: Now) -> Result<(), Refusal> {
+        if !batch.has_producer_id() || !self.gaps.are_expected(now.mono) {
+            return Ok(());
+        }
+        if !self.gaps.defer(batch, self.log.producer(batch.producer_id, now)?, now.mono) {
+            return Ok(());
+        }
+        let message = format!(
+            "the leader has changed and lacks the batch before sequence {}: retry both, in order",
+            batch.base_sequence
+        );
+        Err(Refusal { message: Some(message), ..ErrorCode::NotLeaderOrFollower.into() })
     }
 
     /// Appends a batch that this broker built: of a coordinator.

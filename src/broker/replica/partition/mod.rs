@@ -8,6 +8,7 @@
 mod answer;
 mod follow;
 pub mod follower;
+mod gaps;
 pub mod lead;
 pub mod leader;
 #[cfg(test)]
@@ -27,7 +28,7 @@ pub use self::{
     answer::{Found, Isolation, Marks, Reading, Receipt, Refusal, Served, TimedOffset},
     tiered::AWAITS_BUCKET,
 };
-use self::{follower::Follower, leader::Leader, report::ReportReason};
+use self::{follower::Follower, gaps::Gaps, leader::Leader, report::ReportReason};
 use super::{
     brokers::Brokers, dirs::moves::FutureReplica, settings::PartitionSettings, waiters::Waiters,
     wake_up::Listeners,
@@ -74,6 +75,7 @@ pub struct Partition {
     flush: Flush,
     /// Whether a segment was closed and is not yet on its way to the disk.
     pub(super) rolled: bool,
+    gaps: Gaps,
     /// Of a leader whose topic is a copy of another cluster's: whom it follows there.
     pub(super) upstream: Option<Box<Follower>>,
     /// A copy that is being made in another directory.
@@ -124,6 +126,7 @@ impl Partition {
             followers: Listeners::default(),
             flush: Flush::Idle,
             rolled: false,
+            gaps: Gaps::default(),
             upstream: None,
             future: None,
             unclean_epoch: None,

@@ -365,6 +365,15 @@ impl Log {
         Ok(self.producers.iter())
     }
 
+    /// What the log remembers of one producer.
+    ///
+    /// # Errors
+    /// As [`Log::producers`].
+    pub fn producer(&mut self, id: i64, now: Now) -> Result<Option<&ProducerEntry>, LogError> {
+        self.load(now)?;
+        Ok(self.producers.get(id))
+    }
+
     /// Forgets producers that were idle for `producer.id.expiration.ms` and have no open
     /// transaction. To be called now and then.
     pub fn expire_producers(&mut self, now: Now) {

@@ -177,6 +177,10 @@ impl Producers {
         self.by_id.len()
     }
 
+    pub(super) fn get(&self, id: i64) -> Option<&ProducerEntry> {
+        self.by_id.get(&id)
+    }
+
     pub(super) fn epoch_of(&self, id: i64) -> Option<i16> {
         self.by_id.get(&id).map(|e| e.epoch)
     }
