@@ -110,6 +110,9 @@ pub(crate) fn consume(
             ));
         }
     }
+    // It has no membership or commits to finish, and closing can block forever: librdkafka 2.12
+    // deadlocks if a broker leaves the metadata while an offset validation fails.
+    std::mem::forget(consumer);
     Ok(())
 }
 
