@@ -77,14 +77,29 @@ impl ReplicaTable {
         self.shelve_deleted(delta, &mut published);
         // A recovered quorum may have forgotten an assignment.
         let fate = if delta.crosses_recovery() { Fate::Stray } else { Fate::Delete };
+        let mut moved = BTreeMap::<usize, Vec<Arc<Slot>>>::new();
         for diff in delta.changed_partitions() {
             let mine =
                 |p: Option<&PartitionRegistration>| p.is_some_and(|p| p.has_replica(self.node_id));
             match diff.new.filter(|p| p.has_replica(self.node_id)) {
                 Some(new) => self.take_on(&diff, new, settings, &mut published),
-                None if mine(diff.old) => self.let_go(&diff, fate, &mut published),
+                None if mine(diff.old) => {
+                    let slot = self.take_out((diff.topic_id, diff.partition), &mut published);
+                    match slot {
+                        Some(slot) if diff.new.is_some() => {
+                            moved.entry(slot.dir()).or_default().push(slot);
+                        }
+                        // A new topic in this delta may need the name.
+                        Some(slot) => self.let_go(slot, fate),
+                        None => {}
+                    }
+                }
                 None => {}
             }
+        }
+        for (dir, slots) in moved {
+            self.drop_from_manifest(dir, slots.iter().map(|slot| slot.id()).collect());
+            slots.into_iter().for_each(|slot| self.let_go(slot, fate));
         }
         if admitted {
             self.apply_leadership(image, settings, &mut published);
@@ -320,8 +335,8 @@ impl ReplicaTable {
         Some(slot)
     }
 
-    fn let_go(&self, diff: &PartitionDiff<'_>, fate: Fate, published: &mut Published) {
-        let Some(slot) = self.take_out((diff.topic_id, diff.partition), published) else { return };
+    /// Deletes the log of a replica that was taken out.
+    fn let_go(&self, slot: Arc<Slot>, fate: Fate) {
         let (now, unique) = (self.clock.now(), self.entropy.uuid());
         Arc::clone(&slot).run(move || {
             let mut partition = slot.lock();

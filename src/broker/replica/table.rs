@@ -3,7 +3,7 @@
 
 use std::{
     cell::RefCell,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ops::Bound,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError, Weak,
@@ -33,7 +33,7 @@ use crate::{
         NodeId, Now, Offset, PartitionId, TopicPartition, Uuid, blocking,
         ports::{Clock, Entropy},
     },
-    log::{FlushDriver, FlushMark, LogDir, LogError, VerificationGuard},
+    log::{FlushDriver, FlushMark, LogDir, LogError, VerificationGuard, integrity::Manifest},
     metadata::{self, Image},
     record::Scratch,
 };
@@ -148,7 +148,7 @@ pub struct ReplicaTable {
     pub(super) sessions: SessionShards,
     /// For each directory, what its `cleaner-offset-checkpoint` says. Held while any of its
     /// checkpoints is collected and written, so that the newest is written last.
-    checkpointing: Vec<Mutex<CleanerPoints>>,
+    checkpointing: Vec<Arc<Mutex<CleanerPoints>>>,
     /// What the ISR driver has to look at.
     pub isr: IsrQueue,
     /// Tiered storage.
@@ -186,7 +186,7 @@ impl ReplicaTable {
             brokers: Brokers::new(node_id),
             log_dirs: dirs.iter().map(|d| Arc::clone(&d.log_dir)).collect(),
             postponed: blocking::Mutex::default(),
-            checkpointing: dirs.iter().map(|_| Mutex::default()).collect(),
+            checkpointing: dirs.iter().map(|_| Arc::default()).collect(),
             dirs,
             slots: ShardedLock::default(),
             sessions: SessionShards::new(sessions_max),
@@ -215,6 +215,20 @@ impl ReplicaTable {
     /// Locks the checkpoint files of a directory.
     pub(super) fn checkpointing(&self, dir: usize) -> MutexGuard<'_, CleanerPoints> {
         self.checkpointing[dir].lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// To be called before logs are deleted whose partitions still exist. If one is assigned back,
+    /// a start after a crash must not take it for lost.
+    pub(super) fn drop_from_manifest(&self, dir: usize, logs: BTreeSet<TopicPartition>) {
+        let (turn, log_dir) =
+            (Arc::clone(&self.checkpointing[dir]), Arc::clone(&self.log_dirs[dir]));
+        let done = self.log_dirs[dir].run(move || {
+            let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
+            Manifest::forget(&log_dir, &logs)
+        });
+        if let Some(Err(e)) = done {
+            tracing::warn!(dir = %self.dirs[dir].name, "Failed to write the manifest: {e}");
+        }
     }
 
     fn read_slots(&self) -> ShardedLockReadGuard<'_, Slots> {

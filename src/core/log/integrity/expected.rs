@@ -4,7 +4,11 @@
 //! Kafka's checkpoint files are weak evidence. They have no checksum, and they name topics, so after a
 //! crash they may still describe a deleted topic of the same name.
 
-use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+    sync::Arc,
+};
 
 use crate::{
     base::{LeaderEpoch, Offset, TopicPartition, Uuid, ports::OpenMode},
@@ -237,6 +241,18 @@ impl Manifest {
         written
             .and_then(|()| dir.fs().rename(&tmp, &path))
             .map_err(|e| dir.fault("writing", &path, e))
+    }
+
+    /// Durably removes `logs` from the manifest of `dir`.
+    ///
+    /// # Errors
+    /// `Full`, `Io`, `Offline`.
+    pub fn forget(dir: &LogDir, logs: &BTreeSet<TopicPartition>) -> Result<(), LogError> {
+        dir.check()?;
+        let text = dir.read_text(&dir.path().join(MANIFEST), CHECKPOINT_BYTES_MAX)?;
+        let Some(manifest) = text.and_then(|text| Self::parse(&text, None)) else { return Ok(()) };
+        let kept: Vec<_> = manifest.logs.into_iter().filter(|(tp, _)| !logs.contains(tp)).collect();
+        Self::write(dir, &kept, true)
     }
 
     /// Whether the file was read. If not, only a clean shutdown tells what the logs must hold.
