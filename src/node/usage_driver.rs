@@ -83,6 +83,8 @@ fn dir_usage(dir: &Dir, now: Mono) -> Option<pb::DirUsage> {
         total_bytes: space.total,
         free_bytes: if log_dir.is_full() { 0 } else { space.usable / step * step },
         deleted: deleted.into_iter().map(topic).collect(),
+        file_system: log_dir.fs().device(log_dir.path()).unwrap_or(0),
+        held: None,
     })
 }
 

@@ -7,9 +7,11 @@ use super::{
     forward::{Failure, uuid},
 };
 use crate::{
+    base::{ports::Space, space::purge_is_near},
     pb::controller::{self as pb, submit_reply::Reply, submit_request::Command},
     wire::manage::{
-        BrokerLoad, ManageRequest, ManageResponse, NodeRemoval, PartitionMove, RestorableTopic,
+        BrokerLoad, DirectorySpace, ManageRequest, ManageResponse, NodeRemoval, PartitionMove,
+        RestorableTopic,
     },
 };
 
@@ -62,6 +64,34 @@ pub(super) async fn manage(node: &dyn Admin, _: &Caller, r: ManageRequest) -> Ma
         deleted: each!(reply.deleted => RestorableTopic {
             name, partitions, bytes, deleted_ms, expires_ms; topic_id = uuid
         }),
+        directories: reply.disks.iter().flat_map(directories).collect(),
         ..Default::default()
     }
+}
+
+fn directories(report: &pb::BrokerDirs) -> impl Iterator<Item = DirectorySpace> {
+    let signed = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
+    let deleted = |dir: &pb::DirUsage| dir.deleted.first().map_or(0, |sum| sum.bytes);
+    report.dirs.iter().map(move |dir| {
+        let held =
+            |field: fn(&pb::HeldSpace) -> u64| dir.held.as_ref().map_or(-1, |h| signed(field(h)));
+        let shares = |other: &&pb::DirUsage| {
+            other.id == dir.id || (dir.file_system != 0 && other.file_system == dir.file_system)
+        };
+        let on_disk = report.dirs.iter().filter(shares).map(deleted).fold(0, u64::saturating_add);
+        let space = Space { total: dir.total_bytes, usable: dir.free_bytes };
+        DirectorySpace {
+            broker: report.broker,
+            path: dir.path.clone(),
+            total_bytes: signed(dir.total_bytes),
+            free_bytes: signed(dir.free_bytes),
+            deleted_bytes: signed(deleted(dir)),
+            is_purge_near: deleted(dir) > 0 && purge_is_near(space, on_disk),
+            preallocated_bytes: held(|h| h.preallocated_bytes),
+            removing_bytes: held(|h| h.removing_bytes),
+            quarantine_bytes: held(|h| h.quarantine_bytes),
+            stray_bytes: held(|h| h.stray_bytes),
+            strays: held(|h| h.strays),
+        }
+    })
 }

@@ -13,6 +13,8 @@ pub mod ports;
 pub mod principal;
 pub mod re2;
 pub mod repeats;
+#[doc(hidden)]
+pub mod space;
 pub mod time;
 
 pub use durations::Durations;

@@ -268,6 +268,10 @@ pub trait Fs: Send + Sync + fmt::Debug {
     fn cache_id(&self, _path: &Path) -> Option<String> {
         None
     }
+    /// Identifies the file system that holds `path` among those of this host. `None` if it is unknown.
+    fn device(&self, _path: &Path) -> Option<u64> {
+        None
+    }
     /// The absolute path of `path`, without symbolic links.
     fn canonical(&self, path: &Path) -> io::Result<PathBuf>;
 

@@ -310,6 +310,10 @@ impl Fs for OsFs {
             .then(|| format!("{} {}", boot.trim(), mount.stx_mnt_id))
     }
 
+    fn device(&self, path: &Path) -> Option<u64> {
+        rustix::fs::stat(path).ok().map(|stat| stat.st_dev)
+    }
+
     fn canonical(&self, path: &Path) -> io::Result<PathBuf> {
         fs::canonicalize(path)
     }

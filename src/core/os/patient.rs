@@ -122,6 +122,10 @@ impl Fs for PatientFs {
         self.fs.cache_id(path)
     }
 
+    fn device(&self, path: &Path) -> Option<u64> {
+        self.fs.device(path)
+    }
+
     fn canonical(&self, path: &Path) -> io::Result<PathBuf> {
         self.patiently(|fs| fs.canonical(path))
     }

@@ -57,6 +57,25 @@ messages! {
         moves: Vec<PartitionMove>;
         decommissions: Vec<NodeRemoval>;
         deleted: Vec<RestorableTopic>;
+        directories: Vec<DirectorySpace> = 0.., tag 0;
+    }
+
+    /// The space of a log directory, as its broker last reported it.
+    part DirectorySpace {
+        broker: i32;
+        path: String;
+        total_bytes: i64;
+        free_bytes: i64;
+        /// Of topics that are kept for undelete.
+        deleted_bytes: i64;
+        /// They will be purged early if the disk fills a little more.
+        is_purge_near: bool;
+        /// This and the following are -1 if the broker does not report them.
+        preallocated_bytes: i64;
+        removing_bytes: i64;
+        quarantine_bytes: i64;
+        stray_bytes: i64;
+        strays: i64;
     }
 
     /// A broker's share of the cluster.

@@ -191,6 +191,7 @@ impl Turn<'_> {
         reply.brokers = self.loads(&after);
         reply.decommissions = self.removals(&reply.brokers);
         reply.deleted = self.restorable();
+        reply.disks = usage.reports(&reply.brokers);
         reply
     }
 

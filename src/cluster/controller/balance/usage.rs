@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    base::{Mono, NodeId, PartitionId, Uuid, ports::Space},
+    base::{Mono, NodeId, PartitionId, Uuid},
     controller::{
         command::{Outcome, SubmitBody},
         index::PartitionKey,
@@ -55,6 +55,21 @@ impl Usage {
         out
     }
 
+    /// The last report of each of these brokers' directories.
+    pub(super) fn reports(&self, brokers: &[pb::BrokerLoad]) -> Vec<pb::BrokerDirs> {
+        let report = |broker: &pb::BrokerLoad| {
+            let mut dirs = self.dirs(NodeId(broker.id))?.to_vec();
+            for dir in &mut dirs {
+                // Their sum is enough, and keeps the response small.
+                let topics = dir.deleted.iter().filter(|t| !uuid_of(&t.topic_id).is_zero());
+                let bytes = topics.map(|t| t.bytes).fold(0, u64::saturating_add);
+                dir.deleted = vec![pb::TopicBytes { bytes, ..Default::default() }];
+            }
+            Some(pb::BrokerDirs { broker: broker.id, dirs })
+        };
+        brokers.iter().filter_map(report).collect()
+    }
+
     pub(super) fn forget_topic(&mut self, id: Uuid) {
         let range = (id, PartitionId::MIN)..=(id, PartitionId::MAX);
         self.sizes.extract_if(range, |_, _| true).for_each(drop);
@@ -99,14 +114,7 @@ impl Turn<'_> {
                 _ => {}
             }
         }
-        for dir in &report.dirs {
-            let space = Space { total: dir.total_bytes, usable: dir.free_bytes };
-            if space.total > 0 && !space.is_roomy() {
-                self.reclaim(
-                    dir.deleted.iter().filter(|t| t.bytes > 0).map(|t| uuid_of(&t.topic_id)),
-                );
-            }
-        }
+        self.reclaim(&report.dirs);
         self.balancer.usage.dirs.insert(broker, report.dirs);
         Outcome::submit(0, None, SubmitBody::Results(pb::Results::default()))
     }

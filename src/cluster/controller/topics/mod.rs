@@ -4,6 +4,7 @@
 mod changes;
 pub(super) mod mirrored;
 pub(super) mod names;
+mod reclaim;
 mod tiered;
 mod undelete;
 

@@ -147,14 +147,4 @@ impl Turn<'_> {
             self.draft.push(ManagementRecord::ForgetDeletedTopic(kept.topic.id).into());
         }
     }
-
-    /// A disk is nearly full: purges the oldest of the deleted `topics` on it. While the broker
-    /// still lists one that is purged already, its space is yet to come.
-    pub(in crate::controller) fn reclaim(&mut self, topics: impl Iterator<Item = Uuid>) {
-        let deleted = self.image().management().deleted();
-        let ages = topics.map(|id| Some((deleted.get(&id)?.topic.deleted_ms, id)));
-        if let Some(Some((_, id))) = ages.min() {
-            self.draft.push(ManagementRecord::ForgetDeletedTopic(id).into());
-        }
-    }
 }

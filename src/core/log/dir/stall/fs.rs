@@ -77,6 +77,10 @@ impl Fs for MonitoredFs {
         self.0.fs.cache_id(path)
     }
 
+    fn device(&self, path: &Path) -> Option<u64> {
+        self.0.track(Kind::Other, || self.0.fs.device(path))
+    }
+
     fn canonical(&self, path: &Path) -> io::Result<PathBuf> {
         self.0.track(Kind::Other, || self.0.fs.canonical(path))
     }
