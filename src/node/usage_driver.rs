@@ -119,6 +119,24 @@ fn measure(table: &ReplicaTable, image: &Image, before: &Samples) -> (pb::Report
     (report, samples)
 }
 
+fn internal_topics(broker: &Broker) -> Vec<pb::InternalTopic> {
+    let topic = |name: &str, prefix: &str, factor: i16| pb::InternalTopic {
+        name: name.to_owned(),
+        replication_factor: factor.into(),
+        key: format!("{prefix}.replication.factor"),
+    };
+    let s = &broker.settings;
+    vec![
+        topic("__consumer_offsets", "offsets.topic", s.group.offsets_replication_factor),
+        topic("__transaction_state", "transaction.state.log", s.transaction.replication_factor),
+        topic(
+            "__share_group_state",
+            "share.coordinator.state.topic",
+            s.share_coordinator.replication_factor,
+        ),
+    ]
+}
+
 /// Reports until the task is dropped.
 pub(super) async fn run(broker: Arc<Broker>) {
     let (mut samples, mut due) = (Arc::new(Samples::new()), Instant::now());
@@ -140,7 +158,8 @@ pub(super) async fn run(broker: Arc<Broker>) {
         let Ok((report, after)) = measured else { return };
         due = Instant::now() + INTERVAL + PER_REPLICA * report.replicas.len() as u32;
         samples = Arc::new(after);
-        let report = pb::ReportUsage { broker_id: broker.node_id.0, broker_epoch, ..report };
+        let (broker_id, internal_topics) = (broker.node_id.0, internal_topics(&broker));
+        let report = pb::ReportUsage { broker_id, broker_epoch, internal_topics, ..report };
         // A full disk is reported again and again: each report purges one deleted topic.
         let is_urgent =
             |d: &pb::DirUsage| d.free_bytes <= d.total_bytes / 10 && !d.deleted.is_empty();

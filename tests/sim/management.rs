@@ -69,8 +69,9 @@ impl World {
         let dirs =
             vec![pb::DirUsage { id, total_bytes, free_bytes: total_bytes, ..Default::default() }];
         let (broker_id, broker_epoch, seat) = (self.brokers[b].id.0, life.epoch, life.seat);
+        let replicas = replicas.collect();
         let report =
-            pb::ReportUsage { broker_id, broker_epoch, dirs, replicas: replicas.collect() };
+            pb::ReportUsage { broker_id, broker_epoch, dirs, replicas, ..Default::default() };
         let (req, command) = (self.request(), Command::Submit(SubmitCommand::ReportUsage(report)));
         self.send(Place::Broker(b), Place::Seat(seat), Message::Ask { req, command });
     }
