@@ -8,12 +8,13 @@ use std::{
 };
 
 use clap::{Args, Parser, Subcommand};
-use vltava_client::admin::{self, Admin, Bootstrap, ClientProperties};
+use vltava_client::admin::{self, Admin, AdminError, Bootstrap, ClientProperties};
 
 use super::{args, container, fail, print, takeover::write_as_owner};
 use crate::{
     base::ports::{Clock as _, Fs},
     config::ServerConfig,
+    metadata::hold,
     node::identity::check_recovery,
     os::{OsClock, OsFs, process},
     recover::{self, Outcome, Survey},
@@ -23,7 +24,7 @@ use crate::{
 
 /// Rebuild the metadata quorum after most or all controllers have lost their disks. Stop all nodes,
 /// run `plan` on each node, copy all surveys to each controller, run `run` there, start all nodes,
-/// and run `verify`.
+/// run `verify`, check the configs, and run `confirm`.
 #[derive(Debug, Parser)]
 #[command(name = "vltava recover", disable_help_subcommand = true)]
 struct Arguments {
@@ -40,6 +41,9 @@ enum Command {
     Run(Run),
     /// Check that the running cluster has all partitions and records of the surveys.
     Verify(Verify),
+    /// Show what retention and compaction would delete under the present configs, and lift the
+    /// hold on automatic deletion (vltava.deletion.hold).
+    Confirm(Confirm),
 }
 
 #[derive(Debug, Args)]
@@ -66,15 +70,42 @@ struct Verify {
     /// The directory of the surveys.
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
+    #[command(flatten)]
+    cluster: Running,
+    /// How long to wait for elections and replication.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    wait: u32,
+}
+
+#[derive(Debug, Args)]
+struct Confirm {
+    #[command(flatten)]
+    cluster: Running,
+    /// Lift the hold even if data is then deleted.
+    #[arg(long)]
+    yes: bool,
+}
+
+#[derive(Debug, Args)]
+struct Running {
     /// Brokers of the recovered cluster.
     #[arg(long, value_name = "HOST:PORT")]
     bootstrap_server: String,
     /// Property file containing configs to be passed to the client.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// How long to wait for elections and replication.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
-    wait: u32,
+}
+
+impl Running {
+    fn with_client<T>(
+        &self,
+        work: impl AsyncFnOnce(&mut Admin) -> Result<T, AdminError>,
+    ) -> Result<T, String> {
+        let properties = ClientProperties::read(self.command_config.as_deref())?;
+        let bootstrap = Bootstrap::Servers(self.bootstrap_server.clone());
+        let done = admin::run(async { work(&mut Admin::new(&bootstrap, properties)?).await });
+        done.map_err(|e| e.to_string())
+    }
 }
 
 /// Runs the tool.
@@ -86,6 +117,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
                 Command::Plan(a) => a.stopped(|fs, config| plan(fs, config, &a.dir)),
                 Command::Run(a) => a.node.stopped(|fs, config| install(fs, config, a)),
                 Command::Verify(a) => verify(a),
+                Command::Confirm(a) => confirm(a),
             };
             done.map_or_else(|e| fail(&e), |text| print(&text))
         },
@@ -225,16 +257,37 @@ fn install(fs: &Arc<dyn Fs>, config: &ServerConfig, a: &Run) -> Result<String, S
 
 fn verify(a: &Verify) -> Result<String, String> {
     let (_, outcome) = outcome_in(&OsFs, &a.dir)?;
-    let properties = ClientProperties::read(a.command_config.as_deref())?;
-    let problems = admin::run(async {
-        let mut client = Admin::new(&Bootstrap::Servers(a.bootstrap_server.clone()), properties)?;
-        recover::verify(&mut client, &outcome, Duration::from_secs(a.wait.into())).await
-    });
-    match problems.map_err(|e| e.to_string())? {
-        problems if problems.is_empty() => {
-            Ok("every partition has a leader, and reaches the end of its best surveyed log\n"
-                .to_owned())
+    a.cluster.with_client(async |client| {
+        let problems =
+            recover::verify(client, &outcome, Duration::from_secs(a.wait.into())).await?;
+        if !problems.is_empty() {
+            return Err(AdminError::Usage(problems.join("\n")));
         }
-        problems => Err(problems.join("\n")),
-    }
+        let next = match client.holds_deletion().await {
+            Ok(true) => format!("{}\nnext step: {}\n", hold::NOTICE, hold::FIX),
+            Ok(false) => String::new(),
+            Err(e) => format!("failed to read {}: {e}\nnext step: {}\n", hold::KEY, hold::FIX),
+        };
+        Ok(format!(
+            "every partition has a leader, and reaches the end of its best surveyed log\n{next}"
+        ))
+    })
+}
+
+fn confirm(a: &Confirm) -> Result<String, String> {
+    a.cluster.with_client(async |client| {
+        if !client.holds_deletion().await? {
+            return Ok("automatic deletion is not on hold\n".to_owned());
+        }
+        let pending = recover::pending_deletions(client, now_ms()).await?;
+        print(&lines(&pending));
+        if !pending.is_empty() && !a.yes {
+            return Err(AdminError::usage(
+                "the hold stays on. Correct the configs that are out of date and run this again, \
+                 or accept the above with --yes",
+            ));
+        }
+        recover::lift_hold(client).await?;
+        Ok("the hold is lifted: automatic deletion has resumed\n".to_owned())
+    })
 }

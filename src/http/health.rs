@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::{
     base::{NodeId, ports::Fs as _},
     controller::BrokerState,
-    metadata::Image,
+    metadata::{Image, hold},
     metrics::{Subject, printable},
     os::OsFs,
     quorum::QuorumDescription,
@@ -172,7 +172,10 @@ pub(super) fn checks(subject: &Subject, names: &[&str]) -> Vec<Check> {
         "integrity" => integrity(subject),
         _ => disk(subject),
     };
-    names.iter().map(one).collect()
+    // Not a failure: a probe must not restart the nodes of a cluster that was just recovered.
+    let is_held = subject.metadata.get().is_some_and(|source| source.image().holds_deletion());
+    let held = is_held.then(|| Check::well("deletion", format!("{}; {}", hold::NOTICE, hold::FIX)));
+    names.iter().map(one).chain(held).collect()
 }
 
 fn quorum(subject: &Subject) -> Check {

@@ -142,6 +142,11 @@ const ELSEWHERE: &[(&str, &str, &[&str])] = &[
         &["vltava.topic.undelete.ms"],
     ),
     (
+        "tests/nodes/healing/hold.rs",
+        "the_hold_keeps_what_would_be_compacted_or_purged_until_it_is_lifted",
+        &["vltava.deletion.hold"],
+    ),
+    (
         "tests/nodes/replicas/directories.rs",
         "cordoned_directories_take_no_new_replicas",
         &["cordoned.log.dirs"],

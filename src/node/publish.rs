@@ -17,7 +17,9 @@ use crate::{
         group::{consumer::calls::ChangedTopics, offsets::deleted::kept_name},
         runtime::shell_driver::{Host, Shell},
     },
-    metadata::{Delta, Image, PartitionRegistration, ResourceType, features::TRANSACTION_VERSION},
+    metadata::{
+        Delta, Image, PartitionRegistration, ResourceType, features::TRANSACTION_VERSION, hold,
+    },
     node::{
         offsets_log::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC},
         schema,
@@ -71,6 +73,11 @@ impl Publisher {
         let published = self.replicas.publish(delta, image, &mut settings);
         self.tell_coordinators(delta, image, &published.leadership_changes);
         self.reconfigure(delta, image, &mut settings);
+        match (delta.base().holds_deletion(), image.holds_deletion()) {
+            (false, true) => tracing::warn!("Note that {}. To resume, {}", hold::NOTICE, hold::FIX),
+            (true, false) => tracing::info!("Resuming automatic deletion: the hold was lifted"),
+            _ => {}
+        }
         let misplaced = self.replicas.misplaced(delta);
         if !misplaced.is_empty() {
             self.tell_of_renamed(&misplaced, image);

@@ -53,9 +53,10 @@ pub(crate) fn partition_settings(
         inflated_bytes_max: Rules::inflated_bytes_for(batch_bytes_max),
         record_bytes_max: usize::try_from(config.max_decompressed_message_bytes).unwrap_or(0),
     };
+    let log = LogConfig::new(&config, layers);
     Arc::new(PartitionSettings {
         rules,
-        log: Arc::new(LogConfig::new(&config, layers)),
+        log: Arc::new(if image.holds_deletion() { log.held() } else { log }),
         min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
         lag_max: Duration::from_millis(server.replica.lag_time_max_ms.try_into().unwrap_or(0)),
         followers_serve: server.replica.selects_by_rack(),

@@ -5,6 +5,8 @@
 //! controller computes the same [`Outcome`] and installs it, so they need not talk to each other.
 //! Brokers need no step: the outcome's history, offsets and epochs supersede theirs.
 
+mod confirm;
+mod fates;
 mod install;
 mod outcome;
 #[cfg(test)]
@@ -14,6 +16,7 @@ mod survey;
 mod topics;
 mod verify;
 
+pub(crate) use confirm::{lift_hold, pending_deletions};
 pub(crate) use install::{check_quorum_is_lost, install, is_installed};
 pub(crate) use outcome::Outcome;
 pub(crate) use survey::Survey;

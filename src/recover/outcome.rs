@@ -13,8 +13,8 @@ use super::{
 use crate::{
     base::{LeaderEpoch, NodeId, Uuid, civil::Civil},
     metadata::{
-        History, Image, Position, Record, features::KRAFT_VERSION, loader::image_of,
-        management::ManagementRecord, tiers,
+        History, Image, Position, Record, ResourceType, features::KRAFT_VERSION, hold,
+        loader::image_of, management::ManagementRecord, tiers,
     },
     quorum::{AtRest, Voter},
     record::{batch::crc32c, bootstrap::DynamicVoter},
@@ -146,6 +146,8 @@ fn carried_over(mut record: Record) -> Option<Record> {
         | Record::Partition(_)
         | Record::RegisterController(_)
         | Record::Management(ManagementRecord::BalanceRun(_)) => return None,
+        // They follow their topic, whose name may change.
+        Record::Config { resource, .. } if resource.kind == ResourceType::Topic => return None,
         _ => {}
     }
     Some(record)
@@ -182,7 +184,7 @@ impl Outcome {
         let records = records.chain(dynamic_voters.is_some().then_some(kraft));
         let records = records.chain(tiers::unsettled(&image, tiers::State::Recovered));
         let ids = Record::ProducerIds { broker: NodeId(-1), epoch: -1, next };
-        let recovered = image_of(position, records.chain([ids, history.record()]));
+        let recovered = image_of(position, records.chain([ids, hold::record(), history.record()]));
         let recovered = recovered.map_err(|e| format!("the surveys contradict each other: {e}"))?;
 
         let is_gone = |id: &NodeId| image.management().decommission(*id).is_some_and(|d| d.is_done);
@@ -195,6 +197,11 @@ impl Outcome {
             format!("new {kind} quorum: nodes {}", some(voters.iter().map(|v| v.id))),
         ];
         report.extend(origin(source, &image));
+        report.push(
+            "on hold until `vltava recover confirm`: retention, compaction and all other \
+             automatic deletion"
+                .to_owned(),
+        );
         let findings = surveys.iter().flat_map(|s| s.findings.iter().map(|f| (s.node, f)));
         report.extend(
             findings.map(|(node, finding)| format!("unreadable on node {node}: {finding}")),

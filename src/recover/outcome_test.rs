@@ -79,9 +79,9 @@ fn an_empty_history_with_higher_epochs_loses_and_every_counter_passes_it() {
 #[test]
 fn what_the_metadata_lacks_is_taken_from_the_disks() {
     let old = image(1, (3, 90), &[1]);
-    let (new, again, offsets) = (Uuid([8; 16]), Uuid([9; 16]), Uuid([10; 16]));
+    let (new, offsets) = (Uuid([8; 16]), Uuid([10; 16]));
     let surveys = [
-        node(1, &old, &[("new", new, 2, 0, 5), ("t", again, 0, 0, 1)]),
+        node(1, &old, &[("new", new, 2, 0, 5)]),
         node(
             2,
             &old,
@@ -90,7 +90,7 @@ fn what_the_metadata_lacks_is_taken_from_the_disks() {
     ];
     let outcome = Outcome::of(&surveys).unwrap();
     let ends: Vec<_> = outcome.ends.iter().map(|(name, ends)| (&**name, ends.len())).collect();
-    assert_eq!(ends, [("__consumer_offsets", 50), ("new", 3), ("t", 2), ("t-recovered-1", 1)]);
+    assert_eq!(ends, [("__consumer_offsets", 50), ("new", 3), ("t", 2)]);
     assert_eq!(*first(&outcome, "t").replicas, [NodeId(2)], "it was reassigned");
     let setting = |topic, key| outcome.metadata.image.topic_setting(topic, key, "");
     assert_eq!(setting("new", "retention.ms"), Some("-1"));
@@ -144,4 +144,41 @@ fn a_deleted_topic_that_the_metadata_lacks_stays_restorable() {
     let kept = &recovered.management().deleted()[&id];
     assert_eq!((&*kept.topic.name, kept.partitions.len()), ("shelved", 2));
     assert_eq!(recovered.features().format_level(), 5);
+}
+
+/// The live topics with their ids, and the ids of the deleted ones.
+fn topics(surveys: &[Survey]) -> (Vec<(String, Uuid)>, Vec<Uuid>) {
+    let image = Outcome::of(surveys).unwrap().metadata.image;
+    assert!(image.holds_deletion());
+    let mut live: Vec<_> = image.topics().iter().map(|t| (t.name.to_string(), t.id)).collect();
+    live.sort();
+    (live, image.management().deleted().keys().copied().collect())
+}
+
+#[test]
+fn a_name_goes_to_the_topic_that_had_it_last() {
+    let (old, again) = (image(1, (3, 90), &[1, 2]), Uuid([9; 16]));
+    let named = |name: &str, id| (name.to_owned(), id);
+    let (first, second) = (("t", T, 0, 0, 10), ("t", again, 0, 0, 60));
+    let recreated = (vec![named("t", again)], vec![T]);
+    // The old logs are shelved, removed, or on a broker that missed the deletion.
+    assert_eq!(topics(&[node(1, &old, &[("shelved", T, 0, 0, 10), second])]), recreated);
+    assert_eq!(topics(&[node(1, &old, &[]), node(2, &old, &[second])]), recreated);
+    assert_eq!(topics(&[node(1, &old, &[second]), node(2, &old, &[first])]), recreated);
+    // A broker that was out of sync may have a topic from before the metadata.
+    assert_eq!(
+        topics(&[node(1, &old, &[first]), node(2, &old, &[second])]),
+        (vec![named("t", T), named("t-recovered-1", again)], vec![])
+    );
+    assert_eq!(topics(&[node(1, &old, &[("u", T, 0, 0, 10)])]), (vec![named("u", T)], vec![]));
+}
+
+#[test]
+fn a_broker_that_missed_decisions_does_not_undo_them() {
+    let (old, new) = (image(1, (3, 90), &[1, 2]), image(1, (3, 95), &[]));
+    let missed_deletion = [node(1, &old, &[("t", T, 0, 0, 10)]), node(2, &new, &[])];
+    assert_eq!(topics(&missed_deletion), (vec![], vec![T]));
+    let missed_undelete =
+        [node(1, &old, &[("t", T, 0, 0, 10)]), node(2, &old, &[("shelved", T, 0, 0, 10)])];
+    assert_eq!(topics(&missed_undelete), (vec![("t".to_owned(), T)], vec![]));
 }

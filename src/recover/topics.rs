@@ -8,6 +8,7 @@ use std::{
 };
 
 use super::{
+    fates::{self, Fate, Known},
     outcome::{Gaps, derived_id},
     replicas::Replica,
     some,
@@ -17,6 +18,7 @@ use crate::{
     base::{NodeId, Offset, PartitionId, Uuid},
     metadata::{
         ConfigResource, Image, PartitionRegistration, Record,
+        configs::Properties,
         features::{METADATA_VERSION_DIRECTORIES, RECORDS_VERSION, RECORDS_VERSION_MANAGEMENT},
         management::{DeletedTopic, ManagementRecord},
         record::Partition,
@@ -28,12 +30,11 @@ use crate::{
 const PARTITIONS_MAX: PartitionId = 2_000_000;
 /// For a deleted topic whose expiry is lost.
 const KEPT_DAYS: i64 = 7;
-/// Leaves room for a suffix.
-const NAME_CHARS_MAX: usize = 230;
 
 /// By topic, the end of each partition's best surveyed log.
 pub(super) type Ends = BTreeMap<Arc<str>, Vec<Offset>>;
-type Holders<'a> = BTreeMap<PartitionId, Vec<(NodeId, &'a Replica)>>;
+/// The directories of one topic, by partition.
+pub(super) type Holders<'a> = BTreeMap<PartitionId, Vec<(NodeId, &'a Replica)>>;
 
 #[derive(Default)]
 pub(super) struct Topics {
@@ -70,22 +71,11 @@ pub(super) fn recover(image: &Image, surveys: &[Survey], gaps: Gaps) -> Result<T
     }
     let (out, waiting, at_risk) = Default::default();
     let mut recovery = Recovery { image, surveys, gaps, out, waiting, at_risk };
-    for topic in image.topics().iter() {
-        let known: Vec<_> = topic.partitions.iter().cloned().collect();
-        let holders = on_disk.remove(&topic.id).unwrap_or_default();
-        let count = recovery.add(&topic.name, topic.id, &known, &holders);
-        if count > known.len() {
-            let name = &topic.name;
-            recovery
-                .out
-                .report
-                .push(format!("found on disk: topic {name} has {count} or more partitions"));
-        }
-    }
-    for (id, holders) in &on_disk {
-        match holders.values().flatten().all(|(_, replica)| replica.is_shelved) {
-            true => recovery.keep_deleted(*id, holders),
-            false => recovery.adopt(*id, holders),
+    for (id, fate) in fates::decide(image, surveys, &on_disk)? {
+        let holders = on_disk.remove(&id).unwrap_or_default();
+        match fate {
+            Fate::Live { name, wanted } => recovery.keep_live(id, &name, &wanted, &holders),
+            Fate::Deleted { name } => recovery.keep_deleted(id, name, &holders),
         }
     }
     let Recovery { mut out, waiting, at_risk, .. } = recovery;
@@ -109,76 +99,83 @@ impl Recovery<'_> {
         self.surveys.iter().find(|survey| survey.node == node.0)
     }
 
+    /// Coordinators move offsets to another name, and brokers keep deleted logs, only from this
+    /// feature level on.
+    fn enable_undelete(&mut self) {
+        let level = self.image.features().level(RECORDS_VERSION).max(RECORDS_VERSION_MANAGEMENT);
+        self.out.records.push(Record::FeatureLevel { name: RECORDS_VERSION.into(), level });
+    }
+
     /// Keeps a deleted topic restorable, or brokers would remove its logs.
-    fn keep_deleted(&mut self, id: Uuid, holders: &Holders<'_>) {
-        let first = holders.values().flatten().next();
-        let is_known = self.image.management().deleted().contains_key(&id);
-        let Some((_, Replica { topic, .. })) = first.filter(|_| !is_known) else { return };
+    fn keep_deleted(&mut self, id: Uuid, name: Arc<str>, holders: &Holders<'_>) {
+        let known = Known::of(self.image, id);
+        if known.as_ref().is_some_and(|known| known.is_deleted) {
+            return;
+        }
         // The record of a deletion takes the partitions from a topic.
         let interim: Arc<str> = format!("deleted:{id}").into();
-        let count = self.add(&interim, id, &[], holders);
+        let partitions = known.as_ref().map_or(&[][..], |known| &known.partitions);
+        let count = self.add(&interim, id, partitions, holders);
         self.out.ends.remove(&interim);
+        self.out.report.push(format!(
+            "found on disk: deleted topic {name} with {count} partition(s). It can be restored \
+             for {KEPT_DAYS} days, {} its configs",
+            if known.is_some() { "with" } else { "without" }
+        ));
+        let configs = known.map_or_else(|| keeping_all("delete"), |known| known.configs);
         let deleted_ms = self.surveys.iter().map(|survey| survey.taken_ms).max().unwrap_or(0);
-        let kept = DeletedTopic {
-            id,
-            name: topic.as_str().into(),
-            configs: Arc::new(keeping_all("delete").into_iter().collect()),
-            deleted_ms,
-            expires_ms: deleted_ms.saturating_add(KEPT_DAYS * 86_400_000),
-        };
+        let expires_ms = deleted_ms.saturating_add(KEPT_DAYS * 86_400_000);
+        let kept = DeletedTopic { id, name, configs, deleted_ms, expires_ms };
+        self.enable_undelete();
         self.out.records.extend([
-            Record::FeatureLevel {
-                name: RECORDS_VERSION.into(),
-                level: RECORDS_VERSION_MANAGEMENT,
-            },
             ManagementRecord::DeletedTopic(Arc::new(kept)).into(),
             Record::RemoveTopic { id },
         ]);
-        self.out.report.push(format!(
-            "found on disk: deleted topic {topic} with {count} partition(s). It can be restored \
-             for {KEPT_DAYS} days, without its configs"
-        ));
     }
 
-    /// Adds a topic that was created or restored after the metadata ends.
-    fn adopt(&mut self, id: Uuid, holders: &Holders<'_>) {
-        let Some((_, first)) = holders.values().flatten().next() else { return };
-        let stem: String = first.topic.chars().take(NAME_CHARS_MAX).collect();
-        let others = (1..).map(|n| format!("{stem}-recovered-{n}"));
-        let mut names = std::iter::once(first.topic.clone()).chain(others);
-        let name: Arc<str> =
-            names.find(|name| !self.out.ends.contains_key(&**name)).unwrap_or_default().into();
-        let kept = self.image.management().deleted().get(&id);
-        let known: Vec<_> = kept.iter().flat_map(|kept| kept.partitions.iter().cloned()).collect();
-        let count = self.add(&name, id, &known, holders);
+    /// Adds a topic under `name`. That differs from `wanted` if another topic has that name.
+    fn keep_live(&mut self, id: Uuid, name: &Arc<str>, wanted: &str, holders: &Holders<'_>) {
+        let known = Known::of(self.image, id);
+        let partitions = known.as_ref().map_or(&[][..], |known| &known.partitions);
+        let count = self.add(name, id, partitions, holders);
 
-        let is_internal = self.surveys.iter().any(|s| s.internal_partitions.contains_key(&*name));
+        let is_internal = self.surveys.iter().any(|s| s.internal_partitions.contains_key(&**name));
         let policy =
-            if is_internal && &*name != "__share_group_state" { "compact" } else { "delete" };
-        let configs: Vec<(String, String)> = match kept {
-            Some(kept) => kept.topic.configs.iter().map(|(k, v)| (k.clone(), v.clone())).collect(),
-            None => keeping_all(policy).into(),
+            if is_internal && &**name != "__share_group_state" { "compact" } else { "delete" };
+        let configs =
+            known.as_ref().map_or_else(|| keeping_all(policy), |known| Arc::clone(&known.configs));
+        self.out.records.extend(configs.iter().map(|(key, value)| Record::Config {
+            resource: ConfigResource::topic(Arc::clone(name)),
+            key: key.clone(),
+            value: Some(value.clone()),
+        }));
+        if known.as_ref().is_some_and(|known| known.is_deleted) {
+            self.out.records.push(ManagementRecord::ForgetDeletedTopic(id).into());
+        }
+        let renamed = match &known {
+            _ if **name != *wanted => {
+                format!(" (it was {wanted}, but another topic has that name)")
+            }
+            Some(known) if known.name != *name => format!(" (restored from {})", known.name),
+            _ => String::new(),
         };
-        let config = |(key, value)| Record::Config {
-            resource: ConfigResource::topic(&*name),
-            key,
-            value: Some(value),
-        };
-        self.out.records.extend(configs.into_iter().map(config));
-        self.out.records.extend(kept.map(|_| ManagementRecord::ForgetDeletedTopic(id).into()));
-        let renamed = match *name == *first.topic {
-            true => String::new(),
-            false => format!(" (it was {}, but another topic has that name)", first.topic),
-        };
-        let advice = match kept.is_some() || is_internal {
+        if !renamed.is_empty() {
+            self.enable_undelete();
+        }
+        let advice = match known.is_some() || is_internal {
             true => "",
             false => {
                 ". It keeps all records until you set its configs again; check its partition count"
             }
         };
-        self.out.report.push(format!(
-            "found on disk: topic {name}{renamed} with {count} partition(s){advice}"
-        ));
+        if !renamed.is_empty() || known.as_ref().is_none_or(|known| known.is_deleted) {
+            self.out.report.push(format!(
+                "found on disk: topic {name}{renamed} with {count} partition(s){advice}"
+            ));
+        } else if count > partitions.len() {
+            let line = format!("found on disk: topic {name} has {count} or more partitions");
+            self.out.report.push(line);
+        }
     }
 
     /// Returns the topic's partition count.
@@ -302,9 +299,9 @@ impl Recovery<'_> {
 }
 
 /// The configs of a topic whose own are lost.
-fn keeping_all(policy: &str) -> [(String, String); 3] {
+fn keeping_all(policy: &str) -> Arc<Properties> {
     let configs = [("cleanup.policy", policy), ("retention.ms", "-1"), ("retention.bytes", "-1")];
-    configs.map(|(key, value)| (key.to_owned(), value.to_owned()))
+    Arc::new(configs.map(|(key, value)| (key.to_owned(), value.to_owned())).into())
 }
 
 /// The log with the newest epoch, and the longest of those.

@@ -571,7 +571,13 @@ async fn offsets_of_a_quiet_group_are_retained_from_when_it_became_empty() {
         // The next coordinator counts from the same day.
         coordinators.resigned(coordinators.partition_of("g"), Some(2));
         elect(&coordinators, 3).await;
-        assert_eq!((offset_on_day(36).await, offset_on_day(38).await), (5, -1));
+        assert_eq!(offset_on_day(36).await, 5);
+        let mut held = Delta::new(&image());
+        held.replay(&metadata::hold::record(), 1).unwrap();
+        coordinators.metadata_changed(&Arc::new(held.apply()), &ChangedTopics::default());
+        assert_eq!(offset_on_day(38).await, 5);
+        coordinators.metadata_changed(&image(), &ChangedTopics::default());
+        assert_eq!(offset_on_day(38).await, -1);
         coordinators.stop();
     }
 }

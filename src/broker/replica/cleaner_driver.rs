@@ -12,6 +12,7 @@ use std::{
 };
 
 use super::{
+    partition::Partition,
     table::{ReplicaTable, Slot},
     upkeep_driver,
 };
@@ -165,6 +166,11 @@ impl Drop for CleanerDriver {
     }
 }
 
+fn may_clean(partition: &Partition) -> bool {
+    let config = partition.log.config();
+    config.compact && !config.is_held && partition.future().is_none()
+}
+
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
         // Every change of the state is complete before anything can panic.
@@ -219,7 +225,7 @@ impl Shared {
                 continue;
             }
             let Ok(mut partition) = slot.lock_for_io() else { continue };
-            if !partition.log.config().compact || partition.future().is_some() {
+            if !may_clean(&partition) {
                 continue;
             }
             if partition.log.is_deferred() {
@@ -248,7 +254,7 @@ impl Shared {
         state.uncleanable = known;
         let (_, slot) = best?;
         let mut partition = slot.lock_for_io().ok()?;
-        if partition.future().is_some() {
+        if !may_clean(&partition) {
             return None;
         }
         let high_watermark = partition.high_watermark();

@@ -11,6 +11,7 @@ use crate::{
         keys,
         load::{self, properties},
     },
+    metadata::hold,
     wire::api::configs::{
         AlterConfigsResourceResponse, ConfigResource, DescribeConfigsRequest,
         DescribeConfigsResource, DescribeConfigsResourceResult, IncrementalAlterConfigsRequest,
@@ -73,6 +74,15 @@ impl Admin {
         }
         values.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(values)
+    }
+
+    /// Whether automatic deletion is on hold in the cluster.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn holds_deletion(&mut self) -> Result<bool, AdminError> {
+        let all = self.configs(Kind::Broker, "", false).await?;
+        Ok(all.iter().any(|e| e.name == hold::KEY && hold::is_on(e.value.as_deref())))
     }
 
     /// Changes single values of several resources.

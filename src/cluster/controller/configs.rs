@@ -13,7 +13,7 @@ use crate::{
     config::{client_metrics, mirror::is_mirror_key},
     metadata::{
         ConfigResource, Record, ResourceType, configs::Properties,
-        features::METADATA_VERSION_CORDONED,
+        features::METADATA_VERSION_CORDONED, hold,
     },
     pb::controller as pb,
 };
@@ -166,6 +166,10 @@ impl Turn<'_> {
         let mut new = Properties::clone(&old);
         for (key, value) in &changes {
             self.check_min_isr(resource, key, value.as_deref())?;
+            if key == hold::KEY && value.is_some() && *resource != ConfigResource::all_brokers() {
+                let text = format!("{key} applies to the whole cluster: use --entity-default.");
+                return Err(invalid_config(text));
+            }
             match value {
                 Some(value) => new.insert(key.clone(), value.clone()),
                 None => new.remove(key),

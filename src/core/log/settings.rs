@@ -51,6 +51,8 @@ pub struct LogConfig {
     pub preallocate: bool,
     /// Of a tiered topic. Then `retention_ms` and `retention_bytes` are the local ones.
     pub tier: Option<crate::config::tier::TierConfig>,
+    /// `vltava.deletion.hold`: see [`LogConfig::held`].
+    pub is_held: bool,
 }
 
 /// Kafka's defaults.
@@ -89,7 +91,20 @@ impl LogConfig {
             verify_transactions: layers.get("transaction.partition.verification.enable"),
             preallocate: topic.preallocate,
             tier,
+            is_held: false,
         }
+    }
+
+    /// These settings while automatic deletion is on hold: no record expires, and the log is not
+    /// compacted. A tiered log still drops local segments that the bucket has.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn held(mut self) -> Self {
+        match &mut self.tier {
+            Some(tier) => (tier.retention_ms, tier.retention_bytes) = (-1, -1),
+            None => (self.retention_ms, self.retention_bytes) = (-1, -1),
+        }
+        Self { is_held: true, ..self }
     }
 
     /// Milliseconds after which a segment with `jitter_ms` taken off is rolled.

@@ -10,6 +10,8 @@ pub mod credentials;
 pub mod delta;
 pub mod features;
 mod history;
+#[doc(hidden)]
+pub mod hold;
 pub mod image;
 pub mod listing;
 pub mod loader;

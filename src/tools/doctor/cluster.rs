@@ -7,6 +7,7 @@ use crate::{
     admin::{self, Admin, AdminError, ClientProperties},
     base::ports::Clock as _,
     config_file::broker_configs,
+    metadata::hold,
     os::OsClock,
     quorum,
     scrub::brokers::describe_all,
@@ -75,6 +76,9 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
     out.extend(of_quorum(&state, OsClock::new().now().wall_ms));
     out.extend(super::balance::examine(client).await?);
     out.extend(super::tier::examine(client).await?);
+    if client.holds_deletion().await? {
+        out.push(Finding::new(hold::NOTICE, hold::FIX));
+    }
     let found = topics::matching(client, None, false).await?;
     let names: Vec<String> = found.keys().cloned().collect();
     if let Some(broker) = live.first() {

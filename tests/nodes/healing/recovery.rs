@@ -12,7 +12,7 @@ const APART: [Roles; 5] =
     [Roles::Controller, Roles::Controller, Roles::Controller, Roles::Broker, Roles::Broker];
 const ORDERS: [[i32; 3]; 6] = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]];
 
-fn recover(step: &str, node: &Node, dir: &Path) -> Result<String, String> {
+pub(super) fn recover(step: &str, node: &Node, dir: &Path) -> Result<String, String> {
     vltava(&format!("recover {step} -c {} --dir {}", node.config(), dir.display()))
 }
 

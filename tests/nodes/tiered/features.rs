@@ -223,3 +223,21 @@ fn encryption_by_the_plug_in_stops_the_start() {
     let checked = vltava(&format!("config check {}", cluster.nodes[0].config()));
     assert_fails(checked, "segments would be uploaded unencrypted");
 }
+
+#[test]
+fn the_deletion_hold_keeps_the_bucket_but_lets_local_segments_go() {
+    let (cluster, bucket) = start(1, "");
+    let node = cluster.node(1);
+    let hold = |value| node.alter((requests::BROKER, ""), &[("vltava.deletion.hold", value)]);
+    assert_eq!(hold(Some("true")).error_message, None);
+    create(node, &[("retention.bytes", "1")]);
+    write(node, 0..400);
+    await_offset(node, LOCAL, 360);
+    assert_eq!(offset(node, EARLIEST), 0);
+    tool(node, "topics --delete --topic t").unwrap();
+    // Five times the delay of a purge.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    assert_eq!(bucket.objects(".log").len(), 4);
+    assert_eq!(hold(None).error_message, None);
+    eventually("the objects are deleted", || bucket.objects(".log").is_empty());
+}

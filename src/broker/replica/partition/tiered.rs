@@ -383,6 +383,7 @@ impl Partition {
             is_elected,
             leader_epoch: self.leader_epoch,
             garbage_delay_ms: self.settings.log.file_delete_delay_ms,
+            is_held: self.settings.log.is_held,
             spans: Vec::new(),
             stable: from,
             head,

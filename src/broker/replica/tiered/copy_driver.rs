@@ -102,6 +102,9 @@ impl Worker<'_> {
         head: &Head,
         backlog: &mut Backlog,
     ) -> Result<bool, String> {
+        if view.is_held {
+            return Ok(false);
+        }
         let now = self.tier.clock.now().mono;
         let due = backlog.garbage.iter().take_while(|(at, _)| *at <= now).count();
         if due > 0 {

@@ -174,7 +174,7 @@ impl TierDriver {
             image.tiers().heads().get(&key).filter(|_| lane == Lane::Copy && is_gone(&image, key))
         {
             let is_due = backlog.is_purge_due(self.table.clock.now().mono, self.purge_delay_ms);
-            return if is_due && is_janitor(&image, self.table.node_id) {
+            return if is_due && !image.holds_deletion() && is_janitor(&image, self.table.node_id) {
                 worker.purge(head).await.map(|()| false)
             } else {
                 Ok(false)

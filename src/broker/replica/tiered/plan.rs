@@ -39,6 +39,8 @@ pub struct View {
     pub overdue_below: Offset,
     /// `file.delete.delay.ms`.
     pub garbage_delay_ms: i64,
+    /// `vltava.deletion.hold`: nothing leaves the bucket.
+    pub is_held: bool,
     /// The wall clock.
     pub now_ms: i64,
 }
@@ -144,7 +146,8 @@ impl View {
         let emptied =
             |start: Offset| Head::empty(&head.folder, start.max(head.start), head.sequence + 1);
         let Some(mut expiry) = self.expiry(head) else {
-            return (head.has_segments() || !head.is_settled()).then(|| emptied(self.local_start));
+            let is_due = !self.is_held && (head.has_segments() || !head.is_settled());
+            return is_due.then(|| emptied(self.local_start));
         };
         if !head.is_settled() || self.is_elected {
             // An operator can give up what is not found.

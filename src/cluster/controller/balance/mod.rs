@@ -65,7 +65,8 @@ impl Policy {
         let all = image.configs().keys_of(&ConfigResource::all_brokers());
         let value = |key: &str| all.get(key).map(|value| value.trim());
         Self {
-            is_auto: value("vltava.balancer.mode").map_or(self.is_auto, |mode| mode == "auto"),
+            is_auto: value("vltava.balancer.mode").map_or(self.is_auto, |mode| mode == "auto")
+                && !image.holds_deletion(),
             throttle: number(value("vltava.balancer.throttle.bytes.per.second"), self.throttle),
             dead_broker_ms: number(value("vltava.balancer.dead.broker.ms"), self.dead_broker_ms),
             undelete_ms: number(value("vltava.topic.undelete.ms"), self.undelete_ms),

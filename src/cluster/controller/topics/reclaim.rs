@@ -49,6 +49,9 @@ fn choose(space: Space, mut topics: Vec<Candidate>) -> Vec<Uuid> {
 impl Turn<'_> {
     /// Purges deleted topics for those of one broker's `dirs` that are nearly full.
     pub(in crate::controller) fn reclaim(&mut self, dirs: &[pb::DirUsage]) {
+        if self.image().holds_deletion() {
+            return;
+        }
         let mut by_file_system = BTreeMap::<_, Vec<_>>::new();
         for (at, dir) in dirs.iter().enumerate() {
             let unknown = (dir.file_system == 0).then_some(at);

@@ -142,6 +142,9 @@ impl Turn<'_> {
     }
 
     pub(in crate::controller) fn purge_expired(&mut self) {
+        if self.image().holds_deletion() {
+            return;
+        }
         let deleted = self.image().management().deleted().clone();
         for kept in deleted.values().filter(|kept| kept.topic.expires_ms <= self.now.wall_ms) {
             self.draft.push(ManagementRecord::ForgetDeletedTopic(kept.topic.id).into());

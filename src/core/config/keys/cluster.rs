@@ -52,14 +52,20 @@ keys! {
     /// How long, in milliseconds, a deleted topic can be restored with `vltava undelete`; 0 for
     /// not at all. A disk that is over 90 % full ends that earlier.
     "vltava.topic.undelete.ms": long(0).min(0).cluster_wide() => undelete_ms: i64;
+    /// Pauses retention, compaction, bucket cleanup, the expiry of deleted topics and of committed
+    /// offsets, and the balancer's `auto` mode. `vltava recover run` sets it and `vltava recover
+    /// confirm` lifts it. It applies only as a cluster-wide dynamic config, not in a file.
+    "vltava.deletion.hold": boolean(false).cluster_wide();
     /// Whether a metadata request for an unknown topic may create it.
     "auto.create.topics.enable": boolean(true).broker() => auto_create_topics: bool;
     /// Whether topics may be deleted.
     "delete.topic.enable": boolean(true).controller() => delete_topics: bool;
-    /// Default number of partitions for new topics.
-    "num.partitions": int(1).min(1).controller() => num_partitions: i32;
-    /// Default replication factor for new topics.
-    "default.replication.factor": int(1).controller() => default_replication_factor: i32;
+    /// Default number of partitions for new topics. A broker that sets it uses its own value for the
+    /// topics that it auto-creates.
+    "num.partitions": int(1).min(1) => num_partitions: i32;
+    /// Default replication factor for new topics. A broker that sets it uses its own value for the
+    /// topics that it auto-creates.
+    "default.replication.factor": int(1) => default_replication_factor: i32;
     /// Minimum number of in-sync replicas required to acknowledge a write with acks=all.
     "min.insync.replicas": int(1).min(1).cluster_wide() => min_insync_replicas: i32;
     /// Java policy class that validates topic creation.

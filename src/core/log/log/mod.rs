@@ -250,7 +250,7 @@ impl Log {
 
     /// Replaces the settings; they hold from the next operation on.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
-        if !config.compact {
+        if !config.compact || config.is_held {
             self.abort_cleaning();
         }
         self.config = config;

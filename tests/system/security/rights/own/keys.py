@@ -23,7 +23,7 @@ SCRUB, MANAGE, TIER = 22092, 22093, 22094
 #: Cluster-wide dynamic keys, each with a valid value.
 DYNAMIC = {"vltava.balancer.mode": "off", "vltava.balancer.throttle.bytes.per.second": "102400",
            "vltava.balancer.dead.broker.ms": "1000", "vltava.topic.undelete.ms": "1",
-           "vltava.remote.storage.max.age.ms": "1"}
+           "vltava.remote.storage.max.age.ms": "1", "vltava.deletion.hold": "false"}
 
 
 def ask(node: SecuredNode, door: str, user: str, key: int, body: dict) -> dict:
