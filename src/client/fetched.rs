@@ -57,6 +57,13 @@ pub struct Wanted {
     pub(super) check_crcs: bool,
 }
 
+impl Wanted {
+    /// What a `read_committed` consumer gets from this offset on.
+    pub const fn committed(from: Offset, aborted: Vec<AbortedTransaction>) -> Self {
+        Self { from, aborted: Some(aborted), check_crcs: true }
+    }
+}
+
 impl Part {
     /// Cuts `bytes` into batches.
     ///

@@ -3,7 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use super::fence;
+use super::{
+    fence,
+    holders::{TOPICS_AT_ONCE, is_own},
+};
 use crate::{
     admin::topics::{self, Configs},
     admin::{
@@ -24,25 +27,23 @@ const OWN_KEYS: [&str; 7] = [
     "vltava.",
     "confluent.",
 ];
-/// Topics in one DescribeConfigs request.
-const TOPICS_AT_ONCE: usize = 500;
 
 /// Values by key.
 pub(super) type Values = BTreeMap<String, String>;
+/// The configs of each broker, by id.
+pub(super) type Brokers = BTreeMap<i32, Vec<Entry>>;
 
 /// What the copy of a topic should have.
 #[derive(Debug, Default)]
 pub(super) struct Wanted {
-    /// Its effective values.
-    values: Values,
-    /// Those that must be topic configs.
+    /// The effective values that must be topic configs.
     pub(super) overrides: Values,
     /// Where it is meant to differ from the source.
     pub(super) notes: Vec<String>,
     is_fenced: bool,
 }
 
-/// The configs of these topics.
+/// The configs of these topics, by any broker: only their own are the same on all.
 pub(super) async fn describe(admin: &mut Admin, names: &[String]) -> Result<Configs, AdminError> {
     let mut all = Configs::new();
     for names in names.chunks(TOPICS_AT_ONCE) {
@@ -51,37 +52,59 @@ pub(super) async fn describe(admin: &mut Admin, names: &[String]) -> Result<Conf
     Ok(all)
 }
 
-/// The configs of the broker with the lowest id.
-pub(super) async fn of_broker(
+/// The configs of all running brokers.
+pub(super) async fn of_brokers(
     admin: &mut Admin,
     known: &MetadataResponse,
-) -> Result<Vec<Entry>, AdminError> {
-    let broker = known.brokers.iter().map(|b| b.node_id).min();
-    let broker = broker.ok_or_else(|| AdminError::usage("no broker is available"))?;
-    admin.configs(Kind::Broker, &broker.to_string(), false).await
+) -> Result<Brokers, AdminError> {
+    let mut all = Brokers::new();
+    for id in known.brokers.iter().map(|b| b.node_id) {
+        all.insert(id, admin.configs(Kind::Broker, &id.to_string(), false).await?);
+    }
+    Ok(all)
 }
 
-/// The effective configs of a topic of this cluster that has none of its own.
+/// The configs that a topic of this cluster inherits, where all brokers agree on them.
 pub(super) async fn defaults(
     here: &mut Admin,
     known: &MetadataResponse,
 ) -> Result<Values, AdminError> {
-    topic_defaults(&of_broker(here, known).await?)
+    let mut common: Option<Values> = None;
+    for entries in of_brokers(here, known).await?.values() {
+        let own = topic_defaults(entries)?;
+        let common = common.get_or_insert_with(|| own.clone());
+        common.retain(|key, value| own.get(key) == Some(value));
+    }
+    Ok(common.unwrap_or_default())
+}
+
+pub(super) fn is_copied(entry: &Entry) -> bool {
+    !OWN_KEYS.iter().any(|own| entry.name.starts_with(own))
 }
 
 /// The values that belong to a copy, of entries that `keep` selects.
-fn values(entries: &[Entry], keep: impl Fn(i8) -> bool) -> Values {
-    let is_copied = |e: &&Entry| !OWN_KEYS.iter().any(|own| e.name.starts_with(own));
-    let selected = entries.iter().filter(is_copied).filter(|e| keep(e.config_source));
+fn values(entries: &[Entry], keep: impl Fn(&Entry) -> bool) -> Values {
+    let selected = entries.iter().filter(|e| is_copied(e) && keep(e));
     selected.filter_map(|e| Some((e.name.clone(), e.value.clone()?))).collect()
 }
 
-fn is_own(source: i8) -> bool {
-    source == ConfigSource::Topic.code()
+/// The values that a topic goes by, in this version's terms and without the fence, and what had to
+/// change for that.
+pub(super) fn effective(entries: &[Entry]) -> (Values, Vec<String>) {
+    let mut all = values(entries, |_| true);
+    let is_fenced = fence::is_set(&all);
+    all.retain(|key, _| !(is_fenced && fence::has_key(key)));
+    let changes = legacy::translate_topic(&mut all, false);
+    for (name, value) in &mut all {
+        if let Some(Ok(parsed)) = keys::topic_key(name).map(|key| Value::parse(key, value)) {
+            *value = parsed.text();
+        }
+    }
+    (all, changes)
 }
 
 /// Whether the value `here` risks less data than the value `there`.
-fn is_safer(key: &str, here: &str, there: &str) -> bool {
+pub(super) fn is_safer(key: &str, here: &str, there: &str) -> bool {
     let numbers = here.parse::<i64>().ok().zip(there.parse::<i64>().ok());
     match key {
         "min.insync.replicas" => numbers.is_some_and(|(here, there)| here > there),
@@ -93,12 +116,10 @@ fn is_safer(key: &str, here: &str, there: &str) -> bool {
 impl Wanted {
     /// For a topic with these entries at the source, in a cluster with these `defaults`.
     pub(super) fn new(there: &[Entry], defaults: &Values) -> Self {
-        let mut all = values(there, |_| true);
-        let is_fenced = fence::is_set(&all);
-        all.retain(|key, _| !(is_fenced && fence::has_key(key)));
-        let (own, set) =
-            (values(there, is_own), values(there, |s| s != ConfigSource::Default.code()));
-        let mut notes = legacy::translate_topic(&mut all, false);
+        let (all, mut notes) = effective(there);
+        let is_fenced = fence::is_set(&values(there, |_| true));
+        let own = values(there, is_own);
+        let set = values(there, |e| e.config_source != ConfigSource::Default.code());
         notes.retain(|note| note.split_once('=').is_some_and(|(key, _)| set.contains_key(key)));
         if is_fenced {
             notes.push(
@@ -113,21 +134,12 @@ impl Wanted {
         {
             notes.push("it is tiered at the source, but all its records are local here".to_owned());
         }
-        let mut overrides = Values::new();
-        for (name, value) in &mut all {
-            if let Some(Ok(parsed)) = keys::topic_key(name).map(|key| Value::parse(key, value)) {
-                *value = parsed.text();
-            }
-            match defaults.get(name).filter(|_| !own.contains_key(name)) {
-                Some(default) if default == value => {}
-                Some(default) if is_safer(name, default, value) => {
-                    notes.push(format!("{name} is {default} here and {value} at the source"));
-                    value.clone_from(default);
-                }
-                _ => _ = overrides.insert(name.clone(), value.clone()),
-            }
-        }
-        Self { values: all, overrides, notes, is_fenced }
+        let mut overrides = all;
+        overrides.retain(|name, value| {
+            let default = defaults.get(name).filter(|_| !own.contains_key(name));
+            !default.is_some_and(|default| default == value || is_safer(name, default, value))
+        });
+        Self { overrides, notes, is_fenced }
     }
 
     /// What to change of a copy with these entries.
@@ -139,19 +151,6 @@ impl Wanted {
             |key: &str| self.overrides.contains_key(key) || (self.is_fenced && fence::has_key(key));
         let gone = here.keys().filter(|key| !is_kept(key));
         set.chain(gone.map(|key| (key.clone(), None))).collect()
-    }
-
-    /// Where a copy with these entries behaves differently.
-    pub(super) fn differences(&self, here: &[Entry]) -> Vec<String> {
-        let here = values(here, |_| true);
-        let different = self.values.iter().filter(|(key, value)| here.get(*key) != Some(*value));
-        let line = |(key, value): (&String, &String)| {
-            format!(
-                "{key} is {} here and {value} at the source",
-                here.get(key).map_or("unset", |v| v)
-            )
-        };
-        different.map(line).collect()
     }
 }
 
@@ -182,7 +181,6 @@ mod tests {
             ("leader.replication.throttled.replicas", "*", Topic),
         ]);
         let wanted = Wanted::new(&there, &defaults);
-        assert_eq!(wanted.notes, ["min.insync.replicas is 2 here and 1 at the source"]);
         let here = entries(&[
             ("retention.ms", "7", Default),
             ("segment.ms", "9", Default),
@@ -193,6 +191,5 @@ mod tests {
         let changes =
             [("retention.ms".to_owned(), Some("-1".to_owned())), ("flush.ms".to_owned(), None)];
         assert_eq!(wanted.changes(&here), changes);
-        assert_eq!(wanted.differences(&here), ["retention.ms is 7 here and -1 at the source"]);
     }
 }

@@ -4,13 +4,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use vltava_client::pattern::TopicPattern;
+use vltava_client::{now_ms, pattern::TopicPattern};
 
 use super::{
     access::{Access, copy_resource_configs},
-    compare::compare,
+    compare::{Auditor, compare},
     configs::{self, Wanted},
+    freshness::{Freshness, STALE_NOTICE, is_marked_stale},
     groups::Groups,
+    holders,
     plan::{self, NewTopic},
     promotion::Promotion,
     source,
@@ -23,10 +25,10 @@ use crate::{
     admin::{
         Admin, AdminError,
         configs::Kind,
-        partitions::{LATEST, TopicPartition},
+        partitions::{LATEST, TopicPartition, leaders},
     },
     base::ErrorCode,
-    config::mirror::{Mirror, ORIGIN, Origin},
+    config::mirror::{CAUGHT_UP, Mirror, ORIGIN, Origin},
     net::Credentials,
     wire::api::{
         cluster::InitProducerIdRequest,
@@ -58,6 +60,8 @@ pub struct Copier {
     groups: Groups,
     access: Access,
     promotion: Promotion,
+    freshness: Freshness,
+    auditor: Auditor,
     /// Below these offsets every committed transaction is whole in the copy.
     complete: Offsets,
     /// Two successive looks at the source's end offsets. A transaction with a marker below the first has
@@ -83,6 +87,8 @@ impl Copier {
                 groups: Groups::default(),
                 access: Access::default(),
                 promotion: Promotion::default(),
+                freshness: Freshness::default(),
+                auditor: Auditor::default(),
                 complete: Offsets::new(),
                 awaited: None,
             })
@@ -117,9 +123,10 @@ impl Copier {
                 .iter()
                 .map(|name| format!("topic {name} is not mirrored: it has no topic id")),
         );
+        self.freshness.retain(&there.topics.iter().filter_map(|t| t.name.clone()).collect());
         let is_news = !plan.create.is_empty() || !plan.grow.is_empty();
         for topics in plan::portions(plan.create) {
-            self.create(topics, &here, notes).await?;
+            self.create(topics, (&there, &here), notes).await?;
         }
         if !plan.grow.is_empty() {
             self.grow(plan.grow, notes).await?;
@@ -146,16 +153,24 @@ impl Copier {
         }
         let is_whole = promoting
             && self.promotion.is_ready(&mut self.source, &mut self.here, &partitions).await?;
-        if is_whole || self.rounds.is_multiple_of(GROUPS_ANEW) {
-            // Offsets of groups that rest expire here, as nobody commits them anew.
+        self.follow_compacted((&there, &here), &partitions, notes).await?;
+        if is_whole || is_news || self.rounds.is_multiple_of(GROUPS_ANEW) {
+            // Offsets of groups that rest expire here, as nobody commits them anew. Those of a
+            // topic that is copied again went with the first copy.
             self.groups = Groups::default();
         }
         if is_whole || self.rounds.is_multiple_of(GROUPS_EVERY) {
             self.groups.copy(&mut self.source, &mut self.here, &partitions).await?;
         }
         if is_whole {
-            let found = compare(&mut self.source, &mut self.here, &self.topics).await?;
-            self.promotion.conclude(&mut self.source, &mut self.here, found).await?;
+            let (source, here, begun_ms) = (&mut self.source, &mut self.here, now_ms());
+            let effort = self.promotion.effort(here, &self.freshness).await?;
+            let found = compare(source, here, &self.topics, &effort, &mut self.auditor).await?;
+            let ends = self.promotion.ends();
+            for topic in found.verified.intersection(&effort.in_doubt) {
+                self.freshness.verified(topic, &ends, begun_ms);
+            }
+            self.promotion.conclude(source, here, found).await?;
         } else if !is_news && self.rounds.is_multiple_of(GROUPS_EVERY) {
             self.note_progress(&partitions).await?;
         }
@@ -165,6 +180,41 @@ impl Copier {
     /// The offsets below which every committed transaction is whole in the copy.
     pub const fn complete(&self) -> &Offsets {
         &self.complete
+    }
+
+    /// Records how long the copies of compacted topics are behind.
+    async fn follow_compacted(
+        &mut self,
+        (there, here): (&MetadataResponse, &MetadataResponse),
+        copied: &BTreeSet<TopicPartition>,
+        notes: &mut Notes,
+    ) -> Result<(), AdminError> {
+        let mut topics: BTreeSet<_> = copied.iter().map(|tp| tp.topic.clone()).collect();
+        topics.retain(|topic| self.freshness.follows(topic));
+        let (all, from_ms) = (partitions(there, &topics), now_ms());
+        // Partitions without a leader would hold up the round until the request times out.
+        let led = |cluster| leaders(cluster, &all).into_values().flatten().collect();
+        let mut source = answered(self.source.offsets(&led(there), LATEST).await?);
+        let own = answered(self.here.offsets(&led(here), LATEST).await?);
+        let unknown = all.iter().filter(|tp| !source.contains_key(tp));
+        let unknown: BTreeSet<_> = unknown.map(|tp| &tp.topic).collect();
+        source.retain(|tp, _| !unknown.contains(&tp.topic));
+        self.freshness.observe(&source, &own, from_ms, now_ms());
+        for (topic, value) in self.freshness.due() {
+            let change = (topic.clone(), vec![(CAUGHT_UP.to_owned(), Some(value.clone()))]);
+            match self.here.alter_configs(Kind::Topic, [change]).await {
+                Ok(()) => {
+                    let is_stale = is_marked_stale(&value);
+                    notes.extend(is_stale.then(|| format!("topic {topic} {STALE_NOTICE}")));
+                    self.freshness.stored(&topic, value);
+                }
+                Err(e @ AdminError::Refused { .. }) => {
+                    notes.push(format!("failed to set {CAUGHT_UP} of topic {topic}: {e}"));
+                }
+                Err(e) => return Err(e),
+            }
+        }
+        Ok(())
     }
 
     async fn note_progress(&mut self, all: &BTreeSet<TopicPartition>) -> Result<(), AdminError> {
@@ -192,23 +242,31 @@ impl Copier {
     /// Makes topics with the ids that they have there.
     async fn create(
         &mut self,
-        new: Vec<NewTopic>,
-        here: &MetadataResponse,
+        mut new: Vec<NewTopic>,
+        (there, here): (&MetadataResponse, &MetadataResponse),
         notes: &mut Notes,
     ) -> Result<(), AdminError> {
         let (brokers, usual) = (here.brokers.len(), self.usual_replicas(here).await?);
         let producer_id = self.newest_producer_id().await?;
         let defaults = configs::defaults(&mut self.here, here).await?;
-        let names: Vec<String> = new.iter().map(|t| t.name.clone()).collect();
-        let there = match configs::describe(&mut self.source, &names).await {
+        let names = new.iter().map(|t| t.name.clone()).collect();
+        let there = match holders::describe(&mut self.source, there, &names).await {
             // The records are worth having. `settings` reports this, and `promote` fails on it.
             Err(e) if e.code() == Some(ErrorCode::TopicAuthorizationFailed) => BTreeMap::new(),
             there => there?,
         };
+        // Without a holder there are no records to fetch yet, and the configs would be guesses.
+        new.retain(|t| there.get(&t.name).is_none_or(|topic| !topic.by_broker.is_empty()));
+        if new.is_empty() {
+            return Ok(());
+        }
+        let created_ms = now_ms();
+        new.iter().for_each(|t| self.auditor.forget(&t.name));
         let topic = |t: NewTopic| {
             let leader_epoch = t.leader_epoch.max(0);
             let origin = Origin { topic_id: t.id, leader_epoch, producer_id };
-            let wanted = there.get(&t.name).map(|entries| Wanted::new(entries, &defaults));
+            let wanted = there.get(&t.name).and_then(|topic| topic.merged(&[]));
+            let wanted = wanted.map(|entries| Wanted::new(&entries, &defaults));
             let configs = wanted.unwrap_or_default().overrides.into_iter();
             let configs = configs.chain([(ORIGIN.to_owned(), origin.to_string())]);
             CreatableTopic {
@@ -227,8 +285,13 @@ impl Copier {
         let answer =
             self.here.ask(&request, |r| first(r.topics.first().map(|t| t.error_code))).await?;
         for t in answer.topics {
-            if let Err(e) = AdminError::check(t.error_code, t.error_message) {
-                notes.push(format!("topic {} is not mirrored: {e}", t.name));
+            match AdminError::check(t.error_code, t.error_message) {
+                Ok(()) => {
+                    let retention = there.get(&t.name).and_then(|t| t.tombstone_retention_ms());
+                    self.freshness.created(&t.name, created_ms);
+                    self.freshness.configure(&t.name, None, retention);
+                }
+                Err(e) => notes.push(format!("topic {} is not mirrored: {e}", t.name)),
             }
         }
         Ok(())
@@ -293,9 +356,13 @@ impl Copier {
         }
         let defaults = configs::defaults(&mut self.here, &here).await?;
         let own = configs::describe(&mut self.here, &names).await?;
-        for (name, entries) in configs::describe(&mut self.source, &names).await? {
-            let changes =
-                Wanted::new(&entries, &defaults).changes(own.get(&name).map_or(&[], Vec::as_slice));
+        let names = names.into_iter().collect();
+        for (name, topic) in holders::describe(&mut self.source, there, &names).await? {
+            let own = own.get(&name).map_or(&[][..], Vec::as_slice);
+            let stored = holders::value(own, CAUGHT_UP);
+            self.freshness.configure(&name, stored, topic.tombstone_retention_ms());
+            let Some(entries) = topic.merged(own) else { continue };
+            let changes = Wanted::new(&entries, &defaults).changes(own);
             // One at a time: a value that is none here must not keep the others away.
             for change in changes {
                 let key = change.0.clone();
@@ -328,6 +395,16 @@ pub async fn origins(
     here: &MetadataResponse,
     key: &str,
 ) -> Result<Origins, AdminError> {
+    let parse = |(name, text): (_, String)| Ok((name, text.parse().map_err(AdminError::Usage)?));
+    topic_values(admin, here, key).await?.into_iter().map(parse).collect()
+}
+
+/// The value of `key` for each topic of `here` that has one.
+pub async fn topic_values(
+    admin: &mut Admin,
+    here: &MetadataResponse,
+    key: &str,
+) -> Result<BTreeMap<String, String>, AdminError> {
     let names = here.topics.iter().filter(|t| !t.is_internal).filter_map(|t| t.name.clone());
     let resource = |resource_name| DescribeConfigsResource {
         resource_type: 2,
@@ -336,21 +413,21 @@ pub async fn origins(
     };
     let resources: Vec<_> = names.map(resource).collect();
     if resources.is_empty() {
-        return Ok(Origins::new());
+        return Ok(BTreeMap::new());
     }
     let request = DescribeConfigsRequest { resources, ..Default::default() };
     let answer = admin.ask(&request, |_| ErrorCode::None).await?;
-    let mut origins = Origins::new();
+    let mut values = BTreeMap::new();
     for result in answer.results {
         // It was deleted since the metadata was read.
         if result.error_code != ErrorCode::UnknownTopicOrPartition {
             AdminError::check(result.error_code, result.error_message)?;
         }
         if let Some(text) = result.configs.into_iter().find_map(|c| c.value) {
-            origins.insert(result.resource_name, text.parse().map_err(AdminError::Usage)?);
+            values.insert(result.resource_name, text);
         }
     }
-    Ok(origins)
+    Ok(values)
 }
 
 /// The partitions that `cluster` has of these topics.

@@ -5,10 +5,13 @@ use std::{collections::BTreeSet, time::Duration};
 use tokio::time::Instant;
 
 use super::{
-    copier::{Copier, origins, partitions},
-    named, source,
+    copier::{Copier, origins, partitions, topic_values},
+    freshness::{self, STALE_NOTICE},
+    named,
+    promotion::DIFFERS,
+    source,
     state::{self, answered},
-    transactions::{Transactions, UNPROVEN},
+    transactions::{Origins, Transactions, UNPROVEN},
     watch::WATCH_MS,
 };
 use crate::{
@@ -19,9 +22,10 @@ use crate::{
         partitions::{LATEST, leaders},
     },
     base::ports::Clock as _,
-    config::mirror::{ORIGIN, PROMOTE, STAGE, UNFINISHED, WATCH},
+    config::mirror::{CAUGHT_UP, ORIGIN, PROMOTE, STAGE, UNFINISHED, WATCH},
     net::Credentials,
     os::OsClock,
+    wire::api::metadata::MetadataResponse,
 };
 
 /// Ends a mirror, round by round.
@@ -39,6 +43,25 @@ pub struct Ending {
 /// So long it waits for partitions that have no leader, or too few replicas in sync: clients need the
 /// others.
 const PATIENCE: Duration = Duration::from_secs(30);
+
+/// A line for each compacted copy that may have missed tombstones or markers.
+async fn in_doubt(
+    here: &mut Admin,
+    known: &MetadataResponse,
+    origins: &Origins,
+    ends: &Offsets,
+) -> Result<Vec<String>, AdminError> {
+    let policies = topic_values(here, known, "cleanup.policy").await?;
+    let stored = topic_values(here, known, CAUGHT_UP).await?;
+    let now_ms = OsClock::new().now().wall_ms;
+    let is_in_doubt = |name: &&String| {
+        let stored = stored.get(*name).map(String::as_str);
+        (stored.is_some() || policies.get(*name).is_some_and(|policy| policy.contains("compact")))
+            && freshness::is_in_doubt(name, stored, ends, now_ms)
+    };
+    let line = |name| format!("{DIFFERS}topic {name} {STALE_NOTICE}");
+    Ok(origins.keys().filter(is_in_doubt).map(line).collect())
+}
 
 impl Ending {
     /// For the cluster that `servers` are of, which lets in by `credentials`.
@@ -89,7 +112,8 @@ impl Ending {
         let mut lines = Vec::new();
         // A promotion has shown that nothing is missing.
         if !self.has_listed && !state::settings(here).await?.contains_key(PROMOTE) {
-            lines = transactions.unproven(&self.complete, &ends);
+            lines = in_doubt(here, &known, &origins, &ends).await?;
+            lines.extend(transactions.unproven(&self.complete, &ends));
         }
         if !missing.is_empty() {
             lines.push(format!(
@@ -104,10 +128,14 @@ impl Ending {
             Err(e) => return Err(e),
         };
         self.has_listed = true;
+        let marked = topic_values(here, &known, CAUGHT_UP).await?;
         let release = |(name, origin): (&String, &crate::config::mirror::Origin)| {
             let unfinished =
                 (!is_finished).then(|| (UNFINISHED.to_owned(), Some(origin.to_string())));
-            (name.clone(), unfinished.into_iter().chain([(ORIGIN.to_owned(), None)]).collect())
+            let removed =
+                marked.contains_key(name).then_some(CAUGHT_UP).into_iter().chain([ORIGIN]);
+            let removed = removed.map(|key| (key.to_owned(), None));
+            (name.clone(), unfinished.into_iter().chain(removed).collect())
         };
         let changes: Vec<_> = origins.iter().map(release).collect();
         here.alter_configs(Kind::Topic, changes).await?;

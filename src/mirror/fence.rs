@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::{
     configs::{self, Values},
     copier::copies,
+    holders,
 };
 use crate::{
     admin::{
@@ -45,10 +46,15 @@ impl Fence {
     pub async fn set(&mut self, here: &mut Admin) -> Result<(), AdminError> {
         let (known, there) = (here.metadata(None).await?, self.source.metadata(None).await?);
         let copies = copies(here, &known).await?;
-        let names = there.topics.into_iter().filter_map(|t| t.name);
-        let names: Vec<String> = names.filter(|name| copies.contains(name)).collect();
-        let own = configs::describe(here, &names).await?;
-        for (name, mut entries) in configs::describe(&mut self.source, &names).await? {
+        let names = there.topics.iter().filter_map(|t| t.name.clone());
+        let names = names.filter(|name| copies.contains(name)).collect();
+        let described = holders::describe(&mut self.source, &there, &names).await?;
+        let own = configs::describe(here, &names.into_iter().collect::<Vec<_>>()).await?;
+        for (name, topic) in described {
+            let merged = topic.merged(own.get(&name).map_or(&[], Vec::as_slice));
+            let mut entries = merged.ok_or_else(|| {
+                AdminError::usage(format!("no broker with a replica of {name} responds"))
+            })?;
             entries.retain(|e| has_key(&e.name));
             let values: Values =
                 entries.iter().filter_map(|e| Some((e.name.clone(), e.value.clone()?))).collect();

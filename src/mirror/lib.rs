@@ -3,6 +3,7 @@
 //! * [`source`]: who leads what there, for the brokers that read it.
 //! * [`copier`]: all but the records, for the one broker that looks after it. [`plan`] says what is
 //!   missing of topics, [`configs`] of their configs; [`groups`] copies offsets, [`access`] rules and quotas.
+//!   [`holders`] asks the brokers that have a topic; [`freshness`] notices a copy that missed tombstones.
 //! * [`promotion`]: when a planned switch may happen, by [`compare`]. [`fence`] stops the source's producers.
 //! * [`ending`]: how a copy becomes a cluster of its own. [`transactions`] ends what is open.
 //! * [`watch`]: what remains to do afterwards.
@@ -16,7 +17,9 @@ mod configs;
 pub mod copier;
 mod ending;
 pub mod fence;
+pub mod freshness;
 mod groups;
+mod holders;
 mod outcome;
 pub mod plan;
 pub mod promotion;

@@ -9,7 +9,11 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{compare::Comparison, reads, state};
+use super::{
+    compare::{Comparison, Effort},
+    freshness::Freshness,
+    reads, state,
+};
 use crate::{
     admin::partitions::{Offsets, found},
     admin::{
@@ -24,12 +28,15 @@ use crate::{
 /// What the lines of a report start with.
 pub const WAITING: &str = "waiting: ";
 pub const DIFFERS: &str = "differs: ";
+const NOT_COMPARED: &str = "not compared: ";
 const NOTE: &str = "note: ";
 
 /// How long the source must be quiet, unless the operator says otherwise.
 const QUIET: Duration = Duration::from_secs(10);
 /// How long the broker leaves a timeout to the command, which can say why.
 const GRACE: Duration = Duration::from_secs(3);
+/// The longest that records are read for one attempt.
+const COMPARISON_MAX: Duration = Duration::from_secs(86_400);
 /// A topic must also be quiet for so many of its mean gaps between records.
 const GAPS: i64 = 3;
 const QUIET_MAX_MS: i64 = 5 * 60 * 1000;
@@ -43,6 +50,7 @@ const MAX_TIMESTAMP: i64 = -3;
 #[serde(default)]
 pub struct Options {
     pub accept_differences: bool,
+    pub compare_records: bool,
     pub quiet_seconds: Option<u64>,
     /// The command gives up then. If it was killed, the broker does so a little later.
     pub timeout_seconds: Option<u64>,
@@ -186,6 +194,27 @@ impl Promotion {
         Ok(None)
     }
 
+    /// The end offsets that both sides have, once [`Self::is_ready`].
+    pub(crate) fn ends(&self) -> Offsets {
+        self.seen.as_ref().map(|(ends, _)| ends.clone()).unwrap_or_default()
+    }
+
+    /// Which records this attempt has to compare.
+    pub(crate) async fn effort(
+        &self,
+        here: &mut Admin,
+        freshness: &Freshness,
+    ) -> Result<Effort, AdminError> {
+        let ((options, _), ends) = (options(here).await?, self.ends());
+        let mut in_doubt: BTreeSet<_> = ends.keys().map(|tp| tp.topic.clone()).collect();
+        in_doubt.retain(|topic| freshness.doubts(topic, &ends));
+        let timeout = Duration::from_secs(options.timeout_seconds.unwrap_or(u64::MAX));
+        let deadline = self.attempt.map(|(_, since)| since + timeout.min(COMPARISON_MAX));
+        let waits = options.compare_records || !options.accept_differences;
+        let deadline = deadline.filter(|_| waits);
+        Ok(Effort { in_doubt, reads_all: options.compare_records, deadline })
+    }
+
     /// Reports the comparison, and ends the mirror if it allows that.
     pub(crate) async fn conclude(
         &mut self,
@@ -208,7 +237,8 @@ impl Promotion {
         let (options, reported) = options(here).await?;
         let differences = found.differences.iter().map(|line| format!("{DIFFERS}{line}"));
         let notes = found.notes.iter().chain(&self.notes).map(|line| format!("{NOTE}{line}"));
-        let report = state::report(differences.chain(notes));
+        let unknown = found.not_compared.iter().map(|line| format!("{NOT_COMPARED}{line}"));
+        let report = state::report(differences.chain(unknown).chain(notes));
         if found.differences.is_empty() || options.accept_differences {
             let end = Some(Stage::Ending.text().to_owned());
             return state::change(here, [(REPORT, Some(report)), (STAGE, end)]).await;

@@ -12,7 +12,7 @@ use crate::{
     },
     base::{Offset, Uuid},
     wire::api::{
-        fetch::{FetchPartition, FetchRequest, FetchTopic},
+        fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData},
         offsets::{
             DescribeProducersRequest, DescribeProducersTopic, ListOffsetsPartition,
             ListOffsetsRequest, ListOffsetsTopic, OffsetForLeaderEpochRequest,
@@ -23,6 +23,8 @@ use crate::{
 };
 
 const FETCH_BYTES: i32 = 4 << 20;
+const READ_UNCOMMITTED: i8 = 0;
+const READ_COMMITTED: i8 = 1;
 
 fn all<T>(answers: Answers<T>) -> Result<BTreeMap<TopicPartition, T>, AdminError> {
     answers.into_iter().map(|(tp, answer)| Ok((tp, answer?))).collect()
@@ -128,6 +130,27 @@ pub(super) async fn fetch(
     topic_id: Uuid,
     offset: Offset,
 ) -> Result<Bytes, AdminError> {
+    let data = fetch_isolated(admin, tp, topic_id, offset, READ_UNCOMMITTED).await?;
+    Ok(data.records.bytes().cloned().unwrap_or_default())
+}
+
+/// The same for a `read_committed` consumer.
+pub(super) async fn fetch_committed(
+    admin: &mut Admin,
+    tp: &TopicPartition,
+    topic_id: Uuid,
+    offset: Offset,
+) -> Result<PartitionData, AdminError> {
+    fetch_isolated(admin, tp, topic_id, offset, READ_COMMITTED).await
+}
+
+async fn fetch_isolated(
+    admin: &mut Admin,
+    tp: &TopicPartition,
+    topic_id: Uuid,
+    offset: Offset,
+    isolation_level: i8,
+) -> Result<PartitionData, AdminError> {
     let request = |_: &BTreeSet<TopicPartition>| {
         let partition = FetchPartition {
             partition: tp.partition,
@@ -137,13 +160,12 @@ pub(super) async fn fetch(
         };
         let topics =
             vec![FetchTopic { topic: tp.topic.clone(), topic_id, partitions: vec![partition] }];
-        FetchRequest { max_bytes: FETCH_BYTES, topics, ..FetchRequest::default() }
+        FetchRequest { max_bytes: FETCH_BYTES, isolation_level, topics, ..FetchRequest::default() }
     };
     let one = BTreeSet::from([tp.clone()]);
     let answers = admin.ask_leaders(&one, request, |response| {
         let rows = response.responses.into_iter().flat_map(|t| t.partitions);
-        rows.map(|p| (tp.clone(), p.error_code, p.records.bytes().cloned().unwrap_or_default()))
-            .collect()
+        rows.map(|p| (tp.clone(), p.error_code, p)).collect()
     });
     Ok(all(answers.await?)?.into_values().next().unwrap_or_default())
 }

@@ -162,7 +162,7 @@ const ELSEWHERE: &[(&str, &str, &[&str])] = &[
         &["num.replica.fetchers"],
     ),
     (
-        "tests/nodes/mirror.rs",
+        "tests/nodes/mirror/mod.rs",
         "a_cluster_is_copied_and_promoted",
         &[
             "vltava.mirror.source",
@@ -189,7 +189,7 @@ const ELSEWHERE: &[(&str, &str, &[&str])] = &[
         ],
     ),
     (
-        "tests/nodes/mirror.rs",
+        "tests/nodes/mirror/mod.rs",
         "promote_compares_the_clusters_and_reports_late_records",
         &[
             "vltava.mirror.promote",

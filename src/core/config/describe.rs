@@ -7,7 +7,7 @@ use super::{
     keys::{self, Key, Mode},
     layers::{ConfigSource, Layers},
     load::{self, is_custom_class},
-    mirror::UNFINISHED,
+    mirror::{CAUGHT_UP, UNFINISHED},
     topic,
     value::Value,
 };
@@ -50,7 +50,9 @@ pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers) -> 
     let mut out: Vec<_> = keys::topic_keys()
         .filter(|key| !key.internal)
         // State that only `vltava mirror` sets is no default that a topic could inherit.
-        .filter(|key| key.name != UNFINISHED || overrides.contains_key(key.name))
+        .filter(|key| {
+            ![UNFINISHED, CAUGHT_UP].contains(&key.name) || overrides.contains_key(key.name)
+        })
         .map(|key| topic_entry(key, overrides, layers))
         .collect();
     out.sort_by(|a, b| a.name.cmp(&b.name));

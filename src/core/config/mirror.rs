@@ -25,6 +25,9 @@ pub const WATCH: &str = "vltava.mirror.watch.until.ms";
 pub const LATE: &str = "vltava.mirror.late";
 /// The topic's key that keeps its [`Origin`] after a switch, while copied transactions may be open.
 pub const UNFINISHED: &str = "vltava.mirror.unfinished";
+/// The topic's key with the last time at which the copy of a compacted topic had caught up.
+#[doc(hidden)]
+pub const CAUGHT_UP: &str = "vltava.mirror.caught.up";
 
 /// Whether `key` holds the state of a mirror, which the AlterConfigs permission does not cover.
 #[must_use]

@@ -86,6 +86,10 @@ struct Promote {
     /// Switch over even if the clusters differ.
     #[arg(long)]
     accept_differences: bool,
+    /// Read and compare all records of both clusters, within --timeout. Default: as many as two
+    /// seconds allow, and those of compacted topics that may have missed tombstones.
+    #[arg(long)]
+    compare_records: bool,
     /// Seconds during which the source must receive no records. Default: 10, or longer for topics
     /// with infrequent records.
     #[arg(long, value_name = "SECONDS")]
@@ -209,6 +213,7 @@ async fn promote(here: &mut Admin, a: &Promote) -> Result<String, AdminError> {
     let quiet_seconds = a.quiet.or_else(|| a.fence.then_some(FENCED_QUIET_SECONDS));
     let options = promotion::Options {
         accept_differences: a.accept_differences,
+        compare_records: a.compare_records,
         quiet_seconds,
         timeout_seconds: Some(a.timeout),
         begun_ms: OsClock::new().now().wall_ms,

@@ -12,7 +12,8 @@ use tokio::{
 };
 
 use vltava_mirror::{
-    copier::{copies, partitions},
+    copier::{copies, partitions, topic_values},
+    freshness::{STALE_NOTICE, is_marked_stale},
     promotion::{DIFFERS, WAITING},
     state::{answered, change, settings},
 };
@@ -23,7 +24,7 @@ use crate::{
         partitions::{LATEST, TopicPartition, address},
     },
     base::ErrorCode,
-    config::mirror::{LATE, Mirror, REPORT, STAGE, Stage},
+    config::mirror::{CAUGHT_UP, LATE, Mirror, REPORT, STAGE, Stage},
     new_offsets::Offsets,
     output::{note, print},
     table::{Cell, Table, Width},
@@ -96,6 +97,14 @@ pub(super) async fn describe(here: &mut Admin) -> Result<String, AdminError> {
     let mut out = format!("Mirror of {}: {doing}\n", mirror.source);
     if !behind.is_empty() {
         out += &format!("\n{}\n", table(&behind).lines().join("\n"));
+    }
+    for (topic, stored) in topic_values(here, &known, CAUGHT_UP).await? {
+        if is_marked_stale(&stored) {
+            out += &format!(
+                "\ntopic {topic} {STALE_NOTICE}. promote compares its records; or delete it here, \
+                 and it is copied again\n"
+            );
+        }
     }
     if mirror.stage != Stage::Ending && behind.values().any(Option::is_none) {
         out += "\nBEHIND is - if a broker has no response from the source or the topic was deleted \
@@ -185,7 +194,13 @@ pub(super) async fn await_end(
             if Mirror::watched(&set).is_none() {
                 return Err(AdminError::usage("the mirror was deleted in the meantime"));
             }
-            return Ok(lines(report) + "Done: clients may write to this cluster\n");
+            // A promotion has compared the clusters, and its differences were accepted.
+            let differs = lines(report).lines().any(|line| line.starts_with(DIFFERS));
+            let end = match differs && timeout.is_none() {
+                true => "Clients may write to this cluster, but check the topics that differ\n",
+                false => "Done: clients may write to this cluster\n",
+            };
+            return Ok(lines(report) + end);
         };
         // A broker may not have heard of this attempt yet, and show the report of an earlier one.
         let report = report.filter(|_| mirror.stage == Stage::Promoting);

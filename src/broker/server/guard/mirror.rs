@@ -4,7 +4,7 @@
 use super::Access;
 use crate::{
     config::mirror::{
-        LATE, ORIGIN, REPORT, STAGE, Stage, TOPICS, UNFINISHED, WATCH, is_mirror_key,
+        CAUGHT_UP, LATE, ORIGIN, REPORT, STAGE, Stage, TOPICS, UNFINISHED, WATCH, is_mirror_key,
     },
     metadata::acls::{Operation, ResourceKind},
     security::audit,
@@ -27,7 +27,7 @@ impl Access {
             (STAGE, Some(stage)) => stage == Stage::Ending.text(),
             // Deleting only the pattern would select all topics.
             (TOPICS, None) => changes.contains(&(STAGE, None)),
-            (ORIGIN | UNFINISHED | REPORT | WATCH | LATE, _) | (_, None) => true,
+            (ORIGIN | UNFINISHED | CAUGHT_UP | REPORT | WATCH | LATE, _) | (_, None) => true,
             _ => false,
         });
         if !is_brokers_step {

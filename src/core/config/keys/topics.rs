@@ -125,6 +125,9 @@ keys! {
     "vltava.mirror.origin": string();
     /// Set by `vltava mirror failover` while a partition without a leader may hold open transactions.
     "vltava.mirror.unfinished": string();
+    /// Set by `vltava mirror` on a compacted mirror topic: when it last had all records of its
+    /// source, or `stale` if it may have missed tombstones.
+    "vltava.mirror.caught.up": string();
     /// Size, in bytes, at which a segment is rolled, without a lower bound; for tests.
     "internal.segment.bytes": int().internal() => internal_segment_bytes: Option<i32>;
 }

@@ -1,6 +1,8 @@
 //! A cluster that is copied to another one while it is used, and the switch to the copy: as planned,
 //! and without the source.
 
+mod verdicts;
+
 use std::{
     fs,
     process::{Command, Stdio},

@@ -1,44 +1,61 @@
-//! The whole state of a copy against that of its source: what `promote` checks before it says Done. What
-//! cannot be read counts as a difference. Uses `admin`.
+//! The whole state of a copy against that of its source: what `promote` checks before it says Done.
+//!
+//! Unknown is never equal. A request that is denied is a difference, and so is a hidden value that
+//! decides over access. What the source filters, or this comparison skips, is reported as not
+//! compared.
+
+mod configs;
+mod records;
+mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tokio::time::Instant;
 use vltava_client::pattern::TopicPattern;
 
+use self::configs::{Setting, settings};
+pub(super) use self::records::Auditor;
 use super::{
     access::{quotas, resource_configs},
-    configs::{self, Wanted},
+    configs::{Brokers, of_brokers},
     copier::{copies, partitions},
     groups::positions,
-    named, plan,
+    holders, named, plan,
 };
 use crate::{
-    admin::delegation_tokens,
-    admin::partitions::found,
-    admin::scram,
     admin::{
-        Admin, AdminError,
-        configs::Kind,
-        partitions::{EARLIEST, TopicPartition},
+        Admin, AdminError, acls, configs::Kind, delegation_tokens, partitions::TopicPartition,
+        rules::Rules, scram,
     },
-    admin::{acls, rules::Rules},
     base::ErrorCode,
-    wire::api::{
-        configs::DescribeConfigsResourceResult as Entry, groups::ListedGroup,
-        metadata::MetadataResponse,
-    },
+    wire::{api::groups::ListedGroup, frame::ApiKey},
 };
 
-const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
-const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+/// Either of these broker configs enables delegation tokens.
+const TOKEN_KEYS: [&str; 2] = ["delegation.token.secret.key", "delegation.token.master.key"];
 
 /// The result of a comparison.
 #[derive(Debug, Default)]
 pub(super) struct Comparison {
     /// What the operator has to resolve or accept.
     pub(super) differences: Vec<String>,
+    /// What could not be seen.
+    pub(super) not_compared: Vec<String>,
     /// Differences that are expected.
     pub(super) notes: Vec<String>,
+    /// The topics whose records were all read, and are the same.
+    pub(super) verified: BTreeSet<String>,
+}
+
+/// Which records must be compared.
+#[derive(Debug, Default)]
+pub(super) struct Effort {
+    /// Topics that may have missed tombstones or markers.
+    pub(super) in_doubt: BTreeSet<String>,
+    /// `--compare-records`.
+    pub(super) reads_all: bool,
+    /// How long those may take; `None` if no longer than the others.
+    pub(super) deadline: Option<Instant>,
 }
 
 /// What one cluster has of some kind, one line each.
@@ -59,21 +76,43 @@ pub(super) async fn compare(
     source: &mut Admin,
     here: &mut Admin,
     pattern: &TopicPattern,
+    effort: &Effort,
+    auditor: &mut Auditor,
 ) -> Result<Comparison, AdminError> {
     let (there, known) = (source.metadata(None).await?, here.metadata(None).await?);
     let copies = copies(here, &known).await?;
     let mut out = Comparison::default();
-    let copied = out.topics((&there, &known), &copies, &plan::select(&there, pattern)?);
-    let all = partitions(&known, &copied);
-    let done = out.log_starts(source, here, &all).await;
-    out.checked("log start offsets", done)?;
-    let done = out.topic_configs(source, here, &known, &copied).await;
-    out.checked("topic configs", done)?;
-    let configs = async {
-        Ok((configs::of_broker(source, &there).await?, configs::of_broker(here, &known).await?))
+    let acls = acls::describe(source, None, &mut Rules::new()).await;
+    let has_authorizer = acls.err().and_then(|e| e.code()) != Some(ErrorCode::SecurityDisabled);
+    let mut hidden = BTreeSet::new();
+    if has_authorizer {
+        let found = topics::hidden(source, &there, pattern).await;
+        hidden = out.checked("topics that ACLs hide", found)?.unwrap_or_default();
+    }
+    let copied = out.topics((&there, &known), &copies, &plan::select(&there, pattern)?, &hidden);
+    out.layouts((&there, &known), &copied);
+    let all = &partitions(&known, &copied) & &partitions(&there, &copied);
+
+    let described = async {
+        let theirs = holders::describe(source, &there, &copied).await?;
+        Ok((theirs, holders::describe(here, &known, &copied).await?))
     };
-    let done = configs.await.map(|(there, own)| out.broker_configs(&there, &own));
-    out.checked("broker configs", done)?;
+    let (theirs, ours) = out.checked("topic configs", described.await)?.unwrap_or_default();
+    out.topic_configs(&theirs, &ours);
+    let compacted = theirs.into_iter().filter(|(_, t)| t.tombstone_retention_ms().is_some());
+    let compacted = compacted.map(|(name, _)| name).collect();
+    let extents = out.extents((source, here), &known, &all, &compacted).await;
+    if let Some(extents) = out.checked("log start offsets", extents)? {
+        let done = out.records((source, here), &extents, effort, auditor).await;
+        out.checked("records", done)?;
+    }
+
+    let brokers =
+        async { Ok((of_brokers(source, &there).await?, of_brokers(here, &known).await?)) };
+    if let Some((theirs, ours)) = out.checked("broker configs", brokers.await)? {
+        out.broker_configs(&theirs, &ours);
+        out.unlisted(source, &theirs, has_authorizer).await?;
+    }
     for (what, subject) in [
         ("ACLs", Subject::Acls),
         ("quotas", Subject::Quotas),
@@ -92,133 +131,47 @@ pub(super) async fn compare(
 
 impl Comparison {
     /// An error response is a finding. No response at all fails the comparison.
-    fn checked(&mut self, what: &str, done: Result<(), AdminError>) -> Result<(), AdminError> {
+    fn checked<T>(
+        &mut self,
+        what: &str,
+        done: Result<T, AdminError>,
+    ) -> Result<Option<T>, AdminError> {
         match done {
             Err(e @ (AdminError::Refused { .. } | AdminError::Unsupported(_))) => {
                 self.differences.push(format!("{what} cannot be compared: {e}"));
-                Ok(())
+                Ok(None)
             }
-            done => done,
+            done => done.map(Some),
         }
     }
 
-    /// Returns the topics that are on both sides, as source and copy.
-    fn topics(
+    /// What the source may have, but leaves out of its lists without an error.
+    async fn unlisted(
         &mut self,
-        (there, known): (&MetadataResponse, &MetadataResponse),
-        copies: &BTreeSet<String>,
-        selected: &BTreeSet<String>,
-    ) -> BTreeSet<String> {
-        let plan = plan::plan(there, known, copies, selected);
-        let (mut copied, mut left_out) = (BTreeSet::new(), Vec::new());
-        let mut differs =
-            |name: &str, why: &str| self.differences.push(format!("topic {name} {why}"));
-        plan.create.iter().for_each(|t| differs(&t.name, "is not mirrored: see the broker's log"));
-        plan.grow.iter().for_each(|(name, _)| differs(name, "has more partitions at the source"));
-        plan.without_id
-            .iter()
-            .for_each(|name| differs(name, "is not mirrored: it has no topic id"));
-        for name in &plan.others {
-            differs(name, "is not mirrored: it exists here with different data. Delete it here");
-        }
-        for topic in there.topics.iter().filter(|t| !t.is_internal) {
-            let name = topic.name.clone().unwrap_or_default();
-            if topic.error_code != ErrorCode::None && selected.contains(&name) {
-                differs(
-                    &name,
-                    &format!("cannot be read at the source: {}", topic.error_code.name()),
-                );
-            } else if !plan::is_copied(topic, selected) {
-                left_out.push(name);
-            } else if copies.contains(&name) && !plan.others.contains(&name) {
-                copied.insert(name);
+        source: &mut Admin,
+        brokers: &Brokers,
+        has_authorizer: bool,
+    ) -> Result<(), AdminError> {
+        let is_set = |key: &&str| settings(brokers, key).iter().any(|s| *s != Setting::Unset);
+        let why = match delegation_tokens::find(source, None).await.map_err(|e| e.code()) {
+            Ok(_) if has_authorizer => Some(
+                "delegation tokens of other users, unless the mirror's user is a super user or \
+                 has DescribeTokens on all users at the source",
+            ),
+            Err(Some(ErrorCode::DelegationTokenRequestNotAllowed))
+                if TOKEN_KEYS.iter().any(is_set) =>
+            {
+                Some("delegation tokens, which the source lists only for authenticated clients")
             }
-        }
-        let at_source: BTreeSet<_> = there.topics.iter().filter_map(|t| t.name.as_ref()).collect();
-        for name in copies.iter().filter(|name| !at_source.contains(name)) {
-            differs(name, "was deleted at the source. Delete it here");
-        }
-        if copied.is_empty() && !left_out.is_empty() {
-            self.differences.push(
-                "no topic is mirrored: the --topics regular expression must match the whole name"
-                    .to_owned(),
-            );
-        }
-        if !left_out.is_empty() {
-            self.notes.push(format!(
-                "not mirrored (excluded by --topics or a leading __): {}",
-                named(&left_out)
-            ));
-        }
-        copied
-    }
-
-    /// The broker configs that decide who has access and how long offsets last. No topic config carries them.
-    fn broker_configs(&mut self, there: &[Entry], own: &[Entry]) {
-        let both = |key: &str| {
-            [there, own].map(|all| all.iter().find(|e| e.name == key).and_then(|e| e.value.clone()))
+            _ => None,
         };
-        // Kafka shows no value for keys of the authorizer.
-        let [theirs, ours] = both(ALLOW_EVERYONE)
-            .map(|value| value.is_some_and(|v| v.trim().eq_ignore_ascii_case("true")));
-        match (theirs, ours) {
-            (false, true) => self.differences.push(format!(
-                "{ALLOW_EVERYONE} is true here, and the source does not report that: a topic \
-                 without ACLs is open to every client"
-            )),
-            (true, false) => self
-                .differences
-                .push(format!("{ALLOW_EVERYONE} is false here and true at the source")),
-            _ => {}
+        self.not_compared.extend(why.map(str::to_owned));
+        // Version 0 lists only client metrics subscriptions.
+        let served = source.versions().await?.api_keys;
+        let listing = served.iter().find(|k| k.api_key == ApiKey::ListConfigResources.code());
+        if listing.is_some_and(|listing| listing.max_version < 1) {
+            self.not_compared.push("group configs, which Kafka lists only from 4.1 on".to_owned());
         }
-        if let [Some(theirs), Some(ours)] =
-            both(OFFSETS_RETENTION).map(|value| value?.trim().parse::<i64>().ok())
-            && ours < theirs
-        {
-            self.differences.push(format!(
-                "{OFFSETS_RETENTION} is {ours} here and {theirs} at the source: idle groups lose \
-                 their offsets sooner"
-            ));
-        }
-    }
-
-    async fn log_starts(
-        &mut self,
-        source: &mut Admin,
-        here: &mut Admin,
-        all: &BTreeSet<TopicPartition>,
-    ) -> Result<(), AdminError> {
-        let own = found(here.offsets(all, EARLIEST).await?)?;
-        for (tp, there) in found(source.offsets(all, EARLIEST).await?)? {
-            if let Some(here) = own.get(&tp).filter(|here| **here != there) {
-                self.differences
-                    .push(format!("{tp} starts at offset {here} here and {there} at the source"));
-            }
-        }
-        Ok(())
-    }
-
-    async fn topic_configs(
-        &mut self,
-        source: &mut Admin,
-        here: &mut Admin,
-        known: &MetadataResponse,
-        copied: &BTreeSet<String>,
-    ) -> Result<(), AdminError> {
-        let names: Vec<String> = copied.iter().cloned().collect();
-        let (defaults, own) =
-            (configs::defaults(here, known).await?, configs::describe(here, &names).await?);
-        let mut notes: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for (name, entries) in configs::describe(source, &names).await? {
-            let wanted = Wanted::new(&entries, &defaults);
-            let found = wanted.differences(own.get(&name).map_or(&[], Vec::as_slice));
-            self.differences.extend(found.iter().map(|line| format!("topic {name}: {line}")));
-            wanted
-                .notes
-                .into_iter()
-                .for_each(|note| notes.entry(note).or_default().push(name.clone()));
-        }
-        self.notes.extend(notes.iter().map(|(note, topics)| format!("{note} ({})", named(topics))));
         Ok(())
     }
 
@@ -268,16 +221,16 @@ impl Comparison {
         let id = &group.group_id;
         let mut there = positions(source, group).await?;
         there.retain(|tp, _| all.contains(tp));
-        if there.is_empty() {
+        if there.is_empty() && copy.is_none() {
             return Ok(());
         }
         let has_members = |group: &ListedGroup| !matches!(&*group.group_state, "Empty" | "Dead");
-        if has_members(group) {
+        if has_members(group) && !there.is_empty() {
             self.differences.push(format!(
                 "group {id} has members at the source, so its offsets can still move: stop them"
             ));
         }
-        if copy.is_some_and(has_members) {
+        if copy.is_some_and(has_members) && !there.is_empty() {
             self.differences.push(format!(
                 "group {id} has members here, so its offsets are not copied: stop them"
             ));
@@ -286,7 +239,17 @@ impl Comparison {
             Some(copy) => positions(here, copy).await?,
             None => BTreeMap::new(),
         };
+        for tp in own.keys().filter(|tp| all.contains(tp) && !there.contains_key(tp)) {
+            self.notes.push(format!("group {id} has an offset in {tp} only here"));
+        }
         for (tp, at) in there {
+            if own
+                .get(&tp)
+                .is_some_and(|own| own.offset == at.offset && own.metadata != at.metadata)
+            {
+                self.differences
+                    .push(format!("group {id} has other metadata in {tp} than at the source"));
+            }
             let here = own.get(&tp).map(|own| own.offset);
             if here != Some(at.offset) {
                 let here = here
@@ -348,7 +311,7 @@ async fn lines(admin: &mut Admin, subject: Subject) -> Result<Lines, AdminError>
     };
     let has_none = |e: &AdminError| match (subject, e.code()) {
         (Subject::Acls, code) => code == Some(ErrorCode::SecurityDisabled),
-        // Tokens are only listed for authenticated clients.
+        // Tokens are only listed for authenticated clients: `unlisted` reports that.
         (
             Subject::Tokens,
             Some(

@@ -1,0 +1,167 @@
+//! Copies that differ from their source although all offsets match, and what a source does not show.
+
+use std::fs;
+
+use rdkafka::{
+    message::Message as _,
+    producer::{BaseProducer, BaseRecord, Producer as _},
+};
+
+use super::{clusters, done, refused, run, topic_id};
+use crate::harness::{Cluster, Node, PATIENCE, eventually, read, requests};
+
+fn start_mirror(source: &Node, copy: &Node, topic: &str) {
+    done(copy, &format!("mirror create --source {}", source.address()));
+    eventually("the topic is created", || topic_id(copy, topic).is_some());
+}
+
+fn await_same_ends(source: &Node, copy: &Node) {
+    let ends = |node| run(node, "get-offsets --topic t").0;
+    eventually("the copy has caught up", || ends(copy) == ends(source));
+}
+
+#[track_caller]
+fn assert_line(told: &str, prefix: &str, part: &str) {
+    assert!(told.lines().any(|line| line.starts_with(prefix) && line.contains(part)), "{told}");
+}
+
+#[test]
+fn inherited_configs_come_from_the_brokers_that_hold_the_topic() {
+    let clusters = clusters(2, 1, "");
+    let (source, copy) = (clusters.node(1), clusters.node(3));
+    for (id, ms) in [(1, "-1"), (2, "86400000")] {
+        let (node, name) = (clusters.node(id), id.to_string());
+        let set = node.alter((requests::BROKER, &name), &[("log.retention.ms", Some(ms))]);
+        assert_eq!(set.error_message, None);
+        let shown = || done(node, &format!("configs --describe --broker {id}"));
+        eventually("the default applies", || shown().contains("log.retention.ms"));
+    }
+    for (topic, replicas) in [("one", &[1][..]), ("two", &[2]), ("both", &[2, 1])] {
+        source.make(&requests::place(topic, &[replicas]));
+    }
+    start_mirror(source, copy, "both");
+    let told = refused(copy, "promote --quiet 1");
+    let differences: Vec<_> = told.lines().filter(|line| line.starts_with("differs:")).collect();
+    let expected = "differs: topic both: retention.ms is -1 here and -1 (broker 1) or 86400000 \
+        (broker 2) at the source";
+    assert_eq!(differences, [expected]);
+    assert_line(&told, "note: ", "replication factor is 1 here and 2 at the source (both)");
+    for (topic, ms) in [("one", "-1"), ("two", "86400000"), ("both", "-1")] {
+        let shown = done(copy, &format!("configs --describe --topic {topic}"));
+        assert!(shown.contains(&format!(" retention.ms={ms} ")), "{shown}");
+    }
+}
+
+fn put(producer: &BaseProducer, key: &str, value: Option<&str>) {
+    let record = BaseRecord { payload: value, ..BaseRecord::<str, str>::to("t").key(key) };
+    producer.send(record).map_err(|(e, _)| e).unwrap();
+    producer.flush(PATIENCE).unwrap();
+}
+
+/// The keys that a `read_committed` consumer gets, but for those of the filler.
+fn keys(node: &Node) -> Vec<String> {
+    let key = |key: Option<&[u8]>| String::from_utf8_lossy(key.unwrap()).into_owned();
+    let all = read(node.client(), "t", 1, 0);
+    all.iter().map(|record| key(record.key())).filter(|key| key != "filler").collect()
+}
+
+/// A compacted topic whose copy was stopped until the source had dropped the tombstone of the key
+/// `erased`, and the marker that aborted the key `aborted`.
+fn copy_that_missed_a_compaction() -> Cluster {
+    let mut clusters = clusters(1, 1, "log.cleaner.backoff.ms=50\n");
+    let (source, copy) = (clusters.node(1), clusters.node(2));
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("delete.retention.ms", "200"),
+        ("segment.ms", "1"),
+        ("min.cleanable.dirty.ratio", "0"),
+    ];
+    source.make(&requests::with(requests::create("t", 1, 1), &configs));
+    let plain: BaseProducer = source.client().create().unwrap();
+    let txn: BaseProducer = source.client().set("transactional.id", "x").create().unwrap();
+    put(&plain, "erased", Some("v"));
+    txn.init_transactions(PATIENCE).unwrap();
+    txn.begin_transaction().unwrap();
+    put(&txn, "aborted", Some("v"));
+    start_mirror(source, copy, "t");
+    let mut uncommitted = copy.client();
+    uncommitted.set("isolation.level", "read_uncommitted");
+    read(uncommitted, "t", 1, 2);
+
+    clusters.node_mut(2).stop();
+    txn.abort_transaction(PATIENCE).unwrap();
+    txn.begin_transaction().unwrap();
+    put(&txn, "committed", Some("v"));
+    txn.commit_transaction(PATIENCE).unwrap();
+    // Markers are kept for one pass longer than tombstones, so this one goes after them.
+    for key in ["erased", "later"] {
+        put(&plain, key, None);
+        eventually("the tombstone is removed", || {
+            put(&plain, "filler", Some("v"));
+            keys(clusters.node(1)) == ["committed"]
+        });
+    }
+    clusters.node_mut(2).restart();
+    await_same_ends(clusters.node(1), clusters.node(2));
+    clusters
+}
+
+#[test]
+fn a_copy_that_missed_a_compaction_is_not_promoted_until_it_is_copied_again() {
+    let clusters = copy_that_missed_a_compaction();
+    let (source, copy) = (clusters.node(1), clusters.node(2));
+    assert_eq!(keys(copy), ["erased", "aborted", "committed"]);
+    assert_line(&refused(copy, "promote --quiet 1"), "differs: ", "t-0 has other records");
+    assert!(done(copy, "mirror status").contains("topic t may keep deleted keys"));
+
+    done(copy, "topics --delete --topic t");
+    eventually("it is created again", || {
+        let (configs, exists) = run(copy, "configs --describe --topic t");
+        exists && configs.contains("vltava.mirror.origin") && !configs.contains("=stale")
+    });
+    await_same_ends(source, copy);
+    assert!(done(copy, "mirror promote --quiet 1 --compare-records").contains("Done"));
+    assert_eq!(keys(copy), ["committed"]);
+    assert!(!done(copy, "configs --describe --topic t").contains("vltava.mirror"));
+}
+
+#[test]
+fn failover_names_a_copy_that_missed_a_compaction() {
+    let mut clusters = copy_that_missed_a_compaction();
+    clusters.node_mut(1).kill();
+    let told = done(clusters.node(2), "mirror failover");
+    assert_line(&told, "differs: ", "topic t may keep deleted keys and aborted records");
+    assert!(!told.contains("Done"), "{told}");
+}
+
+#[test]
+fn what_the_source_filters_is_reported() {
+    const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    let settings = format!(
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+         super.users=User:ANONYMOUS\ndelegation.token.secret.key=secret\n\
+         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,\
+         SAFE:SASL_PLAINTEXT\nlistener.name.safe.sasl.enabled.mechanisms=PLAIN\n\
+         listener.name.safe.plain.sasl.jaas.config={MODULE} user_mirror=\"word\";\n\
+         listeners=PLAINTEXT://OPEN,CONTROLLER://QUORUM,SAFE://localhost:HTTP\n"
+    );
+    let clusters = clusters(1, 1, &settings);
+    let (source, copy) = (clusters.node(1), clusters.node(2));
+    _ = ["t", "secret"].map(|topic| source.create(topic, 1));
+    let allow = "acls --add --allow-principal User:mirror --operation Describe --operation \
+        DescribeConfigs";
+    done(source, &format!("{allow} --cluster"));
+    done(source, &format!("{allow} --operation Read --topic t"));
+    let file = copy.dir.join("source.properties");
+    let login = format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
+         sasl.jaas.config={MODULE} username=mirror password=word;\n"
+    );
+    fs::write(&file, login).unwrap();
+    let options = format!("--source localhost:{} --source-config {}", source.http, file.display());
+    done(copy, &format!("mirror create {options}"));
+    eventually("the topic is created", || topic_id(copy, "t").is_some());
+    let told = refused(copy, "promote --quiet 1");
+    assert_line(&told, "differs: ", "topic secret is not mirrored");
+    assert_line(&told, "not compared: ", "delegation tokens");
+}
