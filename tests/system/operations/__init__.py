@@ -1,0 +1,26 @@
+"""A seeded model test of clients, operators and faults in combination, on real processes.
+
+Undelete, the balancer, recovery, mirrors and repair have no counterpart in Apache Kafka to compare with, and their
+faults show when two of them meet. The oracle is therefore a model of what the manual promises.
+
+  script      a cluster layout and a list of steps, as text; the registry of steps
+  search      a script from a seed, and a shorter one from a failure (Hypothesis)
+  model       what users were promised; no I/O
+  deployment  processes, disks and the command-line tools
+  client      Kafka requests, each sent once
+  world       the three together: retries, the current fault, and violations
+  checks      the cluster against the model
+  history     the same run for `vltava histcheck`, as a second opinion
+  steps/      what clients, operators and faults do, by subject
+  runner      the command line
+
+Rules for steps:
+- A step is valid in every state: it raises `Skip`, before it has changed anything, where it does not apply. So every
+  subsequence of a script is a script, and shrinking needs no knowledge of steps.
+- Steps run one at a time, and retry until their outcome is known, which keeps the model exact. Faults, transactions,
+  moves and mirrors outlast the step that began them: that is where features meet.
+- At most one node is faulty, and a step heals it if it cannot go on otherwise. So no promise is ever void.
+
+A script is generated before it runs. With Hypothesis's `RuleBasedStateMachine` the choice of a step would depend on
+the state of real processes, and a seed would not give the same script twice.
+"""

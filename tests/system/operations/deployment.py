@@ -1,0 +1,145 @@
+"""The processes of one run, their small disks, and the command-line tools. Needs root."""
+import shutil
+import subprocess
+import threading
+import urllib.error
+import urllib.request
+from contextlib import ExitStack
+from pathlib import Path
+from typing import NamedTuple
+
+from harness import disk
+from harness.cluster import Cluster, Node, find_program
+from harness.node import CLUSTER_ID, Vltava, free_ports
+
+from .script import Layout
+
+#: Timers are short, so that a pause of seconds outlasts each of them. Failure detection has its defaults.
+SETTINGS = {
+    "auto.create.topics.enable": "false",
+    "vltava.topic.undelete.ms": "3600000",
+    "vltava.balancer.dead.broker.ms": "3000",
+    "replica.lag.time.max.ms": "4000",
+    "log.retention.check.interval.ms": "500",
+    "log.segment.delete.delay.ms": "500",
+    "log.cleaner.backoff.ms": "300",
+    "log.cleaner.dedupe.buffer.size": str(4 << 20),
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500",
+    "offsets.topic.num.partitions": "2",
+    "transaction.state.log.num.partitions": "2",
+    "share.coordinator.state.topic.num.partitions": "2",
+    "group.share.assignment.interval.ms": "0",
+    "remote.log.manager.task.interval.ms": "300",
+}
+REPLICATED = {"share.coordinator.state.topic.replication.factor": "3", "min.insync.replicas": "1"}
+TOOL_SECONDS = 300
+
+
+class Output(NamedTuple):
+    is_ok: bool
+    stdout: str
+    #: Both streams.
+    text: str
+
+
+def run(*words: object) -> Output:
+    done = subprocess.run([find_program(), *map(str, words)], capture_output=True, text=True, stdin=subprocess.DEVNULL,
+                          timeout=TOOL_SECONDS, check=False)
+    return Output(done.returncode == 0, done.stdout, (done.stdout + done.stderr).strip())
+
+
+def size(path: Path) -> int:
+    """Of the files under `path`, which a node may be deleting, without preallocated space."""
+    total = 0
+    try:
+        for entry in path.iterdir():
+            total += size(entry) if entry.is_dir() else entry.stat().st_size
+    except OSError:
+        pass
+    return total
+
+
+class Deployment:
+    """Each broker has a tmpfs of its own: it can be filled, and its fsync does not wait for other programs."""
+
+    def __init__(self, folder: Path, layout: Layout, has_cuts: bool, stack: ExitStack) -> None:
+        self.folder, self.layout, self.stack = folder, layout, stack
+        combined = 3 if layout.controllers == 3 else 0
+        self.scratch = self.mount("scratch", 2048)
+        self.cluster = Cluster.make(folder / "cluster", combined, layout.controllers - combined,
+                                    layout.nodes - layout.controllers, changes=SETTINGS | REPLICATED, namespaces=has_cuts,
+                                    data=lambda number: self.scratch / f"metadata-{number}")
+        #: Without the decommissioned ones.
+        self.nodes: dict[int, Node] = dict(self.cluster.nodes)
+        self.disks = {node.id: self.mount(f"disk-{node.id}", layout.last_disk_mib if node.id == layout.nodes else layout.disk_mib)
+                      for node in self.brokers()}
+        stack.callback(self._kill_all)
+        for node in self.nodes.values():
+            (node.row["http_port"],) = [9644] if has_cuts else free_ports(1, node.host)
+            self.configure(node, {"vltava.http.listener": f"{node.host}:{node.row['http_port']}", "metadata.log.dir": node.data})
+            if node.broker:
+                self.configure(node, {"log.dirs": ",".join(map(str, self.log_dirs(node.id)))})
+        #: The highest use of each disk since its entry was reset, in percent.
+        self.peaks = dict.fromkeys(self.disks, 0.0)
+        stop = threading.Event()
+        watcher = threading.Thread(target=self._watch, args=[stop])
+        watcher.start()
+        stack.callback(watcher.join)
+        stack.callback(stop.set)
+
+    def mount(self, name: str, mib: int) -> Path:
+        path = self.folder / name
+        path.mkdir()
+        disk.run("mount", "-t", "tmpfs", "-o", f"size={mib}m", "tmpfs", path)
+        self.stack.callback(disk.run, "umount", "--lazy", path)
+        return path
+
+    def _kill_all(self) -> None:
+        for node in self.cluster.nodes.values():
+            node.kill()
+        self.cluster.down()
+
+    def _watch(self, stop: threading.Event) -> None:
+        while not stop.wait(0.05):
+            for number in self.disks:
+                self.peaks[number] = max(self.peaks[number], self.used_percent(number))
+
+    def brokers(self) -> list[Node]:
+        return [node for node in self.nodes.values() if node.broker]
+
+    def log_dirs(self, number: int) -> list[Path]:
+        return [self.disks[number] / f"log-{index}" for index in range(self.layout.directories)]
+
+    def capacity(self, number: int) -> int:
+        return shutil.disk_usage(self.disks[number]).total
+
+    def used_percent(self, number: int) -> float:
+        usage = shutil.disk_usage(self.disks[number])
+        return 100 * usage.used / usage.total
+
+    def deleted_percent(self, number: int) -> float:
+        return 100 * sum(map(size, self.disks[number].glob("log-*/*-delete"))) / self.capacity(number)
+
+    def live_percent(self, number: int) -> float:
+        return 100 * size(self.disks[number]) / self.capacity(number) - self.deleted_percent(number)
+
+    @staticmethod
+    def configure(node: Node | Vltava, keys: dict[str, object]) -> None:
+        """Applies from the next start."""
+        kept = [line for line in node.config.read_text().splitlines() if line.partition("=")[0] not in keys]
+        node.config.write_text("\n".join([*kept, *(f"{key}={value}" for key, value in keys.items())]) + "\n")
+
+    @staticmethod
+    def format(node: Node) -> None:
+        done = run("storage", "format", "-t", CLUSTER_ID, "-c", node.config, "--ignore-formatted")
+        if not done.is_ok:
+            raise RuntimeError(f"failed to format node {node.id}: {done.text}")
+
+    @staticmethod
+    def get(node: Node, path: str) -> tuple[int, str]:
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        try:
+            with opener.open(f"http://{node.host}:{node.row['http_port']}{path}", timeout=10) as response:
+                return response.status, response.read().decode()
+        except urllib.error.HTTPError as error:
+            return error.code, error.read().decode()

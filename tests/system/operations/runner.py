@@ -1,0 +1,160 @@
+"""Runs seeded scripts of clients, operators and faults against the model of what users were promised.
+
+The binary is $NODE_BINARY, or the newest build. Needs root. A failure keeps a directory with the nodes' logs, a trace,
+and the script for --replay.
+"""
+import argparse
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+import traceback
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from fnmatch import fnmatch
+from pathlib import Path
+
+from harness.node import ROOT, NotRun
+from security.rights.messages import Messages, of_kafka
+
+from . import search, steps
+from .deployment import Deployment
+from .model import Violation
+from .script import STEPS, Script, Skip
+from .world import World
+
+
+@dataclass
+class Result:
+    #: The indexes of the steps that were not skipped.
+    ran: list[int] = field(default_factory=list)
+    violation: Violation | None = None
+    known: list[Violation] = field(default_factory=list)
+
+
+@dataclass
+class Runner:
+    options: argparse.Namespace
+    messages: Messages
+
+    def play(self, script: Script, folder: Path, wanted: str | None = None) -> Result:
+        """`wanted`: the only kind of violation that need end the run."""
+        def is_known(kind: str) -> bool:
+            return kind != wanted if wanted else any(fnmatch(kind, pattern) for pattern in self.options.known)
+
+        def log(text: str) -> None:
+            line = f"{time.strftime('%T', time.gmtime())} {time.monotonic() - began:5.1f} " + text.replace("\n", "\n" + " " * 19)
+            print(line, file=trace, flush=True)
+            if self.options.verbose:
+                print(line, flush=True)
+
+        result, began = Result(), time.monotonic()
+        features = {STEPS[call.name].feature for call in script.calls}
+        with open(folder / "trace.txt", "w") as trace, ExitStack() as stack:
+            deployment = Deployment(folder, script.layout, "cuts" in features, stack)
+            world = World(deployment, self.messages, self.options.patience, is_known, lambda text: log(f"  {text}"))
+            result.known = world.known
+            try:
+                steps.begin(world, features)
+                for index, call in enumerate(script.calls):
+                    log(str(call))
+                    result.ran.append(index)
+                    try:
+                        STEPS[call.name].action(world, **call.arguments)
+                    except Skip:
+                        result.ran.pop()
+                        world.log("skipped")
+                    world.check_processes()
+                log("end")
+                steps.end(world)
+            except Violation as violation:
+                result.violation = violation
+            except (OSError, RuntimeError, subprocess.SubprocessError):
+                result.violation = Violation("harness", traceback.format_exc())
+            log(str(result.violation or "passed"))
+        if result.violation and is_known(result.violation.kind):
+            result.known.append(result.violation)
+            result.violation = None
+        return result
+
+    def shrink(self, script: Script, kind: str) -> Script:
+        def replay(candidate: Script) -> list[int] | None:
+            with tempfile.TemporaryDirectory(prefix="vltava-operations-") as folder:
+                result = self.play(candidate, Path(folder), kind)
+            print(f"  {len(candidate.calls)} steps: {'fail' if result.violation else 'pass'}", flush=True)
+            return result.ran if result.violation else None
+        return search.shrink(script, replay, self.options.shrink)
+
+    def test(self, name: str, script: Script) -> bool:
+        folder, began = Path(tempfile.mkdtemp(prefix="vltava-operations-")), time.monotonic()
+        result = self.play(script, folder)
+        features = " ".join(sorted({STEPS[script.calls[index].name].feature or "" for index in result.ran})).strip()
+        print(f"{'FAIL' if result.violation else 'ok':4} {name}: {len(result.ran)} steps in "
+              f"{time.monotonic() - began:.0f} s ({features})", flush=True)
+        for violation in result.known:
+            print(f"  known: {str(violation).splitlines()[0]}", flush=True)
+        if not result.violation:
+            shutil.rmtree(folder)
+            return True
+        print(f"  {result.violation}\n  replay: --replay {folder / 'script.txt'}", flush=True)
+        script = Script(script.layout, [script.calls[index] for index in result.ran])
+        heading = f"# {name}: {result.violation.kind}\n"
+        (folder / "script.txt").write_text(heading + str(script))
+        if self.options.shrink:
+            script = self.shrink(script, result.violation.kind)
+            (folder / "script.txt").write_text(heading + str(script))
+        print("".join(f"    {line}\n" for line in str(script).splitlines()), end="", flush=True)
+        return False
+
+
+def seeds(text: str) -> range:
+    first, _, last = text.partition("-")
+    return range(int(first), int(last or first) + 1)
+
+
+def parse() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--seeds", type=seeds, nargs="+", default=[], metavar="N[-M]")
+    parser.add_argument("--replay", type=Path, nargs="+", default=[], metavar="FILE")
+    parser.add_argument("--steps", type=int, default=40, help="drawn for each seed; those that do not apply are skipped")
+    parser.add_argument("--feature", action="append", default=[], choices=search.features(),
+                        help=f"enable this in every seed; the only way to enable {', '.join(search.OPTIONAL)}")
+    parser.add_argument("--known", action="append", default=[], metavar="KIND",
+                        help="print violations of this kind (a glob) and go on")
+    parser.add_argument("--shrink", type=float, default=600, metavar="SECONDS", help="for each failure; 0 for none")
+    parser.add_argument("--patience", type=float, default=90, metavar="SECONDS", help="the limit of each wait")
+    parser.add_argument("--print", action="store_true", help="print the scripts instead of running them")
+    parser.add_argument("--verbose", action="store_true", help="print the trace")
+    options = parser.parse_args()
+    if not options.seeds and not options.replay:
+        parser.error("pass --seeds or --replay")
+    try:
+        options.scripts = {str(file): Script.parse(file.read_text()) for file in options.replay}
+    except (OSError, ValueError) as error:
+        parser.error(str(error))
+    return options
+
+
+def main() -> int:
+    options = parse()
+    scripts = options.scripts | {f"seed {number}": search.generate(number, options.feature, options.steps)
+                                 for numbers in options.seeds for number in numbers}
+    if options.print:
+        print("\n".join(f"# {name}\n{script}" for name, script in scripts.items()), end="")
+        return 0
+    # On SIGTERM it still kills its nodes and unmounts their disks.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    try:
+        if os.geteuid() != 0:
+            raise NotRun("mounting disks needs root")
+        jars = subprocess.run([ROOT / "scripts/peer/resolve"], stdout=subprocess.PIPE, text=True, check=True).stdout
+        runner = Runner(options, of_kafka(jars.strip()))
+        results = [runner.test(name, script) for name, script in scripts.items()]
+    except NotRun as reason:
+        print(f"not run: {reason}\n0 passed, 0 failed, 1 skipped")
+        return 0
+    print(f"{results.count(True)} passed, {results.count(False)} failed")
+    return int(not all(results))

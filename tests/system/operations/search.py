@@ -1,0 +1,112 @@
+"""A script from a seed, and a shorter script from one that fails."""
+import time
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from random import Random
+
+from hypothesis import HealthCheck, Phase, find, given, seed, settings
+from hypothesis import strategies as st
+from hypothesis.configuration import set_hypothesis_home_dir
+from hypothesis.errors import NoSuchExample
+from hypothesis.internal.conjecture import engine
+
+from harness.node import CACHE
+
+from .script import STEPS, TOPICS, Call, Layout, Script, Value
+
+#: Features that only run on request, because their steps meet known faults.
+OPTIONAL = {"bucket"}
+# Not in the working directory.
+set_hypothesis_home_dir(CACHE / "hypothesis")
+SETTINGS = settings(database=None, deadline=None, suppress_health_check=list(HealthCheck))
+
+
+def features() -> list[str]:
+    return sorted({step.feature for step in STEPS.values() if step.feature})
+
+
+@st.composite
+def layouts(draw: st.DrawFn) -> Layout:
+    controllers, nodes = draw(st.sampled_from([(3, 3), (3, 4), (3, 4), (3, 5), (1, 4), (1, 4), (1, 5), (1, 6)]))
+    return Layout(controllers, nodes, last_disk_mib=draw(st.sampled_from([96, 40])),
+                  directories=draw(st.sampled_from([1, 2])))
+
+
+@st.composite
+def scripts(draw: st.DrawFn, required: Collection[str], length: int) -> Script:
+    """Swarm testing: a few features in each script, so that their steps meet often. For the same reason each argument
+    has a favorite value, which all steps with that argument share."""
+    optional = [feature for feature in features() if feature not in OPTIONAL]
+    enabled = {None, *required, *(draw(st.sampled_from(optional)) for _ in range(draw(st.integers(3, 5))))}
+    names = [name for name, step in sorted(STEPS.items()) if step.feature in enabled for _ in range(step.weight)]
+    favorites: dict[str, Value] = {"topic": TOPICS[0]}
+
+    def value(key: str, values: Sequence[Value]) -> Value:
+        drawn = draw(st.sampled_from(values))
+        favorite = favorites.setdefault(key, drawn)
+        return favorite if favorite in values and draw(st.booleans()) else drawn
+
+    def call(name: str, **fixed: Value) -> Call:
+        return Call(name, {key: value(key, values) for key, values in STEPS[name].choices.items()} | fixed)
+
+    layout = draw(layouts())
+    calls = [call(name, topic=topic) for topic in reversed(TOPICS) for name in ["create", "produce"]]
+    return Script(layout, calls + [call(draw(st.sampled_from(names))) for _ in range(length)])
+
+
+def generate(number: int, required: Collection[str], length: int) -> Script:
+    drawn: list[Script] = []
+
+    # Hypothesis begins with the simplest example. The second is random.
+    @seed(number)
+    @settings(SETTINGS, max_examples=2, phases=[Phase.generate])
+    @given(scripts(required, length))
+    def collect(script: Script) -> None:
+        drawn.append(script)
+
+    collect()
+    return drawn[-1]
+
+
+def subsequences(indexes: Sequence[int]) -> st.SearchStrategy[tuple[int, ...]]:
+    """Most draws keep nearly all. Each half has its own switch, so that the shrinker can drop many steps in one run."""
+    middle = len(indexes) // 2
+    halves = [subsequences(indexes[:middle]), subsequences(indexes[middle:])] if middle else [st.just(tuple(indexes))]
+    return st.tuples(st.integers(0, 100), *halves).map(lambda drawn: sum(drawn[1:], ()) if drawn[0] else ())
+
+
+def shrink(script: Script, replay: Callable[[Script], Sequence[int] | None], seconds: float) -> Script:
+    """`replay` returns the indexes of the steps that ran if the failure recurs. A run is expensive, so only parts of
+    the shortest failure are run, each once, and none is begun after `seconds`."""
+    deadline = time.monotonic() + seconds
+    best, passed = tuple(range(len(script.calls))), set[tuple[int, ...]]()
+    # Until Hypothesis has drawn the whole script, nothing is run.
+    is_shrinking = False
+
+    def fails(kept: tuple[int, ...]) -> bool:
+        nonlocal best
+        if set(kept) >= set(best):
+            return True
+        kept = tuple(index for index in kept if index in best)
+        if not is_shrinking or not kept or any(set(kept) <= set(other) for other in passed) or time.monotonic() > deadline:
+            return False
+        ran = replay(Script(script.layout, [script.calls[index] for index in kept]))
+        if ran is None:
+            passed.add(kept)
+        else:
+            best = tuple(kept[index] for index in ran)
+        return ran is not None
+
+    def condition(kept: tuple[int, ...]) -> bool:
+        nonlocal is_shrinking
+        has_failed = fails(kept)
+        is_shrinking |= has_failed
+        return has_failed
+
+    # Hypothesis documents this constant as the way to allow more than its five minutes.
+    engine.MAX_SHRINKING_SECONDS = int(seconds) + 600
+    if best:
+        with suppress(NoSuchExample):
+            find(subsequences(best), condition, random=Random(0),
+                 settings=settings(SETTINGS, max_examples=2000, phases=[Phase.generate, Phase.shrink]))
+    return Script(script.layout, [script.calls[index] for index in best])

@@ -1,0 +1,51 @@
+"""The steps by subject, and how every script begins and ends."""
+from collections.abc import Collection
+from contextlib import suppress
+
+from .. import checks, history
+from ..script import TOPICS, Skip
+from ..world import World
+from . import (
+    bucket,
+    consumers,
+    disks,
+    mirror,
+    nodes,
+    placement,
+    producers,
+    recovery,
+    topics,
+)
+
+#: Importing a module registers its steps.
+MODULES = [bucket, consumers, disks, mirror, nodes, placement, producers, recovery, topics]
+
+
+def begin(world: World, features: Collection[str | None]) -> None:
+    if "bucket" in features:
+        world.part(bucket.Bucket)
+    for node in world.deployment.nodes.values():
+        world.deployment.format(node)
+    world.start(world.deployment.nodes.values())
+    world.await_replicas()
+
+
+def end(world: World) -> None:
+    """Everything that was begun comes to an end, and then all promises hold."""
+    world.heal()
+    producers.abort_all(world)
+    placement.finish_moves(world)
+    disks.repair(world)
+    for name in TOPICS:
+        with suppress(Skip):
+            topics.undelete(world, name)
+    world.await_replicas()
+    checks.data(world)
+    checks.replication(world)
+    mirror.finish(world)
+    for topic in world.model.live():
+        producers.write(world, topic.partitions[0], ["last"])
+    world.expect("group", lambda: world.client.committed(checks.GROUP_ID, ""))
+    scans = {partition: checks.records(world, partition) for partition in world.model.partitions()}
+    history.check({partition: scan for partition, scan in scans.items() if scan}, world.deployment.folder / "history.jsonl")
+    checks.healthy(world)

@@ -1,0 +1,115 @@
+"""The quorum is lost, and the operator follows "A lost quorum" in docs/runbook.md."""
+import time
+from functools import partial
+
+from .. import checks
+from ..client import BROKER, TOPIC, Metadata
+from ..deployment import run
+from ..model import Violation
+from ..script import Skip, step
+from ..world import World, now_ms
+from .disks import Damage, clear, copy, repair
+from .placement import finish_moves
+from .producers import Producers
+from .topics import CONFIG_LAG_SECONDS, KINDS, remove_topics
+
+#: The operator takes longer to check the configs than retention and the cleaner take to act on them.
+CHECKING_SECONDS = 2
+TOPIC_KEYS = sorted({"retention.ms", *(key for configs in KINDS.values() for key in configs)})
+
+
+class Backup:
+    """Of the metadata directory of node 1."""
+
+    def __init__(self, world: World) -> None:
+        self.path = world.deployment.scratch / "backup"
+        #: The nodes that its metadata knows; none without a backup.
+        self.nodes: set[int] = set()
+
+
+@step("recovery", 4)
+def back_up_metadata(world: World) -> None:
+    backup, node = world.part(Backup), world.deployment.nodes[1]
+    if backup.nodes:
+        raise Skip
+    finish_moves(world)
+    world.await_replicas()
+    world.stop([node])
+    copy(node.data, backup.path)
+    world.start([node])
+    backup.nodes = set(world.deployment.nodes)
+
+
+@step("recovery", 2, survivor=["backup", "backup", "node"])
+def recover(world: World, survivor: str) -> None:
+    """Only the backup survives, or only the metadata of the last node."""
+    deployment, backup = world.deployment, world.part(Backup)
+    if survivor == "backup" and backup.nodes != set(deployment.nodes):
+        raise Skip
+    repair(world)
+    finish_moves(world)
+    world.await_replicas()
+    if survivor == "backup" and backup.nodes != set(deployment.nodes):
+        return
+    checks.data(world)
+    nodes, surveys = list(deployment.nodes.values()), deployment.scratch / "surveys"
+    # Without a controller, a broker would wait for its controlled shutdown.
+    world.stop([node for node in nodes if not node.controller])
+    for node in reversed(nodes):
+        world.stop([node])
+    for node in nodes if survivor == "backup" else nodes[:-1]:
+        clear(node.data)
+        if survivor == "backup" and node.id == 1:
+            copy(backup.path, node.data)
+        deployment.format(node)
+    clear(surveys)
+    for action, node in [("plan", node) for node in nodes] + [("run", node) for node in nodes if node.controller]:
+        done = run("recover", action, "-c", node.config, "--dir", surveys)
+        if not done.is_ok:
+            raise Violation("recover-refused", f"{action} on node {node.id}: {done.text}")
+    world.log(done.text)
+    world.start(nodes)
+    if not (done := world.tool("recover", "verify", "--dir", surveys)).is_ok:
+        raise Violation("recover-unverified", done.text)
+    time.sleep(CHECKING_SECONDS)
+    # Older copies belong to the history before the recovery.
+    backup.nodes, world.part(Damage).copied, world.part(Producers).leaders = set(), [], {}
+    world.model.allow_purge()
+    adopt_topics(world, world.insist("metadata", world.client.metadata))
+    restore_configs(world)
+    if "confirm" in run("recover", "--help").text and not (done := world.tool("recover", "confirm", "--yes")).is_ok:
+        raise Violation("recover-refused", done.text)
+    world.await_replicas()
+    checks.data(world)
+
+
+def adopt_topics(world: World, metadata: Metadata) -> None:
+    """Topics may be renamed, lose what was never written, or be back after their deletion."""
+    names = {topic.id: name for name, topic in metadata.topics.items() if not name.startswith("__")}
+    for topic in world.model.live():
+        name = names.pop(topic.id, None)
+        count = len(metadata.topics[name].partitions) if name else 0
+        if any(next(partition.promised(), None) for partition in topic.partitions[count:]):
+            raise Violation("lost", f"{topic.name} has {count} of its {len(topic.partitions)} partitions after the recovery")
+        if name != topic.name and topic.name in metadata.topics:
+            world.report(Violation("deleted-topic-takes-name", f"{topic.name} is an older topic, and the live one is {name}"))
+        del topic.partitions[count:]
+        if name:
+            topic.name, topic.replication = name, len(metadata.topics[name].partitions[0].replicas)
+        else:
+            world.model.topics.remove(topic)
+    if names:
+        remove_topics(world, list(names))
+    world.await_topics()
+
+
+def restore_configs(world: World) -> None:
+    for topic in world.model.live():
+        configs = dict.fromkeys(TOPIC_KEYS) | topic.configs
+        world.insist("configs", partial(world.client.alter_configs, TOPIC, topic.name, configs))
+        checks.configs(world, topic)
+    for name, values in world.model.broker_configs.items():
+        if not name or int(name) in world.deployment.nodes:
+            world.insist("configs", partial(world.client.alter_configs, BROKER, name, values))
+    time.sleep(CONFIG_LAG_SECONDS)
+    world.model.expire(now_ms())

@@ -1,0 +1,216 @@
+"""Topics are created, configured, trimmed, deleted and restored; and time passes."""
+import base64
+import shutil
+import time
+from collections.abc import Mapping
+
+from .. import checks
+from ..client import BROKER, LATEST, TOPIC, ok
+from ..model import DAY_MS, Partition, Pending, Topic, Violation
+from ..script import NODES, TOPICS, Skip, step
+from ..world import World, now_ms
+from .producers import PARTITIONS, write
+
+TOPIC_EXISTS, UNKNOWN_TOPIC_ID = 36, 100
+#: A pause outlasts the short retention, that of tombstones, and the cleaner's passes before and after it.
+SHORT_RETENTION_MS, PAUSE_SECONDS = 2000, 4
+RETENTIONS = {"default": None, "day": str(DAY_MS), "forever": "-1", "short": str(SHORT_RETENTION_MS)}
+ROLLING = {"segment.ms": "500", "segment.bytes": str(1 << 20)}
+KINDS = {
+    "plain": {},
+    "rolling": ROLLING,
+    "compacted": ROLLING | {"cleanup.policy": "compact", "delete.retention.ms": "500", "min.cleanable.dirty.ratio": "0.0"},
+}
+#: A broker may describe a config this long before its logs apply it. Nothing shows when they do.
+CONFIG_LAG_SECONDS = 0.5
+
+
+def add_topic(world: World, name: str, configs: Mapping[str, str], partitions: int, replicas: int, place: str) -> None:
+    """Three brokers get all replicas, which leaves work for the balancer."""
+    world.need_controller()
+    brokers = [node.id for node in world.sound_brokers()]
+    brokers = brokers[:3] if place == "first" else brokers[::-1][:3]
+    replicas = min(replicas, len(brokers))
+    assignments = [[brokers[(index + n) % len(brokers)] for n in range(replicas)] for index in range(partitions)]
+    topic = Topic("", name, {"min.insync.replicas": str(max(replicas - 1, 1)), **configs}, replicas)
+    row = {"Name": name, "NumPartitions": -1, "ReplicationFactor": -1,
+           "Assignments": [{"PartitionIndex": index, "BrokerIds": ids} for index, ids in enumerate(assignments)],
+           "Configs": [{"Name": key, "Value": value} for key, value in topic.configs.items()]}
+
+    def attempt() -> str:
+        created, = world.client.change(19, 7, Topics=[row], timeoutMs=20_000)["Topics"]
+        if created["ErrorCode"] == TOPIC_EXISTS and (found := world.client.metadata().topics.get(name)):
+            return found.id
+        return ok("CreateTopics", created)["TopicId"].hex()
+
+    topic.id = world.insist("create", attempt, heals=False)
+    topic.partitions = [Partition(topic, index, ids) for index, ids in enumerate(assignments)]
+    world.model.topics.append(topic)
+    world.await_topics()
+
+
+def remove_topics(world: World, ids: list[str]) -> None:
+    def attempt() -> None:
+        for row in world.client.change(20, 6, Topics=[{"Name": None, "TopicId": id} for id in ids], TimeoutMs=20_000)["Responses"]:
+            if row["ErrorCode"] != UNKNOWN_TOPIC_ID:
+                ok("DeleteTopics", row)
+
+    world.need_controller()
+    world.insist("delete", attempt, heals=False)
+
+
+def configure_broker(world: World, name: str, configs: dict[str, str]) -> None:
+    world.need_controller()
+    world.insist("configs", lambda: world.client.alter_configs(BROKER, name, configs))
+    world.model.broker_configs.setdefault(name, {}).update(configs)
+
+
+def printed_id(topic: Topic) -> str:
+    return base64.urlsafe_b64encode(bytes.fromhex(topic.id)).decode().rstrip("=")
+
+
+@step(None, 2, topic=TOPICS, kind=list(KINDS), retention=list(RETENTIONS), partitions=[1, 2, 8], replicas=[3, 2, 3, 1],
+      place=["first", "last"])
+def create(world: World, topic: str, kind: str, retention: str, partitions: int, replicas: int, place: str) -> None:
+    if world.model.find(topic):
+        raise Skip
+    value = RETENTIONS[retention]
+    add_topic(world, topic, KINDS[kind] | ({"retention.ms": value} if value else {}), partitions, replicas, place)
+    world.topic(topic)
+
+
+@step("deletion", 4, topic=TOPICS)
+def delete(world: World, topic: str) -> None:
+    target = world.topic(topic)
+    world.insist("metadata", world.refresh)
+    remove_topics(world, [target.id])
+    target.is_deleted = True
+    target.must_be_restorable = not world.leaving and all(peak < 85 for peak in world.deployment.peaks.values())
+    world.await_topics()
+
+
+@step("deletion", 5, topic=TOPICS)
+def undelete(world: World, topic: str) -> None:
+    """Under the other name if its own is taken."""
+    target = world.model.find(topic, is_deleted=True)
+    name = next((name for name in [topic, *TOPICS] if not world.model.find(name)), f"restored-{len(world.model.topics)}")
+    if not target or world.model.find(name):
+        raise Skip
+    world.need_controller()
+
+    def attempt() -> bool:
+        done = world.tool("undelete", printed_id(target), *(["--as", name] if name != topic else []))
+        if not done.is_ok and target.must_be_restorable and not world.fault:
+            raise Pending("undelete-refused", done.text)
+        return done.is_ok or any(found.id == target.id for found in world.client.metadata().topics.values())
+
+    if world.insist("undelete", attempt):
+        target.is_deleted, target.name = False, name
+        world.topic(name)
+        world.await_topics()
+        if not world.fault:
+            world.await_replicas()
+    elif not world.fault:
+        world.model.topics.remove(target)
+
+
+@step("deletion", 1, topic=TOPICS)
+def purge(world: World, topic: str) -> None:
+    if not (target := world.model.find(topic, is_deleted=True)):
+        raise Skip
+
+    def attempt() -> None:
+        world.tool("undelete", printed_id(target), "--purge")
+        listed = world.tool("undelete")
+        if not listed.is_ok or printed_id(target) in listed.text:
+            raise Pending("deleted-returns", f"the purged topic {topic} can be restored")
+
+    world.need_controller()
+    world.insist("purge", attempt)
+    world.model.topics.remove(target)
+
+
+@step("deletion", 1, topic=TOPICS, node=NODES)
+def remove_deleted_files(world: World, topic: str, node: str) -> None:
+    """An operator frees space with `rm -r` on a running broker."""
+    target = world.model.find(topic, is_deleted=True)
+    if not target or target.replication < 3 or not target.must_be_restorable or world.fault:
+        raise Skip
+    disk = world.deployment.disks.get(world.node(node).id)
+    if not disk or not (paths := list(disk.glob(f"log-*/{topic}-*.{target.id}*-delete"))):
+        raise Skip
+    target.must_be_restorable = False
+    for path in paths:
+        shutil.rmtree(path, ignore_errors=True)
+
+
+@step("space", 1, count=[40])
+def churn_topics(world: World, count: int) -> None:
+    """Short-lived topics, as tests and batch jobs leave them."""
+    world.await_replicas()
+    rows = [{"Name": f"temporary-{n}", "NumPartitions": 1, "ReplicationFactor": min(3, len(world.sound_brokers()))} for n in range(count)]
+
+    def attempt() -> list[str]:
+        world.client.change(19, 7, Topics=rows, timeoutMs=20_000)
+        ids = [topic.id for name, topic in world.client.metadata().topics.items() if name.startswith("temporary-")]
+        if len(ids) < count:
+            raise OSError(f"{len(ids)} of {count} topics exist")
+        return ids
+
+    remove_topics(world, world.insist("create", attempt))
+    world.await_topics()
+
+
+@step("retention", 4, topic=TOPICS, retention=list(RETENTIONS))
+def set_retention(world: World, topic: str, retention: str) -> None:
+    target, value = world.topic(topic), RETENTIONS[retention]
+    if target.configs.get("retention.ms") == value or target.is_compacted:
+        raise Skip
+    # A broker that is cut off keeps applying the old value.
+    if world.fault and world.fault.node.alive():
+        world.heal()
+    world.need_controller()
+    world.insist("configs", lambda: world.client.alter_configs(TOPIC, topic, {"retention.ms": value}))
+    world.model.expire(now_ms() + int(CONFIG_LAG_SECONDS * 1000))
+    target.configs.pop("retention.ms", None)
+    target.configs |= {"retention.ms": value} if value else {}
+    checks.configs(world, target)
+    time.sleep(CONFIG_LAG_SECONDS)
+
+
+@step("retention", 2, node=NODES, retention=["day", "forever"])
+def set_broker_retention(world: World, node: str, retention: str) -> None:
+    broker = world.node(node)
+    if broker not in world.sound_brokers() or str(broker.id) in world.model.broker_configs:
+        raise Skip
+    configure_broker(world, str(broker.id), {"log.retention.ms": str(RETENTIONS[retention])})
+
+
+@step("retention", 1, topic=TOPICS, partition=PARTITIONS)
+def delete_records(world: World, topic: str, partition: int) -> None:
+    """All but the last record."""
+    target, client = world.partition(topic, partition), world.client
+    if target.topic.is_compacted:
+        raise Skip
+
+    def attempt() -> int:
+        at = client.leader(topic, target.index).address
+        before = max(client.offset(at, topic, target.index, LATEST) - 1, 0)
+        topics = [{"Name": topic, "Partitions": [{"PartitionIndex": target.index, "Offset": before}]}]
+        ok("DeleteRecords", client.call(at, 21, 2, Topics=topics, TimeoutMs=2000)["Topics"][0]["Partitions"][0])
+        return before
+
+    if (before := world.insist("delete-records", attempt)) < target.deleted_before:
+        raise Violation("lost", f"{target} ends at {before + 1}, below an earlier deletion")
+    target.deleted_before = before
+
+
+@step("compaction", 2)
+def pause(world: World) -> None:
+    """Longer than each retention. A trickle of records rolls the segments, so that they can be cleaned."""
+    deadline = time.monotonic() + PAUSE_SECONDS
+    while time.monotonic() < deadline:
+        for topic in world.model.live():
+            for partition in topic.partitions[:2]:
+                write(world, partition, ["tick"])
+        time.sleep(0.55)
