@@ -201,4 +201,16 @@ def source_without_topic_ids(lab: Lab) -> None:
     expect_words(done.stdout, r"3\.1")
 
 
-CASES = {f"rounds/mirror-{case.__name__.replace('_', '-')}": case for case in [slow_writer, fence, source_without_topic_ids]}
+def hidden_broker_config(lab: Lab) -> None:
+    """Kafka lists this key without its value. All else, records included, must compare as equal."""
+    key = "allow.everyone.if.no.acl.found"
+    source = Cluster(lab, Shape("4.4.0", scram=False, settings={key: "true"})).start_kafka()
+    source.fill()
+    mirror = Mirror(lab, source).create()
+    done = mirror.node.shell(mirror.promotion("--quiet 1 --compare-records"))
+    differences = [line for line in done.stdout.splitlines() if line.startswith("differs:")]
+    expect(done.returncode == 1 and len(differences) == 1 and key in differences[0], f"promote printed:\n{done.stdout}")
+
+
+CASES = {f"rounds/mirror-{case.__name__.replace('_', '-')}": case
+         for case in [slow_writer, fence, source_without_topic_ids, hidden_broker_config]}
