@@ -142,8 +142,16 @@ impl PartitionRegistration {
             && (self.isr.is_empty() || *self.isr == *self.last_known_elr())
     }
 
-    fn is_clean_candidate(&self, node: NodeId) -> bool {
-        (self.isr.contains(&node) || self.elr().contains(&node)) && !self.needs_unclean_recovery()
+    /// Whether the leader of `next`, this partition after a change, has all committed records.
+    fn is_clean_successor(&self, next: &Self) -> bool {
+        let Some(node) = next.leader else { return true };
+        let was_eligible = self.isr.contains(&node) || self.elr().contains(&node);
+        // A leader may add a replica to the ISR and hand over to it in one change, as at the end of
+        // a reassignment. A cancellation that removes the leader hands over to no such replica.
+        let is_cancelled = |old: NodeId| self.adding().contains(&old) && !next.has_replica(old);
+        let has_caught_up = self.leader.is_some_and(|old| !is_cancelled(old))
+            && next.recovery == LeaderRecoveryState::Recovered;
+        has_caught_up || (was_eligible && !self.needs_unclean_recovery())
     }
 
     /// The log directory of `node`'s replica; `None` if it has none of this partition.
@@ -199,7 +207,7 @@ impl PartitionRegistration {
         }
         if next.isr.len() == next.replicas.len() {
             e.unclean_epoch = None;
-        } else if next.isr.len() == 1 && next.leader.is_some_and(|l| !self.is_clean_candidate(l)) {
+        } else if next.isr.len() == 1 && !self.is_clean_successor(&next) {
             e.unclean_epoch = Some(next.leader_epoch);
         }
         next.set_exceptional(e);

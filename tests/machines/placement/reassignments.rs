@@ -137,3 +137,26 @@ fn replicas_that_went_are_not_eligible() {
     assert_eq!(lies(&w), (vec![1, 3], vec![], vec![]));
     assert_eq!(w.led("t", 0), (1, vec![1, 3], vec![]), "2 holds nothing any more");
 }
+
+#[test]
+fn a_move_that_ends_with_only_the_new_replica_in_sync_is_a_clean_election() {
+    let mut w = World::with(true, &[1, 2, 3]);
+    w.create("t", &[&[1, 2]]);
+    w.kill(2);
+    assert_eq!(w.reassign("t", 0, Some(&[3, 2])), NONE);
+    assert_eq!(w.isr("t", 0, &[1, 3]), ErrorCode::NewLeaderElected);
+    assert_eq!((w.led("t", 0), w.partition("t", 0).unclean_epoch()), ((3, vec![3], vec![]), None));
+}
+
+#[test]
+fn a_cancellation_that_removes_the_whole_isr_is_an_unclean_election() {
+    let mut w = World::with(true, &[1, 2, 3, 4]);
+    w.create_keys("t", &[&[1, 2]], &[("unclean.leader.election.enable", "true")]);
+    assert_eq!(w.reassign("t", 0, Some(&[3, 4])), NONE);
+    assert_eq!(w.isr("t", 0, &[1, 3]), ErrorCode::None);
+    w.kill(1);
+    w.restart_clean(1);
+    assert_eq!(w.reassign("t", 0, None), NONE);
+    let p = w.partition("t", 0);
+    assert_eq!((w.led("t", 0).0, p.unclean_epoch()), (1, Some(p.leader_epoch)));
+}
