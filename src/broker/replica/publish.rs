@@ -179,6 +179,7 @@ impl ReplicaTable {
         settings: &mut dyn FnMut(&str) -> Arc<PartitionSettings>,
         published: &mut Published,
     ) {
+        self.drop_if_rebuilt((diff.topic_id, diff.partition), new, published);
         if self.by_id(diff.topic_id, diff.partition).is_none() {
             let id = TopicPartition::new(Arc::clone(diff.topic), diff.partition);
             let said = new.directory(self.node_id).unwrap_or_default();

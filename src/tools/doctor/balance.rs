@@ -1,9 +1,10 @@
-//! Imbalance that is worth a balancer run, and decommissions that are blocked.
+//! Imbalance that is worth a balancer run, blocked decommissions, and brokers that lack a rack.
 
 use super::Finding;
 use crate::{
     admin::{Admin, AdminError},
     base::ErrorCode,
+    manage::report::rack_warning,
     wire::manage::{ManageRequest, ManageResponse, action},
 };
 
@@ -30,6 +31,8 @@ fn findings(plan: &ManageResponse) -> Vec<Finding> {
             Finding::new(format!("the decommission of node {} is blocked", removal.node), why)
         }));
     }
+    let fix = "set broker.rack on all brokers, or on none";
+    out.extend(rack_warning(plan).map(|what| Finding::new(what, fix)));
     if plan.is_running || plan.is_auto || plan.decommissions.iter().any(|d| !d.is_done) {
         return out;
     }
@@ -50,6 +53,14 @@ fn findings(plan: &ManageResponse) -> Vec<Finding> {
             b.bytes >> 20,
             b.planned_replicas,
             b.planned_bytes >> 20
+        );
+        out.push(Finding::new(what, cure));
+    }
+    if let Some(m) = plan.moves.iter().find(|m| m.goal == "evacuate") {
+        let what = format!(
+            "partitions such as {}-{} have a replica in a failed log directory or on an \
+             unregistered broker",
+            m.topic, m.partition
         );
         out.push(Finding::new(what, cure));
     }

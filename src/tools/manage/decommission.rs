@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-use super::{rate, report, wait};
+use super::{rate, report, wait, when_reported};
 use crate::{
     admin::{Admin, AdminError},
     bootstrap::Nodes,
@@ -52,7 +52,7 @@ async fn decommission(a: &Arguments, mut client: Admin) -> Result<ExitCode, Admi
     let throttle = a.throttle.unwrap_or(0);
     let request = ManageRequest { action, node, throttle, allow_fewer_racks, ..Default::default() };
     client.learn_nodes(node).await?;
-    let mut status = client.manage(&request).await?;
+    let mut status = when_reported(&mut client, &request).await?;
     if a.cancel {
         return Ok(print(&format!(
             "The decommission of node {node} is cancelled. Replicas that have moved stay where \

@@ -3,7 +3,8 @@
 
 pub(super) mod balance;
 pub(super) mod decommission;
-mod report;
+pub(super) mod report;
+mod restored;
 pub(super) mod undelete;
 
 use std::{collections::BTreeSet, process::ExitCode, time::Duration};

@@ -29,7 +29,21 @@ pub(super) fn duration(seconds: i64) -> String {
 
 pub(super) fn remaining(status: &ManageResponse) -> String {
     let (bytes, time) = (size(status.bytes_left), duration(status.seconds_left));
-    format!("{} move(s), {bytes} to copy, about {time}", status.moves_left)
+    let blocked = if status.blockers.is_empty() { "" } else { " unless blocked" };
+    format!("{} move(s), {bytes} to copy, about {time}{blocked}", status.moves_left)
+}
+
+/// Why the balancer ignores racks, if only some of the brokers that stay have one.
+pub(crate) fn rack_warning(status: &ManageResponse) -> Option<String> {
+    let staying = status.brokers.iter().filter(|b| ["up", "down"].contains(&b.state.as_str()));
+    let (without, with): (Vec<_>, Vec<_>) = staying.partition(|b| b.rack.is_empty());
+    (!with.is_empty() && !without.is_empty()).then(|| {
+        format!(
+            "only some brokers have a rack, so the balancer does not spread replicas over racks: \
+             broker.rack is not set on {}",
+            joined(without.iter().map(|b| b.id))
+        )
+    })
 }
 
 pub(super) fn text_table(heads: &[&'static str], rows: Vec<Vec<Cell>>) -> String {
@@ -91,6 +105,7 @@ pub(super) fn text(status: &ManageResponse) -> String {
     if status.moves_left > 0 {
         _ = write!(out, "\n{}\n{}\n", moves(status), remaining(status));
     }
+    out.extend(rack_warning(status).map(|why| format!("warning: {why}\n")));
     out.extend(status.decommissions.iter().map(removal));
     let is_new = |why: &&String| status.decommissions.iter().all(|d| !d.blockers.contains(why));
     out.extend(status.blockers.iter().filter(is_new).map(|why| format!("blocked: {why}\n")));
@@ -125,6 +140,7 @@ pub(super) fn json(status: &ManageResponse) -> String {
         "bytesLeft": status.bytes_left,
         "secondsLeft": status.seconds_left,
         "blockers": status.blockers,
+        "warnings": Vec::from_iter(rack_warning(status)),
         "brokers": brokers.collect::<Vec<_>>(),
         "moves": moves.collect::<Vec<_>>(),
         "decommissions": removals.collect::<Vec<_>>(),

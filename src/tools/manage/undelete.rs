@@ -1,17 +1,21 @@
 //! `vltava undelete`.
 
-use std::process::ExitCode;
+use std::{process::ExitCode, time::Duration};
 
 use clap::Parser;
 
-use super::report::{duration, size, text_table};
+use super::{
+    report::{duration, size, text_table},
+    restored::{self, Verdict},
+    when_reported,
+};
 use crate::{
     admin::{Admin, AdminError},
     args::joined,
     base::{ErrorCode, ports::Clock as _},
     bootstrap::Nodes,
     os::OsClock,
-    output::print,
+    output::{fail, note, print},
     wire::manage::{ManageRequest, RestorableTopic, action},
 };
 
@@ -33,6 +37,9 @@ struct Arguments {
     /// Remove its data now, for good.
     #[arg(long, requires = "topic", conflicts_with = "name")]
     purge: bool,
+    /// Seconds to wait until the restored topic can be read and written.
+    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    timeout: u64,
 }
 
 /// Runs the tool.
@@ -71,6 +78,22 @@ fn choose<'t>(all: &'t [RestorableTopic], wanted: &str) -> Result<&'t Restorable
     }
 }
 
+fn conclude(name: &str, partitions: i32, verdict: Verdict) -> ExitCode {
+    match verdict {
+        Verdict::Works => {
+            print(&format!("Restored topic {name} with {partitions} partition(s).\n"))
+        }
+        Verdict::Unchecked(why) => print(&format!(
+            "Topic {name} exists again with {partitions} partition(s). Not checked whether it can \
+             be read and written: {why}\n"
+        )),
+        Verdict::Lacks(what) => fail(&format!(
+            "Topic {name} exists again, but does not work yet: {what}. Its replicas may still be \
+             catching up: see `vltava doctor` and `vltava topics --describe --topic {name}`."
+        )),
+    }
+}
+
 async fn undelete(a: &Arguments, mut client: Admin) -> Result<ExitCode, AdminError> {
     let mut all = client.manage(&ManageRequest::default()).await?.deleted;
     all.sort_by_key(|topic| topic.deleted_ms);
@@ -83,7 +106,7 @@ async fn undelete(a: &Arguments, mut client: Admin) -> Result<ExitCode, AdminErr
         name: name.clone(),
         ..Default::default()
     };
-    match client.manage(&request).await {
+    match when_reported(&mut client, &request).await {
         Err(e) if e.code() == Some(ErrorCode::TopicAlreadyExists) => {
             Err(AdminError::Usage(format!(
                 "Topic {name} exists. Delete it first, or restore the old one under another name \
@@ -92,8 +115,10 @@ async fn undelete(a: &Arguments, mut client: Admin) -> Result<ExitCode, AdminErr
         }
         Err(e) => Err(e),
         Ok(_) if a.purge => Ok(print(&format!("Purged the deleted topic {name}.\n"))),
-        Ok(_) => {
-            Ok(print(&format!("Restored topic {name} with {} partition(s).\n", topic.partitions)))
+        Ok(reply) => {
+            reply.blockers.iter().for_each(|why| note(&format!("warning: {why}")));
+            let verdict = restored::check(&client, name, topic, Duration::from_secs(a.timeout));
+            Ok(conclude(name, topic.partitions, verdict.await))
         }
     }
 }

@@ -220,6 +220,7 @@ impl World {
             features: vec![
                 range("metadata.version", 7, 30),
                 range("eligible.leader.replicas.version", 0, 1),
+                range("vltava.records.version", 0, 3),
             ],
             rack: rack.map(str::to_owned),
             log_dirs: vec![uuid(broker * 100 + 1), uuid(broker * 100 + 2)],

@@ -1,12 +1,27 @@
 //! `vltava balance` and `vltava decommission`.
 
-use std::time::{Duration, Instant};
+use std::{
+    fs,
+    path::PathBuf,
+    process::Command,
+    time::{Duration, Instant},
+};
+
+use vltava::{base::ports::Fs as _, os::OsFs};
 
 use super::{assert_fails, assert_has, entries, placement, tool, write};
-use crate::harness::{Cluster, Node, Roles, eventually, requests};
+use crate::harness::{CLUSTER_ID, Cluster, Node, Roles, eventually, requests};
 
 fn replicas_on(node: &Node, broker: i32) -> usize {
     placement(node, "t").iter().filter(|(_, replicas)| replicas.contains(&broker)).count()
+}
+
+/// Settings under which the internal topics need only so many brokers.
+pub(super) fn internal_factor(factor: i16) -> String {
+    let topics = ["offsets.topic", "transaction.state.log", "share.coordinator.state.topic"];
+    let min_isr = topics[1..].iter().map(|topic| format!("{topic}.min.isr=1\n"));
+    let factors = topics.iter().map(|topic| format!("{topic}.replication.factor={factor}\n"));
+    factors.chain(min_isr).collect()
 }
 
 fn add(cluster: &mut Cluster, id: i32, settings: &str) {
@@ -73,7 +88,7 @@ fn moves_are_throttled_visible_and_reverted_but_manual_ones_are_left_alone() {
     add(&mut cluster, 4, "");
     cluster.node(4).freeze();
     let file = cluster.node(2).dir.join("manual.json");
-    std::fs::write(
+    fs::write(
         &file,
         r#"{"version":1,"partitions":[{"topic":"wide","partition":0,"replicas":[2,4]}]}"#,
     )
@@ -98,7 +113,7 @@ fn a_new_disk_gets_its_share() {
     let node = cluster.node_mut(1);
     node.stop();
     node.configure(&settings);
-    node.format(crate::harness::CLUSTER_ID, &["-g"]);
+    node.format(CLUSTER_ID, &["-g"]);
     node.restart();
     tool(node, "balance run").unwrap();
     let moved = |node: &Node| {
@@ -135,7 +150,7 @@ fn auto_mode_replaces_the_replicas_of_a_dead_broker() {
 
 #[test]
 fn the_active_controller_is_decommissioned_as_a_voter_and_kept_out() {
-    let mut cluster = Cluster::of(3, "");
+    let mut cluster = Cluster::of(3, &internal_factor(2));
     let server = cluster.node(1).address();
     let upgrade = format!("features --bootstrap-server {server} upgrade --feature kraft.version=1");
     eventually("all controllers are registered", || super::vltava(&upgrade).is_ok());
@@ -156,4 +171,128 @@ fn the_active_controller_is_decommissioned_as_a_voter_and_kept_out() {
     cluster.nodes[at].await_log("was decommissioned");
     cluster.nodes.remove(at);
     assert_has(&cluster, "t", 6, 600);
+}
+
+/// A small file system for the log directory `small/data` of a node.
+struct Tmpfs(PathBuf);
+
+impl Tmpfs {
+    fn mount(node: &Node) -> Option<Self> {
+        let root = node.dir.join("small");
+        fs::create_dir(&root).unwrap();
+        let options = ["-t", "tmpfs", "-o", "size=100m", "tmpfs"];
+        if !Command::new("mount").args(options).arg(&root).status().is_ok_and(|s| s.success()) {
+            eprintln!("skipped: needs permission to mount a tmpfs");
+            return None;
+        }
+        Some(Self(root))
+    }
+
+    fn free_mib(&self) -> u64 {
+        OsFs.space(&self.0).unwrap().usable >> 20
+    }
+}
+
+impl Drop for Tmpfs {
+    fn drop(&mut self) {
+        _ = Command::new("umount").arg("-l").arg(&self.0).status();
+    }
+}
+
+#[test]
+fn a_drain_does_not_fill_a_disk_that_shrinks_meanwhile_even_without_a_controller() {
+    let mut cluster = Cluster::unformatted(&[Roles::Controller, Roles::Broker, Roles::Broker]);
+    let Some(disk) = Tmpfs::mount(cluster.node(3)) else { return };
+    let settings = cluster.settings(&format!(
+        "log.dirs=DIR/small/a,DIR/small/b\nlog.segment.delete.delay.ms=0\n{}",
+        internal_factor(1)
+    ));
+    for node in &mut cluster.nodes {
+        node.configure(&settings);
+        node.format(CLUSTER_ID, &[]);
+        node.start();
+    }
+    cluster.await_brokers();
+    cluster.node(2).make(&requests::place("t", &[&[2][..]; 4]));
+    write(&cluster, "t", 4, 0..30_000);
+    let ask = |line: &str| tool(cluster.node(2), line).unwrap_or_else(|text| text);
+    eventually("the sizes are reported", || ask("balance status").contains(" 29."));
+    let filler = disk.0.join("filler");
+    fs::write(&filler, vec![1; 65 << 20]).unwrap();
+    eventually("the filler is reported", || ask("balance status").contains(" 66 %"));
+    assert_fails(tool(cluster.node(2), "decommission 2"), "no log directory that could take it");
+
+    fs::remove_file(&filler).unwrap();
+    eventually("it starts", || ask("decommission 2 --no-wait --throttle 2M").contains("left"));
+    eventually("it copies", || disk.free_mib() < 99);
+    cluster.node(1).freeze();
+    fs::write(&filler, vec![1; (disk.free_mib() as usize - 11) << 20]).unwrap();
+    cluster.node(3).await_log("Pausing the balancer's moves");
+    assert!(disk.free_mib() >= 4, "{} MiB", disk.free_mib());
+    cluster.node(1).thaw();
+    eventually("the blocker is named", || ask("balance status").contains("was reverted: it would"));
+
+    fs::remove_file(&filler).unwrap();
+    assert!(ask("decommission 2 --throttle 100M").contains("Node 2 is decommissioned"));
+    cluster.nodes.remove(1);
+    assert_has(&cluster, "t", 4, 30_000);
+}
+
+#[test]
+fn the_replicas_of_a_failed_log_directory_are_rebuilt_and_survive_its_return() {
+    let mut cluster = Cluster::with(
+        &[Roles::Controller, Roles::Broker, Roles::Broker],
+        "log.dirs=DIR/data,DIR/b\nmetadata.log.dir=DIR/data\n",
+    );
+    cluster.node(2).make(&requests::create("t", 4, 2));
+    write(&cluster, "t", 4, 0..400);
+    let in_sync = |node: &Node| {
+        let topics = node.metadata().unwrap().topics;
+        topics.iter().flat_map(|t| &t.partitions).filter(|p| p.isr_nodes.len() == 2).count()
+    };
+    // Broker 3 loses it while it runs, and broker 2 while it is stopped.
+    for (id, other) in [(3, 2), (2, 3)] {
+        let node = cluster.node_mut(id);
+        if id == 2 {
+            node.stop();
+        }
+        fs::rename(node.dir.join("b"), node.dir.join("away")).unwrap();
+        fs::write(node.dir.join("b"), "").unwrap();
+        if id == 2 {
+            node.restart();
+            cluster.await_brokers();
+        }
+        let node = cluster.node(other);
+        eventually("doctor reports it", || {
+            tool(node, "doctor").is_err_and(|text| text.contains("in a failed log directory or"))
+        });
+        assert!(tool(node, "balance run").unwrap().contains("The cluster is balanced.\n"));
+        eventually("all replicas are in sync", || in_sync(node) == 4);
+    }
+    write(&cluster, "t", 4, 400..800);
+    let node = cluster.node_mut(3);
+    node.stop();
+    fs::remove_file(node.dir.join("b")).unwrap();
+    fs::rename(node.dir.join("away"), node.dir.join("b")).unwrap();
+    node.restart();
+    eventually("it is in sync again", || in_sync(cluster.node(2)) == 4);
+    cluster.node_mut(2).stop();
+    cluster.nodes.remove(1);
+    assert_has(&cluster, "t", 4, 800);
+}
+
+#[test]
+fn brokers_without_a_rack_beside_others_with_one_are_reported() {
+    let mut cluster = Cluster::of(1, "");
+    add(&mut cluster, 2, "broker.rack=a\n");
+    let warning = "does not spread replicas over racks: broker.rack is not set on 1";
+    assert!(tool(cluster.node(1), "balance plan").unwrap().contains(warning));
+    assert_fails(tool(cluster.node(1), "doctor"), warning);
+}
+
+#[test]
+fn a_broker_is_not_decommissioned_if_groups_could_not_start_without_it() {
+    let cluster = Cluster::with(&[Roles::Both, Roles::Broker], "");
+    let cause = "__consumer_offsets does not exist yet, and could not be created with 1 broker(s)";
+    assert_fails(tool(cluster.node(1), "decommission 2"), cause);
 }

@@ -2,8 +2,11 @@
 
 use rdkafka::Offset;
 
-use super::{assert_fails, assert_has, commit, committed, entries, placement, tool, write};
-use crate::harness::{Cluster, Node, eventually, requests};
+use super::{
+    assert_fails, assert_has, balance::internal_factor, commit, committed, entries, placement,
+    tool, write,
+};
+use crate::harness::{Cluster, Node, Roles, eventually, requests};
 
 const KEY: &str = "vltava.topic.undelete.ms";
 
@@ -89,4 +92,32 @@ fn a_restart_respects_the_delay_of_an_ordinary_deletion() {
     std::thread::sleep(std::time::Duration::from_millis(2500));
     assert_eq!(deleted_dirs(cluster.node(1)), 1);
     assert_fails(tool(cluster.node(1), "undelete t"), KEY);
+}
+
+#[test]
+fn a_topic_that_is_restored_after_decommissions_works_or_says_what_it_lacks() {
+    let roles = [Roles::Both, Roles::Broker, Roles::Broker, Roles::Broker];
+    let mut cluster = Cluster::with(&roles, &format!("{KEY}=3600000\n{}", internal_factor(2)));
+    let topic = requests::place("t", &[&[3, 4, 1], &[1, 3, 4]]);
+    cluster.node(1).make(&requests::with(topic, &[("min.insync.replicas", "2")]));
+    write(&cluster, "t", 2, 0..100);
+    delete(&cluster);
+    for id in [4, 3] {
+        tool(cluster.node(1), &format!("decommission {id}")).unwrap();
+        cluster.nodes.pop();
+    }
+    let said = tool(cluster.node(1), "undelete t").unwrap();
+    assert!(
+        said.contains("Restored topic t") && said.contains("2 replica(s) instead of 3"),
+        "{said}"
+    );
+    let metadata = cluster.node(1).metadata().unwrap();
+    let mut partitions = metadata.topics.iter().flat_map(|t| &t.partitions);
+    assert!(partitions.all(|p| p.isr_nodes.len() == 2 && p.replica_nodes.len() == 2));
+    write(&cluster, "t", 2, 100..200);
+    assert_has(&cluster, "t", 2, 200);
+
+    delete(&cluster);
+    cluster.node_mut(2).stop();
+    assert_fails(tool(cluster.node(1), "undelete t --timeout 1"), "t-0 has 1 in-sync replica(s)");
 }

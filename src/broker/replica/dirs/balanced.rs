@@ -1,16 +1,33 @@
 //! The balancer's moves to this broker. Their throttle follows the metadata, so it ends with the
-//! last move and leaves Kafka's throttle configs alone.
+//! last move and leaves Kafka's throttle configs alone. The controller reverts a move that would
+//! fill a disk, but it may be away or a report behind: so copying also stops here at 90 %.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use crate::{
     base::Mono,
-    metadata::{Delta, Image, management::ReplicaMove},
-    replica::{fetcher::plan::Key, partition::Partition, quota::Quota, table::ReplicaTable},
+    metadata::{
+        Delta, Image, PartitionRegistration,
+        management::{Goal, ReplicaMove},
+    },
+    replica::{
+        fetcher::plan::Key, partition::Partition, publish::Published, quota::Quota,
+        table::ReplicaTable,
+    },
 };
 
 /// How often a follower that waits for the bucket is looked at.
 const TIER_PAUSE: Duration = Duration::from_millis(200);
+/// How often a move that waits for space checks the disk.
+const SPACE_PAUSE: Duration = Duration::from_millis(500);
+
+/// Where the balancer has a replica copied from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    Leader,
+    /// Another log directory, where the replica goes on following its leader.
+    Directory,
+}
 
 impl ReplicaTable {
     /// Throttles the replicas that the balancer is copying to this broker under `image`.
@@ -30,7 +47,11 @@ impl ReplicaTable {
         let throttle = incoming.iter().map(|(_, m)| m.throttle).max();
         let bound =
             throttle.map(|t| incoming.iter().fold(t, |n, (_, m)| n.saturating_add(m.inflow)));
-        let keys: BTreeSet<_> = incoming.iter().map(|(key, _)| **key).collect();
+        let source = |m: &ReplicaMove| match m.directory {
+            Some(_) if m.goal != Goal::Evacuate => Source::Directory,
+            _ => Source::Leader,
+        };
+        let keys: BTreeMap<_, _> = incoming.iter().map(|(key, m)| (**key, source(m))).collect();
         self.moves.balanced.store(Arc::new(keys));
         self.quotas.balancer.set_bound(bound.and_then(|n| n.try_into().ok()).unwrap_or(i64::MAX));
     }
@@ -38,7 +59,39 @@ impl ReplicaTable {
     /// The quota for what is copied of `key`, if the balancer moves it.
     pub(in crate::replica) fn balancer_quota(&self, key: Key) -> Option<&Quota> {
         let quota = &self.quotas.balancer;
-        (quota.is_limited() && self.moves.balanced.load().contains(&key)).then_some(quota)
+        (quota.is_limited() && self.moves.balanced.load().contains_key(&key)).then_some(quota)
+    }
+
+    /// Whether the directory `dir` is too full for the balancer to copy into it.
+    pub(super) fn lacks_space(&self, dir: usize) -> bool {
+        let dir = &self.dirs()[dir];
+        let space = dir.log_dir.fs().space(dir.log_dir.path());
+        let is_full = space.is_ok_and(|space| space.total > 0 && !space.is_roomy());
+        if is_full {
+            tracing::warn!(dir = %dir.name, "Pausing the balancer's moves: the disk is 90 % full");
+        }
+        is_full
+    }
+
+    /// Forgets a replica whose log directory has failed once the controller has assigned it to
+    /// another one, so that it is created there. Its files stay.
+    pub(in crate::replica) fn drop_if_rebuilt(
+        &self,
+        key: Key,
+        new: &PartitionRegistration,
+        published: &mut Published,
+    ) {
+        let me = self.node_id;
+        // An empty log must not take the place of one that may be elected.
+        if new.isr.contains(&me) || new.elr().contains(&me) || new.leader.is_none() {
+            return;
+        }
+        let assigned = self.dirs().iter().position(|dir| Some(dir.id) == new.directory(me));
+        if assigned.is_some_and(|dir| self.online(dir))
+            && self.by_id(key.0, key.1).is_some_and(|slot| !self.online(slot.dir()))
+        {
+            self.take_out(key, published);
+        }
     }
 
     /// The quotas that what the follower `partition` fetches counts against.
@@ -67,8 +120,14 @@ impl ReplicaTable {
             self.tiered.hurry(key);
             return Some(TIER_PAUSE);
         }
-        let quotas = self.fetch_quotas(key, partition).filter(|_| partition.lag() != Some(0));
-        quotas.filter_map(|quota| quota.pause(now)).max()
+        if partition.lag() == Some(0) {
+            return None;
+        }
+        let pause = self.fetch_quotas(key, partition).filter_map(|quota| quota.pause(now)).max();
+        let is_new = self.quotas.balancer.is_limited()
+            && self.moves.balanced.load().get(&key) == Some(&Source::Leader);
+        let lacks_space = || self.by_id(key.0, key.1).is_some_and(|s| self.lacks_space(s.dir()));
+        pause.or_else(|| (is_new && lacks_space()).then_some(SPACE_PAUSE))
     }
 
     /// Starts the moves between log directories that `delta` orders, and ends those that it

@@ -16,7 +16,7 @@ use std::{
 use arc_swap::ArcSwap;
 use futures::task::AtomicWaker;
 
-use super::Misplaced;
+use super::{Misplaced, balanced::Source};
 use crate::{
     base::{ErrorCode, Mono, Now, Offset, PartitionId, TopicPartition, Uuid, ports::FileSlice},
     log::{Log, LogError},
@@ -118,7 +118,7 @@ pub(in crate::replica) struct Moves {
     /// Where partitions shall lie that are not here yet.
     preferred: Mutex<BTreeMap<TopicPartition, usize>>,
     /// The replicas that the balancer copies to this broker or within it.
-    pub(super) balanced: ArcSwap<BTreeSet<Key>>,
+    pub(super) balanced: ArcSwap<BTreeMap<Key, Source>>,
     /// The broker closes its logs: nothing moves any more.
     stopped: AtomicBool,
     waker: AtomicWaker,

@@ -146,6 +146,12 @@ impl Mover {
         if self.table.moves_pause(now).is_some() || quota.is_some_and(|q| q.is_exceeded(now)) {
             return Ok(Step::Waits);
         }
+        let is_balanced = quota.is_some();
+        if is_balanced
+            && self.work(slot, |table, slot| Ok(table.lacks_space(slot.target()))).await?
+        {
+            return Ok(Step::Waits);
+        }
         let copied =
             self.work(slot, |table, slot| table.copy_more(slot, table.clock.now())).await?;
         if copied > 0 {

@@ -3,7 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use super::{model::State, planner};
+use super::{
+    model::{Hold, State},
+    planner::{self, Obstacle, Scope},
+};
 use crate::{
     base::{ErrorCode, NodeId, Uuid},
     controller::{command::Refusal, index::is_reassigning, turn::Turn},
@@ -87,7 +90,14 @@ impl Turn<'_> {
                 if !is_known {
                     return Err(rejected(node, "the cluster has no such node"));
                 }
-                self.check_removal(node, allow_fewer_racks).map_err(|why| rejected(node, &why))?;
+                let states = self.broker_states();
+                let checked = self.check_removal(node, &states, allow_fewer_racks);
+                checked.map_err(|why| rejected(node, &why))?;
+                // Without the reports the checks have passed unseen. Older brokers send none, and
+                // the write below names them.
+                if self.management_unsupported().is_none() {
+                    self.require_reports(&states)?;
+                }
             }
         }
         let state = Decommission { throttle, is_done: false, log_dirs: Vec::new() };
@@ -97,35 +107,43 @@ impl Turn<'_> {
     }
 
     /// Whether the cluster can do without `node`. Brokers that are down count as if they were back.
-    fn check_removal(&mut self, node: NodeId, allow_fewer_racks: bool) -> Result<(), String> {
+    fn check_removal(
+        &self,
+        node: NodeId,
+        states: &[(NodeId, State)],
+        allow_fewer_racks: bool,
+    ) -> Result<(), String> {
         let mut voters = self.voters.clone();
         voters.all.retain(|voter| self.image().management().decommission(voter.id).is_none());
         voters.obstacle(node).map_or(Ok(()), Err)?;
-        let states = self.broker_states();
-        let mut model = self.model(&states);
+        let mut model = self.model(states);
         for broker in &mut model.brokers {
-            broker.state = match broker.state {
-                _ if broker.id == node => State::Leaving,
-                State::Down => State::Up,
-                state => state,
-            };
+            match broker.state {
+                _ if broker.id == node => broker.state = State::Leaving,
+                State::Up | State::Down => broker.assume_up(),
+                State::Dead | State::Leaving => {}
+            }
         }
         let staying = || model.brokers.iter().filter(|broker| broker.state == State::Up);
         if staying().next().is_none() && self.image().brokers().get(node).is_some() {
             return Err("it is the last broker".to_owned());
         }
-        let racks = staying().map(|broker| broker.rack).collect::<BTreeSet<_>>().len();
+        let stranded =
+            self.stranded_internal_topic(node, &staying().map(|b| b.id).collect::<Vec<_>>());
+        let racks =
+            staying().filter_map(|broker| broker.rack).collect::<BTreeSet<_>>().len().max(1);
         let narrowed = model.partitions.iter().find(|p| {
             let brokers = || p.places.iter().map(|place| &model.brokers[place.broker]);
-            let known = brokers().map(|broker| broker.rack).filter(|rack| *rack != usize::MAX);
+            let known = brokers().filter_map(|broker| broker.rack);
             brokers().any(|broker| broker.id == node)
                 && known.collect::<BTreeSet<_>>().len() > racks
         });
         let narrowed = narrowed.filter(|_| !allow_fewer_racks).map(|p| self.partition_name(p.key));
         // Whatever holds these back may pass, but not the lack of a place to go.
-        model.partitions.iter_mut().for_each(|p| p.is_movable = true);
-        let plan = planner::plan(model, false);
-        if let Some((_, why)) = self.blockers(&plan).into_iter().next() {
+        model.partitions.iter_mut().for_each(|p| p.hold = None);
+        let plan = planner::plan(model, Scope::Evacuate);
+        let blocker = plan.obstacles.first().map(|obstacle| self.obstacle_blocker(*obstacle).text);
+        if let Some(why) = blocker.or(stranded) {
             return Err(why);
         }
         narrowed.map_or(Ok(()), |name| {
@@ -134,6 +152,22 @@ impl Turn<'_> {
                  its rack, or pass --allow-fewer-racks"
             ))
         })
+    }
+
+    /// An internal topic that is created at its first use, which is possible with `node` but not
+    /// with only the `staying` brokers.
+    fn stranded_internal_topic(&self, node: NodeId, staying: &[NodeId]) -> Option<String> {
+        self.image().brokers().get(node)?;
+        let (left, usage) = (staying.len(), &self.balancer.usage);
+        let topic = staying.iter().flat_map(|id| usage.internal_topics(*id)).find(|topic| {
+            usize::try_from(topic.replication_factor) == Ok(left + 1)
+                && self.image().topics().id_of(&topic.name).is_none()
+        })?;
+        Some(format!(
+            "{} does not exist yet, and could not be created with {left} broker(s): {}={}. Add a \
+             broker, or set that key to {left} on the other brokers and restart them",
+            topic.name, topic.key, topic.replication_factor
+        ))
     }
 
     pub(super) fn cancel_decommission(&mut self, node: NodeId) -> Result<(), Refusal> {
@@ -166,24 +200,23 @@ impl Turn<'_> {
 
     /// What holds the decommission of `node` back.
     pub(super) fn decommission_blockers(&self, node: NodeId) -> Vec<String> {
-        let planned =
-            self.balancer.blockers.iter().filter(|(on, _)| on.is_none_or(|on| on == node));
-        let mut blockers: Vec<_> = planned.map(|(_, why)| why.clone()).collect();
+        let known = self.blockers().into_iter().filter(|blocker| blocker.concerns(node));
+        let mut blockers: Vec<_> = known.map(|blocker| blocker.text).collect();
         let (image, moves) = (self.image(), self.image().management().moves());
         let keys = self.index.leaderless().iter().chain(self.index.reassigning());
         let stuck = keys.filter_map(|key| {
             let p = image.topics().partition(key.0, key.1).filter(|p| p.has_replica(node))?;
-            let why = if p.leader.is_none() {
-                "has no leader to copy from: start its in-sync replicas, run an unclean election, \
-                 or delete the topic"
+            let hold = if p.leader.is_none() {
+                Hold::NoLeader
             } else if is_reassigning(p) && !moves.contains_key(key) {
-                "is in a manual reassignment: wait for it, or cancel it"
+                Hold::Busy
             } else {
                 return None;
             };
-            Some(format!("{} {why}", self.partition_name(*key)))
+            Some(self.obstacle_blocker(Obstacle::Held(*key, node, hold)).text)
         });
-        blockers.extend(stuck.take(NAMED_MAX));
+        let stuck: Vec<_> = stuck.take(NAMED_MAX).filter(|why| !blockers.contains(why)).collect();
+        blockers.extend(stuck);
         blockers.extend(self.sole_keeper(node));
         blockers.extend(self.voters.obstacle(node));
         blockers

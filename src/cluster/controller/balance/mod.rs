@@ -1,8 +1,10 @@
 //! The balancer and decommissions. `usage` keeps what brokers report of their disks, `model` joins
-//! it with the image, `planner` decides on moves, `moves` makes them a few at a time, and
-//! `requests` answers operators. Only started moves are in the metadata: a new controller plans the
-//! rest again.
+//! it with the image, `planner` decides on moves, `moves` makes them a few at a time, `capacity`
+//! keeps them within the disks, `blockers` says what holds them back, and `requests` answers
+//! operators. Only started moves are in the metadata: a new controller plans the rest again.
 
+mod blockers;
+mod capacity;
 mod decommission;
 mod model;
 mod moves;
@@ -10,13 +12,20 @@ mod placement;
 mod planner;
 #[cfg(test)]
 mod planner_test;
+mod replacements;
 mod requests;
+mod sizes;
 mod usage;
 
 use std::collections::{BTreeMap, VecDeque};
 
 pub use self::decommission::{VoterState, Voters};
-use self::{model::State, planner::Step, usage::Usage};
+use self::{
+    blockers::{Blocker, Reverted},
+    model::State,
+    planner::Step,
+    usage::Usage,
+};
 use super::{command::Refusal, index::PartitionKey, turn::Turn};
 use crate::{
     base::{Mono, NodeId, Uuid},
@@ -81,14 +90,18 @@ pub(super) struct Balancer {
     usage: Usage,
     /// When each fenced broker was fenced, or this controller became active.
     down_since: BTreeMap<NodeId, Mono>,
+    /// When `auto` mode first found replicas in each failed log directory.
+    offline_since: BTreeMap<(NodeId, Uuid), Mono>,
     /// The brokers as the last plan saw them.
     states: Vec<(NodeId, State)>,
     /// Planned moves that have not started.
     queue: VecDeque<Step>,
     /// How much each started move has copied, and since when.
     progress: BTreeMap<PartitionKey, (u64, Mono)>,
-    /// What the last plan could not do, with the broker that it should have left.
-    blockers: Vec<(Option<NodeId>, String)>,
+    /// What the last plan could not do.
+    blockers: Vec<Blocker>,
+    /// The last few, newest first.
+    reverted: Vec<Reverted>,
     /// Plans that the operator's run has completed.
     passes: u32,
     next_plan: Mono,
@@ -112,10 +125,12 @@ impl Balancer {
         Self {
             usage: Usage::default(),
             down_since: fenced.map(|b| (b.id, now)).collect(),
+            offline_since: BTreeMap::new(),
             states: Vec::new(),
             queue: VecDeque::new(),
             progress: BTreeMap::new(),
             blockers: Vec::new(),
+            reverted: Vec::new(),
             passes: 0,
             next_plan: now,
             next_tick: if has_work(image, policy) { now } else { Mono::NEVER },
@@ -124,7 +139,22 @@ impl Balancer {
     }
 
     pub(super) fn committed(&mut self, delta: &Delta, policy: Policy) {
-        delta.deleted_topics().for_each(|topic| self.usage.forget_topic(topic.id));
+        // An undelete needs the sizes to place replacements.
+        let (image, was_kept) = (delta.image(), delta.base().management().deleted());
+        let purged = delta.management_changed().then(|| was_kept.keys().copied());
+        for id in delta.deleted_topics().map(|topic| topic.id).chain(purged.into_iter().flatten()) {
+            if image.topics().by_id(id).is_none() && !image.management().deleted().contains_key(&id)
+            {
+                self.usage.forget_topic(id);
+            }
+        }
+        let has_lost_dir = delta.changed_brokers().any(|(_, old, new)| {
+            old.zip(new).is_some_and(|(a, b)| a.epoch == b.epoch && a.log_dirs != b.log_dirs)
+        });
+        if has_lost_dir {
+            self.queue.clear();
+            self.next_plan = Mono(0);
+        }
         let is_news = delta.management_changed()
             || delta.changed_configs().any(|c| c.kind == ResourceType::Broker);
         if is_news && self.next_tick == Mono::NEVER && has_work(delta.image(), policy) {
@@ -140,6 +170,7 @@ impl Balancer {
     fn plan_again(&mut self, now: Mono) {
         self.queue.clear();
         self.blockers.clear();
+        self.reverted.clear();
         (self.passes, self.next_plan, self.next_tick) = (0, now, now);
     }
 }

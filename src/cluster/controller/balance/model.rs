@@ -3,13 +3,15 @@
 
 use std::collections::BTreeMap;
 
+use super::{capacity::Disk, sizes::Swing};
 use crate::{
     base::{NodeId, Uuid},
     controller::{
+        brokers::reports::Fitness,
         index::{PartitionKey, is_reassigning},
-        turn::{Turn, uuid_of},
+        turn::Turn,
     },
-    metadata::BrokerRegistration,
+    metadata::{BrokerRegistration, PartitionRegistration},
 };
 
 /// What the balancer does with a broker.
@@ -36,36 +38,59 @@ impl State {
     }
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Dir {
     pub(super) id: Uuid,
-    /// Of the file system; 0 if unknown.
-    pub(super) total: u64,
-    /// Of the file system, by whomever.
-    pub(super) used: u64,
+    /// Its file system, as a position in [`Broker::disks`].
+    pub(super) disk: usize,
     /// Of the replicas here.
     pub(super) bytes: u64,
+    pub(super) swing: Swing,
     pub(super) replicas: u64,
     pub(super) is_cordoned: bool,
-    /// `used` still counts replicas that have left.
-    pub(super) is_settling: bool,
+    /// A broker does not report a directory that is stalled.
+    pub(super) is_reported: bool,
 }
 
 impl Dir {
-    /// Whether it is at most `percent` full with `more` bytes.
-    pub(super) fn fits(&self, more: u64, percent: u64) -> bool {
-        self.total == 0 || self.used.saturating_add(more) <= self.total / 100 * percent
+    pub(super) const fn takes_replicas(&self) -> bool {
+        self.is_reported && !self.is_cordoned
     }
 }
 
 #[derive(Debug, Clone)]
 pub(super) struct Broker {
     pub(super) id: NodeId,
-    /// Equal for brokers of one rack.
-    pub(super) rack: usize,
+    /// Equal for brokers of one rack; `None` if it has none, or is not registered.
+    pub(super) rack: Option<usize>,
     pub(super) state: State,
     pub(super) dirs: Vec<Dir>,
+    pub(super) disks: Vec<Disk>,
     pub(super) load: Load,
+}
+
+impl Broker {
+    /// One that is not registered.
+    pub(super) fn new(id: NodeId) -> Self {
+        let (dirs, disks, load) = Default::default();
+        Self { id, rack: None, state: State::Dead, dirs, disks, load }
+    }
+
+    pub(super) fn disk_of(&self, dir: usize) -> &Disk {
+        &self.disks[self.dirs[dir].disk]
+    }
+
+    /// The size of a directory: its equal part of the file system.
+    pub(super) fn size_of(&self, dir: usize) -> u64 {
+        let sharing = self.dirs.iter().filter(|other| other.disk == self.dirs[dir].disk).count();
+        self.disk_of(dir).total / sharing as u64
+    }
+
+    /// Treats it as running, with space in the directories that it has not reported.
+    pub(super) fn assume_up(&mut self) {
+        self.state = State::Up;
+        self.dirs.iter_mut().for_each(|dir| dir.is_reported = true);
+    }
 }
 
 /// A broker's share. `leaders` and `traffic` go by the preferred leader.
@@ -73,6 +98,7 @@ pub(super) struct Broker {
 pub(super) struct Load {
     pub(super) replicas: u64,
     pub(super) bytes: u64,
+    pub(super) swing: Swing,
     pub(super) leaders: u64,
     pub(super) traffic: u64,
 }
@@ -84,27 +110,53 @@ pub(super) struct Place {
     pub(super) dir: Option<usize>,
 }
 
+/// Why a partition cannot move now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Hold {
+    /// It is being moved.
+    Busy,
+    NoLeader,
+    /// A new replica would stop at the leader's corrupt range.
+    Corrupt,
+}
+
 #[derive(Debug, Clone)]
 pub(super) struct Partition {
     pub(super) key: PartitionKey,
     /// The preferred leader first.
     pub(super) places: Vec<Place>,
     pub(super) bytes: u64,
+    pub(super) swing: Swing,
     pub(super) traffic: u64,
-    /// It has a leader, and is not being moved.
-    pub(super) is_movable: bool,
+    pub(super) hold: Option<Hold>,
 }
 
 impl Partition {
     pub(super) fn place_on(&self, broker: usize) -> Option<usize> {
         self.places.iter().position(|place| place.broker == broker)
     }
+
+    pub(super) const fn is_movable(&self) -> bool {
+        self.hold.is_none()
+    }
+}
+
+/// A replica of a running broker whose log directory has failed or is missing.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct OfflineReplica {
+    /// A position in [`Model::partitions`].
+    pub(super) partition: usize,
+    /// A position in [`Model::brokers`].
+    pub(super) broker: usize,
+    pub(super) dir: Uuid,
 }
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Model {
     pub(super) brokers: Vec<Broker>,
     pub(super) partitions: Vec<Partition>,
+    /// Those that are to be replaced.
+    pub(super) offline: Vec<OfflineReplica>,
 }
 
 impl Model {
@@ -119,14 +171,33 @@ impl Model {
         for (at, place) in p.places.iter().enumerate() {
             let Broker { load, dirs, .. } = &mut self.brokers[place.broker];
             (load.replicas, load.bytes) = (apply(load.replicas, 1), apply(load.bytes, p.bytes));
+            load.swing = load.swing.combine(p.swing, apply);
             if at == 0 {
                 load.leaders = apply(load.leaders, 1);
                 load.traffic = apply(load.traffic, p.traffic);
             }
             if let Some(dir) = place.dir.map(|dir| &mut dirs[dir]) {
                 (dir.replicas, dir.bytes) = (apply(dir.replicas, 1), apply(dir.bytes, p.bytes));
+                dir.swing = dir.swing.combine(p.swing, apply);
             }
         }
+    }
+
+    /// The place of a replica in `dir` of broker `id`. A broker that the model lacks is added as
+    /// dead.
+    pub(super) fn place(&mut self, id: NodeId, dir: Uuid) -> Place {
+        let broker = self.brokers.iter().position(|b| b.id == id).unwrap_or_else(|| {
+            self.brokers.push(Broker::new(id));
+            self.brokers.len() - 1
+        });
+        Place { broker, dir: self.brokers[broker].dirs.iter().position(|d| d.id == dir) }
+    }
+
+    /// Whether every broker that stays has a rack. If only some have, the others may be in any.
+    pub(super) fn knows_racks(&self) -> bool {
+        let mut staying =
+            self.brokers.iter().filter(|b| matches!(b.state, State::Up | State::Down));
+        staying.all(|b| b.rack.is_some())
     }
 }
 
@@ -150,40 +221,38 @@ impl Turn<'_> {
         image.brokers().iter().map(|b| (b.id, state(b))).collect()
     }
 
-    fn dirs_of(&self, broker: &BrokerRegistration) -> Vec<Dir> {
-        let usage = &self.balancer.usage;
-        let reported = usage.dirs(broker.id).unwrap_or_default();
-        let dir = |id: &Uuid| {
-            let space = reported.iter().find(|dir| uuid_of(&dir.id) == *id);
-            Dir {
-                id: *id,
-                total: space.map_or(0, |s| s.total_bytes),
-                used: space.map_or(0, |s| s.total_bytes.saturating_sub(s.free_bytes)),
-                bytes: 0,
-                replicas: 0,
-                is_cordoned: broker.cordoned_dirs.iter().flatten().any(|dir| dir == id),
-                is_settling: usage.settling.get(id).is_some_and(|until| *until > self.now.mono),
-            }
-        };
-        broker.log_dirs.iter().map(dir).collect()
+    /// Whether the leader of `p` has reported a corrupt range in its log.
+    pub(super) fn has_corrupt_leader(&self, key: PartitionKey, p: &PartitionRegistration) -> bool {
+        p.leader.is_some_and(|leader| self.fitness(key, p, leader) == Fitness::Corrupt)
+    }
+
+    /// Whether the replica on the registered broker `id` is in a directory that it no longer has.
+    pub(in crate::controller) fn is_offline(&self, p: &PartitionRegistration, id: NodeId) -> bool {
+        let replica = self.image().brokers().get(id).zip(p.directory(id));
+        replica.is_some_and(|(broker, dir)| !broker.has_online_dir(dir))
+    }
+
+    fn hold_of(&self, key: PartitionKey, p: &PartitionRegistration) -> Option<Hold> {
+        if p.leader.is_none() {
+            Some(Hold::NoLeader)
+        } else if is_reassigning(p) || self.image().management().moves().contains_key(&key) {
+            Some(Hold::Busy)
+        } else {
+            self.has_corrupt_leader(key, p).then_some(Hold::Corrupt)
+        }
     }
 
     pub(super) fn model(&self, states: &[(NodeId, State)]) -> Model {
         let (image, usage) = (self.image(), &self.balancer.usage);
         let (mut model, mut racks) = (Model::default(), BTreeMap::new());
-        let mut positions = BTreeMap::new();
+        let mut storage = self.capacity().brokers;
         for (id, state) in states {
-            let Some(broker) = image.brokers().get(*id) else { continue };
-            let next = racks.len();
-            let (rack, dirs) = (*racks.entry(&broker.rack).or_insert(next), self.dirs_of(broker));
-            positions.insert(*id, model.brokers.len());
-            model.brokers.push(Broker {
-                id: *id,
-                rack,
-                state: *state,
-                dirs,
-                load: Load::default(),
-            });
+            let Some(broker) = storage.remove(id) else { continue };
+            let (name, next) =
+                (image.brokers().get(*id).and_then(|b| b.rack.as_ref()), racks.len());
+            let name = name.filter(|name| !name.is_empty());
+            let rack = name.map(|name| *racks.entry(name).or_insert(next));
+            model.brokers.push(Broker { rack, state: *state, ..broker });
         }
         for topic in image.topics().iter() {
             for (number, p) in topic.iter() {
@@ -192,31 +261,29 @@ impl Turn<'_> {
                 let mut places = Vec::with_capacity(p.replicas.len());
                 let all = p.replicas.iter().zip(&p.directories);
                 for (id, dir) in all.filter(|(id, _)| !p.removing().contains(id)) {
-                    let broker = *positions.entry(*id).or_insert_with(|| {
-                        let state = match image.management().decommission(*id) {
-                            Some(_) => State::Leaving,
-                            None => State::Dead,
-                        };
-                        let (rack, dirs, load) = (usize::MAX, Vec::new(), Load::default());
-                        model.brokers.push(Broker { id: *id, rack, state, dirs, load });
-                        model.brokers.len() - 1
-                    });
                     let target = moving.and_then(|m| m.directory).filter(|(on, _)| on == id);
-                    let dirs = &mut model.brokers[broker].dirs;
-                    let dir = dirs.iter().position(|d| d.id == target.map_or(*dir, |t| t.1));
-                    if let Some(at) = dir.filter(|_| target.is_some() || p.adding().contains(id)) {
-                        let to_come = size.bytes.saturating_sub(usage.copied(key));
-                        dirs[at].used = dirs[at].used.saturating_add(to_come);
+                    let place = model.place(*id, target.map_or(*dir, |t| t.1));
+                    let Place { broker, .. } = place;
+                    let is_up = model.brokers[broker].state == State::Up;
+                    if place.dir.is_none() && is_up && self.is_offline(p, *id) {
+                        let partition = model.partitions.len();
+                        model.offline.push(OfflineReplica { partition, broker, dir: *dir });
                     }
-                    places.push(Place { broker, dir });
+                    places.push(place);
                 }
                 model.add(Partition {
                     key,
                     places,
                     bytes: size.bytes,
+                    swing: size.swing(self.now.mono),
                     traffic: size.bytes_per_second,
-                    is_movable: p.leader.is_some() && !is_reassigning(p) && moving.is_none(),
+                    hold: self.hold_of(key, p),
                 });
+            }
+        }
+        for broker in &mut model.brokers {
+            if image.management().decommission(broker.id).is_some() {
+                broker.state = State::Leaving;
             }
         }
         model

@@ -3,16 +3,19 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::{
+    blockers::Blocker,
+    capacity::{Capacity, bound},
     has_work,
-    model::State,
-    planner::{self, Change, FULL, Obstacle, Plan, ROOMY, Step},
+    model::{Model, State},
+    planner::{self, Change, Scope, Step},
 };
 use crate::{
-    base::{Mono, NodeId, limits::suspicion_slack},
+    base::{ErrorCode, Mono, NodeId, limits::suspicion_slack},
     controller::{
         backlog::Task,
+        command::Refusal,
         index::{PartitionKey, is_reassigning},
-        turn::{Turn, uuid_of},
+        turn::Turn,
     },
     metadata::{
         PartitionRegistration,
@@ -32,7 +35,7 @@ const RESTART_MS: i64 = 60_000;
 /// A move that copies nothing for so long is reverted, and planned again.
 const STALL_MS: i64 = 120_000;
 /// Twice the default of `file.delete.delay.ms`.
-const FREED_AFTER_MS: i64 = 120_000;
+pub(super) const FREED_AFTER_MS: i64 = 120_000;
 /// Sizes change during a run, so it ends after so many plans even if another would move more.
 const PASSES_MAX: u32 = 5;
 /// A broker sends or receives five large replicas at a time, or 500 small ones.
@@ -41,8 +44,6 @@ const LARGE_COST: u32 = 100;
 const LARGE_BYTES: u64 = 1 << 20;
 /// Planned steps that one tick looks at.
 const LOOKAHEAD: usize = 2000;
-/// Blockers that are named.
-const NAMED_MAX: usize = 10;
 
 type Spent = BTreeMap<NodeId, u32>;
 
@@ -53,6 +54,11 @@ const fn cost(bytes: u64) -> u32 {
 /// The brokers that a started move copies to.
 pub(super) fn receivers(m: &ReplicaMove, p: &PartitionRegistration) -> Vec<NodeId> {
     m.directory.map_or_else(|| p.adding().to_vec(), |(broker, _)| vec![broker])
+}
+
+/// Whether a broker copies the replica from one of its directories to another.
+pub(super) fn is_local(m: &ReplicaMove) -> bool {
+    m.directory.is_some() && m.goal != Goal::Evacuate
 }
 
 fn state_of(states: &[(NodeId, State)], id: NodeId) -> State {
@@ -74,12 +80,13 @@ impl Turn<'_> {
             self.balancer.states.clone_from(&states);
         }
         let spent = self.watch_moves(&states);
+        let capacity = self.revert_overflowing();
         if !self.balances() && !self.is_awaited() {
             self.balancer.queue.clear();
         } else if self.balancer.queue.is_empty() && self.balancer.next_plan <= now {
             self.make_plan(&states);
         }
-        self.start_moves(spent);
+        self.start_moves(spent, capacity);
         self.advance_decommissions();
         let is_busy = !self.image().management().moves().is_empty() || self.is_awaited();
         self.balancer.next_tick = match is_busy || !self.balancer.queue.is_empty() {
@@ -123,19 +130,27 @@ impl Turn<'_> {
                 *progress = (copied, now);
             }
             let is_stalled = progress.1.after_ms(STALL_MS) <= now;
-            let is_complete = match m.directory {
-                Some((broker, dir)) => p.directory(broker).is_none_or(|now_in| now_in == dir),
-                None => !is_reassigning(&p),
-            };
             let leaves =
                 |id: &NodeId| matches!(state_of(states, *id), State::Leaving | State::Dead);
-            let is_wanted = !receivers(&m, &p).iter().any(leaves)
+            let is_lost = |id: &NodeId| leaves(id) || self.is_offline(&p, *id);
+            let is_complete = match m.directory {
+                Some((broker, dir)) if is_local(&m) => p.directory(broker).is_none_or(|d| d == dir),
+                // A replica that is being rebuilt has nowhere to go back to.
+                Some((broker, dir)) => {
+                    p.isr.contains(&broker) || p.directory(broker) != Some(dir) || is_lost(&broker)
+                }
+                None => !is_reassigning(&p),
+            };
+            let is_wanted = !receivers(&m, &p).iter().any(is_lost)
                 && (p.removing().iter().any(|id| state_of(states, *id) == State::Leaving)
-                    || (balances && (m.goal != Goal::Evacuate || p.removing().iter().any(leaves))));
-            if is_complete || ((is_stalled || !is_wanted) && self.revert(key, &m)) {
-                complete.extend((is_complete && m.directory.is_none()).then_some(key));
-                self.balancer.usage.forget_move(key);
+                    || (balances
+                        && (m.goal != Goal::Evacuate || p.removing().iter().any(is_lost))));
+            if is_complete {
+                complete.extend(m.directory.is_none().then_some(key));
                 self.draft.push(ManagementRecord::Move(key, None).into());
+                continue;
+            }
+            if (is_stalled || !is_wanted) && self.revert(key, &m) {
                 continue;
             }
             let inflow = size.bytes_per_second;
@@ -146,7 +161,8 @@ impl Turn<'_> {
             for broker in receivers(&m, &p).into_iter().chain(p.leader) {
                 *spent.entry(broker).or_default() += cost(size.bytes);
             }
-            let left = p.removing().iter().copied().chain(m.directory.map(|(broker, _)| broker));
+            let mover = m.directory.filter(|_| is_local(&m)).map(|(broker, _)| broker);
+            let left = p.removing().iter().copied().chain(mover);
             for dir in left.filter_map(|broker| p.directory(broker)) {
                 self.balancer.usage.settling.insert(dir, now.after_ms(FREED_AFTER_MS));
             }
@@ -155,19 +171,33 @@ impl Turn<'_> {
         spent
     }
 
-    /// A broker gives up a move between its directories when the record goes.
-    fn revert(&mut self, key: PartitionKey, m: &ReplicaMove) -> bool {
-        m.directory.is_some() || self.revert_reassignment(key)
+    /// Ends a move where it began, if that is possible. A broker gives up a move between its
+    /// directories when the record goes.
+    pub(super) fn revert(&mut self, key: PartitionKey, m: &ReplicaMove) -> bool {
+        let is_reverted = is_local(m) || (m.directory.is_none() && self.revert_reassignment(key));
+        if is_reverted {
+            self.balancer.usage.forget_move(key);
+            self.draft.push(ManagementRecord::Move(key, None).into());
+        }
+        is_reverted
     }
 
     /// Why no plan can be made yet.
-    pub(super) fn unreported(&self, states: &[(NodeId, State)]) -> Option<String> {
-        let mut up = states.iter().filter(|(_, state)| *state == State::Up);
-        let (id, _) = up.find(|(id, _)| self.balancer.usage.dirs(*id).is_none())?;
+    fn unreported(&self, states: &[(NodeId, State)]) -> Option<String> {
+        let up = states.iter().filter(|(_, state)| *state == State::Up);
+        let mut up = up.filter_map(|(id, _)| self.image().brokers().get(*id));
+        let id = up.find(|b| !self.balancer.usage.has_report(b.id, b.epoch))?.id;
         Some(format!(
             "broker {id} has not reported the sizes of its replicas: it has just started, or runs \
              an older version"
         ))
+    }
+
+    /// The tools send a request again that is rejected here.
+    pub(super) fn require_reports(&self, states: &[(NodeId, State)]) -> Result<(), Refusal> {
+        self.unreported(states).map_or(Ok(()), |why| {
+            Err(Refusal::new(ErrorCode::BrokerNotAvailable, format!("No plan yet: {why}.")))
+        })
     }
 
     /// Why only evacuations can be planned.
@@ -187,19 +217,23 @@ impl Turn<'_> {
         let waits = down.clone().filter(|_| states.iter().any(is_restarting));
         let unsupported = || self.management_unsupported();
         if let Some(why) = waits.or_else(|| self.unreported(states)).or_else(unsupported) {
-            self.balancer.blockers = vec![(None, why)];
+            self.balancer.blockers = vec![Blocker::general(why)];
             return;
         }
-        let plan = planner::plan(self.model(states), balances);
-        self.balancer.blockers = self.blockers(&plan);
-        self.balancer
-            .blockers
-            .extend(down.iter().filter(|_| balances).map(|why| (None, why.clone())));
+        let is_run = self.image().management().run().is_some();
+        let mut model = self.model(states);
+        let (scope, next_due) = match (is_run, balances) {
+            (true, _) => (Scope::Run, Mono::NEVER),
+            (false, true) => (Scope::Auto, self.postpone_offline(&mut model)),
+            (false, false) => (Scope::Drain, Mono::NEVER),
+        };
+        let plan = planner::plan(model, scope);
+        self.balancer.blockers = self.plan_blockers(&plan);
+        self.balancer.blockers.extend(down.clone().filter(|_| balances).map(Blocker::general));
         // The next plan follows the last move. Before that it would see sizes that are changing.
         let pause = if self.is_awaited() { RETRY_MS } else { AUTO_INTERVAL_MS };
         let slack = suspicion_slack(plan.after.partitions.len());
-        self.balancer.next_plan = now.after_ms(pause).after(slack);
-        let is_run = self.image().management().run().is_some();
+        self.balancer.next_plan = now.after_ms(pause).after(slack).min(next_due);
         let is_over = plan.steps.is_empty() || self.balancer.passes >= PASSES_MAX;
         if is_run && is_over && !is_moving && down.is_none() {
             self.draft.push(ManagementRecord::BalanceRun(None).into());
@@ -210,10 +244,29 @@ impl Turn<'_> {
         }
     }
 
+    /// Gives a failed log directory as long to come back as a dead broker. Returns when the next
+    /// one is due.
+    fn postpone_offline(&mut self, model: &mut Model) -> Mono {
+        let (now, wait_ms) = (self.now.mono, self.policy().dead_broker_ms);
+        let before = std::mem::take(&mut self.balancer.offline_since);
+        let mut next_due = Mono::NEVER;
+        model.offline.retain(|replica| {
+            let dir = (model.brokers[replica.broker].id, replica.dir);
+            let since = before.get(&dir).copied().unwrap_or(now);
+            self.balancer.offline_since.insert(dir, since);
+            let due = since.after_ms(wait_ms);
+            if now < due {
+                next_due = next_due.min(due);
+            }
+            due <= now
+        });
+        next_due
+    }
+
     /// After a drain: partitions that were moving when it was planned could not get other leaders.
     pub(super) fn even_leaders_once(&mut self) {
         let states = self.broker_states();
-        let steps = planner::plan(self.model(&states), false).steps.into_iter();
+        let steps = planner::plan(self.model(&states), Scope::Drain).steps.into_iter();
         let mut reordered = Vec::new();
         for step in steps.filter(|step| step.goal == Goal::Leaders).take(LOOKAHEAD) {
             let p = self.image().topics().partition(step.key.0, step.key.1).cloned();
@@ -222,59 +275,7 @@ impl Turn<'_> {
         self.begin(Task::Prefer, reordered);
     }
 
-    pub(super) fn partition_name(&self, (topic, partition): PartitionKey) -> String {
-        let name = self.image().topics().by_id(topic).map_or("", |topic| &topic.name);
-        format!("{name}-{partition}")
-    }
-
-    pub(super) fn dir_name(&self, broker: NodeId, dir: crate::base::Uuid) -> String {
-        let dirs = self.balancer.usage.dirs(broker).unwrap_or_default();
-        let found = dirs.iter().find(|usage| uuid_of(&usage.id) == dir);
-        found.map_or_else(|| dir.to_string(), |usage| usage.path.clone())
-    }
-
-    /// The obstacles of `plan` as text, each with the broker that it concerns.
-    pub(super) fn blockers(&self, plan: &Plan) -> Vec<(Option<NodeId>, String)> {
-        let text = |obstacle: &Obstacle| match *obstacle {
-            Obstacle::TooFewBrokers(key, broker) => (
-                Some(broker),
-                format!(
-                    "{} cannot leave broker {broker}: there are too few brokers for its \
-                     replication factor. Add a broker, or lower the factor",
-                    self.partition_name(key)
-                ),
-            ),
-            Obstacle::NoSpace(key, broker) => (
-                Some(broker),
-                format!(
-                    "{} cannot leave broker {broker}: no log directory that could take it has \
-                     space and is not cordoned. Add a disk or a broker, or lower retention",
-                    self.partition_name(key)
-                ),
-            ),
-            Obstacle::StaysFull(broker, dir) => (
-                Some(broker),
-                format!(
-                    "{} on broker {broker} stays over {FULL} % full: no other disk has space for \
-                     its replicas. Add a disk or a broker, or lower retention",
-                    self.dir_name(broker, dir)
-                ),
-            ),
-            Obstacle::TakesNothing(broker) => (
-                Some(broker),
-                format!(
-                    "broker {broker} cannot take replicas: all its log directories are over \
-                     {ROOMY} % full or cordoned"
-                ),
-            ),
-        };
-        let mut named: Vec<_> = plan.obstacles.iter().take(NAMED_MAX).map(text).collect();
-        let more = plan.obstacles.len().saturating_sub(NAMED_MAX);
-        named.extend((more > 0).then(|| (None, format!("and {more} more"))));
-        named
-    }
-
-    fn start_moves(&mut self, mut spent: Spent) {
+    fn start_moves(&mut self, mut spent: Spent, mut capacity: Capacity) {
         let (mut waiting, mut reordered) = (VecDeque::new(), Vec::new());
         for _ in 0..LOOKAHEAD {
             let Some(step) = self.balancer.queue.pop_front() else { break };
@@ -285,6 +286,13 @@ impl Turn<'_> {
             let is_moving = self.image().management().moves().contains_key(&key);
             if is_moving || (!receivers.is_empty() && involved().any(is_spent)) {
                 waiting.push_back(step);
+            } else if !capacity.claim(
+                &step.targets(),
+                self.balancer.usage.size(key).bytes,
+                bound(step.goal),
+            ) {
+                // The next plan finds another target, or names the obstacle.
+                continue;
             } else if self.start(&step, &p) {
                 match receivers.is_empty() {
                     true => reordered.push(key),
@@ -314,9 +322,20 @@ impl Turn<'_> {
         if !receivers.is_empty() {
             records.push(ManagementRecord::Move(key, Some(state)).into());
         }
-        if let Change::Replicas { to, .. } = &step.change {
-            records.extend(self.reassignment(key, to));
+        match step.change {
+            Change::Replicas { ref to, .. } => records.extend(self.reassignment(key, to)),
+            Change::Directory(..) if is_local(&state) => {}
+            Change::Directory(broker, dir) => match self.rebuild(key, broker, dir) {
+                Some(changes) => records.extend(changes),
+                None => return false,
+            },
         }
-        self.write_managed(records).is_ok()
+        let is_started = self.write_managed(records).is_ok();
+        if is_started && !receivers.is_empty() {
+            self.balancer.usage.begin_move(key, &receivers);
+            self.balancer.progress.insert(key, (0, self.now.mono));
+            self.balancer.reverted.retain(|reverted| reverted.key != key);
+        }
+        is_started
     }
 }

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::model::{Load, Model, Partition, Place, State};
+use super::{
+    capacity::footprint,
+    model::{Hold, Load, Model, Partition, Place, State},
+};
 use crate::metadata::management::Goal;
 
 /// A movable replica in a broker's index: its size, a number that shuffles equal sizes, its
@@ -23,12 +26,13 @@ pub(super) struct Placement {
     /// Each changed partition, with its first reason and its places before.
     pub(super) changed: BTreeMap<usize, (Goal, Vec<Place>)>,
     changes: usize,
+    pub(super) knows_racks: bool,
 }
 
 impl Placement {
     pub(super) fn new(model: Model) -> Self {
         let mut entries = vec![Vec::new(); model.brokers.len()];
-        for (at, p) in model.partitions.iter().enumerate().filter(|(_, p)| p.is_movable) {
+        for (at, p) in model.partitions.iter().enumerate().filter(|(_, p)| p.is_movable()) {
             p.places
                 .iter()
                 .for_each(|place| entries[place.broker].push((p.bytes, shuffle(at), at)));
@@ -36,7 +40,8 @@ impl Placement {
         let up =
             (0..model.brokers.len()).filter(|b| model.brokers[*b].state == State::Up).collect();
         let by_size = entries.into_iter().map(BTreeSet::from_iter).collect();
-        Self { model, up, by_size, changed: BTreeMap::new(), changes: 0 }
+        let knows_racks = model.knows_racks();
+        Self { model, up, by_size, changed: BTreeMap::new(), changes: 0, knows_racks }
     }
 
     pub(super) fn load(&self, broker: usize) -> Load {
@@ -81,22 +86,28 @@ impl Placement {
     }
 
     /// How many racks partition `at` would gain or lose if its replica on `from` were on `to`.
+    /// While some brokers have no rack nothing is a gain, and only a known rack twice is a loss.
     pub(super) fn rack_gain(&self, at: usize, from: usize, to: usize) -> i8 {
         let rack = |broker: usize| self.model.brokers[broker].rack;
         let others = || self.partition(at).places.iter().filter(|place| place.broker != from);
-        let is_new = |broker| i8::from(others().all(|place| rack(place.broker) != rack(broker)));
-        is_new(to) - is_new(from)
+        let is_new = |broker| {
+            rack(broker).is_none() || others().all(|place| rack(place.broker) != rack(broker))
+        };
+        let gain = i8::from(is_new(to)) - i8::from(is_new(from));
+        if self.knows_racks { gain } else { gain.min(0) }
     }
 
     /// The emptiest directory of `broker` that is at most `percent` full with `bytes` more.
     pub(super) fn dir_for(&self, broker: usize, bytes: u64, percent: u64) -> Option<usize> {
-        let dirs = self.model.brokers[broker].dirs.iter().enumerate();
-        let open = dirs.filter(|(_, dir)| !dir.is_cordoned && dir.fits(bytes, percent));
+        let broker = &self.model.brokers[broker];
+        let open = broker.dirs.iter().enumerate();
+        let open = open
+            .filter(|(at, dir)| dir.takes_replicas() && broker.disk_of(*at).fits(bytes, percent));
         let filled = |bytes: u64, total: u64| (u128::from(bytes) << 40) / u128::from(total.max(1));
         // Empty partitions will grow, so they are spread by count.
-        let best = open.min_by_key(|(_, dir)| match bytes {
+        let best = open.min_by_key(|(at, dir)| match bytes {
             0 => (0, dir.replicas),
-            _ => (filled(dir.bytes, dir.total), dir.replicas),
+            _ => (filled(dir.bytes, broker.size_of(*at)), dir.replicas),
         });
         best.map(|(at, _)| at)
     }
@@ -123,12 +134,18 @@ impl Placement {
         let Some(position) = self.partition(at).place_on(from) else { return };
         let (old, bytes) = (self.partition(at).places[position], self.partition(at).bytes);
         self.change(at, goal, |places| places[position] = to);
-        for (place, apply) in
-            [(old, u64::saturating_sub as fn(_, _) -> _), (to, u64::saturating_add)]
-        {
-            if let Some(dir) = place.dir.map(|dir| &mut self.model.brokers[place.broker].dirs[dir])
-            {
-                dir.used = apply(dir.used, bytes);
+        for (place, arrives) in [(old, false), (to, true)] {
+            let is_original = self.changed.get(&at).is_some_and(|(_, was)| was.contains(&place));
+            let broker = &mut self.model.brokers[place.broker];
+            let Some(disk) = place.dir.map(|dir| &mut broker.disks[broker.dirs[dir].disk]) else {
+                continue;
+            };
+            // The space of a replica that exists stays in use until the move is long over.
+            match (is_original, arrives) {
+                (true, false) => disk.leaving = disk.leaving.saturating_add(bytes),
+                (true, true) => disk.leaving = disk.leaving.saturating_sub(bytes),
+                (false, true) => disk.used = disk.used.saturating_add(footprint(bytes)),
+                (false, false) => disk.used = disk.used.saturating_sub(footprint(bytes)),
             }
         }
         self.by_size[from].remove(&(bytes, shuffle(at), at));
@@ -139,6 +156,15 @@ impl Placement {
     pub(super) fn move_to(&mut self, at: usize, from: usize, to: usize, percent: u64, goal: Goal) {
         let dir = self.dir_for(to, self.partition(at).bytes, percent);
         self.relocate(at, from, Place { broker: to, dir }, goal);
+    }
+
+    /// Keeps the rest of the plan from changing partition `at`.
+    pub(super) fn pin(&mut self, at: usize) {
+        let p = &mut self.model.partitions[at];
+        p.hold = Some(Hold::Busy);
+        for place in &p.places {
+            self.by_size[place.broker].remove(&(p.bytes, shuffle(at), at));
+        }
     }
 
     /// Makes the replica of `at` on `broker` the preferred leader.

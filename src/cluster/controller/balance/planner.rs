@@ -7,8 +7,10 @@
 use std::collections::BTreeSet;
 
 use super::{
-    model::{Load, Model, Place, State},
+    capacity::{FULL, ROOMY, UNBOUNDED},
+    model::{Hold, Load, Model, OfflineReplica, Place, State},
     placement::Placement,
+    sizes::Swing,
 };
 use crate::{
     base::{NodeId, Uuid},
@@ -16,21 +18,31 @@ use crate::{
     metadata::management::Goal,
 };
 
-/// A disk that is fuller than this, in percent, is relieved. Evacuations may fill one up to here.
-pub(super) const FULL: u64 = 90;
-/// Other moves leave a disk at most so full.
-pub(super) const ROOMY: u64 = 85;
 /// Differences below this many bytes, or bytes a second, are noise.
 const NOISE: f64 = (1 << 20) as f64;
 /// Sweeps over all partitions for one goal of leadership.
 const SWEEPS: usize = 8;
+
+/// What a plan is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// It only empties the brokers that leave.
+    Evacuate,
+    /// It also evens out the leaders afterwards.
+    Drain,
+    /// All goals, by the sizes of this moment.
+    Run,
+    /// All goals, but no imbalance of bytes that retention may undo.
+    Auto,
+}
 
 /// What becomes of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Change {
     /// Other replicas, or another order, each with its directory.
     Replicas { from: Vec<NodeId>, to: Vec<(NodeId, Uuid)> },
-    /// One replica goes to another directory of its broker.
+    /// One replica goes to another directory of its broker. For [`Goal::Evacuate`] its old one has
+    /// failed, and it is copied from the leader.
     Directory(NodeId, Uuid),
 }
 
@@ -44,14 +56,18 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// The brokers that get a copy.
-    pub(super) fn receivers(&self) -> Vec<NodeId> {
+    /// The brokers that get a copy, each with its directory.
+    pub(super) fn targets(&self) -> Vec<(NodeId, Uuid)> {
         match &self.change {
             Change::Replicas { from, to } => {
-                to.iter().map(|(id, _)| *id).filter(|id| !from.contains(id)).collect()
+                to.iter().copied().filter(|(id, _)| !from.contains(id)).collect()
             }
-            Change::Directory(broker, _) => vec![*broker],
+            Change::Directory(broker, dir) => vec![(*broker, *dir)],
         }
+    }
+
+    pub(super) fn receivers(&self) -> Vec<NodeId> {
+        self.targets().into_iter().map(|(broker, _)| broker).collect()
     }
 }
 
@@ -62,6 +78,10 @@ pub(super) enum Obstacle {
     TooFewBrokers(PartitionKey, NodeId),
     /// No disk has space for this replica.
     NoSpace(PartitionKey, NodeId),
+    /// This replica should be replaced, but its partition cannot move.
+    Held(PartitionKey, NodeId, Hold),
+    /// No directory can take this replica, whose own has failed.
+    StaysOffline(PartitionKey, NodeId),
     /// This directory stays over [`FULL`].
     StaysFull(NodeId, Uuid),
     /// This broker should take replicas, but has no directory for them.
@@ -101,17 +121,29 @@ impl Band {
     }
 }
 
+/// A replica that goes from one broker to another, and perhaps one that goes the other way.
+struct Transfer {
+    at: usize,
+    back: Option<usize>,
+}
+
 struct Planner {
     cluster: Placement,
+    scope: Scope,
     obstacles: Vec<Obstacle>,
 }
 
-/// Empties the brokers that leave and, if it `balances`, those that are dead; then meets the other
-/// goals.
-pub(super) fn plan(model: Model, balances: bool) -> Plan {
+/// Empties the brokers that leave. If all goals count, it also replaces the replicas of dead brokers
+/// and failed directories, and then meets the other goals.
+pub(super) fn plan(mut model: Model, scope: Scope) -> Plan {
     let has_leaving = model.brokers.iter().any(|b| b.state == State::Leaving);
-    let mut planner = Planner { cluster: Placement::new(model), obstacles: Vec::new() };
+    let balances = matches!(scope, Scope::Run | Scope::Auto);
+    let offline = std::mem::take(&mut model.offline);
+    let mut planner = Planner { cluster: Placement::new(model), scope, obstacles: Vec::new() };
     planner.evacuate(|state| state == State::Leaving || (balances && state == State::Dead));
+    if balances {
+        planner.replace_offline(offline);
+    }
     // The means would be wrong without a broker that comes back.
     if balances && planner.cluster.model.brokers.iter().all(|b| b.state != State::Down) {
         planner.spread_over_racks();
@@ -121,11 +153,21 @@ pub(super) fn plan(model: Model, balances: bool) -> Plan {
         planner.even_leaders();
         planner.even_traffic();
         planner.even_directories();
-    } else if !planner.cluster.changed.is_empty() || has_leaving {
+    } else if scope != Scope::Evacuate && (!planner.cluster.changed.is_empty() || has_leaving) {
         planner.even_leaders();
     }
     let steps = planner.steps();
     Plan { steps, obstacles: planner.obstacles, after: planner.cluster.model }
+}
+
+impl Scope {
+    /// The part of the `gap` between a fuller and an emptier place that is worth closing.
+    fn lasting(self, gap: u64, fuller: Swing, emptier: Swing) -> u64 {
+        match self {
+            Self::Auto => gap.saturating_sub(fuller.down).saturating_sub(emptier.up),
+            Self::Evacuate | Self::Drain | Self::Run => gap,
+        }
+    }
 }
 
 impl Planner {
@@ -161,7 +203,14 @@ impl Planner {
     }
 
     fn evacuate(&mut self, leaves: impl Fn(State) -> bool) {
-        let brokers = self.cluster.model.brokers.iter().enumerate();
+        let Model { brokers, partitions, .. } = &self.cluster.model;
+        for p in partitions {
+            let Some(hold) = p.hold.filter(|hold| *hold != Hold::Busy) else { continue };
+            let held = p.places.iter().map(|place| &brokers[place.broker]);
+            let held = held.filter(|broker| leaves(broker.state));
+            self.obstacles.extend(held.map(|broker| Obstacle::Held(p.key, broker.id, hold)));
+        }
+        let brokers = brokers.iter().enumerate();
         let leaving = brokers.filter(|(_, b)| leaves(b.state)).map(|(from, _)| from);
         let mut replicas: Vec<_> =
             leaving.flat_map(|from| self.cluster.on(from).map(move |at| (at, from))).collect();
@@ -182,11 +231,35 @@ impl Planner {
         }
     }
 
+    /// Prefers another directory of the same broker, which keeps the racks and the balance.
+    fn replace_offline(&mut self, mut offline: Vec<OfflineReplica>) {
+        offline.sort_by_key(|r| std::cmp::Reverse(self.cluster.partition(r.partition).bytes));
+        for OfflineReplica { partition: at, broker: from, .. } in offline {
+            let (cluster, p) = (&self.cluster, self.cluster.partition(at));
+            let (key, id) = (p.key, cluster.model.brokers[from].id);
+            let has_space = |to| cluster.dir_for(to, p.bytes, FULL).is_some();
+            let elsewhere =
+                || self.best_target(at, from, |to| p.place_on(to).is_none() && has_space(to));
+            match (p.hold, Some(from).filter(|from| has_space(*from)).or_else(elsewhere)) {
+                (Some(Hold::Busy), _) => {}
+                (Some(hold), _) => self.obstacles.push(Obstacle::Held(key, id, hold)),
+                (None, None) => self.obstacles.push(Obstacle::StaysOffline(key, id)),
+                (None, Some(to)) => {
+                    self.cluster.move_to(at, from, to, FULL, Goal::Evacuate);
+                    self.cluster.pin(at);
+                }
+            }
+        }
+    }
+
     fn spread_over_racks(&mut self) {
+        if !self.cluster.knows_racks {
+            return;
+        }
         let rack = |cluster: &Placement, broker: usize| cluster.model.brokers[broker].rack;
         let racks: BTreeSet<_> = self.cluster.up.iter().map(|b| rack(&self.cluster, *b)).collect();
         for at in 0..self.cluster.model.partitions.len() {
-            while self.cluster.partition(at).is_movable {
+            while self.cluster.partition(at).is_movable() {
                 let (cluster, places) = (&self.cluster, &self.cluster.partition(at).places);
                 let peers = |place: &Place| {
                     let own = rack(cluster, place.broker);
@@ -194,7 +267,8 @@ impl Planner {
                 };
                 let doubled = places.iter().filter(|place| peers(place) > 1).map(|p| p.broker);
                 let Some(from) = doubled.max_by_key(|b| cluster.load(*b).replicas) else { break };
-                let is_used = |r: &usize| places.iter().any(|p| rack(cluster, p.broker) == *r);
+                let is_used =
+                    |r: &Option<usize>| places.iter().any(|p| rack(cluster, p.broker) == *r);
                 if racks.iter().all(is_used) {
                     break;
                 }
@@ -213,48 +287,50 @@ impl Planner {
 
     fn relieve_full_disks(&mut self) {
         for from in self.cluster.up.clone() {
-            for dir in 0..self.cluster.model.brokers[from].dirs.len() {
-                let disk = &self.cluster.model.brokers[from].dirs[dir];
-                if !disk.fits(0, FULL) && !disk.is_settling {
-                    self.relieve(from, dir);
+            for at in 0..self.cluster.model.brokers[from].disks.len() {
+                let disk = &self.cluster.model.brokers[from].disks[at];
+                if disk.excess(FULL) > 0 && !disk.is_settling {
+                    self.relieve(from, at);
                 }
             }
         }
     }
 
-    fn relieve(&mut self, from: usize, dir: usize) {
-        let here = Place { broker: from, dir: Some(dir) };
+    fn relieve(&mut self, from: usize, full: usize) {
         loop {
             let (cluster, broker) = (&self.cluster, &self.cluster.model.brokers[from]);
-            let disk = &broker.dirs[dir];
-            if disk.fits(0, ROOMY) {
+            let disk = &broker.disks[full];
+            if disk.excess(ROOMY) == 0 {
                 return;
             }
+            let is_here = |place: &Place| {
+                place.broker == from && place.dir.is_some_and(|dir| broker.dirs[dir].disk == full)
+            };
             let target = |at: usize| {
                 let p = cluster.partition(at);
-                let here = (p.bytes > 0 && p.places.contains(&here)).then_some(from)?;
+                let here = (p.bytes > 0 && p.places.iter().any(is_here)).then_some(from)?;
                 let elsewhere =
                     || self.best_target(at, from, |to| cluster.may_move(at, from, to, ROOMY));
                 cluster.dir_for(here, p.bytes, ROOMY).map(|_| here).or_else(elsewhere)
             };
-            let excess = disk.used - disk.total / 100 * ROOMY;
-            let found = cluster.nearest(from, (excess, u64::MAX), |at| target(at).is_some());
+            let sizes = (disk.excess(ROOMY), u64::MAX);
+            let found = cluster.nearest(from, sizes, |at| target(at).is_some());
             let Some((at, to)) = found.and_then(|at| Some((at, target(at)?))) else {
-                let stays_full = Obstacle::StaysFull(broker.id, disk.id);
-                self.obstacles.extend((!disk.fits(0, FULL)).then_some(stays_full));
+                let dir = broker.dirs.iter().find(|dir| dir.disk == full && disk.excess(FULL) > 0);
+                self.obstacles.extend(dir.map(|dir| Obstacle::StaysFull(broker.id, dir.id)));
                 return;
             };
             self.cluster.move_to(at, from, to, ROOMY, Goal::FullDisk);
         }
     }
 
-    /// Calls `transfer` for the most uneven pair of brokers, again and again. A pair for which it
-    /// fails is not tried again.
+    /// Makes the transfer that `find` returns for the most uneven pair of brokers and a bound of
+    /// their disks, again and again. A pair without one is not tried again.
     fn even_out(
         &mut self,
-        band: Band,
+        (goal, band): (Goal, Band),
         of: fn(Load) -> u64,
-        transfer: impl Fn(&mut Placement, usize, usize) -> bool,
+        find: impl Fn(&Placement, (usize, usize), u64) -> Option<Transfer>,
     ) {
         if !self.is_uneven(band, of) {
             return;
@@ -271,14 +347,24 @@ impl Planner {
                 lower.map(|to| (*from, *to)).find(|(from, to)| !exhausted[from * count + to])
             });
             let Some((from, to)) = pair else { break };
-            exhausted[from * count + to] = !transfer(&mut self.cluster, from, to);
+            let Some(Transfer { at, back }) = find(&self.cluster, (from, to), ROOMY) else {
+                exhausted[from * count + to] = true;
+                continue;
+            };
+            self.cluster.move_to(at, from, to, ROOMY, goal);
+            back.into_iter().for_each(|at| self.cluster.move_to(at, to, from, ROOMY, goal));
         }
-        for broker in order {
-            let (value, id) =
-                (of(self.cluster.load(broker)), self.cluster.model.brokers[broker].id);
+        let cluster = &self.cluster;
+        for to in order.iter().copied() {
+            let (value, id) = (of(cluster.load(to)), cluster.model.brokers[to].id);
             let lacks = band.is_outside(value) && (value as f64) < band.mean;
+            let is_too_large = |from: &usize| {
+                let transfer = || find(cluster, (*from, to), UNBOUNDED);
+                value + 1 < of(cluster.load(*from))
+                    && transfer().is_some_and(|t| !cluster.may_move(t.at, *from, to, ROOMY))
+            };
             if lacks
-                && self.cluster.dir_for(broker, 1, ROOMY).is_none()
+                && (cluster.dir_for(to, 1, ROOMY).is_none() || order.iter().any(is_too_large))
                 && !self.obstacles.contains(&Obstacle::TakesNothing(id))
             {
                 self.obstacles.push(Obstacle::TakesNothing(id));
@@ -294,48 +380,43 @@ impl Planner {
             ((load.bytes as f64 - bytes.mean) / replicas.abs().max(1.0).copysign(replicas)).max(0.0)
         };
         self.even_out(
-            counts,
+            (Goal::Replicas, counts),
             |load| load.replicas,
-            |cluster, from, to| {
+            |cluster, (from, to), percent| {
                 let size =
                     f64::midpoint(wanted(cluster.load(from)), wanted(cluster.load(to))) as u64;
-                let found = cluster
-                    .nearest(from, (size, u64::MAX), |at| cluster.may_move(at, from, to, ROOMY));
-                found.inspect(|at| cluster.move_to(*at, from, to, ROOMY, Goal::Replicas)).is_some()
+                let suits = |at| cluster.may_move(at, from, to, percent);
+                Some(Transfer { at: cluster.nearest(from, (size, u64::MAX), suits)?, back: None })
             },
         );
     }
 
     fn even_bytes(&mut self) {
         let (counts, band) = (self.count_band(|load| load.replicas), self.bytes_band());
+        let scope = self.scope;
         self.even_out(
-            band,
+            (Goal::Bytes, band),
             |load| load.bytes,
-            |cluster, from, to| {
+            |cluster, (from, to), percent| {
                 let (high, low) = (cluster.load(from), cluster.load(to));
-                let gap = high.bytes - low.bytes;
+                let gap = scope.lasting(high.bytes - low.bytes, high.swing, low.swing);
                 let need = (high.bytes as f64 - band.mean).min(band.mean - low.bytes as f64);
                 let wanted = (need.max(band.narrow) as u64).min(gap / 2);
                 // Where the counts allow no single move, a small replica goes the other way.
                 let back = match counts.allows_one(high.replicas, low.replicas) {
                     true => None,
-                    false => match cluster.on(to).find(|at| cluster.may_move(*at, to, from, ROOMY))
-                    {
-                        Some(at) => Some(at),
-                        None => return false,
-                    },
+                    false => {
+                        Some(cluster.on(to).find(|at| cluster.may_move(*at, to, from, percent))?)
+                    }
                 };
                 let returned = back.map_or(0, |at| cluster.partition(at).bytes);
                 let worthwhile = returned + (returned / 8).max(gap / 10_000);
                 let suits = |at| {
                     cluster.partition(at).bytes > worthwhile
-                        && cluster.may_move(at, from, to, ROOMY)
+                        && cluster.may_move(at, from, to, percent)
                 };
                 let sizes = (returned + wanted, returned + gap / 5 * 4);
-                let Some(at) = cluster.nearest(from, sizes, suits) else { return false };
-                cluster.move_to(at, from, to, ROOMY, Goal::Bytes);
-                back.into_iter().for_each(|at| cluster.move_to(at, to, from, ROOMY, Goal::Bytes));
-                true
+                Some(Transfer { at: cluster.nearest(from, sizes, suits)?, back })
             },
         );
     }
@@ -344,7 +425,7 @@ impl Planner {
     fn leader_and_rival(&self, at: usize, of: fn(Load) -> u64) -> Option<(usize, usize)> {
         let (cluster, p) = (&self.cluster, self.cluster.partition(at));
         let up = p.places.iter().map(|place| place.broker);
-        let up = up.filter(|b| p.is_movable && cluster.model.brokers[*b].state == State::Up);
+        let up = up.filter(|b| p.is_movable() && cluster.model.brokers[*b].state == State::Up);
         let leader = p.places.first()?.broker;
         let rival = up.min_by_key(|b| of(cluster.load(*b)))?;
         (cluster.model.brokers[leader].state == State::Up).then_some((leader, rival))
@@ -427,25 +508,28 @@ impl Planner {
     /// The next move within `broker`, if a directory is further than `threshold` from its share,
     /// which goes by the size of its disk.
     fn directory_move(&self, broker: usize, threshold: f64) -> Option<(usize, Place)> {
-        let dirs = &self.cluster.model.brokers[broker].dirs;
-        let open = || dirs.iter().enumerate().filter(|(_, dir)| !dir.is_cordoned && dir.total > 0);
-        let (bytes, total) =
-            open().fold((0.0, 0.0), |sum, (_, d)| (sum.0 + d.bytes as f64, sum.1 + d.total as f64));
-        let share = |at: usize| bytes * dirs[at].total as f64 / total;
+        let host = &self.cluster.model.brokers[broker];
+        let dirs = &host.dirs;
+        let open =
+            || (0..dirs.len()).filter(|at| dirs[*at].takes_replicas() && host.size_of(*at) > 0);
+        let bytes: f64 = open().map(|at| dirs[at].bytes as f64).sum();
+        let total: f64 = open().map(|at| host.size_of(at) as f64).sum();
+        let share = |at: usize| bytes * host.size_of(at) as f64 / total;
         let excess = |at: &usize| dirs[*at].bytes as f64 - share(*at);
-        let from = open().map(|(at, _)| at).max_by_key(|at| excess(at) as i64)?;
-        let to = open().map(|(at, _)| at).min_by_key(|at| excess(at) as i64)?;
+        let from = open().max_by_key(|at| excess(at) as i64)?;
+        let to = open().min_by_key(|at| excess(at) as i64)?;
         let is_off = |at: usize| excess(&at).abs() > (share(at) * threshold).max(NOISE);
         if !is_off(from) && !is_off(to) {
             return None;
         }
-        let gap = excess(&from) - excess(&to);
+        let gap = (excess(&from) - excess(&to)) as u64;
+        let gap = self.scope.lasting(gap, dirs[from].swing, dirs[to].swing) as f64;
         let sizes = (excess(&from).min(-excess(&to)) as u64, (gap * 0.8) as u64);
         let suits = |at| {
             let p = self.cluster.partition(at);
             p.bytes as f64 > gap / 10_000.0
                 && p.places.contains(&Place { broker, dir: Some(from) })
-                && dirs[to].fits(p.bytes, ROOMY)
+                && host.disk_of(to).fits(p.bytes, ROOMY)
         };
         Some((self.cluster.nearest(broker, sizes, suits)?, Place { broker, dir: Some(to) }))
     }
@@ -467,10 +551,13 @@ impl Planner {
                 steps.push(step(*goal, Change::Replicas { from, to }));
             }
             for place in &p.places {
-                if before.iter().any(|old| old.broker == place.broker && old.dir != place.dir) {
-                    let goal = if *goal == Goal::FullDisk { *goal } else { Goal::Directories };
-                    steps.push(step(goal, Change::Directory(id(place), dir(place))));
-                }
+                let old = before.iter().find(|old| old.broker == place.broker);
+                let goal = match (old.filter(|old| old.dir != place.dir).map(|old| old.dir), goal) {
+                    (None, _) => continue,
+                    (Some(None), Goal::Evacuate) | (_, Goal::FullDisk) => *goal,
+                    _ => Goal::Directories,
+                };
+                steps.push(step(goal, Change::Directory(id(place), dir(place))));
             }
         }
         steps.sort_by_key(|step| step.goal);

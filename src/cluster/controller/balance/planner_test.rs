@@ -3,8 +3,10 @@
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use super::{
+    capacity::Disk,
     model::{Broker, Dir, Load, Model, Partition, Place, State},
-    planner::{Change, Obstacle, Plan, plan},
+    planner::{Change, Obstacle, Plan, Scope, plan},
+    sizes::Swing,
 };
 use crate::{
     base::{NodeId, Uuid},
@@ -13,28 +15,35 @@ use crate::{
 
 const GIB: u64 = 1 << 30;
 
-fn dir(n: usize, total: u64) -> Dir {
+fn dir(n: usize, disk: usize) -> Dir {
     let id = Uuid((n as u128 + 1000).to_be_bytes());
-    Dir { id, total, used: 0, bytes: 0, replicas: 0, is_cordoned: false, is_settling: false }
+    Dir { id, disk, is_reported: true, ..Dir::default() }
 }
 
 /// `brokers` in `racks`; the partitions are on the first `filled` of them, one after the other.
 fn cluster((brokers, filled): (usize, usize), racks: usize, partitions: usize, seed: u64) -> Model {
     let (mut model, mut rng) = (Model::default(), StdRng::seed_from_u64(seed));
     model.brokers.extend((0..brokers).map(|n| Broker {
-        id: NodeId(n as i32),
-        rack: n % racks,
+        rack: Some(n % racks),
         state: State::Up,
-        dirs: vec![dir(n, 1 << 50)],
-        load: Load::default(),
+        dirs: vec![dir(n, 0)],
+        disks: vec![Disk { total: 1 << 50, ..Disk::default() }],
+        ..Broker::new(NodeId(n as i32))
     }));
     for n in 0..partitions {
         let places = (n..n + 3).map(|at| Place { broker: at % filled, dir: Some(0) }).collect();
         let bytes = rng.random_range(1..20_u64).pow(2) * GIB / 100;
         let key = (Uuid::ONE, n as i32);
-        model.add(Partition { key, places, bytes, traffic: 0, is_movable: true });
+        model.add(Partition {
+            key,
+            places,
+            bytes,
+            swing: Swing::default(),
+            traffic: 0,
+            hold: None,
+        });
     }
-    model.brokers.iter_mut().for_each(|b| b.dirs[0].used = b.dirs[0].bytes);
+    model.brokers.iter_mut().for_each(|b| b.disks[0].used = b.dirs[0].bytes);
     model
 }
 
@@ -58,15 +67,15 @@ fn a_cluster_grows_and_shrinks_with_few_moves_and_then_rests() {
         let what = format!("seed {seed}");
         let model = cluster((5, 3), 1, 30 + seed as usize * 10, seed);
         let total: u64 = model.brokers.iter().map(|b| b.load.bytes).sum();
-        let grown = plan(model, true);
+        let grown = plan(model, Scope::Run);
         assert_even(&grown.after, &what);
         assert!(copied(&grown) as f64 <= total as f64 * 0.4 * 1.2, "{what}");
-        assert_eq!(plan(grown.after.clone(), true).steps, [], "{what}");
+        assert_eq!(plan(grown.after.clone(), Scope::Run).steps, [], "{what}");
 
         let mut model = grown.after;
         model.brokers[3..].iter_mut().for_each(|b| b.state = State::Leaving);
         let necessary: u64 = model.brokers[3..].iter().map(|b| b.load.bytes).sum();
-        let shrunk = plan(model, false);
+        let shrunk = plan(model, Scope::Drain);
         assert_eq!((copied(&shrunk), &shrunk.obstacles[..]), (necessary, &[][..]), "{what}");
         assert_even(&shrunk.after, &what);
     }
@@ -74,16 +83,16 @@ fn a_cluster_grows_and_shrinks_with_few_moves_and_then_rests() {
 
 #[test]
 fn a_hundred_brokers_with_200000_replicas_are_planned() {
-    let grown = plan(cluster((100, 60), 4, 66_667, 1), true);
+    let grown = plan(cluster((100, 60), 4, 66_667, 1), Scope::Run);
     assert_even(&grown.after, "100 brokers");
-    assert_eq!(plan(grown.after, true).steps, []);
+    assert_eq!(plan(grown.after, Scope::Run).steps, []);
 }
 
 #[test]
 fn racks_come_first_and_are_never_given_up() {
     let mut model = cluster((6, 3), 1, 60, 2);
-    model.brokers.iter_mut().enumerate().for_each(|(n, b)| b.rack = n / 2);
-    let planned = plan(model, true);
+    model.brokers.iter_mut().enumerate().for_each(|(n, b)| b.rack = Some(n / 2));
+    let planned = plan(model, Scope::Run);
     assert_eq!(planned.steps[0].goal, Goal::Racks);
     for p in &planned.after.partitions {
         let mut racks: Vec<_> = p.places.iter().map(|place| place.broker / 2).collect();
@@ -96,10 +105,11 @@ fn racks_come_first_and_are_never_given_up() {
 #[test]
 fn a_full_disk_is_relieved_within_its_broker() {
     let mut model = cluster((3, 3), 1, 60, 3);
-    let used = model.brokers[0].dirs[0].used;
-    model.brokers[0].dirs[0].total = used / 95 * 100;
-    model.brokers[0].dirs.push(dir(9, used));
-    let planned = plan(model, true);
+    let used = model.brokers[0].disks[0].used;
+    model.brokers[0].disks[0].total = used / 95 * 100;
+    model.brokers[0].dirs.push(dir(9, 1));
+    model.brokers[0].disks.push(Disk { total: used, ..Disk::default() });
+    let planned = plan(model, Scope::Run);
     assert_eq!(planned.steps[0].goal, Goal::FullDisk);
     assert!(planned.steps.iter().all(|s| matches!(s.change, Change::Directory(NodeId(0), _))));
     let [first, second] = &planned.after.brokers[0].dirs[..] else { panic!() };
@@ -114,7 +124,7 @@ fn busy_leaders_are_spread_without_a_copy() {
         model.partitions[at].traffic = 1 << 20;
         model.count(at, u64::saturating_add);
     }
-    let planned = plan(model, true);
+    let planned = plan(model, Scope::Run);
     assert_eq!(copied(&planned), 0);
     assert!(planned.after.brokers.iter().all(|b| (6..=7).contains(&(b.load.traffic >> 20))));
     assert_even(&planned.after, "traffic");
@@ -124,18 +134,18 @@ fn busy_leaders_are_spread_without_a_copy() {
 fn obstacles_are_named_and_nothing_moves_past_them() {
     let mut few = cluster((3, 3), 1, 5, 5);
     few.brokers[0].state = State::Leaving;
-    let planned = plan(few, false);
+    let planned = plan(few, Scope::Drain);
     assert!(
         planned.steps.is_empty() && matches!(planned.obstacles[0], Obstacle::TooFewBrokers(..))
     );
 
     let mut full = cluster((4, 3), 1, 5, 5);
     full.brokers[0].state = State::Leaving;
-    full.brokers[3].dirs[0].used = full.brokers[3].dirs[0].total;
-    let planned = plan(full, false);
+    full.brokers[3].disks[0].used = full.brokers[3].disks[0].total;
+    let planned = plan(full, Scope::Drain);
     assert!(planned.steps.is_empty() && matches!(planned.obstacles[0], Obstacle::NoSpace(..)));
 
     let mut down = cluster((5, 3), 1, 30, 5);
     down.brokers[1].state = State::Down;
-    assert_eq!(plan(down, true).steps, [], "a broker that is expected back");
+    assert_eq!(plan(down, Scope::Run).steps, [], "a broker that is expected back");
 }

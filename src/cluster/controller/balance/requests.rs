@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{
     model::{Load, Model, State},
     moves::receivers,
-    planner::{self, Change, Plan, Step},
+    planner::{self, Change, Plan, Scope, Step},
 };
 use crate::{
     base::{ErrorCode, NodeId},
@@ -74,7 +74,10 @@ impl Turn<'_> {
                 )?;
             }
             Action::CancelDecommission => self.cancel_decommission(NodeId(r.node))?,
-            Action::Undelete => self.undelete(uuid_of(&r.topic_id), &r.name)?,
+            Action::Undelete => {
+                let blockers = self.undelete(uuid_of(&r.topic_id), &r.name)?.into_iter().collect();
+                return Ok(pb::ManageReply { blockers, ..self.status() });
+            }
             Action::Purge => self.purge(uuid_of(&r.topic_id))?,
         }
         self.balance_if_due();
@@ -83,18 +86,14 @@ impl Turn<'_> {
 
     fn full_plan(&mut self) -> Result<(Plan, Vec<(NodeId, State)>), Refusal> {
         let states = self.broker_states();
-        if let Some(why) = self.unreported(&states) {
-            return Err(Refusal::new(
-                ErrorCode::BrokerNotAvailable,
-                format!("No plan yet: {why}."),
-            ));
-        }
-        Ok((planner::plan(self.model(&states), true), states))
+        self.require_reports(&states)?;
+        Ok((planner::plan(self.model(&states), Scope::Run), states))
     }
 
     fn preview(&mut self, throttle: u64) -> Result<pb::ManageReply, Refusal> {
         let (plan, states) = self.full_plan()?;
-        let blockers = self.blockers(&plan).into_iter().map(|(_, why)| why);
+        let blockers = self.move_blockers().into_iter().chain(self.plan_blockers(&plan));
+        let blockers = blockers.map(|blocker| blocker.text);
         let blockers = Self::down_broker(&states).into_iter().chain(blockers).collect();
         let throttle = if throttle == 0 { self.throttle() } else { throttle };
         Ok(pb::ManageReply { blockers, ..self.describe(plan.steps.iter(), plan.after, throttle) })
@@ -103,12 +102,15 @@ impl Turn<'_> {
     fn begin_run(&mut self, throttle: u64) -> Result<pb::ManageReply, Refusal> {
         if self.image().management().run().is_none() {
             let (plan, states) = self.full_plan()?;
-            let blocked = self.blockers(&plan).into_iter().next().filter(|_| plan.steps.is_empty());
-            if let Some(why) = Self::down_broker(&states).or_else(|| blocked.map(|(_, why)| why)) {
+            let blocked =
+                self.plan_blockers(&plan).into_iter().next().filter(|_| plan.steps.is_empty());
+            if let Some(why) = Self::down_broker(&states).or_else(|| blocked.map(|b| b.text)) {
                 return Err(invalid(format!("Cannot balance: {why}.")));
             }
-            if plan.steps.is_empty() {
+            // Moves that `auto` mode has started are waited for.
+            if plan.steps.is_empty() && self.image().management().moves().is_empty() {
                 self.balancer.blockers.clear();
+                self.balancer.reverted.clear();
                 return Ok(self.status());
             }
         } else if throttle == 0 {
@@ -124,7 +126,7 @@ impl Turn<'_> {
         let states = self.broker_states();
         let mut model = self.model(&states);
         apply(&mut model, self.balancer.queue.iter());
-        let blockers = self.balancer.blockers.iter().map(|(_, why)| why.clone()).collect();
+        let blockers = self.blockers().into_iter().map(|blocker| blocker.text).collect();
         let described = self.describe(self.balancer.queue.iter(), model, self.throttle());
         pb::ManageReply { blockers, ..described }
     }

@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use super::{
+    moves::{is_local, receivers},
+    sizes::Size,
+};
 use crate::{
     base::{Mono, NodeId, PartitionId, Uuid},
     controller::{
@@ -9,30 +13,37 @@ use crate::{
         index::PartitionKey,
         turn::{Turn, uuid_of},
     },
+    metadata::{Image, PartitionRegistration},
     pb::controller as pb,
 };
 
-/// A partition as its leader last reported it.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Size {
-    pub(super) bytes: u64,
-    pub(super) bytes_per_second: u64,
+/// A broker's last report, without its replicas.
+#[derive(Debug)]
+struct Report {
+    broker_epoch: i64,
+    dirs: Vec<pb::DirUsage>,
+    internal_topics: Vec<pb::InternalTopic>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Usage {
     /// Not by broker: a partition keeps its size while it moves between two reports.
     sizes: BTreeMap<PartitionKey, Size>,
-    /// Bytes of the new replicas of started moves.
+    /// Bytes of the replicas that are being copied. An entry outlasts its move until the broker's
+    /// next report, which is the first to include the whole replica in the used space.
     copied: BTreeMap<(PartitionKey, NodeId), u64>,
-    dirs: BTreeMap<NodeId, Vec<pb::DirUsage>>,
+    reports: BTreeMap<NodeId, Report>,
     /// Directories whose free space does not yet show what has left them, and until when.
     pub(super) settling: BTreeMap<Uuid, Mono>,
 }
 
 impl Usage {
+    pub(super) fn known_size(&self, key: PartitionKey) -> Option<Size> {
+        self.sizes.get(&key).copied()
+    }
+
     pub(super) fn size(&self, key: PartitionKey) -> Size {
-        self.sizes.get(&key).copied().unwrap_or_default()
+        self.known_size(key).unwrap_or_default()
     }
 
     pub(super) fn copied(&self, key: PartitionKey) -> u64 {
@@ -40,15 +51,44 @@ impl Usage {
         all.map(|(_, bytes)| *bytes).fold(0, u64::saturating_add)
     }
 
+    pub(super) fn copied_to(&self, key: PartitionKey, broker: NodeId) -> u64 {
+        self.copied.get(&(key, broker)).copied().unwrap_or(0)
+    }
+
+    /// The replicas that the last report of their broker may not include in full.
+    pub(super) fn arriving(&self) -> impl Iterator<Item = (PartitionKey, NodeId)> + '_ {
+        self.copied.keys().copied()
+    }
+
     /// `None` until the broker has reported to this controller.
     pub(super) fn dirs(&self, broker: NodeId) -> Option<&[pb::DirUsage]> {
-        self.dirs.get(&broker).map(Vec::as_slice)
+        self.reports.get(&broker).map(|report| report.dirs.as_slice())
+    }
+
+    /// Whether this incarnation of the broker has reported: a restart may have changed its disks.
+    pub(super) fn has_report(&self, broker: NodeId, epoch: i64) -> bool {
+        self.reports.get(&broker).is_some_and(|report| report.broker_epoch == epoch)
+    }
+
+    pub(super) fn internal_topics(&self, broker: NodeId) -> &[pb::InternalTopic] {
+        self.reports.get(&broker).map_or(&[], |report| &report.internal_topics)
+    }
+
+    /// The average size of a replica of the deleted topic `id`, on the broker where it is largest.
+    pub(super) fn deleted_replica_bytes(&self, id: Uuid, all: &[PartitionRegistration]) -> u64 {
+        let average = |(broker, report): (&NodeId, &Report)| {
+            let topics = report.dirs.iter().flat_map(|dir| &dir.deleted);
+            let bytes = topics.filter(|t| uuid_of(&t.topic_id) == id).map(|t| t.bytes);
+            let replicas = all.iter().filter(|p| p.has_replica(*broker)).count();
+            bytes.fold(0, u64::saturating_add).checked_div(replicas as u64)
+        };
+        self.reports.iter().filter_map(average).max().unwrap_or(0).min(BYTES_MAX)
     }
 
     /// The bytes of each deleted topic, on all brokers.
     pub(super) fn deleted_bytes(&self) -> BTreeMap<Uuid, u64> {
         let mut out = BTreeMap::<Uuid, u64>::new();
-        for topic in self.dirs.values().flatten().flat_map(|dir| &dir.deleted) {
+        for topic in self.reports.values().flat_map(|r| &r.dirs).flat_map(|dir| &dir.deleted) {
             let sum = out.entry(uuid_of(&topic.topic_id)).or_default();
             *sum = sum.saturating_add(topic.bytes);
         }
@@ -75,6 +115,11 @@ impl Usage {
         self.sizes.extract_if(range, |_, _| true).for_each(drop);
     }
 
+    pub(super) fn begin_move(&mut self, key: PartitionKey, receivers: &[NodeId]) {
+        self.forget_move(key);
+        self.copied.extend(receivers.iter().map(|broker| ((key, *broker), 0)));
+    }
+
     pub(super) fn forget_move(&mut self, key: PartitionKey) {
         let range = (key, NodeId(i32::MIN))..=(key, NodeId(i32::MAX));
         self.copied.extract_if(range, |_, _| true).for_each(drop);
@@ -84,6 +129,13 @@ impl Usage {
 /// No real replica or disk is larger, and sums of millions of these do not overflow.
 const BYTES_MAX: u64 = 1 << 42;
 
+/// Whether a replica of `key` is being copied to `broker`, for the balancer or for an operator.
+fn is_arriving(image: &Image, key: PartitionKey, broker: NodeId) -> bool {
+    let Some(p) = image.topics().partition(key.0, key.1) else { return false };
+    let started = image.management().moves().get(&key);
+    p.adding().contains(&broker) || started.is_some_and(|m| receivers(m, p).contains(&broker))
+}
+
 impl Turn<'_> {
     pub(in crate::controller) fn report_usage(&mut self, report: pb::ReportUsage) -> Outcome {
         let broker = NodeId(report.broker_id);
@@ -91,31 +143,29 @@ impl Turn<'_> {
             return Outcome::refused(&refusal);
         }
         let (image, usage) = (self.draft.image(), &mut self.balancer.usage);
+        let now = self.now.mono;
+        usage.copied.retain(|(key, on), _| *on != broker || is_arriving(image, *key, broker));
         for replica in &report.replicas {
             let key = (uuid_of(&replica.topic_id), replica.partition);
             let Some(p) = image.topics().partition(key.0, key.1) else { continue };
-            let known = usage.size(key).bytes_per_second;
-            let size = Size {
-                bytes: replica.bytes.min(BYTES_MAX),
-                bytes_per_second: replica.bytes_per_second.unwrap_or(known).min(BYTES_MAX),
-            };
-            if p.leader == Some(broker) {
-                usage.sizes.insert(key, size);
-            } else if p.isr.contains(&broker) {
-                usage.sizes.entry(key).or_insert(size);
+            let bytes = replica.bytes.min(BYTES_MAX);
+            let is_first = p.isr.contains(&broker) && !usage.sizes.contains_key(&key);
+            if p.leader == Some(broker) || is_first {
+                let rate = replica.bytes_per_second.map(|rate| rate.min(BYTES_MAX));
+                usage.sizes.entry(key).or_insert_with(|| Size::new(now)).update(bytes, rate, now);
             }
-            match image.management().moves().get(&key).map(|m| m.directory) {
-                Some(None) if p.adding().contains(&broker) => {
-                    usage.copied.insert((key, broker), size.bytes);
+            if is_arriving(image, key, broker) {
+                let is_local = image.management().moves().get(&key).is_some_and(is_local);
+                let copied = if is_local { replica.copied_bytes } else { bytes };
+                // A broker reports no future replica while the partition is locked.
+                if copied > 0 {
+                    usage.copied.insert((key, broker), copied);
                 }
-                Some(Some((mover, _))) if mover == broker => {
-                    usage.copied.insert((key, broker), replica.copied_bytes);
-                }
-                _ => {}
             }
         }
         self.reclaim(&report.dirs);
-        self.balancer.usage.dirs.insert(broker, report.dirs);
+        let pb::ReportUsage { broker_epoch, dirs, internal_topics, .. } = report;
+        self.balancer.usage.reports.insert(broker, Report { broker_epoch, dirs, internal_topics });
         Outcome::submit(0, None, SubmitBody::Results(pb::Results::default()))
     }
 }

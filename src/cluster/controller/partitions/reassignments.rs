@@ -122,6 +122,33 @@ impl Turn<'_> {
         change.map(Record::PartitionChange)
     }
 
+    /// The records that start the replica on `broker` anew in `dir`, because its log directory has
+    /// failed. `None` unless it is offline, and another broker leads.
+    pub(in crate::controller) fn rebuild(
+        &self,
+        (id, number): PartitionKey,
+        broker: NodeId,
+        dir: Uuid,
+    ) -> Option<[Record; 2]> {
+        let p = self.image().topics().partition(id, number)?;
+        p.leader.filter(|leader| *leader != broker && self.is_offline(p, broker))?;
+        let without = |all: &[NodeId]| all.iter().copied().filter(|n| *n != broker).collect();
+        let placed = p.replicas.iter().zip(&p.directories);
+        let next_epoch =
+            PartitionChange { leader: Some(p.leader), ..PartitionChange::of(id, number) };
+        let emptied = PartitionChange {
+            directories: Some(
+                placed.map(|(n, old)| if *n == broker { dir } else { *old }).collect(),
+            ),
+            isr: p.isr.contains(&broker).then(|| without(&p.isr)),
+            elr: p.elr().contains(&broker).then(|| without(p.elr())),
+            ..next_epoch.clone()
+        };
+        // The leader remembers where the lost log ended, and would let the empty one join the ISR.
+        // It forgets its followers' positions when it skips an epoch.
+        Some([emptied, next_epoch].map(Record::PartitionChange))
+    }
+
     /// Reverts a move of the balancer, unless only its new replicas are in sync.
     pub(in crate::controller) fn revert_reassignment(
         &mut self,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::INTERNAL_TOPICS;
 use crate::{
-    base::{ErrorCode, NodeId, Uuid},
+    base::{ErrorCode, LeaderEpoch, NodeId, Uuid},
     config::mirror::ORIGIN,
     controller::{backlog::Task, command::Refusal, turn::Turn},
     metadata::{
@@ -41,7 +41,12 @@ impl Turn<'_> {
         kept.ok_or_else(|| Refusal::new(ErrorCode::UnknownTopicId, text()))
     }
 
-    pub(in crate::controller) fn undelete(&mut self, id: Uuid, name: &str) -> Result<(), Refusal> {
+    /// Returns a warning if the topic comes back with fewer replicas.
+    pub(in crate::controller) fn undelete(
+        &mut self,
+        id: Uuid,
+        name: &str,
+    ) -> Result<Option<String>, Refusal> {
         let kept = self.retained(id)?;
         if INTERNAL_TOPICS.contains(&name) {
             let text = format!("Topic name '{name}' is reserved for an internal topic.");
@@ -55,8 +60,11 @@ impl Turn<'_> {
             key: key.clone(),
             value: Some(value.clone()),
         }));
+        // One epoch for all partitions tells what was written before the deletion from what follows.
+        let last_epoch = kept.partitions.iter().map(|p| p.leader_epoch).max().unwrap_or(0);
+        let mut states = Vec::with_capacity(kept.partitions.len());
         for (partition, old) in (0..).zip(&kept.partitions) {
-            let state = self.revived(old).ok_or_else(|| {
+            let state = self.revived(old, last_epoch).ok_or_else(|| {
                 let text = format!(
                     "Cannot restore {}-{partition}: no broker that had all its records ({:?}) is \
                      running with the log directory that it had then. Start one of them.",
@@ -65,18 +73,36 @@ impl Turn<'_> {
                 );
                 Refusal::new(ErrorCode::BrokerNotAvailable, text)
             })?;
-            records.push(Record::Partition(Partition { topic_id: id, partition, state }));
+            states.push(state);
         }
+        let factors: Vec<_> = states.iter().map(|state| state.replicas.len()).collect();
+        self.replace_unregistered(id, &mut states)?;
+        let counts = states.iter().map(|state| state.replicas.len()).zip(factors).enumerate();
+        let short: Vec<_> = counts.filter(|(_, (count, factor))| count < factor).collect();
+        let warning = short.first().map(|(partition, (count, factor))| {
+            format!(
+                "{name}-{partition} has {count} replica(s) instead of {factor} ({} partition(s) \
+                 have fewer): their brokers were removed, and no other broker is available and has \
+                 space. Add one, and raise the factor with `vltava reassign-partitions`",
+                short.len()
+            )
+        });
+        let partition = |(partition, state)| Partition { topic_id: id, partition, state };
+        records.extend((0..).zip(states).map(partition).map(Record::Partition));
         records.push(ManagementRecord::ForgetDeletedTopic(id).into());
         self.draft.push_group(records)?;
         let keys = (0..).zip(&kept.partitions).map(|(partition, _)| (id, partition));
         self.begin(Task::Prefer, keys.collect());
-        Ok(())
+        Ok(warning)
     }
 
     /// `old` in new epochs, led by a replica that had all committed records, and without the
     /// reassignment that it may have been in.
-    fn revived(&self, old: &PartitionRegistration) -> Option<PartitionRegistration> {
+    fn revived(
+        &self,
+        old: &PartitionRegistration,
+        last_epoch: LeaderEpoch,
+    ) -> Option<PartitionRegistration> {
         let serves = |id: &NodeId| {
             let broker = self.image().brokers().get(*id).filter(|b| b.is_active());
             broker.zip(old.directory(*id)).is_some_and(|(b, dir)| b.has_online_dir(dir))
@@ -85,6 +111,7 @@ impl Turn<'_> {
         let mut isr: Vec<_> = old.isr.iter().copied().filter(serves).collect();
         let is_leaderless = old.needs_unclean_recovery();
         if is_leaderless {
+            old.replicas.iter().find(|id| self.image().brokers().get(**id).is_some())?;
             isr = old.isr.to_vec();
         } else if isr.is_empty() {
             isr.push(complete.clone().find(serves)?);
@@ -93,7 +120,7 @@ impl Turn<'_> {
         let replicas: Vec<_> = old.replicas.iter().copied().filter(stays).collect();
         let dirs: Vec<_> = replicas.iter().filter_map(|id| old.directory(*id)).collect();
         let mut state = PartitionRegistration {
-            leader_epoch: old.leader_epoch.checked_add(1)?,
+            leader_epoch: last_epoch.checked_add(1)?,
             partition_epoch: old.partition_epoch.checked_add(1)?,
             ..PartitionRegistration::new(&replicas, &dirs, &isr)
         };

@@ -1,0 +1,100 @@
+//! Checks an undeleted topic as its clients will find it. The controller has only written metadata:
+//! whether the brokers still had the logs, and whether enough replicas are in sync, shows here.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::{
+    admin::{
+        Admin, AdminError,
+        partitions::{LATEST, TopicPartition},
+    },
+    base::ErrorCode,
+    output::note,
+    topics_describe,
+    wire::manage::RestorableTopic,
+};
+
+const POLL: Duration = Duration::from_millis(100);
+/// A longer wait is explained.
+const QUIET: Duration = Duration::from_secs(3);
+/// For one round of requests.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(super) enum Verdict {
+    /// Every partition has a leader that serves its whole log, and accepts `acks=all`.
+    Works,
+    /// What is missing.
+    Lacks(String),
+    /// Why this client cannot tell.
+    Unchecked(String),
+}
+
+async fn examine(
+    client: &mut Admin,
+    name: &str,
+    deleted: &RestorableTopic,
+) -> Result<Verdict, AdminError> {
+    let topic = client.topics(&BTreeSet::from([name])).await?.remove(name);
+    let Some(topic) = topic.filter(|topic| topic.topic_id == deleted.topic_id) else {
+        return Ok(Verdict::Lacks("the broker does not list it".to_owned()));
+    };
+    let configs = topics_describe::configs(client, &[name.to_owned()]).await?;
+    let min_isr = topics_describe::min_isr(configs.get(name).map_or(&[], Vec::as_slice));
+    for p in &topic.partitions {
+        let (number, isr) = (p.partition_index, p.isr_nodes.len());
+        if p.leader_id < 0 {
+            return Ok(Verdict::Lacks(format!("{name}-{number} has no leader")));
+        }
+        if isr < min_isr.min(p.replica_nodes.len()) {
+            return Ok(Verdict::Lacks(format!(
+                "{name}-{number} has {isr} in-sync replica(s) and min.insync.replicas={min_isr}, so \
+                 it rejects acks=all and may hide its last records"
+            )));
+        }
+    }
+    // A leader responds only once its high watermark has reached the log that it was elected with.
+    let all = (0..deleted.partitions).map(|number| TopicPartition::new(name, number)).collect();
+    for (partition, end) in client.offsets(&all, LATEST).await? {
+        if let Err(e) = end {
+            return Ok(Verdict::Lacks(format!("the leader of {partition} does not serve it: {e}")));
+        }
+    }
+    Ok(Verdict::Works)
+}
+
+/// Waits up to `limit` for the topic `deleted` to work under `name`.
+pub(super) async fn check(
+    client: &Admin,
+    name: &str,
+    deleted: &RestorableTopic,
+    limit: Duration,
+) -> Verdict {
+    if client.speaks_to_controllers() {
+        return Verdict::Unchecked("that needs --bootstrap-server.".to_owned());
+    }
+    let (began, mut is_noted) = (Instant::now(), false);
+    loop {
+        // A cancelled attempt would leave a response unread, so each has its own connection.
+        let attempt = timeout(ATTEMPT_TIMEOUT, examine(&mut client.manager(), name, deleted)).await;
+        let lacks = match attempt {
+            Ok(Ok(Verdict::Lacks(what))) => what,
+            Ok(Ok(verdict)) => return verdict,
+            Ok(Err(e)) if e.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+                let why = "that needs Describe and DescribeConfigs on the topic.";
+                return Verdict::Unchecked(why.to_owned());
+            }
+            Ok(Err(e)) => e.to_string(),
+            Err(_) => "a broker does not respond".to_owned(),
+        };
+        if began.elapsed() >= limit {
+            return Verdict::Lacks(lacks);
+        }
+        if began.elapsed() >= QUIET && !std::mem::replace(&mut is_noted, true) {
+            note(&format!("waiting: {lacks}"));
+        }
+        sleep(POLL).await;
+    }
+}

@@ -1,0 +1,254 @@
+//! Do the balancer, decommissions and undelete keep their bounds, and name what blocks them?
+
+use vltava::{
+    base::NodeId,
+    controller::command::SubmitCommand,
+    pb::controller::{self as pb, manage::Action},
+};
+
+use super::{
+    fleet::{Disk, Fleet, MIB, bytes},
+    world::{dir, numbers},
+};
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "no {part:?} in {text:?}");
+}
+
+/// Six partitions of 11 MiB on broker 1, and an empty broker 2 with a disk of `total`.
+fn pair(total: u64) -> Fleet {
+    let mut f = Fleet::new(&["", ""], &[&[1][..]; 6], 11 * MIB);
+    f.disks.insert(2, Disk { total, other: 0 });
+    f
+}
+
+fn auto(f: &mut Fleet) {
+    f.w.set("", "vltava.balancer.mode", "auto");
+}
+
+#[test]
+fn two_directories_on_one_file_system_share_its_space() {
+    assert_has(&pair(50 * MIB).manage(Action::Decommission, 1).unwrap_err(), "no log directory");
+    let mut f = pair(30 * MIB);
+    let plan = f.manage(Action::Plan, -1).unwrap();
+    assert_eq!(plan.brokers[1].planned_replicas, 2, "a third is over 85 %");
+    assert_has(&plan.blockers.join("\n"), "broker 2 cannot take replicas");
+}
+
+#[test]
+fn a_drain_that_no_longer_fits_is_reverted_names_the_disk_and_resumes() {
+    let mut f = pair(100 * MIB);
+    f.manage(Action::Decommission, 1).unwrap();
+    f.copied = 50;
+    f.live(1000);
+    assert_eq!((f.count_on(2), f.blockers().as_str()), (5, ""), "copied bytes count once");
+
+    f.disks.insert(2, Disk { total: 100 * MIB, other: 50 * MIB });
+    f.live(1000);
+    assert_eq!(f.count_on(2), 3, "83 MiB: a fourth is over 90 %");
+    assert_has(&f.blockers(), "was reverted: it would fill /data on broker 2 beyond 90 %");
+    f.settle(300);
+    assert_eq!(f.count_on(2), 3);
+    let status = f.manage(Action::Status, -1).unwrap();
+    assert_has(&status.decommissions[0].blockers[0], "cannot leave broker 1: no log directory");
+
+    f.disks.insert(2, Disk { total: 100 * MIB, other: 0 });
+    f.settle(10);
+    assert!(f.manage(Action::Status, -1).unwrap().decommissions[0].is_done);
+}
+
+#[test]
+fn moves_give_way_to_growing_partitions_and_to_manual_reassignments() {
+    let mut f = pair(50 * MIB);
+    f.manage(Action::Run, -1).unwrap();
+    assert_eq!(f.count_on(2), 3);
+    f.sizes.fill(15 * MIB);
+    f.live(1000);
+    assert_eq!(f.count_on(2), 2, "45 MiB are over 85 %");
+
+    let resting = (0..6).find(|p| !f.w.partition("t", *p).has_replica(NodeId(2))).unwrap();
+    f.w.reassign("t", resting, Some(&[2]));
+    f.live(1000);
+    assert_eq!(f.count_on(2), 2);
+    assert!(f.w.partition("t", resting).has_replica(NodeId(2)));
+}
+
+#[test]
+fn a_queued_move_is_checked_again_when_its_turn_comes() {
+    let mut f = pair(100 * MIB);
+    f.manage(Action::Decommission, 1).unwrap();
+    f.disks.insert(2, Disk { total: 100 * MIB, other: 30 * MIB });
+    f.live(1000);
+    assert_eq!(f.catch_up(), 5);
+    // Before broker 2 reports the replicas that it has just completed.
+    f.w.live(500, &[1, 2]);
+    assert_eq!(f.count_on(2), 5);
+}
+
+#[test]
+fn a_move_that_copies_nothing_is_named() {
+    let mut f = pair(100 * MIB);
+    f.manage(Action::Decommission, 1).unwrap();
+    f.live(31_000);
+    assert_has(&f.blockers(), "copies nothing: check the log and the disk of broker 2");
+}
+
+#[test]
+fn the_drain_of_a_corrupt_sole_replica_names_it_until_it_is_skipped() {
+    let mut f = Fleet::new(&["", ""], &[&[1]], MIB);
+    f.manage(Action::Decommission, 1).unwrap();
+    let corrupt = vec![pb::ReplicaId { topic_id: bytes(f.w.topic_id("t")), partition: 0 }];
+    f.w.report(1, pb::ReplicaReport { corrupt, ..Default::default() });
+    // While it is being moved, and after the stalled move has been reverted.
+    for (ms, moves) in [(1000, 1), (130_000, 0)] {
+        f.live(ms);
+        let status = f.manage(Action::Status, -1).unwrap();
+        assert_eq!(status.moves_left, moves);
+        assert_has(&status.decommissions[0].blockers[0], "t-0 cannot be copied");
+    }
+    f.w.report(1, pb::ReplicaReport::default());
+    f.settle(10);
+    assert_eq!(numbers(&f.w.partition("t", 0).replicas), [2]);
+}
+
+#[test]
+fn no_rack_is_not_a_rack() {
+    let ring: Vec<[i32; 2]> = (0..24).map(|n| [n % 6 + 1, (n + 1) % 6 + 1]).collect();
+    let ring: Vec<&[i32]> = ring.iter().map(|replicas| &replicas[..]).collect();
+    let mut f = Fleet::new(&["a", "", "", "", "", ""], &ring, MIB);
+    auto(&mut f);
+    assert_eq!((f.settle(30), f.count_on(1)), (0, 8));
+
+    // The new broker gets its share and no more.
+    let mut f = Fleet::new(
+        &["a", "a", "b", "b", ""],
+        &[&[1, 3, 2][..], &[4, 2, 3], &[1, 4, 3], &[2, 4, 1]].repeat(5),
+        MIB,
+    );
+    assert_eq!(f.manage(Action::Plan, -1).unwrap().brokers[4].planned_replicas, 12);
+}
+
+#[test]
+fn known_racks_are_kept_apart_while_a_broker_has_none() {
+    let mut f = Fleet::new(&["a", "a", "b", ""], &[&[1, 3][..]; 12], MIB);
+    f.manage(Action::Run, -1).unwrap();
+    f.settle(20);
+    for partition in 0..12 {
+        let replicas = numbers(&f.w.partition("t", partition).replicas);
+        assert!(replicas.iter().any(|broker| *broker > 2), "{replicas:?}");
+    }
+    assert_eq!([1, 2, 3, 4].map(|broker| f.count_on(broker)), [6; 4]);
+}
+
+/// The moves of `auto` mode in `minutes`, while each partition grows by 8 MiB from its `floor` and
+/// then loses a segment.
+fn moves_under_retention(floors: [u64; 8], minutes: u64) -> usize {
+    let pairs: [&[i32]; 4] = [&[1, 2], &[2, 3], &[3, 4], &[4, 1]];
+    let mut f = Fleet::new(&[""; 4], &pairs.repeat(2), 0);
+    f.bytes_per_second = 100 << 10;
+    auto(&mut f);
+    let step = |tick: u64| {
+        let size = |(n, floor): (u64, u64)| (floor + (tick + n * n + n / 4) % 8) * MIB;
+        f.sizes = (0..).zip(floors).map(size).collect();
+        f.live(10_000);
+        f.catch_up()
+    };
+    (0..minutes * 6).map(step).sum()
+}
+
+#[test]
+fn auto_mode_ignores_the_sawtooth_of_retention_but_not_a_lasting_imbalance() {
+    assert_eq!(moves_under_retention([8; 8], 90), 0);
+    let skewed = [200, 8, 8, 8, 200, 8, 8, 8];
+    let moves = moves_under_retention(skewed, 70);
+    assert!(moves > 0);
+    assert_eq!(moves_under_retention(skewed, 120), moves, "and then it rests");
+}
+
+#[test]
+fn a_run_rebuilds_the_replicas_of_a_failed_directory_in_another() {
+    let mut f = Fleet::new(&[""; 3], &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]], MIB);
+    f.fail_dir(3);
+    let epoch = f.w.partition("t", 0).leader_epoch;
+    assert!(f.manage(Action::Run, -1).unwrap().is_running);
+    for p in (0..3).map(|partition| f.w.partition("t", partition)) {
+        assert_eq!((p.directory(NodeId(3)), p.isr.len()), (Some(dir(3, 2)), 2));
+    }
+    assert_eq!(f.w.partition("t", 0).leader_epoch, epoch + 2, "the leader forgets the old log");
+    f.live(10_000);
+    assert!(f.manage(Action::Status, -1).unwrap().is_running, "until they are in sync");
+    assert_eq!(f.settle(10), 3);
+    assert!(!f.manage(Action::Status, -1).unwrap().is_running);
+}
+
+#[test]
+fn auto_mode_gives_a_failed_directory_time_and_then_uses_another_broker() {
+    let mut f = Fleet::new(&[""; 3], &[&[1, 2], &[2, 3], &[3, 1]], 11 * MIB);
+    f.w.set("", "vltava.balancer.dead.broker.ms", "30000");
+    auto(&mut f);
+    f.settle(15);
+    f.disks.insert(3, Disk { total: 100 * MIB, other: 80 * MIB });
+    f.fail_dir(3);
+    assert_eq!(f.settle(25), 0);
+    assert_eq!((f.settle(10), f.count_on(3)), (2, 0));
+}
+
+#[test]
+fn an_offline_replica_that_cannot_be_replaced_is_not_balanced() {
+    let mut f = Fleet::new(&[""; 2], &[&[1], &[2]], MIB);
+    f.fail_dir(2);
+    assert_has(&f.manage(Action::Run, -1).unwrap_err(), "t-1 has no leader to copy from");
+
+    let mut f = Fleet::new(&[""; 2], &[&[1, 2]], 50 * MIB);
+    f.disks.insert(2, Disk { total: 40 * MIB, other: 0 });
+    f.fail_dir(2);
+    assert_has(&f.manage(Action::Run, -1).unwrap_err(), "is in a failed log directory");
+}
+
+#[test]
+fn a_decommission_leaves_enough_brokers_for_internal_topics_that_do_not_exist_yet() {
+    let mut f = Fleet::new(&[""; 4], &[&[1]], MIB);
+    let (name, key) = ("__consumer_offsets".into(), "offsets.topic.replication.factor".into());
+    f.internal_topics = vec![pb::InternalTopic { name, replication_factor: 3, key }];
+    f.manage(Action::Decommission, 4).unwrap();
+    assert_has(
+        &f.manage(Action::Decommission, 3).unwrap_err(),
+        "__consumer_offsets does not exist",
+    );
+    f.w.create("__consumer_offsets", &[&[1, 2]]);
+    f.manage(Action::Decommission, 3).unwrap();
+}
+
+/// Deletes `t`, decommissions brokers 1 and 2, and restores it. Returns the warnings.
+fn undelete_after_decommissions(f: &mut Fleet) -> String {
+    f.live(0);
+    f.w.set("", "vltava.topic.undelete.ms", "3600000");
+    let topic_id = bytes(f.w.topic_id("t"));
+    f.w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids: vec![topic_id.clone()] }));
+    for node in [1, 2] {
+        let (action, allow_fewer_racks) = (Action::Decommission.into(), true);
+        f.send(pb::Manage { action, node, allow_fewer_racks, ..Default::default() }).unwrap();
+    }
+    let (action, name) = (Action::Undelete.into(), "t".to_owned());
+    f.send(pb::Manage { action, topic_id, name, ..Default::default() }).unwrap().blockers.join("\n")
+}
+
+#[test]
+fn an_undelete_replaces_decommissioned_brokers_by_rack_and_space() {
+    let racks = ["a", "b", "c", "c", "a", "b", "b"];
+    let mut f = Fleet::new(&racks, &[&[1, 2, 3], &[3, 1, 2]], 50 * MIB);
+    f.disks.insert(6, Disk { total: 50 * MIB, other: 0 });
+    assert_eq!(undelete_after_decommissions(&mut f), "");
+    for (partition, replicas) in [(0, [5, 7, 3]), (1, [3, 5, 7])] {
+        assert_eq!(numbers(&f.w.partition("t", partition).replicas), replicas);
+        assert_eq!(f.w.led("t", partition), (3, vec![3], vec![]));
+    }
+}
+
+#[test]
+fn an_undelete_with_too_few_brokers_lowers_the_replication_factor_and_says_so() {
+    let mut f = Fleet::new(&[""; 4], &[&[1, 2, 3]], MIB);
+    assert_has(&undelete_after_decommissions(&mut f), "t-0 has 2 replica(s) instead of 3");
+    assert_eq!(numbers(&f.w.partition("t", 0).replicas), [4, 3]);
+}
