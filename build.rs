@@ -1,4 +1,5 @@
-//! Puts the commit into the binary, for `--version` and the first log line.
+//! Puts the commit into the binary, for `--version` and the first log line, and keeps a static glibc
+//! from loading the host's NSS modules.
 
 use std::{env, path::Path, process::Command};
 
@@ -7,7 +8,20 @@ fn git(words: &[&str]) -> Option<String> {
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
+fn link_static_nss() {
+    const SOURCE: &str = "src/static_nss.c";
+    let has = |key, word| env::var(key).is_ok_and(|words| words.split(',').any(|w| w == word));
+    if has("CARGO_CFG_TARGET_ENV", "gnu") && has("CARGO_CFG_TARGET_FEATURE", "crt-static") {
+        println!("cargo::rerun-if-changed={SOURCE}");
+        // As an object: nothing refers to it, so the linker would leave it out of an archive.
+        for object in cc::Build::new().file(SOURCE).compile_intermediates() {
+            println!("cargo::rustc-link-arg-bins={}", object.display());
+        }
+    }
+}
+
 fn main() {
+    link_static_nss();
     println!("cargo::rerun-if-env-changed=VLTAVA_COMMIT");
     // Only a release is rebuilt for each commit: it would cost every test run a minute.
     let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
