@@ -223,14 +223,11 @@ async fn make(broker: &Arc<Broker>, layers: &Layers, name: &str) -> Failure {
         value: Some(value.to_owned()),
     };
     let topic = pb::CreatableTopic {
-        name: name.to_owned(),
-        num_partitions: -1,
-        replication_factor: -1,
-        assignments: Vec::new(),
         configs: vec![
             entry("errors.deadletterqueue.group.enable", "true"),
             entry("message.timestamp.type", "CreateTime"),
         ],
+        ..creation::with_defaults(broker, name)
     };
     creation::create_topics(broker, None, vec![topic]).await;
     Failure::Passing(

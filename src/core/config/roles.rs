@@ -497,9 +497,15 @@ pub(super) fn warnings(config: &ServerConfig) -> Vec<String> {
             out.push(format!("controller.listener.names: only the first, {first}, is used"));
         }
         let keys = ["create.topic.policy.class.name", "alter.config.policy.class.name"];
-        for key in keys.into_iter().chain(["num.partitions", "default.replication.factor"]) {
+        for key in keys.into_iter().filter(|key| fixed.contains(key)) {
+            out.push(format!("{key}: should be set in the controllers' configuration"));
+        }
+        for key in ["num.partitions", "default.replication.factor"] {
             if fixed.contains(key) {
-                out.push(format!("{key}: should be set in the controllers' configuration"));
+                out.push(format!(
+                    "{key}: on a broker it applies only to auto-created topics; CreateTopics \
+                     uses the controllers' value"
+                ));
             }
         }
     }

@@ -2,6 +2,7 @@
 //! that are deleted everywhere, directories that take no new replicas, moves between directories,
 //! settings and log levels that change while nodes run.
 
+mod creation;
 mod deletion;
 mod directories;
 mod dynamic;

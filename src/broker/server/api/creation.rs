@@ -183,12 +183,20 @@ fn topic(broker: &Broker, name: &str) -> pb::CreatableTopic {
         "__consumer_offsets" => offsets_topic(broker),
         "__transaction_state" => transactions_topic(broker),
         "__share_group_state" => share_state::topic(broker),
-        _ => pb::CreatableTopic {
-            name: name.to_owned(),
-            num_partitions: -1,
-            replication_factor: -1,
-            ..Default::default()
-        },
+        _ => with_defaults(broker, name),
+    }
+}
+
+/// A topic with the partitions and replicas that this broker's configuration names. As in Kafka, the
+/// controller's values apply only where it names none.
+pub(crate) fn with_defaults(broker: &Broker, name: &str) -> pb::CreatableTopic {
+    let (layers, cluster) = (&broker.settings.layers, &broker.settings.cluster);
+    let own = |key, value| layers.given(key).map_or(-1, |_| value);
+    pb::CreatableTopic {
+        name: name.to_owned(),
+        num_partitions: own("num.partitions", cluster.num_partitions),
+        replication_factor: own("default.replication.factor", cluster.default_replication_factor),
+        ..Default::default()
     }
 }
 
