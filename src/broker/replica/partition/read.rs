@@ -78,7 +78,12 @@ impl Partition {
         let mut found = Found::nothing(marks);
         let mut read_to = from;
         if from < upper {
-            let read = self.log.read_if(may_wait, from, upper, max_bytes, at_least_one, now);
+            let read = match isolation {
+                Isolation::LogEnd => {
+                    self.log.read_if(may_wait, from, upper, max_bytes, at_least_one, now)
+                }
+                _ => self.log.read_records(may_wait, from..upper, max_bytes, at_least_one, now),
+            };
             let read = match read {
                 Err(LogError::Cold(slice)) => return Ok(Found { cold: Some(slice), ..found }),
                 read => read?,

@@ -9,6 +9,8 @@
 
 #[cfg(test)]
 pub(super) mod clean_test;
+#[cfg(test)]
+mod empty_test;
 pub(super) mod map;
 pub(super) mod pass;
 pub(super) mod plan;

@@ -2,9 +2,14 @@
 //! `UnifiedLog.fetchOffsetByTimestamp`). Every batch is verified before it is served, except those
 //! that were appended a moment ago.
 
+use std::{ops::Range, sync::Arc};
+
 use super::{Home, Log};
 use crate::{
-    base::{Mutant, Now, Offset, mutant, ports::FileSlice},
+    base::{
+        Mutant, Now, Offset, mutant,
+        ports::{File, FileSlice},
+    },
     log::{error::LogError, segment::walk::Item},
     record::BatchHeader,
 };
@@ -24,6 +29,30 @@ pub struct ReadSlices {
     /// whole batches may stay below it; `usize::MAX` where waiting brings nothing, as more stands in the
     /// next segment (`DelayedFetch.tryComplete`).
     pub available: usize,
+}
+
+impl ReadSlices {
+    /// Adds the batch at `pos`, which follows the others in `file`.
+    fn push(&mut self, file: &Arc<dyn File>, pos: u64, h: &BatchHeader) {
+        if self.bytes == 0 {
+            self.base_offset = h.base_offset;
+        }
+        (self.bytes, self.upper) = (self.bytes + h.size, h.next_offset());
+        match self.slices.last_mut().filter(|last| last.pos + last.len as u64 == pos) {
+            Some(last) => last.len += h.size,
+            None => self.slices.push(FileSlice { file: Arc::clone(file), pos, len: h.size }),
+        }
+    }
+}
+
+/// Empty batches that one read skips at most, as it holds the partition's lock: 4 MB.
+const SKIPPED_MAX: usize = 65_536;
+
+/// The empty batches that a read has left out.
+#[derive(Debug, Default)]
+struct Skipped {
+    count: usize,
+    last: Option<ReadSlices>,
 }
 
 /// A batch that a search found.
@@ -67,19 +96,52 @@ impl Log {
         at_least_one: bool,
         now: Now,
     ) -> Result<ReadSlices, LogError> {
+        self.read_limited(from, Limits::new(upper, max_bytes, at_least_one, may_wait), now)
+    }
+
+    /// As [`Log::read_if`], for a consumer: without batches that have no records, on which kafka-go
+    /// panics or hangs. If nothing else follows, the last of them is returned, so that the
+    /// consumer's position reaches the end.
+    ///
+    /// # Errors
+    /// As there.
+    #[doc(hidden)]
+    pub fn read_records(
+        &mut self,
+        may_wait: bool,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+        at_least_one: bool,
+        now: Now,
+    ) -> Result<ReadSlices, LogError> {
+        let limits = Limits::new(offsets.end, max_bytes, at_least_one, may_wait);
+        self.read_limited(offsets.start, Limits { skips_empty: true, ..limits }, now)
+    }
+
+    fn read_limited(
+        &mut self,
+        from: Offset,
+        limits: Limits,
+        now: Now,
+    ) -> Result<ReadSlices, LogError> {
         self.dir.check()?;
         let deleted = from < self.log_start && !mutant(Mutant::ServeDeleted);
         if deleted || from > self.end {
             return Err(self.out_of_range(from));
         }
         self.load(now)?;
-        let upper = upper.min(self.end);
+        let (upper, may_wait) = (limits.upper.min(self.end), limits.may_wait);
         let mut at = self.segment_at(from).unwrap_or(0);
         let fresh = self.recent.is_fresh(from, now.mono);
-        let limits = Limits { pos: 0, first_end: 0, upper, max_bytes, at_least_one, may_wait };
-        while from < upper && at < self.segments.len() {
-            if !fresh || !self.segments[at].holes().is_empty() {
-                match self.read_verified(at, from, limits) {
+        let (limits, mut skipped) = (Limits { upper, ..limits }, Skipped::default());
+        while from < upper && at < self.segments.len() && skipped.count < SKIPPED_MAX {
+            let segment = &self.segments[at];
+            let may_skip = limits.skips_empty && segment.contents.compacted;
+            if skipped.count > 0 && segment.base >= upper {
+                break;
+            }
+            if !fresh || may_skip || !segment.holes().is_empty() {
+                match self.read_verified(at, from, limits, &mut skipped) {
                     Err(LogError::Unreadable(_)) if mutant(Mutant::CorruptionSkipped) => {}
                     Ok(None) => {}
                     Ok(Some(read)) => return Ok(read),
@@ -94,7 +156,8 @@ impl Log {
             // The segment ends before `from` since it was cleaned: the next one follows.
             at += 1;
         }
-        Ok(ReadSlices { base_offset: from, upper: from, ..ReadSlices::default() })
+        let nothing = ReadSlices { base_offset: from, upper: from, ..ReadSlices::default() };
+        Ok(skipped.last.unwrap_or(nothing))
     }
 
     /// The verified batches of segment `at` from `from` on; `None` if it has none.
@@ -103,8 +166,9 @@ impl Log {
         at: usize,
         from: Offset,
         limits: Limits,
+        skipped: &mut Skipped,
     ) -> Result<Option<ReadSlices>, LogError> {
-        let Limits { upper, max_bytes, at_least_one, may_wait, .. } = limits;
+        let Limits { upper, max_bytes, at_least_one, may_wait, skips_empty, .. } = limits;
         let home = Home { may_wait, ..Home::of(&self.dir, &self.tp) };
         let segment = &mut self.segments[at];
         let (base, mut stop) = (segment.base, upper);
@@ -119,8 +183,9 @@ impl Log {
             return Ok(Some(out));
         }
         let mut walk = segment.walk(home, from)?;
-        let mut start = 0;
-        while out.upper < stop {
+        // The offset after the last batch that was taken or skipped.
+        let mut passed = from;
+        while passed < stop && skipped.count < SKIPPED_MAX {
             // A batch that does not fit is not worth verifying.
             let next = walk.peek().map_err(|e| segment.read_error(home, &walk, e))?;
             let too_large =
@@ -136,32 +201,36 @@ impl Log {
                     if h.next_offset() > upper && !forced {
                         break;
                     }
+                    passed = h.next_offset();
+                    if skips_empty && h.records_count == 0 {
+                        let mut alone = ReadSlices { available: usize::MAX, ..Default::default() };
+                        alone.push(walk.file(), pos, &h);
+                        *skipped = Skipped { count: skipped.count + 1, last: Some(alone) };
+                        continue;
+                    }
                     if out.bytes == 0 {
-                        (start, out.base_offset) = (pos, h.base_offset);
                         walk.expect_bytes(max_bytes);
                     }
-                    (out.bytes, out.upper) = (out.bytes + h.size, h.next_offset());
+                    out.push(walk.file(), pos, &h);
                 }
                 Some(Item::Corrupt(hole)) if hole.offsets.end <= from => {}
                 Some(Item::Corrupt(hole)) if out.bytes == 0 && hole.offsets.start < upper => {
                     return Err(hole.error(home, base));
                 }
-                Some(Item::Corrupt(_)) => stop = out.upper,
+                Some(Item::Corrupt(_)) => stop = passed,
                 None if out.bytes == 0 => return Ok(None),
                 None => break,
             }
         }
-        if max_bytes > 0 && (stop < upper || segment.next.is_some_and(|next| next < upper)) {
+        // Only empty batches, and not for lack of space.
+        if out.bytes == 0 && out.available == 0 && skipped.count > 0 {
+            return Ok(if stop < upper { skipped.last.take() } else { None });
+        }
+        let ends_early = stop < upper || skipped.count >= SKIPPED_MAX;
+        if max_bytes > 0 && (ends_early || segment.next.is_some_and(|next| next < upper)) {
             out.available = usize::MAX;
         }
-        if out.bytes > 0 {
-            out.available = out.available.max(out.bytes);
-            out.slices.push(FileSlice {
-                file: segment.log_file(home)?,
-                pos: start,
-                len: out.bytes,
-            });
-        }
+        out.available = out.available.max(out.bytes);
         Ok(Some(out))
     }
 
@@ -287,7 +356,7 @@ impl Log {
         base_offset: Offset,
         limits: Limits,
     ) -> Result<ReadSlices, LogError> {
-        let Limits { pos, first_end, upper, max_bytes, at_least_one, may_wait } = limits;
+        let Limits { pos, first_end, upper, max_bytes, at_least_one, may_wait, .. } = limits;
         let end = self.bound(at, upper, may_wait)?;
         let available = match self.segments.get(at + 1) {
             Some(next) if next.base < upper && max_bytes > 0 => usize::MAX,
@@ -374,6 +443,13 @@ struct Limits {
     max_bytes: usize,
     at_least_one: bool,
     may_wait: bool,
+    skips_empty: bool,
+}
+
+impl Limits {
+    const fn new(upper: Offset, max_bytes: usize, at_least_one: bool, may_wait: bool) -> Self {
+        Self { pos: 0, first_end: 0, upper, max_bytes, at_least_one, may_wait, skips_empty: false }
+    }
 }
 
 #[cfg(test)]
