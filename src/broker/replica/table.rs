@@ -22,7 +22,10 @@ use super::{
     dirs::{DirChoice, moves::Moves},
     isr_queue::IsrQueue,
     life::Life,
-    partition::{Committed, Partition, Receipt, Refusal, Served, lead::FollowerRead},
+    partition::{
+        Committed, Partition, Receipt, Refusal, Served,
+        lead::{FollowerRead, Producer},
+    },
     quota::Quotas,
     read::shards::SessionShards,
     traffic::{Counted, Replication, Traffic},
@@ -400,12 +403,21 @@ impl ReplicaTable {
         api_version: i16,
         now: Now,
     ) -> Result<(Receipt, Option<oneshot::Receiver<Committed>>), Refusal> {
+        let producer = Producer { guard, acks, api_version, may_skip_batches: true };
+        self.produce_for(producer, slot, records, now)
+    }
+
+    pub(crate) fn produce_for(
+        &self,
+        producer: Producer,
+        slot: &Arc<Slot>,
+        records: &Bytes,
+        now: Now,
+    ) -> Result<(Receipt, Option<oneshot::Receiver<Committed>>), Refusal> {
         let done = SCRATCH.with_borrow_mut(|scratch| {
             let mut partition = slot.lock_for_io()?;
-            let all = acks == Acks::All;
-            let receipt =
-                partition.produce_in_txn(records, guard, all, api_version, now, scratch)?;
-            let wait = match acks {
+            let receipt = partition.produce_for(producer, records, now, scratch)?;
+            let wait = match producer.acks {
                 Acks::None => None,
                 Acks::Leader => partition.await_flushed(receipt.last_offset),
                 Acks::All => partition.await_committed(receipt.last_offset),

@@ -187,6 +187,16 @@ pub struct Software {
     pub version: String,
 }
 
+impl Software {
+    /// Whether it is librdkafka or a client built on it. Those that set a name of their own keep the
+    /// library's in their version, or are Confluent's.
+    pub(crate) fn is_librdkafka(&self) -> bool {
+        self.name.starts_with("confluent-kafka-")
+            || self.name.contains("rdkafka")
+            || self.version.contains("rdkafka")
+    }
+}
+
 /// Who sent the request at hand, and in which version.
 #[derive(Debug, Clone)]
 pub struct Caller {

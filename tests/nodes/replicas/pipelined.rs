@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use tokio::runtime::Runtime;
-use vltava::{base::ErrorCode, testing::batches::Batch};
+use vltava::{base::ErrorCode, testing::batches::Batch, wire::api::versions::ApiVersionsRequest};
 
 use crate::harness::{Cluster, Node, Raw, eventually, requests};
 
@@ -14,6 +14,17 @@ impl Producer {
         let runtime = Runtime::new().unwrap();
         let raw = runtime.block_on(Raw::connect(node));
         Self(runtime, raw)
+    }
+
+    fn named(node: &Node, name: &str, version: &str) -> Self {
+        let mut producer = Self::of(node);
+        let request = ApiVersionsRequest {
+            client_software_name: name.to_owned(),
+            client_software_version: version.to_owned(),
+            ..Default::default()
+        };
+        assert_eq!(producer.0.block_on(producer.1.ask(&request, 3)).error_code, ErrorCode::None);
+        producer
     }
 
     /// The offset of one record.
@@ -56,4 +67,17 @@ fn a_new_partition_does_not_begin_with_the_second_batch() {
     node.place("t", &[&[1]]);
     assert_eq!(producer.send(1), Err(ErrorCode::UnknownTopicOrPartition));
     assert_eq!([0, 1].map(|sequence| producer.send(sequence)), [Ok(0), Ok(1)]);
+}
+
+/// The Java producer counts the error against `retries`, and the console producer has three.
+#[test]
+fn a_new_leader_defers_an_unknown_producer_only_for_librdkafka() {
+    let cluster = Cluster::with_brokers(2, "");
+    let (old, new) = (cluster.node(2), cluster.node(3));
+    old.place("t", &[&[2, 3]]);
+    old.reassign("t", &[3]);
+    eventually("it leads", || new.partition("t", 0).is_some_and(|p| p.leader_id == 3));
+    let deferred = Producer::named(new, "confluent-kafka-go", "2.12.0").send(5);
+    assert_eq!(deferred, Err(ErrorCode::NotLeaderOrFollower));
+    assert_eq!(Producer::named(new, "apache-kafka-java", "4.4.0").send(5), Ok(0));
 }

@@ -4,7 +4,10 @@
 //! queues it again. The new leader's thread can send the next batch in between. A log that reported
 //! this gap would make the client bump its epoch and write duplicates; one that does not know the
 //! producer would accept the batch, and the skipped one would count as delivered. After a retriable
-//! error the client sends both in order. Synchronous.
+//! error the client sends both in order.
+//!
+//! Only librdkafka gets that error. It does not count it against `retries`, whereas the Java
+//! producer does, and would give up on a record that Kafka accepts. Synchronous.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -16,8 +16,19 @@ use crate::{
     log::{Origin, VerificationGuard},
     metadata::PartitionRegistration,
     record::{BatchHeader, ProduceContext, Scratch, TimestampType, Validated, validate},
-    replica::settings::Writers,
+    replica::{settings::Writers, table::Acks},
 };
+
+/// The sender of a batch.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Producer {
+    /// The transaction coordinator's verification, for a batch that begins a transaction.
+    pub(crate) guard: Option<VerificationGuard>,
+    pub(crate) acks: Acks,
+    pub(crate) api_version: i16,
+    /// Whether the client needs the grace period of [`Gaps`].
+    pub(crate) may_skip_batches: bool,
+}
 
 /// What a follower asks of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -153,12 +164,26 @@ impl Partition {
         now: Now,
         scratch: &mut Scratch,
     ) -> Result<Receipt, Refusal> {
-        self.check_append(acks_all)?;
+        let acks = if acks_all { Acks::All } else { Acks::Leader };
+        let producer = Producer { guard, acks, api_version, may_skip_batches: true };
+        self.produce_for(producer, records, now, scratch)
+    }
+
+    pub(in crate::replica) fn produce_for(
+        &mut self,
+        producer: Producer,
+        records: &Bytes,
+        now: Now,
+        scratch: &mut Scratch,
+    ) -> Result<Receipt, Refusal> {
+        self.check_append(producer.acks == Acks::All)?;
         self.check_writers()?;
-        let context = ProduceContext { now_ms: now.wall_ms, api_version };
+        let context = ProduceContext { now_ms: now.wall_ms, api_version: producer.api_version };
         let batch = validate(records, &self.settings.rules, context, scratch)?;
-        self.check_gap(&batch.header, now)?;
-        self.append(&batch, Origin::Client(guard), now)
+        if producer.may_skip_batches {
+            self.check_gap(&batch.header, now)?;
+        }
+        self.append(&batch, Origin::Client(producer.guard), now)
     }
 
     fn check_gap(&mut self, batch: &BatchHeader, now: Now) -> Result<(), Refusal> {

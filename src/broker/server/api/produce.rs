@@ -12,7 +12,7 @@ use crate::{
     metadata::acls::{Operation, ResourceKind},
     record::batch::claims_transaction,
     replica::{
-        partition::{Committed, Receipt, Refusal},
+        partition::{Committed, Receipt, Refusal, lead::Producer},
         table::{Acks, Slot, TopicRef},
     },
     server::{
@@ -91,7 +91,9 @@ pub(super) fn append(
     request: ProduceRequest,
     admitted: Admitted,
 ) -> Outcome {
-    let mut stage = Stage { broker, caller: &caller, acks, admitted, waits: Vec::new() };
+    let may_skip_batches = caller.software.is_librdkafka();
+    let producer = Producer { guard: None, acks, api_version: caller.version, may_skip_batches };
+    let mut stage = Stage { broker, caller: &caller, producer, admitted, waits: Vec::new() };
     let mut response = ProduceResponse {
         responses: request.topic_data.into_iter().enumerate().map(|t| stage.topic(t)).collect(),
         ..Default::default()
@@ -126,7 +128,7 @@ pub(super) fn append(
 struct Stage<'a> {
     broker: &'a Arc<Broker>,
     caller: &'a Caller,
-    acks: Acks,
+    producer: Producer,
     admitted: Admitted,
     waits: Vec<Wait>,
 }
@@ -161,10 +163,9 @@ impl Stage<'_> {
             return Err(ErrorCode::InvalidTopicException.into());
         }
         let now = self.broker.clock.now();
-        let version = self.caller.version;
         let guard = self.admitted.remove(&(topic, partition)).unwrap_or(Ok(None))?;
-        let replicas = &self.broker.replicas;
-        let (receipt, wait) = replicas.produce(slot, records, guard, self.acks, version, now)?;
+        let producer = Producer { guard, ..self.producer };
+        let (receipt, wait) = self.broker.replicas.produce_for(producer, slot, records, now)?;
         self.waits.extend(wait.map(|w| (topic, partition, Arc::clone(slot), w)));
         Ok(receipt)
     }
