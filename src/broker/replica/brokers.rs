@@ -3,13 +3,16 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use arc_swap::ArcSwap;
 
 use crate::{
-    base::{NodeId, TopicPartition},
+    base::{Mono, NodeId, TopicPartition},
     metadata,
 };
 
@@ -23,6 +26,10 @@ pub struct Brokers {
     /// Local replicas whose log position the controller needs. They list themselves here, so that
     /// finding them takes neither a scan nor a partition lock.
     reporting: Mutex<BTreeSet<TopicPartition>>,
+    /// When this broker's leader lease ends. Never, unless a driver keeps it.
+    lease: AtomicU64,
+    /// Local leaders with responses that wait for the lease.
+    holding: Mutex<BTreeSet<TopicPartition>>,
 }
 
 impl Brokers {
@@ -34,7 +41,27 @@ impl Brokers {
             active: ArcSwap::default(),
             alive: ArcSwap::default(),
             reporting: Mutex::default(),
+            lease: AtomicU64::new(Mono::NEVER.0),
+            holding: Mutex::default(),
         })
+    }
+
+    /// Sets when this broker's leader lease ends.
+    #[doc(hidden)]
+    pub fn set_lease(&self, until: Mono) {
+        self.lease.store(until.0, Ordering::Release);
+    }
+
+    pub(super) fn has_lease(&self, now: Mono) -> bool {
+        now.0 < self.lease.load(Ordering::Acquire)
+    }
+
+    pub(super) fn note_holding(&self, tp: &TopicPartition) {
+        self.holding.lock().unwrap_or_else(PoisonError::into_inner).insert(tp.clone());
+    }
+
+    pub(super) fn take_holding(&self) -> BTreeSet<TopicPartition> {
+        std::mem::take(&mut self.holding.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub(super) fn set_reporting(&self, tp: &TopicPartition, reports: bool) {

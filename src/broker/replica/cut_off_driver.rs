@@ -10,7 +10,6 @@ use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinSet, time::Instant};
 
 use super::table::ReplicaTable;
-use crate::base::ErrorCode;
 
 /// Followers that have not fetched for so long are silent.
 const SILENT: Duration = Duration::from_secs(3);
@@ -65,7 +64,7 @@ pub fn turn_away(table: &ReplicaTable, silence: Duration) -> usize {
     for slot in table.stored() {
         let Ok(mut partition) = slot.try_lock() else { continue };
         if partition.waits_in_vain(now, silence) {
-            partition.dismiss(ErrorCode::NotLeaderOrFollower);
+            partition.give_up_producers();
             told += 1;
         }
     }

@@ -12,6 +12,9 @@ pub mod integrity;
 pub mod isr_driver;
 pub mod isr_queue;
 pub mod late_txns_driver;
+mod lease;
+#[doc(hidden)]
+pub mod lease_driver;
 pub mod life;
 pub mod lost_driver;
 pub mod partition;

@@ -419,7 +419,7 @@ impl ReplicaTable {
             let receipt = partition.produce_for(producer, records, now, scratch)?;
             let wait = match producer.acks {
                 Acks::None => None,
-                Acks::Leader => partition.await_flushed(receipt.last_offset),
+                Acks::Leader => partition.await_leader_ack(receipt.last_offset, now.mono),
                 Acks::All => partition.await_committed(receipt.last_offset),
             };
             let (durable, lags) = (partition.flush_due(now), partition.begins_to_lag(now));

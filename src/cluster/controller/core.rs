@@ -92,6 +92,10 @@ pub struct Core {
 }
 
 impl Core {
+    pub(super) fn session_timeout_ms(&self) -> i64 {
+        self.settings.session_timeout_ms
+    }
+
     /// A core that is not active.
     #[must_use]
     pub fn new(settings: Settings) -> Self {

@@ -499,6 +499,10 @@ impl Quorum {
         self.heard.last()
     }
 
+    pub(crate) fn majority_age(&self) -> Duration {
+        statistics::majority_age(&self.raft.0)
+    }
+
     /// This member's part in the election of the current epoch.
     #[must_use]
     pub fn election(&self) -> Election {

@@ -62,6 +62,16 @@ impl Election {
     }
 }
 
+/// How long ago a majority of the voters last acknowledged this member as their leader.
+pub(super) fn majority_age(raft: &Raft) -> Duration {
+    let metrics = raft.metrics();
+    let now = metrics.borrow_watched();
+    if now.membership_config.voter_ids().all(|id| id == now.id) {
+        return Duration::ZERO;
+    }
+    now.last_quorum_acked.map_or(Duration::MAX, |at| openraft::Instant::elapsed(&*at))
+}
+
 /// A connection whose bytes are counted.
 pub(super) struct Metered(pub(super) Box<dyn Connection>);
 

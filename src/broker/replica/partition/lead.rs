@@ -1,8 +1,6 @@
 //! A partition as its leader: becoming it, appending what producers send, serving followers, the
 //! high watermark and the in-sync replicas (`Partition.scala`).
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use futures::channel::oneshot;
 
@@ -177,6 +175,7 @@ impl Partition {
         scratch: &mut Scratch,
     ) -> Result<Receipt, Refusal> {
         self.check_append(producer.acks == Acks::All)?;
+        self.check_cut_off(now.mono)?;
         self.check_writers()?;
         let context = ProduceContext { now_ms: now.wall_ms, api_version: producer.api_version };
         let batch = validate(records, &self.settings.rules, context, scratch)?;
@@ -267,6 +266,7 @@ impl Partition {
         if let Some(reached) = leader.reached(&standing) {
             self.raise_high_watermark(reached);
         }
+        self.release_held(now);
         self.tell_deleted();
     }
 
@@ -429,13 +429,6 @@ impl Partition {
         let lags = leader.lags(&standing);
         leader.set_watched(lags);
         lags
-    }
-
-    /// Whether somebody waits for followers none of which has fetched for `silence`.
-    #[must_use]
-    pub fn waits_in_vain(&self, now: Mono, silence: Duration) -> bool {
-        let silent = || self.leader().is_some_and(|l| l.hears_nobody(now, silence));
-        !self.committed.is_empty() && silent()
     }
 
     /// The replica in `rack` that a consumer at `offset` should rather read from (KIP-392,

@@ -185,6 +185,8 @@ pub struct Leader {
     remotes: Box<[Remote]>,
     proposed: Option<Box<Proposed>>,
     watched: bool,
+    /// It has sent its producers away, and no follower has fetched since.
+    pub(super) is_cut_off: bool,
 }
 
 impl Leader {
@@ -200,6 +202,7 @@ impl Leader {
             remotes: Box::default(),
             proposed: None,
             watched: false,
+            is_cut_off: false,
         };
         leader.assign(registration);
         for remote in &mut leader.remotes {
@@ -331,6 +334,7 @@ impl Leader {
     pub fn fetched(&mut self, at: &FollowerAt, end: Offset, now: Mono) {
         if let Some(remote) = self.remotes.iter_mut().find(|r| r.id == at.replica) {
             remote.fetch(at, end, now);
+            self.is_cut_off = false;
         }
     }
 
@@ -526,9 +530,28 @@ impl Leader {
     /// than `silence`.
     #[must_use]
     pub fn hears_nobody(&self, now: Mono, silence: Duration) -> bool {
-        let mut others = self.remotes.iter().filter(|r| self.isr.contains(&r.id)).peekable();
-        let silent = |r: &Remote| r.fetched.is_none_or(|at| now.since(at) > silence);
-        others.peek().is_some() && others.all(silent)
+        self.rivals_are_silent(0, now, silence)
+    }
+
+    /// The followers that the controller could elect cleanly: the maximal ISR, and below
+    /// `min_isr` also the eligible leader replicas, which can be any.
+    fn rivals(&self, min_isr: usize) -> impl Iterator<Item = &Remote> {
+        let has_elr = self.isr.len() < self.min_isr(min_isr);
+        self.remotes
+            .iter()
+            .filter(move |r| has_elr || self.isr.contains(&r.id) || self.is_added(r.id))
+    }
+
+    /// The offset below which all rivals have this leader's records.
+    pub(super) fn rivals_end(&self, min_isr: usize) -> Offset {
+        self.rivals(min_isr).map(|r| r.log_end).min().unwrap_or(Offset::MAX)
+    }
+
+    pub(super) fn rivals_are_silent(&self, min_isr: usize, now: Mono, silence: Duration) -> bool {
+        // The fetches of an idle partition are not noted: silence counts from the first append.
+        let silent =
+            |r: &Remote| r.fetched.max(r.caught_up).is_none_or(|at| now.since(at) > silence);
+        self.rivals(min_isr).next().is_some() && self.rivals(min_isr).all(silent)
     }
 
     /// Whether somebody looks again when time has passed.

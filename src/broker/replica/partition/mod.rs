@@ -9,6 +9,7 @@ mod answer;
 mod follow;
 pub mod follower;
 mod gaps;
+mod held;
 pub mod lead;
 pub mod leader;
 #[cfg(test)]
@@ -66,6 +67,8 @@ pub struct Partition {
     pub(super) high_watermark: Offset,
     pub(super) committed: Waiters<oneshot::Sender<Committed>>,
     pub(super) flushed: Waiters<oneshot::Sender<Committed>>,
+    /// Producers with `acks=1` that wait for the lease or the followers, with their last offsets.
+    held: Waiters<(Offset, oneshot::Sender<Committed>)>,
     /// Who waits for the low watermark: until no live replica has the records they deleted.
     pub(super) deleted: Waiters<oneshot::Sender<Committed>>,
     /// Fetches that wait for the high watermark.
@@ -121,6 +124,7 @@ impl Partition {
             high_watermark: high_watermark.clamp(start, end.max(start)),
             committed: Waiters::default(),
             flushed: Waiters::default(),
+            held: Waiters::default(),
             deleted: Waiters::default(),
             readers: Listeners::default(),
             followers: Listeners::default(),
@@ -195,6 +199,7 @@ impl Partition {
                 let _ = waiter.send(Err(code));
             }
         }
+        self.held.all().into_iter().for_each(|(_, waiter)| _ = waiter.send(Err(code)));
         self.readers.wake();
         self.followers.wake();
     }

@@ -2,6 +2,7 @@
 //! (`ClusterControlManager.java`). Uses `metadata`.
 
 mod heartbeats;
+pub(super) mod lease;
 pub(super) mod reports;
 pub(super) mod sessions;
 pub(super) mod witnesses;

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Four heartbeats of a witness.
-const SILENCE: Duration = Duration::from_secs(1);
+pub(super) const SILENCE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 struct Heard {

@@ -17,6 +17,7 @@ use super::{
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, NodeId, counters, ports::Clock},
     controller::{
+        brokers::lease,
         changes::Changes,
         command::{Command, Outcome, Refusal, Reply, SubmitCommand},
         core::Core,
@@ -55,6 +56,8 @@ pub struct ControllerHandle {
     signs: mpsc::Sender<Ask>,
     quorum: Arc<Quorum>,
     lines: Arc<Lines>,
+    /// `broker.session.timeout.ms`.
+    session: Duration,
 }
 
 pub(super) fn refused(leader: Option<NodeId>) -> pb::SubmitReply {
@@ -82,13 +85,22 @@ impl ControllerHandle {
     /// Waits for the answer to a heartbeat; otherwise as [`ControllerHandle::submit`].
     pub async fn heartbeat(&self, request: pb::HeartbeatRequest) -> pb::HeartbeatReply {
         match put(&self.signs, Command::Heartbeat(request)).await {
-            Some(Reply::Heartbeat(reply)) => reply,
+            Some(Reply::Heartbeat(reply)) => self.with_lease(reply),
             _ => pb::HeartbeatReply {
                 error: i32::from(ErrorCode::NotController.code()),
                 leader: self.leadership().leader.map(|id| id.0),
                 ..pb::HeartbeatReply::default()
             },
         }
+    }
+
+    fn with_lease(&self, reply: pb::HeartbeatReply) -> pb::HeartbeatReply {
+        let length = lease::length(self.session, self.quorum.majority_age());
+        let lease = pb::LeaderLease {
+            duration_ms: u32::try_from(length.as_millis()).unwrap_or(0),
+            metadata_offset: self.image().position.offset,
+        };
+        pb::HeartbeatReply { lease: Some(lease), ..reply }
     }
 
     /// A broker's process is known to be gone.
@@ -161,7 +173,8 @@ impl ControllerDriver {
         let (failure, failed) = watch::channel(None);
         let Subscription { image, updates } = quorum.subscribe();
         let lines = Arc::default();
-        let handle = ControllerHandle { asks, signs, quorum: Arc::clone(&quorum), lines };
+        let session = Duration::from_millis(core.session_timeout_ms().try_into().unwrap_or(0));
+        let handle = ControllerHandle { asks, signs, quorum: Arc::clone(&quorum), lines, session };
         let leadership = quorum.leadership();
         let run = Run {
             core,

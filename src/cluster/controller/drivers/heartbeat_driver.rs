@@ -12,7 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::{
     carrier_driver::Carrier,
     client_driver::{self, Client, Search},
-    lifecycle_driver::{BrokerState, Life, named, uuid_bytes},
+    lifecycle_driver::{BrokerState, Granted, Life, named, uuid_bytes},
 };
 use crate::{
     base::{ErrorCode, NodeId},
@@ -22,8 +22,8 @@ use crate::{
 
 /// Pause before the heartbeat after the one that said the broker has caught up.
 const CAUGHT_UP_PAUSE: Duration = Duration::from_millis(10);
-/// Pause between the heartbeats of a witness.
-const WITNESS_PAUSE: Duration = Duration::from_millis(250);
+/// Pause between the heartbeats of a broker that is not the only one: half of a leader lease.
+const QUICK_PAUSE: Duration = Duration::from_millis(250);
 /// Pause between heartbeats while a controlled shutdown is under way.
 const SHUTDOWN_PAUSE: Duration = Duration::from_millis(50);
 /// Pause before a controlled shutdown that was refused is asked for again.
@@ -74,6 +74,8 @@ impl Life {
             } else {
                 Ended::Silent("no controller is known".to_owned())
             };
+            // A controller fences at once if the stream breaks and this host refuses connections.
+            self.lease.send_replace(None);
             match ended {
                 Ended::Moved(leader) => search.moved(leader),
                 Ended::Silent(why) => {
@@ -163,7 +165,7 @@ impl Life {
     }
 
     fn heartbeat(&mut self) -> pb::HeartbeatRequest {
-        self.told = *self.published.borrow();
+        (self.told, self.sent) = (*self.published.borrow(), Instant::now());
         let wishes = self.wished.borrow();
         let cordoned = wishes.cordoned_dirs.as_ref().filter(|_| self.caught_up);
         pb::HeartbeatRequest {
@@ -195,6 +197,7 @@ impl Life {
         }
         self.silent_since = None;
         self.answered.send_replace(Some(Instant::now()));
+        self.renew_lease(reply);
         self.dirs_are_told();
         self.confirmed_report = reply.report_version;
         let (shut_down, forced) = {
@@ -213,7 +216,24 @@ impl Life {
         if reply.is_caught_up && !std::mem::replace(&mut self.caught_up, true) {
             return Ok(CAUGHT_UP_PAUSE.min(interval));
         }
-        Ok(if self.wished.borrow().witness.is_some() { WITNESS_PAUSE } else { interval })
+        Ok(self.pause())
+    }
+
+    fn pause(&self) -> Duration {
+        let interval = self.settings.heartbeat_interval;
+        let is_ours = self.client.carrier().is_none();
+        let has_peers = is_ours && self.client.source().image().brokers().iter().nth(1).is_some();
+        if has_peers { QUICK_PAUSE.min(interval) } else { interval }
+    }
+
+    fn renew_lease(&self, reply: &pb::HeartbeatReply) {
+        // Kafka's controllers and our older ones grant none, but wait for more than two heartbeats.
+        let (length, metadata_offset) = reply.lease.map_or_else(
+            || (self.pause() * 2, -1),
+            |lease| (Duration::from_millis(lease.duration_ms.into()), lease.metadata_offset),
+        );
+        let granted = Granted { until: self.sent + length, metadata_offset };
+        self.lease.send_replace((!reply.is_fenced).then_some(granted));
     }
 
     fn take_in_shutdown(

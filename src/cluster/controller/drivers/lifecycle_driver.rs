@@ -80,6 +80,16 @@ pub(super) struct Wishes {
     pub(super) witness: Option<pb::WitnessReport>,
 }
 
+/// A leader lease, as the last heartbeat brought it.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Granted {
+    /// When it ends.
+    pub until: Instant,
+    /// It begins once the broker has read the metadata up to here.
+    pub metadata_offset: Offset,
+}
+
 /// A broker's running life cycle. Dropping it ends the heartbeats.
 #[derive(Debug)]
 pub struct BrokerLifecycle {
@@ -87,6 +97,7 @@ pub struct BrokerLifecycle {
     epoch: watch::Receiver<i64>,
     told_dirs: watch::Receiver<Vec<Uuid>>,
     answered: watch::Receiver<Option<Instant>>,
+    lease: watch::Receiver<Option<Granted>>,
     wishes: watch::Sender<Wishes>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
@@ -105,6 +116,7 @@ impl BrokerLifecycle {
         let (wishes, wished) = watch::channel(Wishes { report_version: 1, ..Wishes::default() });
         let (told_tx, told_dirs) = watch::channel(Vec::new());
         let (answered_tx, answered) = watch::channel(None);
+        let (lease_tx, lease) = watch::channel(None);
         let life = Life {
             settings,
             client,
@@ -114,6 +126,8 @@ impl BrokerLifecycle {
             epoch: epoch_tx,
             told_dirs: told_tx,
             answered: answered_tx,
+            lease: lease_tx,
+            sent: Instant::now(),
             told: -1,
             confirmed_report: 0,
             caught_up: false,
@@ -122,7 +136,7 @@ impl BrokerLifecycle {
             said: String::new(),
         };
         let task = Mutex::new(Some(tokio::spawn(life.run())));
-        Self { state, epoch, told_dirs, answered, wishes, task }
+        Self { state, epoch, told_dirs, answered, lease, wishes, task }
     }
 
     /// Follows the state.
@@ -167,6 +181,13 @@ impl BrokerLifecycle {
     #[must_use]
     pub fn answered(&self) -> watch::Receiver<Option<Instant>> {
         self.answered.clone()
+    }
+
+    /// Follows the leader lease; `None` while this broker is fenced or has no heartbeat stream.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lease(&self) -> watch::Receiver<Option<Granted>> {
+        self.lease.clone()
     }
 
     /// These log directories take no new replicas (KIP-1066). Not said before the first call.
@@ -254,6 +275,9 @@ pub(super) struct Life {
     pub(super) epoch: watch::Sender<i64>,
     pub(super) told_dirs: watch::Sender<Vec<Uuid>>,
     pub(super) answered: watch::Sender<Option<Instant>>,
+    pub(super) lease: watch::Sender<Option<Granted>>,
+    /// When the last heartbeat was sent.
+    pub(super) sent: Instant,
     /// The offset that the last heartbeat named.
     pub(super) told: Offset,
     /// The version of the replica report that the controller holds.

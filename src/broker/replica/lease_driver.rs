@@ -1,0 +1,55 @@
+//! Feeds the leader lease from the heartbeats and the metadata, and sends the responses that were
+//! held while it had lapsed.
+
+use std::sync::Arc;
+
+use tokio::{sync::watch, time::Instant};
+
+use super::{
+    lease::{Input, Lease},
+    table::ReplicaTable,
+};
+use crate::{
+    base::{Mono, Offset},
+    controller::Granted,
+};
+
+/// Runs until the heartbeats end. `published` follows the metadata that the replicas have applied.
+pub async fn run(
+    table: Arc<ReplicaTable>,
+    mut granted: watch::Receiver<Option<Granted>>,
+    mut published: watch::Receiver<Offset>,
+) {
+    let mut lease = Lease::default();
+    granted.mark_changed();
+    published.mark_changed();
+    loop {
+        let input = tokio::select! {
+            changed = granted.changed() => match changed {
+                Ok(()) => input_of(&table, *granted.borrow_and_update()),
+                Err(_) => break,
+            },
+            changed = published.changed() => match changed {
+                Ok(()) => Input::Published(*published.borrow_and_update()),
+                Err(_) => break,
+            },
+        };
+        let (until, now) = (lease.step(input), table.clock.now().mono);
+        table.brokers.set_lease(until);
+        if now < until {
+            for id in table.brokers.take_holding() {
+                let slot = table.by_name(&id.topic, id.partition);
+                slot.and_then(|slot| slot.update(move |partition| partition.release_held(now)));
+            }
+        }
+    }
+    table.brokers.set_lease(Mono(0));
+}
+
+fn input_of(table: &ReplicaTable, granted: Option<Granted>) -> Input {
+    let Some(Granted { until, metadata_offset }) = granted else { return Input::Revoked };
+    // In this order, a pause between the two readings shortens the lease.
+    let now = table.clock.now().mono;
+    let until = now.after(until.saturating_duration_since(Instant::now()));
+    Input::Granted { until, metadata_offset }
+}

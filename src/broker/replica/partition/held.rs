@@ -1,0 +1,84 @@
+//! Responses to `acks=1` that wait because the broker's lease has lapsed: see `replica/lease`.
+
+use std::time::Duration;
+
+use futures::channel::oneshot;
+
+use super::{Committed, Partition, Refusal, Role};
+use crate::base::{ErrorCode, Mono, Offset};
+
+impl Partition {
+    /// Waits until the record at `offset` may be acknowledged with `acks=1`. `None` if it may now.
+    pub(in crate::replica) fn await_leader_ack(
+        &mut self,
+        offset: Offset,
+        now: Mono,
+    ) -> Option<oneshot::Receiver<Committed>> {
+        if self.safe_below(now) > offset {
+            return self.await_flushed(offset);
+        }
+        let (sender, receiver) = oneshot::channel();
+        if self.held.is_empty() {
+            self.brokers.note_holding(self.log.topic_partition());
+        }
+        self.held.make_room(|(_, sender)| sender.is_canceled());
+        self.held.park(offset.saturating_add(1), (offset, sender));
+        Some(receiver)
+    }
+
+    /// The offset below which records are on every broker that can be the leader now.
+    fn safe_below(&self, now: Mono) -> Offset {
+        match self.leader() {
+            Some(_) if self.brokers.has_lease(now) => Offset::MAX,
+            Some(leader) => leader.rivals_end(self.settings.min_insync_replicas),
+            None => -1,
+        }
+    }
+
+    /// Sends the held responses that have become safe.
+    pub(in crate::replica) fn release_held(&mut self, now: Mono) {
+        if self.held.is_empty() {
+            return;
+        }
+        for (offset, sender) in self.held.reached(self.safe_below(now)) {
+            if self.settings.durable() && self.log.flushed_offset() <= offset {
+                self.flushed.park(offset.saturating_add(1), sender);
+            } else {
+                _ = sender.send(Ok(offset));
+            }
+        }
+        if !self.held.is_empty() {
+            self.brokers.note_holding(self.log.topic_partition());
+        }
+    }
+
+    /// Whether somebody waits for followers none of which has fetched for `silence`.
+    #[must_use]
+    pub fn waits_in_vain(&self, now: Mono, silence: Duration) -> bool {
+        let (end, min_isr) = (self.log.log_end_offset(), self.settings.min_insync_replicas);
+        let is_alone = |leader: &super::Leader| {
+            leader.rivals_end(min_isr) < end && leader.rivals_are_silent(min_isr, now, silence)
+        };
+        !(self.committed.is_empty() && self.held.is_empty()) && self.leader().is_some_and(is_alone)
+    }
+
+    /// Sends the producers away, until a follower fetches or the lease is renewed.
+    pub(in crate::replica) fn give_up_producers(&mut self) {
+        self.dismiss(ErrorCode::NotLeaderOrFollower);
+        if let Role::Leader(leader) = &mut self.role {
+            leader.is_cut_off = true;
+        }
+    }
+
+    /// Each retry of a producer that was sent away would otherwise append its batch again.
+    pub(super) fn check_cut_off(&mut self, now: Mono) -> Result<(), Refusal> {
+        let Role::Leader(leader) = &mut self.role else { return Ok(()) };
+        leader.is_cut_off = leader.is_cut_off && !self.brokers.has_lease(now);
+        if !leader.is_cut_off {
+            return Ok(());
+        }
+        let message = "this broker reaches neither the controller nor the partition's followers, \
+                       so another may be the leader: check its network";
+        Err(Refusal { message: Some(message.to_owned()), ..ErrorCode::NotLeaderOrFollower.into() })
+    }
+}
