@@ -1,18 +1,26 @@
 //! The broker as transactions see it. Transactions start before the broker is put together, so that
 //! it is told to them late; until then nothing is known.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::{
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
 
 use futures::future::{BoxFuture, FutureExt as _};
 
 use crate::{
     base::{ErrorCode, Offset},
+    controller::ClientError,
     coordinator::transaction::{
         ports::{Leader, TxnBroker},
         records::TopicPartition,
     },
+    metadata::{Image, kept_markers::KeptMarker},
+    pb::controller::submit_request::Command,
     server::Broker,
 };
+
+const KEEP_MARKER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// See the file's head.
 #[derive(Debug, Default)]
@@ -36,6 +44,25 @@ impl TxnBroker for LateBroker {
         async move {
             let broker = broker.ok_or(ErrorCode::CoordinatorLoadInProgress)?;
             broker.producer_ids.next(&broker).await
+        }
+        .boxed()
+    }
+
+    fn image(&self) -> Option<Arc<Image>> {
+        self.get().map(|broker| broker.image())
+    }
+
+    fn keep_marker(&self, marker: KeptMarker) -> BoxFuture<'static, Result<(), ErrorCode>> {
+        let (broker, command) = (self.get(), Command::KeepMarker(marker.into()));
+        async move {
+            let broker = broker.ok_or(ErrorCode::CoordinatorLoadInProgress)?;
+            let reply = broker.controller.submit(command, KEEP_MARKER_TIMEOUT).await;
+            let code = match reply {
+                Ok(reply) => i16::try_from(reply.error).unwrap_or(-1),
+                Err(ClientError::Incompatible(_)) => return Err(ErrorCode::UnsupportedVersion),
+                Err(_) => return Err(ErrorCode::RequestTimedOut),
+            };
+            if code == 0 { Ok(()) } else { Err(ErrorCode::from_code(code)) }
         }
         .boxed()
     }

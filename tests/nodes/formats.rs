@@ -6,7 +6,8 @@
 //! * 3: commit `252ba0f`. The same, with metadata version 33 and a streams group.
 //! * 4: commit `f7996ba`. Segments have summaries, and log directories a manifest.
 //! * 5: commit `f57ec69`. The metadata has a history, and a deleted topic that can be restored.
-//! * 6: commit `128f21b`, which this build writes. A topic is tiered, and its bucket is included.
+//! * 6: commit `128f21b`. A topic is tiered, and its bucket is included.
+//! * 7: what this build writes. The metadata keeps a transaction marker for a deleted topic.
 //!
 //! `OLD=path/to/vltava FORMAT=N cargo test --test nodes formats::write -- --ignored` makes one.
 
@@ -36,7 +37,7 @@ use crate::{
     streams::join_streams_group,
 };
 
-const FORMATS: [u32; 6] = [1, 2, 3, 4, 5, 6];
+const FORMATS: [u32; 7] = [1, 2, 3, 4, 5, 6, 7];
 const SETTINGS: &str = "log.segment.bytes=1048576\nallow.everyone.if.no.acl.found=true\n\
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
 
@@ -218,6 +219,12 @@ fn data_of_every_format_opens_whole_and_takes_what_is_new() {
             let plan = crate::healing::vltava(&format!("restore plan -c {}", node.config()));
             assert!(plan.unwrap().contains("1 ACLs, 1 SCRAM credentials, 1 quotas, 1 groups"));
         }
+        if format == 7 {
+            tool(node, "undelete renamed");
+            let mut committed = node.client();
+            committed.set("isolation.level", "read_committed");
+            assert_eq!(read(committed, "renamed", 1, 10).len(), 10);
+        }
         for (_, show, shown) in SECURITY.iter().filter(|_| matches!(format, 2 | 3)) {
             assert!(tool(node, show).contains(shown), "format {format}: {show}");
         }
@@ -294,6 +301,17 @@ fn write() {
             &format!("topics --create --topic old --config remote.storage.enable=true {kept}"),
         );
         send(&node.client().create().unwrap(), "old", &records(0, 10));
+    }
+    if format >= 7 {
+        node.create("open", 1);
+        let producer: BaseProducer = node.client().set("transactional.id", "y").create().unwrap();
+        producer.init_transactions(PATIENCE).unwrap();
+        producer.begin_transaction().unwrap();
+        send(&producer, "open", &records(0, 10));
+        tool(node, "topics --delete --topic open");
+        tool(node, "undelete open --as renamed");
+        tool(node, "topics --delete --topic renamed");
+        producer.commit_transaction(PATIENCE).unwrap();
     }
     std::thread::sleep(Duration::from_secs(1));
     node.stop();

@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 
 use crate::{
     base::{Mono, NodeId, TopicPartition},
-    metadata,
+    metadata::{self, kept_markers::KeptMarkers},
 };
 
 /// The brokers as this one sees them; shared by all its partitions.
@@ -30,6 +30,9 @@ pub struct Brokers {
     lease: AtomicU64,
     /// Local leaders with responses that wait for the lease.
     holding: Mutex<BTreeSet<TopicPartition>>,
+    kept_markers: ArcSwap<KeptMarkers>,
+    /// Local leaders that have yet to write theirs.
+    lacking_markers: Mutex<BTreeSet<TopicPartition>>,
 }
 
 impl Brokers {
@@ -43,6 +46,8 @@ impl Brokers {
             reporting: Mutex::default(),
             lease: AtomicU64::new(Mono::NEVER.0),
             holding: Mutex::default(),
+            kept_markers: ArcSwap::default(),
+            lacking_markers: Mutex::default(),
         })
     }
 
@@ -62,6 +67,22 @@ impl Brokers {
 
     pub(super) fn take_holding(&self) -> BTreeSet<TopicPartition> {
         std::mem::take(&mut self.holding.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(super) fn set_kept_markers(&self, markers: &KeptMarkers) {
+        self.kept_markers.store(Arc::new(markers.clone()));
+    }
+
+    pub(super) fn kept_markers(&self) -> Arc<KeptMarkers> {
+        self.kept_markers.load_full()
+    }
+
+    pub(super) fn note_lacking_markers(&self, tp: &TopicPartition) {
+        self.lacking_markers.lock().unwrap_or_else(PoisonError::into_inner).insert(tp.clone());
+    }
+
+    pub(super) fn take_lacking_markers(&self) -> BTreeSet<TopicPartition> {
+        std::mem::take(&mut self.lacking_markers.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub(super) fn set_reporting(&self, tp: &TopicPartition, reports: bool) {

@@ -11,6 +11,8 @@ pub mod fetcher;
 pub mod integrity;
 pub mod isr_driver;
 pub mod isr_queue;
+#[doc(hidden)]
+pub mod kept_markers_driver;
 pub mod late_txns_driver;
 mod lease;
 #[doc(hidden)]

@@ -35,6 +35,7 @@ impl Partition {
             return Ok(None);
         }
         self.check_leader(-1)?;
+        self.write_kept_markers(now)?;
         if mutant(Mutant::SkipVerification) {
             return Ok(None);
         }
@@ -65,6 +66,7 @@ impl Slot {
     ) -> Result<bool, Refusal> {
         let mut partition = self.lock_for_io()?;
         partition.check_leader(-1)?;
+        partition.write_kept_markers(now)?;
         let mut producers = partition.log.producers(now)?;
         Ok(producers.any(|(own, p)| own == id && p.epoch <= epoch && p.txn_first_offset.is_some()))
     }

@@ -143,6 +143,13 @@ fn management(record: &ManagementRecord) -> (&'static str, Object) {
         ManagementRecord::ForgetDeletedTopic(id) => {
             ("FORGET_DELETED_TOPIC", o.uuid("topicId", *id))
         }
+        ManagementRecord::KeptMarker(m) => {
+            let o = o.uuid("topicId", m.topic_id).raw("producerId", m.producer_id);
+            ("KEPT_MARKER", o.raw("producerEpoch", m.producer_epoch).raw("commit", m.commit))
+        }
+        ManagementRecord::FormerName(n) => {
+            ("FORMER_TOPIC_NAME", o.text("name", &n.name).uuid("topicId", n.topic_id))
+        }
     }
 }
 

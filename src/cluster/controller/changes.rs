@@ -225,6 +225,9 @@ impl Changes {
                 (RECORDS_VERSION, crate::metadata::features::RECORDS_VERSION_TIERS) => {
                     Some("the first tiered partition".to_owned())
                 }
+                (RECORDS_VERSION, crate::metadata::features::RECORDS_VERSION_KEPT_MARKERS) => {
+                    Some("a transaction on a restorable topic, or `undelete --as`".to_owned())
+                }
                 (RECORDS_VERSION, _) => Some("a producer id reset".to_owned()),
                 (METADATA_VERSION | SHARE_VERSION | STREAMS_VERSION, _) => {
                     Some(format!("{name}={level}"))

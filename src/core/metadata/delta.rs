@@ -326,7 +326,7 @@ impl Delta {
     fn remove_topic(next: &mut Image, touched: &mut Touched, id: Uuid) -> Result<(), ReplayError> {
         let topic = next.topics.remove(id)?;
         touched.topics.entry(id).or_default();
-        touched.management |= next.management.end_moves_of(id);
+        touched.management |= next.management.remove_topic(id);
         let resource = ConfigResource::topic(topic.name);
         if next.configs.remove(&resource) {
             touched.configs.insert(resource);

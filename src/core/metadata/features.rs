@@ -34,6 +34,9 @@ pub const RECORDS_VERSION_PRODUCER_ID_RESTART: i16 = 2;
 pub const RECORDS_VERSION_MANAGEMENT: i16 = 3;
 /// Its level from which there may be heads of tiered partitions.
 pub const RECORDS_VERSION_TIERS: i16 = 4;
+/// Its level from which there may be transaction markers and former names of deleted topics.
+#[doc(hidden)]
+pub const RECORDS_VERSION_KEPT_MARKERS: i16 = 5;
 /// A broker that has a bucket lists this among its features. It is never finalized.
 pub const REMOTE_STORAGE: &str = "vltava.remote.storage";
 
@@ -231,7 +234,7 @@ pub fn oldest_release<'a>(levels: impl IntoIterator<Item = (&'a str, i16)>) -> R
 
 /// What nodes of this build tell each other that they support, `metadata.version` first.
 pub fn supported() -> impl Iterator<Item = (&'static str, VersionRange)> {
-    let records = VersionRange { min: 0, max: RECORDS_VERSION_TIERS };
+    let records = VersionRange { min: 0, max: RECORDS_VERSION_KEPT_MARKERS };
     supported_of_kafka().chain([(RECORDS_VERSION, records)])
 }
 
@@ -275,7 +278,9 @@ impl Features {
         let is_of_kafka_4_4 = self.level(METADATA_VERSION) > METADATA_VERSION_MAX_OF_FORMAT_2
             || self.level(SHARE_VERSION) > 1
             || self.level(STREAMS_VERSION) > 0;
-        if records >= RECORDS_VERSION_TIERS {
+        if records >= RECORDS_VERSION_KEPT_MARKERS {
+            7
+        } else if records >= RECORDS_VERSION_TIERS {
             6
         } else if records >= RECORDS_VERSION_MANAGEMENT {
             5

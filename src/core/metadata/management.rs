@@ -8,10 +8,11 @@ use imbl::{OrdMap, Vector};
 use super::{
     configs::Properties,
     delta::ReplayError,
+    kept_markers::{FormerName, KeptMarker, KeptMarkers},
     record::{Partition, Record},
     topics::{PartitionRegistration, Topics},
 };
-use crate::base::{NodeId, PartitionId, Uuid};
+use crate::base::{LeaderEpoch, NodeId, PartitionId, Uuid};
 
 /// Why the balancer moves a replica, in the order of priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -119,6 +120,12 @@ pub enum ManagementRecord {
     DeletedPartition(Partition),
     /// A kept topic was restored or purged.
     ForgetDeletedTopic(Uuid),
+    /// A transaction ended while the topic was deleted.
+    #[doc(hidden)]
+    KeptMarker(KeptMarker),
+    /// A topic is restored under another name.
+    #[doc(hidden)]
+    FormerName(FormerName),
 }
 
 impl ManagementRecord {
@@ -132,6 +139,8 @@ impl ManagementRecord {
             Self::DeletedTopic(_) => "DeletedTopic",
             Self::DeletedPartition(_) => "DeletedPartition",
             Self::ForgetDeletedTopic(_) => "ForgetDeletedTopic",
+            Self::KeptMarker(_) => "KeptMarker",
+            Self::FormerName(_) => "FormerTopicName",
         }
     }
 }
@@ -151,6 +160,15 @@ pub struct Retained {
     pub partitions: Vector<Arc<PartitionRegistration>>,
 }
 
+impl Retained {
+    /// The highest leader epoch of its partitions.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_epoch(&self) -> LeaderEpoch {
+        self.partitions.iter().map(|p| p.leader_epoch).max().unwrap_or(0)
+    }
+}
+
 /// See the file's header.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Management {
@@ -158,6 +176,7 @@ pub struct Management {
     moves: OrdMap<(Uuid, PartitionId), ReplicaMove>,
     decommissions: OrdMap<NodeId, Decommission>,
     deleted: OrdMap<Uuid, Retained>,
+    kept_markers: KeptMarkers,
 }
 
 impl Management {
@@ -195,6 +214,13 @@ impl Management {
         &self.deleted
     }
 
+    /// What deleted and restored topics have missed.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn kept_markers(&self) -> &KeptMarkers {
+        &self.kept_markers
+    }
+
     pub(super) fn replay(
         &mut self,
         record: &ManagementRecord,
@@ -211,6 +237,8 @@ impl Management {
             ManagementRecord::DeletedTopic(topic) => {
                 let live = topics.by_id(topic.id);
                 let partitions = live.map(|live| live.partitions.clone()).unwrap_or_default();
+                self.remove_deleted(topic.id);
+                self.kept_markers.deleted.insert((Arc::clone(&topic.name), topic.id), topic.deleted_ms);
                 self.deleted.insert(topic.id, Retained { topic: Arc::clone(topic), partitions });
             }
             ManagementRecord::DeletedPartition(p) => {
@@ -223,13 +251,34 @@ impl Management {
                 p.state.check().map_err(bad)?;
                 kept.partitions.push_back(Arc::new(p.state.clone()));
             }
-            ManagementRecord::ForgetDeletedTopic(id) => _ = self.deleted.remove(id),
+            ManagementRecord::ForgetDeletedTopic(id) => {
+                self.remove_deleted(*id);
+                if topics.by_id(*id).is_none() {
+                    self.kept_markers.forget(*id);
+                }
+            }
+            ManagementRecord::KeptMarker(marker) => self.kept_markers.insert(*marker),
+            ManagementRecord::FormerName(n) => {
+                self.kept_markers.renamed.insert((Arc::clone(&n.name), n.topic_id), n.deleted_ms);
+            }
         }
         Ok(())
     }
 
+    fn remove_deleted(&mut self, id: Uuid) {
+        if let Some(kept) = self.deleted.remove(&id) {
+            self.kept_markers.deleted.remove(&(Arc::clone(&kept.topic.name), id));
+        }
+    }
+
+    /// The topic is removed. Returns whether that changes anything here.
+    pub(super) fn remove_topic(&mut self, topic: Uuid) -> bool {
+        let is_for_good = !self.deleted.contains_key(&topic);
+        self.end_moves_of(topic) | (is_for_good && self.kept_markers.forget(topic))
+    }
+
     /// Returns whether the topic had any.
-    pub(super) fn end_moves_of(&mut self, topic: Uuid) -> bool {
+    fn end_moves_of(&mut self, topic: Uuid) -> bool {
         let range = (topic, PartitionId::MIN)..=(topic, PartitionId::MAX);
         let keys: Vec<_> = self.moves.range(range).map(|(key, _)| *key).collect();
         keys.iter().for_each(|key| _ = self.moves.remove(key));
@@ -248,6 +297,8 @@ impl Management {
             });
             [ManagementRecord::DeletedTopic(Arc::clone(&kept.topic))].into_iter().chain(partitions)
         });
-        run.into_iter().chain(moves).chain(nodes).chain(deleted).map(Record::Management)
+        let markers = self.kept_markers.markers().map(ManagementRecord::KeptMarker);
+        let names = self.kept_markers.former_names().map(ManagementRecord::FormerName);
+        run.into_iter().chain(moves).chain(nodes).chain(deleted).chain(markers).chain(names).map(Record::Management)
     }
 }

@@ -58,6 +58,8 @@ pub(super) fn to_pb(record: &ManagementRecord) -> Kind {
         ManagementRecord::ForgetDeletedTopic(id) => {
             Kind::ForgetDeletedTopic(pb::ForgetDeletedTopic { topic_id: bytes(id) })
         }
+        ManagementRecord::KeptMarker(marker) => Kind::KeptMarker((*marker).into()),
+        ManagementRecord::FormerName(name) => Kind::FormerTopicName(name.into()),
     }
 }
 

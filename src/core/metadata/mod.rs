@@ -13,6 +13,8 @@ mod history;
 #[doc(hidden)]
 pub mod hold;
 pub mod image;
+#[doc(hidden)]
+pub mod kept_markers;
 pub mod listing;
 pub mod loader;
 pub mod management;

@@ -465,6 +465,8 @@ fn from_pb(record: pb::Record) -> Result<Record, RecordError> {
             let id = Check("ForgetDeletedTopic").uuid("topic_id", &r.topic_id)?;
             ManagementRecord::ForgetDeletedTopic(id).into()
         }
+        Kind::KeptMarker(r) => ManagementRecord::KeptMarker(r.try_into()?).into(),
+        Kind::FormerTopicName(r) => ManagementRecord::FormerName(r.try_into()?).into(),
     })
 }
 

@@ -4,6 +4,7 @@ mod balance;
 mod hold;
 mod recovery;
 mod undelete;
+mod undelete_txns;
 mod vanishing;
 
 use std::process::Command;

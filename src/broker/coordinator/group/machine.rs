@@ -52,6 +52,10 @@ impl Machine for Shard {
         self.replayed_ms = Some(wall_ms);
     }
 
+    fn replay_producer_epoch(&mut self, producer_id: i64, epoch: i16) {
+        self.txns.note_epoch(producer_id, epoch);
+    }
+
     fn replay_end_txn(&mut self, producer_id: i64, commit: bool) {
         if let Some(above) = self.pending.front_mut() {
             above.loaded.extend(self.txns.groups_of(producer_id).cloned());
@@ -84,8 +88,9 @@ impl Machine for Shard {
             Call::DeleteGroups(groups) => shard.delete_groups(token, groups, turn),
             Call::DeleteOffsets(call) => shard.delete_offsets(token, &call, turn),
             Call::TopicsDeleted(topics) => {
-                let records = shard.topics_deleted(&topics, turn.now);
+                let (records, pending) = shard.topics_deleted(&topics, turn.now);
                 finish(records, token, Reply::TopicsDeleted(ErrorCode::None), turn);
+                shard.rewrite_pending(pending, turn);
             }
             Call::TxnCommit(call) => shard.txn_commit(token, &call, turn),
             Call::EndTxn(call) => shard.end_txn(token, call, turn),

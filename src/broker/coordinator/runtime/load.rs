@@ -171,7 +171,10 @@ impl<M: Machine> Load<M> {
             }
             let key = record.key.unwrap_or_default();
             let taken = match header.is_transactional() {
-                true => self.shard.replay_in_txn(header.producer_id, key, record.value, at),
+                true => {
+                    self.shard.replay_producer_epoch(header.producer_id, header.producer_epoch);
+                    self.shard.replay_in_txn(header.producer_id, key, record.value, at)
+                }
                 false => self.shard.replay(offset, key, record.value, at),
             };
             match taken {

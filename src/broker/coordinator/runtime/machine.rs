@@ -60,6 +60,10 @@ pub trait Machine: Sized + Send + fmt::Debug + 'static {
         Ok(false)
     }
 
+    /// The transactional records that are replayed next were written under this producer epoch.
+    #[doc(hidden)]
+    fn replay_producer_epoch(&mut self, _producer_id: i64, _epoch: i16) {}
+
     /// The records that are replayed next were written at this time.
     fn replay_timestamp(&mut self, _wall_ms: i64) {}
 

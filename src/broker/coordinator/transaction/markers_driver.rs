@@ -17,6 +17,8 @@ use tokio::{
 
 use super::{
     calls::{MarkerAnswer, Markers},
+    deleted::Handled,
+    deleted_driver::finish,
     driver::Transactions,
     ports::Leader,
     records::TopicPartition,
@@ -58,7 +60,7 @@ impl Piece {
         Self { partition, markers, failures: 0 }
     }
 
-    fn with(&self, partitions: BTreeSet<TopicPartition>) -> Self {
+    pub(super) fn with(&self, partitions: BTreeSet<TopicPartition>) -> Self {
         Self { markers: Markers { partitions, ..self.markers.clone() }, ..self.clone() }
     }
 
@@ -81,7 +83,7 @@ struct Addressed {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+pub(super) enum Failure {
     #[error(transparent)]
     Net(#[from] NetError),
     #[error("failed to decode the response: {0}")]
@@ -145,8 +147,8 @@ impl Lanes {
         }
         if !gone.is_empty() {
             let id = &*piece.markers.id;
-            tracing::info!(id, ?gone, "Skipping transaction markers for deleted partitions");
-            self.txns.marked(&piece, &gone);
+            tracing::info!(id, ?gone, "Sending no transaction markers to deleted partitions");
+            finish(&self.txns, &piece, Handled { partitions: gone, were_gone: true });
         }
         for (node, (host, port, partitions)) in by_leader {
             let addressed = Addressed { host, port, piece: piece.with(partitions) };
@@ -207,7 +209,7 @@ async fn send(txns: Transactions, node: NodeId, mut pieces: mpsc::UnboundedRecei
     }
 }
 
-async fn call(
+pub(super) async fn call(
     txns: &Transactions,
     peer: &mut Option<PeerClient>,
     host: &str,
@@ -231,7 +233,7 @@ async fn call(
     Ok(decode_response(&answer, VERSION)?.1)
 }
 
-fn marker(piece: &Piece, coordinator_epoch: i32) -> WritableTxnMarker {
+pub(super) fn marker(piece: &Piece, coordinator_epoch: i32) -> WritableTxnMarker {
     let m = &piece.markers;
     let mut topics: Vec<WritableTxnMarkerTopic> = Vec::new();
     for (topic, partition) in &m.partitions {
@@ -300,7 +302,7 @@ fn settle(
             }
         }
         if !done.is_empty() {
-            txns.marked(&piece, &done);
+            finish(txns, &piece, Handled { partitions: done, were_gone: false });
         }
         if let Some(((topic, partition), code)) = fenced {
             let (id, error) = (&*piece.markers.id, code.name());

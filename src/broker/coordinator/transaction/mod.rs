@@ -12,6 +12,8 @@
 //! others.
 
 pub mod calls;
+mod deleted;
+mod deleted_driver;
 pub mod driver;
 mod markers_driver;
 mod parked;

@@ -7,7 +7,7 @@ use std::{fmt, sync::Arc};
 use futures::future::BoxFuture;
 
 use super::records::TopicPartition;
-use crate::base::{ErrorCode, NodeId, Offset};
+use crate::{base::{ErrorCode, NodeId, Offset}, metadata::{Image, kept_markers::KeptMarker}};
 
 /// Where a partition's markers go.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,4 +38,16 @@ pub trait TxnBroker: Send + Sync + fmt::Debug {
     /// Who leads `partition`. `Gone` only if the metadata that says so is as new as the record at
     /// offset `as_of` of the metadata log.
     fn leader_of(&self, partition: &TopicPartition, as_of: Offset) -> Leader;
+
+    /// The metadata; `None` for a broker that keeps no deleted topics.
+    #[doc(hidden)]
+    fn image(&self) -> Option<Arc<Image>> {
+        None
+    }
+
+    /// Has the controller commit `marker`.
+    #[doc(hidden)]
+    fn keep_marker(&self, _marker: KeptMarker) -> BoxFuture<'static, Result<(), ErrorCode>> {
+        Box::pin(std::future::ready(Err(ErrorCode::UnsupportedVersion)))
+    }
 }

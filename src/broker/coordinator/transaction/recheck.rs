@@ -11,10 +11,10 @@ use super::{
 };
 
 /// A bit of the transaction version in WriteTxnMarkers: write the marker only where the producer has an
-/// open transaction. Only set after a takeover of the controllers, when no broker is Kafka's.
+/// open transaction. Only set after a takeover of the controllers or an undelete, when no broker is Kafka's.
 pub(crate) const ONLY_IF_OPEN: i16 = 0x40;
-/// How far the clock of Kafka's coordinator may have been ahead of this node's.
-const CLOCK_SKEW_MS: i64 = 10 * 60 * 1000;
+/// How far the clock of a coordinator may be ahead of another node's.
+pub(super) const CLOCK_SKEW_MS: i64 = 10 * 60 * 1000;
 
 /// By transactional id: while loading, the prepared state; afterwards, the complete state to return to.
 #[derive(Debug, Default)]

@@ -90,6 +90,9 @@ impl Partition {
                 self.role = Role::Leader(Box::new(leader));
             }
         }
+        if begins {
+            self.expect_kept_markers();
+        }
         self.advance(now.mono);
     }
 
@@ -177,6 +180,7 @@ impl Partition {
         self.check_append(producer.acks == Acks::All)?;
         self.check_cut_off(now.mono)?;
         self.check_writers()?;
+        self.write_kept_markers(now)?;
         let context = ProduceContext { now_ms: now.wall_ms, api_version: producer.api_version };
         let batch = validate(records, &self.settings.rules, context, scratch)?;
         if producer.may_skip_batches {
@@ -214,6 +218,7 @@ impl Partition {
             return Err(ErrorCode::NotLeaderOrFollower.into());
         }
         self.check_append(true)?;
+        self.write_kept_markers(now)?;
         if batch.batch.len() > self.settings.rules.batch_bytes_max {
             return Err(ErrorCode::MessageTooLarge.into());
         }

@@ -187,6 +187,8 @@ pub struct Leader {
     watched: bool,
     /// It has sent its producers away, and no follower has fetched since.
     pub(super) is_cut_off: bool,
+    /// The topic was restored, and this log may lack markers from that time.
+    pub(super) lacks_markers: bool,
 }
 
 impl Leader {
@@ -203,6 +205,7 @@ impl Leader {
             proposed: None,
             watched: false,
             is_cut_off: false,
+            lacks_markers: false,
         };
         leader.assign(registration);
         for remote in &mut leader.remotes {

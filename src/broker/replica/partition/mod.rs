@@ -10,6 +10,7 @@ mod follow;
 pub mod follower;
 mod gaps;
 mod held;
+mod kept_markers;
 pub mod lead;
 pub mod leader;
 #[cfg(test)]

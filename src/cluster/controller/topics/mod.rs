@@ -2,6 +2,7 @@
 //! the topic, its configuration, its partitions.
 
 mod changes;
+mod kept_markers;
 pub(super) mod mirrored;
 pub(super) mod names;
 mod reclaim;

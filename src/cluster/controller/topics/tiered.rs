@@ -34,7 +34,7 @@ fn invalid(text: impl ToString) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, text.to_string())
 }
 
-fn outcome(done: Result<(), Refusal>) -> Outcome {
+pub(super) fn outcome(done: Result<(), Refusal>) -> Outcome {
     match done {
         Ok(()) => Outcome::submit(0, None, SubmitBody::Results(pb::Results::default())),
         Err(refusal) => Outcome::refused(&refusal),

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::commits::tombstone;
+use super::{calls::TxnWrite, commits::tombstone};
 use crate::{
     base::{Now, Uuid},
     coordinator::group::{
@@ -45,13 +45,25 @@ fn owner(name: &Arc<str>, said: Uuid, gone: &[(Arc<str>, Uuid)], image: &Image) 
     known.or_else(|| image.topics().id_of(name)).or_else(last_deleted)
 }
 
+/// The name under which the offsets of topic `id` belong now; `None` if it is gone for good.
+fn name_of(id: Uuid, image: &Image) -> Option<Arc<str>> {
+    let live = image.topics().by_id(id).map(|topic| Arc::clone(&topic.name));
+    live.or_else(|| image.management().deleted().contains_key(&id).then(|| kept_name(id)))
+}
+
 impl Shard {
     /// The records for the deletion of the topics `gone`, and for all that were kept, restored or
-    /// purged since the last call.
-    pub(crate) fn topics_deleted(&self, gone: &[(Arc<str>, Uuid)], now: Now) -> Vec<Record> {
+    /// purged since the last call; and the writes that move the offsets of open transactions along.
+    pub(crate) fn topics_deleted(&self, gone: &[(Arc<str>, Uuid)], now: Now) -> (Vec<Record>, Vec<TxnWrite>) {
         let deleted = self.consumers.image.management().deleted();
         let (mut records, mut removals) = (Vec::new(), self.offsets.delete_topics(gone));
         self.move_offsets(gone, now, &mut records, &mut removals);
+        let image = &self.consumers.image;
+        let renamed = |name: &Arc<str>, value: &OffsetAndMetadata| {
+            let id = owner(name, value.topic_id, gone, image)?;
+            Some((name_of(id, image).filter(|to| to != name)?, id))
+        };
+        let pending = self.txns.rename(renamed, &mut removals);
         self.txns.delete_topics(gone, &mut removals);
         let key = |record: &Record| match record {
             Record::Offset { group, topic, partition, .. } => {
@@ -64,7 +76,7 @@ impl Shard {
         records.extend(removals.into_iter().filter(|record| written.insert(key(record))));
         let purged = gone.iter().filter(|(_, id)| !deleted.contains_key(id));
         self.share_topics_deleted(&purged.cloned().collect::<Vec<_>>(), &mut records);
-        records
+        (records, pending)
     }
 
     fn move_offsets(
@@ -81,9 +93,7 @@ impl Shard {
         for (group, offsets) in &self.offsets.groups {
             for ((name, partition), value) in offsets {
                 let Some(id) = owner(name, value.topic_id, gone, image) else { continue };
-                let live = image.topics().by_id(id).map(|topic| Arc::clone(&topic.name));
-                let kept = || image.management().deleted().contains_key(&id).then(|| kept_name(id));
-                let to = live.or_else(kept);
+                let to = name_of(id, image);
                 if to.as_ref().map_or_else(|| !is_kept(name), |to| to == name) {
                     continue;
                 }
@@ -108,10 +118,11 @@ impl Shard {
     }
 
     /// Catches up on what was deleted or restored while this shard had no coordinator.
-    pub(crate) fn follow_deleted_topics(&self, turn: &mut Turn<'_>) {
-        let records = self.topics_deleted(&[], turn.now);
+    pub(crate) fn follow_deleted_topics(&mut self, turn: &mut Turn<'_>) {
+        let (records, pending) = self.topics_deleted(&[], turn.now);
         if !records.is_empty() {
             turn.append(records, Then::Nothing);
         }
+        self.rewrite_pending(pending, turn);
     }
 }

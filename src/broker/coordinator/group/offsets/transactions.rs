@@ -52,11 +52,44 @@ pub(crate) struct TxnOffsets {
     /// Counts commits as they are written: a higher number is a later record.
     written: u64,
     by_producer: BTreeMap<i64, BTreeMap<Key, (u64, OffsetAndMetadata)>>,
+    /// The epochs of those producers.
+    epochs: BTreeMap<i64, i16>,
     open: BTreeMap<Key, Open>,
     writing: BTreeMap<Ticket, (TxnWrite, Then)>,
 }
 
 impl TxnOffsets {
+    pub(crate) fn note_epoch(&mut self, producer_id: i64, epoch: i16) {
+        self.epochs.insert(producer_id, epoch);
+    }
+
+    /// For each producer, a write that repeats its pending offsets under the topic name that
+    /// `renamed` gives them. Adds the tombstones for their present names to `removals`.
+    pub(super) fn rename(
+        &self,
+        renamed: impl Fn(&Arc<str>, &OffsetAndMetadata) -> Option<(Arc<str>, Uuid)>,
+        removals: &mut Vec<Record>,
+    ) -> Vec<TxnWrite> {
+        let mut writes = Vec::new();
+        for (&producer_id, &producer_epoch) in &self.epochs {
+            let mut records = Vec::new();
+            for (key, (at, value)) in self.by_producer.get(&producer_id).into_iter().flatten() {
+                let Some((topic, topic_id)) = renamed(&key.1, value) else { continue };
+                removals.push(commits::tombstone(&key.0, &key.1, key.2));
+                if self.open.get(key).is_some_and(|open| *at > open.counts_since) {
+                    let (group, partition) = (Arc::clone(&key.0), key.2);
+                    let value = Some(OffsetAndMetadata { topic_id, ..value.clone() });
+                    records.push(Record::Offset { group, topic, partition, value });
+                }
+            }
+            if !records.is_empty() {
+                let records = records.into();
+                writes.push(TxnWrite::Offsets { producer_id, producer_epoch, guard: None, records });
+            }
+        }
+        writes
+    }
+
     fn pend(&mut self, producer_id: i64, key: Key, value: OffsetAndMetadata) {
         self.written += 1;
         self.open.entry(key.clone()).or_default().producers.insert(producer_id);
@@ -94,6 +127,7 @@ impl TxnOffsets {
     /// The producer's transaction ends: gives what counts from now on.
     fn end(&mut self, producer_id: i64, commit: bool) -> Vec<(Key, OffsetAndMetadata)> {
         let mut counts = Vec::new();
+        self.epochs.remove(&producer_id);
         for (key, (at, value)) in self.by_producer.remove(&producer_id).unwrap_or_default() {
             let Some(open) = self.open.get_mut(&key) else { continue };
             open.producers.remove(&producer_id);
@@ -309,6 +343,11 @@ impl Shard {
         self.write_in_txn(TxnWrite::End(call), Then::Replies(vec![(token, reply)]), turn);
     }
 
+    /// Appends what [`TxnOffsets::rename`] gave. The plain records go first, or they would override it.
+    pub(crate) fn rewrite_pending(&mut self, writes: Vec<TxnWrite>, turn: &mut Turn<'_>) {
+        writes.into_iter().for_each(|write| self.write_in_txn(write, Then::Nothing, turn));
+    }
+
     fn write_in_txn(&mut self, write: TxnWrite, then: Then, turn: &mut Turn<'_>) {
         let ticket = self.take_ticket();
         turn.out.push(Effect::AppendInTxn { ticket, write: write.clone() });
@@ -328,7 +367,8 @@ impl Shard {
             Err(error) => return self.settle(then, Err(error), turn),
         };
         self.take_written(at, then, turn, |shard, turn| match &write {
-            TxnWrite::Offsets { producer_id, records, .. } => {
+            TxnWrite::Offsets { producer_id, producer_epoch, records, .. } => {
+                shard.txns.note_epoch(*producer_id, *producer_epoch);
                 for record in &**records {
                     shard.take_in_txn(*producer_id, record, turn.now);
                 }
