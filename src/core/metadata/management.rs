@@ -238,7 +238,9 @@ impl Management {
                 let live = topics.by_id(topic.id);
                 let partitions = live.map(|live| live.partitions.clone()).unwrap_or_default();
                 self.remove_deleted(topic.id);
-                self.kept_markers.deleted.insert((Arc::clone(&topic.name), topic.id), topic.deleted_ms);
+                self.kept_markers
+                    .deleted
+                    .insert((Arc::clone(&topic.name), topic.id), topic.deleted_ms);
                 self.deleted.insert(topic.id, Retained { topic: Arc::clone(topic), partitions });
             }
             ManagementRecord::DeletedPartition(p) => {
@@ -299,6 +301,12 @@ impl Management {
         });
         let markers = self.kept_markers.markers().map(ManagementRecord::KeptMarker);
         let names = self.kept_markers.former_names().map(ManagementRecord::FormerName);
-        run.into_iter().chain(moves).chain(nodes).chain(deleted).chain(markers).chain(names).map(Record::Management)
+        run.into_iter()
+            .chain(moves)
+            .chain(nodes)
+            .chain(deleted)
+            .chain(markers)
+            .chain(names)
+            .map(Record::Management)
     }
 }

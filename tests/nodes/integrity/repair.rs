@@ -266,6 +266,26 @@ fn without_a_peer_corruption_is_reported_until_it_is_skipped() {
 }
 
 #[test]
+fn consumers_get_corrupt_message_only_for_what_no_replica_has() {
+    let cluster = Cluster::with_brokers(2, "log.dirs=DIR/data\n");
+    let (leader, follower) = (cluster.node(2), cluster.node(3));
+    fill(leader, &[2, 3], "20000", 30);
+    // Fresh batches are served from memory, unverified.
+    std::thread::sleep(std::time::Duration::from_millis(1100));
+    edit(leader, "t-0", 50, flip);
+    eventually("it is repaired", || {
+        let code = fetch(leader, 50);
+        assert_ne!(code, ErrorCode::CorruptMessage);
+        code == ErrorCode::None
+    });
+    assert_eq!(offsets(leader, 300), Vec::from_iter(0..300));
+    [leader, follower].into_iter().for_each(|node| edit(node, "t-0", 70, flip));
+    eventually("it is lost", || {
+        [leader, follower].iter().any(|node| fetch(node, 70) == ErrorCode::CorruptMessage)
+    });
+}
+
+#[test]
 fn a_lost_last_marker_is_an_error_and_not_an_endless_wait() {
     let mut node = Node::alone("");
     fill(&node, &[1], "20000", 1);

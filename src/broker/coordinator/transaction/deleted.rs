@@ -30,7 +30,8 @@ impl Handled {
     /// Whether [`Handled::debts`] can have any: the quick test for every transaction.
     pub(super) fn may_owe(&self, image: &Image) -> bool {
         let kept = image.management().kept_markers();
-        self.were_gone || self.partitions.iter().any(|(name, _)| kept.formerly(name).next().is_some())
+        self.were_gone
+            || self.partitions.iter().any(|(name, _)| kept.formerly(name).next().is_some())
     }
 
     /// The debts of a transaction that began at `start_ms`.

@@ -59,7 +59,9 @@ async fn pay(
     peer: &mut Option<PeerClient>,
 ) -> bool {
     let (topic_id, last_epoch) = match debt {
-        Debt::Write(partition) => return write(txns, piece, coordinator_epoch, partition, peer).await,
+        Debt::Write(partition) => {
+            return write(txns, piece, coordinator_epoch, partition, peer).await;
+        }
         Debt::Keep { topic_id, last_epoch } => (*topic_id, *last_epoch),
     };
     let markers = &piece.markers;

@@ -7,7 +7,10 @@ use std::{fmt, sync::Arc};
 use futures::future::BoxFuture;
 
 use super::records::TopicPartition;
-use crate::{base::{ErrorCode, NodeId, Offset}, metadata::{Image, kept_markers::KeptMarker}};
+use crate::{
+    base::{ErrorCode, NodeId, Offset},
+    metadata::{Image, kept_markers::KeptMarker},
+};
 
 /// Where a partition's markers go.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -55,6 +55,11 @@ impl<'a> RemotePeers<'a> {
         }
     }
 
+    /// Whether everybody who was asked has responded.
+    pub(super) fn have_all_responded(&self) -> bool {
+        self.bucket_failure.is_none() && self.failures.is_empty()
+    }
+
     /// Why records could not be fetched, and what to do.
     pub(super) fn explain(&self) -> String {
         if let Some(why) = &self.bucket_failure {

@@ -65,6 +65,10 @@ impl Scrubber {
         let mut found = replica.with(|log| Ok(log.corruption()))?;
         let done = integrity::repair(&replica, &mut peers, skip, began);
         let (ranges, partition) = (replica.with(|log| Ok(log.corruption()))?, slot.id());
+        if done.is_ok() && peers.have_all_responded() {
+            let lost = ranges.clone();
+            slot.update(move |partition| partition.set_lost(lost));
+        }
         let mut state = self.state();
         if let Ok(Repaired { segments: segments @ 1.., transferred }) = done {
             found.retain(|f| ranges.iter().all(|left| left.to <= f.from || f.to <= left.from));

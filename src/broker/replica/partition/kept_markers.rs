@@ -12,7 +12,9 @@ use crate::{
 impl Partition {
     /// To be called when a leader epoch begins. Touches no file.
     pub(super) fn expect_kept_markers(&mut self) {
-        let (Role::Leader(leader), Some(topic)) = (&mut self.role, self.log.topic_id()) else { return };
+        let (Role::Leader(leader), Some(topic)) = (&mut self.role, self.log.topic_id()) else {
+            return;
+        };
         leader.lacks_markers = self.brokers.kept_markers().of(topic).next().is_some();
         if leader.lacks_markers {
             self.brokers.note_lacking_markers(self.log.topic_partition());

@@ -21,6 +21,7 @@ mod report;
 mod tiered;
 pub mod timed;
 mod truncation;
+mod unreadable;
 
 use std::sync::Arc;
 
@@ -80,6 +81,7 @@ pub struct Partition {
     /// Whether a segment was closed and is not yet on its way to the disk.
     pub(super) rolled: bool,
     gaps: Gaps,
+    lost: Option<Box<unreadable::Lost>>,
     /// Of a leader whose topic is a copy of another cluster's: whom it follows there.
     pub(super) upstream: Option<Box<Follower>>,
     /// A copy that is being made in another directory.
@@ -132,6 +134,7 @@ impl Partition {
             flush: Flush::Idle,
             rolled: false,
             gaps: Gaps::default(),
+            lost: None,
             upstream: None,
             future: None,
             unclean_epoch: None,

@@ -64,7 +64,8 @@ impl Partition {
             Isolation::ReadCommitted if mutant(Mutant::ServePastLastStable) => marks.high_watermark,
             _ => marks.end(isolation),
         };
-        self.read_below(reading, upper, marks, now)
+        let found = self.read_below(reading, upper, marks, now);
+        found.map_err(|refusal| self.unless_repairable(refusal, isolation))
     }
 
     fn read_below(

@@ -54,7 +54,11 @@ fn name_of(id: Uuid, image: &Image) -> Option<Arc<str>> {
 impl Shard {
     /// The records for the deletion of the topics `gone`, and for all that were kept, restored or
     /// purged since the last call; and the writes that move the offsets of open transactions along.
-    pub(crate) fn topics_deleted(&self, gone: &[(Arc<str>, Uuid)], now: Now) -> (Vec<Record>, Vec<TxnWrite>) {
+    pub(crate) fn topics_deleted(
+        &self,
+        gone: &[(Arc<str>, Uuid)],
+        now: Now,
+    ) -> (Vec<Record>, Vec<TxnWrite>) {
         let deleted = self.consumers.image.management().deleted();
         let (mut records, mut removals) = (Vec::new(), self.offsets.delete_topics(gone));
         self.move_offsets(gone, now, &mut records, &mut removals);

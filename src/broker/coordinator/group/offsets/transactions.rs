@@ -84,7 +84,12 @@ impl TxnOffsets {
             }
             if !records.is_empty() {
                 let records = records.into();
-                writes.push(TxnWrite::Offsets { producer_id, producer_epoch, guard: None, records });
+                writes.push(TxnWrite::Offsets {
+                    producer_id,
+                    producer_epoch,
+                    guard: None,
+                    records,
+                });
             }
         }
         writes
