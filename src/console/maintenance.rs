@@ -37,6 +37,7 @@ pub(super) async fn maintenance(cluster: &Cluster<'_>, viewer: &Viewer) -> Shown
         ]))
         @for why in &status.blockers { p.notice { "Blocked: " (why) } }
         h2 { "Brokers" } (brokers(&status))
+        h2 { "Disk space" } (directories(&status))
         h2 { "Moves" } (moves(&status, viewer))
         h2 { "Decommissions" } (removals(&status))
         h2 { "Deleted topics that can be restored" } (deleted(&status, viewer))
@@ -65,6 +66,33 @@ fn brokers(status: &ManageResponse) -> Markup {
     let [replicas, leaders, size, disk] =
         ["Replicas", "Leaders", "Size", "Fullest disk"].map(Number);
     table([Text("Id"), Text("Rack"), Text("State"), replicas, leaders, size, disk], rows)
+}
+
+/// What each log directory holds besides live replicas.
+fn directories(status: &ManageResponse) -> Markup {
+    let known = |n: i64| html! { @if n >= 0 { (bytes(n)) } @else { span.quiet { "unknown" } } };
+    let rows = status.directories.iter().map(|d| {
+        html! {
+            tr {
+                td { (d.broker) }
+                td { (d.path) }
+                td.n { (bytes(d.free_bytes)) " of " (bytes(d.total_bytes)) }
+                td.n { (known(d.preallocated_bytes)) }
+                td.n { (known(d.removing_bytes)) }
+                td.n { (known(d.quarantine_bytes)) }
+                td.n {
+                    (bytes(d.deleted_bytes))
+                    @if d.is_purge_near { div.bad { "purged soon" } }
+                }
+                td.n { span.bad[d.strays > 0] { (known(d.stray_bytes)) } }
+            }
+        }
+    });
+    let [free, preallocated, removing, quarantine, deleted, strays] =
+        ["Free", "Preallocated", "Being removed", "Quarantine", "Deleted topics", "Strays"]
+            .map(Number);
+    let [broker, path] = ["Broker", "Directory"].map(Text);
+    table([broker, path, free, preallocated, removing, quarantine, deleted, strays], rows)
 }
 
 fn moves(status: &ManageResponse, viewer: &Viewer) -> Markup {

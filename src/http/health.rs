@@ -1,13 +1,23 @@
 //! Whether a node is ready, and whether the cluster is well as far as the node sees it. Each check says
 //! what it found, and what to do if that is bad.
 
-use std::{collections::BTreeSet, fmt::Write as _};
+use std::{
+    collections::BTreeSet,
+    fmt::Write as _,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use serde_json::json;
 
 use crate::{
-    base::{NodeId, ports::Fs as _},
+    base::{
+        NodeId,
+        ports::Fs as _,
+        space::{PURGE_PERCENT, purge_is_near},
+    },
     controller::BrokerState,
+    log::LogDir,
     metadata::{Image, hold},
     metrics::{Subject, printable},
     os::OsFs,
@@ -292,16 +302,19 @@ fn replicas(image: &Image) -> Check {
 /// Whether all directories can be used, and have room.
 fn disk(subject: &Subject) -> Check {
     const NAME: &str = "disk";
+    const REPLACE: &str =
+        "repair or replace the disk, then restart this node; other replicas serve meanwhile";
     let dirs = subject.replicas.get().map(|table| table.dirs()).unwrap_or_default();
     for dir in dirs {
         if let Some(reason) = dir.log_dir.offline_reason() {
-            return Check::bad(
-                NAME,
-                format!("{} failed: {reason}", dir.name),
-                "repair or replace the disk, then restart this node; other replicas serve \
-                 meanwhile",
-            );
+            return Check::bad(NAME, format!("{} failed: {reason}", dir.name), REPLACE);
         }
+    }
+    let is_open = |path: &&PathBuf| dirs.iter().any(|dir| Path::new(&dir.name) == *path);
+    let unopened = subject.settings.log_dirs.iter().find(|path| !is_open(path));
+    if let Some(path) = unopened.filter(|_| subject.replicas.get().is_some()) {
+        let cause = format!("{} failed at startup: see this node's log", path.display());
+        return Check::bad(NAME, cause, REPLACE);
     }
     // Before the file systems are queried: a stalled one may not return.
     for (name, dir) in subject.dirs.get().into_iter().flatten() {
@@ -311,13 +324,15 @@ fn disk(subject: &Subject) -> Check {
             return Check::bad(NAME, format!("{name} is stalled: I/O does not complete"), next);
         }
         if dir.is_full() {
-            let next = "free some space, or lower retention.ms or retention.bytes";
+            let next = how_to_free(Some(dir));
             return Check::bad(NAME, format!("{name} is full: writes are rejected"), next);
         }
     }
     let paths = subject.settings.all_directories();
+    let mut warnings = String::new();
     for path in &paths {
         let at = path.display();
+        let dir = dirs.iter().find(|dir| Path::new(&dir.name) == path).map(|dir| &dir.log_dir);
         let space = match OsFs.space(path) {
             Ok(space) => space,
             Err(e) => {
@@ -329,11 +344,31 @@ fn disk(subject: &Subject) -> Check {
             return Check::bad(
                 NAME,
                 format!("{at}: {free} of {total} MiB are free"),
-                "free some space, or lower retention.ms or retention.bytes",
+                how_to_free(dir),
+            );
+        }
+        if dir.is_some_and(|dir| purge_is_near(space, dir.account().deleted_topics)) {
+            let free = space.usable / (space.total / 100).max(1);
+            let _ = write!(
+                warnings,
+                "; warning: {at} has {free} % free: at {PURGE_PERCENT} % free, deleted topics are \
+                 purged on all brokers"
             );
         }
     }
-    Check::well(NAME, format!("all directories have free space: {}", paths.len()))
+    Check::well(NAME, format!("all directories have free space: {}{warnings}", paths.len()))
+}
+
+/// The advice for a full disk, with what retention does not free.
+fn how_to_free(dir: Option<&Arc<LogDir>>) -> String {
+    let mut next = "free some space, or lower retention.ms or retention.bytes".to_owned();
+    let items = dir.into_iter().flat_map(|dir| dir.account().items());
+    let held = items.filter(|(_, bytes)| bytes >> 20 > 0);
+    let held: Vec<_> = held.map(|(kind, bytes)| format!("{kind} {} MiB", bytes >> 20)).collect();
+    if !held.is_empty() {
+        let _ = write!(next, "; besides its logs the directory holds: {}", held.join(", "));
+    }
+    next
 }
 
 /// Whether a replica or the metadata of this node is known to be corrupt.

@@ -146,6 +146,11 @@ fn write_disks(
     page.each(&t::DIR_OFFLINE, all)?;
     let size = |at: usize| bytes.get(&at).copied().unwrap_or(0);
     page.each(&t::DIR_BYTES, dirs().map(|(at, _)| (labels(at), size(at))))?;
+    let held = dirs().flat_map(|(at, dir)| {
+        let [directory] = labels(at);
+        dir.log_dir.account().items().map(|(kind, bytes)| ([directory, ("kind", kind)], bytes))
+    });
+    page.each(&t::DIR_HELD, held)?;
     let spaces: Vec<_> = dirs()
         .filter(|(_, dir)| !dir.log_dir.is_stalled())
         .filter_map(|(at, dir)| Some((at, dir.log_dir.fs().space(dir.log_dir.path()).ok()?)))

@@ -304,6 +304,9 @@ metrics! {
             for "kafka.log:type=LogManager,name=OfflineLogDirectoryCount";
         /// Size of all logs in the directory, in bytes.
         DIR_BYTES: Gauge "vltava_log_directory_bytes" ["logDirectory"];
+        /// Bytes in the directory besides live logs, by `kind`: `preallocated`, `removing`,
+        /// `quarantine`, `deleted_topics` or `stray`.
+        DIR_HELD: Gauge "vltava_log_directory_held_bytes" ["logDirectory", "kind"];
         /// Free space on the directory's disk, in bytes.
         DIR_FREE: Gauge "vltava_log_directory_free_bytes" ["logDirectory"];
         /// Total size of the directory's disk, in bytes.

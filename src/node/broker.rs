@@ -44,7 +44,7 @@ use crate::{
     replica::{
         cleaner_driver::{CleanerDriver, CleanerSettings},
         cut_off_driver,
-        dirs::moves_driver,
+        dirs::{moves_driver, space_driver},
         fetcher::{
             fetch_driver::{FetchTerms, Fetchers},
             frames::FetchSize,
@@ -245,6 +245,8 @@ pub(crate) async fn start(
         threads => threads,
     };
     moves_driver::start(&mut tasks, table, said, to_assign, at_once, stopping.clone());
+    let own = Arc::clone(&broker);
+    space_driver::start(&mut tasks, &replicas, move || own.image(), &stopping);
     upkeep_driver::start(&mut tasks, replicas, intervals(config), stopping);
     serve_when_unfenced(&broker).await?;
     // Coordinators load only after unfencing. Earlier, a restarted broker could act on a leadership

@@ -1,6 +1,7 @@
 //! Loading of the partition logs at boot: in parallel, a few threads a directory; after an unclean
-//! stop with recovery. What the image does not know is set aside as stray, never deleted; and left
-//! alone where the image knows nothing at all of what a directory holds.
+//! stop with recovery. A replica that the cluster has moved away meanwhile is deleted. Anything else
+//! that the image does not know is set aside as stray, and left alone where the image knows nothing at
+//! all of what a directory holds.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -9,11 +10,15 @@ use std::{
 
 use crate::{
     base::{LeaderEpoch, TopicPartition, Uuid},
-    log::{CleanEntry, DirState, FoundPartition, Log, LogError, integrity::Manifest, names::Fate},
+    log::{
+        CleanEntry, DirState, FoundPartition, Log, LogError, gate::Reason, integrity::Manifest,
+        names::Fate,
+    },
     metadata::Image,
     node::moved::{self, Settled},
     replica::{
-        partition::Partition, settings::PartitionSettings, table::ReplicaTable, upkeep_driver,
+        dirs::space_driver, partition::Partition, settings::PartitionSettings, table::ReplicaTable,
+        upkeep_driver,
     },
 };
 
@@ -156,8 +161,7 @@ fn settle_deleted(
             }
             // Nothing tells how much of the delay had passed.
             let delay = settings(&leftover.tp.topic).log.file_delete_delay_ms;
-            let delay = if log_dir.is_roomy() { delay } else { 0 };
-            log_dir.remove_leftover(leftover, now.after_ms(delay));
+            log_dir.delete_leftover(leftover, Reason::Resumed, now.after_ms(delay));
         }
     }
 }
@@ -192,6 +196,8 @@ fn plan(
              deleted"
         );
     }
+    let positions = space_driver::position(image).zip(table.dirs()[dir].log_dir.assigned_at());
+    let is_later = positions.is_some_and(|(now, then)| now.follows(&then));
     for found in found.filter(|f| !settled.passed_over.contains(&(dir, f.tp.clone()))) {
         let topic = image.topics().by_name(&found.tp.topic);
         let mine = topic.filter(|t| {
@@ -199,9 +205,12 @@ fn plan(
         });
         let Some(topic) = mine else {
             if strangers {
-                continue;
+                table.dirs()[dir].log_dir.note_stray(&found.tp.to_string());
+            } else if is_later && here.was_moved_away(&found.tp) {
+                here.delete(&found.tp, settings(&found.tp.topic).log.file_delete_delay_ms);
+            } else {
+                here.set_aside(&found.tp, "the partition is not assigned to this broker");
             }
-            here.set_aside(&found.tp, "the partition is not assigned to this broker");
             continue;
         };
         let settings =
@@ -289,6 +298,27 @@ fn made_durable(
 }
 
 impl Home<'_> {
+    /// Whether the log of `tp` was a replica in the last run, and the image, which must be a later
+    /// state of that run's metadata, has its partition on other brokers.
+    fn was_moved_away(&self, tp: &TopicPartition) -> bool {
+        let Self { table, dir, image, manifest, .. } = *self;
+        let id = table.dirs()[dir].log_dir.topic_id(tp).ok().flatten();
+        let id = id.filter(|id| manifest.has(tp, *id) && !image.holds_deletion());
+        id.and_then(|id| image.topics().partition(id, tp.partition)).is_some_and(|p| {
+            // Metadata that lacks one of the log's epochs was restored from an older copy.
+            !p.has_replica(table.node_id) && manifest.last_epoch(tp) <= Some(p.leader_epoch)
+        })
+    }
+
+    fn delete(&self, tp: &TopicPartition, delay_ms: i64) {
+        let Self { table, dir, image, .. } = *self;
+        let reason = Reason::Reassigned { metadata_offset: image.position.offset };
+        let (unique, due) = (table.entropy.uuid(), table.clock.now().mono.after_ms(delay_ms));
+        if let Err(e) = table.dirs()[dir].log_dir.delete_log(tp, reason, unique, due) {
+            tracing::error!(partition = %tp, "Failed to delete the replica: {e}");
+        }
+    }
+
     /// Moves the directory of `tp` out of the way. Its topic may have been deleted while this
     /// broker was down, and be kept for undelete or have another name now.
     fn set_aside(&self, tp: &TopicPartition, why: &str) {
@@ -304,7 +334,7 @@ impl Home<'_> {
             }
             None => {
                 tracing::warn!(partition = %tp, "Renaming the directory to *-stray: {why}");
-                log_dir.retire(tp, Fate::Stray, table.entropy.uuid(), 0, table.clock.now())
+                log_dir.keep_as_stray(tp, table.entropy.uuid())
             }
         };
         if let Err(e) = moved {

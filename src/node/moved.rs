@@ -9,7 +9,7 @@ use std::{
 
 use crate::{
     base::{TopicPartition, Uuid},
-    log::{DirState, Leftover, Log, LogError, LogInit, Recovery, names::Fate},
+    log::{DirState, Leftover, Log, LogError, LogInit, Recovery, gate::Reason, names::Fate},
     metadata::Image,
     replica::{settings::PartitionSettings, table::ReplicaTable},
 };
@@ -70,7 +70,7 @@ pub(super) fn settle(table: &ReplicaTable, states: &[DirState], image: &Image) -
                         "Ignoring a future replica whose current replica was not found"
                     );
                 }
-                _ => log_dir.remove_leftover(copy, now.mono),
+                _ => log_dir.delete_leftover(copy, Reason::MoveAbandoned, now.mono),
             }
         }
     }
@@ -96,7 +96,6 @@ fn pass_over(
         let at = &table.dirs()[dir];
         // A finished move leaves nothing in the old replica that the new one lacks.
         let is_redundant = bytes(dir).zip(known.and_then(bytes)).is_some_and(|(a, b)| a <= b);
-        let fate = if is_redundant { Fate::Delete } else { Fate::Stray };
         tracing::warn!(
             partition = %tp, dir = %at.name,
             "Found a second replica on this broker; {}",
@@ -106,7 +105,11 @@ fn pass_over(
             }
         );
         let (now, unique) = (table.clock.now(), table.entropy.uuid());
-        if let Err(e) = at.log_dir.retire(tp, fate, unique, 0, now) {
+        let renamed = match is_redundant {
+            true => at.log_dir.delete_log(tp, Reason::MovedToDirectory, unique, now.mono),
+            false => at.log_dir.keep_as_stray(tp, unique),
+        };
+        if let Err(e) = renamed {
             tracing::error!(partition = %tp, "Failed to rename the second replica: {e}");
         }
         settled.passed_over.insert((dir, tp.clone()));

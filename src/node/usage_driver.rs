@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    base::{Mono, Offset, PartitionId, Uuid},
+    base::{Mono, Offset, PartitionId, Uuid, space::purge_helps},
     metadata::Image,
     pb::controller::{self as pb, submit_request::Command},
     replica::table::{Dir, ReplicaTable},
@@ -66,16 +66,20 @@ fn id_bytes(id: Uuid) -> Bytes {
     Bytes::copy_from_slice(&id.0)
 }
 
-fn dir_usage(dir: &Dir, now: Mono) -> Option<pb::DirUsage> {
+fn dir_usage(dir: &Dir, image: &Image) -> Option<pb::DirUsage> {
     let log_dir = &dir.log_dir;
-    let space = log_dir.fs().space(log_dir.path()).ok()?;
-    let step = (space.total / SPACE_STEPS).max(1);
+    // In the order in which bytes are freed, so that none are missed on their way.
     let mut deleted = BTreeMap::<Uuid, u64>::new();
     for ((topic, _), bytes) in log_dir.shelved() {
         *deleted.entry(topic).or_default() += bytes;
     }
-    // An unknown topic keeps the controller from purging more while space is being freed.
-    deleted.extend(log_dir.is_freeing(now).then_some((Uuid::ZERO, 1)));
+    let held = log_dir.account();
+    let space = log_dir.fs().space(log_dir.path()).ok()?;
+    let step = (space.total / SPACE_STEPS).max(1);
+    // The controller purges only what is needed beyond that which the broker frees itself.
+    let frees_quarantine = !image.holds_deletion() && purge_helps(space, held.quarantine);
+    let freeing = held.removing + if frees_quarantine { held.quarantine } else { 0 };
+    deleted.extend((freeing > 0).then_some((Uuid::ZERO, freeing)));
     let topic = |(id, bytes)| pb::TopicBytes { topic_id: id_bytes(id), bytes };
     Some(pb::DirUsage {
         id: id_bytes(dir.id),
@@ -84,7 +88,13 @@ fn dir_usage(dir: &Dir, now: Mono) -> Option<pb::DirUsage> {
         free_bytes: if log_dir.is_full() { 0 } else { space.usable / step * step },
         deleted: deleted.into_iter().map(topic).collect(),
         file_system: log_dir.fs().device(log_dir.path()).unwrap_or(0),
-        held: None,
+        held: Some(pb::HeldSpace {
+            preallocated_bytes: held.preallocated,
+            removing_bytes: held.removing,
+            quarantine_bytes: held.quarantine,
+            stray_bytes: held.stray,
+            strays: held.strays,
+        }),
     })
 }
 
@@ -92,7 +102,7 @@ fn dir_usage(dir: &Dir, now: Mono) -> Option<pb::DirUsage> {
 fn measure(table: &ReplicaTable, image: &Image, before: &Samples) -> (pb::ReportUsage, Samples) {
     let (now, mut samples) = (table.clock.now(), Samples::new());
     let usable = |dir: &&Dir| !dir.log_dir.is_stalled() && dir.log_dir.offline_reason().is_none();
-    let dirs = table.dirs().iter().filter(usable).filter_map(|dir| dir_usage(dir, now.mono));
+    let dirs = table.dirs().iter().filter(usable).filter_map(|dir| dir_usage(dir, image));
     let mut report = pb::ReportUsage { dirs: dirs.collect(), ..Default::default() };
     for slot in table.stored().iter().take(REPLICAS_MAX) {
         let Some(log) = slot.try_standing(now) else { continue };
@@ -160,7 +170,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
         samples = Arc::new(after);
         let (broker_id, internal_topics) = (broker.node_id.0, internal_topics(&broker));
         let report = pb::ReportUsage { broker_id, broker_epoch, internal_topics, ..report };
-        // A full disk is reported again and again: each report purges one deleted topic.
+        // A full disk is reported again and again: the controller purges only on a report.
         let is_urgent =
             |d: &pb::DirUsage| d.free_bytes <= d.total_bytes / 10 && !d.deleted.is_empty();
         if is_known && report == sent.1 && !report.dirs.iter().any(is_urgent) {

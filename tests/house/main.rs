@@ -2,6 +2,7 @@
 //! checker of the fault rounds, dashboards and alerts. No node is started.
 
 mod config;
+mod deletion;
 mod fault_checker;
 mod manual;
 mod metrics;

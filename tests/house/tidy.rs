@@ -56,7 +56,7 @@ fn landlords() -> BTreeMap<String, Vec<String>> {
     .collect()
 }
 
-fn files(dir: &Path, out: &mut Vec<(String, String)>) {
+pub(super) fn files(dir: &Path, out: &mut Vec<(String, String)>) {
     let mut entries: Vec<_> = fs::read_dir(dir).unwrap().map(|e| e.unwrap().path()).collect();
     entries.sort();
     for p in entries {
@@ -122,7 +122,7 @@ fn starts(code: TokenStream, depth: usize, out: &mut Vec<(usize, Start)>) {
 }
 
 /// Whether `#[cfg(test)]` stands here.
-fn is_test_attribute(tokens: &[TokenTree]) -> bool {
+pub(super) fn is_test_attribute(tokens: &[TokenTree]) -> bool {
     let [TokenTree::Punct(sign), TokenTree::Group(attribute), ..] = tokens else { return false };
     sign.as_char() == '#' && attribute.stream().to_string().replace(' ', "") == "cfg(test)"
 }

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     base::{LeaderEpoch, NodeId, Now, PartitionId, TopicPartition, Uuid},
-    log::{Log, names::Fate},
+    log::{Log, gate::Reason},
     metadata::{Delta, Image, PartitionDiff, PartitionRegistration},
 };
 
@@ -76,7 +76,8 @@ impl ReplicaTable {
         self.publish_heads(delta, image);
         self.shelve_deleted(delta, &mut published);
         // A recovered quorum may have forgotten an assignment.
-        let fate = if delta.crosses_recovery() { Fate::Stray } else { Fate::Delete };
+        let decided = |reason| (!delta.crosses_recovery()).then_some(reason);
+        let metadata_offset = image.position.offset;
         let mut moved = BTreeMap::<usize, Vec<Arc<Slot>>>::new();
         for diff in delta.changed_partitions() {
             let mine =
@@ -90,7 +91,9 @@ impl ReplicaTable {
                             moved.entry(slot.dir()).or_default().push(slot);
                         }
                         // A new topic in this delta may need the name.
-                        Some(slot) => self.let_go(slot, fate),
+                        Some(slot) => {
+                            self.let_go(slot, decided(Reason::TopicDeleted { metadata_offset }))
+                        }
                         None => {}
                     }
                 }
@@ -99,7 +102,8 @@ impl ReplicaTable {
         }
         for (dir, slots) in moved {
             self.drop_from_manifest(dir, slots.iter().map(|slot| slot.id()).collect());
-            slots.into_iter().for_each(|slot| self.let_go(slot, fate));
+            let reason = decided(Reason::Reassigned { metadata_offset });
+            slots.into_iter().for_each(|slot| self.let_go(slot, reason));
         }
         if admitted {
             self.apply_leadership(image, settings, &mut published);
@@ -303,9 +307,8 @@ impl ReplicaTable {
             partition = %id,
             "Renaming the directory to *-stray: a new topic has the same name"
         );
-        let (now, unique) = (self.clock.now(), self.entropy.uuid());
-        let (dir, id) = (Arc::clone(log_dir), id.clone());
-        log_dir.run(move || dir.retire(&id, Fate::Stray, unique, 0, now).is_ok())
+        let (dir, id, unique) = (Arc::clone(log_dir), id.clone(), self.entropy.uuid());
+        log_dir.run(move || dir.keep_as_stray(&id, unique).is_ok())
     }
 
     /// Takes a replica out of service. Its files stay where they are.
@@ -336,14 +339,18 @@ impl ReplicaTable {
         Some(slot)
     }
 
-    /// Deletes the log of a replica that was taken out.
-    fn let_go(&self, slot: Arc<Slot>, fate: Fate) {
+    /// Deletes the log of a replica that was taken out. Without a `reason` it is kept as a stray.
+    fn let_go(&self, slot: Arc<Slot>, reason: Option<Reason>) {
         let (now, unique) = (self.clock.now(), self.entropy.uuid());
         Arc::clone(&slot).run(move || {
             let mut partition = slot.lock();
             partition.log.close_files();
-            let delay = partition.log.config().file_delete_delay_ms;
-            if let Err(e) = slot.log_dir().retire(&slot.id(), fate, unique, delay, now) {
+            let due = now.mono.after_ms(partition.log.config().file_delete_delay_ms);
+            let done = match reason {
+                Some(reason) => slot.log_dir().delete_log(&slot.id(), reason, unique, due),
+                None => slot.log_dir().keep_as_stray(&slot.id(), unique),
+            };
+            if let Err(e) = done {
                 tracing::error!(partition = %slot.id(), "Failed to delete the replica: {e}");
             }
         });

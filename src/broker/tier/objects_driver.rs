@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     base::{Offset, Uuid},
-    log::{ProducerEntry, producers::snapshot},
+    log::{ProducerEntry, gate::Reason, producers::snapshot},
     metadata::tiers::Head,
     net::bucket::StoreError,
     pb::tier::{Extent, Layout, List, Segment},
@@ -311,7 +311,16 @@ impl Tier {
     ///
     /// # Errors
     /// A request failed.
-    pub async fn delete(&self, names: &[String]) -> Result<(), StoreError> {
+    #[doc(hidden)]
+    pub async fn delete_objects(
+        &self,
+        partition: &str,
+        names: &[String],
+        reason: Reason,
+    ) -> Result<(), StoreError> {
+        let Some(first) = names.first() else { return Ok(()) };
+        let (count, first) = (names.len(), self.store.url(first));
+        let _permit = reason.permit(&partition, format_args!("{count} objects, such as {first}"));
         let kind = |name: &String| (!name.ends_with(names::ROOT), !name.starts_with(names::LISTS));
         for turn in [(false, false), (true, false), (true, true)] {
             let some: Vec<_> = names.iter().filter(|name| kind(name) == turn).cloned().collect();
@@ -322,6 +331,15 @@ impl Tier {
             }
         }
         Ok(())
+    }
+
+    /// As `delete_objects`, without a reason.
+    ///
+    /// # Errors
+    /// A request failed.
+    #[deprecated = "use `delete_objects`, which logs why the records go"]
+    pub async fn delete(&self, names: &[String]) -> Result<(), StoreError> {
+        self.delete_objects("unknown", names, Reason::Unstated).await
     }
 
     /// The objects in `folder` that `head` does not name. Names that are not ours are left out.

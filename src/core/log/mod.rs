@@ -12,6 +12,8 @@ pub mod error;
 pub mod files;
 #[cfg(test)]
 mod fixture;
+#[doc(hidden)]
+pub mod gate;
 pub mod integrity;
 #[expect(clippy::module_inception, reason = "a room may be named for its main type")]
 mod log;
@@ -35,6 +37,8 @@ pub use dir::{
     shelf::ShelfMarks,
     state::{CleanEntry, DirState, FoundPartition, Leftover},
 };
+#[doc(hidden)]
+pub use dir::{assigned::AssignedAt, space::Account};
 pub use epochs::EpochEnd;
 pub use error::LogError;
 pub use files::FileCache;

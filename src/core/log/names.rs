@@ -65,6 +65,11 @@ pub fn quarantined(base: Offset, now_ms: i64) -> String {
     format!("quarantine-{base:020}-{now_ms}")
 }
 
+/// The time in a name that [`quarantined`] made.
+pub(super) fn quarantined_since(name: &str) -> Option<i64> {
+    name.strip_prefix("quarantine-")?.split_once('-')?.1.parse().ok()
+}
+
 /// Base offset and suffix of a segment file's name: `(42, "log")`. The suffix may have parts, as
 /// in `log.deleted`.
 #[must_use]

@@ -75,6 +75,7 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
     let (state, _) = quorum::describe(client).await?;
     out.extend(of_quorum(&state, OsClock::new().now().wall_ms));
     out.extend(super::balance::examine(client).await?);
+    out.extend(super::space::examine(client).await?);
     out.extend(super::tier::examine(client).await?);
     if client.holds_deletion().await? {
         out.push(Finding::new(hold::NOTICE, hold::FIX));

@@ -5,6 +5,7 @@ mod balance;
 mod cluster;
 mod listeners;
 mod node;
+mod space;
 mod tier;
 
 use std::{path::PathBuf, process::ExitCode};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::world::{Node, bytes_upto, ends, produce, registration};
 use vltava::{
     base::{ErrorCode, LeaderEpoch, NodeId},
+    log::gate::Reason,
     metadata::PartitionRegistration,
     replica::{
         partition::follower::Followed,
@@ -99,7 +100,7 @@ fn a_copy_is_cut_with_its_source_but_outlives_it() {
     other.catch_up(&follower, &here, &copy);
 
     // An unclean election at the source lost the second batch.
-    source.lock().log.truncate_to(5, there.now()).unwrap();
+    source.lock().log.truncate(5, Reason::LeaderLogEnd(5), there.now()).unwrap();
     there.learn(&source, &registration(1, 2));
     produce(&there, &source, 1, 100, 3);
     copy.lock().mirror(Some((NodeId(1), 2)));
@@ -109,7 +110,7 @@ fn a_copy_is_cut_with_its_source_but_outlives_it() {
     assert!(bytes_upto(&here, &copy, 6) == want && bytes_upto(&other, &follower, 6) == want);
 
     // Its disk is new, and it begins again.
-    source.lock().log.truncate_fully_and_start_at(0, None, there.now()).unwrap();
+    source.lock().log.truncate_fully(0, None, Reason::LeaderLogEnd(0), there.now()).unwrap();
     there.learn(&source, &registration(1, 3));
     produce(&there, &source, 1, 100, 4);
     copy.lock().mirror(Some((NodeId(1), 3)));

@@ -19,7 +19,11 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
 use vltava::{
-    base::ErrorCode,
+    base::{
+        ErrorCode,
+        ports::{Fs as _, Space},
+    },
+    os::OsFs,
     testing::batches::Batch,
     wire::api::{
         cluster::{
@@ -39,14 +43,14 @@ use crate::harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, rea
 const STALLED: &str = "Log directory is stalled: I/O";
 const RECOVERED: &str = "Log directory is no longer stalled";
 /// The second log directory, which can be on a [`Disk`].
-const B: &str = "mnt/b";
+pub(super) const B: &str = "mnt/b";
 
 fn run(program: &str, options: &[&str], path: impl AsRef<OsStr>) -> bool {
     Command::new(program).args(options).arg(path).output().is_ok_and(|o| o.status.success())
 }
 
 /// A loop mount. Must be dropped before its node, which cannot exit while it is frozen.
-struct Disk(PathBuf);
+pub(super) struct Disk(PathBuf);
 
 impl Disk {
     fn mount(node: &Node) -> Option<Self> {
@@ -75,6 +79,18 @@ impl Disk {
         while file.write_all(&[1; 4096]).is_ok() {}
     }
 
+    pub(super) fn space(&self) -> Space {
+        OsFs.space(&self.0).unwrap()
+    }
+
+    /// Fills it with another program's file, in one step.
+    pub(super) fn fill_to(&self, percent: u64) {
+        let Space { total, usable } = self.space();
+        let bytes = usable - total * (100 - percent) / 100;
+        let file = self.0.join(format!("filler-{percent}"));
+        assert!(run("fallocate", &["-l", &bytes.to_string()], file));
+    }
+
     fn free(&self) {
         fs::remove_file(self.0.join("filler")).unwrap();
     }
@@ -88,7 +104,7 @@ impl Drop for Disk {
 }
 
 /// A cluster in which every node has [`B`] on a disk of its own.
-fn start(roles: &[Roles], settings: &str) -> Option<(Cluster, Vec<Disk>)> {
+pub(super) fn start(roles: &[Roles], settings: &str) -> Option<(Cluster, Vec<Disk>)> {
     let mut cluster = Cluster::unformatted(roles);
     let disks = cluster.nodes.iter().map(Disk::mount).collect::<Option<_>>()?;
     let settings = cluster.settings(&format!(
@@ -112,7 +128,7 @@ fn assign(node: &Node, topic: &str, partition: i32, dir: &str) {
 }
 
 /// Creates a topic whose replica on `node` is in `dir`.
-fn create(node: &Node, topic: &str, dir: &str, replicas: &[i32]) {
+pub(super) fn create(node: &Node, topic: &str, dir: &str, replicas: &[i32]) {
     assign(node, topic, 0, dir);
     node.make(&requests::place(topic, &[replicas]));
     eventually("the replica is created", || count_in(node, dir, topic) == 1);
@@ -393,6 +409,8 @@ fn a_filling_disk_purges_deleted_topics_and_is_relieved_by_the_balancer() {
         create(node, topic, dir, &[1]);
         node.ask(&requests::produce(topic, &Batch::of(100, 1000, -1), None), 9);
     }
+    // Less would not be worth a purge.
+    node.ask(&requests::produce("gone", &Batch::of(900, 1000, -1), None), 9);
     tool(node, "topics --delete --topic gone,elsewhere", 0, &[]);
     tool(node, "undelete", 0, &["gone", "elsewhere"]);
     disks[0].fill();

@@ -5,3 +5,4 @@ mod elections;
 mod metadata;
 mod repair;
 mod restores;
+mod space;

@@ -6,6 +6,8 @@ mod balanced;
 pub mod moves;
 pub mod moves_driver;
 mod shelves;
+#[doc(hidden)]
+pub mod space_driver;
 mod stalls;
 mod wait_driver;
 

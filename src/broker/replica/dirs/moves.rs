@@ -19,7 +19,7 @@ use futures::task::AtomicWaker;
 use super::{Misplaced, balanced::Source};
 use crate::{
     base::{ErrorCode, Mono, Now, Offset, PartitionId, TopicPartition, Uuid, ports::FileSlice},
-    log::{Log, LogError},
+    log::{Log, LogError, gate::Reason},
     record::batch::batches,
     replica::{
         fetcher::plan::Key,
@@ -192,7 +192,11 @@ impl Partition {
             let parts = ours.filter(|o| o.epoch < epoch || o.end < copy.log_end_offset());
             if let Some(ours) = parts {
                 let own = copy.end_offset_for(ours.epoch, now)?;
-                copy.truncate_to(truncation(ours, own, copy.log_end_offset()), now)?;
+                copy.truncate(
+                    truncation(ours, own, copy.log_end_offset()),
+                    Reason::FutureReplica,
+                    now,
+                )?;
                 if let Some(left) = copy.latest_epoch(now)?
                     && left > ours.epoch
                 {
@@ -202,12 +206,12 @@ impl Partition {
             }
         }
         if copy.log_end_offset() > end {
-            copy.truncate_to(end, now)?;
+            copy.truncate(end, Reason::FutureReplica, now)?;
         }
         if copy.log_end_offset() < start {
-            copy.truncate_fully_and_start_at(start, None, now)?;
+            copy.truncate_fully(start, None, Reason::FutureReplica, now)?;
         } else {
-            copy.advance_log_start(start, now)?;
+            copy.delete_below(start, Reason::FutureReplica, now)?;
         }
         let from = copy.log_end_offset();
         if from >= end {
@@ -380,7 +384,7 @@ impl ReplicaTable {
         {
             // Records were deleted out of the middle of the first batch.
             let start = log.log_start_offset();
-            log.truncate_fully_and_start_at(header.base_offset, Some(start), now)?;
+            log.truncate_fully(header.base_offset, Some(start), Reason::FutureReplica, now)?;
         }
         let before = log.log_end_offset();
         log.append_follower(&bytes, leader_epoch, now)?;
@@ -424,7 +428,9 @@ impl ReplicaTable {
         // From here on the old one is but in the way; the next start would remove it, too.
         let unique = self.entropy.uuid();
         let old = &self.dirs()[from].log_dir;
-        if let Err(e) = old.retire(&id, crate::log::names::Fate::Delete, unique, delay, now) {
+        if let Err(e) =
+            old.delete_log(&id, Reason::MovedToDirectory, unique, now.mono.after_ms(delay))
+        {
             tracing::error!(partition = %id, "Failed to delete the replica that was moved: {e}");
         }
         tracing::info!(

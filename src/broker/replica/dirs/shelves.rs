@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     base::{TopicPartition, Uuid},
-    log::ShelfMarks,
+    log::{ShelfMarks, gate::Reason},
     metadata::{Delta, Image},
     replica::{
         close_driver::close_logs,
@@ -104,7 +104,10 @@ impl ReplicaTable {
                 continue;
             }
             let (log_dir, now) = (Arc::clone(&dir.log_dir), self.clock.now().mono);
-            if let Some(Err(e)) = dir.log_dir.run(move || log_dir.purge_shelved(&logs, now)) {
+            let reason = Reason::TopicPurged { metadata_offset: image.position.offset };
+            if let Some(Err(e)) =
+                dir.log_dir.run(move || log_dir.delete_shelved(&logs, reason, now))
+            {
                 tracing::error!(dir = %dir.name, "Failed to remove a deleted topic: {e}");
             }
         }

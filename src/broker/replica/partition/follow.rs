@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mutant, NodeId, Now, Offset, mutant},
-    log::{EpochEnd, LogError},
+    log::{EpochEnd, LogError, gate::Reason},
     metadata::PartitionRegistration,
     record::batch::batches,
 };
@@ -139,11 +139,13 @@ impl Partition {
         let done = match to {
             Reset::TruncateTo(offset) if self.outlives(offset) => return OUTLIVED,
             Reset::TruncateTo(offset) => match self.prepare_truncation(offset, offset, now) {
-                Ok(true) => self.truncate(offset, now),
+                Ok(true) => self.truncate(offset, Reason::LeaderLogEnd(bounds.end), now),
                 Ok(false) => return SHORT_LEADER,
                 Err(e) => Err(e),
             },
-            Reset::StartAnew(offset) => self.start_anew(offset, None, now),
+            Reset::StartAnew(offset) => {
+                self.start_anew(offset, None, Reason::LeaderLogStart(bounds.start), now)
+            }
             // It changed meanwhile. Were it the leader that contradicts itself, asking again at
             // once would never end.
             Reset::GoOn => return Followed::BackOff(ErrorCode::OffsetOutOfRange),
@@ -179,7 +181,7 @@ impl Partition {
             Some(epoch) => epoch,
             None => {
                 // Nothing can tell where such a log parts from the leader's.
-                self.truncate(self.high_watermark, now)?;
+                self.truncate(self.high_watermark, Reason::NoLeaderEpoch, now)?;
                 -1
             }
         };
@@ -201,7 +203,7 @@ impl Partition {
             first.is_some_and(|(h, _)| h.base_offset < before && h.next_offset() > before);
         if straddles && self.log.intact_end() < before {
             // The end of a lost tail was an estimate, and is no batch boundary.
-            self.truncate(self.log.intact_end(), now)?;
+            self.truncate(self.log.intact_end(), Reason::LostTail, now)?;
             return Ok(Followed::Moved { bytes: 0 });
         }
         if let Some((header, _)) = first
@@ -210,7 +212,12 @@ impl Partition {
         {
             // Records were deleted out of the middle of the leader's first batch.
             let log_start = self.log.log_start_offset();
-            self.start_anew(header.base_offset, Some(log_start), now)?;
+            self.start_anew(
+                header.base_offset,
+                Some(log_start),
+                Reason::LeaderLogStart(log_start),
+                now,
+            )?;
             return Ok(Followed::Moved { bytes: 0 });
         }
         if !answer.records.is_empty() {
@@ -237,7 +244,7 @@ impl Partition {
         }
         let log_start = answer.log_start.min(self.high_watermark).min(end);
         if log_start > self.log.log_start_offset() {
-            self.log.advance_log_start(log_start, now)?;
+            self.log.delete_below(log_start, Reason::LeaderLogStart(answer.log_start), now)?;
             if self.leads() {
                 self.log_start_moved();
             }
@@ -271,7 +278,7 @@ impl Partition {
                 leader.end,
             );
         }
-        self.truncate(to, now)?;
+        self.truncate(to, Reason::Diverged { epoch: leader.epoch, end: leader.end }, now)?;
         if (self.log.log_end_offset(), self.log.latest_epoch(now)?) == (end, epoch) {
             // Asking again at once would get the same answer.
             return Ok(Followed::BackOff(ErrorCode::UnknownServerError));
@@ -279,9 +286,9 @@ impl Partition {
         Ok(Followed::Moved { bytes: 0 })
     }
 
-    fn truncate(&mut self, to: Offset, now: Now) -> Result<(), LogError> {
+    fn truncate(&mut self, to: Offset, reason: Reason, now: Now) -> Result<(), LogError> {
         let high_watermark = self.high_watermark;
-        self.log.truncate_to(to, now)?;
+        self.log.truncate(to, reason, now)?;
         let end = self.fetch_offset();
         if end < high_watermark {
             tracing::warn!(
@@ -298,9 +305,10 @@ impl Partition {
         &mut self,
         offset: Offset,
         log_start: Option<Offset>,
+        reason: Reason,
         now: Now,
     ) -> Result<(), LogError> {
-        let done = self.log.truncate_fully_and_start_at(offset, log_start, now);
+        let done = self.log.truncate_fully(offset, log_start, reason, now);
         self.high_watermark = self.log.log_end_offset().max(self.log.log_start_offset());
         self.copy_cut(self.high_watermark);
         done.map(|_| ())

@@ -247,7 +247,7 @@ impl Partition {
         }
         if self.is_tiered() {
             self.want_start(to);
-        } else if self.log.advance_log_start(to, now)? {
+        } else if self.log.delete_below(to, crate::log::gate::Reason::DeleteRecords, now)? {
             self.log_start_moved();
         }
         Ok(to)

@@ -9,7 +9,7 @@ use super::{Found, Isolation, Marks, Partition, Reading, Refusal};
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, Mutant, Now, Offset, mutant},
     config::tier::URL,
-    log::{Expired, FoundBatch, LogError, ProducerEntry},
+    log::{Expired, FoundBatch, LogError, ProducerEntry, gate::Reason},
     metadata::{
         PartitionRegistration,
         tiers::{Head, State},
@@ -216,7 +216,11 @@ impl Partition {
     pub fn delete_expired(&mut self, now: Now) -> Result<Option<Expired>, LogError> {
         let start = self.log_start().min(self.high_watermark);
         if start > self.log.log_start_offset() {
-            self.log.advance_log_start(start.min(self.log.log_end_offset()), now)?;
+            self.log.delete_below(
+                start.min(self.log.log_end_offset()),
+                Reason::TierStart(start),
+                now,
+            )?;
         }
         let uploaded = match self.head().filter(|head| head.is_settled()) {
             _ if !self.is_tiered() || mutant(Mutant::TierDeletesEarly) => Offset::MAX,

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     base::{LeaderEpoch, Mono, Mutant, Offset, mutant},
+    log::gate::Reason,
     log::{LogError, ReadSlices, Span},
     metadata::tiers::Head,
     net::bucket::{UPLOAD_BYTES_MAX, Upload},
@@ -111,7 +112,7 @@ impl Worker<'_> {
             self.check_owner().await?;
             let names: Vec<_> =
                 backlog.garbage.iter().take(due).flat_map(|(_, names)| names).cloned().collect();
-            self.tier.delete(&names).await.map_err(text)?;
+            self.delete(head, &names, Reason::DroppedFromHead { sequence: head.sequence }).await?;
             backlog.garbage.drain(..due);
         }
         if backlog.sweep_at.is_none_or(|at| at > now) {
@@ -151,7 +152,7 @@ impl Worker<'_> {
                     .await?;
             }
             self.check_owner().await?;
-            self.tier.delete(&spare).await.map_err(text)?;
+            self.delete(head, &spare, Reason::NotInHead { sequence: head.sequence + 1 }).await?;
         } else if view.config.is_none() && !head.has_segments() && waiting.is_empty() {
             return self.commit(view, None).await.map(|()| true);
         }

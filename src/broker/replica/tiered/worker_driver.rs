@@ -9,6 +9,7 @@ use super::plan::View;
 use crate::{
     base::{LeaderEpoch, NodeId, Now, Offset},
     config::tier::URL,
+    log::gate::Reason,
     metadata::tiers::{Head, Key, State, Tiers},
     pb::tier::Epoch,
     replica::partition::Partition,
@@ -210,6 +211,16 @@ impl Worker<'_> {
         self.tier.check_owner(&self.host.tiers()).await
     }
 
+    pub(super) async fn delete(
+        &self,
+        head: &Head,
+        names: &[String],
+        reason: Reason,
+    ) -> Result<(), String> {
+        let partition = format!("{}-{}", head.folder, self.key.1);
+        self.tier.delete_objects(&partition, names, reason).await.map_err(text)
+    }
+
     /// Deletes the objects of a topic that is gone for good, and then its head.
     ///
     /// # Errors
@@ -217,7 +228,7 @@ impl Worker<'_> {
     pub async fn purge(&self, head: &Arc<Head>) -> Result<(), String> {
         let all = self.tier.unlisted(&Folder::of(self.key, head), None).await.map_err(text)?;
         self.check_owner().await?;
-        self.tier.delete(&all).await.map_err(text)?;
+        self.delete(head, &all, Reason::TieredTopicDeleted).await?;
         self.host.commit(self.key, -1, head.sequence, None).await
     }
 }

@@ -1,18 +1,14 @@
 //! Early purges of deleted topics, for a file system that is nearly full.
 //!
 //! A purge cannot be undone and takes the topic from every broker, so it is the last step of the
-//! order in `log/space`. It frees enough at once, spares every topic that it does not need, and is
+//! order in `log/dir/space`. It frees enough at once, spares every topic that it does not need, and is
 //! not made if it cannot help. One topic per report, oldest first, would leave a disk full for as
 //! many seconds as it has small topics.
 
 use std::collections::BTreeMap;
 
 use crate::{
-    base::{
-        Uuid,
-        ports::Space,
-        space::{PURGE_PERCENT, RELEASE_PERCENT, purge_helps, shortfall},
-    },
+    base::{Uuid, ports::Space, space::choose},
     controller::turn::{Turn, uuid_of},
     metadata::management::ManagementRecord,
     pb::controller as pb,
@@ -24,26 +20,6 @@ struct Candidate {
     deleted_ms: i64,
     id: Uuid,
     bytes: u64,
-}
-
-/// The topics to purge from `space`, whose free bytes include those that are being freed.
-fn choose(space: Space, mut topics: Vec<Candidate>) -> Vec<Uuid> {
-    let all = topics.iter().map(|t| t.bytes).fold(0, u64::saturating_add);
-    if shortfall(space, PURGE_PERCENT) == 0 || !purge_helps(space, all) {
-        return Vec::new();
-    }
-    // Where even all are too few, those that hardly count are still spared.
-    let needed = shortfall(space, RELEASE_PERCENT).min(all - all / 100);
-    let mut spare = all - needed;
-    topics.sort_unstable();
-    let mut purged = Vec::new();
-    for topic in topics.iter().rev() {
-        match spare.checked_sub(topic.bytes) {
-            Some(rest) => spare = rest,
-            None => purged.push(topic.id),
-        }
-    }
-    purged
 }
 
 impl Turn<'_> {
@@ -83,41 +59,9 @@ impl Turn<'_> {
                 }
             }
         }
-        choose(space, topics.into_values().collect())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const MIB: u64 = 1 << 20;
-
-    /// The indexes of those of `sizes`, oldest first, that are purged from a disk of 100 MiB.
-    fn purged(free: u64, sizes: &[u64]) -> Vec<u8> {
-        let topics = (0..).zip(sizes).map(|(at, bytes): (u8, _)| Candidate {
-            deleted_ms: at.into(),
-            id: Uuid([at; 16]),
-            bytes: *bytes,
-        });
-        let ids = choose(Space { total: 100 * MIB, usable: free }, topics.collect());
-        ids.iter().rev().map(|id| id.0[0]).collect()
-    }
-
-    #[test]
-    fn enough_is_purged_at_once_oldest_first_and_no_more() {
-        assert_eq!(purged(11 * MIB, &[50 * MIB]), [0u8; 0]);
-        assert_eq!(purged(9 * MIB, &[4 * MIB; 5]), [0, 1]);
-        let tiny_then_large = [vec![200; 60], vec![69 * MIB]].concat();
-        assert_eq!(purged(9 * MIB, &tiny_then_large), [60]);
-        assert_eq!(purged(0, &[200, 3 * MIB, 2 * MIB]), [1, 2]);
-    }
-
-    #[test]
-    fn a_purge_that_cannot_help_is_not_made() {
-        assert_eq!(purged(9 * MIB, &[100_000]), [0u8; 0]);
-        assert_eq!(purged(0, &[100_000]), [0u8; 0]);
-        let large = |usable| Space { total: 1 << 40, usable };
-        assert!(!purge_helps(large(1 << 36), 1 << 30) && purge_helps(large(1 << 30), 1 << 30));
+        let mut topics: Vec<_> = topics.into_values().collect();
+        topics.sort_unstable();
+        let sizes: Vec<_> = topics.iter().map(|topic| topic.bytes).collect();
+        choose(space, &sizes).into_iter().map(|at| topics[at].id).collect()
     }
 }

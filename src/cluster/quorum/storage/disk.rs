@@ -25,7 +25,7 @@ use crate::{
         LeaderEpoch, NodeId, Offset, TopicPartition, Uuid,
         ports::{Clock, Fs, OpenMode},
     },
-    log::{Log, LogConfig, LogDir, LogError, LogInit, Recovery, names},
+    log::{Log, LogConfig, LogDir, LogError, LogInit, Recovery, gate::Reason, names},
     metadata::{Image, Position},
     quorum::{
         entry::voters_named,
@@ -144,7 +144,7 @@ fn open_log(
     let active = dir.path().join(METADATA_DIR_NAME).join(names::file(start, names::LOG));
     if start > 0 && log.size() == 0 && dir.fs().stat(&active)?.is_none() {
         // With an active segment at all times, a scrub can tell that it is missing.
-        match log.truncate_fully_and_start_at(start, None, clock.now()) {
+        match log.truncate_fully(start, None, Reason::MetadataSnapshot, clock.now()) {
             Ok(_) | Err(LogError::Full(_)) => {}
             Err(e) => return Err(to_io(e)),
         }
@@ -429,7 +429,10 @@ impl Disk {
     pub(crate) fn truncate(&self, next: u64) -> io::Result<()> {
         let now = self.clock.now();
         self.with_space(|| lock(&self.mark).withdraw())?;
-        lock(&self.log).truncate_to(offset(next), now).map_err(to_io).map(|_| ())?;
+        lock(&self.log)
+            .truncate(offset(next), Reason::QuorumConflict, now)
+            .map_err(to_io)
+            .map(|_| ())?;
         self.flush()
     }
 
@@ -443,13 +446,16 @@ impl Disk {
         let (start, now) = (position.offset + 1, self.clock.now());
         let mut log = lock(&self.log);
         if log.log_end_offset() < start {
-            return log.truncate_fully_and_start_at(start, None, now).map_err(to_io).map(|_| ());
+            return log
+                .truncate_fully(start, None, Reason::MetadataSnapshot, now)
+                .map_err(to_io)
+                .map(|_| ());
         }
         if self.corrupt.load(Ordering::Relaxed) {
             // The repair keeps the corrupt segments, and a missing one must not fail the directory.
             return Ok(());
         }
-        log.advance_log_start(start, now).map_err(to_io)?;
+        log.delete_below(start, Reason::MetadataSnapshot, now).map_err(to_io)?;
         let end = log.log_end_offset();
         log.delete_expired(end, now).map_err(to_io).map(|_| ())
     }

@@ -5,11 +5,12 @@
 
 use std::{collections::BTreeMap, path::PathBuf, sync::PoisonError};
 
-use super::{LogDir, removal::Removal};
+use super::LogDir;
 use crate::{
     base::{Mono, TopicPartition, Uuid},
     log::{
         error::{LogError, is_missing},
+        gate::Reason,
         log::Log,
         names::{self, Fate},
     },
@@ -84,13 +85,14 @@ impl LogDir {
         let Some(name) = self.futures().remove(tp) else { return Ok(()) };
         self.check()?;
         let from = self.path().join(name);
+        let permit = Reason::MoveAbandoned.permit(tp, format_args!("{}", from.display()));
         let to = self.path().join(names::doomed_dir(tp, unique, Fate::Delete));
         match self.fs().rename(&from, &to) {
             Err(e) if is_missing(&e) => return Ok(()),
             done => done.map_err(|e| self.fault("renaming", &from, e))?,
         }
         self.sync_dir(self.path())?;
-        self.schedule(Removal { paths: vec![to], dirs: true, due });
+        self.schedule_dirs(&permit, vec![to], due);
         Ok(())
     }
 }

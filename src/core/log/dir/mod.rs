@@ -5,11 +5,13 @@
 //! A failed write or sync takes the directory offline for good: the page cache no longer says what
 //! the disk holds, so that nothing is ever tried again.
 
+pub(super) mod assigned;
 pub mod flush_driver;
 mod future;
 pub(super) mod removal;
 mod room;
 pub(super) mod shelf;
+pub(super) mod space;
 mod stall;
 pub(super) mod state;
 mod tail;
@@ -26,9 +28,10 @@ use std::{
 
 use self::{
     future::Futures,
-    removal::Removal,
+    removal::Removals,
     room::Room,
     shelf::Shelf,
+    space::Ledger,
     stall::{Kind, Monitor, MonitoredFs},
     state::{CleanEntry, DirState, Leftover},
 };
@@ -36,12 +39,13 @@ use super::{
     checkpoint::{self, CHECKPOINT_BYTES_MAX},
     error::{LogError, is_full, is_missing},
     files::FileCache,
+    gate::Reason,
     integrity::corrupt::CorruptLogs,
     names::{self, Fate},
 };
 use crate::{
     base::{
-        Mono, Mutant, Now, Offset, TopicPartition, Uuid, blocking, mutant,
+        Mono, Mutant, Offset, TopicPartition, Uuid, blocking, mutant,
         ports::{FileLock, Fs, Space, Volume},
     },
     record::batch::crc32c,
@@ -103,7 +107,8 @@ pub struct LogDir {
     room: Room,
     monitor: Arc<Monitor>,
     corrupt_logs: CorruptLogs,
-    pub(super) removals: Mutex<Vec<Removal>>,
+    removals: blocking::Mutex<Removals>,
+    ledger: Ledger,
     pub(super) futures: Mutex<Futures>,
     shelf: blocking::Mutex<Shelf>,
     next_log_id: AtomicU64,
@@ -131,6 +136,7 @@ impl LogDir {
         let monitor = Monitor::new(Arc::clone(&fs));
         let dir = Self {
             volume: fs.volume(&path),
+            ledger: Ledger::new(fs.device(&path)),
             volume_failed: AtomicBool::new(false),
             fs: Arc::new(MonitoredFs::new(Arc::clone(&monitor))),
             path,
@@ -139,7 +145,7 @@ impl LogDir {
             room: Room::default(),
             monitor,
             corrupt_logs: CorruptLogs::default(),
-            removals: Mutex::default(),
+            removals: blocking::Mutex::default(),
             futures: Mutex::default(),
             shelf: blocking::Mutex::default(),
             next_log_id: AtomicU64::new(0),
@@ -148,6 +154,9 @@ impl LogDir {
             _lock: lock,
         };
         let state = dir.read_state()?;
+        state.partitions.iter().for_each(|found| dir.expect_quarantined(&found.tp));
+        let strays = state.leftovers.iter().filter(|leftover| leftover.fate == Fate::Stray);
+        strays.for_each(|stray| dir.note_stray(&stray.name));
         Ok((Arc::new(dir), state))
     }
 
@@ -322,37 +331,64 @@ impl LogDir {
         self.write_atomic(&self.path.join(CLEAN_MARKER), &marker)
     }
 
-    /// Renames the directory of `tp` for `fate`; one to be deleted is removed after `delay_ms`.
-    /// `unique` is a fresh id. The partition's `Log` must be gone.
+    /// Renames the directory of `tp` to `*-delete`, and removes it when `due` has come. `unique` is a
+    /// fresh id. The files of the partition's `Log` must be closed.
     ///
     /// # Errors
     /// `Full` or `Io`. A directory that does not exist is no error.
-    pub fn retire(
+    #[doc(hidden)]
+    pub fn delete_log(
         &self,
         tp: &TopicPartition,
-        fate: Fate,
+        reason: Reason,
         unique: Uuid,
-        delay_ms: i64,
-        now: Now,
+        due: Mono,
     ) -> Result<(), LogError> {
-        self.check()?;
-        let from = self.path.join(tp.to_string());
-        let to = self.path.join(names::doomed_dir(tp, unique, fate));
-        match self.fs.rename(&from, &to) {
-            Err(e) if is_missing(&e) => return Ok(()),
-            done => done.map_err(|e| self.fault("renaming", &from, e))?,
+        if self.check().is_ok() && self.is_gone(&self.path.join(tp.to_string())) {
+            return Ok(());
         }
-        self.sync_dir(&self.path)?;
-        if fate == Fate::Delete {
-            let due = now.mono.after_ms(delay_ms);
-            self.schedule(Removal { paths: vec![to], dirs: true, due });
+        let permit = reason.permit(tp, format_args!("the log in {}", self.path.display()));
+        if let Some(name) = self.rename_log(tp, Fate::Delete, unique)? {
+            self.schedule_dirs(&permit, vec![self.path.join(name)], due);
         }
         Ok(())
     }
 
-    /// Removes what an earlier run renamed to `-delete`, when `due` has come.
-    pub fn remove_leftover(&self, leftover: &Leftover, due: Mono) {
-        self.schedule(Removal { paths: vec![self.path.join(&leftover.name)], dirs: true, due });
+    /// Renames the directory of `tp` to `*-stray`, which is kept and reported.
+    ///
+    /// # Errors
+    /// As [`LogDir::delete_log`].
+    #[doc(hidden)]
+    pub fn keep_as_stray(&self, tp: &TopicPartition, unique: Uuid) -> Result<(), LogError> {
+        if let Some(name) = self.rename_log(tp, Fate::Stray, unique)? {
+            self.note_stray(&name);
+        }
+        Ok(())
+    }
+
+    /// Returns the new name; `None` if there is no such directory.
+    pub(super) fn rename_log(
+        &self,
+        tp: &TopicPartition,
+        fate: Fate,
+        unique: Uuid,
+    ) -> Result<Option<String>, LogError> {
+        self.check()?;
+        let (from, name) = (self.path.join(tp.to_string()), names::doomed_dir(tp, unique, fate));
+        match self.fs.rename(&from, &self.path.join(&name)) {
+            Err(e) if is_missing(&e) => return Ok(None),
+            done => done.map_err(|e| self.fault("renaming", &from, e))?,
+        }
+        self.forget_stray(&tp.to_string());
+        self.sync_dir(&self.path).map(|()| Some(name))
+    }
+
+    /// Removes a directory that an earlier run renamed, when `due` has come.
+    #[doc(hidden)]
+    pub fn delete_leftover(&self, leftover: &Leftover, reason: Reason, due: Mono) {
+        let path = self.path.join(&leftover.name);
+        let permit = reason.permit(&leftover.tp, format_args!("{}", path.display()));
+        self.schedule_dirs(&permit, vec![path], due);
     }
 
     pub(super) fn write_atomic(&self, path: &Path, text: &str) -> Result<(), LogError> {
@@ -391,7 +427,7 @@ fn io_error(doing: &str, at: &Path, source: io::Error) -> LogError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::ports::OpenMode;
+    use crate::base::{Now, ports::OpenMode};
     use crate::log::FoundPartition;
     use crate::testing::fs::SimFs;
 

@@ -5,7 +5,6 @@
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{MutexGuard, PoisonError},
 };
 
 use super::LogDir;
@@ -14,7 +13,7 @@ use crate::{
         Mono,
         ports::{DirEntry, OpenMode},
     },
-    log::error::LogError,
+    log::{error::LogError, gate::Permit},
 };
 
 /// Bytes that [`LogDir::remove_some`] gives back at a time: some milliseconds' work.
@@ -33,18 +32,57 @@ pub struct Removal {
     pub due: Mono,
 }
 
+/// The removals of a directory.
+#[derive(Debug, Default)]
+pub(super) struct Removals {
+    /// Each with the bytes that it has yet to free.
+    waiting: Vec<(Removal, u64)>,
+    /// Those bytes, with the ones of the removal that is being worked on.
+    bytes: u64,
+}
+
+/// One call of [`LogDir::remove_some`].
+struct Step {
+    /// The work that it may still do, in bytes.
+    left: u64,
+    freed: u64,
+}
+
 impl LogDir {
-    /// Puts a removal on the list.
-    pub fn schedule(&self, removal: Removal) {
+    /// Has files removed when `due` has come.
+    pub(in crate::log) fn schedule_files(&self, _: &Permit, paths: Vec<PathBuf>, due: Mono) {
+        let bytes = paths.iter().filter_map(|path| Some(self.fs().stat(path).ok()??.len)).sum();
+        self.enqueue(Removal { paths, dirs: false, due }, bytes);
+    }
+
+    /// Has directories removed when `due` has come.
+    pub(in crate::log) fn schedule_dirs(&self, _: &Permit, paths: Vec<PathBuf>, due: Mono) {
+        let bytes = paths.iter().map(|path| self.bytes_in(path)).sum();
+        self.enqueue(Removal { paths, dirs: true, due }, bytes);
+    }
+
+    fn enqueue(&self, removal: Removal, bytes: u64) {
         if !removal.paths.is_empty() {
-            self.removals().push(removal);
+            let mut removals = self.removals.lock();
+            removals.bytes += bytes;
+            removals.waiting.push((removal, bytes));
         }
+    }
+
+    /// The bytes that scheduled removals have yet to free.
+    pub(super) fn removing_bytes(&self) -> u64 {
+        self.removals.lock().bytes
+    }
+
+    /// Makes every scheduled removal due.
+    pub(super) fn hasten_removals(&self, now: Mono) {
+        self.removals.lock().waiting.iter_mut().for_each(|(r, _)| r.due = r.due.min(now));
     }
 
     /// When [`LogDir::remove_some`] next has something to do.
     #[must_use]
     pub fn next_removal(&self) -> Mono {
-        self.removals().iter().map(|r| r.due).min().unwrap_or(Mono::NEVER)
+        self.removals.lock().waiting.iter().map(|(r, _)| r.due).min().unwrap_or(Mono::NEVER)
     }
 
     /// Removes a part of what is due and tells whether there is more. Who calls it again should
@@ -54,22 +92,25 @@ impl LogDir {
     /// `Io`: what could not be removed is dropped from the list.
     pub fn remove_some(&self, now: Mono) -> Result<bool, LogError> {
         self.check()?;
-        let mut left = STEP_BYTES;
-        while left > 0 {
-            let due = self.removals().extract_if(.., |r| r.due <= now).next();
-            let Some(removal) = due else { return Ok(false) };
-            let rest = self.go_on(removal, &mut left)?;
-            self.schedule(rest);
+        let mut step = Step { left: STEP_BYTES, freed: 0 };
+        while step.left > 0 {
+            let due = self.removals.lock().waiting.extract_if(.., |(r, _)| r.due <= now).next();
+            let Some((removal, bytes)) = due else { return Ok(false) };
+            let rest = self.go_on(removal, &mut step);
+            let unfreed = bytes.saturating_sub(std::mem::take(&mut step.freed));
+            let done = rest.map(|rest| self.enqueue(rest, unfreed));
+            self.removals.lock().bytes -= bytes;
+            done?;
         }
         Ok(self.next_removal() <= now)
     }
 
-    /// Removes for as long as there is something left of `left`, and says what is still to do.
-    fn go_on(&self, mut removal: Removal, left: &mut u64) -> Result<Removal, LogError> {
-        while *left > 0
+    /// Removes for as long as `step` has work left, and says what is still to do.
+    fn go_on(&self, mut removal: Removal, step: &mut Step) -> Result<Removal, LogError> {
+        while step.left > 0
             && let Some(path) = removal.paths.last()
         {
-            let gone = if removal.dirs { self.empty(path, left) } else { self.file(path, left) };
+            let gone = if removal.dirs { self.empty(path, step) } else { self.file(path, step) };
             if gone.map_err(|e| self.fault("removing", path, e))? {
                 removal.paths.pop();
             }
@@ -77,15 +118,15 @@ impl LogDir {
         Ok(removal)
     }
 
-    /// Removes files of a directory for as long as there is something left of `left`, then the
-    /// directory itself. Tells whether it is gone.
-    fn empty(&self, folder: &Path, left: &mut u64) -> io::Result<bool> {
+    /// Removes files of a directory for as long as `step` has work left, then the directory itself.
+    /// Tells whether it is gone.
+    fn empty(&self, folder: &Path, step: &mut Step) -> io::Result<bool> {
         let entries = match self.fs().read_dir(folder) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(true),
             done => done?,
         };
         for entry in entries.iter().filter(|e| !e.is_dir) {
-            if *left == 0 || !self.shrink(&folder.join(&entry.name), entry, left)? {
+            if step.left == 0 || !self.shrink(&folder.join(&entry.name), entry, step)? {
                 return Ok(false);
             }
         }
@@ -93,32 +134,28 @@ impl LogDir {
         Ok(true)
     }
 
-    fn file(&self, path: &Path, left: &mut u64) -> io::Result<bool> {
+    fn file(&self, path: &Path, step: &mut Step) -> io::Result<bool> {
         match self.fs().stat(path)? {
-            Some(entry) => self.shrink(path, &entry, left),
+            Some(entry) => self.shrink(path, &entry, step),
             None => Ok(true),
         }
     }
 
-    /// Removes a file, or cuts off its end if it is larger than `left`. Tells whether it is gone.
-    fn shrink(&self, path: &Path, entry: &DirEntry, left: &mut u64) -> io::Result<bool> {
+    /// Removes a file, or cuts off its end if it is too large for `step`. Tells whether it is gone.
+    fn shrink(&self, path: &Path, entry: &DirEntry, step: &mut Step) -> io::Result<bool> {
         // Who still reads the file must find all of it: then it goes as a whole, when they are done.
-        if entry.len > *left
+        if entry.len > step.left
             && let Ok(file) = self.fs().open(path, OpenMode::ReadWrite)
             && file.is_sole()
-            && file.set_len(entry.len - *left).is_ok()
+            && file.set_len(entry.len - step.left).is_ok()
         {
-            *left = 0;
+            step.freed += std::mem::take(&mut step.left);
             return Ok(false);
         }
         self.fs().remove_file(path)?;
-        *left = left.saturating_sub(entry.len.max(FILE_BYTES_MIN));
+        step.freed += entry.len;
+        step.left = step.left.saturating_sub(entry.len.max(FILE_BYTES_MIN));
         Ok(true)
-    }
-
-    fn removals(&self) -> MutexGuard<'_, Vec<Removal>> {
-        // The list is whole between any two of its operations.
-        self.removals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -151,6 +188,7 @@ mod tests {
         };
         let mut seen = Vec::new();
         while dir.remove_some(Mono(5)).unwrap() {
+            assert_eq!(dir.account().removing, lens().iter().sum::<u64>());
             seen.push(lens());
         }
         let (step, whole) = (STEP_BYTES, 3 * STEP_BYTES);

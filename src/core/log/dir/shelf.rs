@@ -3,20 +3,31 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::{LogDir, SMALL_FILE_BYTES_MAX, removal::Removal, state::Leftover};
+use super::{LogDir, SMALL_FILE_BYTES_MAX, state::Leftover};
 use crate::{
     base::{Mono, Now, Offset, PartitionId, TopicPartition, Uuid, ports::OpenMode},
     log::{
         Log, LogConfig, LogInit, Recovery,
         checkpoint::{checksummed, field, verified},
         error::{LogError, is_missing},
+        gate::Reason,
         integrity::Expected,
         names::{self, Fate},
     },
 };
 
-/// The name of each log's directory, and its bytes.
-pub(super) type Shelf = BTreeMap<(Uuid, PartitionId), (String, u64)>;
+/// The shelved logs, by topic id and partition.
+pub(super) type Shelf = BTreeMap<(Uuid, PartitionId), Shelved>;
+
+/// A shelved log.
+#[derive(Debug, Clone)]
+pub(super) struct Shelved {
+    /// The name of its directory.
+    name: String,
+    bytes: u64,
+    /// Kept in memory too, so that a log whose files were removed is not taken for an empty one.
+    marks: ShelfMarks,
+}
 
 /// What is needed to open a shelved log. The default is safe, but slow.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -81,15 +92,31 @@ impl LogDir {
                 Err(e) if is_missing(&e) => continue,
                 done => done.map_err(|e| self.fault("renaming", &from, e))?,
             }
-            self.adopt_shelved((*topic_id, tp.partition), name);
+            self.put_on_shelf((*topic_id, tp.partition), name, *marks);
         }
         self.sync_dir(&self.path)
     }
 
     /// Takes over the directory `name`, which an earlier run has shelved.
     pub fn adopt_shelved(&self, key: (Uuid, PartitionId), name: String) {
-        let files = self.fs.read_dir(&self.path.join(&name)).unwrap_or_default();
-        self.shelf.lock().insert(key, (name, files.iter().map(|file| file.len).sum()));
+        let text = self.fs.read(&self.path.join(&name).join(names::SHELVED), SMALL_FILE_BYTES_MAX);
+        let marks = text.ok().and_then(|text| ShelfMarks::parse(str::from_utf8(&text).ok()?));
+        self.put_on_shelf(key, name, marks.unwrap_or_default());
+    }
+
+    fn put_on_shelf(&self, key: (Uuid, PartitionId), name: String, marks: ShelfMarks) {
+        let bytes = self.bytes_in(&self.path.join(&name));
+        self.shelf.lock().insert(key, Shelved { name, bytes, marks });
+    }
+
+    /// Stops counting the bytes of logs that an operator has removed: no purge can free them.
+    pub(super) fn refresh_shelf(&self) {
+        let shelf = self.shelf.lock().clone();
+        for (key, log) in shelf {
+            if log.bytes > 0 && self.is_gone(&self.path.join(&log.name)) {
+                self.shelf.lock().entry(key).and_modify(|log| log.bytes = 0);
+            }
+        }
     }
 
     /// Whether the log of this topic id and partition is shelved here.
@@ -101,10 +128,11 @@ impl LogDir {
     /// The shelved logs, with their bytes.
     #[must_use]
     pub fn shelved(&self) -> Vec<((Uuid, PartitionId), u64)> {
-        self.shelf.lock().iter().map(|(key, (_, bytes))| (*key, *bytes)).collect()
+        self.shelf.lock().iter().map(|(key, log)| (*key, log.bytes)).collect()
     }
 
-    /// Opens a shelved log as `tp`, whose name must be free. Returns its high watermark too.
+    /// Opens a shelved log as `tp`, whose name must be free. Returns its high watermark too. If its
+    /// files were removed, its records are a corrupt range, which other replicas can repair.
     ///
     /// # Errors
     /// `Full`, `Io`, `Offline`, and those of [`Log::open`].
@@ -117,23 +145,32 @@ impl LogDir {
     ) -> Result<Option<(Log, Offset)>, LogError> {
         self.check()?;
         let key = (topic_id, tp.partition);
-        let Some((name, _)) = self.shelf.lock().get(&key).cloned() else { return Ok(None) };
+        let Some(Shelved { name, marks, .. }) = self.shelf.lock().get(&key).cloned() else {
+            return Ok(None);
+        };
         let (from, to) = (self.path.join(name), self.folder(&tp));
         let file = from.join(names::SHELVED);
-        let text = self.read_text(&file, SMALL_FILE_BYTES_MAX)?;
-        let marks = text.as_deref().and_then(ShelfMarks::parse).unwrap_or_default();
         // The marks must not come back after the next append.
-        self.fs.remove_file(&file).map_err(|e| self.fault("removing", &file, e))?;
-        self.sync_dir(&from)?;
-        self.fs.rename(&from, &to).map_err(|e| self.fault("renaming", &from, e))?;
+        let unmarked = self.fs.remove_file(&file).and_then(|()| self.fs.sync_dir(&from));
+        let is_lost = match unmarked.and_then(|()| self.fs.rename(&from, &to)) {
+            Ok(()) => false,
+            Err(e) if is_missing(&e) => true,
+            Err(e) => return Err(self.fault("restoring", &from, e)),
+        };
+        if is_lost {
+            let from = from.display();
+            tracing::error!(partition = %tp, "Failed to restore the replica: {from} was removed");
+        }
+        self.expect_quarantined(&tp);
         self.shelf.lock().remove(&key);
         self.sync_dir(&self.path)?;
         let ShelfMarks { log_start, high_watermark, recovery_point, first_dirty, .. } = marks;
-        let (recovery, end) = match marks.is_clean {
+        let is_known = marks.is_clean || is_lost;
+        let (recovery, end) = match is_known {
             true => (Recovery::Clean, high_watermark),
             false => (Recovery::Unclean { recovery_point }, 0),
         };
-        let start = marks.is_clean.then_some(log_start);
+        let start = is_known.then_some(log_start);
         let expected = Expected { start, end, acknowledged: end, ..Expected::default() };
         let topic_id = Some(topic_id);
         let init = LogInit { tp, topic_id, config, log_start, first_dirty, recovery };
@@ -145,27 +182,32 @@ impl LogDir {
     ///
     /// # Errors
     /// `Full`, `Io`, `Offline`.
-    pub fn purge_shelved(
+    #[doc(hidden)]
+    pub fn delete_shelved(
         &self,
         logs: &[((Uuid, PartitionId), Uuid)],
+        reason: Reason,
         now: Mono,
     ) -> Result<(), LogError> {
         self.check()?;
-        let mut paths = Vec::new();
+        let mut renamed = Vec::new();
         for (key, unique) in logs {
-            let Some((name, _)) = self.shelf.lock().get(key).cloned() else { continue };
+            let Some(Shelved { name, .. }) = self.shelf.lock().get(key).cloned() else { continue };
             let Some((tp, fate)) = names::parse_doomed_dir(&name) else { continue };
             let to = self.path.join(names::doomed_dir(&tp, *unique, fate));
             let from = self.path.join(name);
+            let permit = reason.permit(&tp, format_args!("{}", from.display()));
             match self.fs.rename(&from, &to) {
                 Err(e) if is_missing(&e) => {}
                 done => done.map_err(|e| self.fault("renaming", &from, e))?,
             }
-            self.shelf.lock().remove(key);
-            paths.push(to);
+            renamed.push((key, permit, to));
         }
         self.sync_dir(&self.path)?;
-        self.schedule(Removal { paths, dirs: true, due: now });
+        for (key, permit, path) in renamed {
+            self.schedule_dirs(&permit, vec![path], now);
+            self.shelf.lock().remove(key);
+        }
         Ok(())
     }
 

@@ -267,6 +267,13 @@ impl Manifest {
         self.logs.get(tp).is_some_and(|entry| entry.topic_id == topic_id)
     }
 
+    /// The leader epoch of the last committed record of `tp`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_epoch(&self, tp: &TopicPartition) -> Option<LeaderEpoch> {
+        Some(self.logs.get(tp)?.last_epoch?.0)
+    }
+
     /// The marks with which the log of `tp` is shelved without being opened.
     #[must_use]
     pub fn marks(&self, state: &DirState, tp: &TopicPartition, topic_id: Uuid) -> ShelfMarks {

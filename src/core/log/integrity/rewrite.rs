@@ -14,6 +14,7 @@ use crate::{
         clean::write::{Placed, Writer},
         epochs::Epochs,
         error::is_missing,
+        gate::Reason,
         log::Home,
         names,
         segment::{
@@ -308,6 +309,7 @@ impl Log {
         // Filling the disk would take the leaderships of healthy replicas too.
         let size = self.segments[at].size;
         if self.dir.space()?.usable < size {
+            self.dir.want_space(size);
             return Err(LogError::Full(format!(
                 "repairing {}, which needs {size} free bytes",
                 self.tp
@@ -330,9 +332,12 @@ impl Log {
         walk.expect_bytes(usize::MAX);
         let nothing =
             Dirt { first_dirty: 0, upto: 0, clean_bytes: 0, dirty_bytes: 0, overdue: false };
+        let holes = segment.holes().to_vec();
+        let mut work = self.begin_cleaning(nothing);
+        work.reason = Reason::Repair;
         let source = Source {
-            holes: segment.holes().to_vec(),
-            work: self.begin_cleaning(nothing),
+            holes,
+            work,
             dir: Arc::clone(&self.dir),
             offsets: base..next,
             log_start: self.log_start,

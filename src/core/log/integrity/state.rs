@@ -158,6 +158,7 @@ impl Log {
                 path.display(),
             );
         }
+        self.dir.count_quarantined(&self.tp);
         self.dir.sync_dir(&self.folder())
     }
 

@@ -22,8 +22,9 @@ use crate::{
     },
     log::{
         clean::plan::{self, Dirt, Piece},
-        dir::{LogDir, removal::Removal},
+        dir::LogDir,
         error::{LogError, is_missing},
+        gate::Reason,
         names,
         producers::ProducerEntry,
         segment::{Segment, Stamp, holes::Hole, summary::Contents, walk::Walk},
@@ -44,6 +45,8 @@ pub struct Assignment {
     pub(in crate::log) pieces: Vec<Piece>,
     /// Tombstones and markers stay beyond their delete horizon.
     pub(in crate::log) holds_tombstones: bool,
+    /// Why the old segments go.
+    pub(in crate::log) reason: Reason,
     aborted: Arc<AtomicBool>,
 }
 
@@ -142,6 +145,7 @@ impl Log {
             config: Arc::clone(&self.config),
             pieces,
             holds_tombstones: self.integrity.holds_tombstones,
+            reason: Reason::Compaction,
             aborted,
         }
     }
@@ -309,6 +313,8 @@ impl Log {
         if self.dir.fs().stat(&cleaned).map_err(|e| self.fault("reading", &cleaned, e))?.is_none() {
             return Ok(false);
         }
+        let what = format_args!("the old files of segments {:?}", new.sources);
+        let permit = work.reason.permit(&self.tp, what);
         for base in &new.sources {
             Home::of(&self.dir, &self.tp).remove(*base, names::SUMMARY)?;
         }
@@ -337,6 +343,7 @@ impl Log {
                     &self.path_with(segment.base, names::LOG, ""),
                     &self.quarantine_path(segment.base, now)?,
                 )?;
+                self.dir.count_quarantined(&self.tp);
             }
             let snapshot = (segment.base != new.base).then_some(names::SNAPSHOT);
             for suffix in SUFFIXES.into_iter().chain(snapshot) {
@@ -372,7 +379,7 @@ impl Log {
         self.segments.insert(first, segment);
         self.entries_changed = self.entries_changed.wrapping_add(1);
         let due = now.mono.after_ms(self.config.file_delete_delay_ms);
-        self.dir.schedule(Removal { paths, dirs: false, due });
+        self.dir.schedule_files(&permit, paths, due);
         summarized.map(|()| true)
     }
 

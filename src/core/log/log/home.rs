@@ -74,7 +74,9 @@ impl<'a> Home<'a> {
         }
     }
 
+    /// Removes a file that is derived from the records.
     pub(in crate::log) fn remove(&self, base: Offset, suffix: &str) -> Result<(), LogError> {
+        debug_assert_ne!(suffix, names::LOG, "records go through the gate");
         let removed = self.dir.fs().remove_file(&self.path(base, suffix));
         removed.map_err(|e| self.fault("removing", base, suffix, e))
     }

@@ -504,7 +504,7 @@ impl Log {
                 );
                 let mut unique = found;
                 unique.0[..8].copy_from_slice(&now.wall_ms.to_be_bytes());
-                self.dir.retire(&self.tp, names::Fate::Stray, unique, 0, now)?;
+                self.dir.keep_as_stray(&self.tp, unique)?;
                 self.make_folder()
             }
             (Err(mismatch), _) => Err(mismatch),

@@ -7,7 +7,7 @@
 use super::{Home, Log};
 use crate::{
     base::{Mutant, Now, Offset, mutant},
-    log::{error::LogError, names, segment::Segment, settings::LogConfig},
+    log::{error::LogError, gate::Reason, names, segment::Segment, settings::LogConfig},
     record::{Retainer, Rules},
 };
 
@@ -175,8 +175,18 @@ impl Log {
         }
         let bytes = views.iter().take(segments).map(|v| v.size).sum();
         let first_kept = self.segments.get(segments).map_or(self.end, |s| s.base);
-        self.advance_log_start(first_kept, now)?;
-        self.delete_front(segments, now)?;
+        let decision = match reason {
+            DeletionReason::LogStart => Reason::LogStart(self.log_start),
+            _ if self.config.tier.is_some() => Reason::LocalRetention { uploaded: high_watermark },
+            DeletionReason::Size => Reason::RetentionBytes(self.config.retention_bytes),
+            DeletionReason::Time => Reason::RetentionMs(self.config.retention_ms),
+        };
+        let what = format_args!("the segments below offset {first_kept}");
+        let permit = decision.permit(&self.tp, what);
+        if first_kept > self.log_start {
+            self.raise_start(first_kept, &permit)?;
+        }
+        self.delete_front(segments, &permit, now)?;
         Ok(Some(Expired { segments, bytes, reason, log_start: self.log_start }))
     }
 

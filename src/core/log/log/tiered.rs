@@ -7,6 +7,7 @@ use crate::{
     log::{
         LogError,
         epochs::Epochs,
+        gate::Reason,
         names,
         producers::{Producers, snapshot},
         segment::holes::Taint,
@@ -134,7 +135,7 @@ impl Log {
         Ok(snapshot::encode(producers.iter()))
     }
 
-    /// As [`Log::truncate_fully_and_start_at`], with the `producers` that a snapshot has for
+    /// As [`Log::truncate_fully`], with the `producers` that a snapshot has for
     /// `offset`.
     ///
     /// # Errors
@@ -145,7 +146,7 @@ impl Log {
         producers: Vec<(i64, crate::log::ProducerEntry)>,
         now: Now,
     ) -> Result<(), LogError> {
-        self.truncate_fully_and_start_at(offset, None, now)?;
+        self.truncate_fully(offset, None, Reason::TierEnd(offset), now)?;
         if producers.is_empty() {
             return Ok(());
         }

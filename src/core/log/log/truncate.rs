@@ -1,12 +1,14 @@
 //! Cutting a log at either end (`LocalLog.truncateTo`, `UnifiedLog.maybeIncrementLogStartOffset`)
 //! and removing segments.
 
+use std::ops::Range;
+
 use super::{Home, Log, Presence};
 use crate::{
     base::{Now, Offset},
     log::{
-        dir::removal::Removal,
         error::{LogError, is_missing},
+        gate::{Permit, Reason},
         names,
         segment::Segment,
     },
@@ -19,7 +21,8 @@ impl Log {
     ///
     /// # Errors
     /// `Io`, `Offline`. Not `Full`: cutting needs no space.
-    pub fn truncate_to(&mut self, offset: Offset, now: Now) -> Result<bool, LogError> {
+    #[doc(hidden)]
+    pub fn truncate(&mut self, offset: Offset, reason: Reason, now: Now) -> Result<bool, LogError> {
         self.dir.check()?;
         self.load(now)?;
         self.epochs.truncate_end(offset);
@@ -28,8 +31,9 @@ impl Log {
         }
         self.forget_cleaning(offset);
         if self.segments.first().is_none_or(|s| s.base > offset) {
-            return self.truncate_fully_and_start_at(offset, None, now);
+            return self.truncate_fully(offset, None, reason, now);
         }
+        let permit = self.permit(offset..self.end, reason);
         let keep = self.segments.partition_point(|s| s.base <= offset);
         // The last goes first: a crash in between leaves no gap.
         let gone = self.segments.split_off(keep);
@@ -38,13 +42,13 @@ impl Log {
             self.entries_changed = self.entries_changed.wrapping_add(1);
         }
         if !gone.is_empty() {
-            gone.into_iter().rev().try_for_each(|s| self.unlink(s))?;
+            gone.into_iter().rev().try_for_each(|s| self.unlink(s, &permit))?;
             // Or a crash could bring them back behind what is appended next.
             self.dir.sync_dir(&self.folder())?;
         }
         let home = Home::of(&self.dir, &self.tp);
         let active = self.segments.last_mut();
-        let end = active.map_or(Ok(offset), |s| s.truncate(home, offset))?;
+        let end = active.map_or(Ok(offset), |s| s.truncate(home, offset, &permit))?;
         self.recent.clear();
         self.closed_unsynced = true;
         self.truncations = self.truncations.wrapping_add(1);
@@ -67,10 +71,12 @@ impl Log {
     /// # Errors
     /// `Full` if the new segment cannot be made: the log is empty then, or as it was if it had no
     /// files. `Io`, `Offline`.
-    pub fn truncate_fully_and_start_at(
+    #[doc(hidden)]
+    pub fn truncate_fully(
         &mut self,
         offset: Offset,
         log_start: Option<Offset>,
+        reason: Reason,
         now: Now,
     ) -> Result<bool, LogError> {
         self.dir.check()?;
@@ -85,10 +91,12 @@ impl Log {
         }
         self.forget_cleaning(offset);
         if !is_new {
+            let what = format_args!("all segments, to start again at offset {offset}");
+            let permit = reason.permit(&self.tp, what);
             self.mark_start(offset, offset)?;
-        }
-        while !is_new && let Some(segment) = self.segments.pop() {
-            self.unlink(segment)?;
+            while let Some(segment) = self.segments.pop() {
+                self.unlink(segment, &permit)?;
+            }
         }
         self.recent.clear();
         self.truncations = self.truncations.wrapping_add(1);
@@ -114,7 +122,13 @@ impl Log {
     ///
     /// # Errors
     /// `OutOfRange` above the log end. `Io`, `Offline`.
-    pub fn advance_log_start(&mut self, offset: Offset, now: Now) -> Result<bool, LogError> {
+    #[doc(hidden)]
+    pub fn delete_below(
+        &mut self,
+        offset: Offset,
+        reason: Reason,
+        now: Now,
+    ) -> Result<bool, LogError> {
         if offset > self.end {
             return Err(self.out_of_range(offset));
         }
@@ -122,6 +136,16 @@ impl Log {
             return Ok(false);
         }
         self.load(now)?;
+        let permit = self.permit(self.log_start..offset, reason);
+        self.raise_start(offset, &permit).map(|()| true)
+    }
+
+    /// Logs that the records at `offsets` are about to be deleted.
+    pub(in crate::log) fn permit(&self, offsets: Range<Offset>, reason: Reason) -> Permit {
+        reason.permit(&self.tp, format_args!("offsets {} to {}", offsets.start, offsets.end - 1))
+    }
+
+    pub(super) fn raise_start(&mut self, offset: Offset, _: &Permit) -> Result<(), LogError> {
         // First, so that a failure deletes nothing.
         if let Some(first) = self.segments.first() {
             self.mark_start(first.base, offset)?;
@@ -134,13 +158,17 @@ impl Log {
             // The next roll must still write the producers of the remote records.
             self.producers.snapshot_end = snapshot_end;
         }
-        self.forget_deleted_holes()?;
-        Ok(true)
+        self.forget_deleted_holes()
     }
 
     /// Takes `count` segments off the front: their files become `.deleted` at once and vanish
     /// after `file.delete.delay.ms`. The caller has made sure that one is left.
-    pub(super) fn delete_front(&mut self, count: usize, now: Now) -> Result<(), LogError> {
+    pub(super) fn delete_front(
+        &mut self,
+        count: usize,
+        permit: &Permit,
+        now: Now,
+    ) -> Result<(), LogError> {
         self.abort_cleaning();
         self.mark_start(self.segments.get(count).map_or(self.end, |s| s.base), self.log_start)?;
         let mut paths = Vec::new();
@@ -163,13 +191,17 @@ impl Log {
         }
         self.entries_changed = self.entries_changed.wrapping_add(1);
         let due = now.mono.after_ms(self.config.file_delete_delay_ms);
-        self.dir.schedule(Removal { paths, dirs: false, due });
+        self.dir.schedule_files(permit, paths, due);
         Ok(())
     }
 
     /// Removes the files of a segment that is out of the list, the batches last: indexes without
     /// batches are litter, batches without indexes are data.
-    pub(in crate::log) fn unlink(&mut self, mut segment: Segment) -> Result<(), LogError> {
+    pub(in crate::log) fn unlink(
+        &mut self,
+        mut segment: Segment,
+        permit: &Permit,
+    ) -> Result<(), LogError> {
         segment.close_files(self.dir.files());
         self.entries_changed = self.entries_changed.wrapping_add(1);
         let home = Home::of(&self.dir, &self.tp);
@@ -182,7 +214,7 @@ impl Log {
             names::LOG,
         ] {
             let path = home.path(segment.base, suffix);
-            self.dir.fs().remove_file(&path).map_err(|e| self.fault("removing", &path, e))?;
+            permit.remove(&**self.dir.fs(), &path).map_err(|e| self.fault("removing", &path, e))?;
         }
         Ok(())
     }
@@ -202,8 +234,7 @@ impl Log {
         doomed: impl Fn(Offset) -> bool,
     ) -> Result<(), LogError> {
         for offset in self.snapshots()?.into_iter().filter(|o| doomed(*o)) {
-            let path = self.folder().join(names::file(offset, names::SNAPSHOT));
-            self.dir.fs().remove_file(&path).map_err(|e| self.fault("removing", &path, e))?;
+            Home::of(&self.dir, &self.tp).remove(offset, names::SNAPSHOT)?;
         }
         Ok(())
     }

@@ -10,6 +10,7 @@ use crate::{
     },
     log::{
         error::{LogError, is_missing},
+        gate::Reason,
         log::Log,
         names,
         segment::scan::{HEADERS_WINDOW, Scanner},
@@ -82,8 +83,14 @@ impl Log {
     }
 
     pub(in crate::log) fn remove(&self, name: &str) -> Result<(), LogError> {
-        let path = self.folder().join(name);
-        self.dir.fs().remove_file(&path).map_err(|e| self.fault("removing", &path, e))
+        let (fs, path) = (&**self.dir.fs(), self.folder().join(name));
+        // Unfinished `.cleaned` and `.swap` files are copies of records that stay.
+        let has_records = matches!(names::parse_file(name), Some((_, names::LOG | "log.deleted")));
+        let removed = match has_records {
+            true => Reason::Resumed.permit(&self.tp, format_args!("{name}")).remove(fs, &path),
+            false => fs.remove_file(&path),
+        };
+        removed.map_err(|e| self.fault("removing", &path, e))
     }
 
     /// Tells whether anything changed.

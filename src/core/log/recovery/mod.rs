@@ -12,6 +12,7 @@ mod segments;
 
 use super::{
     error::LogError,
+    gate::Reason,
     integrity::Expected,
     log::{Home, Log, Presence},
     names,
@@ -242,7 +243,9 @@ impl Log {
         let is_short = segment.next.is_none() && segment.contents.end < Some(expected.end);
         if let Some(pos) = overruled.filter(|_| is_short) {
             self.quarantine_tail(at, pos, now)?;
-            self.segments[at].cut(Home::of(&self.dir, &self.tp), pos)?;
+            let what = format_args!("segment {base} from position {pos}");
+            let permit = Reason::OutdatedSegment.permit(&self.tp, what);
+            self.segments[at].cut(Home::of(&self.dir, &self.tp), pos, &permit)?;
             return self.rescan(at, recovery_point, now);
         }
         segment.set_holes(home, holes)?;
@@ -264,18 +267,16 @@ impl Log {
                 done => done?,
             }
         }
+        let permit = Reason::TornWrite.permit(&self.tp, format_args!("offsets from {}", self.end));
         while self.segments.len() > at + 1
             && let Some(segment) = self.segments.pop()
         {
-            tracing::warn!(
-                partition = %self.tp,
-                "Deleting segment {}: an earlier segment was truncated",
-                segment.base,
-            );
-            self.unlink(segment)?;
+            let (partition, base) = (&self.tp, segment.base);
+            tracing::warn!(%partition, "Deleting segment {base}: an earlier segment was truncated");
+            self.unlink(segment, &permit)?;
         }
         (self.segments[at].next, self.segments[at].epoch_max) = (None, i32::MAX);
-        self.segments[at].cut(Home::of(&self.dir, &self.tp), torn.bytes.start)
+        self.segments[at].cut(Home::of(&self.dir, &self.tp), torn.bytes.start, &permit)
     }
 
     /// Makes log start, log end, epochs and segments agree.
@@ -293,7 +294,7 @@ impl Log {
                     done => done?,
                 }
             }
-            self.truncate_fully_and_start_at(start, None, now)?;
+            self.truncate_fully(start, None, Reason::LogStart(start), now)?;
             return Ok(());
         }
         let first = self.segments.first().map_or(self.end, |s| s.base);

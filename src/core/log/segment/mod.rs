@@ -21,8 +21,10 @@ use self::{
     walk::Item,
 };
 use super::{
+    dir::space::Grant,
     error::LogError,
     files::{FileCache, FileRef},
+    gate::Permit,
     log::{Home, flush::Unsynced},
     names,
     producers::CompletedTxn,
@@ -72,6 +74,8 @@ pub(super) struct Segment {
     pub(super) tail_dirty: bool,
     /// Up to this position nothing more is reserved.
     reserved: u64,
+    /// Its part of the file system's budget for that.
+    grant: Option<Box<Grant>>,
     /// Index files changed since they were last durable.
     pub(super) index_unsynced: bool,
     has_txns: bool,
@@ -139,6 +143,7 @@ impl Segment {
             appended_ms: None,
             tail_dirty: false,
             reserved: 0,
+            grant: None,
             index_unsynced: false,
             has_txns: false,
             last_abort: Offset::MAX,
@@ -261,22 +266,24 @@ impl Segment {
         if let Err(e) = write(&*file, parts, self.size) {
             // What got there lies behind the end: the next append overwrites it.
             self.tail_dirty = file.set_len(self.size).is_err();
-            self.reserved = 0;
+            (self.reserved, self.grant) = (0, None);
             return Err(home.fault("appending to", self.base, names::LOG, e));
         }
         Ok(())
     }
 
     /// Sets space aside for what comes after `end`, as much as there is already: blocks that are
-    /// found one by one cost more than the copy of the bytes. A file system that is nearly full
-    /// needs its room for others.
+    /// found one by one cost more than the copy of the bytes. The directory bounds how much.
     fn reserve(&mut self, home: Home<'_>, file: &dyn File, end: u64) {
         if end < RESERVE_BYTES.start {
             return;
         }
         let ahead = end.min(RESERVE_BYTES.end);
         self.reserved = end + ahead;
-        if home.dir.is_roomy() {
+        // The last grant is used up, and must not count against the next.
+        self.grant = None;
+        self.grant = home.dir.grant(ahead).map(Box::new);
+        if self.grant.is_some() {
             self.tail_dirty |= file.reserve(self.size, self.reserved - self.size).is_ok();
         }
     }
@@ -369,6 +376,7 @@ impl Segment {
                 .map_err(|e| home.fault("cutting", self.base, names::LOG, e))?;
             self.tail_dirty = false;
         }
+        self.grant = None;
         Ok(())
     }
 
@@ -427,7 +435,12 @@ impl Segment {
 
     /// Drops the batch or hole that holds `offset` and all after it; tells the offset where the
     /// segment ends now.
-    pub(super) fn truncate(&mut self, home: Home<'_>, offset: Offset) -> Result<Offset, LogError> {
+    pub(super) fn truncate(
+        &mut self,
+        home: Home<'_>,
+        offset: Offset,
+        permit: &Permit,
+    ) -> Result<Offset, LogError> {
         let mut walk = self.walk(home, offset)?;
         // In a compacted log the last batch may end below the log end offset.
         let mut batches_end = self.base;
@@ -450,7 +463,7 @@ impl Segment {
         let mut holes = self.holes().to_vec();
         holes.iter_mut().for_each(|h| h.offsets.end = h.offsets.end.min(end));
         self.set_holes(home, holes)?;
-        self.cut(home, pos)?;
+        self.cut(home, pos, permit)?;
         let base = self.base;
         let keep = self.offsets.split(home, base, |e| read_offset_entry(base, e).1 < pos)?.n;
         self.offsets.truncate(home, base, keep)?;
@@ -469,14 +482,19 @@ impl Segment {
     }
 
     /// Ends the file at position `pos`, durably.
-    pub(super) fn cut(&mut self, home: Home<'_>, pos: u64) -> Result<(), LogError> {
+    pub(super) fn cut(
+        &mut self,
+        home: Home<'_>,
+        pos: u64,
+        permit: &Permit,
+    ) -> Result<(), LogError> {
         let file = self.log_file(home)?;
-        file.set_len(pos)
-            .and_then(|()| file.sync())
+        permit
+            .truncate(&*file, pos)
             .map_err(|e| home.fault("cutting", self.base, names::LOG, e))?;
         self.size = pos;
         self.tail_dirty = false;
-        self.reserved = 0;
+        (self.reserved, self.grant) = (0, None);
         Ok(())
     }
 

@@ -1,0 +1,123 @@
+//! The one gate for deletion: nothing removes or truncates records without a [`Reason`].
+//!
+//! Records used to be deleted from a dozen places, some silently, and some because something was
+//! *absent* from the metadata, which may be old or restored. An operator who missed data could not
+//! tell which rule had taken it.
+//!
+//! Invariants:
+//! - A [`Reason`] names the decision: a committed metadata record or config, a client's request, or
+//!   the elected leader's log. There is none for "unknown to the metadata": such a log becomes a
+//!   stray, and is kept.
+//! - The only way to a [`Permit`] is [`Reason::permit`], which logs the object and the reason first.
+//!   So a crash may leave a line without its deletion, but no deletion without its line.
+//! - The functions that destroy records take a permit: the two here, `LogDir::schedule_*` and the
+//!   bucket's `delete_objects`. `tests/house/deletion.rs` lists every other call that can destroy a
+//!   file, with the reason why it holds no records, and fails on a new one.
+//!
+//! The gate does not judge: whether a deletion is due is for the caller, who holds the locks and
+//! knows the metadata. A check in the `Fs` port would see every call, but only paths, and would
+//! cost the append path.
+
+use std::{fmt, io, path::Path};
+
+use crate::base::{
+    LeaderEpoch, Offset,
+    ports::{File, Fs},
+};
+
+/// The decision behind a deletion. A `metadata_offset` is that of the image that showed it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum Reason {
+    #[error("retention.ms={0}")]
+    RetentionMs(i64),
+    #[error("retention.bytes={0}")]
+    RetentionBytes(i64),
+    #[error("local retention; tiered storage has the records below offset {uploaded}")]
+    LocalRetention { uploaded: Offset },
+    #[error("the log start offset is {0}")]
+    LogStart(Offset),
+    #[error("a DeleteRecords request")]
+    DeleteRecords,
+    #[error("the leader's log start offset is {0}")]
+    LeaderLogStart(Offset),
+    #[error("the log in tiered storage starts at offset {0}")]
+    TierStart(Offset),
+    #[error("the log in tiered storage ends at offset {0}")]
+    TierEnd(Offset),
+    #[error("cleanup.policy=compact")]
+    Compaction,
+    #[error("a repair replaces the segment")]
+    Repair,
+
+    #[error("the log diverges from the leader's, where epoch {epoch} ends at offset {end}")]
+    Diverged { epoch: LeaderEpoch, end: Offset },
+    #[error("the leader's log ends at offset {0}")]
+    LeaderLogEnd(Offset),
+    #[error("a log without leader epochs is valid only up to its high watermark")]
+    NoLeaderEpoch,
+    #[error("the records there are lost, and are fetched from the leader again")]
+    LostTail,
+    #[error("the future replica follows the current one")]
+    FutureReplica,
+
+    #[error("the topic is deleted as of metadata offset {metadata_offset}")]
+    TopicDeleted { metadata_offset: Offset },
+    #[error("the deleted topic is no longer kept here as of metadata offset {metadata_offset}")]
+    TopicPurged { metadata_offset: Offset },
+    #[error("the replica is reassigned to other brokers as of metadata offset {metadata_offset}")]
+    Reassigned { metadata_offset: Offset },
+    #[error("the replica has moved to another log directory")]
+    MovedToDirectory,
+    #[error("its move to this log directory was abandoned")]
+    MoveAbandoned,
+
+    #[error("an unclean shutdown left an incomplete write")]
+    TornWrite,
+    #[error("the file is an older version of the segment, which was truncated since")]
+    OutdatedSegment,
+    #[error("an earlier run began to delete or replace it")]
+    Resumed,
+    #[error("the disk is nearly full: {free} of {total} bytes are free")]
+    DiskFull { free: u64, total: u64 },
+
+    #[error("a committed head up to sequence {sequence} has dropped them")]
+    DroppedFromHead { sequence: u64 },
+    #[error("the committed head with sequence {sequence} does not name them")]
+    NotInHead { sequence: u64 },
+    #[error("the topic is deleted, and cannot be restored any more")]
+    TieredTopicDeleted,
+
+    #[error("a metadata snapshot covers the records")]
+    MetadataSnapshot,
+    #[error("the quorum leader has other entries there")]
+    QuorumConflict,
+    #[error("a caller of a deprecated function, which states no reason")]
+    Unstated,
+}
+
+/// Shows that a deletion was logged with its reason.
+#[derive(Debug)]
+pub struct Permit(());
+
+impl Reason {
+    /// Logs that `what` of `partition` is about to be deleted.
+    #[must_use]
+    pub fn permit(self, partition: &dyn fmt::Display, what: fmt::Arguments<'_>) -> Permit {
+        tracing::info!(%partition, "Deleting {what}. Reason: {self}");
+        Permit(())
+    }
+}
+
+impl Permit {
+    /// Removes a file of records at once.
+    pub(super) fn remove(&self, fs: &dyn Fs, path: &Path) -> io::Result<()> {
+        fs.remove_file(path)
+    }
+
+    /// Truncates a file of records, durably.
+    pub(super) fn truncate(&self, file: &dyn File, len: u64) -> io::Result<()> {
+        file.set_len(len).and_then(|()| file.sync())
+    }
+}

@@ -1,0 +1,66 @@
+//! What holds disk space besides live replicas: strays, and deleted topics that are about to be
+//! purged early.
+
+use super::Finding;
+use crate::{
+    admin::{Admin, AdminError},
+    base::{
+        ErrorCode,
+        ports::Space,
+        space::{PURGE_PERCENT, purge_is_near},
+    },
+    wire::manage::{DirectorySpace, ManageRequest},
+};
+
+pub(super) async fn examine(client: &Admin) -> Result<Vec<Finding>, AdminError> {
+    let status = match client.manager().manage(&ManageRequest::default()).await {
+        Err(AdminError::Unsupported(_)) => return Ok(Vec::new()),
+        Err(e) if e.code() == Some(ErrorCode::UnsupportedVersion) => return Ok(Vec::new()),
+        status => status?,
+    };
+    // The last report of a broker that is down may be outdated.
+    let is_up =
+        |id| status.brokers.iter().any(|b| b.id == id && !["down", "dead"].contains(&&*b.state));
+    Ok(status.directories.iter().filter(|dir| is_up(dir.broker)).flat_map(findings).collect())
+}
+
+fn mib(bytes: i64) -> String {
+    format!("{:.1} MiB", bytes.max(0) as f64 / f64::from(1 << 20))
+}
+
+fn findings(dir: &DirectorySpace) -> Vec<Finding> {
+    let (mut out, place) = (Vec::new(), format!("{} of broker {}", dir.path, dir.broker));
+    if dir.strays > 0 {
+        out.push(Finding::new(
+            format!("{place} has stray replicas: {}, with {}", dir.strays, mib(dir.stray_bytes)),
+            "no decision of the cluster explains them, so they are never deleted. The broker's \
+             log names them (*-stray): remove them if you do not need their records",
+        ));
+    }
+    let held = [
+        ("deleted topics", dir.deleted_bytes),
+        ("quarantine files", dir.quarantine_bytes),
+        ("strays", dir.stray_bytes),
+        ("files being removed", dir.removing_bytes),
+        ("preallocation", dir.preallocated_bytes),
+    ];
+    let held = held.iter().filter(|(_, bytes)| *bytes > 0);
+    let held: Vec<_> = held.map(|(what, bytes)| format!("{what} {}", mib(*bytes))).collect();
+    let (free, total) = (mib(dir.free_bytes), mib(dir.total_bytes));
+    let usage = format!("{place} has {free} of {total} free, and holds {}", held.join(", "));
+    let space =
+        Space { total: dir.total_bytes.unsigned_abs(), usable: dir.free_bytes.unsigned_abs() };
+    let loses_quarantine = purge_is_near(space, dir.quarantine_bytes.max(0).unsigned_abs());
+    if dir.is_purge_near {
+        out.push(Finding::new(
+            format!("{usage}: at {PURGE_PERCENT} % free, deleted topics are purged on all brokers"),
+            "restore those that you need (vltava undelete), or free some space",
+        ));
+    } else if loses_quarantine {
+        out.push(Finding::new(
+            format!("{usage}: at {PURGE_PERCENT} % free, quarantine files are deleted"),
+            "copy the quarantine-* files that you need to another disk, or free some space",
+        ));
+    }
+    out
+}

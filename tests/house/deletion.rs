@@ -1,0 +1,156 @@
+//! Does every removal and truncation of records pass the gate (`src/core/log/gate.rs`)?
+
+use std::{collections::BTreeSet, path::Path};
+
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
+
+use super::tidy::{files, is_test_attribute};
+
+/// Names that destroy data, or that are ways around stating a reason.
+const DESTRUCTIVE: [&str; 11] = [
+    "remove_file",
+    "remove_dir_all",
+    "set_len",
+    "Truncate",
+    "Unstated",
+    "truncate_to",
+    "truncate_fully_and_start_at",
+    "advance_log_start",
+    "remove_leftover",
+    "purge_shelved",
+    "Removal",
+];
+
+/// Where those may appear, as the start of `FILE:FUNCTION`, and why no records are lost there without
+/// a permit. A new entry needs such a reason; otherwise take a `gate::Permit`.
+const ALLOWED: &[(&str, &str)] = &[
+    ("src/core/log/gate.rs:", "the gate"),
+    ("src/core/log/dir/removal.rs:", "removes what was scheduled with a permit"),
+    ("src/core/log/released.rs:", "deprecated functions, which pass the gate without a reason"),
+    ("src/core/base/ports.rs:", "the port"),
+    ("src/core/os/", "implements the port"),
+    ("src/core/testing/", "implements the port"),
+    ("src/core/log/dir/stall/fs.rs:", "forwards the port"),
+    ("src/broker/tier/objects_driver.rs:delete_objects", "the gate for the bucket"),
+    ("src/broker/tier/objects_driver.rs:delete", "deprecated; passes the gate without a reason"),
+    ("src/transport/net/bucket/cloud.rs:delete", "implements the bucket"),
+    ("src/core/log/recovery/leftovers.rs:remove", "takes a permit for files of records"),
+    ("src/core/log/log/home.rs:remove", "derived files, as it asserts"),
+    ("src/core/log/log/append.rs:roll", "an empty segment"),
+    ("src/core/log/log/append.rs:take_snapshot", "a producer snapshot"),
+    ("src/core/log/log/clean.rs:create_cleaned", "an unfinished copy"),
+    ("src/core/log/log/clean.rs:discard_cleaned", "an unfinished copy"),
+    ("src/core/log/log/clean.rs:take_in", "an unfinished copy"),
+    ("src/core/log/integrity/state.rs:quarantine_tail", "an unfinished copy"),
+    ("src/core/log/log/close.rs:begin_close", "the epoch file"),
+    ("src/core/log/log/mod.rs:write_topic_id", "partition.metadata"),
+    ("src/core/log/segment/mod.rs:create", "a new segment"),
+    ("src/core/log/segment/mod.rs:write", "a failed append"),
+    ("src/core/log/segment/mod.rs:trim", "the space behind the last batch"),
+    ("src/core/log/segment/mod.rs:reset_txns", "an index"),
+    ("src/core/log/segment/index.rs:", "indexes"),
+    ("src/core/log/segment/txn_index.rs:", "an index"),
+    ("src/core/log/segment/derived.rs:write_summary", "a summary"),
+    ("src/core/log/integrity/expected.rs:", "the manifest"),
+    ("src/core/log/dir/assigned.rs:note_assigned", "its note"),
+    ("src/core/log/dir/room.rs:probe", "its trial write"),
+    ("src/core/log/dir/stall/monitor_driver.rs:probe", "its trial write"),
+    ("src/core/log/dir/shelf.rs:shelve", "the marks"),
+    ("src/core/log/dir/shelf.rs:unshelve", "the marks"),
+    ("src/core/log/dir/state.rs:take_marker", "the clean shutdown marker"),
+    ("src/broker/replica/integrity/scrub_driver.rs:scrub_directory", "the scrub's position"),
+    ("src/broker/tier/backup_driver.rs:put_backup", "superseded metadata backups"),
+    ("src/broker/tier/owner_driver.rs:probe", "its trial object"),
+    ("src/cluster/quorum/", "the quorum's own files"),
+    ("src/recover/install.rs:install", "its staging directory"),
+    ("src/takeover/swap.rs:", "staged metadata and the manifest"),
+    ("src/takeover/tiered.rs:save_tiered_epochs", "a start marker"),
+    ("src/takeover/tiered.rs:replace_kafka_lists", "Kafka's list of remote segments, rebuilt"),
+    ("src/cli/init/mod.rs:put", "a new config file"),
+    ("src/cli/dev.rs:run", "the temporary directory of `vltava dev`"),
+];
+
+/// Adds `FUNCTION` for each destructive call in `code`, which is in `function`. Tests are left out.
+fn find(code: TokenStream, function: &str, out: &mut BTreeSet<String>) {
+    let tokens: Vec<_> = code.into_iter().collect();
+    let (mut at, mut current) = (0, function.to_owned());
+    let word = |at: usize| match tokens.get(at) {
+        None | Some(TokenTree::Group(_)) => String::new(),
+        Some(token) => token.to_string(),
+    };
+    let ends_item = |token: &TokenTree| match token {
+        TokenTree::Group(group) => group.delimiter() == Delimiter::Brace,
+        other => other.to_string() == ";",
+    };
+    while let Some(token) = tokens.get(at) {
+        if is_test_attribute(&tokens[at..]) {
+            at += tokens[at..].iter().position(ends_item).map_or(tokens.len(), |n| n + 1);
+            continue;
+        }
+        match token {
+            TokenTree::Group(group) => find(group.stream(), &current, out),
+            TokenTree::Ident(name)
+                if name == "fn" && word(at + 1).starts_with(char::is_alphabetic) =>
+            {
+                at += 1;
+                current = word(at);
+            }
+            TokenTree::Ident(name) => {
+                let name = name.to_string();
+                let is_bucket = ["store", "tier"].contains(&&*name)
+                    && (word(at + 1), word(at + 2)) == (".".into(), "delete".into());
+                if is_bucket || DESTRUCTIVE.contains(&&*name) {
+                    out.insert(current.clone());
+                }
+            }
+            _ => {}
+        }
+        if ends_item(token) {
+            function.clone_into(&mut current);
+        }
+        at += 1;
+    }
+}
+
+fn functions(code: &str) -> BTreeSet<String> {
+    let mut out = BTreeSet::new();
+    find(code.parse().unwrap(), "", &mut out);
+    out
+}
+
+#[test]
+fn nothing_destroys_a_file_or_an_object_past_the_gate() {
+    let mut sources = Vec::new();
+    files(Path::new("src"), &mut sources);
+    let is_test =
+        |path: &str| ["_test.rs", "tests.rs", "/fixture.rs"].iter().any(|end| path.ends_with(end));
+    let mut found = Vec::new();
+    for (path, text) in sources.iter().filter(|(path, _)| !is_test(path)) {
+        found.extend(functions(text).iter().map(|function| format!("{path}:{function}")));
+    }
+    let covers = |entry: &str, place: &str| match entry.ends_with([':', '/']) {
+        true => place.starts_with(entry),
+        false => place == entry,
+    };
+    let bypasses: Vec<_> = found
+        .iter()
+        .filter(|place| !ALLOWED.iter().any(|(entry, _)| covers(entry, place)))
+        .collect();
+    assert!(bypasses.is_empty(), "these may destroy records without a reason: {bypasses:#?}");
+    let unused: Vec<_> = ALLOWED
+        .iter()
+        .filter(|(entry, _)| !found.iter().any(|place| covers(entry, place)))
+        .collect();
+    assert!(unused.is_empty(), "remove these from the list: {unused:#?}");
+}
+
+#[test]
+fn a_bypass_is_found() {
+    let code =
+        "impl A { fn a(&self) { if x { self.fs.remove_file(p); } } fn fine() { v.remove(0); } }
+        fn b() { fs.open(p, OpenMode::Truncate) }
+        async fn c() { self.tier\n.delete(&names).await }
+        fn d() { log.truncate(0, Reason::Unstated, now) }
+        #[cfg(test)] mod tests { fn e() { file.set_len(0) } }";
+    assert_eq!(Vec::from_iter(functions(code)), ["a", "b", "c", "d"]);
+}
