@@ -51,7 +51,7 @@ use crate::{
         },
         integrity::{ScrubSettings, Scrubber, ScrubberInit},
         isr_driver::IsrDriver,
-        late_txns_driver,
+        kept_markers_driver, late_txns_driver, lease_driver,
         table::{Dir, ReplicaTable},
         upkeep_driver::{self, Intervals},
     },
@@ -233,6 +233,9 @@ pub(crate) async fn start(
     let session = u64::try_from(config.cluster.session_timeout_ms).unwrap_or(0);
     let (table, session) = (Arc::clone(&replicas), Duration::from_millis(session));
     cut_off_driver::start(&mut tasks, table, answered, session, stopping.clone());
+    let (lease, published) = (broker.lifecycle.lease(), broker.published.subscribe());
+    tasks.spawn(lease_driver::run(Arc::clone(&replicas), lease, published.clone()));
+    tasks.spawn(kept_markers_driver::run(Arc::clone(&replicas), published));
     let whose = Arc::clone(&broker);
     let said = move |topic, partition| {
         let image = whose.image();

@@ -70,6 +70,7 @@ impl ReplicaTable {
         settings: &mut dyn FnMut(&str) -> Arc<PartitionSettings>,
     ) -> Published {
         self.refresh_brokers(image.brokers());
+        self.brokers.set_kept_markers(image.management().kept_markers());
         let admitted = self.life.admit(self.node_id, image.brokers());
         let mut published = Published::default();
         self.throttle_moves(image);

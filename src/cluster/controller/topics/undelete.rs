@@ -91,6 +91,7 @@ impl Turn<'_> {
         records.extend((0..).zip(states).map(partition).map(Record::Partition));
         records.push(ManagementRecord::ForgetDeletedTopic(id).into());
         self.draft.push_group(records)?;
+        self.keep_former_name(&kept.topic, name);
         let keys = (0..).zip(&kept.partitions).map(|(partition, _)| (id, partition));
         self.begin(Task::Prefer, keys.collect());
         Ok(warning)
