@@ -38,8 +38,9 @@ pub(super) fn is_enabled(config: &ServerConfig) -> bool {
 }
 
 struct Peer {
-    /// `None` until its first response: a listener that this broker cannot reach proves nothing.
+    /// `None` until its first response.
     heard: watch::Receiver<Option<Instant>>,
+    probed_since: Instant,
     task: AbortHandle,
 }
 
@@ -89,7 +90,11 @@ impl Witness {
                     ..PeerConfig::default()
                 };
                 let (sender, heard) = watch::channel(None);
-                Peer { heard, task: self.tasks.spawn(probe(at.clone(), config, sender)) }
+                Peer {
+                    heard,
+                    probed_since: Instant::now(),
+                    task: self.tasks.spawn(probe(at.clone(), config, sender)),
+                }
             });
         }
     }
@@ -111,8 +116,11 @@ pub(super) async fn run(broker: Arc<Broker>) {
         let slack = suspicion_slack(image.topics().partition_count());
         let mut silent = Vec::new();
         next = now + PROBE_INTERVAL;
+        // A listener that has never responded proves nothing unless this broker reaches another.
+        let can_dial = witness.peers.values().any(|peer| peer.heard.borrow().is_some());
         for (key, peer) in &witness.peers {
-            match peer.heard.borrow().map(|at| at.max(awake_since) + SILENCE + slack) {
+            let heard = peer.heard.borrow().or(can_dial.then_some(peer.probed_since + TIMEOUT));
+            match heard.map(|at| at.max(awake_since) + SILENCE + slack) {
                 Some(due) if due <= now => silent.push(*key),
                 Some(due) => next = next.min(due),
                 None => {}

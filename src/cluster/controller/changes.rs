@@ -72,7 +72,7 @@ fn cause(image: &Image, old: &PartitionRegistration, new: &PartitionRegistration
         Some(broker) if broker.fenced => "the old leader was fenced",
         Some(_) if !new.has_replica(before) => "the partition was reassigned",
         Some(_) if !new.isr.contains(&before) => {
-            "the old leader's replica is offline, stalled or corrupt"
+            "the old leader's replica is offline, stalled or corrupt, or no broker can reach it"
         }
         Some(_) if new.leader == new.replicas.first().copied() => "preferred leader election",
         Some(_) => "the old leader resigned",

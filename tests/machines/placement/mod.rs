@@ -4,6 +4,7 @@
 mod balancer;
 mod fleet;
 mod leadership;
+mod reachability;
 mod reassignments;
 mod reports;
 mod world;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use vltava::base::{ErrorCode, Mono, NodeId, Now, Uuid};
 use vltava::controller::command::{SubmitBody, SubmitCommand};
 use vltava::controller::{
-    Command, ConfigSchema, Core, Draft, EffectiveConfig, Reply, Settings, TopicDefaults,
+    Command, ConfigSchema, Core, Draft, EffectiveConfig, Policy, Reply, Settings, TopicDefaults,
 };
 use vltava::metadata::configs::Properties;
 use vltava::metadata::{
@@ -50,6 +50,7 @@ pub(crate) struct World {
     loader: Loader,
     now_ms: u64,
     elr: bool,
+    policy: Policy,
     /// Records of each entry that was committed.
     pub(crate) entries: Vec<usize>,
     /// The life of each broker.
@@ -115,6 +116,7 @@ impl World {
             loader: Loader::default(),
             now_ms: 0,
             elr,
+            policy: Policy::default(),
             entries: Vec::new(),
             lives: BTreeMap::new(),
             reports: BTreeMap::new(),
@@ -132,10 +134,19 @@ impl World {
         world
     }
 
+    /// As [`World::with`], under a controller that acts on what witnesses report.
+    pub(crate) fn with_witnesses(brokers: &[i32]) -> Self {
+        let mut world = Self::new(true);
+        world.policy.trusts_witnesses = true;
+        world.activate();
+        brokers.iter().for_each(|broker| world.start(*broker));
+        world
+    }
+
     /// Another controller takes over with what was committed.
     pub(crate) fn activate(&mut self) {
         let mut draft = Draft::new(self.loader.image());
-        self.core = Core::new(settings(self.elr));
+        self.core = Core::new(settings(self.elr)).with_policy(self.policy);
         self.core.became_active(1, &mut draft, self.now());
         self.commit(draft);
     }

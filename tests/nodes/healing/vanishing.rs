@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::placement;
-use crate::harness::{Cluster, eventually, requests};
+use crate::harness::{Cluster, Roles, eventually, ports::free_port, requests};
 
 /// How long it takes until a partition of the frozen active controller has another leader.
 fn failover(settings: &str) -> Duration {
@@ -29,4 +29,17 @@ fn witnesses_are_faster_than_the_session_but_an_explicit_one_is_respected() {
     let session = Duration::from_secs(7);
     assert!(failover("") < session);
     assert!(failover("broker.session.timeout.ms=9000\n") >= session);
+}
+
+#[test]
+fn a_leader_that_no_follower_can_dial_hands_over_and_is_named() {
+    let mut cluster = Cluster::of(2, "vltava.http.listener=127.0.0.1:HTTP\n");
+    let closed = format!("advertised.listeners=PLAINTEXT://127.0.0.1:{}\n", free_port());
+    cluster.add(3, Roles::Broker, &closed).await_listening();
+    cluster.await_brokers();
+    let node = cluster.node(1);
+    node.make(&requests::place("t", &[&[3, 1, 2]]));
+    eventually("another leader", || placement(node, "t").first().is_some_and(|p| p.0 != 3));
+    let (status, text) = node.get("/healthz?isr", "*/*").unwrap();
+    assert!(status == 503 && text.contains("network of brokers 3"), "{text}");
 }

@@ -3,6 +3,7 @@
 
 mod heartbeats;
 pub(super) mod lease;
+mod reachability;
 pub(super) mod reports;
 pub(super) mod sessions;
 pub(super) mod witnesses;

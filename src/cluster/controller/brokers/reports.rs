@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::reachability::Reachability;
 use crate::{
     base::{Mono, NodeId, Uuid},
     controller::{
@@ -21,6 +22,8 @@ pub(in crate::controller) enum Fitness {
     Fit,
     /// Accepts writes, but some offsets are unreadable.
     Corrupt,
+    /// Follows, but no other broker can fetch from it.
+    Unreachable,
     /// Serves reads only.
     Full,
     /// Serves nothing.
@@ -45,6 +48,8 @@ pub(in crate::controller) struct Report {
     pub(in crate::controller) logs: BTreeMap<PartitionKey, ReportedLog>,
     /// Whether this incarnation has reported any log that is not empty.
     pub(in crate::controller) has_records: bool,
+    /// What the other brokers report of this incarnation.
+    pub(super) reachability: Reachability,
 }
 
 impl Report {
@@ -76,6 +81,12 @@ impl Reports {
         let due = self.next_deadline() <= now;
         self.deadlines.retain(|at| *at > now);
         due
+    }
+
+    pub(super) fn set_reachability(&mut self, broker: NodeId, reachability: Reachability) {
+        if let Some(report) = self.by_broker.get_mut(&broker) {
+            report.reachability = reachability;
+        }
     }
 
     pub(in crate::controller) fn forget(&mut self, broker: NodeId) {
@@ -122,6 +133,9 @@ impl Turn<'_> {
             Some(dir) => report.dir_fitness(dir),
             None => self.broker_fitness(broker),
         };
+        if report.reachability == Reachability::Unreachable {
+            return of_dir.max(Fitness::Unreachable);
+        }
         if report.corrupt.contains(&key) { of_dir.max(Fitness::Corrupt) } else { of_dir }
     }
 
@@ -182,5 +196,6 @@ fn read_report(r: &pb::HeartbeatRequest, old: &Report, now: Mono) -> Report {
         corrupt: report.corrupt.iter().map(|c| (uuid_of(&c.topic_id), c.partition)).collect(),
         logs: logs.collect(),
         has_records: old.has_records || report.logs.iter().any(|log| log.log_end > 0),
+        reachability: old.reachability,
     }
 }

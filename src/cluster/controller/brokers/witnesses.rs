@@ -14,6 +14,10 @@ use crate::{
 /// Four heartbeats of a witness.
 pub(super) const SILENCE: Duration = Duration::from_secs(1);
 
+fn silence(image: &Image) -> Duration {
+    SILENCE + suspicion_slack(image.topics().partition_count())
+}
+
 #[derive(Debug)]
 struct Heard {
     at: Mono,
@@ -71,8 +75,26 @@ impl Witnesses {
         agreeing > 0 && agreeing * 2 >= image.brokers().alive().count()
     }
 
+    /// Whether the witnesses agree on `suspect`, and on at most half of the brokers: otherwise the
+    /// fault is in the network between all of them.
+    pub(super) fn single_out(&self, suspect: (NodeId, i64), image: &Image, now: Mono) -> bool {
+        let (silence, alive) = (silence(image), || image.brokers().alive());
+        let is_named = |broker| self.agree(broker, image, silence, now);
+        is_named(suspect)
+            && alive().filter(|b| is_named((b.id, b.epoch))).count() * 2 <= alive().count()
+    }
+
+    /// Whether a witness that can be heard does not name `suspect`.
+    pub(super) fn vouch_for(&self, suspect: (NodeId, i64), image: &Image, now: Mono) -> bool {
+        let others = image.brokers().alive().filter(|b| b.id != suspect.0);
+        others.filter_map(|b| self.by_broker.get(&b.id)).any(|heard| {
+            now < heard.at.after(silence(image))
+                && heard.silent.as_ref().is_some_and(|silent| !silent.contains(&suspect))
+        })
+    }
+
     fn take_vanished(&mut self, image: &Image, now: Mono) -> Vec<(NodeId, i64)> {
-        let silence = SILENCE + suspicion_slack(image.topics().partition_count());
+        let silence = silence(image);
         let (mut vanished, mut next_check) = (Vec::new(), Mono::NEVER);
         for broker in image.brokers().alive() {
             let heard = self.by_broker.get(&broker.id).filter(|heard| heard.silent.is_some());

@@ -100,7 +100,7 @@ impl ControllerHandle {
             duration_ms: u32::try_from(length.as_millis()).unwrap_or(0),
             metadata_offset: self.image().position.offset,
         };
-        pb::HeartbeatReply { lease: Some(lease), ..reply }
+        pb::HeartbeatReply { lease: reply.lease.or(Some(lease)), ..reply }
     }
 
     /// A broker's process is known to be gone.

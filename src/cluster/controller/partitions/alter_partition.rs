@@ -78,6 +78,9 @@ impl Turn<'_> {
         let isr: Vec<NodeId> = item.isr.iter().map(|m| NodeId(m.broker_id)).collect();
         let recovery = check_isr(p, &isr, item.leader_recovery_state)?;
         self.check_members(&item.isr)?;
+        if self.is_suspected(sender) && p.isr.iter().any(|n| !isr.contains(n)) {
+            return Err(ErrorCode::OperationNotAttempted);
+        }
         let expands = isr.iter().any(|n| !p.isr.contains(n));
         let rules = self.rules(topic, self.usual_election(&topic.name));
         let may_lead = |n| self.may_lead(p, n, Effect::default());
