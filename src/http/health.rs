@@ -258,7 +258,7 @@ fn voters(own: NodeId, seen: &QuorumDescription, now_ms: i64, patience_ms: i64) 
 fn replicas(image: &Image) -> Check {
     const NAME: &str = "isr";
     let (mut behind, mut leaderless) = (Vec::new(), Vec::new());
-    let mut missing: BTreeSet<NodeId> = BTreeSet::new();
+    let (mut missing, mut in_sync) = (BTreeSet::<NodeId>::new(), BTreeSet::<NodeId>::new());
     for topic in image.topics().iter() {
         for (number, partition) in topic.iter() {
             if partition.leader.is_none() {
@@ -270,6 +270,7 @@ fn replicas(image: &Image) -> Check {
             }
             let out = partition.replicas.iter().filter(|r| !partition.isr.contains(r));
             missing.extend(out);
+            in_sync.extend(partition.isr.iter());
         }
     }
     if behind.is_empty() && leaderless.is_empty() {
@@ -290,6 +291,12 @@ fn replicas(image: &Image) -> Check {
             "if this persists, check that all log directories are mounted on brokers ".to_owned()
                 + &list(missing.iter().map(|id| id.0))
         }
+        // Several running followers that all lag behind one leader are seldom the cause.
+        [] if in_sync.len() == 1 && missing.len() > 1 => format!(
+            "wait for catch-up; if this persists, check the advertised listener and the firewall \
+             of broker {}: none of its followers is in sync",
+            list(in_sync.iter().map(|id| id.0))
+        ),
         [] => {
             "wait for catch-up; if this persists, check disks and network of brokers ".to_owned()
                 + &list(missing.iter().map(|id| id.0))
@@ -400,7 +407,11 @@ mod tests {
     use super::*;
     use crate::{
         base::Uuid,
-        metadata::{PartitionRegistration, Position, Record, loader::image_of, record::Partition},
+        metadata::{
+            PartitionRegistration, Position, Record,
+            loader::image_of,
+            record::{Partition, RegisterBroker},
+        },
         quorum::ReplicaDescription,
     };
 
@@ -456,6 +467,31 @@ mod tests {
         let bad = check(vec![partition(0, &[1]), partition(1, &[])]);
         assert_eq!(bad.cause, "without a leader: 1 (t-1); with replicas out of sync: 1 (t-0)");
         assert_eq!(bad.next_step.as_deref(), Some("start the offline brokers: 1, 2"));
+    }
+
+    #[test]
+    fn a_leader_that_has_lost_all_its_running_followers_is_named() {
+        let (id, replicas) = (Uuid([7; 16]), [1, 2, 3].map(NodeId));
+        let register = |id| {
+            Record::RegisterBroker(RegisterBroker {
+                id,
+                incarnation: Uuid::ONE,
+                epoch: Some(1),
+                endpoints: Vec::new(),
+                features: Vec::new(),
+                rack: None,
+                log_dirs: Vec::new(),
+                fenced: false,
+                in_controlled_shutdown: false,
+                cordoned_dirs: None,
+            })
+        };
+        let state = PartitionRegistration::new(&replicas, &[Uuid::ZERO; 3], &replicas[..1]);
+        let mut records = Vec::from(replicas.map(register));
+        records.push(Record::Topic { name: "t".into(), id });
+        records.push(Record::Partition(Partition { topic_id: id, partition: 0, state }));
+        let check = super::replicas(&image_of(Position { offset: 9, epoch: 1 }, records).unwrap());
+        assert!(check.next_step.is_some_and(|next| next.contains("firewall of broker 1:")));
     }
 
     #[test]

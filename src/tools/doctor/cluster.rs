@@ -1,10 +1,11 @@
 //! A cluster as its brokers tell of it: the quorum, clocks, and copies against the brokers there are.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use super::{Finding, listeners::Door};
 use crate::{
     admin::{self, Admin, AdminError, ClientProperties},
+    args::joined,
     base::ports::Clock as _,
     config_file::broker_configs,
     metadata::hold,
@@ -12,7 +13,10 @@ use crate::{
     quorum,
     scrub::brokers::describe_all,
     topics, topics_describe,
-    wire::{api::quorum::QuorumPartition, scrub::ScrubResponse},
+    wire::{
+        api::{metadata::MetadataResponsePartition, quorum::QuorumPartition},
+        scrub::ScrubResponse,
+    },
 };
 
 /// How far clocks may differ, in milliseconds.
@@ -115,23 +119,38 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
                         --describe --unavailable-partitions lists";
             out.insert(0, Finding::new(what, cure));
         }
-        let short = |isr: &Vec<i32>, replicas: &Vec<i32>| isr.len() < replicas.len();
-        let behind =
-            topic.partitions.iter().filter(|p| short(&p.isr_nodes, &p.replica_nodes)).count();
-        if behind > 0 {
-            let what = format!(
-                "topic {name}: {behind} of {} partitions are under-replicated",
-                topic.partitions.len()
-            );
-            let cure = format!(
-                "start the stopped brokers ({} running) and mount missing disks; kafka-topics.sh \
-                 --describe --under-replicated-partitions lists the partitions",
-                live.len()
-            );
-            out.push(Finding::new(what, cure));
-        }
+        let running: Vec<_> = live.iter().map(|broker| broker.broker_id).collect();
+        out.extend(of_replication(name, &topic.partitions, &running));
     }
     Ok(())
+}
+
+/// The under-replicated partitions of a topic, and the brokers that are the likely cause.
+fn of_replication(
+    name: &str,
+    partitions: &[MetadataResponsePartition],
+    running: &[i32],
+) -> Option<Finding> {
+    let behind = || partitions.iter().filter(|p| p.isr_nodes.len() < p.replica_nodes.len());
+    behind().next()?;
+    let (count, all) = (behind().count(), partitions.len());
+    let what = format!("topic {name}: {count} of {all} partitions are under-replicated");
+    let in_sync: BTreeSet<_> = behind().flat_map(|p| &p.isr_nodes).collect();
+    let missing: BTreeSet<_> = behind()
+        .flat_map(|p| p.replica_nodes.iter().filter(|id| !p.isr_nodes.contains(id)))
+        .collect();
+    let fix = if !missing.iter().all(|id| running.contains(id)) {
+        format!("start the stopped brokers ({} running) and mount missing disks", running.len())
+    } else if in_sync.len() == 1 && missing.len() > 1 {
+        format!(
+            "check that the other brokers can connect to the leader, broker {}",
+            joined(in_sync)
+        )
+    } else {
+        format!("check the disks and the network of brokers {}", joined(missing))
+    };
+    let hint = "kafka-topics.sh --describe --under-replicated-partitions lists the partitions";
+    Some(Finding::new(what, format!("{fix}; {hint}")))
 }
 
 fn of_storage(id: i32, state: &ScrubResponse) -> impl Iterator<Item = Finding> {
@@ -225,6 +244,19 @@ mod tests {
         let want = "__transaction_state cannot be created: \
                     transaction.state.log.replication.factor=3, but running brokers: 1";
         assert_eq!(found.iter().map(|f| f.what.as_str()).collect::<Vec<_>>(), [want]);
+    }
+
+    #[test]
+    fn under_replication_names_the_likely_broker() {
+        let fix = |isr: &[i32], running: &[i32]| {
+            let (replica_nodes, isr_nodes) = (vec![1, 2, 3], isr.to_vec());
+            let p = MetadataResponsePartition { replica_nodes, isr_nodes, ..Default::default() };
+            format!("{:?}", of_replication("t", &[p], running))
+        };
+        assert!(fix(&[1], &[1, 2, 3]).contains("the leader, broker 1;"));
+        assert!(fix(&[2, 3], &[1, 2, 3]).contains("network of brokers 1;"));
+        assert!(fix(&[1], &[1, 2]).contains("start the stopped brokers"));
+        assert_eq!(fix(&[1, 2, 3], &[1, 2, 3]), "None");
     }
 
     #[test]
