@@ -125,7 +125,9 @@ fn nothing_destroys_a_file_or_an_object_past_the_gate() {
     let is_test =
         |path: &str| ["_test.rs", "tests.rs", "/fixture.rs"].iter().any(|end| path.ends_with(end));
     let mut found = Vec::new();
-    for (path, text) in sources.iter().filter(|(path, _)| !is_test(path)) {
+    // Parsing every file would take seconds.
+    let may_match = |text: &str| DESTRUCTIVE.iter().chain(&["delete"]).any(|w| text.contains(w));
+    for (path, text) in sources.iter().filter(|(path, text)| !is_test(path) && may_match(text)) {
         found.extend(functions(text).iter().map(|function| format!("{path}:{function}")));
     }
     let covers = |entry: &str, place: &str| match entry.ends_with([':', '/']) {

@@ -190,7 +190,7 @@ fn a_replica_that_the_cluster_moved_away_is_deleted_when_its_broker_returns() {
 
 #[test]
 fn a_replica_that_no_decision_explains_is_kept_and_reported() {
-    // The broker last ran under another history, under later metadata, or an older version.
+    // An older version leaves no note.
     let mut cluster = reassigned_while_down();
     fs::remove_file(cluster.node(3).data.join(".vltava_assigned")).unwrap();
     cluster.node_mut(3).restart();
@@ -234,5 +234,7 @@ fn a_directory_that_fails_at_startup_fails_the_health_check() {
     let lock = node.dir.join("b/.lock");
     fs::remove_file(&lock).and_then(|()| fs::create_dir(&lock)).unwrap();
     node.restart();
+    // It listens before its directories are loaded.
+    eventually("it serves", || node.metadata().is_some());
     http(node, "/healthz?disk", 503, &["/b failed at startup"]);
 }
