@@ -88,9 +88,8 @@ impl Machine for Shard {
             Call::DeleteGroups(groups) => shard.delete_groups(token, groups, turn),
             Call::DeleteOffsets(call) => shard.delete_offsets(token, &call, turn),
             Call::TopicsDeleted(topics) => {
-                let (records, pending) = shard.topics_deleted(&topics, turn.now);
+                let records = shard.topics_deleted(&topics, turn.now);
                 finish(records, token, Reply::TopicsDeleted(ErrorCode::None), turn);
-                shard.rewrite_pending(pending, turn);
             }
             Call::TxnCommit(call) => shard.txn_commit(token, &call, turn),
             Call::EndTxn(call) => shard.end_txn(token, call, turn),
@@ -131,6 +130,9 @@ impl Machine for Shard {
                 shard.settle(write.then, Err(error), turn);
             }
         });
+        if self.txns.has_renamed() {
+            self.turn(now, out, Self::write_renamed);
+        }
     }
 
     fn committed(&mut self, high_watermark: Offset, now: Now, out: &mut Vec<Effect>) {

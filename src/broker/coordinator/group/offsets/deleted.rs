@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{calls::TxnWrite, commits::tombstone};
+use super::commits::tombstone;
 use crate::{
     base::{Now, Uuid},
     coordinator::group::{
@@ -53,12 +53,8 @@ fn name_of(id: Uuid, image: &Image) -> Option<Arc<str>> {
 
 impl Shard {
     /// The records for the deletion of the topics `gone`, and for all that were kept, restored or
-    /// purged since the last call; and the writes that move the offsets of open transactions along.
-    pub(crate) fn topics_deleted(
-        &self,
-        gone: &[(Arc<str>, Uuid)],
-        now: Now,
-    ) -> (Vec<Record>, Vec<TxnWrite>) {
+    /// purged since the last call. The offsets of open transactions follow them.
+    pub(crate) fn topics_deleted(&mut self, gone: &[(Arc<str>, Uuid)], now: Now) -> Vec<Record> {
         let deleted = self.consumers.image.management().deleted();
         let (mut records, mut removals) = (Vec::new(), self.offsets.delete_topics(gone));
         self.move_offsets(gone, now, &mut records, &mut removals);
@@ -67,7 +63,7 @@ impl Shard {
             let id = owner(name, value.topic_id, gone, image)?;
             Some((name_of(id, image).filter(|to| to != name)?, id))
         };
-        let pending = self.txns.rename(renamed, &mut removals);
+        self.txns.renamed = self.txns.rename(renamed, &mut removals);
         self.txns.delete_topics(gone, &mut removals);
         let key = |record: &Record| match record {
             Record::Offset { group, topic, partition, .. } => {
@@ -80,7 +76,7 @@ impl Shard {
         records.extend(removals.into_iter().filter(|record| written.insert(key(record))));
         let purged = gone.iter().filter(|(_, id)| !deleted.contains_key(id));
         self.share_topics_deleted(&purged.cloned().collect::<Vec<_>>(), &mut records);
-        (records, pending)
+        records
     }
 
     fn move_offsets(
@@ -123,10 +119,9 @@ impl Shard {
 
     /// Catches up on what was deleted or restored while this shard had no coordinator.
     pub(crate) fn follow_deleted_topics(&mut self, turn: &mut Turn<'_>) {
-        let (records, pending) = self.topics_deleted(&[], turn.now);
+        let records = self.topics_deleted(&[], turn.now);
         if !records.is_empty() {
             turn.append(records, Then::Nothing);
         }
-        self.rewrite_pending(pending, turn);
     }
 }

@@ -54,11 +54,17 @@ pub(crate) struct TxnOffsets {
     by_producer: BTreeMap<i64, BTreeMap<Key, (u64, OffsetAndMetadata)>>,
     /// The epochs of those producers.
     epochs: BTreeMap<i64, i16>,
+    /// What [`TxnOffsets::rename`] gave, until it is appended.
+    pub(super) renamed: Vec<TxnWrite>,
     open: BTreeMap<Key, Open>,
     writing: BTreeMap<Ticket, (TxnWrite, Then)>,
 }
 
 impl TxnOffsets {
+    pub(crate) fn has_renamed(&self) -> bool {
+        !self.renamed.is_empty()
+    }
+
     pub(crate) fn note_epoch(&mut self, producer_id: i64, epoch: i16) {
         self.epochs.insert(producer_id, epoch);
     }
@@ -348,9 +354,14 @@ impl Shard {
         self.write_in_txn(TxnWrite::End(call), Then::Replies(vec![(token, reply)]), turn);
     }
 
-    /// Appends what [`TxnOffsets::rename`] gave. The plain records go first, or they would override it.
-    pub(crate) fn rewrite_pending(&mut self, writes: Vec<TxnWrite>, turn: &mut Turn<'_>) {
-        writes.into_iter().for_each(|write| self.write_in_txn(write, Then::Nothing, turn));
+    /// Appends the renamed pending offsets once the plain records of that change are in the log: a
+    /// plain commit that came later would override them.
+    pub(crate) fn write_renamed(&mut self, turn: &mut Turn<'_>) {
+        if self.writing.is_empty() {
+            for write in std::mem::take(&mut self.txns.renamed) {
+                self.write_in_txn(write, Then::Nothing, turn);
+            }
+        }
     }
 
     fn write_in_txn(&mut self, write: TxnWrite, then: Then, turn: &mut Turn<'_>) {
