@@ -21,9 +21,14 @@ use crate::base::{Mono, Offset};
 
 /// What changes the lease.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Input {
+pub enum Input {
     /// The controller responded to a heartbeat.
-    Granted { until: Mono, metadata_offset: Offset },
+    Granted {
+        /// When the lease ends.
+        until: Mono,
+        /// The controller's metadata offset at that time.
+        metadata_offset: Offset,
+    },
     /// The broker is fenced, or its heartbeat stream broke.
     Revoked,
     /// The replicas have applied the metadata up to this offset.
@@ -32,7 +37,7 @@ pub(crate) enum Input {
 
 /// The lease of one broker. A state machine.
 #[derive(Debug, Default)]
-pub(crate) struct Lease {
+pub struct Lease {
     until: Mono,
     published: Offset,
     /// A grant that waits for metadata: its offset and its end.
@@ -41,7 +46,7 @@ pub(crate) struct Lease {
 
 impl Lease {
     /// Returns when the lease ends.
-    pub(crate) fn step(&mut self, input: Input) -> Mono {
+    pub fn step(&mut self, input: Input) -> Mono {
         match input {
             Input::Granted { until, metadata_offset } => {
                 self.pending = Some((metadata_offset, until));

@@ -14,7 +14,8 @@ pub mod isr_queue;
 #[doc(hidden)]
 pub mod kept_markers_driver;
 pub mod late_txns_driver;
-mod lease;
+#[doc(hidden)]
+pub mod lease;
 #[doc(hidden)]
 pub mod lease_driver;
 pub mod life;

@@ -65,6 +65,7 @@ impl World {
         let (reporting, now) = (life.table.reporting(), life.table.clock.now());
         let report = life.table.report(reporting.iter().filter_map(|slot| slot.log_position(now)));
         life.report_version += 1;
+        life.heartbeat_sent = now.mono;
         let request = pb::HeartbeatRequest {
             report_version: life.report_version,
             report: Some(report),
@@ -153,6 +154,7 @@ impl World {
     }
 
     fn take_heartbeat(&mut self, b: usize, r: &pb::HeartbeatReply) {
+        self.renew_lease(b, r);
         let Some(life) = self.life(b) else { return };
         if r.error == i32::from(ErrorCode::StaleBrokerEpoch.code()) {
             // Another process has taken its id, or what was left of its last life: it registers anew.

@@ -29,6 +29,7 @@ use vltava::{
     metadata::{Delta, Image, Loader},
     node::loading,
     replica::{
+        lease,
         table::{Dir, ReplicaTable},
         upkeep_driver::Work,
     },
@@ -149,6 +150,8 @@ pub struct Life {
     pub epoch: i64,
     pub previous_epoch: i64,
     pub report_version: u64,
+    pub lease: lease::Lease,
+    pub heartbeat_sent: vltava::base::Mono,
     pub running: bool,
     pub stopping: bool,
     pub seat: usize,
@@ -338,6 +341,8 @@ impl World {
             epoch: -1,
             previous_epoch,
             report_version: 0,
+            lease: Default::default(),
+            heartbeat_sent: Default::default(),
             running: false,
             stopping: false,
             seat: 0,
@@ -498,6 +503,7 @@ impl World {
             RemovedPartitions::of(&update.delta, &update.image, &published.leadership_changes);
         self.share_partitions_leave(b, &removed);
         self.brokers[b].published = offset;
+        self.step_lease(b, lease::Input::Published(offset));
         self.note(format_args!("broker {b} has metadata up to {offset}"));
     }
 

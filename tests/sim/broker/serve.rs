@@ -73,6 +73,9 @@ impl World {
                 life.parked.push(parked);
             }
             Ok((receipt, None)) => {
+                if !all {
+                    self.check_lease(b, key, receipt.base_offset);
+                }
                 self.acknowledge(b, to, req, key, receipt.base_offset, &records, all);
             }
             Err(refusal) => {

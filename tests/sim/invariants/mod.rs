@@ -9,6 +9,7 @@ mod high_watermark;
 mod isr_has_it;
 mod kept;
 mod leader_epoch;
+mod lease;
 mod metadata;
 pub mod names;
 mod one_value;
