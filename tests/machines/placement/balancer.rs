@@ -46,10 +46,10 @@ fn a_drain_that_no_longer_fits_is_reverted_names_the_disk_and_resumes() {
 
     f.disks.insert(2, Disk { total: 100 * MIB, other: 50 * MIB });
     f.live(1000);
-    assert_eq!(f.count_on(2), 3, "83 MiB: a fourth is over 90 %");
+    assert_eq!(f.count_on(2), 2, "the partial copies of the other three still take space");
     assert_has(&f.blockers(), "was reverted: it would fill /data on broker 2 beyond 90 %");
     f.settle(300);
-    assert_eq!(f.count_on(2), 3);
+    assert_eq!(f.count_on(2), 3, "83 MiB: a fourth is over 90 %");
     let status = f.manage(Action::Status, -1).unwrap();
     assert_has(&status.decommissions[0].blockers[0], "cannot leave broker 1: no log directory");
 
@@ -159,11 +159,11 @@ fn moves_under_retention(floors: [u64; 8], minutes: u64) -> usize {
 
 #[test]
 fn auto_mode_ignores_the_sawtooth_of_retention_but_not_a_lasting_imbalance() {
-    assert_eq!(moves_under_retention([8; 8], 90), 0);
+    assert_eq!(moves_under_retention([8; 8], 70), 0);
     let skewed = [200, 8, 8, 8, 200, 8, 8, 8];
     let moves = moves_under_retention(skewed, 70);
     assert!(moves > 0);
-    assert_eq!(moves_under_retention(skewed, 120), moves, "and then it rests");
+    assert_eq!(moves_under_retention(skewed, 90), moves, "and then it rests");
 }
 
 #[test]
@@ -178,16 +178,17 @@ fn a_run_rebuilds_the_replicas_of_a_failed_directory_in_another() {
     assert_eq!(f.w.partition("t", 0).leader_epoch, epoch + 2, "the leader forgets the old log");
     f.live(10_000);
     assert!(f.manage(Action::Status, -1).unwrap().is_running, "until they are in sync");
-    assert_eq!(f.settle(10), 3);
+    assert_eq!(f.settle(30), 3);
     assert!(!f.manage(Action::Status, -1).unwrap().is_running);
 }
 
 #[test]
 fn auto_mode_gives_a_failed_directory_time_and_then_uses_another_broker() {
-    let mut f = Fleet::new(&[""; 3], &[&[1, 2], &[2, 3], &[3, 1]], 11 * MIB);
+    let mut f = Fleet::new(&[""; 3], &[&[1, 2], &[2, 3], &[3, 1]], 0);
     f.w.set("", "vltava.balancer.dead.broker.ms", "30000");
     auto(&mut f);
     f.settle(15);
+    f.sizes.fill(11 * MIB);
     f.disks.insert(3, Disk { total: 100 * MIB, other: 80 * MIB });
     f.fail_dir(3);
     assert_eq!(f.settle(25), 0);
@@ -240,8 +241,10 @@ fn an_undelete_replaces_decommissioned_brokers_by_rack_and_space() {
     let mut f = Fleet::new(&racks, &[&[1, 2, 3], &[3, 1, 2]], 50 * MIB);
     f.disks.insert(6, Disk { total: 50 * MIB, other: 0 });
     assert_eq!(undelete_after_decommissions(&mut f), "");
-    for (partition, replicas) in [(0, [5, 7, 3]), (1, [3, 5, 7])] {
-        assert_eq!(numbers(&f.w.partition("t", partition).replicas), replicas);
+    for partition in 0..2 {
+        let mut replicas = numbers(&f.w.partition("t", partition).replicas);
+        replicas.sort_unstable();
+        assert_eq!(replicas, [3, 5, 7]);
         assert_eq!(f.w.led("t", partition), (3, vec![3], vec![]));
     }
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use vltava::{
     base::{NodeId, Uuid},
     controller::command::{SubmitBody, SubmitCommand},
+    metadata::management::Goal,
     pb::controller::{self as pb, manage::Action},
 };
 
@@ -118,14 +119,19 @@ impl Fleet {
         self.manage(Action::Status, -1).unwrap().blockers.join("\n")
     }
 
-    /// Every replica that the balancer is copying joins the ISR. Returns how many partitions moved.
+    /// Completes every started move. Returns how many of them copied from a leader.
     pub(crate) fn catch_up(&mut self) -> usize {
-        let moving: Vec<_> = self.w.image().management().moves().keys().map(|key| key.1).collect();
-        for partition in &moving {
-            let replicas = numbers(&self.w.partition("t", *partition).replicas);
-            self.w.isr("t", *partition, &replicas);
+        let mut copied = 0;
+        for ((_, partition), m) in self.w.image().management().moves().clone() {
+            if let Some((broker, dir)) = m.directory.filter(|_| m.goal != Goal::Evacuate) {
+                self.w.assign_dir("t", partition, broker.0, dir);
+            } else {
+                let replicas = numbers(&self.w.partition("t", partition).replicas);
+                self.w.isr("t", partition, &replicas);
+                copied += 1;
+            }
         }
-        moving.len()
+        copied
     }
 
     /// Lets moves complete for `seconds`, and returns their number.

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    io::Write as _,
     path::PathBuf,
     process::Command,
     time::{Duration, Instant},
@@ -226,7 +227,11 @@ fn a_drain_does_not_fill_a_disk_that_shrinks_meanwhile_even_without_a_controller
     eventually("it starts", || ask("decommission 2 --no-wait --throttle 2M").contains("left"));
     eventually("it copies", || disk.free_mib() < 99);
     cluster.node(1).freeze();
-    fs::write(&filler, vec![1; (disk.free_mib() as usize - 11) << 20]).unwrap();
+    let mut file = fs::File::create(&filler).unwrap();
+    while disk.free_mib() > 11 {
+        file.write_all(&vec![1; 1 << 20]).unwrap();
+    }
+    drop(file);
     cluster.node(3).await_log("Pausing the balancer's moves");
     assert!(disk.free_mib() >= 4, "{} MiB", disk.free_mib());
     cluster.node(1).thaw();
