@@ -87,8 +87,8 @@ class Client:
             for p in row["Partitions"]}) for row in response["Topics"]}
         return Metadata({row["NodeId"]: (row["Host"], row["Port"]) for row in response["Brokers"]}, topics)
 
-    def leader(self, topic: str, index: int) -> Leader:
-        metadata = self.metadata()
+    def leader(self, topic: str, index: int, at: Address | None = None) -> Leader:
+        metadata = self.metadata(at)
         state = metadata.states().get((topic, index))
         if state is None or state.leader not in metadata.brokers:
             raise OSError(f"{topic}-{index} has no leader: {state}")

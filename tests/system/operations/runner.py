@@ -15,6 +15,7 @@ import traceback
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from fnmatch import fnmatch
+from itertools import chain
 from pathlib import Path
 
 from harness.node import ROOT, NotRun
@@ -96,13 +97,15 @@ class Runner:
               f"{time.monotonic() - began:.0f} s ({features})", flush=True)
         for violation in result.known:
             print(f"  known: {str(violation).splitlines()[0]}", flush=True)
-        if not result.violation:
+        if not result.violation and not result.known:
             shutil.rmtree(folder)
             return True
-        print(f"  {result.violation}\n  replay: --replay {folder / 'script.txt'}", flush=True)
-        script = Script(script.layout, [script.calls[index] for index in result.ran])
-        heading = f"# {name}: {result.violation.kind}\n"
+        script, heading = Script(script.layout, [script.calls[index] for index in result.ran]), f"# {name}\n"
         (folder / "script.txt").write_text(heading + str(script))
+        print(f"  --replay {folder / 'script.txt'}", flush=True)
+        if not result.violation:
+            return True
+        print(f"  {result.violation}", flush=True)
         if self.options.shrink:
             script = self.shrink(script, result.violation.kind)
             (folder / "script.txt").write_text(heading + str(script))
@@ -140,10 +143,10 @@ def parse() -> argparse.Namespace:
 
 def main() -> int:
     options = parse()
-    scripts = options.scripts | {f"seed {number}": search.generate(number, options.feature, options.steps)
-                                 for numbers in options.seeds for number in numbers}
+    scripts = chain(options.scripts.items(), ((f"seed {number}", search.generate(number, options.feature, options.steps))
+                                              for number in chain(*options.seeds)))
     if options.print:
-        print("\n".join(f"# {name}\n{script}" for name, script in scripts.items()), end="")
+        print("\n".join(f"# {name}\n{script}" for name, script in scripts), end="")
         return 0
     # On SIGTERM it still kills its nodes and unmounts their disks.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
@@ -152,7 +155,7 @@ def main() -> int:
             raise NotRun("mounting disks needs root")
         jars = subprocess.run([ROOT / "scripts/peer/resolve"], stdout=subprocess.PIPE, text=True, check=True).stdout
         runner = Runner(options, of_kafka(jars.strip()))
-        results = [runner.test(name, script) for name, script in scripts.items()]
+        results = [runner.test(name, script) for name, script in scripts]
     except NotRun as reason:
         print(f"not run: {reason}\n0 passed, 0 failed, 1 skipped")
         return 0

@@ -203,10 +203,13 @@ class World:
             self.running.add(node.id)
         self.insist("start", check, heals=False)
 
-    def stop(self, nodes: Collection[Node]) -> None:
+    def stop(self, nodes: Collection[Node], hands_over: bool = True) -> None:
+        """Cleanly. A second signal ends the wait for other brokers to take the leaderships."""
         for node in nodes:
             self.running.discard(node.id)
             node.signal(signal.SIGTERM)
+            if not hands_over:
+                node.signal(signal.SIGINT)
         for node in nodes:
             try:
                 node.gone(self.patience + 30)

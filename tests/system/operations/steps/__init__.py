@@ -32,6 +32,7 @@ def begin(world: World, features: Collection[str | None]) -> None:
 
 def end(world: World) -> None:
     """Everything that was begun comes to an end, and then all promises hold."""
+    checks.fault_is_reported(world)
     world.heal()
     producers.abort_all(world)
     placement.finish_moves(world)

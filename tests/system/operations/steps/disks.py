@@ -88,6 +88,7 @@ def break_directory(world: World, node: str) -> None:
     path.touch()
     world.start([target])
     world.inject("break_directory", target, undo)
+    checks.fault_is_reported(world)
 
 
 @step("disks", 2, topic=TOPICS, partition=PARTITIONS, node=["leader", "follower"], then=["read", "go-on"])

@@ -14,6 +14,7 @@ from ..world import World
 def victim(world: World, role: str) -> Node:
     """The previous fault ends first, and its node catches up."""
     world.node(role)
+    checks.fault_is_reported(world)
     world.await_replicas()
     return world.node(role)
 

@@ -1,6 +1,7 @@
 """Idempotent, transactional and acks=1 producers."""
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -166,9 +167,12 @@ def produce_bulk(world: World, topic: str, percent: int) -> None:
 
 @step("cuts", 3, topic=TOPICS, partition=PARTITIONS, seconds=[2, 3])
 def produce_acks_1(world: World, topic: str, partition: int, seconds: int) -> None:
-    """A steady producer without retries."""
+    """A steady producer without retries. It bootstraps from the isolated node, if there is one."""
     target, producers, deadline = world.partition(topic, partition), world.part(Producers), time.monotonic() + seconds
     name = producers.name("acks1")
+    if world.fault and world.fault.name == "isolate" and world.fault.node.broker:
+        with suppress(OSError):
+            producers.leaders[target] = world.client.leader(topic, target.index, world.fault.node.address)
     while time.monotonic() < deadline:
         (record,), began = new_records(world, target, name, [name]), micros()
         try:

@@ -53,10 +53,7 @@ def recover(world: World, survivor: str) -> None:
         return
     checks.data(world)
     nodes, surveys = list(deployment.nodes.values()), deployment.scratch / "surveys"
-    # Without a controller, a broker would wait for its controlled shutdown.
-    world.stop([node for node in nodes if not node.controller])
-    for node in reversed(nodes):
-        world.stop([node])
+    world.stop(nodes, hands_over=False)
     for node in nodes if survivor == "backup" else nodes[:-1]:
         clear(node.data)
         if survivor == "backup" and node.id == 1:
