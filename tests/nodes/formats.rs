@@ -7,7 +7,7 @@
 //! * 4: commit `f7996ba`. Segments have summaries, and log directories a manifest.
 //! * 5: commit `f57ec69`. The metadata has a history, and a deleted topic that can be restored.
 //! * 6: commit `128f21b`. A topic is tiered, and its bucket is included.
-//! * 7: what this build writes. The metadata keeps a transaction marker for a deleted topic.
+//! * 7: commit `2608cea`, which this build writes. The metadata keeps a transaction marker for a deleted topic.
 //!
 //! `OLD=path/to/vltava FORMAT=N cargo test --test nodes formats::write -- --ignored` makes one.
 
