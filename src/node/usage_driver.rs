@@ -20,6 +20,9 @@ const POLL: Duration = Duration::from_millis(250);
 const INTERVAL: Duration = Duration::from_secs(1);
 const PER_REPLICA: Duration = Duration::from_micros(500);
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// An unchanged report is left out so many times. It must be repeated: a controller that loses its
+/// majority for a moment forgets all reports, and may become active again in the same epoch.
+const SKIPS_MAX: u32 = 3;
 /// Replicas in one report, which keeps it below the controller's message size limit.
 const REPLICAS_MAX: usize = 200_000;
 /// Free space is rounded down to this part of the disk, or any write would cause a report.
@@ -152,7 +155,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
     let (mut samples, mut due) = (Arc::new(Samples::new()), Instant::now());
     // The quorum epoch and the report that the controller has.
     let mut sent = (-1, pb::ReportUsage::default());
-    let epoch = broker.lifecycle.watch_epoch();
+    let (epoch, mut skips) = (broker.lifecycle.watch_epoch(), 0);
     loop {
         sleep(POLL).await;
         let (leadership, broker_epoch) =
@@ -173,7 +176,9 @@ pub(super) async fn run(broker: Arc<Broker>) {
         // A full disk is reported again and again: the controller purges only on a report.
         let is_urgent =
             |d: &pb::DirUsage| d.free_bytes <= d.total_bytes / 10 && !d.deleted.is_empty();
-        if is_known && report == sent.1 && !report.dirs.iter().any(is_urgent) {
+        let is_unchanged = is_known && report == sent.1 && !report.dirs.iter().any(is_urgent);
+        skips = if is_unchanged && skips < SKIPS_MAX { skips + 1 } else { 0 };
+        if skips > 0 {
             continue;
         }
         match broker.controller.submit(Command::ReportUsage(report.clone()), TIMEOUT).await {
