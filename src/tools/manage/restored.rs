@@ -50,8 +50,8 @@ async fn examine(
         }
         if isr < min_isr.min(p.replica_nodes.len()) {
             return Ok(Verdict::Lacks(format!(
-                "{name}-{number} has {isr} in-sync replica(s) and min.insync.replicas={min_isr}, so \
-                 it rejects acks=all and may hide its last records"
+                "{name}-{number} has {isr} in-sync replica(s) and min.insync.replicas={min_isr}, \
+                 so it rejects acks=all and may hide its last records"
             )));
         }
     }

@@ -151,7 +151,7 @@ pub struct Life {
     pub previous_epoch: i64,
     pub report_version: u64,
     pub lease: lease::Lease,
-    pub heartbeat_sent: vltava::base::Mono,
+    pub heartbeat_sent: Mono,
     pub running: bool,
     pub stopping: bool,
     pub seat: usize,

@@ -59,7 +59,8 @@ fn pass(
             match partition.log.release_preallocated() {
                 Ok(()) | Err(LogError::Offline { .. }) => {}
                 Err(e) => {
-                    tracing::warn!(partition = %slot.id(), "Failed to release preallocated space: {e}");
+                    let partition = slot.id();
+                    tracing::warn!(%partition, "Failed to release preallocated space: {e}");
                 }
             }
         }

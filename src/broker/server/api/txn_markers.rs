@@ -82,8 +82,8 @@ fn begin<'a>(
                     partition = %slot.id(),
                     producer_id,
                     commit,
-                    "Writing a transaction marker that Apache Kafka skipped before the takeover, or \
-                     that the topic missed while it was deleted"
+                    "Writing a transaction marker that Apache Kafka skipped before the takeover, \
+                     or that the topic missed while it was deleted"
                 ),
                 Ok(false) => return ready(ErrorCode::None).boxed(),
                 Err(refusal) => return ready(refusal.code).boxed(),
