@@ -5,7 +5,6 @@ use std::{
     collections::BTreeSet,
     fmt::Write as _,
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
 use serde_json::json;
@@ -17,7 +16,6 @@ use crate::{
         space::{PURGE_PERCENT, purge_is_near},
     },
     controller::BrokerState,
-    log::LogDir,
     metadata::{Image, hold},
     metrics::{Subject, printable},
     os::OsFs,
@@ -331,7 +329,7 @@ fn disk(subject: &Subject) -> Check {
             return Check::bad(NAME, format!("{name} is stalled: I/O does not complete"), next);
         }
         if dir.is_full() {
-            let next = how_to_free(Some(dir));
+            let next = how_to_free(dir.account().items());
             return Check::bad(NAME, format!("{name} is full: writes are rejected"), next);
         }
     }
@@ -351,7 +349,7 @@ fn disk(subject: &Subject) -> Check {
             return Check::bad(
                 NAME,
                 format!("{at}: {free} of {total} MiB are free"),
-                how_to_free(dir),
+                how_to_free(dir.iter().flat_map(|dir| dir.account().items())),
             );
         }
         if dir.is_some_and(|dir| purge_is_near(space, dir.account().deleted_topics)) {
@@ -367,10 +365,9 @@ fn disk(subject: &Subject) -> Check {
 }
 
 /// The advice for a full disk, with what retention does not free.
-fn how_to_free(dir: Option<&Arc<LogDir>>) -> String {
+fn how_to_free(items: impl IntoIterator<Item = (&'static str, u64)>) -> String {
     let mut next = "free some space, or lower retention.ms or retention.bytes".to_owned();
-    let items = dir.into_iter().flat_map(|dir| dir.account().items());
-    let held = items.filter(|(_, bytes)| bytes >> 20 > 0);
+    let held = items.into_iter().filter(|(_, bytes)| bytes >> 20 > 0);
     let held: Vec<_> = held.map(|(kind, bytes)| format!("{kind} {} MiB", bytes >> 20)).collect();
     if !held.is_empty() {
         let _ = write!(next, "; besides its logs the directory holds: {}", held.join(", "));
