@@ -1,16 +1,16 @@
 """The cluster against the model: records, offsets, configs, disks, and what health and `doctor` say."""
-from functools import partial
+from itertools import product
 
+from harness.cluster import Node
 from harness.probe import Refused
 
 from .client import CORRUPT_MESSAGE, TOPIC, Client
 from .deployment import size
-from .model import Partition, Pending, Scan, Topic, Violation
+from .model import Partition, Pending, Scan, Topic, Violation, milliseconds
 from .world import World, now_ms
 
 GROUP_ID = "readers"
-#: Space that no replica uses: the word that `doctor` must have for it, and its paths on a disk.
-LEFTOVERS = {"stray": "log-*/*-stray", "quarantine": "log-*/*[0-9]/quarantine-*"}
+HELD_BYTES = "vltava_log_directory_held_bytes"
 UNCLEAN_ELECTIONS = "kafka_controller_controllerstats_uncleanleaderelections_total"
 
 
@@ -79,7 +79,7 @@ def replication(world: World) -> None:
 
 
 def healthy(world: World) -> None:
-    """Without a fault no node reports one, and no space is held without `doctor` saying so."""
+    """Without a fault no node reports one, and no space is held in silence."""
     def health() -> None:
         for node in world.deployment.nodes.values():
             is_full = node.broker and world.deployment.live_percent(node.id) > 85
@@ -87,15 +87,23 @@ def healthy(world: World) -> None:
             if status != 200 and not is_full:
                 raise Pending("false-alarm", f"/healthz of node {node.id}: {text}")
 
-    def leftovers(word: str) -> None:
+    def strays() -> None:
         for node in world.deployment.brokers():
-            paths = [path for path in world.deployment.disks[node.id].glob(LEFTOVERS[word]) if path.is_file() or size(path)]
-            if paths and word not in world.tool("doctor").text.lower():
-                raise Pending(f"unreported-{word}", f"doctor does not mention {paths[0]}")
+            paths = [path for path in world.deployment.disks[node.id].glob("log-*/*-stray") if size(path)]
+            if paths and "stray" not in world.tool("doctor").text:
+                raise Pending("unreported-stray", f"doctor does not mention {paths[0]}")
 
-    world.expect("health", health)
-    for word in LEFTOVERS:
-        world.expect("doctor", partial(leftovers, word))
+    def quarantine() -> None:
+        for node, partition in product(world.deployment.brokers(), world.model.partitions()):
+            for path in world.deployment.disks[node.id].glob(f"log-*/{partition}/quarantine-*"):
+                retention = milliseconds(partition.topic.configs.get("retention.ms", -1))
+                if retention < 1000 * world.patience / 2 and not partition.topic.is_compacted:
+                    raise Pending("quarantine-outlives-retention", str(path))
+                if not metric(world, node, HELD_BYTES, 'kind="quarantine"') and path.stat().st_size:
+                    raise Pending("unreported-quarantine", f"no metric counts {path}")
+
+    for check in [health, strays, quarantine]:
+        world.expect("health", check)
 
 
 def fault_is_reported(world: World) -> None:
@@ -119,11 +127,12 @@ def fault_is_reported(world: World) -> None:
         world.expect("health", node, heals=False)
 
 
+def metric(world: World, node: Node, name: str, label: str = "") -> float:
+    lines = world.deployment.get(node, "/metrics?detail=node")[1].splitlines()
+    return sum(float(line.split()[-1]) for line in lines if line.startswith(name) and label in line)
+
+
 def unclean_elections(world: World) -> dict[int, float]:
     """By the process id of each controller."""
-    def count(text: str) -> float:
-        return sum(float(line.split()[-1]) for line in text.splitlines() if line.startswith(UNCLEAN_ELECTIONS))
-
     controllers = [node for node in world.deployment.nodes.values() if node.controller]
-    return world.insist("metrics", lambda: {
-        node.pid: count(world.deployment.get(node, "/metrics?detail=node")[1]) for node in controllers})
+    return world.insist("metrics", lambda: {node.pid: metric(world, node, UNCLEAN_ELECTIONS) for node in controllers})

@@ -41,8 +41,8 @@ class Layout:
     #: 3: nodes 1 to 3 are both brokers and controllers. 1: node 1 is only a controller.
     controllers: int = 3
     nodes: int = 3
-    disk_mib: int = 96
-    last_disk_mib: int = 96
+    disk_mib: int = 48
+    last_disk_mib: int = 48
     #: Log directories of each broker, on one file system.
     directories: int = 1
 

@@ -28,7 +28,7 @@ def features() -> list[str]:
 @st.composite
 def layouts(draw: st.DrawFn) -> Layout:
     controllers, nodes = draw(st.sampled_from([(3, 3), (3, 4), (3, 4), (3, 5), (1, 4), (1, 4), (1, 5), (1, 6)]))
-    return Layout(controllers, nodes, last_disk_mib=draw(st.sampled_from([96, 40])),
+    return Layout(controllers, nodes, last_disk_mib=draw(st.sampled_from([48, 24])),
                   directories=draw(st.sampled_from([1, 2])))
 
 
