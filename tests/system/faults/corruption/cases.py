@@ -76,6 +76,7 @@ SCRATCH = (
     "reserve",
     ".vltava_probe",
     ".vltava_scrub_position",
+    ".vltava_assigned",
 )
 
 #: The files of a directory at one time, by relative path.
