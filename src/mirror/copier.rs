@@ -155,7 +155,7 @@ impl Copier {
             && self.promotion.is_ready(&mut self.source, &mut self.here, &partitions).await?;
         self.follow_compacted((&there, &here), &partitions, notes).await?;
         if is_whole || is_news || self.rounds.is_multiple_of(GROUPS_ANEW) {
-            // Offsets of groups that rest expire here, as nobody commits them anew. Those of a
+            // Offsets of idle groups expire here, as nobody commits them again. Those of a
             // topic that is copied again went with the first copy.
             self.groups = Groups::default();
         }

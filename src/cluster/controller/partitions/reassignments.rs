@@ -122,7 +122,7 @@ impl Turn<'_> {
         change.map(Record::PartitionChange)
     }
 
-    /// The records that start the replica on `broker` anew in `dir`, because its log directory has
+    /// The records that rebuild the replica on `broker` in `dir`, because its log directory has
     /// failed. `None` unless it is offline, and another broker leads.
     pub(in crate::controller) fn rebuild(
         &self,
