@@ -30,7 +30,8 @@ use vltava::{
 };
 
 /// Answers a frame by its ninth byte: `e` echo, `w` echo once released, `n` nothing, `c` echo and
-/// close, `x` close, `f` the file, `z` many zeros, `p` who the certificate says is there.
+/// close, `x` close, `f` the file, `z` many zeros, `p` who the certificate says is there,
+/// `s` echo after a millisecond of work.
 #[derive(Debug)]
 struct Toy {
     release: Arc<Semaphore>,
@@ -72,6 +73,10 @@ impl Service for Toy {
         let echo = |f: &Bytes| answer(f, vec![Chunk::Bytes(Bytes::copy_from_slice(&f[8..]))]);
         match command {
             b'e' => Dispatch::Ready(echo(&frame).into()),
+            b's' => {
+                std::thread::sleep(Duration::from_millis(1));
+                Dispatch::Ready(echo(&frame).into())
+            }
             b'w' => {
                 let release = Arc::clone(&self.release);
                 Dispatch::Pending(Box::pin(async move {
@@ -263,6 +268,21 @@ fn ask(stream: &mut std::net::TcpStream, whole: &[u8]) {
     let mut answer = vec![0; whole.len() - 4];
     stream.read_exact(&mut answer).unwrap();
     assert_eq!(answer[8..], whole[12..]);
+}
+
+#[tokio::test]
+async fn a_pipelining_client_does_not_keep_its_thread() {
+    use std::io::Write as _;
+    let mut house = house().await;
+    let (mut pipelining, mut other) = (blocking(&house), blocking(&house));
+    pipelining.write_all(&request(1, b"s").repeat(1000)).unwrap();
+    assert_eq!(house.calls.recv().await, Some(b's'));
+    other.write_all(&request(1, b"e")).unwrap();
+    let mut before = 1;
+    while house.calls.recv().await == Some(b's') {
+        before += 1;
+    }
+    assert!(before < 200, "{before} of its requests came first");
 }
 
 /// A client that is waited for awake is not served alone.

@@ -39,6 +39,8 @@ const WAITING_BYTES_MAX: usize = 64 * 1024;
 const SMALL_ANSWER_BYTES: u64 = 4 * 1024;
 /// So long one connection may be waited for awake before others have their turn.
 const AWAKE_MAX: Duration = Duration::from_millis(1);
+/// A connection that has had requests for so long lets the other tasks of its thread run.
+const TURN_MAX: Duration = Duration::from_millis(2);
 /// A buffer is given up when nothing came for so long.
 const BUFFER_KEPT: Duration = Duration::from_secs(2);
 /// Bytes a second that a sender must reach at least.
@@ -116,6 +118,8 @@ struct Conn<'a, S: Service> {
     paused_until: Option<Instant>,
     /// While requests are waited for awake: when others are to have their turn.
     turn_at: Option<Instant>,
+    /// The time spent on requests since it last yielded.
+    worked: Duration,
     /// Told each time it begins to wait.
     idle: &'a IdleSince,
 }
@@ -147,6 +151,7 @@ pub(super) async fn serve<S: Service>(
         spin: Spin::default(),
         paused_until: None,
         turn_at: None,
+        worked: Duration::ZERO,
         idle,
     };
     let (rd, wr) = socket.into_split();
@@ -267,13 +272,22 @@ impl<S: Service> Conn<'_, S> {
     /// Dispatches the frames that are here and writes what can be written.
     fn advance(&mut self, wr: &OwnedWriteHalf) -> Result<Flushed, End> {
         loop {
-            let (mut any, mut bytes) = (false, 0);
-            while bytes < COALESCED_BYTES_MAX && self.may_dispatch() {
+            // A pipelining client is never waited for, and the runtime cannot preempt a task.
+            if self.worked >= TURN_MAX {
+                self.worked = Duration::ZERO;
+                return Ok(Flushed::Turn);
+            }
+            let (mut began, mut bytes) = (None, 0);
+            while bytes < COALESCED_BYTES_MAX && self.worked < TURN_MAX && self.may_dispatch() {
                 let limit = self.service.frame_bytes_max(&self.session);
                 self.reader.limit(limit.unwrap_or(self.limits.frame_bytes_max));
                 let Some(frame) = self.reader.next_frame()? else { break };
-                (any, bytes) = (true, bytes + frame.bytes.len());
+                bytes += frame.bytes.len();
                 self.dispatch(frame)?;
+                // Only what follows another request counts, so a client that waits never yields.
+                if let Some(previous) = began.replace(self.active_at) {
+                    self.worked += self.active_at.saturating_duration_since(previous);
+                }
             }
             let before = self.writer.written();
             let flushed = self.flush(wr)?;
@@ -284,7 +298,7 @@ impl<S: Service> Conn<'_, S> {
                     self.spin.answered(self.active_at);
                 }
             }
-            let again = any && flushed == Flushed::Done;
+            let again = began.is_some() && flushed == Flushed::Done;
             if !again || !self.may_dispatch() {
                 return Ok(flushed);
             }
