@@ -114,7 +114,11 @@ pub(crate) async fn assign(
             let state = image.topics().partition(*topic, *p);
             state.and_then(|p| p.directory(me)).is_some_and(|said| said != dir.0)
         });
-        pause = match submit(&broker, &mut pending).await {
+        // Unfencing elects every replica that is in a known directory. An empty one that stands for
+        // a lost log must not be among them.
+        let epoch = *broker.lifecycle.watch_epoch().borrow();
+        let is_unfenced = image.brokers().get(me).is_some_and(|b| b.epoch == epoch && !b.fenced);
+        pause = match submit(&broker, &mut pending, is_unfenced).await {
             Ok(()) => COLLECT,
             Err(why) => {
                 tracing::warn!("Failed to report replica directories to the controller: {why}");
@@ -130,11 +134,11 @@ fn take(pending: &mut Pending, more: Vec<Misplaced>) {
 }
 
 /// One request. What was settled by it leaves `pending`.
-async fn submit(broker: &Broker, pending: &mut Pending) -> Result<(), String> {
+async fn submit(broker: &Broker, pending: &mut Pending, is_unfenced: bool) -> Result<(), String> {
     let mut epoch = broker.lifecycle.watch_epoch();
     let Ok(broker_epoch) = epoch.wait_for(|e| *e >= 0).await.map(|e| *e) else { return Ok(()) };
     let bytes = |id: &Uuid| Bytes::copy_from_slice(&id.0);
-    let some = pending.iter().take(ASSIGNMENTS_MAX);
+    let some = pending.iter().filter(|(_, (_, whole))| *whole || is_unfenced).take(ASSIGNMENTS_MAX);
     let assignments = some.map(|((topic, partition), (dir, whole))| pb::DirAssignment {
         topic_id: bytes(topic),
         partition: *partition,
