@@ -59,6 +59,15 @@ fn checkpoints_of_an_earlier_topic_delete_nothing() {
 }
 
 #[test]
+fn a_renamed_start_marker_hides_nothing() {
+    let mut node = stopped("");
+    shell(&node, "mv data/t-0/vltava-start-* data/t-0/vltava-start-0-250");
+    node.restart();
+    assert_eq!(offsets(&node, 300), Vec::from_iter(0..300));
+    node.await_log("Correcting the file vltava-start-0-250");
+}
+
+#[test]
 fn the_directory_of_another_topic_is_not_served() {
     for is_clean in [true, false] {
         let mut node = stopped("");

@@ -11,7 +11,7 @@ use crate::{
     log::{
         error::{LogError, is_missing},
         gate::Reason,
-        log::Log,
+        log::{Log, Presence},
         names,
         segment::scan::{HEADERS_WINDOW, Scanner},
     },
@@ -41,6 +41,19 @@ impl Log {
             Some((base.parse().ok()?, start.parse().ok()?))
         });
         self.integrity.start_marker = markers.max();
+        // A clean shutdown has recorded the log start, with a checksum that a file name lacks.
+        if let Some((base, start)) = self.integrity.start_marker
+            && self.presence == Presence::Deferred
+            && start > self.log_start
+        {
+            tracing::warn!(
+                partition = %self.tp,
+                "Correcting the file {}{base}-{start}: the log started at offset {} at the shutdown",
+                names::START_MARKER,
+                self.log_start
+            );
+            self.mark_start(base.min(self.log_start), self.log_start)?;
+        }
         let mut out: BTreeMap<Offset, Files> = BTreeMap::new();
         for entry in &entries {
             let Some((base, suffix)) = names::parse_file(&entry.name) else { continue };
