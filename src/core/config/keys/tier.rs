@@ -32,6 +32,20 @@ keys! {
     /// How long, in milliseconds, a record of a tiered topic may wait for its upload. Then its
     /// segment is rolled and uploaded, whatever its size and the copy lag. -1 for no limit.
     "vltava.remote.storage.max.age.ms": long(-1).min(-1).cluster_wide() => max_age_ms: i64;
+    /// Puts every topic into the bucket, compacted ones too, so that a restore lacks no record
+    /// that is older than this many milliseconds. -1: only tiered topics are in the bucket.
+    "vltava.remote.storage.backup.age.ms": long(-1).min(-1).cluster_wide() => backup_age_ms: i64;
+    /// How long, in milliseconds, the objects of a deleted topic stay in the bucket. A cluster
+    /// that was down while a copy of it deleted the topic has that long to return.
+    "vltava.remote.storage.delete.grace.ms": long(86_400_000).min(0).cluster_wide()
+        => delete_grace_ms: i64;
+    /// Whether this broker never writes to the bucket or deletes from it, as in a cluster that is
+    /// restored beside the one that owns the bucket.
+    "vltava.remote.storage.read.only": boolean(false).broker() => read_only: bool;
+    /// Whether uploads to S3 carry a SHA-256 checksum, which Object Lock requires.
+    "vltava.remote.storage.s3.checksum": boolean(false).broker() => s3_checksum: bool;
+    /// The id or ARN of the AWS KMS key with which S3 encrypts the objects (SSE-KMS).
+    "vltava.remote.storage.s3.kms.key.id": string().broker() => s3_kms_key_id: Option<String>;
     /// Interval, in milliseconds, between checks for segments to upload and to expire.
     "remote.log.manager.task.interval.ms": long(30_000).min(1).broker() => interval_ms: i64;
     /// Bytes a second that a broker uploads.
