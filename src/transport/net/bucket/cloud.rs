@@ -4,10 +4,13 @@ use std::{collections::BTreeMap, error::Error, io, ops::Range, path::PathBuf, sy
 
 use bytes::Bytes;
 use futures::{StreamExt as _, future::BoxFuture, stream};
-use object_store::{GetOptions, ObjectStore, PutMode, PutOptions, buffered::BufWriter, path::Path};
+use object_store::{GetOptions, ObjectStore, PutMode, PutResult, buffered::BufWriter, path::Path};
 use tokio::{io::AsyncWriteExt as _, task::spawn_blocking};
 
-use super::{Call, Store, StoreError, Upload};
+use super::{
+    Call, Store, StoreError, Upload,
+    causes::{Cause, NO_CONDITIONAL_WRITES},
+};
 use crate::base::ports::Fs;
 
 /// S3 needs at least 5 MiB.
@@ -16,8 +19,10 @@ const PART_BYTES: usize = 8 << 20;
 pub const UPLOAD_BYTES_MAX: usize = 2 * PART_BYTES;
 /// The largest object that is read as a whole.
 const WHOLE_BYTES_MAX: u64 = 1 << 30;
-/// Error responses are XML documents.
-const CAUSE_CHARS_MAX: usize = 600;
+/// Linux's `NAME_MAX`.
+const FILE_NAME_BYTES_MAX: usize = 255;
+const VERSIONED: &str = "the bucket is versioned, so it keeps deleted and expired records until a \
+                         lifecycle rule expires noncurrent versions: check that it has one";
 
 #[derive(Debug)]
 pub(super) struct Cloud {
@@ -25,43 +30,16 @@ pub(super) struct Cloud {
     /// The URL of the bucket.
     pub(super) base: String,
     pub(super) prefix: String,
+    /// Google Cloud gives every object a version, even in a bucket that keeps no old ones.
+    pub(super) always_has_versions: bool,
     /// The crate neither lists nor deletes the files that a killed upload leaves in a directory.
     pub(super) directory: Option<(PathBuf, Arc<dyn Fs>)>,
     /// A directory is read whole before it is filtered, so only one is at a time.
     pub(super) listing: tokio::sync::Mutex<()>,
 }
 
-/// An error with its causes, on one line, and the fix if it is a known one.
-fn describe(error: &(dyn Error + 'static)) -> String {
-    let mut text = String::new();
-    for cause in std::iter::successors(Some(error), |e| (*e).source()).map(ToString::to_string) {
-        if !text.contains(&cause) {
-            text += &format!("{}{cause}", if text.is_empty() { "" } else { ": " });
-        }
-    }
-    let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
-    let fix = if has(&["NoSuchBucket", "ContainerNotFound"]) {
-        "the bucket does not exist: create it, or correct vltava.remote.storage.url. "
-    } else if has(&["403 Forbidden", "401 Unauthorized"]) {
-        "access is denied: check the credentials, the clock, and the permissions to get, put, list \
-         and delete. "
-    } else if has(&["PermanentRedirect", "AuthorizationHeaderMalformed", "redirect without"]) {
-        "the bucket is in another region: set vltava.remote.storage.region. "
-    } else if has(&["InvalidContentType"]) {
-        "the server does not use TLS: check the scheme of vltava.remote.storage.endpoint. "
-    } else if has(&["list request"]) && has(&["NoSuchKey", "invalid list response"]) {
-        "check that vltava.remote.storage.endpoint names only the server, without the bucket. "
-    } else if has(&["error sending request"]) {
-        "the server is unreachable: check it, and vltava.remote.storage.endpoint. "
-    } else {
-        ""
-    };
-    let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    fix.chars().chain(line.chars().take(CAUSE_CHARS_MAX)).collect()
-}
-
 fn failed(url: String, error: &(dyn Error + 'static)) -> StoreError {
-    StoreError::Failed(url, describe(error))
+    StoreError::Failed(url, Cause::of(error).describe())
 }
 
 impl Cloud {
@@ -70,26 +48,55 @@ impl Cloud {
     }
 
     fn error(&self, name: &str, error: &object_store::Error) -> StoreError {
-        let (url, cause) = (self.url(name), describe(error));
-        let is_short = ["416 Range", "InvalidRange", "Requested range was invalid", "Wanted range"];
+        let (url, cause) = (self.url(name), Cause::of(error));
         match error {
-            object_store::Error::NotFound { .. } if !cause.starts_with("the bucket") => {
+            object_store::Error::NotFound { .. } if cause.is_about_object() => {
                 StoreError::Missing(url)
             }
-            _ if is_short.iter().any(|words| cause.contains(words)) => {
-                StoreError::Corrupt(url, "it is truncated".to_owned())
-            }
-            _ => StoreError::Failed(url, cause),
+            _ if cause.is_deleted_already() => StoreError::Missing(url),
+            _ if cause.is_beyond_end() => StoreError::Corrupt(url, "it is truncated".to_owned()),
+            _ => StoreError::Failed(url, cause.describe()),
         }
     }
 
-    async fn write(&self, name: &str, content: Bytes, mode: PutMode) -> Result<(), StoreError> {
+    async fn exists(&self, path: &Path, version: Option<String>) -> bool {
+        let options = GetOptions { head: true, version, ..GetOptions::default() };
+        self.client.get_opts(path, options).await.is_ok()
+    }
+
+    /// As [`Store::create`]. `None` if the object existed.
+    async fn write_new(&self, name: &str, content: Bytes) -> Result<Option<PutResult>, StoreError> {
         self.check_mounted(name).await?;
-        let options = PutOptions { mode, ..PutOptions::default() };
-        match self.client.put_opts(&self.path(name)?, content.into(), options).await {
-            Ok(_) | Err(object_store::Error::AlreadyExists { .. }) => Ok(()),
-            Err(e) => Err(failed(self.url(name), &e)),
+        let path = self.path(name)?;
+        let error = match self.client.put_opts(&path, content.into(), PutMode::Create.into()).await
+        {
+            Ok(written) => return Ok(Some(written)),
+            Err(e) => e,
+        };
+        // The crate says so for every 409, whatever the conflict was.
+        let may_exist = matches!(error, object_store::Error::AlreadyExists { .. });
+        if may_exist && self.exists(&path, None).await {
+            return Ok(None);
         }
+        let cause = Cause::of(&error);
+        let why = if cause.is_not_implemented() {
+            format!("{NO_CONDITIONAL_WRITES}. {}", cause.details())
+        } else {
+            cause.describe()
+        };
+        Err(StoreError::Failed(self.url(name), why))
+    }
+
+    /// Creates an object twice. Returns its version.
+    async fn check_create(&self, name: &str) -> Result<Option<String>, StoreError> {
+        let written = self.write_new(name, Bytes::from_static(b"first")).await?;
+        // If the first was retried after a lost response, it has found its own object.
+        self.write_new(name, Bytes::from_static(b"second")).await?;
+        if self.get(name, None).await? == "second" {
+            return Err(StoreError::Failed(self.url(name), NO_CONDITIONAL_WRITES.to_owned()));
+        }
+        // S3 has this version while versioning is suspended.
+        Ok(written.and_then(|written| written.version).filter(|version| version != "null"))
     }
 
     /// The crate would create a directory that is gone, and take its objects for missing.
@@ -161,11 +168,16 @@ impl Store for Cloud {
     }
 
     fn put<'a>(&'a self, name: &'a str, content: Bytes) -> Call<'a, ()> {
-        Box::pin(self.write(name, content, PutMode::Overwrite))
+        Box::pin(async move {
+            self.check_mounted(name).await?;
+            let (path, mode) = (self.path(name)?, PutMode::Overwrite);
+            let written = self.client.put_opts(&path, content.into(), mode.into()).await;
+            written.map(drop).map_err(|e| failed(self.url(name), &e))
+        })
     }
 
     fn create<'a>(&'a self, name: &'a str, content: Bytes) -> Call<'a, ()> {
-        Box::pin(self.write(name, content, PutMode::Create))
+        Box::pin(async move { self.write_new(name, content).await.map(drop) })
     }
 
     fn upload<'a>(&'a self, name: &'a str) -> Call<'a, Box<dyn Upload>> {
@@ -174,7 +186,7 @@ impl Store for Cloud {
             let writer =
                 BufWriter::with_capacity(Arc::clone(&self.client), self.path(name)?, PART_BYTES);
             let writer = writer.with_max_concurrency(1);
-            Ok(Box::new(Parts { writer, url: self.url(name) }) as _)
+            Ok(Box::new(Parts { writer, url: self.url(name), is_whole: true }) as _)
         })
     }
 
@@ -220,24 +232,62 @@ impl Store for Cloud {
             Ok(())
         })
     }
+
+    fn examine<'a>(&'a self, name: &'a str) -> Call<'a, Vec<String>> {
+        Box::pin(async move {
+            let checked = self.check_create(name).await;
+            let deleted = self.delete(vec![name.to_owned()]).await;
+            let version = checked?;
+            deleted?;
+            let is_versioned = version.is_some()
+                && (!self.always_has_versions || self.exists(&self.path(name)?, version).await);
+            Ok(is_versioned.then(|| VERSIONED.to_owned()).into_iter().collect())
+        })
+    }
+
+    fn name_part_bytes_max(&self) -> usize {
+        match self.directory {
+            // A directory's prefix has no slash, and is joined to the first part.
+            Some(_) => FILE_NAME_BYTES_MAX.saturating_sub(self.prefix.len()),
+            None => usize::MAX,
+        }
+    }
 }
 
 struct Parts {
     writer: BufWriter,
     url: String,
+    /// The crate drops the piece of a write that fails or is cancelled, and would finish without.
+    is_whole: bool,
+}
+
+impl Parts {
+    fn lost_piece(&self) -> StoreError {
+        StoreError::Failed(self.url.clone(), "an earlier write of the upload failed".to_owned())
+    }
 }
 
 impl Upload for Parts {
     fn write(&mut self, piece: Bytes) -> Call<'_, ()> {
-        Box::pin(
-            async move { self.writer.put(piece).await.map_err(|e| failed(self.url.clone(), &e)) },
-        )
+        Box::pin(async move {
+            if !std::mem::take(&mut self.is_whole) {
+                return Err(self.lost_piece());
+            }
+            self.writer.put(piece).await.map_err(|e| failed(self.url.clone(), &e))?;
+            self.is_whole = true;
+            Ok(())
+        })
     }
 
     fn finish(mut self: Box<Self>) -> Call<'static, ()> {
-        Box::pin(
-            async move { self.writer.shutdown().await.map_err(|e| failed(self.url.clone(), &e)) },
-        )
+        Box::pin(async move {
+            if !self.is_whole {
+                let error = self.lost_piece();
+                self.abort().await;
+                return Err(error);
+            }
+            self.writer.shutdown().await.map_err(|e| failed(self.url.clone(), &e))
+        })
     }
 
     fn abort(mut self: Box<Self>) -> BoxFuture<'static, ()> {

@@ -4,14 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use object_store::{
     BackoffConfig, ClientOptions, ObjectStore, RetryConfig,
-    aws::AmazonS3Builder,
+    aws::{AmazonS3Builder, Checksum},
     azure::MicrosoftAzureBuilder,
     client::{HttpClient, HttpConnector},
     gcp::GoogleCloudStorageBuilder,
     local::LocalFileSystem,
 };
 
-use super::{Store, cloud::Cloud};
+use super::{Store, cloud::Cloud, read_only::ReadOnly, responses::Corrected};
 use crate::{
     base::ports::Fs,
     config::tier::{Location, Service, URL},
@@ -20,11 +20,11 @@ use crate::{
 
 /// Our TLS client trusts the same CAs as for every other HTTPS request.
 #[derive(Debug)]
-struct Connector(reqwest::Client);
+struct Connector(HttpClient);
 
 impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.0.clone()))
+        Ok(self.0.clone())
     }
 }
 
@@ -53,7 +53,12 @@ macro_rules! with {
 fn client(at: &Location, fs: &dyn Fs) -> Result<Arc<dyn ObjectStore>, Box<dyn std::error::Error>> {
     let (keys, secret) = (&at.keys, at.secret_access_key.as_ref().map(|key| key.expose()));
     let endpoint = keys.endpoint.as_deref().map(|url| url.trim_end_matches('/').to_owned());
-    let connector = || fetch::pooled_client(endpoint.as_deref(), fs).map(Connector);
+    let http = || fetch::pooled_client(endpoint.as_deref(), fs);
+    let connector = || http().map(HttpClient::new).map(Connector);
+    let kms_key_id = keys.s3_kms_key_id.as_ref().filter(|id| !id.is_empty());
+    if kms_key_id.is_some() && !matches!(at.service, Service::S3(_)) {
+        return Err("vltava.remote.storage.s3.kms.key.id applies only to s3://: remove it".into());
+    }
     // Credentials of the environment must not mix with configured ones.
     let is_configured = secret.is_some() || keys.credentials_file.is_some();
     Ok(match &at.service {
@@ -65,13 +70,15 @@ fn client(at: &Location, fs: &dyn Fs) -> Result<Arc<dyn ObjectStore>, Box<dyn st
                 with_endpoint(&endpoint),
                 with_region(&keys.region),
                 with_access_key_id(&keys.access_key_id),
-                with_secret_access_key(secret)
+                with_secret_access_key(secret),
+                with_checksum_algorithm(keys.s3_checksum.then_some(Checksum::SHA256)),
+                with_sse_kms_encryption(kms_key_id)
             );
             Arc::new(
                 builder
                     .with_bucket_name(bucket)
                     .with_retry(retries())
-                    .with_http_connector(connector()?)
+                    .with_http_connector(Connector(HttpClient::new(Corrected(http()?))))
                     .build()?,
             )
         }
@@ -138,11 +145,13 @@ pub fn open(at: &Location, fs: &Arc<dyn Fs>) -> Result<Arc<dyn Store>, String> {
             (format!("file://{}", path.display()), Some((path.clone(), Arc::clone(fs))))
         }
     };
-    Ok(Arc::new(Cloud {
+    let store = Cloud {
         client,
         base,
         prefix: at.prefix.clone(),
+        always_has_versions: matches!(at.service, Service::Google(_)),
         directory,
         listing: Default::default(),
-    }))
+    };
+    Ok(if at.keys.read_only { Arc::new(ReadOnly(store)) } else { Arc::new(store) })
 }

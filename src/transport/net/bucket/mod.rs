@@ -1,7 +1,10 @@
 //! The port to object storage. Names are relative to the configured prefix.
 
+mod causes;
 mod cloud;
 mod connect;
+mod read_only;
+mod responses;
 
 use std::{collections::BTreeMap, fmt, ops::Range};
 
@@ -35,10 +38,11 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// Exactly `range` of an object, or all of it. A shorter object is corrupt.
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Call<'a, Bytes>;
 
-    /// Writes an object, all or nothing.
+    /// Writes an object, all or nothing. After `Ok` it has this content.
     fn put<'a>(&'a self, name: &'a str, content: Bytes) -> Call<'a, ()>;
 
-    /// As [`Store::put`], unless the object exists: then nothing happens.
+    /// As [`Store::put`], unless the object exists: then nothing happens. After `Ok` it exists,
+    /// but may have another writer's content.
     fn create<'a>(&'a self, name: &'a str, content: Bytes) -> Call<'a, ()>;
 
     /// Begins an object that is written piece by piece.
@@ -84,7 +88,7 @@ pub trait Upload: Send {
     /// Appends to it.
     fn write(&mut self, piece: Bytes) -> Call<'_, ()>;
 
-    /// Completes it.
+    /// Completes it. After `Ok` the object has every piece.
     fn finish(self: Box<Self>) -> Call<'static, ()>;
 
     /// Frees what the service keeps of it, as far as possible.
