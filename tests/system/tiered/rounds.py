@@ -5,7 +5,8 @@ import shutil
 import subprocess
 import time
 import urllib.request
-from contextlib import ExitStack
+from collections.abc import Callable
+from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
 
 from harness import probe, takeover
@@ -13,9 +14,11 @@ from harness.cluster import Cluster, find_program
 from harness.node import example, until
 
 from .common import attempt, await_remote, check, digest, produce, running, tool
+from .doubles import google
 from .stores import PREFIX, Proxy, Store, azurite, minio
 
 TIERED = "remote.storage.enable=true,local.retention.ms=500,segment.ms=1500"
+STORES: dict[str, Callable[[Path], AbstractContextManager[Store]]] = {"s3": minio, "azure": azurite, "gs": google}
 LOADS = {
     "cluster_load": ["--topic", "orders", "--partitions", "4", "--rate", "1000"],
     "bank_load": ["--topic", "bank", "--partitions", "4", "--tellers", "2", "--clerks", "1", "--patience", "150"],
@@ -109,7 +112,7 @@ def faults(folder: Path, args: argparse.Namespace) -> None:
 
 
 def bad_input(folder: Path, store: Store) -> None:
-    wrong = [("secret.access.key", "d3Jvbmc=", "access is denied"), ("url", f"{store.scheme}://absent/x", "the bucket does not exist")]
+    wrong = [(store.secret_key, store.wrong_secret, "access is denied"), ("url", f"{store.scheme}://absent/x", "the bucket does not exist")]
     for key, value, cause in wrong:
         with running(folder / "wrong", 1, store.keys() | {PREFIX + key: value}) as cluster:
             said = attempt(cluster.bootstrap, "doctor").stdout
@@ -117,7 +120,7 @@ def bad_input(folder: Path, store: Store) -> None:
 
 
 def restore(folder: Path, args: argparse.Namespace) -> None:
-    with {"s3": minio, "azure": azurite}[args.store](folder) as store:
+    with STORES[args.store](folder) as store:
         bad_input(folder, store)
         keys = store.keys() | {PREFIX + "encryption.key": "0123456789abcdef" * 2, PREFIX + "max.age.ms": "3000"}
         with running(folder / "old", 3, keys) as old:

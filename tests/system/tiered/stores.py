@@ -26,15 +26,21 @@ PREFIX = "vltava.remote.storage."
 class Store:
     port: int
     scheme: str
+    #: The secret key, or for Google Cloud the file of a service account.
     secret: str
     #: What follows the port in the endpoint.
     path: str = ""
     #: The names of all objects, where the server's files show them.
     objects: Callable[[], list[str]] = list
+    wrong_secret: str = "d3Jvbmc="
+
+    @property
+    def secret_key(self) -> str:
+        return "credentials.file" if self.scheme == "gs" else "secret.access.key"
 
     def keys(self, port: int | None = None) -> dict[str, str]:
         keys = {"url": f"{self.scheme}://{BUCKET}/cluster", "endpoint": f"http://127.0.0.1:{port or self.port}{self.path}",
-                "access.key.id": KEY, "secret.access.key": self.secret}
+                self.secret_key: self.secret} | ({} if self.scheme == "gs" else {"access.key.id": KEY})
         return {PREFIX + key: value for key, value in keys.items()}
 
 

@@ -1,0 +1,163 @@
+"""What S3 and Google Cloud respond with beside success. Each case has one node and its own double."""
+import argparse
+import subprocess
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+from harness.cluster import Cluster
+from harness.node import until
+
+from .common import attempt, await_remote, check, digest, produce, running, tool
+from .doubles import S3, Google, google, s3
+from .stores import BUCKET, PREFIX
+
+WAIT_SECONDS = 30
+#: Of 10,000 bytes: over 8 MiB, so that the segment is uploaded in parts.
+MANY_RECORDS = 900
+
+
+@contextmanager
+def node_on(folder: Path, double: S3, keys: dict[str, str] | None = None) -> Iterator[Cluster]:
+    with s3(double) as store, running(folder, 1, store.keys() | {PREFIX + key: value for key, value in (keys or {}).items()}) as cluster:
+        yield cluster
+
+
+def upload(cluster: Cluster, topic: str, count: int) -> tuple[int, str]:
+    """Moves one segment to the bucket. Returns its digest."""
+    tool(cluster.bootstrap, f"topics --create --topic {topic} --partitions 1")
+    produce(cluster.bootstrap, topic, count, 10_000, "batch.size=200000")
+    before = digest(cluster.bootstrap, topic)
+    check(before[0] == count, f"{before[0]} of {count} records were produced")
+    tool(cluster.bootstrap, f"configs --alter --topic {topic} --add-config remote.storage.enable=true,local.retention.ms=1")
+    await_remote(cluster.bootstrap, topic, WAIT_SECONDS)
+    return before
+
+
+def await_diagnosis(cluster: Cluster, *phrases: str) -> None:
+    said = ""
+
+    def is_said() -> bool:
+        nonlocal said
+        said = attempt(cluster.bootstrap, "doctor").stdout
+        return all(phrase in " ".join(said.split()) for phrase in phrases)
+    try:
+        until(is_said, WAIT_SECONDS, "doctor", pause=0.3)
+    except RuntimeError:
+        raise RuntimeError(f"doctor does not say {phrases}: {said}") from None
+
+
+def conflict(part: str, code: str, folder: Path) -> None:
+    double = S3()
+    double.conflicts[part] = code
+    with node_on(folder, double) as cluster:
+        before = upload(cluster, "events", 20)
+        check(double.conflicted, f"no key has {part}")
+        check(double.conflicted[0] in double.written, f"{double.conflicted[0]} got a 409, and was never written")
+        check(digest(cluster.bootstrap, "events") == before, "the records differ")
+
+
+def error_codes_in_keys(folder: Path) -> None:
+    double, topic = S3(), "app.InternalError"
+    with node_on(folder, double, {"url": f"s3://{BUCKET}/SlowDown"}) as cluster:
+        check(upload(cluster, topic, MANY_RECORDS) == digest(cluster.bootstrap, topic), "the records differ")
+        check(len(double.assembled) == 1, f"uploads in parts: {double.assembled}")
+        # Its probe ends with a bulk delete, whose response has the key too.
+        said = attempt(cluster.bootstrap, "doctor").stdout
+        check(said and "request for" not in said, f"doctor: {said}")
+
+
+def object_lock(folder: Path) -> None:
+    double = S3()
+    double.has_object_lock = True
+    with node_on(folder / "without", double) as cluster:
+        await_diagnosis(cluster, f"set {PREFIX}s3.checksum=true")
+    with node_on(folder / "with", double, {"s3.checksum": "true"}) as cluster:
+        check(upload(cluster, "events", MANY_RECORDS) == digest(cluster.bootstrap, "events"), "the records differ")
+        check(double.assembled, "no upload in parts")
+
+
+def kms(folder: Path) -> None:
+    double = S3()
+    double.kms_key = "arn:aws:kms:us-east-1:111122223333:key/test"
+    with node_on(folder, double, {"s3.kms.key.id": double.kms_key}) as cluster:
+        upload(cluster, "events", MANY_RECORDS)
+        check(double.assembled, "no upload in parts")
+        double.denies_kms = True
+        await_diagnosis(cluster, "the KMS key cannot be used")
+
+
+def archived(folder: Path) -> None:
+    double = S3()
+    double.archives_segments = True
+    with node_on(folder, double) as cluster:
+        before = upload(cluster, "events", 20)
+        with ThreadPoolExecutor() as pool:
+            reader = pool.submit(digest, cluster.bootstrap, "events")
+            try:
+                await_diagnosis(cluster, "the object is archived", "lifecycle rule")
+            finally:
+                double.archives_segments = False
+            check(reader.result() == before, "the consumer skipped archived records")
+
+
+def diagnosis(setting: str, value: object, phrase: str, folder: Path) -> None:
+    double = S3()
+    setattr(double, setting, value)
+    with node_on(folder, double) as cluster:
+        await_diagnosis(cluster, phrase)
+
+
+def versions_on_google(folder: Path) -> None:
+    double = Google()
+    with google(folder, double) as store, running(folder / "node", 1, store.keys()) as cluster:
+        said = attempt(cluster.bootstrap, "doctor").stdout
+        check("PUT" in double.methods and "versioned" not in said, f"without versioning: {said}")
+        double.is_versioned = True
+        await_diagnosis(cluster, "the bucket is versioned")
+
+
+def read_only(folder: Path) -> None:
+    double = S3()
+    with node_on(folder, double, {"read.only": "true"}) as cluster:
+        attempt(cluster.bootstrap, "topics --create --topic events --config remote.storage.enable=true")
+        check(attempt(cluster.bootstrap, "doctor").stdout, "doctor printed nothing")
+        until(lambda: double.methods, WAIT_SECONDS, "a request to the bucket")
+        check(set(double.methods) <= {"GET", "HEAD"}, f"it sent {set(double.methods)}")
+
+
+CASES: dict[str, Callable[[Path], None]] = {
+    "409 on a root": partial(conflict, ".root", "OperationAborted"),
+    "409 on an index": partial(conflict, ".indexes", "OperationAborted"),
+    "409 on the first claim": partial(conflict, "vltava/owner/", "ConditionalRequestConflict"),
+    "409 of an unknown kind on the first claim": partial(conflict, "vltava/owner/", "Conflict"),
+    "error codes in keys": error_codes_in_keys,
+    "Object Lock": object_lock,
+    "SSE-KMS": kms,
+    "archived objects": archived,
+    "a full store": partial(diagnosis, "is_full", True, "the store is full"),
+    "If-None-Match is rejected": partial(diagnosis, "conditions", "reject", "does not support conditional writes"),
+    "If-None-Match is ignored": partial(diagnosis, "conditions", "ignore", "does not support conditional writes"),
+    "versioning on S3": partial(diagnosis, "is_versioned", True, "the bucket is versioned"),
+    "versioning on Google Cloud": versions_on_google,
+    "read-only": read_only,
+}
+
+
+def statuses(folder: Path, _: argparse.Namespace) -> None:
+    def passes(name: str) -> bool:
+        home = folder / str(list(CASES).index(name))
+        home.mkdir()
+        try:
+            CASES[name](home)
+        except (RuntimeError, OSError, subprocess.SubprocessError) as error:
+            print(f"  FAIL {name}: {error}", flush=True)
+            return False
+        print(f"  {name}", flush=True)
+        return True
+    # The cases mostly wait.
+    with ThreadPoolExecutor(4) as pool:
+        failed = list(pool.map(passes, CASES)).count(False)
+    check(not failed, f"{failed} of {len(CASES)} cases")
