@@ -29,7 +29,7 @@ pub enum Input {
         /// The controller's metadata offset at that time.
         metadata_offset: Offset,
     },
-    /// The broker is fenced, or its heartbeat stream broke.
+    /// The broker is fenced or was denied a lease, or its heartbeat stream broke.
     Revoked,
     /// The replicas have applied the metadata up to this offset.
     Published(Offset),

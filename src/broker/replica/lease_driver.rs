@@ -1,7 +1,7 @@
 //! Feeds the leader lease from the heartbeats and the metadata, and sends the responses that were
 //! held while it had lapsed.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::Instant};
 
@@ -50,6 +50,10 @@ fn input_of(table: &ReplicaTable, granted: Option<Granted>) -> Input {
     let Some(Granted { until, metadata_offset }) = granted else { return Input::Revoked };
     // In this order, a pause between the two readings shortens the lease.
     let now = table.clock.now().mono;
-    let until = now.after(until.saturating_duration_since(Instant::now()));
-    Input::Granted { until, metadata_offset }
+    match until.saturating_duration_since(Instant::now()) {
+        // A lease that ends now would be valid for every append that read the clock just before,
+        // and that one would release all held responses.
+        Duration::ZERO => Input::Revoked,
+        left => Input::Granted { until: now.after(left), metadata_offset },
+    }
 }

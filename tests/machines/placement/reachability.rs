@@ -58,3 +58,40 @@ fn a_short_fault_or_one_between_all_brokers_changes_nothing() {
     }
     assert_eq!(w.led("t", 0), (1, vec![1, 2, 3], vec![]));
 }
+
+#[test]
+fn a_late_witness_does_not_give_the_lease_back() {
+    let mut w = world();
+    assert!(!witness(&mut w, &[1], 2000));
+    w.live(1100, &[]);
+    let witness = Some(pb::WitnessReport::default());
+    let reply = w.beat_with(pb::HeartbeatRequest { witness, ..w.heartbeat(1) });
+    assert_eq!(reply.lease.map(|lease| lease.duration_ms), Some(0));
+}
+
+#[test]
+fn the_heartbeat_that_moves_its_partitions_brings_no_lease() {
+    let mut w = world();
+    witness(&mut w, &[1], 8000);
+    while w.led("t", 0).0 == 1 {
+        assert!(!witness(&mut w, &[1], 250));
+    }
+}
+
+#[test]
+fn a_leader_that_a_follower_had_lost_earlier_is_not_fenced_before_its_session_ends() {
+    let mut w = world();
+    let named = pb::IsrMember { broker_id: 1, broker_epoch: w.heartbeat(1).broker_epoch };
+    // Each broker that reaches the controller, and whether it names broker 1.
+    for step in [&[(3, false), (2, true), (1, false)][..], &[(3, true), (2, true)]] {
+        for _ in 0..12 {
+            for (broker, names) in step {
+                let silent = names.then_some(named).into_iter().collect();
+                let witness = Some(pb::WitnessReport { silent });
+                w.beat_with(pb::HeartbeatRequest { witness, ..w.heartbeat(*broker) });
+            }
+            w.live(250, &[]);
+        }
+    }
+    assert_eq!(w.led("t", 0).0, 1);
+}

@@ -53,7 +53,7 @@ impl Turn<'_> {
         }
         // Before unfencing, so that the elections that follow know which replicas are unfit.
         self.apply_report(broker, r);
-        self.check_reachability(broker);
+        let may_lease = self.check_reachability(broker);
         // The registration's offset is the epoch: the broker has caught up once it read that far.
         let caught_up = r.metadata_offset >= broker.epoch;
         let next = self.next_state(broker, r, caught_up);
@@ -80,7 +80,7 @@ impl Turn<'_> {
             is_caught_up: caught_up,
             report_version: self.report_version(broker.id),
             // An empty lease. The driver grants the others.
-            lease: self.is_suspected(broker.id).then(pb::LeaderLease::default),
+            lease: (!may_lease).then(pb::LeaderLease::default),
             is_fenced: match next {
                 Next::Fenced | Next::ShutDownNow => true,
                 Next::ShutdownRefused(_) => broker.fenced,

@@ -39,22 +39,31 @@ impl Turn<'_> {
         report.is_some_and(|report| matches!(report.reachability, Reachability::Suspected { .. }))
     }
 
-    /// To be called with each heartbeat of `broker`.
-    pub(super) fn check_reachability(&mut self, broker: &BrokerRegistration) {
-        let Some(old) = self.report_of(broker.id).map(|report| report.reachability) else { return };
+    /// To be called with each heartbeat of `broker`. Returns whether it may have a lease, which
+    /// releases the responses that it holds: not before the metadata has its successors.
+    pub(super) fn check_reachability(&mut self, broker: &BrokerRegistration) -> bool {
+        let Some(old) = self.report_of(broker.id).map(|r| r.reachability) else { return true };
         let (now, key) = (self.now.mono, (broker.id, broker.epoch));
         let is_named = broker.is_active() && self.witnesses.single_out(key, self.image(), now);
+        // A witness that is late is no sign of recovery.
+        let persists = || is_named || !self.witnesses.vouch_for(key, self.image(), now);
         let new = match old {
             Reachability::Reachable if is_named => Reachability::Suspected { since: now },
-            Reachability::Suspected { since } if is_named && now < since.after_ms(GRACE_MS) => old,
+            Reachability::Suspected { since } if now < since.after_ms(GRACE_MS) && persists() => {
+                old
+            }
             _ if is_named => Reachability::Unreachable,
-            // A witness that is late is no sign of recovery.
-            Reachability::Unreachable if !self.witnesses.vouch_for(key, self.image(), now) => old,
+            Reachability::Unreachable if persists() => old,
             _ => Reachability::Reachable,
         };
         self.reports.set_reachability(broker.id, new);
         if new == Reachability::Unreachable && old != new {
             self.begin(Task::Review, self.in_isr_of(broker.id));
+        }
+        match new {
+            Reachability::Reachable => true,
+            Reachability::Suspected { .. } => false,
+            Reachability::Unreachable => old == new && self.backlog.is_empty(),
         }
     }
 }

@@ -1,6 +1,10 @@
 //! Fences a vanished broker before its session ends. Brokers probe each other, and name those that
 //! do not respond in their heartbeats. A broker is gone when neither the controller nor any witness
 //! that the controller hears has heard from it for a second.
+//!
+//! That makes an election cost a second of `acks=1` records at most, unless a follower had lost
+//! contact earlier. So a broker that a witness already named at its last heartbeat keeps its whole
+//! session, as in Kafka: if the fault heals by then, nothing is lost.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -24,6 +28,8 @@ struct Heard {
     /// The brokers, with their epochs, that do not respond to it; `None` if it is no witness, and
     /// so sends heartbeats too seldom for its silence to mean much.
     silent: Option<Vec<(NodeId, i64)>>,
+    /// Another broker could not reach it at that time.
+    was_named: bool,
 }
 
 #[derive(Debug)]
@@ -44,7 +50,11 @@ impl Witnesses {
 
     /// The node of the previous controller sent Raft's heartbeats until `at`.
     pub(in crate::controller) fn heard_before(&mut self, broker: NodeId, at: Mono) {
-        self.by_broker.entry(broker).or_insert(Heard { at, silent: Some(Vec::new()) });
+        self.by_broker.entry(broker).or_insert(Heard {
+            at,
+            silent: Some(Vec::new()),
+            was_named: false,
+        });
     }
 
     pub(super) fn heard(&mut self, broker: NodeId, report: Option<&pb::WitnessReport>, now: Mono) {
@@ -54,7 +64,9 @@ impl Witnesses {
         if silent.as_ref().is_some_and(|silent| !silent.is_empty()) {
             self.next_check = now;
         }
-        self.by_broker.insert(broker, Heard { at: now, silent });
+        let recent = self.by_broker.values().filter(|heard| now < heard.at.after(SILENCE));
+        let was_named = recent.flat_map(|h| h.silent.iter().flatten()).any(|(id, _)| *id == broker);
+        self.by_broker.insert(broker, Heard { at: now, silent, was_named });
     }
 
     /// Whether all witnesses that can be heard name the broker, and they are half of the cluster.
@@ -63,7 +75,7 @@ impl Witnesses {
         for other in image.brokers().alive().filter(|b| b.id != suspect.0) {
             match self.by_broker.get(&other.id) {
                 None if now < self.active_since.after(silence) => return false,
-                Some(Heard { at, silent: Some(silent) }) if now < at.after(silence) => {
+                Some(Heard { at, silent: Some(silent), .. }) if now < at.after(silence) => {
                     if !silent.contains(&suspect) {
                         return false;
                     }
@@ -97,7 +109,8 @@ impl Witnesses {
         let silence = silence(image);
         let (mut vanished, mut next_check) = (Vec::new(), Mono::NEVER);
         for broker in image.brokers().alive() {
-            let heard = self.by_broker.get(&broker.id).filter(|heard| heard.silent.is_some());
+            let heard =
+                self.by_broker.get(&broker.id).filter(|h| h.silent.is_some() && !h.was_named);
             let Some(due) = heard.map(|heard| heard.at.after(silence)) else { continue };
             if self.agree((broker.id, broker.epoch), image, silence, now) {
                 match due <= now {
