@@ -196,6 +196,17 @@ fn plan(
              deleted"
         );
     }
+    // Its replicas are that broker's, so the image does not say that they have left this one.
+    let id = table.dirs()[dir].id;
+    let mut others = image.brokers().iter().filter(|b| b.id != table.node_id && !id.is_reserved());
+    let owner = others.find(|b| b.log_dirs.contains(&id)).map(|b| b.id);
+    if let Some(owner) = owner {
+        tracing::error!(
+            dir = table.dirs()[dir].name,
+            "Leaving the partitions of broker {owner} untouched: the directory is registered as \
+             that broker's. Correct node.id, or format an empty directory"
+        );
+    }
     let positions = space_driver::position(image).zip(table.dirs()[dir].log_dir.assigned_at());
     let is_later = positions.is_some_and(|(now, then)| now.follows(&then));
     for found in found.filter(|f| !settled.passed_over.contains(&(dir, f.tp.clone()))) {
@@ -204,7 +215,7 @@ fn plan(
             t.partition(found.tp.partition).is_some_and(|p| p.has_replica(table.node_id))
         });
         let Some(topic) = mine else {
-            if strangers {
+            if strangers || owner.is_some() {
                 table.dirs()[dir].log_dir.note_stray(&found.tp.to_string());
             } else if is_later && here.was_moved_away(&found.tp) {
                 here.delete(&found.tp, settings(&found.tp.topic).log.file_delete_delay_ms);
@@ -306,7 +317,11 @@ impl Home<'_> {
         let id = id.filter(|id| manifest.has(tp, *id) && !image.holds_deletion());
         id.and_then(|id| image.topics().partition(id, tp.partition)).is_some_and(|p| {
             // Metadata that lacks one of the log's epochs was restored from an older copy.
-            !p.has_replica(table.node_id) && manifest.last_epoch(tp) <= Some(p.leader_epoch)
+            let is_current = manifest.last_epoch(tp) <= Some(p.leader_epoch);
+            // It was this directory that changed brokers.
+            let is_here =
+                p.replicas.iter().any(|id| p.directory(*id) == Some(table.dirs()[dir].id));
+            is_current && !is_here && !p.has_replica(table.node_id)
         })
     }
 

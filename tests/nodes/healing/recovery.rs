@@ -6,7 +6,7 @@ use rdkafka::Offset;
 use vltava::wire::api::cluster::InitProducerIdRequest;
 
 use super::{assert_fails, assert_has, commit, committed, entries, tool, vltava, write};
-use crate::harness::{CLUSTER_ID, Cluster, Node, Roles, eventually};
+use crate::harness::{CLUSTER_ID, Cluster, Node, Roles, eventually, requests};
 
 const APART: [Roles; 5] =
     [Roles::Controller, Roles::Controller, Roles::Controller, Roles::Broker, Roles::Broker];
@@ -229,4 +229,26 @@ fn a_deleted_topic_can_be_restored_after_all_metadata_was_lost() {
     node.restart();
     tool(node, "undelete t").unwrap();
     assert_has(&cluster, "t", 2, 10);
+}
+
+#[test]
+fn a_start_under_another_node_id_leaves_the_logs_alone() {
+    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker], "");
+    cluster.node(1).make(&requests::place("t", &[&[2]]));
+    write(&cluster, "t", 1, 0..10);
+    let node = cluster.node_mut(2);
+    node.stop();
+    let files = [node.config().into(), node.data.join("meta.properties")];
+    let renumber = |from, to| {
+        for file in &files {
+            fs::write(file, fs::read_to_string(file).unwrap().replace(from, to)).unwrap();
+        }
+    };
+    renumber("node.id=2", "node.id=5");
+    node.start();
+    eventually("it is rejected", || node.log().contains("INVALID_REGISTRATION"));
+    node.kill();
+    renumber("node.id=5", "node.id=2");
+    node.restart();
+    assert_has(&cluster, "t", 1, 10);
 }
