@@ -72,9 +72,11 @@ fn id_bytes(id: Uuid) -> Bytes {
 fn dir_usage(dir: &Dir, image: &Image) -> Option<pb::DirUsage> {
     let log_dir = &dir.log_dir;
     // In the order in which bytes are freed, so that none are missed on their way.
-    let mut deleted = BTreeMap::<Uuid, u64>::new();
-    for ((topic, _), bytes) in log_dir.shelved() {
-        *deleted.entry(topic).or_default() += bytes;
+    let mut deleted = BTreeMap::<Uuid, (u64, Vec<PartitionId>)>::new();
+    for ((topic, partition), bytes) in log_dir.shelved() {
+        let (sum, partitions) = deleted.entry(topic).or_default();
+        *sum += bytes;
+        partitions.extend((bytes > 0).then_some(partition));
     }
     let held = log_dir.account();
     let space = log_dir.fs().space(log_dir.path()).ok()?;
@@ -82,8 +84,9 @@ fn dir_usage(dir: &Dir, image: &Image) -> Option<pb::DirUsage> {
     // The controller purges only what is needed beyond that which the broker frees itself.
     let frees_quarantine = !image.holds_deletion() && purge_helps(space, held.quarantine);
     let freeing = held.removing + if frees_quarantine { held.quarantine } else { 0 };
-    deleted.extend((freeing > 0).then_some((Uuid::ZERO, freeing)));
-    let topic = |(id, bytes)| pb::TopicBytes { topic_id: id_bytes(id), bytes };
+    deleted.extend((freeing > 0).then_some((Uuid::ZERO, (freeing, Vec::new()))));
+    let topic =
+        |(id, (bytes, partitions))| pb::TopicBytes { topic_id: id_bytes(id), bytes, partitions };
     Some(pb::DirUsage {
         id: id_bytes(dir.id),
         path: dir.name.clone(),

@@ -9,10 +9,12 @@ use crate::{
     admin::{
         Admin, AdminError,
         partitions::{LATEST, TopicPartition},
+        scrubbers::describe_all,
     },
     base::ErrorCode,
     output::note,
     topics_describe,
+    transactions::hanging,
     wire::manage::RestorableTopic,
 };
 
@@ -24,8 +26,9 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) enum Verdict {
-    /// Every partition has a leader that serves its whole log, and accepts `acks=all`.
-    Works,
+    /// Every partition has a leader that serves its log, and accepts `acks=all`. With the sum of
+    /// the end offsets, and what could not be checked.
+    Works { ends: i64, unchecked: Vec<String> },
     /// What is missing.
     Lacks(String),
     /// Why this client cannot tell.
@@ -57,12 +60,43 @@ async fn examine(
     }
     // A leader responds only once its high watermark has reached the log that it was elected with.
     let all = (0..deleted.partitions).map(|number| TopicPartition::new(name, number)).collect();
+    let mut ends = 0_i64;
     for (partition, end) in client.offsets(&all, LATEST).await? {
-        if let Err(e) = end {
-            return Ok(Verdict::Lacks(format!("the leader of {partition} does not serve it: {e}")));
+        match end {
+            Ok(end) => ends = ends.saturating_add(end),
+            Err(e) => {
+                let what = format!("the leader of {partition} does not serve it: {e}");
+                return Ok(Verdict::Lacks(what));
+            }
         }
     }
-    Ok(Verdict::Works)
+    let mut unchecked = Vec::new();
+    let brokers = client.describe_cluster(false).await?.brokers;
+    let leads = |id, number| {
+        topic.partitions.iter().any(|p| (p.leader_id, p.partition_index) == (id, number))
+    };
+    for (id, state) in describe_all(client, &brokers).await {
+        match state {
+            Ok(state) => {
+                let mut corrupt = state.corrupt.iter();
+                if let Some(c) = corrupt.find(|c| c.topic == name && leads(id, c.partition)) {
+                    let what =
+                        format!("its leader has a corrupt replica of {c}; {}", c.next_step());
+                    return Ok(Verdict::Lacks(what));
+                }
+            }
+            Err(why) => unchecked.push(format!("corrupt replicas on broker {id}: {why}")),
+        }
+    }
+    match hanging::of_any_age(client, &Vec::from_iter(all), Some(&deleted.name)).await {
+        Ok(lines) if lines.is_empty() => {}
+        Ok(lines) => return Ok(Verdict::Lacks(format!("{}; {}", lines.join("; "), hanging::FIX))),
+        Err(e) if e.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            unchecked.push("hanging transactions: that needs Read on the topic".to_owned());
+        }
+        Err(e) => return Err(e),
+    }
+    Ok(Verdict::Works { ends, unchecked })
 }
 
 /// Waits up to `limit` for the topic `deleted` to work under `name`.

@@ -80,7 +80,13 @@ fn choose<'t>(all: &'t [RestorableTopic], wanted: &str) -> Result<&'t Restorable
 
 fn conclude(name: &str, partitions: i32, verdict: Verdict) -> ExitCode {
     match verdict {
-        Verdict::Works => {
+        Verdict::Works { ends, unchecked } => {
+            note(&format!(
+                "not checked: whether its logs end where they did at the deletion, which only the \
+                 brokers' disks record. The end offsets add up to {ends}"
+            ));
+            note(&format!("not checked: its checksums. Run `vltava scrub --topic {name}`"));
+            unchecked.iter().for_each(|what| note(&format!("not checked: {what}")));
             print(&format!("Restored topic {name} with {partitions} partition(s).\n"))
         }
         Verdict::Unchecked(why) => print(&format!(
@@ -88,8 +94,8 @@ fn conclude(name: &str, partitions: i32, verdict: Verdict) -> ExitCode {
              be read and written: {why}\n"
         )),
         Verdict::Lacks(what) => fail(&format!(
-            "Topic {name} exists again, but does not work yet: {what}. Its replicas may still be \
-             catching up: see `vltava doctor` and `vltava topics --describe --topic {name}`."
+            "Topic {name} exists again, but does not work yet: {what}. See \
+             `vltava doctor` and `vltava topics --describe --topic {name}`."
         )),
     }
 }

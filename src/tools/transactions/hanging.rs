@@ -1,7 +1,7 @@
 //! `find-hanging`: transactions that are open in a partition, for longer than any may be, and that no
 //! coordinator will end. Consumers that read committed records wait for them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 
@@ -63,17 +63,10 @@ pub(super) async fn find(
     }
     let now = OsClock::new().now().wall_ms;
     let limit = now - scope.max_transaction_timeout.saturating_mul(MINUTE_MS);
-    let mut open: Vec<Open> = Vec::new();
-    for chunk in partitions(admin, scope).await?.chunks(PARTITIONS_PER_REQUEST) {
-        let chunk = chunk.iter().cloned().collect();
-        for (tp, producers) in producers_of_each(admin, &chunk, scope.broker_id).await? {
-            let late = producers
-                .into_iter()
-                .filter(|p| p.current_txn_start_offset >= 0 && p.last_timestamp < limit);
-            open.extend(late.map(|p| (tp.clone(), p)));
-        }
-    }
-    let hanging = without_coordinator(admin, open).await?;
+    let all = partitions(admin, scope).await?;
+    let mut open = open_in(admin, &all, scope.broker_id).await?;
+    open.retain(|(_, p)| p.last_timestamp < limit);
+    let hanging = without_coordinator(admin, open, None).await?;
     let heads = [
         "Topic",
         "Partition",
@@ -99,6 +92,49 @@ pub(super) async fn find(
     Ok(table(heads, hanging.into_iter().map(row).collect(), as_json))
 }
 
+async fn open_in(
+    admin: &mut Admin,
+    partitions: &[TopicPartition],
+    broker: Option<i32>,
+) -> Result<Vec<Open>, AdminError> {
+    let mut open = Vec::new();
+    for chunk in partitions.chunks(PARTITIONS_PER_REQUEST) {
+        let chunk = chunk.iter().cloned().collect();
+        for (tp, producers) in producers_of_each(admin, &chunk, broker).await? {
+            let begun = producers.into_iter().filter(|p| p.current_txn_start_offset >= 0);
+            open.extend(begun.map(|p| (tp.clone(), p)));
+        }
+    }
+    Ok(open)
+}
+
+/// What to do about a line of [`of_any_age`].
+pub(crate) const FIX: &str = "stop its producer, whose next transaction would decide these records \
+    too, and run `vltava transactions abort --topic TOPIC --partition N --start-offset OFFSET`";
+
+/// A line for each hanging transaction in `partitions`, however young. Coordinators may know
+/// their topic by its `former_name`.
+pub(crate) async fn of_any_age(
+    admin: &mut Admin,
+    partitions: &[TopicPartition],
+    former_name: Option<&str>,
+) -> Result<Vec<String>, AdminError> {
+    let key = |(tp, p): &Open| (tp.clone(), p.producer_id, p.current_txn_start_offset);
+    let open = open_in(admin, partitions, None).await?;
+    let suspects: BTreeSet<_> =
+        without_coordinator(admin, open, former_name).await?.iter().map(key).collect();
+    // One that ended between the two requests only looks like it.
+    let again: BTreeSet<_> = suspects.iter().map(|(tp, ..)| tp.clone()).collect();
+    let still = open_in(admin, &Vec::from_iter(again), None).await?;
+    let line = |(tp, producer, offset)| {
+        format!(
+            "{tp} has a hanging transaction of producer {producer} at offset {offset}: no \
+             coordinator will end it, and read_committed consumers stop there"
+        )
+    };
+    Ok(still.iter().map(key).filter(|found| suspects.contains(found)).map(line).collect())
+}
+
 async fn partitions(admin: &mut Admin, scope: &Scope) -> Result<Vec<TopicPartition>, AdminError> {
     let topics = match &scope.topic {
         Some(name) => admin.topics(&[name.as_str()].into()).await?.into_values().collect(),
@@ -117,7 +153,11 @@ async fn partitions(admin: &mut Admin, scope: &Scope) -> Result<Vec<TopicPartiti
 }
 
 /// Those of `open` that no coordinator has among its own.
-async fn without_coordinator(admin: &mut Admin, open: Vec<Open>) -> Result<Vec<Open>, AdminError> {
+async fn without_coordinator(
+    admin: &mut Admin,
+    open: Vec<Open>,
+    former_name: Option<&str>,
+) -> Result<Vec<Open>, AdminError> {
     if open.is_empty() {
         return Ok(open);
     }
@@ -142,7 +182,8 @@ async fn without_coordinator(admin: &mut Admin, open: Vec<Open>) -> Result<Vec<O
                 Ok(state) => state
                     .topics
                     .iter()
-                    .any(|t| t.topic == tp.topic && t.partitions.contains(&tp.partition)),
+                    .filter(|t| t.topic == tp.topic || former_name == Some(&*t.topic))
+                    .any(|t| t.partitions.contains(&tp.partition)),
                 Err(e) if e.code() == Some(ErrorCode::TransactionalIdNotFound) => false,
                 Err(e) => return Err(e),
             },

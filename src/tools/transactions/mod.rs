@@ -2,7 +2,7 @@
 //!
 //! * [`hanging`]: finds transactions that their coordinator has forgotten.
 
-mod hanging;
+pub(crate) mod hanging;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

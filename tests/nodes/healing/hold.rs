@@ -15,7 +15,7 @@ const SETTINGS: &str = "metadata.log.dir=DIR/meta\nvltava.topic.undelete.ms=3600
     log.retention.check.interval.ms=50\nlog.cleaner.backoff.ms=50\n\
     vltava.http.listener=127.0.0.1:HTTP\n";
 
-fn back_up_metadata(node: &mut Node) {
+pub(crate) fn back_up_metadata(node: &mut Node) {
     node.stop();
     let paths = [node.dir.join("meta"), node.dir.join("backup")];
     assert!(Command::new("cp").arg("-a").args(paths).status().unwrap().success());
@@ -23,7 +23,7 @@ fn back_up_metadata(node: &mut Node) {
 }
 
 /// Returns the output of `verify`.
-fn recover_from_backup(node: &mut Node) -> String {
+pub(crate) fn recover_from_backup(node: &mut Node) -> String {
     node.stop();
     let (meta, surveys) = (node.dir.join("meta"), node.dir.join("surveys"));
     fs::remove_dir_all(&meta).unwrap();

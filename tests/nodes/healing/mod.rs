@@ -1,7 +1,7 @@
 //! A cluster that manages itself, driven by the commands of `docs/runbook.md`.
 
 mod balance;
-mod hold;
+pub(crate) mod hold;
 mod recovery;
 mod undelete;
 mod undelete_txns;

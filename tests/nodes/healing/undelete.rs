@@ -1,5 +1,7 @@
 //! `vltava undelete`.
 
+use std::fs;
+
 use rdkafka::Offset;
 
 use super::{
@@ -120,4 +122,45 @@ fn a_topic_that_is_restored_after_decommissions_works_or_says_what_it_lacks() {
     delete(&cluster);
     cluster.node_mut(2).stop();
     assert_fails(tool(cluster.node(1), "undelete t --timeout 1"), "t-0 has 1 in-sync replica(s)");
+}
+
+fn remove_deleted_dirs(node: &Node) {
+    eventually("its log is kept", || deleted_dirs(node) > 0);
+    for name in entries(node, "data").iter().filter(|name| name.ends_with("-delete")) {
+        fs::remove_dir_all(node.data.join(name)).unwrap();
+    }
+}
+
+#[test]
+fn the_command_says_what_it_has_not_checked_and_fails_without_the_files() {
+    let cluster = Cluster::of(1, &format!("{KEY}=3600000\n"));
+    let node = cluster.node(1);
+    cluster.create("t", 1);
+    write(&cluster, "t", 1, 0..50);
+    delete(&cluster);
+    let said = tool(node, "undelete t").unwrap();
+    assert!(said.contains("not checked: whether") && said.contains("add up to 50"), "{said}");
+    delete(&cluster);
+    remove_deleted_dirs(node);
+    assert_fails(tool(node, "undelete t --timeout 2"), "corrupt replica of t-0");
+}
+
+#[test]
+fn a_broker_that_started_without_the_files_does_not_count_as_a_copy() {
+    let roles = [Roles::Both, Roles::Broker, Roles::Broker];
+    let mut cluster = Cluster::with(&roles, &format!("{KEY}=3600000\n{}", internal_factor(1)));
+    cluster.node(1).make(&requests::place("t", &[&[2, 3]]));
+    write(&cluster, "t", 1, 0..50);
+    delete(&cluster);
+    eventually("its log is kept", || deleted_dirs(cluster.node(2)) > 0);
+    cluster.node_mut(2).stop();
+    remove_deleted_dirs(cluster.node(2));
+    cluster.node_mut(2).restart();
+    cluster.await_brokers();
+    let node = cluster.node(1);
+    eventually("broker 3 has reported it", || tool(node, "undelete").unwrap().contains("KiB"));
+    tool(node, "decommission 3 --no-wait").unwrap();
+    eventually("it is blocked", || tool(node, "balance status").unwrap().contains("last copy"));
+    tool(node, "undelete t").unwrap();
+    assert_has(&cluster, "t", 1, 50);
 }

@@ -6,7 +6,11 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
 
-use super::{commit, committed, group, tool};
+use super::{
+    assert_fails, commit, committed, group,
+    hold::{back_up_metadata, recover_from_backup},
+    tool,
+};
 use crate::harness::{Cluster, PATIENCE, eventually, read};
 
 fn cluster(nodes: usize) -> Cluster {
@@ -124,4 +128,27 @@ fn offsets_that_a_transaction_commits_meanwhile_come_back() {
     run(&cluster, "undelete t");
     eventually("the offset is back", || committed(&cluster, "t") != Offset::Invalid);
     assert_eq!(committed(&cluster, "t"), Offset::Offset(7));
+}
+
+#[test]
+fn outcomes_that_a_recovery_lost_come_from_the_coordinator_or_are_named() {
+    let mut cluster =
+        Cluster::of(1, "vltava.topic.undelete.ms=3600000\nmetadata.log.dir=DIR/meta\n");
+    _ = ["t", "u", "other"].map(|topic| cluster.create(topic, 1));
+    back_up_metadata(cluster.node_mut(1));
+    let open = [("aborted", "t", false), ("committed", "t", true), ("goes-on", "u", true)];
+    let producers = open.map(|(id, topic, _)| begin(&cluster, id, topic, id));
+    run(&cluster, "topics --delete --topic t,u");
+    for (producer, (id, _, commits)) in producers.iter().zip(open) {
+        end(producer, commits);
+        await_complete(&cluster, id);
+    }
+    write(&producers[2], "other", "next");
+    end(&producers[2], true);
+    drop(producers);
+    recover_from_backup(cluster.node_mut(1));
+    open.iter().for_each(|(id, ..)| await_complete(&cluster, id));
+    run(&cluster, "undelete t");
+    assert_committed(&cluster, "t", &["committed"]);
+    assert_fails(tool(cluster.node(1), "undelete u --timeout 2"), "u-0 has a hanging transaction");
 }

@@ -52,7 +52,11 @@ impl Host for TxnHost {
 
     fn shard(&self) -> TxnShard {
         let first_run = self.loads.fetch_add(1, Ordering::AcqRel) << 32;
-        TxnShard::new(Arc::clone(&self.settings), first_run)
+        let mut shard = TxnShard::new(Arc::clone(&self.settings), first_run);
+        if let Some(image) = self.broker.image() {
+            shard.rechecks = super::recheck::Rechecks::under(&image);
+        }
+        shard
     }
 
     fn at(&self, now: Now) -> At {

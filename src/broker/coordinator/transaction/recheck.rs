@@ -2,13 +2,20 @@
 //! takes a partition without a leader for deleted, and skips the marker. So the last decision of each id
 //! is sent again, for the partitions where the transaction is still open. Until then the id is busy:
 //! otherwise the marker of its next transaction would decide these records too. Synchronous.
+//!
+//! A quorum recovery can lose the markers that the metadata kept for deleted topics. The decisions
+//! survive in this log, so those that name such a topic are sent again in the same way.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{
     records::{TxnRecord, TxnState, TxnValue},
     state::Txn,
 };
+use crate::metadata::{History, Image};
 
 /// A bit of the transaction version in WriteTxnMarkers: write the marker only where the producer has an
 /// open transaction. Only set after a takeover of the controllers or an undelete, when no broker is Kafka's.
@@ -16,11 +23,29 @@ pub(crate) const ONLY_IF_OPEN: i16 = 0x40;
 /// How far the clock of a coordinator may be ahead of another node's.
 pub(super) const CLOCK_SKEW_MS: i64 = 10 * 60 * 1000;
 
-/// By transactional id: while loading, the prepared state; afterwards, the complete state to return to.
 #[derive(Debug, Default)]
-pub(super) struct Rechecks(BTreeMap<Arc<str>, TxnValue>);
+pub(super) struct Rechecks {
+    /// By transactional id: while loading, the prepared state; afterwards, the complete state to
+    /// return to.
+    states: BTreeMap<Arc<str>, TxnValue>,
+    /// The deleted topics whose markers may be lost.
+    deleted: BTreeSet<Arc<str>>,
+}
 
 impl Rechecks {
+    /// For a shard that is loaded under `image`.
+    pub(super) fn under(image: &Image) -> Self {
+        let is_recovered = History::of(image).is_some_and(|history| history.generation > 0);
+        let all = image.management().deleted().values().filter(|_| is_recovered);
+        // With a reused name, the last decision may be about the other topic.
+        let is_unambiguous = |name: &Arc<str>| {
+            image.topics().id_of(name).is_none()
+                && image.management().kept_markers().formerly(name).count() == 1
+        };
+        let deleted = all.map(|kept| Arc::clone(&kept.topic.name)).filter(is_unambiguous).collect();
+        Self { states: BTreeMap::new(), deleted }
+    }
+
     /// `record` replaces the state `before`.
     pub(super) fn replayed(
         &mut self,
@@ -28,21 +53,23 @@ impl Rechecks {
         before: Option<Txn>,
         takeover_ms: Option<i64>,
     ) {
-        let Some(takeover_ms) = takeover_ms else { return };
-        self.0.remove(&record.id);
-        let is_kafkas_end = record.value.as_ref().is_some_and(|value| {
-            matches!(value.state, TxnState::CompleteCommit | TxnState::CompleteAbort)
-                && value.last_update_ms <= takeover_ms.saturating_add(CLOCK_SKEW_MS)
-        });
-        if let Some(prepared) = before.filter(|txn| is_kafkas_end && txn.value.state.is_prepared())
-        {
-            self.0.insert(Arc::clone(&record.id), prepared.value);
+        self.states.remove(&record.id);
+        let (Some(Txn { value: prepared, .. }), Some(end)) = (before, &record.value) else {
+            return;
+        };
+        let is_end = prepared.state.is_prepared()
+            && matches!(end.state, TxnState::CompleteCommit | TxnState::CompleteAbort);
+        let is_kafkas =
+            takeover_ms.is_some_and(|ms| end.last_update_ms <= ms.saturating_add(CLOCK_SKEW_MS));
+        let names_deleted = || prepared.partitions.iter().any(|(t, _)| self.deleted.contains(t));
+        if is_end && (is_kafkas || names_deleted()) {
+            self.states.insert(Arc::clone(&record.id), prepared);
         }
     }
 
     /// Puts the transactions back into their prepared state, in memory only.
     pub(super) fn begin(&mut self, txns: &mut BTreeMap<Arc<str>, Txn>) {
-        for (id, prepared) in &mut self.0 {
+        for (id, prepared) in &mut self.states {
             if let Some(txn) = txns.get_mut(id) {
                 std::mem::swap(&mut txn.value, prepared);
             }
@@ -51,11 +78,11 @@ impl Rechecks {
 
     /// The bits to add to the transaction version of the markers of `id`.
     pub(super) fn flags(&self, id: &str) -> i16 {
-        if self.0.contains_key(id) { ONLY_IF_OPEN } else { 0 }
+        if self.states.contains_key(id) { ONLY_IF_OPEN } else { 0 }
     }
 
     /// The complete state of `id`, if it was being rechecked.
     pub(super) fn end(&mut self, id: &str) -> Option<TxnValue> {
-        self.0.remove(id)
+        self.states.remove(id)
     }
 }

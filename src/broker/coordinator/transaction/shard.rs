@@ -64,7 +64,7 @@ pub struct TxnShard {
     waiting: VecDeque<(Token, TxnCall)>,
     /// Calls for ids that are busy.
     parked: Parked,
-    rechecks: Rechecks,
+    pub(super) rechecks: Rechecks,
     /// Transactions that are open for too long and cannot be aborted without one.
     overdue: bool,
     abort_at: Mono,

@@ -187,9 +187,13 @@ impl Turn<'_> {
             management.decommission(*id).is_none() && self.image().brokers().get(*id).is_some()
         };
         let kept = management.deleted().values().find(|kept| {
-            let mut complete =
-                kept.partitions.iter().map(|p| [&p.isr[..], p.elr(), p.last_known_elr()].concat());
-            complete.any(|nodes| nodes.contains(&node) && !nodes.iter().any(stays))
+            (0..).zip(&kept.partitions).any(|(partition, p)| {
+                let nodes = [&p.isr[..], p.elr(), p.last_known_elr()].concat();
+                let keeps = |id| self.balancer.usage.keeps(id, (kept.topic.id, partition));
+                // The metadata does not know of files that were removed since.
+                let replaces = |id: &NodeId| stays(id) && (keeps(*id) || !keeps(node));
+                nodes.contains(&node) && !nodes.iter().any(replaces)
+            })
         })?;
         let name = &kept.topic.name;
         Some(format!(

@@ -21,6 +21,8 @@ use crate::{
 #[derive(Debug)]
 struct Report {
     broker_epoch: i64,
+    /// When this incarnation first reported, in milliseconds since the Unix epoch.
+    since_ms: i64,
     dirs: Vec<pb::DirUsage>,
     internal_topics: Vec<pb::InternalTopic>,
 }
@@ -85,6 +87,17 @@ impl Usage {
         self.reports.iter().filter_map(average).max().unwrap_or(0).min(BYTES_MAX)
     }
 
+    /// Whether the broker has reported files of a deleted topic's partition.
+    pub(super) fn keeps(&self, broker: NodeId, (id, partition): PartitionKey) -> bool {
+        let mut topics = self.dirs(broker).into_iter().flatten().flat_map(|dir| &dir.deleted);
+        // Older brokers name no partitions.
+        topics.any(|t| {
+            uuid_of(&t.topic_id) == id
+                && t.bytes > 0
+                && (t.partitions.is_empty() || t.partitions.binary_search(&partition).is_ok())
+        })
+    }
+
     /// The bytes of each deleted topic, on all brokers.
     pub(super) fn deleted_bytes(&self) -> BTreeMap<Uuid, u64> {
         let mut out = BTreeMap::<Uuid, u64>::new();
@@ -137,6 +150,25 @@ fn is_arriving(image: &Image, key: PartitionKey, broker: NodeId) -> bool {
 }
 
 impl Turn<'_> {
+    /// The replicas of a deleted partition that started without its files, although a replica that
+    /// was in sync has some. They cannot tell that from a partition that was never written.
+    pub(in crate::controller) fn emptied_replicas(
+        &self,
+        key: PartitionKey,
+        old: &PartitionRegistration,
+        deleted_ms: i64,
+    ) -> Vec<NodeId> {
+        let usage = &self.balancer.usage;
+        let complete = || old.isr.iter().chain(old.elr()).copied();
+        let is_registered = |id| self.image().brokers().get(id).is_some();
+        if !complete().any(|id| is_registered(id) && usage.keeps(id, key)) {
+            return Vec::new();
+        }
+        // A report of the incarnation that saw the deletion may be older than that.
+        let is_later = |id: &NodeId| usage.reports.get(id).is_some_and(|r| r.since_ms > deleted_ms);
+        complete().filter(|id| is_later(id) && !usage.keeps(*id, key)).collect()
+    }
+
     pub(in crate::controller) fn report_usage(&mut self, report: pb::ReportUsage) -> Outcome {
         let broker = NodeId(report.broker_id);
         if let Err(refusal) = self.broker_at(broker, report.broker_epoch) {
@@ -165,7 +197,10 @@ impl Turn<'_> {
         }
         self.reclaim(&report.dirs);
         let pb::ReportUsage { broker_epoch, dirs, internal_topics, .. } = report;
-        self.balancer.usage.reports.insert(broker, Report { broker_epoch, dirs, internal_topics });
+        let reports = &mut self.balancer.usage.reports;
+        let earlier = reports.get(&broker).filter(|report| report.broker_epoch == broker_epoch);
+        let since_ms = earlier.map_or(self.now.wall_ms, |report| report.since_ms);
+        reports.insert(broker, Report { broker_epoch, since_ms, dirs, internal_topics });
         Outcome::submit(0, None, SubmitBody::Results(pb::Results::default()))
     }
 }

@@ -64,12 +64,14 @@ impl Turn<'_> {
         let last_epoch = kept.partitions.iter().map(|p| p.leader_epoch).max().unwrap_or(0);
         let mut states = Vec::with_capacity(kept.partitions.len());
         for (partition, old) in (0..).zip(&kept.partitions) {
-            let state = self.revived(old, last_epoch).ok_or_else(|| {
+            let emptied = self.emptied_replicas((id, partition), old, kept.topic.deleted_ms);
+            let state = self.revived(old, last_epoch, &emptied).ok_or_else(|| {
+                let complete = old.isr.iter().chain(old.elr()).filter(|id| !emptied.contains(id));
                 let text = format!(
                     "Cannot restore {}-{partition}: no broker that had all its records ({:?}) is \
                      running with the log directory that it had then. Start one of them.",
                     kept.topic.name,
-                    old.isr.iter().chain(old.elr()).map(|id| id.0).collect::<Vec<_>>(),
+                    complete.map(|id| id.0).collect::<Vec<_>>(),
                 );
                 Refusal::new(ErrorCode::BrokerNotAvailable, text)
             })?;
@@ -103,9 +105,11 @@ impl Turn<'_> {
         &self,
         old: &PartitionRegistration,
         last_epoch: LeaderEpoch,
+        emptied: &[NodeId],
     ) -> Option<PartitionRegistration> {
         let serves = |id: &NodeId| {
-            let broker = self.image().brokers().get(*id).filter(|b| b.is_active());
+            let broker =
+                self.image().brokers().get(*id).filter(|b| b.is_active() && !emptied.contains(id));
             broker.zip(old.directory(*id)).is_some_and(|(b, dir)| b.has_online_dir(dir))
         };
         let complete = old.isr.iter().chain(old.elr()).copied();
