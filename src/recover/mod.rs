@@ -8,6 +8,7 @@
 mod confirm;
 mod fates;
 mod install;
+mod mirror;
 mod outcome;
 #[cfg(test)]
 mod outcome_test;

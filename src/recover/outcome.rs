@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{
-    some,
+    mirror, some,
     survey::Survey,
     topics::{self, Ends},
 };
@@ -181,6 +181,8 @@ impl Outcome {
 
         let kraft = Record::FeatureLevel { name: KRAFT_VERSION.into(), level: 1 };
         let records = image.to_records().filter_map(carried_over).chain(topics.records);
+        let mirror = mirror::Verdict::of(&image, surveys);
+        let records = records.filter(|record| mirror.keeps(record));
         let records = records.chain(dynamic_voters.is_some().then_some(kraft));
         let records = records.chain(tiers::unsettled(&image, tiers::State::Recovered));
         let ids = Record::ProducerIds { broker: NodeId(-1), epoch: -1, next };
@@ -206,6 +208,7 @@ impl Outcome {
         report.extend(
             findings.map(|(node, finding)| format!("unreadable on node {node}: {finding}")),
         );
+        report.extend(mirror.line);
         report.extend(topics.report);
         Ok(Self {
             cluster_id: source.cluster_id.clone(),

@@ -28,7 +28,7 @@ use crate::{
         rules::Rules, scram,
     },
     base::ErrorCode,
-    wire::{api::groups::ListedGroup, frame::ApiKey},
+    wire::{api::groups::ListedGroup, frame::ApiKey, manage::ManageRequest},
 };
 
 /// Either of these broker configs enables delegation tokens.
@@ -113,6 +113,8 @@ pub(super) async fn compare(
         out.broker_configs(&theirs, &ours);
         out.unlisted(source, &theirs, has_authorizer).await?;
     }
+    let done = out.kept_records(source, here).await;
+    out.checked("the deletion hold", done)?;
     for (what, subject) in [
         ("ACLs", Subject::Acls),
         ("quotas", Subject::Quotas),
@@ -143,6 +145,36 @@ impl Comparison {
             }
             done => done.map(Some),
         }
+    }
+
+    /// What the source keeps although its topics and their configs do not say so.
+    async fn kept_records(
+        &mut self,
+        source: &mut Admin,
+        here: &mut Admin,
+    ) -> Result<(), AdminError> {
+        if source.holds_deletion().await? && !here.holds_deletion().await? {
+            self.differences.push(
+                "vltava.deletion.hold is true at the source and false here, so retention and \
+                 compaction would delete what the source keeps: set it here, or lift it there"
+                    .to_owned(),
+            );
+        }
+        match source.manager().manage(&ManageRequest::default()).await {
+            Ok(status) if status.deleted.is_empty() => {}
+            Ok(status) => {
+                let names: Vec<_> = status.deleted.into_iter().map(|topic| topic.name).collect();
+                self.notes.push(format!(
+                    "deleted topics are not copied, and can be restored only at the source: {}",
+                    named(&names)
+                ));
+            }
+            // Kafka keeps none.
+            Err(AdminError::Unsupported(_)) => {}
+            Err(e) if e.code() == Some(ErrorCode::UnsupportedVersion) => {}
+            Err(e) => self.not_compared.push(format!("deleted topics that the source keeps: {e}")),
+        }
+        Ok(())
     }
 
     /// What the source may have, but leaves out of its lists without an error.

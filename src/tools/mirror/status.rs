@@ -175,7 +175,8 @@ pub(super) async fn loss(here: &mut Admin) -> String {
     };
     format!(
         "{records}. Groups resume from the offsets last copied; a group that was not copied yet \
-         has none"
+         has none. Records were not compared: a source that went back to older disks can have \
+         other records at the same offsets"
     )
 }
 

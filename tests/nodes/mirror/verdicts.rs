@@ -9,6 +9,7 @@ use rdkafka::{
 
 use super::{clusters, done, refused, run, topic_id};
 use crate::harness::{Cluster, Node, PATIENCE, eventually, read, requests};
+use crate::healing::hold::{back_up_metadata, recover_from_backup};
 
 fn start_mirror(source: &Node, copy: &Node, topic: &str) {
     done(copy, &format!("mirror create --source {}", source.address()));
@@ -164,4 +165,42 @@ fn what_the_source_filters_is_reported() {
     let told = refused(copy, "promote --quiet 1");
     assert_line(&told, "differs: ", "topic secret is not mirrored");
     assert_line(&told, "not compared: ", "delegation tokens");
+}
+
+#[test]
+fn the_hold_and_the_deleted_topics_of_the_source_are_reported() {
+    let clusters = clusters(1, 1, "vltava.topic.undelete.ms=3600000\n");
+    let (source, copy) = (clusters.node(1), clusters.node(2));
+    _ = ["t", "gone"].map(|topic| source.make(&requests::create(topic, 1, 1)));
+    done(source, "topics --delete --topic gone");
+    let hold = source.alter((requests::BROKER, ""), &[("vltava.deletion.hold", Some("true"))]);
+    assert_eq!(hold.error_message, None);
+    start_mirror(source, copy, "t");
+    let told = refused(copy, "promote --quiet 1");
+    assert_line(&told, "differs: ", "vltava.deletion.hold is true at the source");
+    assert_line(&told, "note: ", "only at the source: gone");
+}
+
+#[test]
+fn a_recovery_from_metadata_before_the_promotion_does_not_resume_the_mirror() {
+    let mut clusters = clusters(1, 1, "metadata.log.dir=DIR/meta\n");
+    let write = |node: &Node, key| put(&node.client().create().unwrap(), key, Some("v"));
+    clusters.node(1).make(&requests::create("t", 1, 1));
+    write(clusters.node(1), "copied");
+    start_mirror(clusters.node(1), clusters.node(2), "t");
+    back_up_metadata(clusters.node_mut(2));
+    done(clusters.node(2), "mirror promote --quiet 1");
+    write(clusters.node(2), "promoted");
+    recover_from_backup(clusters.node_mut(2));
+    write(clusters.node(2), "recovered");
+    assert_eq!(keys(clusters.node(2)), ["copied", "promoted", "recovered"]);
+}
+
+#[test]
+fn a_failover_says_that_it_has_not_compared_the_records() {
+    let clusters = clusters(1, 1, "");
+    clusters.node(1).make(&requests::create("t", 1, 1));
+    start_mirror(clusters.node(1), clusters.node(2), "t");
+    let told = done(clusters.node(2), "mirror failover");
+    assert!(told.contains("Records were not compared"), "{told}");
 }
