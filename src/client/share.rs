@@ -33,6 +33,9 @@ use crate::{
 /// How often partitions that cannot be read are tried again, while others are being read.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The acknowledge type of an offset without a record.
+const GAP: i8 = 0;
+
 /// What becomes of an acquired record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
@@ -72,6 +75,31 @@ impl Acquired {
         self.part.acquired(&self.ranges)
     }
 
+    /// Acknowledges the acquired offsets that have no record: transaction markers, and what
+    /// compaction removed. Unacknowledged, they would hold the share partition's start offset back.
+    fn gaps(&self) -> Result<Vec<AcknowledgementBatch>, ClientError> {
+        let offsets: Vec<_> =
+            self.messages().map(|m| Ok(m?.offset)).collect::<Result<_, ClientError>>()?;
+        let mut gaps = Vec::new();
+        for range in &self.ranges {
+            // Nothing is known of offsets behind the last whole batch.
+            let end = range.last_offset.saturating_add(1).min(self.part.next);
+            let mut from = range.first_offset;
+            let records = offsets[offsets.partition_point(|at| *at < from)..].iter().copied();
+            for at in records.take_while(|at| *at < end).chain([end]) {
+                if from < at {
+                    gaps.push(AcknowledgementBatch {
+                        first_offset: from,
+                        last_offset: at - 1,
+                        acknowledge_types: vec![GAP],
+                    });
+                }
+                from = at.saturating_add(1);
+            }
+        }
+        Ok(gaps)
+    }
+
     /// The number of acquired records, and the bytes of their batches.
     fn volume(&self) -> (usize, usize) {
         (self.messages().take_while(Result::is_ok).count(), self.part.volume().1)
@@ -88,6 +116,13 @@ struct Session {
 }
 
 type Verdicts = BTreeMap<(Uuid, i32), Vec<AcknowledgementBatch>>;
+
+/// Takes the acknowledgements of a partition, in the ascending order that the leader requires.
+fn take_verdicts(verdicts: &mut Verdicts, of: (Uuid, i32)) -> Option<Vec<AcknowledgementBatch>> {
+    let mut batches = verdicts.remove(&of)?;
+    batches.sort_by_key(|batch| batch.first_offset);
+    Some(batches)
+}
 
 /// Reads records of a share group.
 #[derive(Debug)]
@@ -239,6 +274,7 @@ impl ShareConsumer {
                 self.epoch = 0;
                 self.assigned.clear();
                 self.sessions.clear();
+                self.verdicts.clear();
                 return Ok(());
             }
             code => return ClientError::check(code, answer.error_message),
@@ -295,7 +331,7 @@ impl ShareConsumer {
         let Some(session) = self.sessions.get_mut(&node) else { return Ok(Vec::new()) };
         let mut topics: BTreeMap<Uuid, Vec<ShareFetchPartition>> = BTreeMap::new();
         for (id, partition) in &session.partitions {
-            let verdicts = self.verdicts.remove(&(*id, *partition)).unwrap_or_default();
+            let verdicts = take_verdicts(&mut self.verdicts, (*id, *partition)).unwrap_or_default();
             count_acknowledgements(&self.cluster, &verdicts);
             // The leader remembers the partitions of the session.
             if session.epoch == 0 || !verdicts.is_empty() {
@@ -334,8 +370,17 @@ impl ShareConsumer {
                     data.acknowledge_error_code,
                     data.acknowledge_error_message.clone(),
                 ));
-                let partition = (name.clone(), data.partition_index);
-                out.extend(acquired(partition, data, self.terms.check_crcs)?);
+                let of = (topic.topic_id, data.partition_index);
+                let found = acquired((name.clone(), of.1), data, self.terms.check_crcs)?;
+                let Some(found) = found else { continue };
+                // The caller meets the error of a record that cannot be decoded.
+                let gaps = found.gaps().unwrap_or_default();
+                if !gaps.is_empty() {
+                    self.verdicts.entry(of).or_default().extend(gaps);
+                }
+                if found.messages().next().is_some() {
+                    out.push(found);
+                }
             }
         }
         measured.record_fetched(out.iter().map(|part| (part.partition(), part.volume())));
@@ -365,7 +410,9 @@ impl ShareConsumer {
         for (_, mut session) in std::mem::take(&mut self.sessions) {
             let mut topics: BTreeMap<Uuid, Vec<AcknowledgePartition>> = BTreeMap::new();
             for of in session.partitions {
-                let Some(acknowledgement_batches) = self.verdicts.remove(&of) else { continue };
+                let Some(acknowledgement_batches) = take_verdicts(&mut self.verdicts, of) else {
+                    continue;
+                };
                 count_acknowledgements(&self.cluster, &acknowledgement_batches);
                 let partition =
                     AcknowledgePartition { partition_index: of.1, acknowledgement_batches };

@@ -405,3 +405,21 @@ fn consumers_commit_only_what_they_wrote_out() {
         assert_eq!(said(&cluster, tool, &format!("{args} --max-messages 2")), "no integer\nlast\n");
     }
 }
+
+#[test]
+fn the_share_consumer_reads_past_transaction_markers() {
+    let cluster = Cluster::of(1, "group.share.partition.max.record.locks=100");
+    cluster.create("t", 1);
+    let reset = [("share.auto.offset.reset", Some("earliest"))];
+    cluster.node(1).alter((crate::harness::requests::GROUP, "s"), &reset);
+    let producer: BaseProducer = cluster.client().set("transactional.id", "x").create().unwrap();
+    producer.init_transactions(PATIENCE).unwrap();
+    for _ in 0..6 {
+        producer.begin_transaction().unwrap();
+        (0..60).for_each(|_| producer.send(BaseRecord::to("t").key("k").payload("v")).unwrap());
+        producer.commit_transaction(PATIENCE).unwrap();
+    }
+    // Shorter than the lock on an unacknowledged marker.
+    let args = "--topic t --group s --max-messages 360 --timeout-ms 20000";
+    assert_eq!(said(&cluster, "console-share-consumer", args).lines().count(), 360);
+}
