@@ -1,6 +1,7 @@
 //! Arguments and the command-line tools. Dispatches on argv[0], which may be the name of one of
 //! Kafka's scripts, or on the first word.
 
+mod accept_copy;
 mod check;
 mod container;
 mod container_controller;

@@ -17,7 +17,7 @@ use crate::{
         limits::open_log_files_max,
         ports::{Clock as _, Fs},
     },
-    config::meta_properties::META_PROPERTIES,
+    config::{ServerConfig, meta_properties::META_PROPERTIES},
     log::{DirState, FileCache, LogDir, LogError, integrity::scrub_offline},
     os::{OsClock, OsFs, limits, process},
     quorum::{QuorumError, verify_at_rest},
@@ -73,9 +73,13 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     }
 }
 
-fn scrub_node(file: &Path, scope: &Scope) -> Result<Report, String> {
-    let (config, _) = server_file::load(file, Vec::new())?;
-    let (fs, paths): (Arc<dyn Fs>, _) = (Arc::new(OsFs), config.all_directories());
+/// Prepares this process to write to the directories of a stopped node. Returns whether the node has
+/// metadata, and the cache for its logs.
+pub(super) fn prepare_stopped(
+    fs: &dyn Fs,
+    config: &ServerConfig,
+) -> Result<(bool, Arc<FileCache>), String> {
+    let paths = config.all_directories();
     let files =
         usize::try_from(open_log_files_max(limits::raise_open_files())).unwrap_or(usize::MAX);
     // The node creates the lock file; the directory may be a mount point that root owns.
@@ -86,10 +90,16 @@ fn scrub_node(file: &Path, scope: &Scope) -> Result<Report, String> {
             )
         })?;
     // Apache Kafka's directories must not be written to.
-    takeover::has_metadata(&*fs, &config).map_err(|e| e.to_string())?;
-    let (cache, mut report, mut dirs) =
-        (Arc::new(FileCache::new(files)), Report::default(), Vec::new());
-    for path in paths {
+    let has_metadata = takeover::has_metadata(fs, config).map_err(|e| e.to_string())?;
+    Ok((has_metadata, Arc::new(FileCache::new(files))))
+}
+
+fn scrub_node(file: &Path, scope: &Scope) -> Result<Report, String> {
+    let (config, _) = server_file::load(file, Vec::new())?;
+    let fs: Arc<dyn Fs> = Arc::new(OsFs);
+    let (_, cache) = prepare_stopped(&*fs, &config)?;
+    let (mut report, mut dirs) = (Report::default(), Vec::new());
+    for path in config.all_directories() {
         if matches!(fs.stat(&path.join(META_PROPERTIES)), Ok(None)) {
             report.unchecked.push(format!(
                 "{} has no {META_PROPERTIES}: is the disk mounted and formatted?",
@@ -153,7 +163,8 @@ fn scrub_directory(
         report.repaired.push(format!("{path}: derived files rebuilt: {files}"));
     }
     let fix = "start the node: it fetches the records from another replica. If none has them, \
-               restore the file from a backup or see `vltava scrub --skip`";
+               restore the file from a backup or see `vltava scrub --skip`. If this is a copy of a \
+               running node, run `vltava storage accept-copy`";
     for (tp, ranges) in &logs {
         report
             .corrupt

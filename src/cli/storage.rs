@@ -9,7 +9,7 @@ use std::{
 use clap::{Args, Parser, Subcommand};
 
 use super::{
-    args, fail, features,
+    accept_copy, args, fail, features,
     format::{self, Formatting},
     init::{self, Init},
     print, scram,
@@ -43,6 +43,8 @@ enum Command {
     Format(Format),
     /// Generate a secure cluster's certificates, admin user, and node and client configuration.
     Init(Init),
+    /// Accept a stopped node's files as a copy of a running node, and give up what the copy lacks.
+    AcceptCopy(accept_copy::AcceptCopy),
     /// Show the default feature levels of a release version.
     VersionMapping(VersionMapping),
     /// Show the dependencies of feature levels.
@@ -136,6 +138,9 @@ pub(super) fn run(words: &[String]) -> ExitCode {
             Ok(steps) => print(&steps),
             Err(e) => fail(&e),
         },
+        Command::AcceptCopy(a) => {
+            accept_copy::run(&a).map_or_else(|e| fail(&e), |()| ExitCode::SUCCESS)
+        }
         Command::Format(a) => match load_and_format(&a) {
             Ok(()) => ExitCode::SUCCESS,
             Err(e) => fail(&e),

@@ -155,6 +155,8 @@ pub(crate) struct RunningNode {
     pub(crate) metadata_scrubber: Option<Arc<MetadataScrubber>>,
     /// The metadata directory and the log directories.
     pub(crate) log_dirs: Vec<Arc<LogDir>>,
+    /// The metadata directory, unless it also holds partitions.
+    pub(crate) metadata_only: Option<Arc<LogDir>>,
 }
 
 /// Runs a node until a signal ends it; SIGHUP reopens the log file. `warnings` are said once.
@@ -285,7 +287,12 @@ pub(super) async fn begin(
             observer = Some(Arc::new(Observer::start(settings)?));
         }
     }
+    // Directories with partitions are marked once those are loaded.
+    let has_partitions = config.roles.broker && config.log_dirs.contains(&config.metadata_log_dir);
+    let metadata_only = (!has_partitions).then(|| Arc::clone(&dirs.metadata.1));
+    metadata_only.iter().try_for_each(|dir| dir.mark_running())?;
     let mut node = RunningNode {
+        metadata_only,
         controller,
         observer,
         joined,

@@ -2,7 +2,7 @@
 //! (`MetaPropertiesEnsemble.java`), and the features that a new cluster begins with.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -29,7 +29,7 @@ use crate::{
     },
     node::NodeError,
     os::PatientFs,
-    quorum::{Voter, set_aside_corrupt_bootstrap},
+    quorum::{CopyFoundBy, Voter, accept_copy, set_aside_corrupt_bootstrap},
     record::bootstrap::{
         BOOTSTRAP_BYTES_MAX, BOOTSTRAP_CHECKPOINT, BootstrapFile, DynamicVoter, FIRST_CHECKPOINT,
         ScramUser,
@@ -140,6 +140,15 @@ pub(crate) fn open(
     if has_metadata || !config.roles.controller {
         set_aside_corrupt_bootstrap(&**fs, &config.metadata_log_dir);
     }
+    let dirs = opened.iter().map(|(_, dir, _)| dir).chain([&metadata]);
+    warn_of_copies(dirs.filter(|dir| dir.is_copy()).map(|dir| dir.path()).collect());
+    if metadata.is_copy() {
+        let voter = (config.roles.controller && has_metadata).then_some(config.node_id);
+        let lost = accept_copy(fs, &config.metadata_log_dir, voter, CopyFoundBy::Start)?;
+        if !lost.is_empty() {
+            tracing::info!("The copy lacks metadata offsets {} to {}", lost.start, lost.end - 1);
+        }
+    }
     let ids = complete_ids(&identity, config, &**fs, clock, entropy)?;
     let id_of = |path: &Path| ids.get(path).copied().unwrap_or_default();
     let id = id_of(&config.metadata_log_dir);
@@ -161,6 +170,18 @@ pub(crate) fn open(
         has_metadata,
         previous_epoch: None,
     })
+}
+
+fn warn_of_copies(dirs: BTreeSet<&Path>) {
+    let names: Vec<_> = dirs.into_iter().map(|dir| dir.display().to_string()).collect();
+    if !names.is_empty() {
+        tracing::warn!(
+            "Starting from a copy of a running or crashed node in {}: records and metadata that \
+             were written during or after the copy are missing, and do not count as corruption. \
+             Every segment is verified",
+            names.join(", ")
+        );
+    }
 }
 
 /// The only controller of a cluster that has no metadata begins an empty cluster. Where partitions lie

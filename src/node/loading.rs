@@ -4,6 +4,7 @@
 //! all of what a directory holds.
 
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::{Arc, Mutex, PoisonError},
 };
@@ -11,7 +12,9 @@ use std::{
 use crate::{
     base::{LeaderEpoch, TopicPartition, Uuid},
     log::{
-        CleanEntry, DirState, FoundPartition, Log, LogError, gate::Reason, integrity::Manifest,
+        CleanEntry, DirState, FoundPartition, Log, LogError,
+        gate::Reason,
+        integrity::{Elsewhere, Manifest, skip_gaps},
         names::Fate,
     },
     metadata::Image,
@@ -96,7 +99,12 @@ pub fn load_all(
         }
     });
     moved::resume(table, settled, image, settings);
-    table.expect_found(states.iter().flat_map(|s| &s.high_watermarks));
+    let originals = states.iter().zip(table.dirs()).filter(|(_, dir)| !dir.log_dir.is_copy());
+    table.expect_found(originals.flat_map(|(state, _)| &state.high_watermarks));
+    for dir in table.dirs() {
+        // A failure takes the directory offline, which logs it.
+        _ = dir.log_dir.mark_running();
+    }
     for (state, _) in states.iter().zip(&manifests).filter(|(_, manifest)| !manifest.is_valid()) {
         warn_of_short_logs(table, state, image);
     }
@@ -271,6 +279,8 @@ fn open(
     expected.epoch_max = job.leader_epoch.filter(|_| expected.writes_survived);
     let log_dir = Arc::clone(&table.dirs()[dir].log_dir);
     let opened = Log::open_expecting(log_dir, init, expected, table.clock.now());
+    let opened =
+        opened.map(|log| without_gaps(table, log, elsewhere(image, job.topic_id, &job.tp)));
     let opened = opened.and_then(|log| made_durable(table, log, &job.settings));
     table.recovery.opened();
     match opened {
@@ -290,6 +300,36 @@ fn open(
         }
         Err(e) => tracing::error!(partition = %job.tp, "Failed to open the log: {e}"),
     }
+}
+
+/// Where else than on this broker `image` has the records of a partition.
+pub(crate) fn elsewhere(image: &Image, topic_id: Uuid, tp: &TopicPartition) -> Elsewhere {
+    if image.topics().partition(topic_id, tp.partition).is_none_or(|p| p.replicas.len() > 1) {
+        return Elsewhere::Replicas;
+    }
+    let head = image.tiers().heads().get(&(topic_id, tp.partition));
+    head.map_or(Elsewhere::NOWHERE, |head| Elsewhere::Below(head.end()))
+}
+
+/// Skips what a copy lacks between two segments, unless it can be fetched from `elsewhere`.
+fn without_gaps(table: &ReplicaTable, log: Log, elsewhere: Elsewhere) -> Log {
+    if !log.dir().is_copy() {
+        return log;
+    }
+    let (tp, log) = (log.topic_partition().clone(), RefCell::new(log));
+    match skip_gaps(&log, elsewhere, table.clock.now()) {
+        Ok(gaps) => {
+            for gap in gaps {
+                tracing::warn!(
+                    partition = %tp,
+                    "Skipping offsets {} to {}: the copy lacks them, and there is no other replica",
+                    gap.start, gap.end - 1,
+                );
+            }
+        }
+        Err(e) => tracing::error!(partition = %tp, "Failed to skip what the copy lacks: {e}"),
+    }
+    log.into_inner()
 }
 
 /// In the durable mode nobody reads past what is on disk: what recovery found is brought there now,

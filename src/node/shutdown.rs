@@ -75,6 +75,10 @@ async fn stop_metadata(node: RunningNode) {
             listener.shutdown().await;
         }
     }
+    if let Some(dir) = node.metadata_only {
+        // A failure takes the directory offline, which logs it.
+        _ = tokio::task::spawn_blocking(move || dir.mark_stopped()).await;
+    }
 }
 
 async fn stop_broker(running: RunningBroker, dirs: &[Arc<LogDir>], signals: &mut Signals) {

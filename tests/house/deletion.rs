@@ -53,6 +53,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("src/core/log/segment/derived.rs:write_summary", "a summary"),
     ("src/core/log/integrity/expected.rs:", "the manifest"),
     ("src/core/log/dir/assigned.rs:note_assigned", "its note"),
+    ("src/core/log/dir/copy.rs:", "its marker, and the checkpoints of a copy"),
     ("src/core/log/dir/room.rs:probe", "its trial write"),
     ("src/core/log/dir/stall/monitor_driver.rs:probe", "its trial write"),
     ("src/core/log/dir/shelf.rs:shelve", "the marks"),

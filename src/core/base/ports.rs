@@ -268,6 +268,12 @@ pub trait Fs: Send + Sync + fmt::Debug {
     fn cache_id(&self, _path: &Path) -> Option<String> {
         None
     }
+    /// Identifies the file at `path` across reboots and remounts; a copy of it has another id. `None`
+    /// if it is unknown.
+    #[doc(hidden)]
+    fn file_id(&self, _path: &Path) -> Option<String> {
+        None
+    }
     /// Identifies the file system that holds `path` among those of this host. `None` if it is unknown.
     fn device(&self, _path: &Path) -> Option<u64> {
         None

@@ -310,6 +310,17 @@ impl Fs for OsFs {
             .then(|| format!("{} {}", boot.trim(), mount.stx_mnt_id))
     }
 
+    fn file_id(&self, path: &Path) -> Option<String> {
+        use rustix::fs::{AtFlags, CWD, StatxFlags};
+        let wanted = StatxFlags::INO | StatxFlags::BTIME;
+        let file = rustix::fs::statx(CWD, path, AtFlags::empty(), wanted).ok()?;
+        // Inode numbers are reused at once. Some file systems have no birth time.
+        let has_birth = file.stx_mask & StatxFlags::BTIME.bits() != 0;
+        let birth = has_birth.then_some((file.stx_btime.tv_sec, file.stx_btime.tv_nsec));
+        let (seconds, nanos) = birth.unwrap_or_default();
+        Some(format!("{} {seconds}.{nanos:09}", file.stx_ino))
+    }
+
     fn device(&self, path: &Path) -> Option<u64> {
         rustix::fs::stat(path).ok().map(|stat| stat.st_dev)
     }

@@ -122,6 +122,10 @@ impl Fs for PatientFs {
         self.fs.cache_id(path)
     }
 
+    fn file_id(&self, path: &Path) -> Option<String> {
+        self.fs.file_id(path)
+    }
+
     fn device(&self, path: &Path) -> Option<u64> {
         self.fs.device(path)
     }

@@ -1,5 +1,6 @@
 //! Bad disks: corruption, lost files, full and stalled directories.
 
+mod copies;
 mod disks;
 mod elections;
 mod metadata;

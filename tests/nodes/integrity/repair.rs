@@ -43,7 +43,7 @@ fn assert_has(text: &str, parts: &[&str]) {
 
 /// Runs the binary, and checks its exit code and output.
 #[track_caller]
-fn run(line: &str, code: i32, parts: &[&str]) {
+pub(super) fn run(line: &str, code: i32, parts: &[&str]) {
     let ran = Command::new(env!("CARGO_BIN_EXE_vltava")).args(line.split(' ')).output().unwrap();
     let text = String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap();
     println!("$ vltava {line}\n{text}");

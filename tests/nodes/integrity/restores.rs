@@ -23,7 +23,7 @@ fn stopped(settings: &str) -> Node {
     node
 }
 
-fn shell(node: &Node, script: &str) {
+pub(super) fn shell(node: &Node, script: &str) {
     let status = Command::new("sh").args(["-ec", script]).current_dir(&node.dir).status();
     assert!(status.unwrap().success(), "{script}");
 }

@@ -73,7 +73,8 @@ impl<'a> RemotePeers<'a> {
         format!(
             "no other replica has these records. Restore the file from a backup and run `vltava \
              scrub`, or discard them with `vltava scrub --bootstrap-server HOST:PORT --skip \
-             --topic {} --partition {}`",
+             --topic {} --partition {}`. After a restore from a copy of a running node, stop the \
+             node and run `vltava storage accept-copy -c FILE`",
             self.slot.topic, self.slot.partition,
         )
     }

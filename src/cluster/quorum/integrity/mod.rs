@@ -2,6 +2,7 @@
 //! sets it aside, and `scrub` does both while the node runs. Uses `base`, `config`, `log`, `record`.
 
 pub(super) mod commit_point;
+pub(super) mod copy;
 pub(super) mod mark;
 pub(super) mod repair;
 pub(super) mod scrub;

@@ -60,7 +60,7 @@ pub(crate) struct Survey {
     pub(crate) pieces: Vec<Piece>,
     pub(super) segments: Vec<Segment>,
     /// The offset after the last valid entry in any segment.
-    segments_end: Offset,
+    pub(super) segments_end: Offset,
     pub(super) corrupt_checkpoints: Vec<PathBuf>,
 }
 
@@ -237,7 +237,8 @@ impl Survey {
         });
         QuorumError::Corrupt(format!(
             "{}. Offsets {} to {lost} cannot be recovered from this node's files. Nothing was \
-             changed. Restore {} from a backup{}",
+             changed. If they are a copy of a running node, run `vltava storage accept-copy -c \
+             FILE`. Otherwise restore {} from a backup{}",
             findings.join("; "),
             reached + 1,
             self.folder.display(),

@@ -31,7 +31,7 @@ use crate::{
         entry::voters_named,
         integrity::{
             MetadataFinding,
-            mark::{self, Mark, MarkFile},
+            mark::{Mark, MarkFile},
             repair::move_aside,
             survey::{Checkpoints, Survey},
         },
@@ -160,9 +160,9 @@ fn report(survey: &Survey) {
         tracing::warn!(
             "The metadata log is incomplete up to offset {}: this controller fetches the rest from \
              the leader, and until then votes only for a candidate that has it. If no voter has \
-             it, restore a backup, or give it up: stop them and remove quorum-state and {} on each",
+             it, restore a backup, or give it up: stop them and run `vltava storage accept-copy -c \
+             FILE` on each",
             lost.index,
-            mark::FILE_NAME
         );
     } else if !survey.findings.is_empty() {
         tracing::info!("Recovered all metadata from the remaining files");

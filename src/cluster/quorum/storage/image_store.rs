@@ -38,7 +38,7 @@ use crate::{
 };
 
 /// The file's name within the metadata log's directory.
-const FILE_NAME: &str = "image.redb";
+pub(crate) const FILE_NAME: &str = "image.redb";
 const CHECKSUM_NAME: &str = "image.redb.crc";
 /// Bytes that are read at a time for the checksum.
 const READ_BYTES: usize = 64 * 1024;

@@ -6,6 +6,7 @@
 //! the disk holds, so that nothing is ever tried again.
 
 pub(super) mod assigned;
+mod copy;
 pub mod flush_driver;
 mod future;
 pub(super) mod removal;
@@ -104,6 +105,7 @@ pub struct LogDir {
     /// Of two syncs at once, only one would be told.
     volume_syncing: blocking::Mutex<()>,
     offline: OnceLock<String>,
+    is_copy: AtomicBool,
     room: Room,
     monitor: Arc<Monitor>,
     corrupt_logs: CorruptLogs,
@@ -142,6 +144,7 @@ impl LogDir {
             path,
             files,
             offline: OnceLock::new(),
+            is_copy: AtomicBool::new(false),
             room: Room::default(),
             monitor,
             corrupt_logs: CorruptLogs::default(),
@@ -318,7 +321,7 @@ impl LogDir {
         broker_epoch: i64,
         logs: &BTreeMap<TopicPartition, CleanEntry>,
     ) -> Result<(), LogError> {
-        self.check()?;
+        self.mark_stopped()?;
         let seal = self.seal()?;
         let text = checkpoint::text(logs.iter().map(|(tp, e)| {
             format!(

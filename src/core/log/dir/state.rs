@@ -104,6 +104,14 @@ impl LogDir {
             cleaner_points: self.read_offsets(OffsetFile::Cleaner)?,
             ..DirState::default()
         };
+        self.detect_copy();
+        if self.is_copy() {
+            // These may be newer than the segments, and a clean shutdown marker is another run's.
+            state.recovery_points.clear();
+            state.cleaner_points.values_mut().for_each(|first_dirty| *first_dirty = 0);
+            self.list(&mut state, &BTreeMap::new())?;
+            return Ok(state);
+        }
         let marker = self.path().join(CLEAN_MARKER);
         let content = self.read_text(&marker, SMALL_FILE_BYTES_MAX)?;
         let present = self.fs().stat(&marker).map_err(|e| self.fault("reading", &marker, e))?;

@@ -77,6 +77,8 @@ pub struct Manifest {
     pub logs: BTreeMap<TopicPartition, ManifestEntry>,
     valid: bool,
     writes_survived: bool,
+    /// It was copied at another time than the logs, so its offsets prove nothing.
+    is_copy: bool,
 }
 
 impl Log {
@@ -124,6 +126,9 @@ impl Manifest {
             );
             return Ok(Self::default());
         };
+        if dir.is_copy() {
+            return Ok(Self { logs: manifest.logs, is_copy: true, ..Self::default() });
+        }
         // A checkpoint that an operator deleted or emptied is no sign of another broker.
         let known_end = |tp| manifest.logs.get(tp).map_or(0, |e| e.acknowledged);
         let mut ahead =
@@ -189,7 +194,7 @@ impl Manifest {
             in_range.then_some((tp, entry))
         };
         let logs = lines.map(entry).collect::<Option<_>>()?;
-        Some(Self { logs, valid: true, writes_survived })
+        Some(Self { logs, valid: true, writes_survived, is_copy: false })
     }
 
     /// Replaces the manifest of `dir`. It need not be `durable` unless it takes back a promise: an
@@ -287,6 +292,17 @@ impl Manifest {
         })
     }
 
+    /// The settings of `tp`, for tools that run without the metadata.
+    pub(super) fn config(&self, tp: &TopicPartition) -> Arc<LogConfig> {
+        let entry = self.logs.get(tp);
+        Arc::new(LogConfig {
+            compact: entry.map_or_else(|| tp.topic.starts_with("__"), |e| e.compact),
+            preallocate: entry.is_none_or(|e| e.preallocate),
+            producer_id_expiration_ms: i64::MAX,
+            ..LogConfig::default()
+        })
+    }
+
     /// How to open the log of `tp`. Kafka's checkpoints in `state`, and what a clean shutdown left
     /// `known`, are used as far as the manifest confirms them.
     #[must_use]
@@ -306,6 +322,8 @@ impl Manifest {
         let mut first_dirty = state.cleaner_points.get(tp).copied();
         let mut recovery_point = state.recovery_points.get(tp).copied().unwrap_or(0);
         match self.logs.get(tp).filter(|e| topic_id.is_none_or(|id| id == e.topic_id)) {
+            // The log's own start marker tells where it starts.
+            _ if self.is_copy => log_start = 0,
             Some(entry) => {
                 // Two files that agree outweigh a manifest that an older version did not update.
                 if known.is_none_or(|k| k.log_start != log_start || log_start < entry.start) {

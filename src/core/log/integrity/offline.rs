@@ -6,7 +6,7 @@ use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 use super::{Interrupted, Manifest, ScrubScope, scrub};
 use crate::{
     base::{Now, TopicPartition},
-    log::{CorruptRange, DirState, Log, LogConfig, LogDir, OffsetFile},
+    log::{CorruptRange, DirState, Log, LogDir, OffsetFile},
 };
 
 /// Scrubs the `wanted` logs of a directory that was just opened, and returns the corrupt ranges of
@@ -29,18 +29,10 @@ pub fn scrub_offline(
         logs.entry(tp.clone()).or_default();
     }
     let (mut out, mut recovery_points) = (BTreeMap::new(), state.recovery_points.clone());
-    let defaults = LogConfig { producer_id_expiration_ms: i64::MAX, ..LogConfig::default() };
     for (tp, known) in logs.iter_mut().filter(|(tp, _)| wanted(tp)) {
-        let entry = manifest.logs.get(tp);
-        let compact = entry.map_or_else(|| tp.topic.starts_with("__"), |e| e.compact);
-        let config = LogConfig {
-            compact,
-            preallocate: entry.is_none_or(|e| e.preallocate),
-            ..defaults.clone()
-        };
-        let recorded = entry.map(|e| e.topic_id);
+        let recorded = manifest.logs.get(tp).map(|e| e.topic_id);
         let topic_id = if state.clean { recorded } else { dir.topic_id(tp)?.or(recorded) };
-        let (init, expected) = manifest.plan(state, tp, topic_id, *known, Arc::new(config));
+        let (init, expected) = manifest.plan(state, tp, topic_id, *known, manifest.config(tp));
         let log = RefCell::new(Log::open_expecting(Arc::clone(dir), init, expected, now)?);
         scrub(&log, ScrubScope::All, now, &mut |bytes| {
             progress(tp, bytes);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     base::{
-        Offset,
+        Now, Offset,
         ports::{DirEntry, OpenMode},
     },
     log::{
@@ -31,9 +31,12 @@ pub(super) struct Files {
 impl Log {
     /// Removes what an interrupted deletion or cleaning left, finishes an interrupted swap, and
     /// lists the files of the segments.
-    pub(super) fn survey(&mut self) -> Result<BTreeMap<Offset, Files>, LogError> {
+    pub(super) fn survey(&mut self, now: Now) -> Result<BTreeMap<Offset, Files>, LogError> {
         let mut entries = self.entries()?;
         if self.remove_leftovers(&entries)? {
+            entries = self.entries()?;
+        }
+        if self.dir.is_copy() && self.set_aside_merged(&entries, now)? {
             entries = self.entries()?;
         }
         let markers = entries.iter().filter_map(|e| {
@@ -129,6 +132,33 @@ impl Log {
             }
         }
         self.finish_swap(entries, &swaps)?;
+        Ok(changed)
+    }
+
+    /// A copy may have a cleaned segment beside some of those that were merged into it. Tells whether
+    /// there were any.
+    fn set_aside_merged(&self, entries: &[DirEntry], now: Now) -> Result<bool, LogError> {
+        if !self.config.compact && self.first_dirty.is_none() {
+            return Ok(false);
+        }
+        let (mut covered, mut changed) = (0, false);
+        for entry in entries {
+            let Some((base, names::LOG)) = names::parse_file(&entry.name) else { continue };
+            let end = self.end_of_file(&entry.name, base)?;
+            if base < covered && end <= covered {
+                let (from, to) =
+                    (self.folder().join(&entry.name), self.quarantine_path(base, now)?);
+                tracing::info!(
+                    partition = %self.tp,
+                    "Moving segment {base} to {}: compaction merged it into an earlier one",
+                    to.display()
+                );
+                self.dir.fs().rename(&from, &to).map_err(|e| self.fault("renaming", &from, e))?;
+                self.dir.count_quarantined(&self.tp);
+                changed = true;
+            }
+            covered = covered.max(end);
+        }
         Ok(changed)
     }
 

@@ -27,7 +27,7 @@ use crate::base::{Now, Offset};
 impl Log {
     /// Loads a directory that was left by a clean stop.
     pub(super) fn load_clean(&mut self, now: Now) -> Result<(), LogError> {
-        let files = self.survey()?;
+        let files = self.survey(now)?;
         let bad_epochs = self.read_epochs()?;
         self.open_segments(&files, Offset::MAX, now)?;
         let Some(end) = self.tail_end()?.filter(|end| *end >= self.integrity.expected.end) else {
@@ -69,7 +69,7 @@ impl Log {
     /// Loads a directory that was left by an unclean stop, trusting only what lies below
     /// `recovery_point`.
     pub(super) fn recover(&mut self, recovery_point: Offset, now: Now) -> Result<(), LogError> {
-        let files = self.survey()?;
+        let files = self.survey(now)?;
         let bad_epochs = self.read_epochs()?;
         // Names from before a killed process are not durable, either.
         self.entries_changed = self.entries_changed.wrapping_add(1);
@@ -231,7 +231,8 @@ impl Log {
             let interrupted = is_tail
                 && (self.config.preallocate
                     || walk.is_partial_write(hole.bytes.start).map_err(fault)?);
-            if !was_on_disk && (interrupted || !expected.writes_survived) {
+            let is_copied = self.dir.is_copy() && segment.next.is_some();
+            if !was_on_disk && !is_copied && (interrupted || !expected.writes_survived) {
                 torn = Some(hole);
                 break;
             }

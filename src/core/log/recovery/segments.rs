@@ -158,6 +158,8 @@ impl Log {
     fn expected_start(&self) -> Option<Offset> {
         // A power cut may have taken the manifest.
         let fallback = self.epochs.first().filter(|_| self.integrity.lost_first_segment);
+        // In a copy, retention may have come between an index and its segment.
+        let fallback = fallback.filter(|_| !self.dir.is_copy());
         let start = self.integrity.expected.start.or(fallback)?.max(self.log_start);
         // The epochs also show deletions by a broker that does not move the marker. They are
         // weak evidence: they begin late as well where the first batches were compacted or corrupt.

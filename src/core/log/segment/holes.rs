@@ -154,7 +154,8 @@ impl Segment {
                 tracing::error!(
                     partition = %home.tp,
                     "Replica is corrupt: {}. The records will be fetched from another replica; if \
-                     none has them, see `vltava scrub --help`",
+                     none has them, see `vltava scrub --help`, or `vltava storage accept-copy` \
+                     after a restore from a copy of a running node",
                     hole.range(home, self.base),
                 );
             }

@@ -77,6 +77,7 @@ SCRATCH = (
     ".vltava_probe",
     ".vltava_scrub_position",
     ".vltava_assigned",
+    ".vltava_running",
 )
 
 #: The files of a directory at one time, by relative path.

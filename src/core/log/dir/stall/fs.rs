@@ -77,6 +77,10 @@ impl Fs for MonitoredFs {
         self.0.fs.cache_id(path)
     }
 
+    fn file_id(&self, path: &Path) -> Option<String> {
+        self.0.track(Kind::Other, || self.0.fs.file_id(path))
+    }
+
     fn device(&self, path: &Path) -> Option<u64> {
         self.0.track(Kind::Other, || self.0.fs.device(path))
     }
