@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from email.message import Message
+from functools import lru_cache
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import parse_qsl, unquote, urlsplit
@@ -52,6 +53,8 @@ def document(root: str, content: str, status: int = 200) -> Response:
     return status, {"Content-Type": "application/xml"}, f'<?xml version="1.0" encoding="UTF-8"?>\n<{root}>{content}</{root}>'.encode()
 
 
+# Each ranged read returns it.
+@lru_cache(maxsize=16)
 def etag(content: bytes) -> str:
     return f'"{hashlib.md5(content).hexdigest()}"'
 

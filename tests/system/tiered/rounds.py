@@ -120,10 +120,12 @@ def bad_input(folder: Path, store: Store) -> None:
 
 
 def restore(folder: Path, args: argparse.Namespace) -> None:
+    # Replication does not depend on the store, so the double saves the time.
+    nodes = 1 if args.store == "gs" else 3
     with STORES[args.store](folder) as store:
         bad_input(folder, store)
         keys = store.keys() | {PREFIX + "encryption.key": "0123456789abcdef" * 2, PREFIX + "max.age.ms": "3000"}
-        with running(folder / "old", 3, keys) as old:
+        with running(folder / "old", nodes, keys) as old:
             tool(old.bootstrap, "topics --create --topic events --partitions 2 --config remote.storage.enable=true --config local.retention.ms=2000")
             # Enough for uploads in parts.
             produce(old.bootstrap, "events", 4000, 10_000, "batch.size=200000")
@@ -131,7 +133,7 @@ def restore(folder: Path, args: argparse.Namespace) -> None:
             await_remote(old.bootstrap, "events")
             before = digest(old.bootstrap, "events")
         shutil.rmtree(folder / "old")
-        with running(folder / "new", 3, keys) as new:
+        with running(folder / "new", nodes, keys) as new:
             print("  " + tool(new.bootstrap, f"restore run -c {new.node(1).config}").strip().replace("\n", "\n  "))
             check(before[0] == 4000 and digest(new.bootstrap, "events") == before, "the records differ")
             rest = tool(new.bootstrap, "console-consumer --topic events --group readers --timeout-ms 6000")
