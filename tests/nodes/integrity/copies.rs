@@ -95,6 +95,8 @@ fn a_copy_of_a_running_node_serves_in_a_new_place_and_in_the_old_one() {
 fn a_copy_over_a_cleanly_stopped_node_is_recognized() {
     let mut node = copied("data/t-0");
     node.restart();
+    // A node that is stopped before it has loaded its logs does not stop cleanly.
+    assert_eq!(offsets(&node, 200).len(), 200);
     node.stop();
     shell(&node, OVERWRITTEN);
     assert_serves(&mut node, 0..100, 100);
