@@ -23,7 +23,7 @@ def records(world: World, partition: Partition, client: Client | None = None) ->
             if error.code == CORRUPT_MESSAGE:
                 world.report(Violation("corrupt-read", f"{error}, although a replica is intact"))
             raise
-        world.model.expire(now_ms())
+        world.model.expire(now_ms(), [partition.topic])
         partition.observe(scan)
         return scan
 

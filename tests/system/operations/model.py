@@ -1,5 +1,5 @@
 """What users were promised, and whether a read of a partition keeps those promises. No I/O and no clock."""
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import NamedTuple
@@ -205,9 +205,9 @@ class Model:
         values = [topic.configs["retention.ms"]] if "retention.ms" in topic.configs else [DEFAULT_RETENTION_MS, *defaults]
         return min(milliseconds(value) for value in values if value is not None)
 
-    def expire(self, now_ms: int) -> None:
-        """Call this before a retention changes, and after a read."""
-        for topic in self.topics:
+    def expire(self, now_ms: int, twins: Iterable[Topic] = ()) -> None:
+        """Call this before a retention changes, and after a read. `twins` are topics of a copy of the cluster."""
+        for topic in {*self.topics, *twins}:
             oldest = now_ms - self.retention_ms(topic)
             for partition in topic.partitions:
                 for record in partition.records.values():
