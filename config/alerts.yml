@@ -265,6 +265,14 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has not uploaded a due segment of {{ $labels.topic }} for {{ $value | humanizeDuration }}'
           description: 'The local disk fills meanwhile. `vltava doctor` names the cause.'
+      - alert: BackupIsTooOld
+        expr: vltava_remote_unsaved_seconds > ignoring (topic) group_left vltava_remote_backup_age_seconds
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A restore would lose records of {{ $labels.topic }} that are {{ $value | humanizeDuration }} old'
+          description: 'That exceeds vltava.remote.storage.backup.age.ms. `vltava doctor` names the cause.'
       - alert: RemoteStorageFails
         expr: |
           rate(kafka_server_brokertopicmetrics_remotefetcherrors_total[3m])

@@ -2,6 +2,7 @@
 //! Kafka's scripts, or on the first word.
 
 mod accept_copy;
+mod bucket;
 mod check;
 mod container;
 mod container_controller;
@@ -84,8 +85,11 @@ const COMMANDS: &[Command] = &[
     Command {
         words: "restore",
         script: None,
-        arguments: "plan|run [-c FILE] …",
+        arguments: "plan|verify|run [-c FILE] …",
         run: restore::run,
+    },
+    Command {
+        words: "bucket", script: None, arguments: "claim|repair|clean …", run: bucket::run
     },
     Command {
         words: "scrub",

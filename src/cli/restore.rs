@@ -9,13 +9,13 @@ use super::{args, container, fail, print};
 use crate::{
     config::{ServerConfig, describe::describe_topic},
     node::tier_driver::with_bucket,
-    restore::{self, Options, Plan, Target},
+    restore::{self, Choices, Options, Plan, Target},
     tools::server_file,
 };
 
-/// Restore topics, configs, ACLs, users and group offsets from tiered storage. Stop the old
-/// cluster, start a newly formatted one with the same vltava.remote.storage.* keys, and run `plan`,
-/// then `run`.
+/// Restore topics, configs, ACLs, users and group offsets from the bucket. Stop the old cluster,
+/// start a newly formatted one with the same vltava.remote.storage.* keys, and run `plan`, then
+/// `run`. With vltava.remote.storage.read.only=true in the new cluster, the old one can go on.
 #[derive(Debug, Parser)]
 #[command(name = "vltava restore", disable_help_subcommand = true)]
 struct Arguments {
@@ -27,6 +27,8 @@ struct Arguments {
 enum Command {
     /// Show where each partition would end, and what is not in the bucket. Changes nothing.
     Plan(Bucket),
+    /// As `plan`, and read every record and check its checksum. Needs no cluster.
+    Verify(Bucket),
     /// Restore into a running, newly formatted cluster. It can be repeated after a failure.
     Run(Run),
 }
@@ -40,6 +42,12 @@ struct Bucket {
     /// Set retention.ms=-1 on topics whose records have all expired by now.
     #[arg(long)]
     keep_expired: bool,
+    /// Restore this topic, which was deleted but could still be undeleted. May be repeated.
+    #[arg(long, value_name = "NAME|ID")]
+    undelete: Vec<String>,
+    /// Make backed-up topics tiered, unless they are compacted, instead of copying their records.
+    #[arg(long)]
+    tiered: bool,
 }
 
 #[derive(Debug, Args)]
@@ -58,9 +66,17 @@ struct Run {
     /// Restore although objects are missing or truncated, topics expire, or ACLs are not enforced.
     #[arg(long)]
     ignore_problems: bool,
+    /// Take the bucket from a cluster that still runs, which stops its uploads. To undo that, run
+    /// `vltava bucket claim` there.
+    #[arg(long)]
+    force: bool,
 }
 
 impl Bucket {
+    fn choices(&self) -> Choices {
+        Choices { undeleted: self.undelete.clone(), makes_tiered: self.tiered }
+    }
+
     fn load(&self) -> Result<ServerConfig, String> {
         let loaded = match &self.config {
             Some(file) => server_file::load(file, Vec::new()),
@@ -72,18 +88,25 @@ impl Bucket {
     }
 }
 
-fn plan(bucket: &Bucket) -> Result<String, String> {
+fn plan(bucket: &Bucket, verifies: bool) -> Result<String, String> {
     let config = bucket.load()?;
     let defaults = describe_topic(&BTreeMap::new(), &config.layers).into_iter();
     let defaults = vec![defaults.filter_map(|entry| Some((entry.name, entry.value?))).collect()];
-    let plan = with_bucket(&config, async |tier| {
+    let (plan, last) = with_bucket(&config, async |tier| {
         let (keeps_expired, now_ms) = (bucket.keep_expired, tier.clock.now().wall_ms);
-        Plan::read(tier, &Target { defaults, keeps_expired, now_ms }).await
+        let target = Target { defaults, keeps_expired, now_ms };
+        let mut plan = Box::pin(Plan::read(tier, &target, &bucket.choices())).await?;
+        let last = match (verifies, tier.is_read_only()) {
+            (true, _) => format!("verified: {}", restore::verify(tier, &mut plan).await?),
+            (false, true) => "next step: run `vltava restore run`".to_owned(),
+            (false, false) => {
+                "next step: stop the old cluster, and run `vltava restore run`".into()
+            }
+        };
+        Ok((plan, last))
     })?;
     if plan.problems.is_empty() {
-        return Ok(format!(
-            "{plan}next step: stop the old cluster, and run `vltava restore run`\n"
-        ));
+        return Ok(format!("{plan}{last}\n"));
     }
     print(&plan.to_string());
     Err("fix these problems, or pass --ignore-problems to `run`".to_owned())
@@ -95,15 +118,18 @@ fn restore(a: &Run) -> Result<String, String> {
         replication_factor_max: a.max_replication_factor.unwrap_or(i32::MAX),
         ignores_problems: a.ignore_problems,
         keeps_expired: a.bucket.keep_expired,
+        forces: a.force,
+        choices: a.bucket.choices(),
     };
-    let plan = with_bucket(&a.bucket.load()?, async |tier| {
+    with_bucket(&a.bucket.load()?, async |tier| {
         let mut admin = Admin::new(&Bootstrap::Servers(a.bootstrap_server.clone()), properties)
             .map_err(|e| e.to_string())?;
-        Box::pin(restore::run(&mut admin, tier, &options)).await
-    })?;
-    Ok(format!(
-        "{plan}restored: every partition has these offsets, and this cluster now owns the bucket\n"
-    ))
+        let plan = Box::pin(restore::run(&mut admin, tier, &options)).await?;
+        let role = if tier.is_read_only() { "only reads" } else { "now owns" };
+        Ok(format!(
+            "{plan}restored: every partition has these offsets, and this cluster {role} the bucket\n"
+        ))
+    })
 }
 
 pub(super) fn run(words: &[String]) -> ExitCode {
@@ -111,7 +137,8 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         |code| code,
         |arguments: Arguments| {
             let done = match &arguments.command {
-                Command::Plan(a) => plan(a),
+                Command::Plan(a) => plan(a, false),
+                Command::Verify(a) => plan(a, true),
                 Command::Run(a) => restore(a),
             };
             done.map_or_else(|e| fail(&e), |text| print(&text))

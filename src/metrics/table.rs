@@ -361,6 +361,12 @@ metrics! {
             for "kafka.server:type=BrokerTopicMetrics,name=RemoteCopyLagSegments";
         /// The longest time for which one of them has had a segment due, and uploaded none.
         REMOTE_LAG_SECONDS: Gauge "vltava_remote_copy_lag_seconds" ["topic"];
+        /// The age of their oldest record that is not in the bucket, and that a restore would lose.
+        REMOTE_UNSAVED_SECONDS: Gauge "vltava_remote_unsaved_seconds" ["topic"];
+        /// Their objects that no list names, and that stay until `vltava bucket clean`.
+        REMOTE_UNKNOWN_OBJECTS: Gauge "vltava_remote_unknown_objects" ["topic"];
+        /// `vltava.remote.storage.backup.age.ms` in seconds, if it is set.
+        REMOTE_BACKUP_AGE_SECONDS: Gauge "vltava_remote_backup_age_seconds";
     }
     "Log cleaner" {
         /// Compactions of a partition's log.

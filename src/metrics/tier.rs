@@ -24,8 +24,12 @@ pub(super) fn write(broker: &Broker, page: &mut Page<'_>) -> fmt::Result {
         page.one(metric, Some(count.load(Relaxed)))?;
     }
     page.one(&t::REMOTE_CACHE_BYTES, Some(tier.cached_bytes()))?;
+    let age_ms = u64::try_from(tier.backup_age_ms.load(Relaxed)).ok();
+    page.one(&t::REMOTE_BACKUP_AGE_SECONDS, age_ms.map(|ms| ms.div_ceil(1000)))?;
     let topics = broker.replicas.tier_status(&broker.image());
-    let gauges: [(_, OfTopic); 5] = [
+    let gauges: [(_, OfTopic); 7] = [
+        (&t::REMOTE_UNSAVED_SECONDS, |topic| topic.unsaved_ms / 1000),
+        (&t::REMOTE_UNKNOWN_OBJECTS, |topic| topic.unknown_objects),
         (&t::REMOTE_SIZE, |topic| topic.remote_bytes),
         (&t::REMOTE_SEGMENTS, |topic| topic.remote_segments),
         (&t::REMOTE_LAG_BYTES, |topic| topic.lag_bytes),

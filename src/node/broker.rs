@@ -138,8 +138,7 @@ pub(crate) async fn start(
     };
     let image = Arc::clone(&subscription.image);
     let mut settings = registration(config, world, dirs, &bound);
-    let has_bucket =
-        replicas.tiered.tier.get().map(|_| crate::metadata::VersionRange { min: 0, max: 1 });
+    let has_bucket = replicas.tiered.tier.get().map(|_| crate::tier::keeper_driver::FEATURE);
     settings.features.extend(has_bucket.map(|range| (features::REMOTE_STORAGE.to_owned(), range)));
     replicas.life.begin(settings.incarnation);
     let following = publisher.publish(&Delta::between(&Image::default(), &image), &image);

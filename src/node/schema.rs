@@ -53,7 +53,10 @@ pub(crate) fn partition_settings(
         inflated_bytes_max: Rules::inflated_bytes_for(batch_bytes_max),
         record_bytes_max: usize::try_from(config.max_decompressed_message_bytes).unwrap_or(0),
     };
-    let log = LogConfig::new(&config, layers);
+    let mut log = LogConfig::new(&config, layers);
+    if crate::config::tier::is_never_tiered(topic) || writers != Writers::Clients {
+        log.backup_wait_ms = None;
+    }
     Arc::new(PartitionSettings {
         rules,
         log: Arc::new(if image.holds_deletion() { log.held() } else { log }),

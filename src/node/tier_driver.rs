@@ -8,22 +8,22 @@ use std::{
 
 use tokio::task::{JoinSet, spawn_blocking};
 
-use super::boot::{NodeError, World};
+use super::{
+    boot::{NodeError, World},
+    offsets_log::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
+};
 use crate::{
     base::PartitionId,
     config::{
         Layers, ServerConfig,
-        tier::{Location, TierKeys, URL},
+        tier::{BACKUP_AGE, Location, TierKeys, URL, backup_wait_ms},
     },
     metadata::{Image, ResourceType, tiers::is_tiered},
     net::bucket,
     pb::tier::{Backup, Commit, Offsets},
-    replica::{
-        table::ReplicaTable,
-        tiered::driver::{TierDriver, is_janitor},
-    },
+    replica::{table::ReplicaTable, tiered::driver::is_janitor},
     server::{Broker, context},
-    tier::{Settings, Tier, backup_driver::backup_of},
+    tier::{Settings, Tier, backup_driver::backup_of, owner_driver::WAITING, ownership::Token},
 };
 
 /// The access to the bucket of `config`; `None` if it has none. Must be called within a runtime.
@@ -42,7 +42,9 @@ pub(crate) fn open(
         encryption_key: location.encryption_key,
         is_single_threaded: false,
     };
-    Ok(Some(Tier::new(store, settings, Arc::clone(clock), Arc::clone(entropy))))
+    let tier = Tier::new(store, settings, Arc::clone(clock), Arc::clone(entropy));
+    tier.read_only.store(location.keys.read_only, Relaxed);
+    Ok(Some(tier))
 }
 
 type Ports<'a> = (
@@ -74,6 +76,11 @@ pub(super) fn of_broker(
 ) -> Result<Option<Arc<Tier>>, NodeError> {
     let tier = open(config, cluster_id, (&world.fs, &world.clock, &world.entropy))
         .map_err(NodeError::Ended)?;
+    if tier.is_none() && backup_wait_ms(&context::layers(config, config.node_id, image)).is_some() {
+        return Err(NodeError::Ended(format!(
+            "{BACKUP_AGE} is set, but {URL} is not on this broker"
+        )));
+    }
     let mut topics = image.configs().of_kind(ResourceType::Topic);
     match topics.find(|(name, configs)| tier.is_none() && is_tiered(name, configs)) {
         Some((name, _)) if !config.quorum.takeover_join => Err(NodeError::Ended(format!(
@@ -101,50 +108,76 @@ pub(super) fn reconfigure(table: &ReplicaTable, layers: &Layers) {
         let keys = TierKeys::read(|name| layers.value(name));
         tier.copy_pace.set(keys.copy_bytes_per_second);
         tier.fetch_pace.set(keys.fetch_bytes_per_second);
+        tier.delete_grace_ms.store(keys.delete_grace_ms, Relaxed);
+        tier.backup_age_ms.store(if keys.read_only { -1 } else { keys.backup_age_ms }, Relaxed);
         tier.fetch_wait_ms.store(keys.fetch_wait_ms.unsigned_abs().into(), Relaxed);
     }
 }
 
 pub(super) fn start(tasks: &mut JoinSet<()>, broker: &Arc<Broker>) {
     let Some(tier) = broker.replicas.tiered.tier.get().cloned() else { return };
-    let layers = &broker.settings.layers;
-    let interval =
-        Duration::from_millis(TierKeys::read(|name| layers.value(name)).interval_ms.unsigned_abs());
-    let driver = TierDriver {
-        table: Arc::clone(&broker.replicas),
-        tier: Arc::clone(&tier),
-        client: broker.controller.clone(),
-        epoch: broker.lifecycle.watch_epoch(),
-        interval,
-        purge_delay_ms: broker.settings.topic_defaults.file_delete_delay_ms,
-    };
+    tier.follow_epoch(broker.lifecycle.watch_epoch());
+    let driver = broker.tier_driver(&tier);
+    if !tier.is_read_only() {
+        tasks.spawn(back_up(Arc::clone(broker), Arc::clone(&tier), driver.interval));
+        let broker = Arc::clone(broker);
+        tasks.spawn(async move { broker.tier_keeper(&tier).run().await });
+    }
     tasks.spawn(driver.run());
-    tasks.spawn(back_up(Arc::clone(broker), tier, interval));
 }
+
+/// The offsets in each partition of an internal topic that this broker coordinates.
+type Shards = BTreeMap<PartitionId, Vec<Commit>>;
 
 /// What was last uploaded, without its time.
 #[derive(Default)]
 struct Uploaded {
+    /// Of the token then. Under another owner the bucket may have got other content.
+    lineage: String,
     metadata: Option<Backup>,
-    offsets: BTreeMap<PartitionId, Vec<Commit>>,
+    /// Of `__consumer_offsets` and of `__share_group_state`.
+    offsets: [Shards; 2],
 }
 
-/// The offsets of the groups that this broker coordinates, by partition of `__consumer_offsets`.
-fn offsets(broker: &Broker) -> BTreeMap<PartitionId, Vec<Commit>> {
-    let mut shards = BTreeMap::<_, Vec<_>>::new();
-    for group in broker.groups.standing() {
-        let commit = |(topic, partition, offset): (&Arc<str>, _, _)| Commit {
-            group: group.group.to_string(),
-            topic: topic.to_string(),
-            partition,
-            offset,
-        };
-        shards
-            .entry(broker.groups.partition_of(&group.group))
-            .or_default()
-            .extend(group.committed().map(commit));
+/// Sorts `commits` into the shards that were served both before and after they were read. A shard
+/// without any is uploaded too: its last group may have been deleted.
+fn shards(
+    served: impl Fn() -> Vec<PartitionId>,
+    commits: impl FnOnce() -> Vec<(PartitionId, Commit)>,
+) -> Shards {
+    let mut shards: Shards = served().into_iter().map(|shard| (shard, Vec::new())).collect();
+    for (shard, commit) in commits() {
+        shards.entry(shard).and_modify(|commits| commits.push(commit));
     }
+    let after = served();
+    shards.retain(|shard, _| after.contains(shard));
     shards
+}
+
+fn offsets(broker: &Broker, image: &Image) -> [Shards; 2] {
+    let commit = |group: &str, topic: &str, partition, offset| Commit {
+        group: group.to_owned(),
+        topic: topic.to_owned(),
+        partition,
+        offset,
+    };
+    let committed = || {
+        let mut all = Vec::new();
+        for g in broker.groups.standing() {
+            let shard = broker.groups.partition_of(&g.group);
+            all.extend(g.committed().map(|(t, p, offset)| (shard, commit(&g.group, t, p, offset))));
+        }
+        all
+    };
+    let started = || {
+        let each = broker.share_states.start_offsets().into_iter().filter_map(|(key, offset)| {
+            let topic = &image.topics().by_id(key.topic)?.name;
+            let shard = broker.share_states.partition_of(&key.to_string());
+            Some((shard, commit(&key.group, topic, key.partition, offset)))
+        });
+        each.collect()
+    };
+    [shards(|| broker.groups.served(), committed), shards(|| broker.share_states.served(), started)]
 }
 
 async fn upload_changes(
@@ -155,46 +188,62 @@ async fn upload_changes(
     // Without a token the bucket may hold the backups that this cluster is about to be restored
     // from.
     let image = broker.image();
-    if image.tiers().owner().is_none() {
-        return Ok(());
+    let Some(token) = image.tiers().owner() else { return Ok(()) };
+    let lineage = Token::parse(token).lineage;
+    if uploaded.lineage != lineage {
+        *uploaded = Uploaded { lineage: lineage.to_owned(), ..Uploaded::default() };
     }
     let (own, seen, encrypts) = (Arc::clone(broker), Arc::clone(&image), tier.encrypts());
     let collect = move || {
         let layers = context::layers(&own.settings, own.node_id, &seen);
         let backup = || backup_of(&seen, &layers, &own.cluster_id, encrypts);
-        (is_janitor(&seen, own.node_id).then(backup), offsets(&own))
+        let coverage = own.replicas.tier_coverage(&seen);
+        (is_janitor(&seen, own.node_id).then(backup), offsets(&own, &seen), coverage)
     };
-    let (metadata, shards) = spawn_blocking(collect).await.map_err(|e| e.to_string())?;
+    let (metadata, offsets, coverage) = spawn_blocking(collect).await.map_err(|e| e.to_string())?;
     let taken_ms = broker.clock.now().wall_ms;
+    // A round can outlast the token with which it began.
+    let check_owner = async || tier.check_owner(broker.image().tiers()).await;
     if let Some(backup) = metadata.clone().filter(|_| metadata != uploaded.metadata) {
-        tier.check_owner(image.tiers()).await?;
+        check_owner().await?;
         tier.put_backup(&Backup { taken_ms, ..backup }).await.map_err(|e| e.to_string())?;
     }
     uploaded.metadata = metadata;
-    uploaded.offsets.retain(|shard, _| shards.contains_key(shard));
-    for (shard, commits) in shards {
-        if uploaded.offsets.get(&shard) != Some(&commits) {
-            tier.check_owner(image.tiers()).await?;
-            let offsets = Offsets { taken_ms, commits };
-            tier.put_offsets(shard, &offsets).await.map_err(|e| e.to_string())?;
-            uploaded.offsets.insert(shard, offsets.commits);
+    let kinds = [OFFSETS_TOPIC, SHARE_STATE_TOPIC].into_iter().zip(offsets);
+    for ((topic, mut shards), uploaded) in kinds.zip(&mut uploaded.offsets) {
+        uploaded.retain(|shard, commits| shards.get(shard) == Some(commits));
+        shards.retain(|shard, _| !uploaded.contains_key(shard));
+        let count = image.topics().by_name(topic).map_or(0, |topic| topic.partition_count());
+        for (shard, commits) in shards {
+            check_owner().await?;
+            let offsets = Offsets { taken_ms, commits, shards: count };
+            let done = match topic {
+                OFFSETS_TOPIC => tier.put_offsets(shard, &offsets).await,
+                _ => tier.put_share_offsets(shard, &offsets).await,
+            };
+            done.map_err(|e| e.to_string())?;
+            uploaded.insert(shard, offsets.commits);
         }
+    }
+    if !coverage.topics.is_empty() {
+        check_owner().await?;
+        tier.put_coverage(broker.node_id, &coverage).await.map_err(|e| e.to_string())?;
     }
     Ok(())
 }
 
 /// Uploads what has changed, until the task is dropped.
 async fn back_up(broker: Arc<Broker>, tier: Arc<Tier>, interval: Duration) {
-    let (mut uploaded, mut has_failed) = (Uploaded::default(), false);
+    let mut uploaded = Uploaded::default();
     loop {
         tokio::time::sleep(interval).await;
         let done = upload_changes(&broker, &tier, &mut uploaded).await;
-        tier.backups.count(done.as_ref().ok().map(|()| 0));
-        if let Some(why) = done.as_ref().err().filter(|_| !has_failed) {
-            tracing::warn!(
-                "Failed to upload the metadata or group offsets to tiered storage: {why}"
-            );
+        let failure = done.err().filter(|why| why != WAITING);
+        tier.backups.count(failure.is_none().then_some(0));
+        let failure = failure.map(|why| format!("failed to upload the metadata or offsets: {why}"));
+        let before = std::mem::replace(&mut tier.round_failures.lock()[1], failure.clone());
+        if let Some(why) = failure.filter(|_| before.is_none()) {
+            tracing::warn!("Tiered storage {why}");
         }
-        has_failed = done.is_err();
     }
 }

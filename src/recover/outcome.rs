@@ -185,6 +185,9 @@ impl Outcome {
         let records = records.filter(|record| mirror.keeps(record));
         let records = records.chain(dynamic_voters.is_some().then_some(kraft));
         let records = records.chain(tiers::unsettled(&image, tiers::State::Recovered));
+        let token = image.tiers().owner().map(|t| crate::tier::ownership::Token::parse(t));
+        let owner = token.map(|t| tiers::TierRecord::Owner(t.of_recovery().to_string().into()));
+        let records = records.chain(owner.map(Record::Tier));
         let ids = Record::ProducerIds { broker: NodeId(-1), epoch: -1, next };
         let recovered = image_of(position, records.chain([ids, hold::record(), history.record()]));
         let recovered = recovered.map_err(|e| format!("the surveys contradict each other: {e}"))?;

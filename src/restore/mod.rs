@@ -1,12 +1,15 @@
-//! `vltava restore`: a new cluster from the bucket alone. `plan` reads what the bucket has, and
-//! `run` passes it to a running, newly formatted cluster.
+//! `vltava restore`: a new cluster from the bucket alone. `plan` reads what the bucket has, `verify`
+//! reads every record too, and `run` passes the plan to a running, newly formatted cluster.
 
 mod plan;
 mod retention;
 mod run;
+mod transactions;
+mod verify;
 
 pub(crate) use self::{
-    plan::Plan,
+    plan::{Choices, Plan},
     retention::Target,
     run::{Options, run},
+    verify::verify,
 };

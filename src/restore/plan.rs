@@ -1,6 +1,9 @@
 //! What a restore would bring back, and what not.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use futures::{StreamExt as _, stream};
 use vltava_client::admin::partitions::TopicPartition;
@@ -8,22 +11,35 @@ use vltava_client::admin::partitions::TopicPartition;
 use super::Target;
 use crate::{
     base::{Offset, PartitionId, Uuid, civil::Civil},
-    config::tier::{ENCRYPTION_KEY, URL},
+    config::tier::{BACKUP_AGE, ENCRYPTION_KEY, URL},
     metadata::{
         Record,
         record::decode_batch,
-        tiers::{Head, is_tiered},
+        tiers::{ENABLE, Head, Key, State, is_tiered},
     },
     net::bucket::StoreError,
-    pb::tier::{Backup, PartitionHead, Topic},
+    pb::tier::{Backup, Commit, Config, PartitionHead, Topic},
     tier::{
         Tier,
+        list::is_skipped,
         names::{self, Folder},
     },
 };
 
 /// Partitions that are looked at together.
-const CONCURRENCY: usize = 16;
+pub(super) const CONCURRENCY: usize = 16;
+
+/// The offsets of each group.
+pub(super) type GroupOffsets = BTreeMap<String, BTreeMap<TopicPartition, Offset>>;
+
+/// What the operator has chosen.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Choices {
+    /// `--undelete`: the deleted topics that are to be restored.
+    pub(crate) undeleted: Vec<String>,
+    /// `--tiered`: backups that are not compacted stay in the bucket.
+    pub(crate) makes_tiered: bool,
+}
 
 /// See the file's header.
 #[derive(Debug, Default)]
@@ -32,7 +48,12 @@ pub(crate) struct Plan {
     pub(super) backup: Backup,
     pub(super) records: Vec<Record>,
     /// Of each group, within the restored partitions.
-    pub(super) offsets: BTreeMap<String, BTreeMap<TopicPartition, Offset>>,
+    pub(super) offsets: GroupOffsets,
+    pub(super) share_offsets: GroupOffsets,
+    /// Topics that were neither tiered nor backed up.
+    unsaved: Vec<String>,
+    /// Transactions that the end of a partition cuts, or may.
+    pub(super) cuts: Vec<String>,
     /// Offsets that were beyond the end of their partition.
     lowered: usize,
     /// What is left out or changed.
@@ -41,7 +62,7 @@ pub(crate) struct Plan {
     pub(crate) problems: Vec<String>,
 }
 
-fn id_of(topic: &Topic) -> Uuid {
+pub(super) fn id_of(topic: &Topic) -> Uuid {
     topic.id[..].try_into().map_or(Uuid::ZERO, Uuid)
 }
 
@@ -60,109 +81,197 @@ fn head_of(topic: &Topic, partition: PartitionId) -> Option<&Head> {
         .as_ref()
 }
 
+/// What the bucket has of a partition.
+struct Found {
+    head: Option<Head>,
+    problems: Vec<String>,
+}
+
 /// The head of a partition by the bucket, which may be ahead of the backup.
-async fn find(
-    tier: &Tier,
-    topic: &Topic,
-    partition: PartitionId,
-) -> Result<(Option<Head>, Vec<String>), String> {
+async fn find(tier: &Tier, topic: &Topic, partition: PartitionId) -> Result<Found, StoreError> {
     let (known, name) = (head_of(topic, partition), format!("{}-{partition}", topic.name));
-    if known.is_some_and(|head| head.state() == crate::metadata::tiers::State::TakenOver) {
-        return Ok((
-            None,
-            vec![format!("{name}: its segments from Apache Kafka were never listed")],
-        ));
+    if known.is_some_and(|head| head.state() == State::TakenOver) {
+        let problems = vec![format!("{name}: its segments from Apache Kafka were never listed")];
+        return Ok(Found { head: None, problems });
     }
-    let folder = Folder {
-        topic: known.map_or(&topic.name, |head| &head.folder).clone(),
-        key: (id_of(topic), partition),
+    let known = known.cloned().unwrap_or_else(|| Head::empty(&topic.name, 0, 0));
+    let folder = Folder::of((id_of(topic), partition), &known);
+    let start = if known.is_discarded { known.end() } else { known.start };
+    let newest = tier.newest_within(&folder, start..start).await?;
+    let sequence = newest.sequence.max(known.sequence) + 1;
+    let mut problems: Vec<_> = newest.problems.iter().map(ToString::to_string).collect();
+    let (head, segments) = match newest.found {
+        Some((head, _, segments)) => (Head { sequence, ..head }, segments),
+        None => (Head::empty(&folder.topic, known.end(), sequence), Vec::new()),
     };
-    let newest = tier.newest(&folder).await.map_err(|e| e.to_string())?;
-    let (start, end) = known.map_or((0, 0), |head| (head.start, head.end()));
-    let sequence = newest.sequence.max(known.map_or(0, |head| head.sequence)) + 1;
-    let mut problems = newest.problems;
-    let head = match newest.found.map(|(head, ..)| head).filter(|head| head.end() > start) {
-        Some(head) if head.start >= start => Head { sequence, ..head },
-        Some(head) => Head { sequence, start, start_epoch: -1, ..head },
-        None => Head::empty(&folder.topic, end, sequence),
-    };
-    if let Some(known) =
-        known.filter(|known| known.has_segments() && (head.end() < end || !head.has_segments()))
-    {
-        problems.push(StoreError::Missing(tier.store.url(&folder.list(&known.root))));
+    let end = if head.has_segments() { head.end() } else { start };
+    if end < known.end() && problems.is_empty() {
+        let url = tier.store.url(&folder.segments());
+        problems.push(format!("{url} lacks the offsets {end} to {}", known.end() - 1));
     }
-    Ok((Some(head), problems.iter().map(|e| format!("{name}: {e}")).collect()))
+    // A listing does not show that an object is archived, and the oldest are archived first.
+    if let Some(oldest) = segments.iter().find(|s| !is_skipped(s)).filter(|_| problems.is_empty()) {
+        let read = tier.store.get(&folder.object(oldest, names::LOG), Some(0..1)).await;
+        problems.extend(
+            read.err().filter(|e| matches!(e, StoreError::Failed(..))).map(|e| e.to_string()),
+        );
+    }
+    // What the restore leaves out, it does not release.
+    let released = known.released().min(start);
+    let head = Head { released_below: (released < head.start).then_some(released), ..head };
+    let problems = problems.iter().map(|why| format!("{name}: {why}")).collect();
+    Ok(Found { head: Some(head), problems })
+}
+
+/// The number of partitions of each topic that has lists. Some may be newer than the backup.
+async fn listed_topics(tier: &Tier) -> Result<BTreeMap<Uuid, PartitionId>, StoreError> {
+    let mut counts = BTreeMap::<Uuid, PartitionId>::new();
+    let lists = tier.store.list(names::LISTS, &|name| name.ends_with(names::ROOT)).await?;
+    for (id, partition) in lists.iter().filter_map(|name| names::key_of_list(name)) {
+        let count = counts.entry(id).or_default();
+        *count = (*count).max(partition.min(u16::MAX.into()) + 1);
+    }
+    Ok(counts)
 }
 
 impl Plan {
-    pub(crate) async fn read(tier: &Tier, target: &Target) -> Result<Self, String> {
-        let (backup, skipped) = tier.newest_backup().await.map_err(|e| e.to_string())?;
-        let mut problems: Vec<_> = skipped.iter().map(ToString::to_string).collect();
-        let none =
-            || format!("{} has no backup of a cluster's metadata: check {URL}", tier.store.url(""));
-        let mut backup = backup.ok_or_else(|| problems.first().cloned().unwrap_or_else(none))?;
-        let records = decode_batch(backup.records.clone())
-            .map_err(|e| format!("the backup cannot be read: {e}"))?;
-        // Partitions may have been added since the backup.
-        let mut counts = BTreeMap::<Uuid, PartitionId>::new();
-        for name in tier
-            .store
-            .list(names::LISTS, &|name| name.ends_with(names::ROOT))
-            .await
-            .map_err(|e| e.to_string())?
-        {
-            let mut parts = name.split('/');
-            let key = parts
-                .next()
-                .and_then(|id| id.parse().ok())
-                .zip(parts.next().and_then(|n| n.parse::<u16>().ok()));
-            if let Some((id, partition)) = key {
-                let count = counts.entry(id).or_default();
-                *count = (*count).max(PartitionId::from(partition) + 1);
+    /// Moves the deleted topics that were asked for among the others.
+    fn undelete(&mut self, wanted: &[String]) -> Result<(), String> {
+        let Backup { topics, deleted, .. } = &mut self.backup;
+        for word in wanted {
+            let is_meant = |t: &mut Topic| t.name == *word || id_of(t).to_string() == *word;
+            let found: Vec<_> = deleted.extract_if(.., is_meant).collect();
+            let [topic] = <[Topic; 1]>::try_from(found).map_err(|found| {
+                format!("--undelete {word}: {} deleted topics have that name or id", found.len())
+            })?;
+            if topics.iter().any(|other| other.name == topic.name) {
+                return Err(format!("--undelete {word}: another topic has its name"));
             }
+            topics.push(topic);
         }
-        for topic in &mut backup.topics {
-            let (id, listed) = (id_of(topic), counts.remove(&id_of(topic)));
-            if !is_topic_tiered(topic) {
-                topic.heads.clear();
-                continue;
-            }
-            topic.partitions = topic.partitions.max(listed.unwrap_or(0));
-            let all =
-                stream::iter(0..topic.partitions).map(|partition| find(tier, topic, partition));
-            let found: Vec<_> = all.buffered(CONCURRENCY).collect().await;
+        self.notes.extend(deleted.iter().map(|topic| {
+            format!(
+                "topic {} (id {}) was deleted, but could still be undeleted: to restore it, pass \
+                 --undelete {0}",
+                topic.name,
+                id_of(topic)
+            )
+        }));
+        Ok(())
+    }
+
+    /// Gives `topic` the heads that the bucket has. `listed` partitions have lists there.
+    async fn find_heads(
+        &mut self,
+        tier: &Tier,
+        topic: &mut Topic,
+        listed: Option<PartitionId>,
+        choices: &Choices,
+    ) -> Result<(), StoreError> {
+        let known = || topic.heads.iter().filter_map(|h| h.head.as_ref());
+        // Other heads are those of a topic whose tiering was turned off.
+        let is_backup =
+            known().any(|head| head.is_backup) || (known().next().is_none() && listed.is_some());
+        let is_tiered = is_topic_tiered(topic);
+        if !is_tiered && !is_backup {
             topic.heads.clear();
-            for (partition, found) in (0..).zip(found) {
-                let (head, more) = found?;
-                problems.extend(more);
-                topic.leader_epoch =
-                    topic.leader_epoch.max(head.as_ref().map_or(0, |head| head.end_epoch));
-                topic.heads.extend(head.map(|head| PartitionHead::of((id, partition), Some(head))));
-            }
+            self.unsaved.push(topic.name.clone());
+            return Ok(());
         }
-        let (groups, unreadable) = tier.all_offsets().await.map_err(|e| e.to_string())?;
-        problems.extend(unreadable.iter().map(|e| format!("group offsets: {e}")));
-        let topics: BTreeMap<_, _> =
-            backup.topics.iter().map(|topic| (&topic.name, topic)).collect();
-        let (mut offsets, mut lowered) = (BTreeMap::<_, BTreeMap<_, _>>::new(), 0);
-        for commit in groups.into_values().flatten() {
+        if known().any(|head| head.is_paused) {
+            self.notes
+                .push(format!("the backup of topic {} was turned off, or had stopped", topic.name));
+        }
+        let mut configs = topic.configs.iter().chain(&self.backup.retention);
+        let policy = configs.find(|config| config.key == "cleanup.policy");
+        let becomes_tiered = !is_tiered
+            && choices.makes_tiered
+            && policy.is_none_or(|p| !p.value.contains("compact"));
+        topic.partitions = topic.partitions.max(listed.unwrap_or(0));
+        let all = stream::iter(0..topic.partitions).map(|partition| find(tier, topic, partition));
+        let found: Vec<_> = all.buffered(CONCURRENCY).collect().await;
+        topic.heads.clear();
+        for (partition, found) in (0..).zip(found) {
+            let Found { head, problems } = found?;
+            self.problems.extend(problems);
+            let Some(head) = head else { continue };
+            topic.leader_epoch = topic.leader_epoch.max(head.end_epoch);
+            let is_backup = !is_tiered && !becomes_tiered;
+            let head = Head { is_backup, is_restoring: is_backup, ..head };
+            topic.heads.push(PartitionHead::of((id_of(topic), partition), Some(head)));
+        }
+        if becomes_tiered {
+            topic.configs.retain(|config| config.key != ENABLE);
+            topic.configs.push(Config { key: ENABLE.into(), value: "true".into() });
+        }
+        Ok(())
+    }
+
+    /// The `commits` of restored partitions, lowered to their ends.
+    fn within(&mut self, commits: impl IntoIterator<Item = Commit>) -> GroupOffsets {
+        let topics: BTreeMap<_, _> = self.backup.topics.iter().map(|t| (&t.name, t)).collect();
+        let mut offsets = GroupOffsets::new();
+        for commit in commits {
             let Some(topic) =
                 topics.get(&commit.topic).filter(|topic| commit.partition < topic.partitions)
             else {
                 continue;
             };
             let end = head_of(topic, commit.partition).map_or(0, Head::end);
-            lowered += usize::from(commit.offset > end);
+            self.lowered += usize::from(commit.offset > end);
             let partition = TopicPartition::new(commit.topic, commit.partition);
             offsets.entry(commit.group).or_default().insert(partition, commit.offset.min(end));
         }
-        let unknown = counts.keys().map(|id| {
+        offsets
+    }
+
+    async fn read_contents(&mut self, tier: &Tier, choices: &Choices) -> Result<(), StoreError> {
+        let (mut counts, mut topics) =
+            (listed_topics(tier).await?, std::mem::take(&mut self.backup.topics));
+        for topic in &mut topics {
+            let listed = counts.remove(&id_of(topic));
+            self.find_heads(tier, topic, listed, choices).await?;
+        }
+        self.backup.topics = topics;
+        let deleted: BTreeSet<_> = self.backup.deleted.iter().map(id_of).collect();
+        self.notes.extend(counts.keys().filter(|id| !deleted.contains(id)).map(|id| {
             format!("topic {id} is not restored: it was deleted, or is newer than the backup")
-        });
-        let notes = unknown.collect();
-        let mut plan = Self { backup, records, offsets, lowered, problems, notes };
+        }));
+        let ((groups, bad), (shares, more)) =
+            (tier.all_offsets().await?, tier.all_share_offsets().await?);
+        self.problems.extend(bad.iter().chain(&more).map(|e| format!("group offsets: {e}")));
+        self.offsets = self.within(groups.into_values().flatten());
+        self.share_offsets = self.within(shares);
+        self.find_cuts(tier).await
+    }
+
+    pub(crate) async fn read(
+        tier: &Tier,
+        target: &Target,
+        choices: &Choices,
+    ) -> Result<Self, String> {
+        let (backup, skipped) = tier.newest_backup().await.map_err(|e| e.to_string())?;
+        let problems: Vec<_> = skipped.iter().map(ToString::to_string).collect();
+        let none =
+            || format!("{} has no backup of a cluster's metadata: check {URL}", tier.store.url(""));
+        let backup = backup.ok_or_else(|| problems.first().cloned().unwrap_or_else(none))?;
+        let records = decode_batch(backup.records.clone())
+            .map_err(|e| format!("the backup cannot be read: {e}"))?;
+        let mut plan = Self { backup, records, problems, ..Self::default() };
+        plan.undelete(&choices.undeleted)?;
+        plan.read_contents(tier, choices).await.map_err(|e| e.to_string())?;
         plan.keep_retention(target);
         Ok(plan)
+    }
+
+    /// The partitions that have heads, with their names.
+    pub(super) fn keyed_heads(&self) -> impl Iterator<Item = (String, Key, &Head)> {
+        self.backup.topics.iter().flat_map(|topic| {
+            topic.heads.iter().filter_map(|h| {
+                let name = format!("{}-{}", topic.name, h.partition);
+                Some((name, (id_of(topic), h.partition), h.head.as_ref()?))
+            })
+        })
     }
 
     /// Where each tiered partition starts and ends.
@@ -190,7 +299,7 @@ impl fmt::Display for Plan {
             count(|record| matches!(record, Record::Acl { .. })),
             count(|record| matches!(record, Record::ScramCredential { .. })),
             count(|record| matches!(record, Record::ClientQuota { .. })),
-            self.offsets.len(),
+            self.offsets.len() + self.share_offsets.len(),
             self.lowered,
         )?;
         let width =
@@ -212,9 +321,17 @@ impl fmt::Display for Plan {
             )?;
         }
         writeln!(f)?;
-        for topic in topics.iter().filter(|topic| !is_topic_tiered(topic)) {
-            writeln!(f, "not tiered, so restored empty: {}", topic.name)?;
+        for name in &self.unsaved {
+            writeln!(f, "not tiered, so restored empty: {name}")?;
         }
+        if !self.unsaved.is_empty() {
+            writeln!(
+                f,
+                "note: transactions that wrote to those topics too are restored in part. \
+                 {BACKUP_AGE} backs up every topic"
+            )?;
+        }
+        self.cuts.iter().try_for_each(|line| writeln!(f, "cut: {line}"))?;
         if *omitted_credentials > 0 {
             writeln!(
                 f,

@@ -13,16 +13,16 @@ use vltava_client::admin::{
     configs::{Kind, topic_defaults},
     groups::Committed,
     partitions::{TopicPartition, found},
-    scram,
+    scram, share_groups,
 };
 
-use super::{Plan, Target};
+use super::{Choices, Plan, Target};
 use crate::{
     base::{ErrorCode, Uuid},
-    config::tier::URL,
+    config::tier::{READ_ONLY, URL},
     metadata::{Record, record::encode_batch},
     pb::tier::Backup,
-    tier::{Tier, owner_driver::CHECK_LASTS_MS},
+    tier::{Tier, owner_driver::CHECK_LASTS_MS, ownership::Liveness},
     wire::{
         api::metadata::MetadataRequest,
         tier::{TierRequest, action},
@@ -32,6 +32,8 @@ use crate::{
 /// Records in one request.
 const RECORDS_MAX: usize = 1000;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// Backups are copied into the replicas no slower than this.
+const DOWNLOAD_BYTES_PER_SECOND: u64 = 2 << 20;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The options of `vltava restore run`.
@@ -40,6 +42,9 @@ pub(crate) struct Options {
     pub(crate) replication_factor_max: i32,
     pub(crate) ignores_problems: bool,
     pub(crate) keeps_expired: bool,
+    /// `--force`: the bucket is taken from an owner that runs.
+    pub(crate) forces: bool,
+    pub(crate) choices: Choices,
 }
 
 fn text(e: AdminError) -> String {
@@ -54,6 +59,12 @@ async fn check_cluster(admin: &mut Admin, tier: &Tier, plan: &Plan) -> Result<St
         let state = state.map_err(|e| format!("broker {id}: {e}"))?;
         if state.url != url {
             return Err(format!("broker {id} has {URL}={}, but the backup is in {url}", state.url));
+        } else if state.is_read_only != tier.is_read_only() {
+            return Err(format!(
+                "broker {id} has {READ_ONLY}={}, unlike the file: give all brokers the same, and \
+                 pass the file of one",
+                state.is_read_only
+            ));
         } else if state.is_owner {
             return Err(format!(
                 "this cluster already uses {url}: it is the old one, or was restored"
@@ -84,41 +95,81 @@ async fn check_cluster(admin: &mut Admin, tier: &Tier, plan: &Plan) -> Result<St
 async fn send(manager: &mut Admin, plan: &Plan, part: Backup) -> Result<(), String> {
     let backup =
         Backup { next_producer_id: plan.backup.next_producer_id, ..part }.encode_to_vec().into();
-    manager.tier(&TierRequest { action: action::RESTORE, backup }).await.map(drop).map_err(text)
+    manager
+        .tier(&TierRequest { action: action::RESTORE, backup, ..Default::default() })
+        .await
+        .map(drop)
+        .map_err(text)
 }
 
 /// Compares where the partitions start and end with the plan.
 async fn verify(admin: &mut Admin, plan: &Plan) -> Result<(), String> {
     let partitions: BTreeSet<TopicPartition> =
         plan.heads().map(|(partition, _)| partition).collect();
-    let deadline = Instant::now() + START_TIMEOUT;
-    // The brokers learn of the topics, and load each partition's producers from the bucket.
-    let mut ask = async |timestamp| loop {
-        match admin.offsets(&partitions, timestamp).await.and_then(found) {
-            Ok(offsets) => return Ok(offsets),
-            Err(_) if Instant::now() < deadline => sleep(RETRY_PAUSE).await,
-            Err(e) => {
+    let copied = plan.heads().filter(|(_, head)| head.is_restoring).map(|(_, head)| head.summary());
+    let seconds = copied.map(|all| all.bytes / DOWNLOAD_BYTES_PER_SECOND + all.segments / 4).sum();
+    let deadline = Instant::now() + START_TIMEOUT + Duration::from_secs(seconds);
+    // The brokers learn of the topics, and load each partition's producers or backup.
+    loop {
+        let mut ask = async |timestamp| admin.offsets(&partitions, timestamp).await.and_then(found);
+        let why = match (ask(-2).await, ask(-1).await) {
+            (Ok(starts), Ok(ends)) => {
+                // Retention may have taken some since, and markers of aborts follow the end.
+                let differs =
+                    |(partition, head): &(TopicPartition, &crate::metadata::tiers::Head)| {
+                        starts.get(partition) < Some(&head.start)
+                            || ends.get(partition) < Some(&head.end())
+                    };
+                let Some((partition, head)) = plan.heads().find(differs) else { return Ok(()) };
+                format!(
+                    "{partition} should have the offsets {} to {}, but has {:?} to {:?}",
+                    head.start,
+                    head.end(),
+                    starts.get(&partition),
+                    ends.get(&partition)
+                )
+            }
+            (Err(e), _) | (_, Err(e)) => {
+                format!("the restored partitions do not respond yet ({e})")
+            }
+        };
+        if Instant::now() >= deadline {
+            return Err(format!("{why}: see `vltava doctor`, and run this again"));
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Makes the bucket the new cluster's, and returns the token for it.
+async fn take_bucket(tier: &Tier, cluster_id: &str, forces: bool) -> Result<String, String> {
+    let (failed, mut is_announced) = (|e: crate::net::bucket::StoreError| e.to_string(), false);
+    // Older versions leave no heartbeat.
+    let watches = !forces && tier.has_heartbeat().await.map_err(failed)?;
+    while watches && let state = tier.watch_owner(0).await.map_err(failed)? {
+        match state {
+            Liveness::Silent => break,
+            Liveness::Alive => {
                 return Err(format!(
-                    "the restored partitions do not respond yet ({e}): see `vltava doctor`, and \
-                     run this again"
+                    "a cluster that uses {} is running. For a drill or a second cluster beside it, \
+                     set {READ_ONLY}=true on the new brokers. Otherwise stop it, or pass --force",
+                    tier.store.url("")
                 ));
             }
+            Liveness::Unknown(ms) if !std::mem::replace(&mut is_announced, true) => {
+                eprintln!("Waiting {} s to see whether the old cluster still runs", ms / 1000);
+            }
+            Liveness::Unknown(_) => sleep(RETRY_PAUSE).await,
         }
-    };
-    let (starts, ends) = (ask(-2).await?, ask(-1).await?);
-    // Retention may have taken some since, and markers of aborts follow the end.
-    let differs = |(partition, head): &(TopicPartition, &crate::metadata::tiers::Head)| {
-        starts.get(partition) < Some(&head.start) || ends.get(partition) < Some(&head.end())
-    };
-    plan.heads().find(differs).map_or(Ok(()), |(partition, head)| {
-        Err(format!(
-            "{partition} should have the offsets {} to {}, but has {:?} to {:?}",
-            head.start,
-            head.end(),
-            starts.get(&partition),
-            ends.get(&partition)
-        ))
-    })
+    }
+    let token = tier.entropy.uuid().to_string();
+    let before = tier.owners().await.map_err(failed)?.pop();
+    let owner = tier.claim(before.as_ref(), cluster_id, &token).await.map_err(failed)?;
+    if owner.is_none_or(|owner| owner.token != token) {
+        return Err("another restore from this bucket is running".to_owned());
+    }
+    // An old cluster that still runs goes on until its next check.
+    sleep(Duration::from_millis(CHECK_LASTS_MS.unsigned_abs())).await;
+    Ok(token)
 }
 
 /// What topics inherit on each broker.
@@ -172,7 +223,7 @@ pub(crate) async fn run(admin: &mut Admin, tier: &Tier, options: &Options) -> Re
         now_ms: tier.clock.now().wall_ms,
     };
     let read = async || {
-        let mut plan = Plan::read(tier, &target).await?;
+        let mut plan = Plan::read(tier, &target, &options.choices).await?;
         for topic in &mut plan.backup.topics {
             topic.replication_factor = topic.replication_factor.min(options.replication_factor_max);
         }
@@ -191,16 +242,10 @@ pub(crate) async fn run(admin: &mut Admin, tier: &Tier, options: &Options) -> Re
     }
     // An empty part fails if the cluster has been in use, or the caller lacks a permission.
     send(&mut manager, &first, Backup::default()).await?;
-    let token = tier.entropy.uuid().to_string();
-    let before = tier.owners().await.map_err(|e| e.to_string())?.pop();
-    let owner =
-        tier.claim(before.as_ref(), &cluster_id, &token).await.map_err(|e| e.to_string())?;
-    if owner.is_none_or(|owner| owner.token != token) {
-        return Err("another restore from this bucket is running".to_owned());
-    }
-    // An old cluster that still runs goes on until its next check.
-    sleep(Duration::from_millis(CHECK_LASTS_MS.unsigned_abs())).await;
-    let mut plan = read().await?;
+    let (token, mut plan) = match tier.is_read_only() {
+        true => (String::new(), first),
+        false => (take_bucket(tier, &cluster_id, options.forces).await?, read().await?),
+    };
     keep_passwords(admin, &mut plan).await?;
     // A user's credentials go together, as a repeated run leaves that user out.
     let is_same_user = |a: &Record, b: &Record| user_of(a).is_some() && user_of(a) == user_of(b);
@@ -223,6 +268,10 @@ pub(crate) async fn run(admin: &mut Admin, tier: &Tier, options: &Options) -> Re
             )
         };
         let done = admin.commit(group, &offsets.iter().map(committed).collect()).await;
+        done.map_err(|e| format!("group {group}: {e}. Stop its consumers, and run this again"))?;
+    }
+    for (group, offsets) in &plan.share_offsets {
+        let done = share_groups::alter(admin, group, offsets).await;
         done.map_err(|e| format!("group {group}: {e}. Stop its consumers, and run this again"))?;
     }
     send(&mut manager, &plan, Backup { owner: token, ..Backup::default() }).await.map(|()| plan)

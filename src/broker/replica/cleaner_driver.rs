@@ -234,7 +234,7 @@ impl Shared {
                 }
                 loads -= 1;
             }
-            let high_watermark = partition.high_watermark();
+            let high_watermark = partition.cleanable_below();
             let dirt = partition.log.dirt(high_watermark, now);
             drop(partition);
             match dirt {
@@ -257,7 +257,7 @@ impl Shared {
         if !may_clean(&partition) {
             return None;
         }
-        let high_watermark = partition.high_watermark();
+        let high_watermark = partition.cleanable_below();
         let dirt = partition.log.dirt(high_watermark, now).ok()??;
         let work = partition.log.begin_cleaning(dirt);
         drop(partition);

@@ -1,7 +1,13 @@
-//! VltavaTier: the state of this broker's bucket and tiered partitions, and the parts of a restore.
+//! VltavaTier: the state of this broker's bucket and of its partitions there, the parts of a
+//! restore, and the actions of `vltava bucket`.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
+use futures::future::join_all;
 use prost::Message as _;
 use tokio::{task::spawn_blocking, time::timeout};
 
@@ -12,52 +18,235 @@ use super::{
 };
 use crate::{
     base::ErrorCode,
-    metadata::acls::{Operation, ResourceKind},
+    config::tier::{TierKeys, URL},
+    metadata::{
+        acls::{Operation, ResourceKind},
+        tiers::Key,
+    },
     pb::{controller::submit_request::Command, tier::Backup},
+    replica::tiered::{
+        Worker,
+        driver::{TierDriver, is_gone, is_janitor},
+        order_driver::Order,
+    },
+    tier::{
+        Tier,
+        keeper_driver::{Claim, Keeper},
+        names,
+        owner_driver::WAITING,
+    },
     wire::tier::{TierRequest, TierResponse, TieredTopic, action},
 };
 
 const RESTORE_TIMEOUT_MS: i32 = 20_000;
 /// The console should not wait for a bucket that hangs.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// Below a client's request timeout.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(25);
+
+fn failed(error_code: ErrorCode, why: impl Into<Option<String>>) -> TierResponse {
+    TierResponse { error_code, error_message: why.into(), ..Default::default() }
+}
 
 pub(super) async fn tier(broker: &Broker, caller: &Caller, request: TierRequest) -> TierResponse {
-    let failed = |error_code, error_message| TierResponse {
-        error_code,
-        error_message,
-        ..Default::default()
-    };
-    match request.action {
-        action::STATUS | action::PROBE => {
-            status(broker, caller, request.action == action::PROBE).await
+    let done = match (request.action, broker.replicas.tiered.tier.get()) {
+        (action::STATUS | action::PROBE, _) => return status(broker, caller, &request).await,
+        (action::RESTORE, _) => return restore(broker, request).await,
+        (action::CLAIM, Some(tier)) => claim(broker, tier, request.execute).await,
+        (action::CLEAN, Some(tier)) if request.topic.is_empty() => {
+            clean_unknown_topics(broker, tier, request.execute).await
         }
-        action::RESTORE => match Backup::decode(request.backup) {
-            Err(e) => failed(ErrorCode::InvalidRequest, Some(e.to_string())),
-            Ok(part) => {
-                match Admin::submit(broker, Command::Restore(part), RESTORE_TIMEOUT_MS).await {
-                    Ok(_) => TierResponse::default(),
-                    Err(Failure { code, message }) => failed(code, message),
-                }
-            }
+        (action::REPAIR | action::CLEAN, Some(_)) => Ok(order(broker, &request).await),
+        (action::CLAIM | action::REPAIR | action::CLEAN, None) => {
+            Err(format!("Broker {} has no {URL}.", broker.node_id))
+        }
+        (other, _) => Err(format!("Unknown action {other}.")),
+    };
+    done.unwrap_or_else(|why| failed(ErrorCode::InvalidRequest, why))
+}
+
+async fn restore(broker: &Broker, request: TierRequest) -> TierResponse {
+    match Backup::decode(request.backup) {
+        Err(e) => failed(ErrorCode::InvalidRequest, e.to_string()),
+        Ok(part) => match Admin::submit(broker, Command::Restore(part), RESTORE_TIMEOUT_MS).await {
+            Ok(_) => TierResponse::default(),
+            Err(Failure { code, message }) => failed(code, message),
         },
-        other => failed(ErrorCode::InvalidRequest, Some(format!("Unknown action {other}."))),
     }
 }
 
-async fn status(broker: &Broker, caller: &Caller, probes: bool) -> TierResponse {
+impl Broker {
+    /// The driver of its partitions in `tier`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn tier_driver(&self, tier: &Arc<Tier>) -> TierDriver {
+        let keys = TierKeys::read(|name| self.settings.layers.value(name));
+        TierDriver {
+            table: Arc::clone(&self.replicas),
+            tier: Arc::clone(tier),
+            client: self.controller.clone(),
+            epoch: self.lifecycle.watch_epoch(),
+            interval: Duration::from_millis(keys.interval_ms.unsigned_abs()),
+            purge_delay_ms: self.settings.topic_defaults.file_delete_delay_ms,
+        }
+    }
+
+    /// Its part in the ownership of `tier`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn tier_keeper<'a>(&'a self, tier: &'a Tier) -> Keeper<'a> {
+        let interval_ms = TierKeys::read(|name| self.settings.layers.value(name)).interval_ms;
+        Keeper { tier, client: &self.controller, node: self.node_id, interval_ms }
+    }
+}
+
+async fn claim(broker: &Broker, tier: &Tier, force: bool) -> Result<TierResponse, String> {
+    Ok(match broker.tier_keeper(tier).claim(force).await? {
+        Claim::Done(line) => {
+            TierResponse { notes: vec![line], is_owner: true, ..Default::default() }
+        }
+        Claim::Watching => TierResponse::default(),
+    })
+}
+
+/// Has the partitions of the topic that this broker leads carry out the request.
+async fn order(broker: &Broker, request: &TierRequest) -> TierResponse {
+    let (image, executes) = (broker.image(), request.execute);
+    let order = match request.action {
+        action::REPAIR => Order::Repair { skips: request.skip, executes },
+        _ => Order::Clean { executes },
+    };
+    let heads =
+        image.topics().id_of(&request.topic).into_iter().flat_map(|id| image.tiers().of_topic(id));
+    let leads = |key: &Key| {
+        image.topics().partition(key.0, key.1).is_some_and(|p| p.leader == Some(broker.node_id))
+    };
+    let keys: Vec<_> = heads.map(|(key, _)| *key).filter(leads).collect();
+    let each: Vec<_> = keys
+        .iter()
+        .map(|key| timeout(ORDER_TIMEOUT, broker.replicas.tiered.order(*key, order)))
+        .collect();
+    let mut response = TierResponse::default();
+    for (done, key) in join_all(each).await.into_iter().zip(keys) {
+        let named = |line: String| format!("{}-{}: {line}", request.topic, key.1);
+        let late = || Err("it is busy, or the bucket is slow: run this again".to_owned());
+        match done.ok().and_then(Result::ok).unwrap_or_else(late) {
+            Ok(outcome) => {
+                response.notes.extend(outcome.notes.into_iter().map(named));
+                response.problems.extend(outcome.problems.into_iter().map(named));
+            }
+            Err(why) => response.problems.push(named(why)),
+        }
+    }
+    response
+}
+
+/// The partitions that have lists in the bucket, but no head.
+async fn headless(broker: &Broker, tier: &Tier) -> Result<BTreeSet<Key>, String> {
+    let lists = tier.store.list(names::LISTS, &|_| true).await.map_err(|e| e.to_string())?;
+    let (image, keys) = (broker.image(), lists.iter().filter_map(|name| names::key_of_list(name)));
+    Ok(keys.filter(|key| !image.tiers().heads().contains_key(key)).collect())
+}
+
+async fn clean_unknown_topics(
+    broker: &Broker,
+    tier: &Arc<Tier>,
+    executes: bool,
+) -> Result<TierResponse, String> {
+    let (mut response, host) = (TierResponse::default(), broker.tier_driver(tier));
+    if !is_janitor(&broker.image(), broker.node_id) {
+        return Ok(response);
+    }
+    tier.check_deleter(broker.image().tiers()).await?;
+    let mut keys = headless(broker, tier).await?;
+    keys.retain(|key| is_gone(&broker.image(), *key));
+    for key in keys {
+        match (Worker { host: &host, tier, key }).clean_unknown(executes).await {
+            Ok(line) => response.notes.push(line),
+            Err(why) => response.problems.push(format!("topic id {}: {why}", key.0)),
+        }
+    }
+    Ok(response)
+}
+
+/// Reports the topics that are in the bucket although the metadata does not say so.
+async fn report_headless(
+    broker: &Broker,
+    caller: &Caller,
+    tier: &Tier,
+    response: &mut TierResponse,
+) -> Result<(), String> {
+    let ids: BTreeSet<_> = headless(broker, tier).await?.into_iter().map(|key| key.0).collect();
+    let image = broker.image();
+    let live = ids.iter().filter_map(|id| image.topics().by_id(*id));
+    let live = live.filter(|t| caller.may(Operation::Describe, ResourceKind::Topic, &t.name));
+    response.problems.extend(live.map(|topic| {
+        format!(
+            "it has records of topic {} that the cluster does not serve: set \
+             remote.storage.enable=true and the retention that the topic had",
+            topic.name
+        )
+    }));
+    let unknown = ids.iter().filter(|id| is_gone(&image, (**id, 0))).count();
+    response.notes.extend((unknown > 0).then(|| {
+        format!(
+            "the bucket has objects of {unknown} topics that this cluster does not know. They stay \
+             until `vltava bucket clean` removes them"
+        )
+    }));
+    Ok(())
+}
+
+/// Fills in what concerns the bucket as a whole. Fails with what keeps this broker from using it.
+async fn check(
+    broker: &Broker,
+    caller: &Caller,
+    (tier, request): (&Tier, &TierRequest),
+    response: &mut TierResponse,
+) -> Result<(), String> {
+    let (image, probes) = (broker.image(), request.action == action::PROBE);
+    if tier.is_read_only() {
+        return if probes {
+            tier.newest_backup().await.map(drop).map_err(|e| e.to_string())
+        } else {
+            Ok(())
+        };
+    }
+    let owned = tier.check_owner(image.tiers()).await;
+    if owned.as_ref().is_err_and(|why| why == WAITING) {
+        response.notes.push(WAITING.to_owned());
+    }
+    let owned = owned.or_else(|why| if why == WAITING { Ok(()) } else { Err(why) });
+    response.is_owner = owned.is_ok() && image.tiers().owner().is_some();
+    let nonce = &request.nonce;
+    if probes && !nonce.is_empty() && !request.execute {
+        // Before the owner: a broker with another store lacks the owner object too.
+        tier.nonce_problem(nonce).await.map_err(|e| e.to_string())?.map_or(Ok(()), Err)?;
+    }
+    owned?;
+    if probes && request.execute {
+        response.notes.extend(tier.write_nonce(nonce).await.map_err(|e| e.to_string())?);
+        response.has_written = true;
+        report_headless(broker, caller, tier, response).await?;
+    } else if probes {
+        tier.probe().await.map_err(|e| e.to_string())?;
+    }
+    Ok(())
+}
+
+async fn status(broker: &Broker, caller: &Caller, request: &TierRequest) -> TierResponse {
     let (table, image, mut response) =
         (Arc::clone(&broker.replicas), broker.image(), TierResponse::default());
     if let Some(tier) = table.tiered.tier.get() {
-        let check = async {
-            tier.check_owner(image.tiers()).await?;
-            response.is_owner = image.tiers().owner().is_some();
-            if probes { tier.probe().await.map_err(|e| e.to_string()) } else { Ok(()) }
-        };
         let late =
             |_| Err(format!("{} has not responded within {CHECK_TIMEOUT:?}", tier.store.url("")));
-        let checked = timeout(CHECK_TIMEOUT, check).await.unwrap_or_else(late);
-        response.problem = checked.err().or_else(|| tier.read_failure()).unwrap_or_default();
-        response.url = tier.store.url("");
+        let checked = check(broker, caller, (tier, request), &mut response);
+        let checked = timeout(CHECK_TIMEOUT, Box::pin(checked)).await.unwrap_or_else(late);
+        let round = || tier.round_failures.lock().iter().flatten().next().cloned();
+        response.problem =
+            checked.err().or_else(|| tier.read_failure()).or_else(round).unwrap_or_default();
+        (response.url, response.is_read_only) = (tier.store.url(""), tier.is_read_only());
+        response.backup_age_ms = tier.backup_age_ms.load(Ordering::Relaxed);
     }
     let topics = spawn_blocking(move || table.tier_status(&image)).await.unwrap_or_default();
     let signed = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
@@ -73,6 +262,8 @@ async fn status(broker: &Broker, caller: &Caller, probes: bool) -> TierResponse 
         lag_segments: signed(t.lag_segments),
         lag_seconds: signed(t.lag_seconds),
         problems: t.problems,
+        unsaved_ms: signed(t.unsaved_ms),
+        unknown_objects: signed(t.unknown_objects),
     }));
     response
 }

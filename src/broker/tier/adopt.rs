@@ -21,7 +21,7 @@ pub struct Candidate {
 
 impl Candidate {
     /// The offset from which it differs from the history `epochs`, or its end.
-    fn agrees_until(&self, epochs: &[Epoch]) -> Offset {
+    pub(super) fn agrees_until(&self, epochs: &[Epoch]) -> Offset {
         let d = &self.described;
         let own: Vec<_> = d
             .segment_leader_epochs
@@ -33,6 +33,24 @@ impl Candidate {
         let within = changes.filter(|at| (first..=d.end_offset).contains(at));
         let differing = within.filter(|at| epoch_at(&own, *at) != epoch_at(epochs, *at));
         differing.min().unwrap_or(d.end_offset + 1)
+    }
+
+    /// Its entry in a list, in which it ends at `end`.
+    pub(crate) fn entry(&self, end: Offset) -> Segment {
+        let d = &self.described;
+        let newest_ms = if d.max_timestamp_ms < 0 {
+            d.event_timestamp_ms
+        } else {
+            d.max_timestamp_ms.min(d.event_timestamp_ms)
+        };
+        let (bytes, max_timestamp) = (self.bytes, d.max_timestamp_ms);
+        Segment {
+            base: d.start_offset,
+            id: self.id.to_string(),
+            summary: Some(Summary { end, bytes, segments: 1, max_timestamp, newest_ms }),
+            layout: None,
+            is_cut: end <= d.end_offset,
+        }
     }
 }
 
@@ -63,30 +81,8 @@ pub fn chain(
     loop {
         let reachable = std::iter::from_fn(|| all.next_if(|(c, _)| c.described.start_offset <= at));
         let best = reachable.max_by_key(|(c, end)| (*end, *end > c.described.end_offset));
-        let Some((Candidate { id, bytes, described: d }, end)) = best.filter(|(_, end)| *end > at)
-        else {
-            break;
-        };
-        let newest_ms = if d.max_timestamp_ms < 0 {
-            d.event_timestamp_ms
-        } else {
-            d.max_timestamp_ms.min(d.event_timestamp_ms)
-        };
-        let summary = Some(Summary {
-            end,
-            bytes: *bytes,
-            segments: 1,
-            max_timestamp: d.max_timestamp_ms,
-            newest_ms,
-        });
-        let is_cut = end <= d.end_offset;
-        segments.push(Segment {
-            base: d.start_offset,
-            id: id.to_string(),
-            summary,
-            layout: None,
-            is_cut,
-        });
+        let Some((candidate, end)) = best.filter(|(_, end)| *end > at) else { break };
+        segments.push(candidate.entry(end));
         at = end;
     }
     let resumes =

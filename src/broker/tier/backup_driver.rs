@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message;
 
-use super::Tier;
+use super::{Tier, names::METADATA};
 use crate::{
-    base::PartitionId,
+    base::{NodeId, PartitionId, Uuid},
     config::{
         Layers,
         describe::describe_topic,
@@ -15,15 +15,19 @@ use crate::{
         mirror::{ORIGIN, is_mirror_key},
         tier::{ENCRYPTION_KEY, is_never_tiered},
     },
-    metadata::{History, Image, Record, ResourceType, record::encode_batch},
+    metadata::{
+        History, Image, PartitionRegistration, Record, ResourceType, configs::Properties,
+        record::encode_batch,
+    },
     net::bucket::StoreError,
-    pb::tier::{Backup, Commit, Config, Offsets, PartitionHead, Topic},
+    pb::tier::{Backup, Commit, Config, Coverage, Offsets, PartitionHead, Topic},
     record::batch::crc32c,
     security::sealed,
 };
 
-const METADATA: &str = "vltava/metadata";
 const OFFSETS: &str = "vltava/offsets";
+const SHARE_OFFSETS: &str = "vltava/share-offsets";
+const COVERAGE: &str = "vltava/coverage";
 /// Backups of the metadata that are kept, in case that the newest is corrupt.
 const KEPT: usize = 3;
 /// The first byte of an object.
@@ -36,6 +40,28 @@ const RETENTION_KEYS: [&str; 5] = [
     "retention.bytes",
     "retention.ms",
 ];
+
+fn topic_of(
+    image: &Image,
+    (id, name): (Uuid, &str),
+    configs: &Properties,
+    partitions: Vec<&PartitionRegistration>,
+) -> Topic {
+    let configs = configs.iter().filter(|(key, _)| *key != ORIGIN);
+    let heads = image.tiers().of_topic(id);
+    let factor = partitions.iter().map(|p| p.replicas.len() - p.adding().len()).max();
+    Topic {
+        name: name.to_owned(),
+        id: Bytes::copy_from_slice(&id.0),
+        partitions: partitions.len() as i32,
+        replication_factor: factor.unwrap_or(1) as i32,
+        leader_epoch: partitions.iter().map(|p| p.leader_epoch).max().unwrap_or(0),
+        configs: configs
+            .map(|(key, value)| Config { key: key.clone(), value: value.clone() })
+            .collect(),
+        heads: heads.map(|(key, head)| PartitionHead::of(*key, Some((**head).clone()))).collect(),
+    }
+}
 
 /// What a restore needs of `image`. Configs of single brokers and delegation tokens are of no use
 /// in another cluster.
@@ -56,24 +82,12 @@ pub fn backup_of(image: &Image, layers: &Layers, cluster_id: &str, with_secrets:
         _ => false,
     };
     let topics = image.topics().iter().filter(|topic| !is_never_tiered(&topic.name)).map(|topic| {
-        let configs = image.configs().topic(&topic.name);
-        let configs = configs.iter().filter(|(key, _)| *key != ORIGIN);
-        let heads = image
-            .tiers()
-            .of_topic(topic.id)
-            .map(|(key, head)| PartitionHead::of(*key, Some((**head).clone())));
-        let factor = topic.partitions.iter().map(|p| p.replicas.len() - p.adding().len()).max();
-        Topic {
-            name: topic.name.to_string(),
-            id: Bytes::copy_from_slice(&topic.id.0),
-            partitions: topic.partition_count(),
-            replication_factor: factor.unwrap_or(1) as i32,
-            leader_epoch: topic.partitions.iter().map(|p| p.leader_epoch).max().unwrap_or(0),
-            configs: configs
-                .map(|(key, value)| Config { key: key.clone(), value: value.clone() })
-                .collect(),
-            heads: heads.collect(),
-        }
+        let partitions = topic.partitions.iter().map(|p| &**p).collect();
+        topic_of(image, (topic.id, &topic.name), &image.configs().topic(&topic.name), partitions)
+    });
+    let deleted = image.management().deleted().values().map(|kept| {
+        let partitions = kept.partitions.iter().map(|p| &**p).collect();
+        topic_of(image, (kept.topic.id, &kept.topic.name), &kept.topic.configs, partitions)
     });
     let defaults = describe_topic(&BTreeMap::new(), layers).into_iter();
     let retention = defaults.filter(|entry| RETENTION_KEYS.contains(&&*entry.name));
@@ -84,6 +98,7 @@ pub fn backup_of(image: &Image, layers: &Layers, cluster_id: &str, with_secrets:
         cluster_id: cluster_id.to_owned(),
         next_producer_id: image.next_producer_id(),
         topics: topics.collect(),
+        deleted: deleted.collect(),
         records: encode_batch(&image.to_records().filter(is_kept).collect::<Vec<_>>()),
         omitted_credentials: if with_secrets { 0 } else { image.scram().iter().count() as u32 },
         ..Backup::default()
@@ -91,7 +106,11 @@ pub fn backup_of(image: &Image, layers: &Layers, cluster_id: &str, with_secrets:
 }
 
 impl Tier {
-    async fn put_sealed(&self, name: &str, message: &impl Message) -> Result<(), StoreError> {
+    pub(super) async fn put_sealed(
+        &self,
+        name: &str,
+        message: &impl Message,
+    ) -> Result<(), StoreError> {
         let plain = message.encode_to_vec();
         let content = match &self.settings.encryption_key {
             None => [&[PLAIN][..], &crc32c(&plain).to_be_bytes(), &plain].concat(),
@@ -104,7 +123,14 @@ impl Tier {
     }
 
     async fn get_sealed<M: Message + Default>(&self, name: &str) -> Result<M, StoreError> {
-        let content = self.store.get(name, None).await?;
+        self.unseal(name, &self.store.get(name, None).await?)
+    }
+
+    pub(super) fn unseal<M: Message + Default>(
+        &self,
+        name: &str,
+        content: &[u8],
+    ) -> Result<M, StoreError> {
         let unusable = |why: String| StoreError::Failed(self.store.url(name), why);
         let plain = match (content.split_first(), &self.settings.encryption_key) {
             (Some((&SEALED, sealed)), Some(key)) => {
@@ -181,6 +207,48 @@ impl Tier {
         self.put_sealed(&format!("{OFFSETS}/{shard}"), offsets).await
     }
 
+    /// Uploads the start offsets in one partition of `__share_group_state`.
+    ///
+    /// # Errors
+    /// A request failed.
+    #[doc(hidden)]
+    pub async fn put_share_offsets(
+        &self,
+        shard: PartitionId,
+        offsets: &Offsets,
+    ) -> Result<(), StoreError> {
+        self.put_sealed(&format!("{SHARE_OFFSETS}/{shard}"), offsets).await
+    }
+
+    /// The objects of `folder` with their numbers, and those that cannot be used.
+    async fn all_numbered<M: Message + Default>(
+        &self,
+        folder: &str,
+    ) -> Result<(Vec<(i32, M)>, Vec<StoreError>), StoreError> {
+        let (mut all, mut problems) = (Vec::new(), Vec::new());
+        for name in self.store.list(folder, &|_| true).await? {
+            let Ok(number) = name.parse() else { continue };
+            match self.get_sealed(&format!("{folder}/{name}")).await {
+                Ok(message) => all.push((number, message)),
+                Err(e) => problems.push(e),
+            }
+        }
+        Ok((all, problems))
+    }
+
+    /// The shards in `folder`, the oldest first.
+    async fn shards(&self, folder: &str) -> Result<(Vec<Offsets>, Vec<StoreError>), StoreError> {
+        let (mut all, problems) = self.all_numbered::<Offsets>(folder).await?;
+        all.sort_by_key(|(_, shard)| shard.taken_ms);
+        // A restore may change the number of shards. The old ones count until all new ones exist.
+        let count = all.last().map_or(0, |(_, newest)| newest.shards);
+        let current = all.iter().filter(|(_, shard)| shard.shards == count).count();
+        if count > 0 && usize::try_from(count) == Ok(current) {
+            all.retain(|(number, _)| *number < count);
+        }
+        Ok((all.into_iter().map(|(_, shard)| shard).collect(), problems))
+    }
+
     /// The newest offsets of each group, and the objects that cannot be used.
     ///
     /// # Errors
@@ -188,20 +256,39 @@ impl Tier {
     pub async fn all_offsets(
         &self,
     ) -> Result<(BTreeMap<String, Vec<Commit>>, Vec<StoreError>), StoreError> {
-        let (mut shards, mut problems) = (Vec::<Offsets>::new(), Vec::new());
-        for name in self.store.list(OFFSETS, &|name| name.parse::<u32>().is_ok()).await? {
-            match self.get_sealed(&format!("{OFFSETS}/{name}")).await {
-                Ok(offsets) => shards.push(offsets),
-                Err(e) => problems.push(e),
-            }
-        }
-        // A group is in two objects if the number of partitions has changed with a restore.
-        shards.sort_by_key(|shard| shard.taken_ms);
-        let mut groups = BTreeMap::new();
+        let ((shards, problems), mut groups) = (self.shards(OFFSETS).await?, BTreeMap::new());
         for shard in &shards {
             let each = shard.commits.chunk_by(|a, b| a.group == b.group);
             groups.extend(each.map(|commits| (commits[0].group.clone(), commits.to_vec())));
         }
         Ok((groups, problems))
+    }
+
+    /// The start offsets of share groups, the newest last, and the objects that cannot be used.
+    ///
+    /// # Errors
+    /// The objects cannot be listed.
+    #[doc(hidden)]
+    pub async fn all_share_offsets(&self) -> Result<(Vec<Commit>, Vec<StoreError>), StoreError> {
+        let (shards, problems) = self.shards(SHARE_OFFSETS).await?;
+        Ok((shards.into_iter().flat_map(|shard| shard.commits).collect(), problems))
+    }
+
+    /// Uploads how complete the remote logs are that `broker` leads.
+    ///
+    /// # Errors
+    /// A request failed.
+    #[doc(hidden)]
+    pub async fn put_coverage(&self, broker: NodeId, all: &Coverage) -> Result<(), StoreError> {
+        self.put_sealed(&format!("{COVERAGE}/{broker}"), all).await
+    }
+
+    /// What all brokers have uploaded of that. A bad object only makes a restore more cautious.
+    ///
+    /// # Errors
+    /// The objects cannot be listed.
+    #[doc(hidden)]
+    pub async fn all_coverage(&self) -> Result<Vec<Coverage>, StoreError> {
+        Ok(self.all_numbered(COVERAGE).await?.0.into_iter().map(|(_, all)| all).collect())
     }
 }

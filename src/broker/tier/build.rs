@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{list::epochs_between, names::Folder};
 use crate::{
     base::{NodeId, Offset, Uuid},
-    log::{AbortEntry, checkpoint},
+    log::{AbortEntry, ProducerEntry, checkpoint, producers},
     metadata::tiers::Summary,
     pb::tier::{Abort, Chunk, Epoch, Extent, Layout, Segment},
     record::batch::{batches, check_crc, crc32c},
@@ -67,6 +67,11 @@ pub struct Built {
 
 fn extent(position: usize, content: &[u8]) -> Extent {
     Extent { position: position as u64, length: content.len() as u64, crc: crc32c(content) }
+}
+
+/// The first offset of any open transaction of `producers`.
+pub(super) fn open_from(producers: &[(i64, ProducerEntry)]) -> Offset {
+    producers.iter().filter_map(|(_, p)| p.txn_first_offset).min().unwrap_or(Offset::MAX)
 }
 
 impl Builder {
@@ -175,8 +180,9 @@ impl Builder {
             Abort { producer_id, first_offset, last_offset, last_stable_offset }
         };
         let aborts = aborts.into_iter().map(abort).collect();
-        let layout =
-            Layout { chunks: self.chunks, aborts, snapshot: Some(extents[2]) }.encode_to_vec();
+        let open_from = producers::snapshot::decode(&snapshot).map(|all| open_from(&all));
+        let layout = Layout { chunks: self.chunks, aborts, snapshot: Some(extents[2]), open_from };
+        let layout = layout.encode_to_vec();
         let summary =
             Summary { end, bytes: self.bytes, segments: 1, max_timestamp: self.max.0, newest_ms };
         let segment = Segment {

@@ -4,13 +4,16 @@ use std::{
     fmt,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
     },
 };
 
-use tokio::{runtime::Handle, sync::Semaphore};
+use tokio::{
+    runtime::Handle,
+    sync::{Semaphore, watch},
+};
 
-use super::{Pace, cache, failures::Failures, owner_driver, read_driver};
+use super::{Pace, cache, failures::Failures, owner_driver, ownership::Watch, read_driver};
 use crate::{
     base::{
         blocking,
@@ -77,6 +80,18 @@ pub struct Tier {
     pub fetch_pace: Pace,
     /// `remote.fetch.max.wait.ms`.
     pub fetch_wait_ms: AtomicU64,
+    /// `vltava.remote.storage.delete.grace.ms`.
+    #[doc(hidden)]
+    pub delete_grace_ms: AtomicI64,
+    /// `vltava.remote.storage.backup.age.ms`.
+    #[doc(hidden)]
+    pub backup_age_ms: AtomicI64,
+    /// `vltava.remote.storage.read.only`.
+    #[doc(hidden)]
+    pub read_only: AtomicBool,
+    /// Why the last round of the keeper, and that of the metadata and offsets, has failed.
+    #[doc(hidden)]
+    pub round_failures: blocking::Mutex<[Option<String>; 2]>,
     /// A permit for each byte of memory that uploads may take.
     pub upload_memory: Semaphore,
     /// The clocks.
@@ -89,6 +104,9 @@ pub struct Tier {
     pub(super) downloads: Semaphore,
     pub(super) on_loaded: OnceLock<Box<dyn Fn(Key) + Send + Sync>>,
     pub(super) ownership: tokio::sync::Mutex<Option<owner_driver::Check>>,
+    /// Set on a broker whose cluster has a keeper.
+    pub(super) broker_epoch: OnceLock<watch::Receiver<i64>>,
+    pub(super) heartbeats: blocking::Mutex<Option<Watch>>,
     pub(super) failures: blocking::Mutex<Failures>,
 }
 
@@ -123,7 +141,13 @@ impl Tier {
             downloads: Semaphore::new(DOWNLOADS_MAX),
             on_loaded: OnceLock::new(),
             ownership: tokio::sync::Mutex::default(),
+            broker_epoch: OnceLock::new(),
+            heartbeats: blocking::Mutex::default(),
             failures: blocking::Mutex::default(),
+            delete_grace_ms: AtomicI64::default(),
+            backup_age_ms: AtomicI64::new(-1),
+            read_only: AtomicBool::default(),
+            round_failures: blocking::Mutex::default(),
             fetch_wait_ms: AtomicU64::default(),
         })
     }
@@ -136,6 +160,12 @@ impl Tier {
     /// Bytes in the cache, or on their way into it.
     pub fn cached_bytes(&self) -> u64 {
         self.cache.lock().bytes()
+    }
+
+    /// Whether it must neither write nor delete.
+    #[doc(hidden)]
+    pub fn is_read_only(&self) -> bool {
+        self.read_only.load(Ordering::Relaxed)
     }
 
     /// Whether backups are encrypted.

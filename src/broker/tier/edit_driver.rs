@@ -24,6 +24,10 @@ pub struct Edit<'a> {
     version: (u64, LeaderEpoch),
     root: List,
     first: Option<Summary>,
+    /// The head that it began with.
+    base: Head,
+    /// Retention or DeleteRecords has dropped what lies below.
+    decided: Offset,
     /// The objects that the new head no longer names.
     garbage: Vec<String>,
 }
@@ -53,7 +57,10 @@ impl<'a> Edit<'a> {
         epoch: LeaderEpoch,
     ) -> Result<Self, StoreError> {
         let (root, garbage) = match head.has_segments() {
-            true => (tier.load_list(&folder, &head.root).await?, vec![folder.list(&head.root)]),
+            true => {
+                let root = tier.list_or_rebuilt(&folder, head, &head.root).await?;
+                (root, vec![folder.list(&head.root)])
+            }
             false => Default::default(),
         };
         let root = List { folder: folder.topic.clone(), start: head.start, ..root };
@@ -63,8 +70,31 @@ impl<'a> Edit<'a> {
             version: (head.sequence + 1, epoch),
             root,
             first: head.first,
+            base: head.clone(),
+            decided: 0,
             garbage,
         })
+    }
+
+    /// Replaces the lists of `head` by `list`, which has no pages. `sequence` is the highest in
+    /// the name of any list: a restore begins with the root that sorts last.
+    pub(crate) fn replacing(
+        tier: &'a Tier,
+        folder: Folder,
+        head: &Head,
+        (sequence, epoch): (u64, LeaderEpoch),
+        list: List,
+    ) -> Self {
+        Self {
+            tier,
+            version: (head.sequence.max(sequence) + 1, epoch),
+            first: list.segments.first().map(Segment::sum),
+            root: List { folder: folder.topic.clone(), ..list },
+            folder,
+            base: head.clone(),
+            decided: 0,
+            garbage: Vec::new(),
+        }
     }
 
     /// The epochs of its segments.
@@ -90,6 +120,7 @@ impl<'a> Edit<'a> {
         let count = segments.iter().take_while(|segment| expiry.takes(segment.sum())).count();
         for segment in segments.drain(..count) {
             self.root.start = self.root.start.max(segment.sum().end);
+            self.decided = segment.sum().end;
             self.garbage.extend(SUFFIXES.map(|suffix| self.folder.object(&segment, suffix)));
         }
         self.first = segments.first().map(Segment::sum);
@@ -137,10 +168,8 @@ impl<'a> Edit<'a> {
     /// As the store's.
     pub async fn finish(mut self) -> Result<(Head, Vec<String>), StoreError> {
         let Some(first) = self.first else {
-            return Ok((
-                Head::empty(&self.folder.topic, self.root.start, self.version.0),
-                self.garbage,
-            ));
+            let empty = Head::empty(&self.folder.topic, self.root.start, self.version.0);
+            return Ok((self.base.followed_by(empty, self.decided), self.garbage));
         };
         let mut segments = std::mem::take(&mut self.root.segments).into_iter();
         while segments.len() > PAGE_SEGMENTS {
@@ -150,6 +179,7 @@ impl<'a> Edit<'a> {
         self.root.segments = segments.collect();
         self.root.epochs = list::epochs_between(&self.root.epochs, self.root.start, Offset::MAX);
         let name = self.write(&self.root, ROOT).await?;
-        Ok((head_of(&self.root, &name, first, self.version.0), self.garbage))
+        let head = head_of(&self.root, &name, first, self.version.0);
+        Ok((self.base.followed_by(head, self.decided), self.garbage))
     }
 }

@@ -61,8 +61,8 @@ impl Failures {
             self.objects.pop_first();
         }
         let text = format!(
-            "{error}: put it back, or give up the records before offset {end} of partition {} \
-             with `vltava delete-records`",
+            "{error}: put it back, or give up its records, which end before offset {end} of \
+             partition {}, with `vltava bucket repair --skip`",
             key.1
         );
         self.objects.insert(object, Failure { at: now, chunk: id.1, end, text: text.clone() });
@@ -72,6 +72,16 @@ impl Failures {
     pub(super) fn of_requests(&self, now: Mono) -> Option<String> {
         let recent = self.request.as_ref().filter(|(at, _)| now < at.after_ms(LASTS_MS));
         recent.map(|(_, text)| text.clone())
+    }
+
+    pub(super) fn names(&self, key: Key, now: Mono) -> Vec<String> {
+        let own =
+            self.objects.iter().filter(|((of, _), f)| *of == key && now < f.at.after_ms(LASTS_MS));
+        own.map(|((_, name), _)| name.clone()).collect()
+    }
+
+    pub(super) fn forget(&mut self, key: Key) {
+        self.objects.retain(|(of, _), _| *of != key);
     }
 
     /// Those of the objects that `head` still needs.

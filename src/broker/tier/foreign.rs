@@ -7,7 +7,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Buf as _;
 use serde::Deserialize;
 
-use super::build::CHUNK_BYTES;
+use super::build::{CHUNK_BYTES, open_from};
 use crate::{
     base::{LeaderEpoch, Offset},
     log::producers::snapshot,
@@ -33,6 +33,7 @@ struct Parts {
     offset: Part,
     timestamp: Part,
     producer_snapshot: Part,
+    leader_epoch: Option<Part>,
     transaction: Option<Part>,
 }
 
@@ -158,6 +159,14 @@ impl Manifest {
         self.chunk_index.original_file_size.into()
     }
 
+    /// Where the plug-in's indexes end in the `.indexes` object.
+    pub(super) fn indexes_end(&self) -> u64 {
+        let p = &self.segment_indexes;
+        let all = [p.offset, p.timestamp, p.producer_snapshot].into_iter();
+        let all = all.chain(p.leader_epoch).chain(p.transaction);
+        all.map(|part| u64::from(part.position) + u64::from(part.size)).max().unwrap_or(0)
+    }
+
     /// `None` if the segment is stored as it is.
     ///
     /// # Errors
@@ -230,10 +239,10 @@ impl Manifest {
         let aborts = aborts.ok_or("its transaction index is corrupt")?;
         let content = part(parts.producer_snapshot)?;
         let producers = snapshot::decode(content).ok_or("its producer snapshot is corrupt")?;
-        let open_from = producers.iter().filter_map(|(_, p)| p.txn_first_offset).min();
+        let open_from = open_from(&producers);
         let (position, crc) =
             (parts.producer_snapshot.position.into(), crate::record::batch::crc32c(content));
         let snapshot = Some(Extent { position, length: content.len() as u64, crc });
-        Ok((Layout { chunks, aborts, snapshot }, open_from.unwrap_or(Offset::MAX)))
+        Ok((Layout { chunks, aborts, snapshot, open_from: Some(open_from) }, open_from))
     }
 }

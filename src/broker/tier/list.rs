@@ -8,7 +8,7 @@ use crate::{
     base::{LeaderEpoch, Offset, Uuid},
     config::tier::TierConfig,
     metadata::tiers::{Summary, is_plain_name},
-    pb::tier::{Epoch, List, Page, Segment},
+    pb::tier::{Epoch, Extent, List, Page, Segment},
 };
 
 /// Segments in a page, and at most in a root, which every upload writes again.
@@ -30,6 +30,20 @@ impl Summarized for Page {
     fn sum(&self) -> Summary {
         self.summary.unwrap_or_default()
     }
+}
+
+/// Whether `segment` stands for offsets whose objects were not found.
+#[doc(hidden)]
+#[must_use]
+pub fn is_gap(segment: &Segment) -> bool {
+    segment.sum().segments == 0 && segment.layout.is_none()
+}
+
+/// Whether an operator has given up the records of `segment`.
+#[doc(hidden)]
+#[must_use]
+pub fn is_skipped(segment: &Segment) -> bool {
+    segment.layout == Some(Extent::default())
 }
 
 fn summaries(list: &List) -> impl Iterator<Item = Summary> + '_ {

@@ -10,12 +10,19 @@ mod driver;
 mod edit_driver;
 mod failures;
 pub mod foreign;
+#[doc(hidden)]
+pub mod keeper_driver;
 pub mod list;
 pub mod names;
 mod objects_driver;
 pub mod owner_driver;
+#[doc(hidden)]
+pub mod ownership;
 mod pace_driver;
+mod probe_driver;
 mod read_driver;
+pub(crate) mod rebuild;
+pub(crate) mod rebuild_driver;
 mod repair_driver;
 
 pub use self::{

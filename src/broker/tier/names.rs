@@ -22,6 +22,8 @@ pub const ROOT: &str = "root";
 pub const PAGE: &str = "page";
 /// The folder of all lists.
 pub const LISTS: &str = "vltava/lists";
+/// The folder of the backups of the metadata.
+pub(super) const METADATA: &str = "vltava/metadata";
 
 /// Where the objects of one partition are.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,6 +91,14 @@ pub fn list_name(
 #[must_use]
 pub fn sequence_of(name: &str) -> Option<u64> {
     name.get(..20)?.parse().ok().filter(|sequence| *sequence < u64::MAX / 4)
+}
+
+/// The partition of a list, by its name below [`LISTS`].
+#[doc(hidden)]
+#[must_use]
+pub fn key_of_list(name: &str) -> Option<Key> {
+    let mut parts = name.split('/');
+    Some((parts.next()?.parse().ok()?, parts.next()?.parse::<u32>().ok()?.try_into().ok()?))
 }
 
 /// Whether `name` is that of a finished root.

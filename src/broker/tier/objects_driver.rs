@@ -9,9 +9,10 @@ use prost::Message as _;
 use super::{
     Tier,
     adopt::Candidate,
+    build::open_from,
     foreign::{Frames, Manifest},
-    list::{self, Summarized as _},
-    names::{self, Folder, INDEXES, LOG, MANIFEST, SUFFIXES},
+    list::{self, Summarized as _, is_gap, is_skipped},
+    names::{self, Folder, INDEXES, LOG, MANIFEST},
 };
 use crate::{
     base::{Offset, Uuid},
@@ -23,7 +24,7 @@ use crate::{
 };
 
 /// Requests that one operation has in flight.
-const CONCURRENCY: usize = 16;
+pub(super) const CONCURRENCY: usize = 16;
 /// No part of an object is longer than Kafka's largest segment.
 const EXTENT_BYTES_MAX: u64 = i32::MAX as u64;
 
@@ -32,8 +33,8 @@ const EXTENT_BYTES_MAX: u64 = i32::MAX as u64;
 pub struct SegmentIndex {
     /// Its chunks and aborted transactions.
     pub layout: Layout,
-    /// Transactions that begin below this offset have their markers in the segment, or their
-    /// outcome in `layout`.
+    /// Transactions that begin below this offset have their markers in the segment. A restore or
+    /// an unclean election may have aborted the others since the upload.
     pub(super) decided_below: Offset,
     frames: Option<Frames>,
 }
@@ -43,9 +44,9 @@ pub struct SegmentIndex {
 pub struct Newest {
     /// The highest sequence in the name of any list.
     pub sequence: u64,
-    /// Its head, but for the sequence; its root; and all its segments.
+    /// Its head, but for the sequence; its list; and all its segments.
     pub found: Option<(Head, List, Vec<Segment>)>,
-    /// The objects that it lacks, and the newer roots that cannot be used.
+    /// The objects that it lacks.
     pub problems: Vec<StoreError>,
 }
 
@@ -109,7 +110,7 @@ impl Tier {
         Ok(all)
     }
 
-    async fn load_manifest(&self, name: &str) -> Result<Manifest, StoreError> {
+    pub(super) async fn load_manifest(&self, name: &str) -> Result<Manifest, StoreError> {
         Manifest::parse(&self.store.get(name, None).await?).map_err(|why| self.corrupt(name, why))
     }
 
@@ -121,10 +122,19 @@ impl Tier {
         segment: &Segment,
     ) -> Result<SegmentIndex, StoreError> {
         let name = folder.object(segment, INDEXES);
-        if segment.layout.is_some() {
+        if is_gap(segment) {
+            return Err(self.gap_error(folder, segment));
+        } else if is_skipped(segment) {
+            return Ok(SegmentIndex { layout: Layout::default(), decided_below: 0, frames: None });
+        } else if segment.layout.is_some() {
             let layout = Layout::decode(self.extent(&name, segment.layout).await?);
             let layout = layout.map_err(|e| self.corrupt(&name, e))?;
-            return Ok(SegmentIndex { layout, decided_below: Offset::MAX, frames: None });
+            let decided_below = match layout.open_from {
+                _ if segment.is_cut => 0,
+                Some(offset) => offset,
+                None => open_from(&self.load_snapshot(&name, &layout).await?),
+            };
+            return Ok(SegmentIndex { layout, decided_below, frames: None });
         }
         let described = folder.object(segment, MANIFEST);
         let (manifest, indexes) =
@@ -200,6 +210,25 @@ impl Tier {
         Ok(content)
     }
 
+    async fn load_snapshot(
+        &self,
+        name: &str,
+        layout: &Layout,
+    ) -> Result<Vec<(i64, ProducerEntry)>, StoreError> {
+        snapshot::decode(&self.extent(name, layout.snapshot).await?)
+            .ok_or_else(|| self.corrupt(name, "its producer snapshot is corrupt"))
+    }
+
+    /// The producers at the end of `segment`.
+    pub(crate) async fn producers_after(
+        &self,
+        folder: &Folder,
+        segment: &Segment,
+    ) -> Result<Vec<(i64, ProducerEntry)>, StoreError> {
+        let index = self.load_index(folder, segment).await?;
+        self.load_snapshot(&folder.object(segment, INDEXES), &index.layout).await
+    }
+
     /// The producers at the end of the remote log.
     ///
     /// # Errors
@@ -209,17 +238,12 @@ impl Tier {
         folder: &Folder,
         head: &Head,
     ) -> Result<Vec<(i64, ProducerEntry)>, StoreError> {
-        if !head.has_segments() {
-            return Ok(Vec::new());
-        }
-        let root = self.load_list(folder, &head.root).await?;
-        let last = self.load_segments(folder, &root, head.end() - 1).await?.pop();
+        let last = self.segments_of(folder, head, head.end() - 1).await?.pop();
         // The snapshot of a cut segment is for another offset.
-        let Some(last) = last.filter(|last| !last.is_cut) else { return Ok(Vec::new()) };
-        let (index, name) = (self.load_index(folder, &last).await?, folder.object(&last, INDEXES));
-        let content = self.extent(&name, index.layout.snapshot).await?;
-        snapshot::decode(&content)
-            .ok_or_else(|| self.corrupt(&name, "its producer snapshot is corrupt"))
+        match last.filter(|last| !last.is_cut) {
+            Some(last) => self.producers_after(folder, &last).await,
+            None => Ok(Vec::new()),
+        }
     }
 
     /// The segments of `folder` that have a manifest, or the newest `count` of them.
@@ -248,63 +272,6 @@ impl Tier {
             .buffered(CONCURRENCY)
             .try_collect()
             .await
-    }
-
-    /// For when the metadata does not know. A root that no head has named has only committed
-    /// records too, but its last segment may have been swept.
-    ///
-    /// # Errors
-    /// A request failed.
-    pub async fn newest(&self, folder: &Folder) -> Result<Newest, StoreError> {
-        let lists = self.store.list(&folder.lists(), &|_| true).await?;
-        let sequence = lists.iter().filter_map(|name| names::sequence_of(name)).max().unwrap_or(0);
-        let mut newest = Newest { sequence, ..Newest::default() };
-        for name in lists.iter().rev().filter(|name| names::is_root(name)) {
-            match self.try_root(folder, name, &mut newest).await {
-                Ok(()) => break,
-                Err(e @ StoreError::Failed(..)) => return Err(e),
-                Err(e) => newest.problems.push(e),
-            }
-        }
-        Ok(newest)
-    }
-
-    async fn try_root(
-        &self,
-        folder: &Folder,
-        name: &str,
-        out: &mut Newest,
-    ) -> Result<(), StoreError> {
-        let root = self.load_list(folder, name).await?;
-        let folder = &Folder { topic: root.folder.clone(), key: folder.key };
-        let segments = self.load_segments(folder, &root, -1).await?;
-        let head =
-            segments.first().map(|first| super::edit_driver::head_of(&root, name, first.sum(), 1));
-        let head = head
-            .filter(Head::is_valid)
-            .ok_or_else(|| self.corrupt(&folder.list(name), "it is no root"))?;
-        let sizes = self.store.sizes(&folder.segments(), &|_| true).await?;
-        let problem = |segment: &Segment, suffix| {
-            let name = folder.object(segment, suffix);
-            let Some(&size) = name.rsplit('/').next().and_then(|name| sizes.get(name)) else {
-                return Some(StoreError::Missing(self.store.url(&name)));
-            };
-            // Only their manifests have the sizes of the plug-in's objects.
-            let least = match (suffix, segment.layout) {
-                (LOG, Some(_)) => segment.sum().bytes,
-                (INDEXES, Some(layout)) => layout.position.saturating_add(layout.length),
-                _ => 1,
-            };
-            (size < least).then(|| self.corrupt(&name, format!("it is truncated to {size} bytes")))
-        };
-        let problems = |segment| SUFFIXES.into_iter().filter_map(move |s| problem(segment, s));
-        let is_missing = |e: &StoreError| matches!(e, StoreError::Missing(_));
-        if let Some(missing) = segments.last().and_then(|last| problems(last).find(is_missing)) {
-            return Err(missing);
-        }
-        out.problems.extend(segments.iter().flat_map(problems));
-        out.found = Some((head, root, segments));
-        Ok(())
     }
 
     /// Deletes lists before segments, so that no root is left that names a deleted object.

@@ -1,22 +1,37 @@
-//! Which cluster may write and delete in the bucket: the one whose token is in the newest object of
-//! `vltava/owner`. A restore adds one, and the old cluster stops once it sees that.
+//! The objects of `vltava/owner`, and the check before every write and deletion. The rules are in
+//! `ownership`.
 
-use bytes::Bytes;
-
-use super::Tier;
+use super::{
+    Tier,
+    ownership::{Standing, Token},
+};
 use crate::{
     base::Mono,
-    config::tier::URL,
-    metadata::tiers::{TAKEN_OVER_OWNER, Tiers},
+    config::tier::{READ_ONLY, URL},
+    metadata::tiers::Tiers,
     net::bucket::StoreError,
 };
 
 const OWNERS: &str = "vltava/owner";
 /// A result is trusted for so long, which bounds how long two clusters may both write.
 pub const CHECK_LASTS_MS: i64 = 2000;
+/// A keeper creates its token's object within this time, unless something is wrong.
+const PENDING_MS_MAX: i64 = 15_000;
+const PENDING_CHECK_LASTS_MS: i64 = 100;
+/// What a check says that will pass by itself.
+#[doc(hidden)]
+pub const WAITING: &str = "uploads wait until it is certain that no copy of this cluster is using \
+                           the bucket, which takes about 30 s after a restart of all brokers";
 
-/// When a check began, for which token, and its result.
-pub(super) type Check = (Mono, Option<String>, Result<(), String>);
+/// The last check.
+#[derive(Debug)]
+pub(super) struct Check {
+    token: Option<String>,
+    /// When this token was first checked.
+    first: Mono,
+    valid_until: Mono,
+    result: Result<Standing, String>,
+}
 
 /// An object of `vltava/owner`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,33 +40,53 @@ pub struct Owner {
     pub generation: u64,
     /// For messages.
     pub cluster_id: String,
-    /// See `TierRecord::Owner`.
+    /// See `TierRecord::Owner`. Empty if the object is corrupt.
     pub token: String,
 }
 
+pub(super) fn owner_name(generation: u64) -> String {
+    format!("{OWNERS}/{generation:010}")
+}
+
+pub(super) fn standing(token: Token<'_>, newest: Option<&Owner>) -> Standing {
+    token.standing(newest.map(|owner| (owner.generation, &*owner.token)))
+}
+
 impl Tier {
+    /// The newest `count` owners, the oldest first.
+    async fn newest_owners(&self, count: usize) -> Result<Vec<Owner>, StoreError> {
+        let names = self.store.list(OWNERS, &|_| true).await?;
+        let generations: Vec<u32> = names.iter().filter_map(|name| name.parse().ok()).collect();
+        let mut all = Vec::new();
+        for generation in generations.into_iter().rev().take(count).map(u64::from) {
+            let content = match self.store.get(&owner_name(generation), None).await {
+                // Its keeper has replaced it since the listing.
+                Err(StoreError::Missing(_)) => continue,
+                content => content?,
+            };
+            let words = str::from_utf8(&content)
+                .ok()
+                .and_then(|text| text.strip_suffix('\n')?.split_once(' '));
+            let (token, cluster_id) = words.unwrap_or_default();
+            all.push(Owner { generation, cluster_id: cluster_id.into(), token: token.into() });
+        }
+        all.reverse();
+        Ok(all)
+    }
+
     /// All owners, the oldest first.
     ///
     /// # Errors
     /// As the store's.
     pub async fn owners(&self) -> Result<Vec<Owner>, StoreError> {
-        let mut all = Vec::new();
-        for name in self.store.list(OWNERS, &|_| true).await? {
-            let Ok(generation) = name.parse::<u32>().map(u64::from) else { continue };
-            let name = format!("{OWNERS}/{name}");
-            let content = self.store.get(&name, None).await?;
-            let words = str::from_utf8(&content)
-                .ok()
-                .and_then(|text| text.strip_suffix('\n')?.split_once(' '));
-            let (token, cluster_id) = words
-                .ok_or_else(|| self.corrupt(&name, "it should have a token and a cluster id"))?;
-            all.push(Owner {
-                generation,
-                cluster_id: cluster_id.to_owned(),
-                token: token.to_owned(),
-            });
+        self.newest_owners(usize::MAX).await
+    }
+
+    pub(super) async fn newest_owner(&self) -> Result<Option<Owner>, StoreError> {
+        match self.newest_owners(1).await?.pop() {
+            None => Ok(self.owners().await?.pop()),
+            newest => Ok(newest),
         }
-        Ok(all)
     }
 
     /// Tries to succeed the owner `after`. Returns the newest owner then, which may be another.
@@ -64,80 +99,120 @@ impl Tier {
         cluster_id: &str,
         token: &str,
     ) -> Result<Option<Owner>, StoreError> {
-        let name = format!("{OWNERS}/{:010}", after.map_or(0, |owner| owner.generation) + 1);
+        let name = owner_name(after.map_or(0, |owner| owner.generation) + 1);
         self.store.create(&name, format!("{token} {cluster_id}\n").into()).await?;
-        Ok(self.owners().await?.pop())
+        self.newest_owner().await
     }
 
-    async fn look_at_owner(&self, tiers: &Tiers) -> Result<(), String> {
-        let (owners, url) = (self.owners().await.map_err(|e| e.to_string())?, self.store.url(""));
-        let (token, cluster_id) = (tiers.owner().map(|token| &**token), &self.settings.cluster_id);
-        let was_owner = owners.iter().any(|owner| Some(&*owner.token) == token);
-        let mut newest = owners.last().cloned();
-        if newest.is_none() && tiers.heads().values().any(|head| head.has_segments()) {
-            return Err(format!(
-                "{url} lacks {OWNERS}, so it is not where this cluster's segments are: check {URL}"
-            ));
+    /// Whether the bucket has had a token of this lineage.
+    pub(super) async fn was_owner(&self, token: Token<'_>) -> Result<bool, StoreError> {
+        let owners = self.owners().await?;
+        Ok(owners.iter().any(|owner| Token::parse(&owner.token).lineage == token.lineage))
+    }
+
+    /// Why a cluster with `token` must not write, and the fix.
+    pub(super) async fn refusal(&self, token: Token<'_>, newest: Option<&Owner>) -> String {
+        let (url, id) = (self.store.url(""), newest.map_or("", |owner| &owner.cluster_id));
+        let stops = "so this cluster uploads and deletes nothing";
+        match standing(token, newest) {
+            _ if token.is_copy() => format!(
+                "this cluster is a copy of one that was using {url} at the same time, so it \
+                 uploads and deletes nothing. Set {READ_ONLY}=true; or, if the other is gone, run \
+                 `vltava bucket claim`"
+            ),
+            Standing::Forked => format!(
+                "a copy of this cluster has used {url}, or this cluster's metadata is from an old \
+                 backup, {stops}. After a start from old disks, run `vltava recover`; otherwise \
+                 stop the copy, and run `vltava bucket claim`"
+            ),
+            Standing::Foreign if self.was_owner(token).await == Ok(true) => format!(
+                "cluster {id} was restored from {url} or has claimed it, {stops}. Stop it, or take \
+                 the bucket back with `vltava bucket claim`"
+            ),
+            Standing::Foreign => format!(
+                "{url} belongs to another cluster, which has or had the id {id}: set {URL} to \
+                 another prefix, or run `vltava restore`"
+            ),
+            Standing::Owner | Standing::Pending | Standing::Lost => format!(
+                "{url} lacks this cluster's object in {OWNERS}, {stops}. Check that {URL} and its \
+                 endpoint are the same on all brokers; if the object was deleted, run `vltava \
+                 bucket claim`"
+            ),
         }
-        // After a rollback and a second takeover, the owner is this cluster's earlier life.
-        let succeeds = |owner: &Owner| {
-            !was_owner
-                && owner.cluster_id == *cluster_id
-                && token.is_some_and(|t| t.starts_with(TAKEN_OVER_OWNER))
+    }
+
+    async fn look_at_owner(&self, tiers: &Tiers) -> Result<Standing, String> {
+        let mut newest = self.newest_owner().await.map_err(|e| e.to_string())?;
+        let Some(text) = tiers.owner() else {
+            return match newest {
+                None => Ok(Standing::Owner),
+                Some(owner) => Err(self.refusal(Token::parse(""), Some(&owner)).await),
+            };
         };
-        if let Some(token) = token.filter(|_| newest.as_ref().is_none_or(succeeds)) {
-            newest =
-                self.claim(newest.as_ref(), cluster_id, token).await.map_err(|e| e.to_string())?;
+        let token = Token::parse(text);
+        if token.id.is_empty() && self.is_unclaimed(token, tiers, newest.as_ref()).await? {
+            if self.broker_epoch.get().is_some() {
+                return Ok(Standing::Pending);
+            }
+            let claimed = self.claim(newest.as_ref(), &self.settings.cluster_id, text).await;
+            newest = claimed.map_err(|e| e.to_string())?;
         }
-        match newest.filter(|owner| Some(&*owner.token) != token) {
-            None => Ok(()),
-            Some(Owner { cluster_id, .. }) if was_owner => Err(format!(
-                "cluster {cluster_id} was restored from {url}, so this one uploads and deletes \
-                 nothing any more: stop it"
-            )),
-            Some(Owner { cluster_id, .. }) => Err(format!(
-                "{url} belongs to another cluster, which has or had the id {cluster_id}: set \
-                 {URL} to another prefix, or run `vltava restore`"
-            )),
+        match standing(token, newest.as_ref()) {
+            found @ (Standing::Owner | Standing::Pending) if !token.is_copy() => Ok(found),
+            _ => Err(self.refusal(token, newest.as_ref()).await),
         }
     }
 
-    /// Whether a cluster with `tiers` may write and delete. It claims a bucket without an owner.
+    /// `Owner` or `Pending`, and whether that has lasted too long.
+    async fn check(&self, tiers: &Tiers) -> Result<(Standing, bool), String> {
+        if self.is_read_only() {
+            return Err(format!("this broker has {READ_ONLY}=true"));
+        }
+        let (asked, token) = (self.clock.now().mono, tiers.owner().map(ToString::to_string));
+        let mut last = self.ownership.lock().await;
+        let known = last.take().filter(|check| check.token == token);
+        let check = match known {
+            Some(check) if asked < check.valid_until => check,
+            known => {
+                let began = self.clock.now().mono;
+                let result = self.look_at_owner(tiers).await;
+                let valid_until = match result {
+                    Ok(Standing::Owner) => began.after_ms(CHECK_LASTS_MS),
+                    Ok(_) => began.after_ms(PENDING_CHECK_LASTS_MS),
+                    // Those who have waited for a failure need not each wait for another.
+                    Err(_) => self.clock.now().mono.after_ms(CHECK_LASTS_MS),
+                };
+                Check { first: known.map_or(began, |k| k.first), token, valid_until, result }
+            }
+        };
+        let check = last.insert(check);
+        let standing = check.result.clone()?;
+        let covers = tiers.owner().map_or(i64::MAX, |token| Token::parse(token).covers);
+        if self.broker_epoch.get().is_some_and(|epoch| !(0..=covers).contains(&*epoch.borrow())) {
+            return Err(WAITING.to_owned());
+        }
+        Ok((standing, check.first.after_ms(PENDING_MS_MAX) < asked))
+    }
+
+    /// Whether a cluster with `tiers` may write and delete. Unless a keeper does so, it claims a
+    /// bucket without an owner.
     ///
     /// # Errors
     /// Why not.
     pub async fn check_owner(&self, tiers: &Tiers) -> Result<(), String> {
-        let (asked, token) = (self.clock.now().mono, tiers.owner().map(ToString::to_string));
-        let mut last = self.ownership.lock().await;
-        let is_fresh = |(at, of, _): &&Check| *of == token && asked < at.after_ms(CHECK_LASTS_MS);
-        if let Some((.., result)) = last.as_ref().filter(is_fresh) {
-            return result.clone();
+        match self.check(tiers).await? {
+            (Standing::Owner, _) => Ok(()),
+            (_, false) => Err(WAITING.to_owned()),
+            (_, true) => Err(self.refusal(Token::parse(""), None).await),
         }
-        let began = self.clock.now().mono;
-        let result = self.look_at_owner(tiers).await;
-        // Those who have waited for a failure need not each wait for another.
-        *last = Some((
-            if result.is_ok() { began } else { self.clock.now().mono },
-            token,
-            result.clone(),
-        ));
-        result
     }
 
-    /// Writes, lists, reads and deletes an object.
-    ///
-    /// # Errors
-    /// What did not work.
-    pub async fn probe(&self) -> Result<(), StoreError> {
-        let (folder, id) = ("vltava/probe", self.entropy.uuid().to_string());
-        let (name, content) = (format!("{folder}/{id}"), Bytes::from(id.clone()));
-        self.store.put(&name, content.clone()).await?;
-        let listed = self.store.list(folder, &|other| other == id).await;
-        let read = self.store.get(&name, None).await;
-        self.store.delete(vec![name.clone()]).await?;
-        match (listed?.is_empty(), read? == content) {
-            (false, true) => Ok(()),
-            _ => Err(self.corrupt(&name, "it is not listed or read as it was just written")),
+    /// Whether it may delete. A full store rejects the object of a new token too, and only
+    /// deletions end that.
+    pub(crate) async fn check_deleter(&self, tiers: &Tiers) -> Result<(), String> {
+        match self.check(tiers).await? {
+            (Standing::Owner, _) | (_, true) => Ok(()),
+            (_, false) => Err(WAITING.to_owned()),
         }
     }
 }

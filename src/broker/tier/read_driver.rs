@@ -114,6 +114,22 @@ impl Tier {
         self.failures.lock().of_partition(key, head, self.clock.now().mono)
     }
 
+    /// The ids of those among them that are segments.
+    pub(crate) fn bad_segments(&self, key: Key) -> Vec<String> {
+        self.failures.lock().names(key, self.clock.now().mono)
+    }
+
+    /// Counts a failed download that went past the cache among them.
+    pub(crate) fn note_bad_segment(&self, key: Key, segment: &Segment, error: &StoreError) {
+        let (id, now) = ((segment.id.clone(), None), self.clock.now().mono);
+        self.failures.lock().failed((key, &id, segment.sum().end), error, now);
+    }
+
+    /// Forgets them, once the list no longer has them.
+    pub(crate) fn forget_bad_objects(&self, key: Key) {
+        self.failures.lock().forget(key);
+    }
+
     fn loaded(&self, (key, id, end): (Key, Id, Offset), result: Result<Item, StoreError>) {
         let now = self.clock.now().mono;
         let sized = result.map(|item| {
@@ -185,8 +201,8 @@ impl Remote<'_> {
 
     fn list(&self, name: &str, end: Offset) -> Result<Arc<List>, Miss> {
         let load = |tier: Arc<Tier>, folder| {
-            let name = name.to_owned();
-            async move { Ok(Item::List(tier.load_list(&folder, &name).await?.into())) }
+            let (name, head) = (name.to_owned(), self.head.clone());
+            async move { Ok(Item::List(tier.list_or_rebuilt(&folder, &head, &name).await?.into())) }
         };
         match self.get((&(name.to_owned(), None), end), (ESTIMATED_BYTES, false), load)? {
             Item::List(list) => Ok(list),
@@ -329,7 +345,7 @@ impl Remote<'_> {
                     first_offset: a.first_offset,
                 }),
             );
-            if index.decided_below >= out.next {
+            if index.decided_below >= out.next || mutant(Mutant::TierAbortMissed) {
                 return Ok(());
             }
             let Some(next) = self.segment(segment.sum().end, i64::MIN)? else {

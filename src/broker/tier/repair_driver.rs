@@ -2,7 +2,11 @@
 
 use std::ops::Range;
 
-use super::{Tier, list::Summarized as _, names::Folder};
+use super::{
+    Tier,
+    list::{Summarized as _, is_skipped},
+    names::Folder,
+};
 use crate::{
     base::Offset,
     log::integrity::PeerRead,
@@ -23,7 +27,7 @@ impl Tier {
         offsets: Range<Offset>,
     ) -> Result<PeerRead, StoreError> {
         let folder = Folder::of(key, head);
-        let mut root = self.load_list(&folder, &head.root).await?;
+        let mut root = self.list_or_rebuilt(&folder, head, &head.root).await?;
         let epochs = root.epochs.iter().map(|e| (e.epoch, e.start)).collect();
         let mut read = PeerRead {
             log_start: head.start,
@@ -38,7 +42,7 @@ impl Tier {
         // Only the page with the offset is needed.
         root.pages.truncate(root.pages.partition_point(|page| page.sum().end <= offsets.start) + 1);
         let segments = self.load_segments(&folder, &root, offsets.start).await?;
-        let Some(segment) = segments.first() else { return Ok(read) };
+        let Some(segment) = segments.first().filter(|s| !is_skipped(s)) else { return Ok(read) };
         let (index, end) =
             (self.load_index(&folder, segment).await?, offsets.end.min(segment.sum().end));
         let first = index.layout.chunks.partition_point(|chunk| chunk.offset <= offsets.start);

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use vltava_client::partitioner::murmur2;
 
 use crate::{
-    base::{Uuid, ports::Fs},
+    base::ports::Fs,
     config::{
         ServerConfig,
         tier::{KAFKA_METADATA_TOPIC, Location, URL},
@@ -19,7 +19,7 @@ use crate::{
     takeover::{Findings, StoppedNode, Weight, tiered::kafka_records},
     tier::{
         Tier, adopt,
-        list::{Summarized as _, epochs_between},
+        list::{Summarized as _, epochs_between, is_skipped},
         names::{self, Folder},
     },
 };
@@ -157,7 +157,9 @@ fn obstacle(image: &Image) -> Option<String> {
                 "the remote segments of {name}-{partition} are not listed yet: start the \
                      cluster, and see `vltava doctor`"
             ))
-        } else if !head.has_segments() {
+        } else if head.is_restoring {
+            Some(format!("{name}-{partition} is still being restored: start the cluster, and wait"))
+        } else if !head.has_segments() || head.is_backup {
             None
         } else if **name != *head.folder {
             Some(format!(
@@ -229,14 +231,16 @@ pub(super) fn give_back(
             .store
             .list(names::LISTS, &|name| name.ends_with(names::ROOT) && !is_untouched)
             .await;
-        let key = |name: &String| {
-            let mut parts = name.split('/');
-            Some((parts.next()?.parse::<Uuid>().ok()?, parts.next()?.parse().ok()?))
-        };
-        let keys: std::collections::BTreeSet<Key> =
-            roots.map_err(|e| e.to_string())?.iter().filter_map(key).collect();
+        let roots = roots.map_err(|e| e.to_string())?;
+        let keys = roots.iter().filter_map(|name| names::key_of_list(name));
+        // Kafka has no use for a backup.
+        let is_backup = |key: &Key| heads.get(key).is_some_and(|head| head.is_backup);
+        let keys: std::collections::BTreeSet<Key> = keys.filter(|key| !is_backup(key)).collect();
         if let Some((key, _)) = heads.iter().find(|(key, head)| {
-            head.has_segments() && image.topics().by_id(key.0).is_some() && !keys.contains(key)
+            head.has_segments()
+                && !head.is_backup
+                && image.topics().by_id(key.0).is_some()
+                && !keys.contains(key)
         }) {
             return Err(format!(
                 "{} has no list: check {URL}",
@@ -251,7 +255,12 @@ pub(super) fn give_back(
             let (_, root, segments) = newest.found.ok_or_else(|| {
                 newest.problems.first().map(ToString::to_string).unwrap_or_default()
             })?;
-            for segment in &segments {
+            if let Some(problem) = newest.problems.first() {
+                return Err(format!(
+                    "{problem}: start the cluster, and run `vltava bucket repair`"
+                ));
+            }
+            for segment in segments.iter().filter(|segment| !is_skipped(segment)) {
                 let epochs = epochs_between(&root.epochs, segment.base, segment.sum().end);
                 values.entry(partition_for(key, count)).or_default().extend(kafka_records(
                     &root.folder,

@@ -28,9 +28,20 @@ impl Admin {
             action: if probes { action::PROBE } else { action::STATUS },
             ..Default::default()
         };
+        self.tier_of_all(&request).await
+    }
+
+    /// Sends `request` to each live broker.
+    ///
+    /// # Errors
+    /// The brokers cannot be listed.
+    pub async fn tier_of_all(
+        &mut self,
+        request: &TierRequest,
+    ) -> Result<Vec<(i32, Result<TierResponse, AdminError>)>, AdminError> {
         let brokers = self.describe_cluster(false).await?.brokers;
         let ask = |broker| {
-            let (mut client, request) = (self.manager(), &request);
+            let mut client = self.manager();
             async move {
                 let response = client.ask_node(&address(broker)?, request).await?;
                 AdminError::check(response.error_code, response.error_message.clone())

@@ -226,7 +226,7 @@ impl Changes {
                     Some("the first tiered partition".to_owned())
                 }
                 (RECORDS_VERSION, crate::metadata::features::RECORDS_VERSION_KEPT_MARKERS) => {
-                    Some("a transaction on a restorable topic, or `undelete --as`".to_owned())
+                    Some("a backup, a restorable topic's transaction, or `undelete --as`".into())
                 }
                 (RECORDS_VERSION, _) => Some("a producer id reset".to_owned()),
                 (METADATA_VERSION | SHARE_VERSION | STREAMS_VERSION, _) => {

@@ -189,6 +189,8 @@ impl Turn<'_> {
         })?;
         if resource.kind == ResourceType::Topic {
             self.check_tiering(&new, &old)?;
+        } else if resource.kind == ResourceType::Broker {
+            self.check_backup(&new, &old)?;
         }
         self.check_exists(resource)?;
         if validate_only {
@@ -206,6 +208,7 @@ impl Turn<'_> {
         if clears_elr {
             records.push(self.clear_elr(resource));
         }
+        records.extend(self.discarded_heads(resource, &new, &old));
         self.draft.push_group(records)?;
         if unclean {
             // Who allows it has partitions that wait: they need not wait for the next sweep.

@@ -382,6 +382,7 @@ impl Turn<'_> {
             SubmitCommand::Manage(c) => self.manage(&c),
             SubmitCommand::ReportUsage(c) => self.report_usage(c),
             SubmitCommand::ChangeTier(c) => self.change_tier(c),
+            SubmitCommand::ChangeBucketOwner(c) => self.change_bucket_owner(c),
             SubmitCommand::KeepMarker(c) => self.keep_marker(c),
             SubmitCommand::Restore(c) => self.restore(&c),
             SubmitCommand::DescribeQuorum(_)

@@ -84,8 +84,14 @@ pub enum Reason {
 
     #[error("a committed head up to sequence {sequence} has dropped them")]
     DroppedFromHead { sequence: u64 },
-    #[error("the committed head with sequence {sequence} does not name them")]
-    NotInHead { sequence: u64 },
+    #[error("a committed head has released what lies below offset {offset}, or replaced the list")]
+    Released { offset: Offset },
+    #[error("this leader's upload of them failed")]
+    FailedUpload,
+    #[error("tiering or the backup is turned off for the topic")]
+    TieringDisabled,
+    #[error("an operator ran `vltava bucket clean`")]
+    Cleaned,
     #[error("the topic is deleted, and cannot be restored any more")]
     TieredTopicDeleted,
 

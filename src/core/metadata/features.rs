@@ -34,7 +34,8 @@ pub const RECORDS_VERSION_PRODUCER_ID_RESTART: i16 = 2;
 pub const RECORDS_VERSION_MANAGEMENT: i16 = 3;
 /// Its level from which there may be heads of tiered partitions.
 pub const RECORDS_VERSION_TIERS: i16 = 4;
-/// Its level from which there may be transaction markers and former names of deleted topics.
+/// Its level from which there may be transaction markers and former names of deleted topics, and
+/// heads of topics that are not tiered.
 #[doc(hidden)]
 pub const RECORDS_VERSION_KEPT_MARKERS: i16 = 5;
 /// A broker that has a bucket lists this among its features. It is never finalized.

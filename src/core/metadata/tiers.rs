@@ -94,6 +94,36 @@ impl Head {
         !self.root.is_empty()
     }
 
+    /// Segments that end at or below this offset, and are not listed, may be deleted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn released(&self) -> Offset {
+        self.released_below.unwrap_or(self.start)
+    }
+
+    /// The offsets and lists of `next`, as the successor of this head. A decision has deleted what
+    /// lies below `decided` and is not listed. A start that moves without one releases nothing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn followed_by(&self, next: Self, decided: Offset) -> Self {
+        let released = self.released().max(decided);
+        Self {
+            released_below: (released != next.start).then_some(released),
+            is_discarded: self.is_discarded,
+            is_backup: self.is_backup,
+            is_paused: self.is_paused,
+            is_restoring: self.is_restoring,
+            ..next
+        }
+    }
+
+    /// The same head with the next sequence. Its commit makes every other one in flight fail.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn again(&self) -> Self {
+        Self { sequence: self.sequence + 1, ..self.clone() }
+    }
+
     /// Whether it is known to describe the bucket.
     #[must_use]
     pub fn is_settled(&self) -> bool {
@@ -178,7 +208,8 @@ pub fn unsettled(image: &super::Image, state: State) -> Vec<Record> {
         }
     }
     let record = |(key, head): (Key, Arc<Head>)| {
-        let state = if head.is_settled() { state.into() } else { head.state };
+        // No leader waits for its backup, which is compared with the log before the next upload.
+        let state = if head.is_settled() && !head.is_backup { state.into() } else { head.state };
         TierRecord::Head(key, Some(Arc::new(Head { state, ..Head::clone(&head) }))).into()
     };
     let level = Record::FeatureLevel { name: RECORDS_VERSION.into(), level: RECORDS_VERSION_TIERS };

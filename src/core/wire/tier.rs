@@ -13,6 +13,15 @@ pub mod action {
     pub const PROBE: i8 = 1;
     /// Passes a part of a backup to the controller.
     pub const RESTORE: i8 = 2;
+    /// Makes this cluster the bucket's owner. Ask again until the response says that it is.
+    #[doc(hidden)]
+    pub const CLAIM: i8 = 3;
+    /// Rebuilds the lists of the partitions of a topic that the broker leads.
+    #[doc(hidden)]
+    pub const REPAIR: i8 = 4;
+    /// Removes their unknown objects, or without a topic those of unknown topics.
+    #[doc(hidden)]
+    pub const CLEAN: i8 = 5;
 }
 
 messages! {
@@ -21,6 +30,15 @@ messages! {
         action: i8;
         /// A `Backup` of `proto/tier.proto`.
         backup: Bytes;
+        /// For REPAIR and CLEAN.
+        topic: String = 0.., tag 0;
+        /// For REPAIR and CLEAN: give up records. For CLAIM: take the bucket from a live owner. For
+        /// PROBE: write the `nonce`, which is read otherwise.
+        execute: bool = 0.., tag 1;
+        /// For REPAIR: readers are to skip missing and corrupt segments.
+        skip: bool = 0.., tag 2;
+        /// For PROBE: shows that brokers share a store and a key.
+        nonce: String = 0.., tag 3;
     }
 
     /// The state of the broker's bucket, and of the tiered partitions that it leads.
@@ -34,6 +52,15 @@ messages! {
         /// What is wrong with the bucket; empty if nothing is.
         problem: String;
         topics: Vec<TieredTopic>;
+        /// What is no problem but worth knowing, or what an action has done.
+        notes: Vec<String> = 0.., tag 0;
+        /// What an action has left to be fixed, or what is wrong with the bucket's content.
+        problems: Vec<String> = 0.., tag 1;
+        is_read_only: bool = 0.., tag 2;
+        /// `vltava.remote.storage.backup.age.ms`.
+        backup_age_ms: i64 = 0.., tag 3, default -1;
+        /// Whether it has written the request's nonce.
+        has_written: bool = 0.., tag 4;
     }
 
     /// Sums over the partitions of a topic that the broker leads.
@@ -49,5 +76,9 @@ messages! {
         lag_seconds: i64;
         /// Steps that have failed, and objects that are missing or corrupt.
         problems: Vec<String>;
+        /// The age of the oldest record that is not in the bucket.
+        unsaved_ms: i64 = 0.., tag 0;
+        /// Objects that no list names, and that no decision has deleted.
+        unknown_objects: i64 = 0.., tag 1;
     }
 }

@@ -41,13 +41,17 @@ struct Arguments {
 struct Finding {
     /// What, in one line.
     what: String,
-    /// What helps.
+    /// What helps. Empty in a note, which is nothing wrong.
     cure: String,
 }
 
 impl Finding {
     fn new(what: impl Into<String>, cure: impl Into<String>) -> Self {
         Self { what: what.into(), cure: cure.into() }
+    }
+
+    fn note(what: impl Into<String>) -> Self {
+        Self::new(what, "")
     }
 }
 
@@ -71,6 +75,9 @@ pub fn run(words: &[String], preflight: fn(&ServerConfig) -> Vec<String>) -> Exi
     doors.extend(arguments.bootstrap_server.map(listeners::Door::clients));
     let asked = cluster::examine(&doors, arguments.command_config.as_deref(), &mut findings);
     // Also when the cluster denies a request: the findings about this node still hold.
+    for note in findings.extract_if(.., |finding| finding.cure.is_empty()) {
+        print(&format!("note: {}\n", note.what));
+    }
     for Finding { what, cure } in &findings {
         print(&format!("{what}\n  fix: {cure}\n"));
     }

@@ -1,45 +1,105 @@
-//! Tiered storage: each broker writes, reads and deletes an object, and tells what has failed.
+//! Tiered storage and the backup: whether all brokers can use the same bucket, and what a restore
+//! would lose.
 
 use std::collections::BTreeSet;
 
-use super::Finding;
 use vltava_client::admin::{Admin, AdminError};
+
+use super::Finding;
+use crate::{
+    base::ports::Entropy as _,
+    config::tier::{BACKUP_AGE, READ_ONLY},
+    os::OsEntropy,
+    wire::tier::{TierRequest, TierResponse, TieredTopic, action},
+};
 
 /// An upload that is due for so long is stuck.
 const LAG_SECONDS_MAX: i64 = 900;
+const SLOW_UPLOADS: &str =
+    "look for a hanging transaction, and at remote.log.manager.copy.max.bytes.per.second";
+
+fn of_topic(broker: i32, state: &TierResponse, topic: &TieredTopic) -> Vec<Finding> {
+    let TieredTopic { name, lag_segments, lag_seconds, unsaved_ms, unknown_objects, .. } = topic;
+    let mut out = Vec::new();
+    if !topic.problems.is_empty() && state.problem.is_empty() {
+        let what = format!("tiered storage of topic {name} fails on broker {broker}");
+        out.extend(topic.problems.iter().map(|why| Finding::new(&what, why)));
+    } else if *lag_seconds > LAG_SECONDS_MAX && !state.is_read_only {
+        let what = format!(
+            "broker {broker} has {lag_segments} segments of topic {name} that have waited \
+             {lag_seconds} s for their upload"
+        );
+        out.push(Finding::new(what, SLOW_UPLOADS));
+    } else if (0..*unsaved_ms).contains(&state.backup_age_ms) && state.problem.is_empty() {
+        let what = format!(
+            "a restore would lose records of topic {name} that are {} s old, although \
+             {BACKUP_AGE}={}",
+            unsaved_ms / 1000,
+            state.backup_age_ms
+        );
+        out.push(Finding::new(what, SLOW_UPLOADS));
+    }
+    out.extend((*unknown_objects > 0).then(|| {
+        Finding::note(format!(
+            "broker {broker} has found {unknown_objects} unknown objects of topic {name} in the \
+             bucket. They stay until they expire, or `vltava bucket clean` removes them"
+        ))
+    }));
+    out
+}
+
+/// What a restore would lose.
+fn exposure(states: &[(i32, TierResponse)]) -> Vec<Finding> {
+    let writers = || states.iter().map(|(_, s)| s).filter(|s| !s.url.is_empty() && !s.is_read_only);
+    let oldest = writers().flat_map(|state| &state.topics).max_by_key(|topic| topic.unsaved_ms);
+    let age = oldest.map(|topic| match topic.unsaved_ms {
+        0 => "the bucket has every record that the last round of uploads has seen".to_owned(),
+        ms => format!(
+            "the oldest record that a restore would lose is {} s old, in topic {}",
+            ms / 1000,
+            topic.name
+        ),
+    });
+    let partial = writers()
+        .any(|state| state.backup_age_ms < 0)
+        .then(|| format!("only tiered topics are in the bucket. To back up all, set {BACKUP_AGE}"));
+    age.into_iter().chain(partial).map(Finding::note).collect()
+}
 
 pub(super) async fn examine(client: &mut Admin) -> Result<Vec<Finding>, AdminError> {
-    let (mut out, mut urls) = (Vec::new(), BTreeSet::new());
-    for (id, state) in client.tier_states(true).await? {
-        // Older versions lack the API, and the other checks report a broker that is down.
-        let Ok(state) = state else { continue };
-        urls.insert(state.url);
+    // One broker writes, and all read.
+    let nonce = OsEntropy.uuid().to_string();
+    let write = TierRequest { action: action::PROBE, nonce, execute: true, ..Default::default() };
+    // Older versions lack the API, and the other checks report a broker that is down.
+    let writer = client.manager().tier(&write).await.unwrap_or_default();
+    let nonce = if writer.has_written { write.nonce } else { String::new() };
+    let read = TierRequest { action: action::PROBE, nonce, ..Default::default() };
+    let states = client.tier_of_all(&read).await?.into_iter();
+    let states: Vec<_> = states.filter_map(|(id, state)| Some((id, state.ok()?))).collect();
+    let mut out = Vec::new();
+    for (id, state) in &states {
         if !state.problem.is_empty() {
             out.push(Finding::new(format!("broker {id} cannot use its bucket"), &state.problem));
         }
-        for topic in state.topics {
-            if !topic.problems.is_empty() && state.problem.is_empty() {
-                let what = format!("tiered storage of topic {} fails on broker {id}", topic.name);
-                out.extend(topic.problems.iter().map(|why| Finding::new(&what, why)));
-            } else if topic.lag_seconds > LAG_SECONDS_MAX {
-                let what = format!(
-                    "broker {id} has {} segments of topic {} that have waited {} s for their \
-                     upload",
-                    topic.lag_segments, topic.name, topic.lag_seconds
-                );
-                out.push(Finding::new(
-                    what,
-                    "look for a hanging transaction, and at \
-                     remote.log.manager.copy.max.bytes.per.second",
-                ));
-            }
-        }
+        out.extend(state.topics.iter().flat_map(|topic| of_topic(*id, state, topic)));
     }
+    let is_reported = states.iter().any(|(_, state)| !state.problem.is_empty());
+    let problems = writer.problems.iter().chain(Some(&writer.problem).filter(|_| !is_reported));
+    let problems = problems.filter(|why| !why.is_empty());
+    out.extend(problems.map(|why| Finding::new("the bucket needs attention", why)));
+    let urls: BTreeSet<_> = states.iter().map(|(_, state)| &state.url).collect();
     if urls.len() > 1 {
         out.push(Finding::new(
             format!("the brokers have different buckets: {urls:?}"),
             "give all the same vltava.remote.storage.url",
         ));
     }
+    if states.windows(2).any(|pair| pair[0].1.is_read_only != pair[1].1.is_read_only) {
+        let cure = format!("give all the same {READ_ONLY}");
+        out.push(Finding::new("only some brokers may write to the bucket", cure));
+    }
+    let notes = states.iter().flat_map(|(_, state)| &state.notes).chain(&writer.notes);
+    out.extend(notes.collect::<BTreeSet<_>>().into_iter().map(Finding::note));
+    out.extend(exposure(&states));
     Ok(out)
 }

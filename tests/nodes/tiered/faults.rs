@@ -104,27 +104,6 @@ fn another_cluster_with_the_same_id_neither_writes_nor_deletes() {
 }
 
 #[test]
-fn orphans_are_swept_and_strangers_are_left() {
-    let (mut cluster, bucket) = start(1, "");
-    create(cluster.node(1), &[]);
-    write(cluster.node(1), 0..100);
-    await_offset(cluster.node(1), LOCAL, SEGMENT);
-    cluster.node_mut(1).kill();
-    let (before, log) = (bucket.objects(""), bucket.objects(".log").remove(0));
-    let [finished, unfinished, stranger] = [
-        "00000000000000000090-BBBBBBBBBBBBBBBBBBBBBA.log",
-        "00000000000000000090-CCCCCCCCCCCCCCCCCCCCCA.log#1",
-        "notes.txt",
-    ]
-    .map(|name| log.with_file_name(name));
-    [&finished, &unfinished, &stranger].iter().for_each(|path| fs::write(path, "x").unwrap());
-    cluster.node_mut(1).restart();
-    eventually("the orphans are gone", || !finished.exists() && !unfinished.exists());
-    fs::remove_file(stranger).unwrap();
-    assert_eq!(bucket.objects(""), before);
-}
-
-#[test]
 fn a_quorum_recovered_from_older_metadata_finds_the_newer_segments() {
     let (mut cluster, _bucket) = start(1, "");
     let node = cluster.node_mut(1);
@@ -133,29 +112,14 @@ fn a_quorum_recovered_from_older_metadata_finds_the_newer_segments() {
     write(node, 0..100);
     await_offset(node, LOCAL, SEGMENT);
     node.stop();
-    assert!(
-        std::process::Command::new("cp")
-            .arg("-a")
-            .args([&metadata, &old])
-            .status()
-            .unwrap()
-            .success()
-    );
+    copy(&metadata, &old);
     node.restart();
     write(node, 100..400);
     await_offset(node, LOCAL, 360);
     node.stop();
     fs::remove_dir_all(&metadata).unwrap();
     fs::rename(old, metadata).unwrap();
-    for step in ["plan", "run"] {
-        vltava(&format!(
-            "recover {step} -c {} --dir {}/surveys",
-            node.config(),
-            node.dir.display()
-        ))
-        .unwrap();
-    }
-    node.restart();
+    recover(node);
     write(node, 400..500);
     await_offset(node, LOCAL, 450);
     assert_reads(&cluster, 0..500);

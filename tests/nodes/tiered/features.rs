@@ -217,7 +217,7 @@ fn broker_defaults_and_limits_on_reads_change_while_brokers_run() {
 
 #[test]
 fn encryption_by_the_plug_in_stops_the_start() {
-    let (cluster, bucket) = (Cluster::unformatted(&[crate::harness::Roles::Both]), Bucket::new());
+    let (cluster, bucket) = (Cluster::unformatted(&[Roles::Both]), Bucket::new());
     let settings = bucket.settings() + "rsm.config.encryption.enabled=TRUE \n";
     cluster.nodes[0].configure(&cluster.settings(&settings));
     let checked = vltava(&format!("config check {}", cluster.nodes[0].config()));

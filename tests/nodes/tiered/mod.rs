@@ -1,7 +1,10 @@
 //! Tiered storage on a directory. `scripts/tiered-rounds` has S3, Azure and Apache Kafka.
 
+mod backup;
 mod faults;
 mod features;
+mod lists;
+mod ownership;
 mod reports;
 mod restore;
 
@@ -22,7 +25,7 @@ use vltava::{
     },
 };
 
-use crate::harness::{Cluster, Node, eventually, read, requests};
+use crate::harness::{Cluster, Node, Roles, eventually, read, requests};
 use crate::healing::{assert_fails, tool, vltava};
 
 const EARLIEST: i64 = -2;
@@ -52,7 +55,7 @@ impl Bucket {
         format!(
             "vltava.remote.storage.url=file://{}\nremote.log.manager.task.interval.ms=100\n\
              log.retention.check.interval.ms=100\nlog.segment.delete.delay.ms=200\n\
-             vltava.http.listener=127.0.0.1:HTTP\n",
+             vltava.remote.storage.delete.grace.ms=0\nvltava.http.listener=127.0.0.1:HTTP\n",
             self.path().display()
         )
     }
@@ -81,6 +84,70 @@ impl Bucket {
 fn start(nodes: usize, settings: &str) -> (Cluster, Bucket) {
     let bucket = Bucket::new();
     (Cluster::of(nodes, &(bucket.settings() + settings)), bucket)
+}
+
+fn copy(from: &Path, to: &Path) {
+    _ = fs::remove_dir_all(to);
+    assert!(
+        std::process::Command::new("cp").arg("-a").args([from, to]).status().unwrap().success()
+    );
+}
+
+/// A cluster of one that runs on a copy of `data`.
+fn clone_of(data: &Path, settings: &str) -> Cluster {
+    let mut clone = Cluster::unformatted(&[Roles::Both]);
+    clone.nodes[0].configure(&clone.settings(settings));
+    copy(data, &clone.nodes[0].data);
+    clone.nodes[0].restart();
+    clone
+}
+
+fn plan(node: &Node) -> Result<String, String> {
+    vltava(&format!("restore plan -c {}", node.config()))
+}
+
+fn run(node: &Node, more: &str) -> Result<String, String> {
+    tool(node, &format!("restore run -c {}{more}", node.config()))
+}
+
+/// Waits until a restore would end `partition` at `end`.
+#[track_caller]
+fn await_saved(node: &Node, partition: &str, end: i64) {
+    eventually(&format!("{partition} is in the bucket up to {end}"), || {
+        let plan = plan(node).unwrap_or_default();
+        let row = plan.lines().find(|line| line.starts_with(&format!("{partition} ")));
+        row.is_some_and(|row| row.split_whitespace().nth(2) == Some(&end.to_string()))
+    });
+}
+
+#[track_caller]
+fn await_doctor(node: &Node, part: &str) {
+    eventually(part, || tool(node, "doctor").unwrap_or_else(|said| said).contains(part));
+}
+
+/// Recovers a stopped node, and starts it.
+fn recover(node: &mut Node) {
+    for step in ["plan", "run"] {
+        let (config, dir) = (node.config(), node.dir.display());
+        vltava(&format!("recover {step} -c {config} --dir {dir}/surveys")).unwrap();
+    }
+    node.restart();
+}
+
+/// Ends the transaction of `producer_id` in a partition of `t`, without a coordinator.
+fn end_transaction(node: &Node, partition: i32, producer_id: i64, commits: bool) {
+    use vltava::wire::api::txn::{
+        WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
+    };
+    let topics =
+        vec![WritableTxnMarkerTopic { name: "t".into(), partition_indexes: vec![partition] }];
+    let marker = WritableTxnMarker {
+        producer_id,
+        topics,
+        transaction_result: commits,
+        ..Default::default()
+    };
+    node.ask(&WriteTxnMarkersRequest { markers: vec![marker] }, 1);
 }
 
 /// A tiered topic that keeps little locally.

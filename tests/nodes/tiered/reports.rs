@@ -2,8 +2,6 @@
 
 use std::{thread::sleep, time::Duration};
 
-use vltava::wire::api::txn::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
-
 use super::*;
 
 /// The bytes of so many segments.
@@ -45,7 +43,7 @@ fn kafka_17062_failed_uploads_do_not_count_towards_retention() {
 #[test]
 fn kafka_15241_an_unclean_leader_below_the_copied_offset_continues_the_bucket() {
     let (mut cluster, bucket) = start(3, "");
-    cluster.add(4, crate::harness::Roles::Broker, &bucket.settings());
+    cluster.add(4, Roles::Broker, &bucket.settings());
     cluster.await_brokers();
     cluster.node(1).make(&tiered(
         requests::place("t", &[&[4, 2]]),
@@ -105,15 +103,7 @@ fn kafka_17801_a_read_from_the_middle_of_a_segment_lists_every_abort() {
     let node = cluster.node(1);
     create(node, &[]);
     let begin = |producer| send(node, 0, &Batch::of(1, 10, now_ms()).by(producer, 0, 0).in_txn());
-    let abort = |producer_id| {
-        let topics = vec![WritableTxnMarkerTopic { name: "t".into(), partition_indexes: vec![0] }];
-        node.ask(
-            &WriteTxnMarkersRequest {
-                markers: vec![WritableTxnMarker { producer_id, topics, ..Default::default() }],
-            },
-            1,
-        );
-    };
+    let abort = |producer_id| end_transaction(node, 0, producer_id, false);
     begin(1);
     write(node, 1..41);
     begin(2);

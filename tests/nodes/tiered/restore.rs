@@ -10,14 +10,6 @@ const SECURE: &str = "\
     super.users=User:ANONYMOUS\n";
 const KEY: &str = "vltava.remote.storage.encryption.key=0123456789abcdef0123456789abcdef\n";
 
-fn plan(node: &Node) -> Result<String, String> {
-    vltava(&format!("restore plan -c {}", node.config()))
-}
-
-fn run(node: &Node, more: &str) -> Result<String, String> {
-    tool(node, &format!("restore run -c {}{more}", node.config()))
-}
-
 /// A cluster of three, and then nothing but its bucket.
 fn lost_cluster(settings: &str) -> Bucket {
     let (cluster, bucket) = start(3, settings);
@@ -121,4 +113,84 @@ fn a_restore_deletes_no_record_by_retention_and_replaces_no_password() {
     };
     assert_eq!(["admin", "bob"].map(has_old), [false, true]);
     assert_reads(&cluster, 0..SEGMENT);
+}
+
+/// A cluster of one with 400 records, of which 360 are remote.
+pub(super) fn filled(settings: &str) -> (Cluster, Bucket) {
+    let (cluster, bucket) = start(1, settings);
+    create(cluster.node(1), &[]);
+    write(cluster.node(1), 0..400);
+    await_offset(cluster.node(1), LOCAL, 360);
+    await_saved(cluster.node(1), "t-0", 360);
+    eventually("old lists are gone", || bucket.objects(".root").len() == 1);
+    (cluster, bucket)
+}
+
+#[test]
+fn a_missing_object_of_the_newest_segment_costs_at_most_its_records() {
+    let (old, bucket) = filled("");
+    drop(old);
+    let cluster = Cluster::of(1, &bucket.settings());
+    let node = cluster.node(1);
+    fs::remove_file(bucket.objects(".rsm-manifest").remove(3)).unwrap();
+    await_saved(node, "t-0", 360);
+    let verify = || vltava(&format!("restore verify -c {}", node.config()));
+    assert!(verify().unwrap().contains("verified: 360 records in 4 segments"));
+    let logs = bucket.objects(".log");
+    let saved = fs::read(&logs[1]).unwrap();
+    fs::write(&logs[1], vec![0; saved.len()]).unwrap();
+    assert_fails(verify(), &format!("{} is corrupt", logs[1].display()));
+    fs::write(&logs[1], saved).unwrap();
+    fs::remove_file(&logs[3]).unwrap();
+    assert_fails(run(node, ""), &format!("{} does not exist", logs[3].display()));
+    run(node, " --ignore-problems").unwrap();
+    write(node, 270..400);
+    await_offset(node, LOCAL, 360);
+    await_doctor(node, "1 unknown objects of topic t");
+    assert_reads(&cluster, 0..400);
+}
+
+#[test]
+fn a_transaction_that_spans_the_restored_end_shows_no_record() {
+    let (old, bucket) = start(1, "transaction.partition.verification.enable=false\n");
+    let node = old.node(1);
+    node.make(&tiered(requests::create("t", 2, 1), &[]));
+    let ten = |producer, sequence| Batch::of(10, 1000, now_ms()).by(producer, 0, sequence).in_txn();
+    write(node, 0..10);
+    send(node, 1, &ten(8, 0));
+    // Of producer 8, partition 0 gets the marker into the bucket, and partition 1 nothing.
+    send(node, 0, &ten(8, 0));
+    (0..2).for_each(|partition| end_transaction(node, partition, 8, true));
+    (0..20).for_each(|n| send(node, 0, &ten(7, n * 10)));
+    end_transaction(node, 0, 7, true);
+    await_saved(node, "t-0", 181);
+    drop(old);
+    let cluster = Cluster::of(1, &bucket.settings());
+    let node = cluster.node(1);
+    let said = run(node, "").unwrap();
+    assert!(said.contains("cut: t-0: the transaction of producer 7 from offset 21 on"), "{said}");
+    assert!(said.contains("producer 8 that commit at the offsets [20] may lack"), "{said}");
+    assert_eq!(read(cluster.client(), "t", 1, 20).len(), 20);
+    // The marker moves to the bucket too.
+    write(node, 182..392);
+    eventually("the marker is remote", || offset(node, LOCAL) > 182);
+    assert_eq!(read(cluster.client(), "t", 1, 230).len(), 230);
+}
+
+#[test]
+fn a_deleted_group_stays_deleted_and_a_deleted_topic_returns_on_request() {
+    let (old, bucket) = filled("vltava.topic.undelete.ms=3600000\n");
+    let node = old.node(1);
+    commit(&old, "t", 5);
+    let await_plan = |part| eventually(part, || plan(node).is_ok_and(|plan| plan.contains(part)));
+    await_plan(" 1 groups");
+    let group = tool(node, "consumer-groups --list").unwrap();
+    tool(node, &format!("consumer-groups --delete --group {}", group.trim())).unwrap();
+    await_plan(" 0 groups");
+    tool(node, "topics --delete --topic t").unwrap();
+    await_plan("to restore it, pass --undelete t");
+    drop(old);
+    let cluster = Cluster::of(1, &bucket.settings());
+    run(cluster.node(1), " --undelete t").unwrap();
+    assert_reads(&cluster, 0..360);
 }

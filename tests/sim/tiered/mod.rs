@@ -34,7 +34,7 @@ use vltava::{
         settings::{PartitionSettings, Writers},
     },
     testing::{batches::Batch, clock::Seeded, fs::SimFs},
-    tier::names::Folder,
+    tier::names::{self, Folder},
 };
 
 use self::{
@@ -375,7 +375,7 @@ impl World {
             self.step(step, true).await;
         }
         self.shared.bucket.weather.lock().unwrap().is_stormy = false;
-        // Until every write that hangs has completed; then a new leader epoch sweeps.
+        // Until every write that hangs has completed; then a new leader epoch surveys.
         for step in STEPS..STEPS + 700 {
             self.step(step, false).await;
         }
@@ -397,13 +397,17 @@ impl World {
             sleep(Duration::from_millis(50)).await;
         }
         let (tier, folder) = (&self.leader().tier, Folder::of(KEY, &head));
-        assert_eq!(tier.unlisted(&folder, Some(&head)).await.unwrap(), [""; 0], "orphans");
-        let newest = tier.newest(&folder).await.unwrap();
-        assert_eq!(
-            (newest.found.map(|(found, ..)| found.root).unwrap_or_default(), newest.problems),
-            (head.root, Vec::new()),
-            "a restore"
-        );
+        // What a killed leader left stays, but not below the log start.
+        let base =
+            |name: &String| names::parse_object(name.rsplit('/').next()?).map(|(base, ..)| base);
+        let unlisted = tier.unlisted(&folder, Some(&head)).await.unwrap();
+        let listed = tier.segments_of(&folder, &head, head.start).await.unwrap();
+        // No segment of 600 bytes has 60 offsets.
+        let is_expired = |name: &&String| base(name).is_none_or(|base| base + 60 < head.released());
+        assert_eq!(unlisted.iter().find(is_expired), None, "orphans");
+        let newest = tier.newest_within(&folder, head.start..head.start).await.unwrap();
+        let restored = newest.found.map(|(.., segments)| segments).unwrap_or_default();
+        assert!(restored.starts_with(&listed) && newest.problems.is_empty(), "a restore");
     }
 }
 

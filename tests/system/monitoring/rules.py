@@ -200,6 +200,7 @@ def node_faults() -> Iterator[Scenario]:
         return {"vltava_remote_backup_errors_total": backups} | dict.fromkeys(others, since(0, 0))
 
     upload_lag = 'vltava_remote_copy_lag_seconds{topic="t"}'
+    unsaved, backup_age = 'vltava_remote_unsaved_seconds{topic="t"}', {"vltava_remote_backup_age_seconds": since(0, 300)}
     corrupt = 'vltava_corrupt_range_info{topic="t",partition="0",file="0.log",offsets="3-9"}'
     repaired = "vltava_repair_segments_total"
     rebalances = 'vltava_consumergroup_rebalances_total{consumergroup="g",reason="join"}'
@@ -220,6 +221,7 @@ def node_faults() -> Iterator[Scenario]:
         ("ProduceRefused", 6, {refused: lambda m: 600 * m}, {refused: since(6, 100_000)}),
         ("CertificateExpires", 60, {expiry: since(0, 13 * 86400)}, {expiry: since(0, 15 * 86400)}),
         ("RemoteUploadsBehind", 16, {upload_lag: lambda m: 60 * m}, {upload_lag: lambda m: 60 * (m % 5)}),
+        ("BackupIsTooOld", 8, {unsaved: lambda m: 60 * m} | backup_age, {unsaved: lambda m: 60 * (m % 5)} | backup_age),
         ("RemoteStorageFails", 11, bucket_errors(lambda m: 2 * m), bucket_errors(since(3, 9))),
         ("MirrorIsSilent", 5, {behind: since(0, -1)}, {behind: since(0, 1000)}),
     ]

@@ -304,6 +304,14 @@ impl<H: Host> Shell<H> {
         all.filter_map(|(_, shared)| shared.lock().shard().ok().map(|shard| f(shard))).collect()
     }
 
+    /// The partitions whose shards take calls.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn served(&self) -> Vec<PartitionId> {
+        let all = self.inner.table.all().into_iter();
+        all.filter(|(_, shared)| shared.lock().shard().is_ok()).map(|(at, _)| at).collect()
+    }
+
     /// Changes every shard that takes calls, without effects.
     pub(crate) fn update(&self, f: impl Fn(&mut H::Shard)) {
         for (_, shared) in self.inner.table.all() {

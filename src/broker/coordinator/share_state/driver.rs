@@ -116,6 +116,13 @@ impl ShareStates {
         self.submit_to_all(&ShareCall::TopicsDeleted(topics.clone()));
     }
 
+    /// The start offsets in the shards that take calls.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn start_offsets(&self) -> Vec<(ShareKey, Offset)> {
+        self.look(ShareShard::start_offsets).into_iter().flatten().collect()
+    }
+
     /// What is asked of one share partition; answered once committed, as all that follow.
     pub(super) async fn ask_about(&self, key: ShareKey, ask: ShareAsk) -> ShareReply {
         let (partition, exists) =

@@ -105,6 +105,12 @@ impl ShareShard {
         }
     }
 
+    /// The start offset of each share partition that has one.
+    pub(super) fn start_offsets(&self) -> Vec<(ShareKey, Offset)> {
+        let all = self.states.iter().map(|(key, kept)| (key.clone(), kept.state.start_offset));
+        all.filter(|(_, offset)| *offset >= 0).collect()
+    }
+
     // Loading.
 
     /// Takes the record at `offset` of the log, in the log's order.

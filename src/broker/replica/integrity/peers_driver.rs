@@ -119,7 +119,8 @@ impl<'a> RemotePeers<'a> {
 
     fn head(&self) -> Option<&Arc<crate::metadata::tiers::Head>> {
         let head = self.image.tiers().heads().get(&(self.slot.topic_id, self.slot.partition));
-        head.filter(|head| head.has_segments())
+        // A backup may be compacted differently, or be of a history that an election has ended.
+        head.filter(|head| head.has_segments() && !head.is_backup)
     }
 
     fn read_bucket(&self, offsets: Range<Offset>) -> Result<PeerRead, String> {

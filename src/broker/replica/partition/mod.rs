@@ -22,6 +22,7 @@ mod tiered;
 pub mod timed;
 mod truncation;
 mod unreadable;
+mod uploads;
 
 use std::sync::Arc;
 

@@ -3,11 +3,11 @@
 //! so the two tiers never have a gap: local records are deleted only below the end of a committed
 //! head.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::sync::Arc;
 
-use super::{Found, Isolation, Marks, Partition, Reading, Refusal};
+use super::{Found, Isolation, Marks, Partition, Reading, Refusal, uploads::Unsaved};
 use crate::{
-    base::{ErrorCode, LeaderEpoch, Mono, Mutant, Now, Offset, mutant},
+    base::{ErrorCode, LeaderEpoch, Mutant, Now, Offset, mutant},
     config::tier::URL,
     log::{Expired, FoundBatch, LogError, ProducerEntry, gate::Reason},
     metadata::{
@@ -15,15 +15,12 @@ use crate::{
         tiers::{Head, State},
     },
     net::bucket::StoreError,
-    replica::tiered::plan::{Lag, View},
+    replica::tiered::plan::Lag,
     tier::{Miss, Remote, Tier},
 };
 
 /// What a search returns while it waits for the bucket. It is not sent to clients.
 pub const AWAITS_BUCKET: ErrorCode = ErrorCode::ReplicaNotAvailable;
-
-/// How finely the age of records that are not uploaded is known, as a part of its limit.
-const AGE_STEPS: i64 = 16;
 
 /// The tiered part of a [`Partition`].
 #[derive(Debug, Default)]
@@ -31,13 +28,15 @@ pub(in crate::replica) struct Tiered {
     tier: Option<Arc<Tier>>,
     head: Option<Arc<Head>>,
     /// What DeleteRecords has asked for.
-    wanted_start: Offset,
+    pub(super) wanted_start: Offset,
     /// It was elected, and leads once its log continues the remote one.
-    elected: Option<PartitionRegistration>,
+    pub(super) elected: Option<PartitionRegistration>,
     /// The leader no longer has the records that this follower needs.
     is_left_behind: bool,
-    /// Log ends above the remote end, and when they were seen.
-    waiting: VecDeque<(Offset, Mono)>,
+    pub(super) unsaved: Unsaved,
+    /// What the last survey has found.
+    pub(in crate::replica) unknown_objects: u64,
+    pub(in crate::replica) defect: Option<String>,
     pub(in crate::replica) lag: Lag,
     /// For each lane of `replica/tiered`, why its last step failed.
     pub(in crate::replica) problems: [Option<String>; 3],
@@ -54,14 +53,19 @@ fn refusal(miss: Miss) -> Refusal {
 }
 
 impl Partition {
-    /// The head of its remote log.
+    /// The head of its remote log. A backup is no part of the log.
     pub fn head(&self) -> Option<&Arc<Head>> {
+        self.any_head().filter(|head| !head.is_backup)
+    }
+
+    /// The head of its remote log, or of its backup.
+    pub(in crate::replica) fn any_head(&self) -> Option<&Arc<Head>> {
         self.tiered.as_ref()?.head.as_ref()
     }
 
     /// Takes the head that the metadata has.
     pub fn set_head(&mut self, tier: Option<&Arc<Tier>>, head: Option<Arc<Head>>) {
-        if self.head() == head.as_ref() {
+        if self.any_head() == head.as_ref() {
             return;
         }
         let tiered = self.tiered.get_or_insert_default();
@@ -247,7 +251,8 @@ impl Partition {
         registration: &PartitionRegistration,
         now: Now,
     ) -> bool {
-        let Some(head) = self.head().cloned().filter(|_| !mutant(Mutant::TierLogWins)) else {
+        let head = self.any_head().filter(|head| !head.is_backup || head.is_restoring);
+        let Some(head) = head.cloned().filter(|_| !mutant(Mutant::TierLogWins)) else {
             return false;
         };
         let end = self.log.log_end_offset();
@@ -256,7 +261,7 @@ impl Partition {
         let waits = self.tiered.as_ref().is_some_and(|tiered| tiered.elected.is_some())
             || head.state() == State::Recovered
             || end < head.end()
-            || (is_suspect && self.diverges(&head, now))
+            || (is_suspect && !head.is_backup && self.diverges(&head, now))
             || (end == head.end()
                 && head.has_segments()
                 && self.log.open_transactions().next().is_some());
@@ -289,7 +294,7 @@ impl Partition {
             head.has_segments() && head.is_settled() && self.log.log_end_offset() < head.end()
         };
         let skips = self.follows().is_some() && (tiered.is_left_behind || self.log.is_empty());
-        tiered.elected.is_some() || (skips && tiered.head.as_ref().is_some_and(is_short))
+        tiered.elected.is_some() || (skips && self.head().is_some_and(is_short))
     }
 
     /// Whether the log must be replaced to continue `head`.
@@ -334,8 +339,12 @@ impl Partition {
     /// # Errors
     /// A marker cannot be written.
     pub fn resume_leading(&mut self, now: Now) -> Result<(), Refusal> {
-        let Some(head) = self.head().cloned() else { return Ok(()) };
-        if head.state() == State::Recovered || self.must_restart(&head, now) {
+        let Some(head) = self.any_head().cloned() else { return Ok(()) };
+        let is_short = match head.is_backup {
+            true => head.is_restoring && self.log.log_end_offset() < head.end(),
+            false => self.must_restart(&head, now),
+        };
+        if head.state() == State::Recovered || is_short {
             return Ok(());
         }
         let Some(registration) = self.tiered.as_mut().and_then(|tiered| tiered.elected.take())
@@ -350,71 +359,5 @@ impl Partition {
         }
         self.begin_leading(&registration, now);
         Ok(())
-    }
-
-    /// What the leader's driver decides on; `None` for a follower. It first closes the active
-    /// segment if that is due for upload.
-    ///
-    /// # Errors
-    /// `Io`, `Offline`.
-    pub fn tier_view(&mut self, now: Now) -> Result<Option<View>, LogError> {
-        let is_elected = self.tiered.as_ref().is_some_and(|tiered| tiered.elected.is_some());
-        let (config, head) = (self.settings.log.tier, self.head().cloned());
-        if !(self.leads() || is_elected) || (config.is_none() && head.is_none()) {
-            return Ok(None);
-        }
-        let (local_start, log_end) = (self.log.log_start_offset(), self.log.log_end_offset());
-        let from = head.as_ref().map_or(0, |head| head.end()).max(local_start);
-        let tiered = self.tiered.get_or_insert_default();
-        let max_age_ms = config.map_or(-1, |config| config.max_age_ms);
-        tiered.waiting.retain(|(end, _)| *end > from && max_age_ms >= 0);
-        let (seen, at) = tiered.waiting.back().copied().unwrap_or((from, Mono(0)));
-        if log_end > seen
-            && (seen == from || at.after_ms(max_age_ms / AGE_STEPS) <= now.mono)
-            && max_age_ms >= 0
-        {
-            tiered.waiting.push_back((log_end, now.mono));
-        }
-        // One overdue end is enough, however long the bucket is down.
-        while tiered.waiting.get(1).is_some_and(|(_, at)| at.after_ms(max_age_ms) <= now.mono) {
-            tiered.waiting.pop_front();
-        }
-        let overdue = tiered.waiting.front().filter(|(_, at)| at.after_ms(max_age_ms) <= now.mono);
-        let mut view = View {
-            topic: Arc::clone(&self.log.topic_partition().topic),
-            overdue_below: overdue.map_or(0, |(end, _)| *end),
-            wanted_start: tiered.wanted_start,
-            is_elected,
-            leader_epoch: self.leader_epoch,
-            garbage_delay_ms: self.settings.log.file_delete_delay_ms,
-            is_held: self.settings.log.is_held,
-            spans: Vec::new(),
-            stable: from,
-            head,
-            config,
-            local_start,
-            log_end,
-            from,
-            now_ms: now.wall_ms,
-        };
-        if from < log_end && !is_elected {
-            view.stable = if mutant(Mutant::TierUploadsUnstable) {
-                log_end
-            } else {
-                self.log.last_stable_offset(self.high_watermark, now)?
-            };
-            view.spans = self.log.spans_from(from, now)?;
-        }
-        if view.closes_active() {
-            match self.log.close_active(now) {
-                Err(LogError::Full(_)) => {}
-                done => {
-                    (self.rolled, view.spans) =
-                        (true, done.and_then(|()| self.log.spans_from(from, now))?)
-                }
-            }
-        }
-        self.tiered.get_or_insert_default().lag.update(&view, now.mono);
-        Ok(Some(view))
     }
 }

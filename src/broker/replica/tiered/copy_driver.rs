@@ -1,59 +1,74 @@
-//! The steps of a leader that write to the bucket: uploads, expiry, and the deletion of what no
-//! head names. They run one at a time for each partition.
+//! The steps of a leader that write to the bucket: uploads, expiry, and the deletion of what a head
+//! has dropped. They run one at a time for each partition, in turn with surveys.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 
 use super::{
+    backup_driver::Rewrite,
     plan::View,
+    verdict::Attempts,
     worker_driver::{Worker, epochs, text},
 };
 use crate::{
-    base::{LeaderEpoch, Mono, Mutant, Offset, mutant},
+    base::{LeaderEpoch, Mono, Offset, Uuid},
     log::gate::Reason,
     log::{LogError, ReadSlices, Span},
     metadata::tiers::Head,
     net::bucket::{UPLOAD_BYTES_MAX, Upload},
-    pb::tier::Segment,
+    pb::tier::{Epoch, Segment},
     record::batch::BatchHeader,
     replica::partition::Partition,
     tier::{
         Edit,
         build::{Builder, CHUNK_BYTES, Facts},
-        list::Summarized as _,
-        names::{self, Folder, INDEXES, LOG, MANIFEST},
+        list::{Expiry, Summarized as _},
+        names::{Folder, INDEXES, LOG, MANIFEST},
+        ownership::Token,
+        rebuild_driver::key_of,
     },
 };
 
-/// Old leaders' requests may complete late, so a folder is swept again after a minute, and then
+/// Old leaders' requests may complete late, so a folder is surveyed again after a minute, and then
 /// daily.
-const SWEEP_AGAIN_MS: [i64; 2] = [60_000, 86_400_000];
+const SURVEY_AGAIN_MS: [i64; 2] = [60_000, 86_400_000];
 /// After so many reads of uncached pages a read waits for the disk with the lock held.
 const PREFETCHES_MAX: usize = 16;
 /// Attempts to list an uploaded segment while the log start moves.
 const COMMITS_MAX: usize = 3;
+/// The failed uploads that a leader remembers. Others count as unknown objects.
+const ATTEMPTS_MAX: usize = 1000;
 
-/// What a leader has yet to delete. If it is lost, the next leader's sweep finds the same.
+/// What a leader remembers between its steps. If it is lost, the next leader's survey finds what
+/// was released, and reports the rest.
 #[derive(Debug, Default)]
 pub struct Backlog {
-    /// The leader epoch and root that it is for.
-    known: Option<(LeaderEpoch, String)>,
-    garbage: VecDeque<(Mono, Vec<String>)>,
-    sweep_at: Option<Mono>,
-    sweeps: usize,
-    /// When the topic was first seen to be gone.
-    gone_since: Option<Mono>,
+    /// The leader epoch and the owner's lineage that it is for.
+    term: Option<(LeaderEpoch, String)>,
+    /// The root and the released offset of the last step.
+    known: (String, Offset),
+    pub(super) garbage: VecDeque<(Mono, Vec<String>)>,
+    pub(super) attempts: Attempts,
+    /// Whether the bucket is known to continue this log.
+    pub(super) is_surveyed: bool,
+    survey_at: Option<Mono>,
+    surveys: usize,
+    pub(super) rewrite: Option<Rewrite>,
 }
 
 impl Backlog {
-    /// Whether the topic has been gone for `delay_ms`.
-    pub(super) fn is_purge_due(&mut self, now: Mono, delay_ms: i64) -> bool {
-        self.gone_since.get_or_insert(now).after_ms(delay_ms) <= now
+    pub(super) fn survey_by(&mut self, at: Mono) {
+        (self.survey_at, self.surveys) = (Some(self.survey_at.map_or(at, |due| due.min(at))), 0);
     }
 
-    fn sweep_by(&mut self, at: Mono) {
-        (self.sweep_at, self.sweeps) = (Some(self.sweep_at.map_or(at, |due| due.min(at))), 0);
+    pub(super) fn has_attempted(&self, id: Uuid) -> bool {
+        self.attempts.contains_key(&id)
+    }
+
+    /// The segments of a backup that is being written anew.
+    pub(super) fn rewritten(&self) -> &[Segment] {
+        self.rewrite.as_ref().map_or(&[], |rewrite| &rewrite.segments)
     }
 }
 
@@ -62,36 +77,73 @@ fn leads(partition: &Partition, epoch: LeaderEpoch) -> Result<(), String> {
 }
 
 impl Worker<'_> {
-    /// Expires, uploads or deletes once.
+    /// The partition, if this broker leads it and its head describes the bucket.
+    pub(super) async fn settled(
+        &self,
+        backlog: &mut Backlog,
+    ) -> Result<Option<(View, std::sync::Arc<Head>)>, String> {
+        let view = self.view().await?;
+        let head =
+            view.as_ref().and_then(|view| view.head.clone()).filter(|head| head.is_settled());
+        let tiers = self.host.tiers();
+        let lineage = tiers.owner().map_or("", |token| Token::parse(token).lineage);
+        let term =
+            view.as_ref().filter(|_| head.is_some()).map(|v| (v.leader_epoch, lineage.into()));
+        if backlog.term != term {
+            *backlog = Backlog { term, ..Backlog::default() };
+        }
+        Ok(view.zip(head))
+    }
+
+    /// Surveys, expires, uploads or deletes once.
     ///
     /// # Errors
     /// Why the step failed.
     pub async fn copy(&self, backlog: &mut Backlog) -> Result<bool, String> {
-        let view = self.view().await?.filter(|view| !view.is_elected);
-        let Some((head, view)) =
-            view.and_then(|view| Some((view.head.clone().filter(|head| head.is_settled())?, view)))
+        let found = self.settled(backlog).await?;
+        let Some((view, head)) =
+            found.filter(|(view, head)| !view.is_elected && !head.is_restoring)
         else {
-            *backlog = Backlog::default();
             return Ok(false);
         };
+        if self.tier.is_read_only() {
+            return self.follow_owner(&view, &head).await;
+        }
         // Readers with an older head get that long to finish.
         let later = || self.tier.clock.now().mono.after_ms(view.garbage_delay_ms);
-        let known = Some((view.leader_epoch, head.root.clone()));
-        if backlog.known != known || (view.config.is_none() && backlog.sweeps > 0) {
+        let known = (head.root.clone(), head.released());
+        let is_leaving = view.config.is_none() && backlog.surveys > 0;
+        if backlog.known != known || backlog.survey_at.is_none() || is_leaving {
             backlog.known = known;
-            backlog.sweep_by(later());
+            backlog.survey_by(later());
+        }
+        if !backlog.is_surveyed {
+            let surveyed = self.survey(&view, &head, backlog, false).await;
+            if surveyed.is_err() && view.next_upload().is_some() {
+                self.tier.copies.count(None);
+            }
+            return surveyed.map(|_| true);
         }
         let deleted = self.delete_due(&view, &head, backlog).await;
-        if deleted == Ok(true) {
+        if deleted == Ok(true) || !backlog.is_surveyed {
             return deleted;
         }
-        let changed = match (view.remote_expiry(), view.next_upload()) {
-            (None, None) => return deleted,
+        let upload = view.next_upload().filter(|_| !head.is_paused);
+        let changed = match (view.remote_expiry(), upload) {
+            _ if view.becomes_tiered => return self.become_tiered(&view, &head).await,
             (Some(expiry), _) => self.expire(&view, &head, expiry).await,
-            (None, Some(span)) => self.upload(&view, &head, span).await,
+            (None, Some(span)) => self.upload(&view, &head, span, backlog).await,
+            (None, None) if view.wants_rewrite(&head) => {
+                let done = self.rewrite(&view, &head, backlog).await;
+                return done.inspect_err(|_| backlog.survey_by(later()));
+            }
+            (None, None) => {
+                backlog.rewrite = None;
+                return deleted;
+            }
         };
-        let (root, garbage) = changed.inspect_err(|_| backlog.sweep_by(later()))?;
-        backlog.known = Some((view.leader_epoch, root));
+        let (new, garbage) = changed.inspect_err(|_| backlog.survey_by(later()))?;
+        backlog.known = (new.root.clone(), new.released());
         backlog.garbage.push_back((later(), garbage));
         Ok(true)
     }
@@ -103,67 +155,28 @@ impl Worker<'_> {
         head: &Head,
         backlog: &mut Backlog,
     ) -> Result<bool, String> {
-        if view.is_held {
-            return Ok(false);
-        }
         let now = self.tier.clock.now().mono;
         let due = backlog.garbage.iter().take_while(|(at, _)| *at <= now).count();
-        if due > 0 {
-            self.check_owner().await?;
+        if due > 0 && !view.is_held {
+            self.check_deleter().await?;
             let names: Vec<_> =
                 backlog.garbage.iter().take(due).flat_map(|(_, names)| names).cloned().collect();
             self.delete(head, &names, Reason::DroppedFromHead { sequence: head.sequence }).await?;
             backlog.garbage.drain(..due);
         }
-        if backlog.sweep_at.is_none_or(|at| at > now) {
+        if view.is_held || backlog.survey_at.is_none_or(|at| at > now) {
             return Ok(false);
         }
-        let changed = self.sweep(view, head, backlog).await?;
-        backlog.sweep_at = Some(now.after_ms(SWEEP_AGAIN_MS[backlog.sweeps.min(1)]));
-        backlog.sweeps += 1;
+        let changed = self.survey(view, head, backlog, true).await?;
+        backlog.survey_at = Some(now.after_ms(SURVEY_AGAIN_MS[backlog.surveys.min(1)]));
+        backlog.surveys += 1;
         Ok(changed)
     }
 
-    /// Deletes what was in the folder before a commit of ours, and is not in that head. No request
-    /// that is still on its way can list it then, and an old leader's commit fails.
-    async fn sweep(&self, view: &View, head: &Head, backlog: &Backlog) -> Result<bool, String> {
-        self.check_owner().await?;
-        let folder = Folder::of(self.key, head);
-        let mut spare = self.tier.unlisted(&folder, Some(head)).await.map_err(text)?;
-        let waiting: std::collections::BTreeSet<_> =
-            backlog.garbage.iter().flat_map(|(_, names)| names).collect();
-        spare.retain(|name| !waiting.contains(name));
-        let sequence =
-            |name: &String| names::sequence_of(name.strip_prefix(&folder.lists())?.get(1..)?);
-        let is_ahead =
-            |name: &&String| sequence(name).is_some_and(|sequence| sequence > head.sequence + 1);
-        if let Some(name) =
-            spare.iter().find(is_ahead).filter(|_| !mutant(Mutant::TierSweepsUnfenced))
-        {
-            let url = self.tier.store.url(name);
-            return Err(format!(
-                "{url} is newer than this broker's metadata, so nothing is deleted. If the \
-                 metadata was copied back from a backup, run `vltava recover`"
-            ));
-        }
-        if !spare.is_empty() {
-            if !mutant(Mutant::TierSweepsUnfenced) {
-                self.commit(view, Some(Head { sequence: head.sequence + 1, ..head.clone() }))
-                    .await?;
-            }
-            self.check_owner().await?;
-            self.delete(head, &spare, Reason::NotInHead { sequence: head.sequence + 1 }).await?;
-        } else if view.config.is_none() && !head.has_segments() && waiting.is_empty() {
-            return self.commit(view, None).await.map(|()| true);
-        }
-        Ok(!spare.is_empty())
-    }
-
-    /// Returns the new root, and the garbage.
-    async fn publish(&self, view: &View, edit: Edit<'_>) -> Result<(String, Vec<String>), String> {
+    /// Returns the new head, and the garbage.
+    async fn publish(&self, view: &View, edit: Edit<'_>) -> Result<(Head, Vec<String>), String> {
         let (head, garbage) = edit.finish().await.map_err(text)?;
-        let root = head.root.clone();
-        self.commit(view, Some(head)).await.map(|()| (root, garbage))
+        self.commit(view, Some(head.clone())).await.map(|()| (head, garbage))
     }
 
     async fn edit(&self, view: &View, head: &Head) -> Result<Edit<'_>, String> {
@@ -175,11 +188,47 @@ impl Worker<'_> {
         &self,
         view: &View,
         head: &Head,
-        expiry: crate::tier::list::Expiry,
-    ) -> Result<(String, Vec<String>), String> {
-        let mut edit = self.edit(view, head).await?;
-        edit.expire(expiry).await.map_err(text)?;
-        self.publish(view, edit).await
+        mut expiry: Expiry,
+    ) -> Result<(Head, Vec<String>), String> {
+        let written = async {
+            let mut edit = self.edit(view, head).await?;
+            edit.expire(expiry).await.map_err(text)?;
+            edit.finish().await.map_err(text)
+        };
+        let why = match written.await {
+            Ok((new, garbage)) => {
+                return self.commit(view, Some(new.clone())).await.map(|()| (new, garbage));
+            }
+            Err(why) => why,
+        };
+        // A store that is full takes no new list. The start alone releases the segments, and the
+        // survey deletes them.
+        let folder = Folder::of(self.key, head);
+        let listed = self.tier.segments_of(&folder, head, -1).await.map_err(|_| why.clone())?;
+        let expired = listed.iter().take_while(|segment| expiry.takes(segment.sum())).last();
+        if let Some(start) = expired.map(|last| last.sum().end).filter(|end| *end > head.start) {
+            self.commit(view, Some(View::starting_at(head, start, start))).await?;
+        }
+        Err(why)
+    }
+
+    /// What goes with the batches from `from` to the end of `span`.
+    pub(super) async fn facts(
+        &self,
+        view: &View,
+        from: Offset,
+        span: Span,
+    ) -> Result<Facts, String> {
+        let (Span { end, newest_ms, .. }, epoch) = (span, view.leader_epoch);
+        let known = view.cut.as_ref().filter(|cut| cut.end == end).map(|cut| cut.snapshot.to_vec());
+        let gather = move |p: &mut Partition, now| {
+            leads(p, epoch)?;
+            let aborts = p.log.abort_entries(from, end, now).map_err(text)?;
+            let snapshot = known.map_or_else(|| p.log.snapshot_at(end, now), Ok).map_err(text)?;
+            let epochs = epochs(p.log.epoch_starts(now).map_err(text)?);
+            Ok(Facts { from, end, newest_ms, epochs, aborts, snapshot })
+        };
+        self.with(gather).await?
     }
 
     async fn upload(
@@ -187,8 +236,9 @@ impl Worker<'_> {
         view: &View,
         head: &Head,
         span: Span,
-    ) -> Result<(String, Vec<String>), String> {
-        let (from, end, epoch) = (view.from, span.end, view.leader_epoch);
+        backlog: &mut Backlog,
+    ) -> Result<(Head, Vec<String>), String> {
+        let (from, epoch) = (view.from, view.leader_epoch);
         if head.has_segments() && from > head.end() {
             return Err(format!(
                 "offsets {} to {} are in neither tier: give up the remote records with `vltava \
@@ -197,20 +247,6 @@ impl Worker<'_> {
                 from - 1
             ));
         }
-        let gather = move |p: &mut Partition, now| {
-            leads(p, epoch)?;
-            let aborts = p.log.abort_entries(from, end, now).map_err(text)?;
-            let snapshot = p.log.snapshot_at(end, now).map_err(text)?;
-            let epochs = epochs(p.log.epoch_starts(now).map_err(text)?);
-            Ok::<_, String>(Facts {
-                from,
-                end,
-                newest_ms: span.newest_ms,
-                epochs,
-                aborts,
-                snapshot,
-            })
-        };
         let mut edit = match self.edit(view, head).await {
             Err(why) => {
                 self.tier.copies.count(None);
@@ -218,16 +254,16 @@ impl Worker<'_> {
             }
             Ok(edit) => edit,
         };
-        let facts = self.with(gather).await??;
+        let facts = self.facts(view, from, span).await?;
         let history = facts.epochs.clone();
-        let sent = self.send(view, (&Folder::of(self.key, head), &edit), facts, span.bytes).await;
-        self.tier.copies.count(sent.as_ref().ok().map(|segment| segment.sum().bytes));
+        let sent = self.send(view, (head, edit.epochs()), (facts, span.bytes), backlog).await;
         let (segment, mut view, mut left) = (sent?, view.clone(), COMMITS_MAX);
         loop {
             // The log start may have moved meanwhile.
             let now =
                 self.view().await?.filter(|now| now.leader_epoch == epoch && now.from == from);
-            let Some((head, now)) = now.and_then(|now| Some((now.head.clone()?, now))) else {
+            let now = now.and_then(|now| Some((now.head.clone()?, now)));
+            let Some((head, now)) = now.filter(|(head, _)| !head.is_paused) else {
                 return Err("the leader or the log start has changed during an upload".to_owned());
             };
             if now.head != view.head {
@@ -238,13 +274,18 @@ impl Worker<'_> {
             left -= 1;
             match self.publish(&view, edit).await {
                 Err(_) if left > 0 => edit = self.edit(&view, &head).await?,
-                done => return done,
+                done => return done.inspect(|_| _ = backlog.attempts.remove(&key_of(&segment).1)),
             }
         }
     }
 
     /// The next verified batches below `end`; empty if there are none.
-    async fn read(&self, epoch: LeaderEpoch, from: Offset, end: Offset) -> Result<Bytes, String> {
+    pub(super) async fn read(
+        &self,
+        epoch: LeaderEpoch,
+        from: Offset,
+        end: Offset,
+    ) -> Result<Bytes, String> {
         let mut prefetches = 0;
         let slices = loop {
             let may_wait = prefetches == PREFETCHES_MAX;
@@ -267,13 +308,31 @@ impl Worker<'_> {
             .map_err(text)
     }
 
-    /// Uploads the three objects of a segment of about `bytes`.
-    async fn send(
+    /// Uploads the three objects of a segment of about `bytes`, which follows those of `history`.
+    pub(super) async fn send(
         &self,
         view: &View,
-        (folder, edit): (&Folder, &Edit<'_>),
+        (head, history): (&Head, &[Epoch]),
+        (facts, bytes): (Facts, u64),
+        backlog: &mut Backlog,
+    ) -> Result<Segment, String> {
+        if backlog.attempts.len() >= ATTEMPTS_MAX {
+            backlog.attempts.pop_first();
+        }
+        let folder = Folder::of(self.key, head);
+        let sent = self.send_objects(view, (&folder, history), facts, bytes, &mut backlog.attempts);
+        let sent = sent.await;
+        self.tier.copies.count(sent.as_ref().ok().map(|segment| segment.sum().bytes));
+        sent
+    }
+
+    async fn send_objects(
+        &self,
+        view: &View,
+        (folder, history): (&Folder, &[Epoch]),
         facts: Facts,
         bytes: u64,
+        attempts: &mut Attempts,
     ) -> Result<Segment, String> {
         let memory = bytes.min(UPLOAD_BYTES_MAX as u64) as u32;
         let _memory = self.tier.upload_memory.acquire_many(memory).await.map_err(text)?;
@@ -282,14 +341,16 @@ impl Worker<'_> {
         let base = BatchHeader::read(&first).map_or(facts.from, |h| h.base_offset.min(facts.from));
         let (id, mut builder) = (self.tier.entropy.uuid(), Builder::new(facts, base));
         let name = folder.object(&Segment { base, id: id.to_string(), ..Segment::default() }, LOG);
+        attempts.insert(id, None);
         let mut upload = store.upload(&name).await.map_err(text)?;
         if let Err(why) = self.send_batches(&mut *upload, &mut builder, first, (epoch, end)).await {
             upload.abort().await;
             return Err(why);
         }
         upload.finish().await.map_err(text)?;
-        let built = builder.finish(folder, id, edit.epochs(), (self.host.node_id(), view.now_ms));
+        let built = builder.finish(folder, id, history, (self.host.node_id(), view.now_ms));
         store.put(&folder.object(&built.segment, INDEXES), built.indexes).await.map_err(text)?;
+        attempts.insert(id, Some(end));
         store.put(&folder.object(&built.segment, MANIFEST), built.manifest).await.map_err(text)?;
         Ok(built.segment)
     }

@@ -4,7 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     future::poll_fn,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     task::Poll,
     time::Duration,
 };
@@ -16,9 +16,9 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep},
 };
 
-use super::{Backlog, Host, Job, Worker};
+use super::{Backlog, Host, Job, Worker, status::Ordered};
 use crate::{
-    base::{ErrorCode, LeaderEpoch, Mono, NodeId},
+    base::{LeaderEpoch, Mono, NodeId},
     controller::ControllerClient,
     metadata::{
         Image,
@@ -26,10 +26,9 @@ use crate::{
     },
     pb::{controller as pb, controller::submit_request::Command, tier::PartitionHead},
     replica::{table::ReplicaTable, upkeep_driver::write_recovery_points_in},
-    tier::Tier,
+    tier::{Tier, keeper_driver::submit, owner_driver::WAITING},
 };
 
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Steps that run at a time in each lane.
 const STEPS_MAX: usize = 16;
 /// After a failure a partition's lane rests for so long.
@@ -109,19 +108,7 @@ impl Host for TierDriver {
             previous,
             change,
         });
-        Box::pin(async {
-            let reply = self.client.submit(command, COMMIT_TIMEOUT).await;
-            let reply = reply.map_err(|e| format!("no response from the controller: {e}"))?;
-            match i16::try_from(reply.error)
-                .map_or(ErrorCode::UnknownServerError, ErrorCode::from_code)
-            {
-                ErrorCode::None => Ok(()),
-                code => Err(format!(
-                    "the controller responded with {code} {}",
-                    reply.error_message.unwrap_or_default()
-                )),
-            }
-        })
+        Box::pin(submit(&self.client, command))
     }
 }
 
@@ -162,35 +149,59 @@ pub fn is_janitor(image: &Image, me: NodeId) -> bool {
     able.map(|b| b.id).min() == Some(me)
 }
 
-fn is_gone(image: &Image, (topic, _): Key) -> bool {
+pub(crate) fn is_gone(image: &Image, (topic, _): Key) -> bool {
     image.topics().by_id(topic).is_none() && !image.management().deleted().contains_key(&topic)
 }
 
 impl TierDriver {
+    /// Deletes the objects of a topic that is gone for good, after the grace period. That is in
+    /// the head, so that restarts do not prolong it for ever.
+    async fn purge(&self, worker: &Worker<'_>, head: &Arc<Head>) -> Result<(), String> {
+        let (key, now_ms) = (worker.key, self.table.clock.now().wall_ms);
+        let grace_ms = self.tier.delete_grace_ms.load(Ordering::Relaxed).max(self.purge_delay_ms);
+        if self.tier.is_read_only() {
+            self.commit(key, -1, head.sequence, None).await
+        } else if head.gone_ms == 0 {
+            self.commit(key, -1, head.sequence, Some(Head { gone_ms: now_ms, ..head.again() }))
+                .await
+        } else if head.gone_ms.saturating_add(grace_ms) <= now_ms {
+            worker.purge(head).await
+        } else {
+            Ok(())
+        }
+    }
+
     async fn step(&self, lane: Lane, key: Key, backlog: &mut Backlog) -> Result<bool, String> {
         let (worker, image) =
             (Worker { host: self, tier: &self.tier, key }, self.client.source().image());
+        let take = || self.table.tiered.orders.lock().remove(&key);
+        let orders = (lane == Lane::Copy).then(take).flatten().unwrap_or_default();
+        // Nobody waits any more for an order that has timed out, so it must not run.
+        for Ordered { order, reply } in orders {
+            if !reply.is_canceled() {
+                _ = reply.send(Box::pin(worker.obey(order, backlog)).await);
+            }
+        }
         if let Some(head) =
             image.tiers().heads().get(&key).filter(|_| lane == Lane::Copy && is_gone(&image, key))
         {
-            let is_due = backlog.is_purge_due(self.table.clock.now().mono, self.purge_delay_ms);
-            return if is_due && !image.holds_deletion() && is_janitor(&image, self.table.node_id) {
-                worker.purge(head).await.map(|()| false)
-            } else {
-                Ok(false)
-            };
+            let is_due = !image.holds_deletion() && is_janitor(&image, self.table.node_id);
+            let done = if is_due { self.purge(&worker, head).await } else { Ok(()) };
+            return done
+                .map(|()| false)
+                .or_else(|why| if why == WAITING { Ok(false) } else { Err(why) });
         }
         drop(image);
         let Some(slot) = self.table.by_id(key.0, key.1) else { return Ok(false) };
         let epoch = slot.leader();
         let done = match lane {
             Lane::Start => worker.move_start().await,
-            Lane::CatchUp => worker.catch_up().await,
+            Lane::CatchUp => Box::pin(worker.catch_up()).await,
             Lane::Copy => Box::pin(worker.copy(backlog)).await,
         };
         // A change of the leader explains any failure.
         let is_same = slot.leader() == epoch && self.table.by_id(key.0, key.1).is_some();
-        let done = done.or_else(|why| if is_same { Err(why) } else { Ok(false) });
+        let done = done.or_else(|why| if is_same && why != WAITING { Err(why) } else { Ok(false) });
         let problem = done.as_ref().err().cloned();
         slot.update(move |p| {
             p.tiered
@@ -206,7 +217,7 @@ impl TierDriver {
         let has_work = |slot: &Arc<crate::replica::table::Slot>| {
             slot.try_lock().is_ok_and(|p| {
                 // The cluster's first head starts its backups, also if nothing is written.
-                let is_used = p.head().is_some() || p.log.is_on_disk() || slot.partition == 0;
+                let is_used = p.any_head().is_some() || p.log.is_on_disk() || slot.partition == 0;
                 p.awaits_tier() || (p.leads() && is_used)
             })
         };
@@ -253,7 +264,8 @@ impl TierDriver {
             });
             tokio::select! {
                 keys = urgent => for key in keys {
-                    queues[..2].iter_mut().for_each(|queue| queue.add(key));
+                    let lanes = if work.orders.lock().contains_key(&key) { 3 } else { 2 };
+                    queues[..lanes].iter_mut().for_each(|queue| queue.add(key));
                 },
                 _ = rounds.tick() => {
                     let own = Arc::clone(&driver);

@@ -1,10 +1,14 @@
-//! A broker's work on tiered partitions. `plan` decides; `worker_driver` takes one step for one
-//! partition, through a [`Host`]; `driver` schedules the steps.
+//! A broker's work on the partitions that are tiered or backed up. `plan` and `verdict` decide;
+//! the `Worker` takes one step for one partition, through a [`Host`]; `driver` schedules the steps.
 
+mod backup_driver;
 mod copy_driver;
 pub mod driver;
+pub(crate) mod order_driver;
 pub mod plan;
 mod status;
+mod survey_driver;
+mod verdict;
 mod worker_driver;
 
 pub use self::{

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::{
     base::{LeaderEpoch, Mono, Offset},
     config::tier::TierConfig,
@@ -10,6 +12,11 @@ use crate::{
     tier::list::Expiry,
 };
 
+/// A backup of a compacted log may be larger than twice the log by so much.
+const REWRITE_BYTES_MIN: u64 = 256 << 10;
+/// And it may have so many segments more than one for each MiB: a restore downloads them in turn.
+const REWRITE_SEGMENTS_MIN: u64 = 256;
+
 /// A tiered partition on its leader, at one moment.
 #[derive(Debug, Clone)]
 pub struct View {
@@ -17,7 +24,7 @@ pub struct View {
     pub topic: Arc<str>,
     /// As it is committed.
     pub head: Option<Arc<Head>>,
-    /// `None` if the topic is no longer tiered.
+    /// `None` if the topic is no longer tiered. A backup has no retention of its own.
     pub config: Option<TierConfig>,
     /// Of this leader.
     pub leader_epoch: LeaderEpoch,
@@ -43,6 +50,26 @@ pub struct View {
     pub is_held: bool,
     /// The wall clock.
     pub now_ms: i64,
+    /// The head is, or is to be, that of a backup.
+    pub(in crate::replica) is_backup: bool,
+    /// The topic has a backup, but is tiered now.
+    pub(in crate::replica) becomes_tiered: bool,
+    /// `delete.retention.ms`, if the topic is compacted.
+    pub(in crate::replica) tombstone_ms: Option<i64>,
+    pub(in crate::replica) high_watermark: Offset,
+    /// Of the local log.
+    pub(in crate::replica) local_bytes: u64,
+    /// Where an upload may end although no segment does.
+    pub(in crate::replica) cut: Option<Cut>,
+}
+
+/// A log end of the past. Uploading up to it leaves the active segment open: rolling it for every
+/// upload would give a slow partition thousands of files.
+#[derive(Debug, Clone)]
+pub(in crate::replica) struct Cut {
+    pub(in crate::replica) end: Offset,
+    /// The producers there, which only a replay could tell later.
+    pub(in crate::replica) snapshot: Bytes,
 }
 
 /// The segments that are due for upload.
@@ -91,10 +118,7 @@ impl View {
         let Some(config) = self.config.filter(|config| config.copies) else { return false };
         // Behind a backlog, more segments would not be uploaded any sooner.
         let [active] = &self.spans[..] else { return false };
-        let is_due = self.overdue_below > self.from
-            || self.is_older(active, config.local_ms)
-            || config.local_bytes == 0;
-        active.is_active && is_due
+        active.is_active && (self.is_older(active, config.local_ms) || config.local_bytes == 0)
     }
 
     /// The closed segments that are due for upload (KIP-1241). They wait for the last stable
@@ -115,10 +139,32 @@ impl View {
         &self.spans[..self.spans.iter().take_while(is_due).count()]
     }
 
-    /// The segment to upload now. All its transactions are decided.
+    /// The part of `span`, which begins at `from`, that ends at the cut.
+    pub(super) fn up_to_cut(&self, from: Offset, span: &Span) -> Option<Span> {
+        let end = self.cut.as_ref()?.end;
+        (from < end && end <= span.end.min(self.stable)).then_some(Span { end, ..*span })
+    }
+
+    /// The segment, or the part of one, to upload now. All its transactions are decided.
     #[must_use]
     pub fn next_upload(&self) -> Option<Span> {
-        self.due().first().copied().filter(|span| span.end <= self.stable)
+        let copies = self.config.is_some_and(|config| config.copies);
+        let part = || {
+            let first = self.spans.first().filter(|_| copies && self.overdue_below > self.from)?;
+            self.up_to_cut(self.from, first)
+        };
+        self.due().first().copied().filter(|span| span.end <= self.stable).or_else(part)
+    }
+
+    /// Whether the backup is to be written anew from the local log: it has missed changes, or
+    /// compaction has removed most of it.
+    pub(super) fn wants_rewrite(&self, head: &Head) -> bool {
+        let all = head.summary();
+        let is_bloated = all.bytes > 2 * self.local_bytes + REWRITE_BYTES_MIN
+            || all.segments > REWRITE_SEGMENTS_MIN + (self.local_bytes >> 20);
+        self.is_backup
+            && self.config.is_some_and(|config| config.copies)
+            && (head.is_paused || (self.tombstone_ms.is_some() && is_bloated && !self.is_held))
     }
 
     fn expiry(&self, head: &Head) -> Option<Expiry> {
@@ -134,47 +180,80 @@ impl View {
         (head.listed_start < head.start || { expiry }.takes(first)).then_some(expiry)
     }
 
+    /// A partition's first head. The bucket may have records below the local log, as of a topic
+    /// that a recovery found only on disk, so this start releases nothing.
+    fn first_head(&self) -> Head {
+        let start = self.local_start.max(self.wanted_start);
+        let is_decided = self.wanted_start >= self.local_start;
+        Head {
+            released_below: (!is_decided).then_some(0),
+            is_backup: self.is_backup,
+            ..Head::empty(&self.topic, start, 1)
+        }
+    }
+
+    /// `head` with the log starting at `start`, and a decision having deleted what lies below
+    /// `decided`.
+    pub(super) fn starting_at(head: &Head, start: Offset, decided: Offset) -> Head {
+        let next = match start >= head.end() {
+            true => Head::empty(&head.folder, start, head.sequence + 1),
+            false => Head { start, start_epoch: -1, ..head.again() },
+        };
+        head.followed_by(next, decided)
+    }
+
+    /// A backup starts where the log does, once the survey has seen what lies below.
+    fn next_of_backup(&self, head: &Head) -> Option<Head> {
+        if head.is_restoring {
+            let is_done = !self.is_elected && self.high_watermark >= head.end();
+            return is_done.then(|| Head { is_restoring: false, ..head.again() });
+        }
+        let is_on = self.config.is_some_and(|config| config.copies);
+        if !is_on && !self.becomes_tiered && !head.is_paused {
+            return Some(Head { is_paused: true, ..head.again() });
+        }
+        let follows = self.local_start > head.start && !self.is_held && !self.becomes_tiered;
+        let decided = if head.released() < head.start { 0 } else { self.local_start };
+        follows.then(|| Self::starting_at(head, self.local_start, decided))
+    }
+
     /// The next head, if it needs nothing from the bucket: so DeleteRecords works and the disk does
     /// not fill while that is down.
     #[must_use]
     pub fn next_start(&self) -> Option<Head> {
         let Some(head) = &self.head else {
-            let is_needed = self.config.is_some();
-            return is_needed
-                .then(|| Head::empty(&self.topic, self.local_start.max(self.wanted_start), 1));
+            return self.config.is_some().then(|| self.first_head());
         };
-        let emptied =
-            |start: Offset| Head::empty(&head.folder, start.max(head.start), head.sequence + 1);
-        let Some(mut expiry) = self.expiry(head) else {
-            let is_due = !self.is_held && (head.has_segments() || !head.is_settled());
-            return is_due.then(|| emptied(self.local_start));
+        if head.is_backup {
+            return self.next_of_backup(head);
+        }
+        let Some(mut expiry) = self.expiry(head).filter(|_| !head.is_discarded || self.is_held)
+        else {
+            let is_due = head.has_segments() || !head.is_settled() || head.is_discarded;
+            let empty =
+                Head::empty(&head.folder, self.local_start.max(head.start), head.sequence + 1);
+            let emptied = head.followed_by(empty, head.end().max(self.local_start));
+            return (is_due && !self.is_held).then_some(Head { is_discarded: false, ..emptied });
         };
         if !head.is_settled() || self.is_elected {
             // An operator can give up what is not found.
-            let gives_up = self.wanted_start > head.start && self.wanted_start >= self.local_start;
-            return gives_up.then(|| emptied(self.wanted_start));
+            let start = self.wanted_start;
+            let empty = Head::empty(&head.folder, start, head.sequence + 1);
+            let gives_up = start > head.start && start >= self.local_start;
+            return gives_up.then(|| head.followed_by(empty, start));
         }
-        let mut start = self.wanted_start.max(head.start);
-        if !head.has_segments() {
-            // Another replica may have had more, or the topic was not tiered for a while.
-            start = start.max(self.local_start);
-        }
+        let mut decided = if self.wanted_start > head.start { self.wanted_start } else { 0 };
         if !head.has_segments() || expiry.takes(head.summary()) {
             let expired = self
                 .spans
                 .iter()
                 .take_while(|span| span.end <= self.stable && expiry.takes(summary(span)));
-            start = expired.last().map_or_else(|| head.end(), |span| span.end).max(start);
+            let remote = if head.has_segments() { head.end() } else { 0 };
+            decided = expired.last().map_or(remote, |span| span.end).max(decided);
         }
-        match start {
-            _ if start == head.start => None,
-            _ if start >= head.end() => Some(emptied(start)),
-            _ => Some(Head {
-                start,
-                start_epoch: -1,
-                sequence: head.sequence + 1,
-                ..Head::clone(head)
-            }),
-        }
+        // Another replica may have had more, or the topic was not tiered for a while.
+        let local = if head.has_segments() { 0 } else { self.local_start };
+        let start = decided.max(local).max(head.start);
+        (start > head.start).then(|| Self::starting_at(head, start, decided))
     }
 }

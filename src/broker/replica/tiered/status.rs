@@ -3,18 +3,20 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering},
 };
 
 use arc_swap::ArcSwap;
-use futures::task::AtomicWaker;
+use futures::{channel::oneshot, task::AtomicWaker};
 
+use super::order_driver::{Order, Outcome};
 use crate::{
     base::blocking,
     metadata::{
         Delta, Image,
         tiers::{Key, Tiers, is_tiered},
     },
+    pb::tier::{Coverage, coverage},
     replica::table::{ReplicaTable, Slot},
     tier::Tier,
 };
@@ -30,9 +32,29 @@ pub struct Work {
     pub(in crate::replica) tiers: ArcSwap<Tiers>,
     pub(super) urgent: blocking::Mutex<BTreeSet<Key>>,
     pub(super) waker: AtomicWaker,
+    pub(super) orders: blocking::Mutex<BTreeMap<Key, Vec<Ordered>>>,
+}
+
+/// An order that waits for its partition's turn.
+#[derive(Debug)]
+pub(super) struct Ordered {
+    pub(super) order: Order,
+    pub(super) reply: oneshot::Sender<Result<Outcome, String>>,
 }
 
 impl Work {
+    /// Has the driver carry out `order`, unless the receiver is dropped before it begins.
+    pub(crate) fn order(
+        &self,
+        key: Key,
+        order: Order,
+    ) -> oneshot::Receiver<Result<Outcome, String>> {
+        let (reply, outcome) = oneshot::channel();
+        self.orders.lock().entry(key).or_default().push(Ordered { order, reply });
+        self.hurry(key);
+        outcome
+    }
+
     /// Has the driver look at a partition before its next round.
     pub fn hurry(&self, key: Key) {
         if self.tier.get().is_some() {
@@ -59,6 +81,12 @@ pub struct TopicStatus {
     pub lag_seconds: u64,
     /// Steps that have failed, and objects that are missing or corrupt.
     pub problems: Vec<String>,
+    /// The age of the oldest record that is not in the bucket.
+    #[doc(hidden)]
+    pub unsaved_ms: u64,
+    /// Objects that no list names, and that no decision has deleted.
+    #[doc(hidden)]
+    pub unknown_objects: u64,
 }
 
 impl ReplicaTable {
@@ -79,8 +107,16 @@ impl ReplicaTable {
         }
     }
 
-    /// The replicas here of topics that are tiered, or still have heads.
+    /// The replicas here of topics that are tiered or backed up, or still have heads.
     pub(super) fn tiered_slots(&self, image: &Image) -> Vec<Arc<Slot>> {
+        if self
+            .tiered
+            .tier
+            .get()
+            .is_some_and(|tier| tier.backup_age_ms.load(Ordering::Relaxed) >= 0)
+        {
+            return self.all();
+        }
         let configured = image.configs().of_kind(crate::metadata::ResourceType::Topic);
         let tiered = configured.filter(|(name, configs)| is_tiered(name, configs));
         let mut ids: BTreeSet<_> =
@@ -89,24 +125,54 @@ impl ReplicaTable {
         ids.into_iter().flat_map(|id| self.of_topic(id)).collect()
     }
 
+    /// When the remote logs that this broker leads were last complete.
+    #[doc(hidden)]
+    pub fn tier_coverage(&self, image: &Image) -> Coverage {
+        let (mut topics, now_ms) = (BTreeMap::<_, Vec<_>>::new(), self.clock.now().wall_ms);
+        for slot in self.tiered_slots(image) {
+            let complete = slot.try_lock().ok().and_then(|p| p.remote_complete(now_ms));
+            let entry = complete.map(|(end, at_ms)| coverage::Partition {
+                index: slot.partition,
+                end,
+                at_ms,
+            });
+            entry
+                .into_iter()
+                .for_each(|entry| topics.entry(slot.topic_id).or_default().push(entry));
+        }
+        let topic = |(id, partitions): (crate::base::Uuid, _)| coverage::Topic {
+            id: id.0.to_vec().into(),
+            partitions,
+        };
+        Coverage { topics: topics.into_iter().map(topic).collect() }
+    }
+
     /// By topic. Takes the lock of each tiered partition in turn.
     pub fn tier_status(&self, image: &Image) -> BTreeMap<Arc<str>, TopicStatus> {
         let (mut all, now) = (BTreeMap::<_, TopicStatus>::new(), self.clock.now().mono);
         for slot in self.tiered_slots(image) {
             let Ok(partition) = slot.try_lock() else { continue };
+            if !partition.is_uploaded() && partition.any_head().is_none() {
+                continue;
+            }
             let tiered = partition.tiered.as_deref();
             let steps = tiered.into_iter().flat_map(|tiered| tiered.problems.iter().flatten());
             let mut problems: Vec<_> = steps.map(|why| format!("{}: {why}", slot.id())).collect();
             if let Some((tier, head)) = self.tiered.tier.get().zip(partition.head()) {
                 problems.extend(tier.bad_objects((slot.topic_id, slot.partition), head));
             }
+            let defect = tiered.and_then(|t| t.defect.as_ref()).filter(|_| problems.is_empty());
+            problems
+                .extend(defect.map(|e| format!("{}: {e}: run `vltava bucket repair`", slot.id())));
             if !partition.leads() && problems.is_empty() {
                 continue;
             }
             let status = all.entry(Arc::clone(&slot.topic)).or_default();
             status.problems.extend(problems.into_iter().take(PROBLEMS_MAX - status.problems.len()));
             if partition.leads() {
-                let remote = partition.head().map(|head| head.summary()).unwrap_or_default();
+                status.unsaved_ms = status.unsaved_ms.max(partition.unsaved_ms(now));
+                status.unknown_objects += tiered.map_or(0, |tiered| tiered.unknown_objects);
+                let remote = partition.any_head().map(|head| head.summary()).unwrap_or_default();
                 let lag = tiered.map(|tiered| tiered.lag).unwrap_or_default();
                 status.local_bytes += partition.log.size();
                 status.remote_bytes += remote.bytes;

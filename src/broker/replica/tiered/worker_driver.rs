@@ -9,8 +9,9 @@ use super::plan::View;
 use crate::{
     base::{LeaderEpoch, NodeId, Now, Offset},
     config::tier::URL,
-    log::gate::Reason,
+    log::{ProducerEntry, gate::Reason},
     metadata::tiers::{Head, Key, State, Tiers},
+    net::bucket::StoreError,
     pb::tier::Epoch,
     replica::partition::Partition,
     tier::{Edit, Tier, adopt, names::Folder},
@@ -102,7 +103,11 @@ impl Worker<'_> {
     /// Why the step failed.
     pub async fn move_start(&self) -> Result<bool, String> {
         let Some(view) = self.view().await? else { return Ok(false) };
-        let Some(head) = view.next_start() else { return Ok(false) };
+        let Some(mut head) = view.next_start() else { return Ok(false) };
+        if view.head.is_none() {
+            // The folder's name also has a dash and the topic id.
+            head.folder.truncate(self.tier.store.name_part_bytes_max().saturating_sub(23));
+        }
         self.commit(&view, Some(head)).await.map(|()| true)
     }
 
@@ -112,10 +117,16 @@ impl Worker<'_> {
     /// Why the step failed.
     pub async fn catch_up(&self) -> Result<bool, String> {
         let look = |p: &mut Partition, now| {
-            let head = p.head().cloned()?;
-            Some((p.awaits_tier(), p.must_restart(&head, now), head))
+            let head = p.any_head().cloned()?;
+            let must_restart = !head.is_backup && p.must_restart(&head, now);
+            Some((p.awaits_tier(), must_restart, head, p.log.log_end_offset()))
         };
-        let Some((awaits, must_restart, head)) = self.with(look).await? else { return Ok(false) };
+        let Some((awaits, must_restart, head, log_end)) = self.with(look).await? else {
+            return Ok(false);
+        };
+        if awaits && head.is_restoring && log_end < head.end() {
+            self.download(&head, log_end).await?;
+        }
         let folder = Folder::of(self.key, &head);
         if !head.is_settled() {
             let Some(view) = self.view().await?.filter(|view| view.head.as_ref() == Some(&head))
@@ -129,7 +140,7 @@ impl Worker<'_> {
             return self.commit(&view, Some(settled)).await.map(|()| true);
         }
         if must_restart {
-            let producers = self.tier.load_producers(&folder, &head).await.map_err(text)?;
+            let producers = self.producers_at_end(&folder, &head).await?;
             self.with(move |p, now| p.restart_at(&head, producers, now)).await?.map_err(text)?;
             self.host.settle(self.key).await;
         }
@@ -141,34 +152,63 @@ impl Worker<'_> {
         Ok(must_restart)
     }
 
+    /// The producers with which a log continues `head`. If the last segment cannot tell, the
+    /// partition must still serve the others.
+    async fn producers_at_end(
+        &self,
+        folder: &Folder,
+        head: &Head,
+    ) -> Result<Vec<(i64, ProducerEntry)>, String> {
+        let why = match self.tier.load_producers(folder, head).await {
+            Err(e @ (StoreError::Missing(_) | StoreError::Corrupt(..))) => e,
+            loaded => return loaded.map_err(text),
+        };
+        tracing::warn!("The producers at the end of a remote log are unknown: {why}");
+        // A follower gets the markers from its leader. A leader aborts what was open before, since
+        // no marker of it can be read.
+        if self.view().await?.is_some() {
+            let mut segments =
+                self.tier.segments_of(folder, head, head.start).await.map_err(text)?;
+            segments.pop();
+            segments.retain(|segment| !segment.is_cut);
+            for segment in segments.iter().rev() {
+                match self.tier.producers_after(folder, segment).await {
+                    Err(StoreError::Missing(_) | StoreError::Corrupt(..)) => {}
+                    loaded => return loaded.map_err(text),
+                }
+            }
+        }
+        Ok(Vec::new())
+    }
+
     /// After a quorum recovery the bucket may be ahead of the head.
     async fn find(&self, view: &View, head: &Head, folder: &Folder) -> Result<Head, String> {
-        let tiers = self.host.tiers();
-        // Without an owner it is the wrong bucket, or nothing was ever uploaded.
-        if tiers.heads().values().any(|head| head.has_segments())
-            && self.tier.owners().await.map_err(text)?.is_empty()
-        {
-            self.tier.check_owner(&tiers).await?;
+        let found = |end| self.tier.newest_within(folder, head.start..end);
+        let mut newest = found(head.start).await.map_err(text)?;
+        let end = newest.found.as_ref().map_or(head.start, |(found, ..)| found.end());
+        // Otherwise what ends below the local log has expired since.
+        let is_missing = !newest.problems.is_empty() || end < head.end();
+        if is_missing && end < view.local_start.max(head.end()) {
+            if newest.found.is_none() && newest.problems.is_empty() {
+                // It may be the wrong bucket.
+                self.check_owner().await?;
+            }
+            if newest.found.is_some()
+                || !newest.problems.is_empty()
+                || head.end() >= view.local_start
+            {
+                newest = found(view.local_start.max(head.end())).await.map_err(text)?;
+            }
         }
-        let newest = self.tier.newest(folder).await.map_err(text)?;
         let sequence = newest.sequence.max(head.sequence) + 1;
         newest
             .problems
             .iter()
             .take(10)
             .for_each(|e| tracing::warn!(topic = %view.topic, "In tiered storage: {e}"));
-        // A root that ends below the local log has expired since.
-        match newest
-            .found
-            .filter(|(found, ..)| found.end() >= view.local_start && found.end() > head.start)
-        {
-            Some((found, ..)) if found.start >= head.start => Ok(Head { sequence, ..found }),
-            Some((found, ..)) => Ok(Head { sequence, start: head.start, start_epoch: -1, ..found }),
-            None => match newest.problems.first() {
-                Some(problem) => Err(text(problem)),
-                None => Ok(Head::empty(&head.folder, view.local_start.max(head.start), sequence)),
-            },
-        }
+        let empty = || Head::empty(&head.folder, view.local_start.max(head.start), sequence);
+        let found = newest.found.filter(|(found, ..)| found.end() >= view.local_start);
+        Ok(head.followed_by(found.map_or_else(empty, |(found, ..)| Head { sequence, ..found }), 0))
     }
 
     /// Lists the segments that Apache Kafka has uploaded.
@@ -211,6 +251,10 @@ impl Worker<'_> {
         self.tier.check_owner(&self.host.tiers()).await
     }
 
+    pub(super) async fn check_deleter(&self) -> Result<(), String> {
+        self.tier.check_deleter(&self.host.tiers()).await
+    }
+
     pub(super) async fn delete(
         &self,
         head: &Head,
@@ -227,7 +271,7 @@ impl Worker<'_> {
     /// Why the step failed.
     pub async fn purge(&self, head: &Arc<Head>) -> Result<(), String> {
         let all = self.tier.unlisted(&Folder::of(self.key, head), None).await.map_err(text)?;
-        self.check_owner().await?;
+        self.check_deleter().await?;
         self.delete(head, &all, Reason::TieredTopicDeleted).await?;
         self.host.commit(self.key, -1, head.sequence, None).await
     }

@@ -326,12 +326,18 @@ impl Audited for ManageRequest {
 
 impl Audited for TierRequest {
     fn is_change(&self) -> bool {
-        self.action == tier::action::RESTORE
+        !matches!(self.action, tier::action::STATUS | tier::action::PROBE)
     }
 
     fn log(&self, response: Option<&Self::Response>, context: &Context) {
-        let (code, detail) =
-            (response.map(|r| r.error_code), format!("RESTORE bytes={}", self.backup.len()));
+        let Self { topic, execute, skip, .. } = self;
+        let detail = match self.action {
+            tier::action::CLAIM => format!("CLAIM force={execute}"),
+            tier::action::REPAIR => format!("REPAIR topic={topic} skip={skip} execute={execute}"),
+            tier::action::CLEAN => format!("CLEAN topic={topic} execute={execute}"),
+            _ => format!("RESTORE bytes={}", self.backup.len()),
+        };
+        let code = response.map(|r| r.error_code);
         context.log("Cluster:kafka-cluster", &detail, code.as_slice());
     }
 }

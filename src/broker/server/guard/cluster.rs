@@ -264,7 +264,8 @@ impl Guarded for AlterReplicaLogDirsRequest {
     }
 }
 
-/// A restore creates topics, users and ACLs, and sets what only brokers may set.
+/// A restore creates topics, users and ACLs, and sets what only brokers may set. The other changes
+/// can give up the records of any topic.
 impl Guarded for TierRequest {
     fn guard(&mut self, access: &Arc<Access>) -> Verdict<TierResponse> {
         let needed: &[Operation] = match self.action {

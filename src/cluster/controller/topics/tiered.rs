@@ -10,7 +10,7 @@ use crate::{
     },
     config::{
         mirror::{ORIGIN, is_mirror_key},
-        tier::URL,
+        tier::{BACKUP_AGE, URL},
     },
     controller::{
         command::{Outcome, Refusal, SubmitBody},
@@ -19,9 +19,9 @@ use crate::{
     metadata::{
         ConfigResource, History, Record, ResourceType,
         configs::Properties,
-        features::{RECORDS_VERSION_TIERS, REMOTE_STORAGE},
+        features::{RECORDS_VERSION_KEPT_MARKERS, RECORDS_VERSION_TIERS, REMOTE_STORAGE},
         record::decode_batch,
-        tiers::{ENABLE, TierRecord, is_tiered},
+        tiers::{ENABLE, Head, TierRecord, is_tiered},
     },
     pb::{controller as pb, tier},
 };
@@ -43,7 +43,68 @@ pub(super) fn outcome(done: Result<(), Refusal>) -> Outcome {
 
 impl Turn<'_> {
     fn write_tiered(&mut self, records: Vec<Record>) -> Result<(), Refusal> {
-        self.write_gated(RECORDS_VERSION_TIERS, "Tiered topics", records)
+        // An older broker would take a backup for the remote log of a topic that is no longer
+        // tiered, and delete it.
+        let is_backup = |record: &Record| matches!(record, Record::Tier(TierRecord::Head(_, Some(head))) if head.is_backup);
+        match records.iter().any(is_backup) {
+            true => self.write_gated(RECORDS_VERSION_KEPT_MARKERS, "Backups", records),
+            false => self.write_gated(RECORDS_VERSION_TIERS, "Tiered topics", records),
+        }
+    }
+
+    fn broker_without_bucket(&self) -> Option<NodeId> {
+        let mut brokers = self.image().brokers().iter();
+        brokers.find(|b| !b.features.contains_key(REMOTE_STORAGE)).map(|b| b.id)
+    }
+
+    /// The backup is turned on only if every broker has a bucket.
+    pub(in crate::controller) fn check_backup(
+        &self,
+        new: &Properties,
+        old: &Properties,
+    ) -> Result<(), Refusal> {
+        let is_on = |configs: &Properties| {
+            configs.get(BACKUP_AGE).is_some_and(|ms| !ms.trim().starts_with('-'))
+        };
+        match self.broker_without_bucket().filter(|_| is_on(new) && !is_on(old)) {
+            Some(id) => Err(Refusal::new(
+                ErrorCode::InvalidConfig,
+                format!("{BACKUP_AGE} needs a bucket: set {URL} on broker {id}."),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// If a change of configs turns tiering off, the heads that say so. A leader may never see the
+    /// configs themselves, if tiering is turned on again at once.
+    pub(in crate::controller) fn discarded_heads(
+        &self,
+        resource: &ConfigResource,
+        new: &Properties,
+        old: &Properties,
+    ) -> Vec<Record> {
+        let is_turned_off =
+            resource.kind == ResourceType::Topic && is_tiered("", old) && !is_tiered("", new);
+        let id = self.image().topics().id_of(&resource.name).filter(|_| is_turned_off);
+        let heads = id.into_iter().flat_map(|id| self.image().tiers().of_topic(id));
+        let discarded = heads.filter(|(_, head)| !head.is_backup).map(|(key, head)| {
+            let head = Head { is_discarded: true, ..head.again() };
+            TierRecord::Head(*key, Some(Arc::new(head))).into()
+        });
+        discarded.collect()
+    }
+
+    pub(in crate::controller) fn change_bucket_owner(
+        &mut self,
+        c: pb::ChangeBucketOwner,
+    ) -> Outcome {
+        let done = self.broker_at(NodeId(c.broker_id), c.broker_epoch).map(drop);
+        outcome(done.and_then(|()| {
+            if self.image().tiers().owner().map_or("", |token| token) != c.previous {
+                return Err(Refusal::bare(ErrorCode::InvalidUpdateVersion));
+            }
+            self.write_tiered(vec![TierRecord::Owner(c.token.into()).into()])
+        }))
     }
 
     /// Tiering is turned on only if every broker has a bucket.
@@ -56,13 +117,10 @@ impl Turn<'_> {
         if !is_tiered("", new) || is_tiered("", old) {
             return Ok(());
         }
-        if let Some(b) =
-            self.image().brokers().iter().find(|b| !b.features.contains_key(REMOTE_STORAGE))
-        {
+        if let Some(id) = self.broker_without_bucket() {
             return refuse(format!(
                 "Tiered Storage functionality is disabled in the broker. Topic cannot be \
-                 configured with remote log storage. Set {URL} on broker {}.",
-                b.id
+                 configured with remote log storage. Set {URL} on broker {id}."
             ));
         }
         match new.contains_key(ORIGIN) {
@@ -91,13 +149,17 @@ impl Turn<'_> {
                     return Err(Refusal::bare(ErrorCode::FencedLeaderEpoch));
                 }
                 let end = old.map_or(-1, |old| old.end());
-                let grows = new.as_ref().is_some_and(|new| new.has_segments() && new.end() > end);
+                let grows = new
+                    .as_ref()
+                    .is_some_and(|new| new.has_segments() && new.end() > end && !new.is_backup);
                 if grows && !is_tiered(&topic.name, &image.configs().topic(&topic.name)) {
                     return Err(invalid("The topic is no longer tiered."));
                 }
             }
-            // Any broker may have deleted the objects of a topic that is gone for good.
-            None if new.is_none() && !image.management().deleted().contains_key(id) => {}
+            // Any broker may start the grace period of a topic that is gone for good, and delete
+            // its objects.
+            None if new.as_ref().is_none_or(|new| old.is_some() && new.gone_ms > 0)
+                && !image.management().deleted().contains_key(id) => {}
             None => return Err(Refusal::bare(ErrorCode::UnknownTopicId)),
         }
         let follows = old.map_or(0, |old| old.sequence) == c.previous

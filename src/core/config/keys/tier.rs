@@ -29,8 +29,8 @@ keys! {
     /// Memory, in bytes, for records that are read from the bucket, with their indexes.
     "vltava.remote.storage.cache.bytes": long(100_663_296).min(8_388_608).broker()
         => cache_bytes: i64;
-    /// How long, in milliseconds, a record of a tiered topic may wait for its upload. Then its
-    /// segment is rolled and uploaded, whatever its size and the copy lag. -1 for no limit.
+    /// How long, in milliseconds, a record of a tiered topic may wait for its upload, whatever
+    /// the size of its segment and the copy lag. -1 for no limit.
     "vltava.remote.storage.max.age.ms": long(-1).min(-1).cluster_wide() => max_age_ms: i64;
     /// Puts every topic into the bucket, compacted ones too, so that a restore lacks no record
     /// that is older than this many milliseconds. -1: only tiered topics are in the bucket.

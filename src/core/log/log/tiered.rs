@@ -135,6 +135,16 @@ impl Log {
         Ok(snapshot::encode(producers.iter()))
     }
 
+    /// The snapshot of the producers at the log end.
+    ///
+    /// # Errors
+    /// `Io`, `Offline`.
+    #[doc(hidden)]
+    pub fn snapshot_at_end(&mut self, now: Now) -> Result<Vec<u8>, LogError> {
+        self.load(now)?;
+        Ok(snapshot::encode(self.producers.iter()))
+    }
+
     /// As [`Log::truncate_fully`], with the `producers` that a snapshot has for
     /// `offset`.
     ///

@@ -63,6 +63,13 @@ pub struct ProducerEntry {
     count: u8,
 }
 
+/// Whether `batch` is the marker of a committed transaction.
+#[doc(hidden)]
+#[must_use]
+pub fn is_commit_marker(header: &BatchHeader, batch: &[u8]) -> bool {
+    header.is_control() && Marker::read(header, batch).is_some_and(|m| !m.aborted)
+}
+
 impl ProducerEntry {
     pub(super) fn new(epoch: i16, coordinator_epoch: i32, last_timestamp: i64) -> Self {
         Self {

@@ -23,7 +23,8 @@ SCRUB, MANAGE, TIER = 22092, 22093, 22094
 #: Cluster-wide dynamic keys, each with a valid value.
 DYNAMIC = {"vltava.balancer.mode": "off", "vltava.balancer.throttle.bytes.per.second": "102400",
            "vltava.balancer.dead.broker.ms": "1000", "vltava.topic.undelete.ms": "1",
-           "vltava.remote.storage.max.age.ms": "1", "vltava.deletion.hold": "false"}
+           "vltava.remote.storage.max.age.ms": "1", "vltava.remote.storage.backup.age.ms": "-1",
+           "vltava.remote.storage.delete.grace.ms": "1", "vltava.deletion.hold": "false"}
 
 
 def ask(node: SecuredNode, door: str, user: str, key: int, body: dict) -> dict:
@@ -132,9 +133,9 @@ def manage_cases(node: SecuredNode) -> Results:
 
 
 def tier_cases(node: SecuredNode) -> Results:
-    """The backup is no valid message, so nothing is restored."""
+    """The backup is no valid message and the node has no bucket, so nothing changes."""
     may_look = ["root", "all", "denied", "alterer", "deleter", "operator"]
-    for action in range(4):
+    for action in range(7):
         frame = struct.pack(">hhihx", TIER, 0, 7, -1) + struct.pack(">bBBx", action, 2, 0xff)
         for user in USERS:
             with node.enter(Asker(user, BROKER, user)) as line:

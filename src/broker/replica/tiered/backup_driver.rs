@@ -1,0 +1,126 @@
+//! The steps that only a backup has. It is the remote log of a topic that is not tiered: the
+//! replicas keep every record, no reader uses it, and a restore copies it back into them.
+//!
+//! It grows by the same uploads as a tiered log. Compaction stays below its end
+//! (`Partition::cleanable_below`), so it gets every tombstone and marker, and replaying it gives
+//! the state that the log had. When most of it is obsolete, or it has missed changes, the local log
+//! is uploaded anew, and one commit swaps the lists.
+
+use super::{
+    Backlog,
+    plan::View,
+    worker_driver::{Worker, text},
+};
+use crate::{
+    base::{Mono, Offset},
+    metadata::tiers::Head,
+    pb::tier::{List, Segment},
+    replica::partition::Partition,
+    tier::{
+        Edit,
+        list::{Summarized as _, epochs_between},
+        names::Folder,
+    },
+};
+
+/// A backup that is being written anew.
+#[derive(Debug)]
+pub(super) struct Rewrite {
+    pub(super) segments: Vec<Segment>,
+    start: Offset,
+    /// It is complete once it reaches this offset, and the end of the old backup.
+    target: Offset,
+    began: Mono,
+    /// What compaction had done then.
+    cleaned: Option<Offset>,
+}
+
+impl Worker<'_> {
+    /// Uploads the next part of the local log, or replaces the backup by those parts.
+    pub(super) async fn rewrite(
+        &self,
+        view: &View,
+        head: &Head,
+        backlog: &mut Backlog,
+    ) -> Result<bool, String> {
+        self.check_owner().await?;
+        let (now, cleaned) = self.with(|p, now| (now.mono, p.log.first_dirty())).await?;
+        let end_of = |r: &Rewrite| r.segments.last().map_or(r.start, |last| last.sum().end);
+        // A key that was uploaded early would outlive a tombstone that compaction has since removed.
+        let is_outdated = |r: &mut Rewrite| {
+            let is_slow = view.tombstone_ms.is_some_and(|ms| r.began.after_ms(ms) <= now);
+            (is_slow && r.cleaned != cleaned) || end_of(r) < view.local_start
+        };
+        backlog.rewrite.take_if(is_outdated);
+        let (start, target) = (view.local_start, view.log_end);
+        let fresh = || Rewrite { segments: Vec::new(), start, target, began: now, cleaned };
+        let rewrite = backlog.rewrite.get_or_insert_with(fresh);
+        let (start, from) = (rewrite.start, end_of(rewrite));
+        let target = rewrite.target.max(if head.is_paused { 0 } else { head.end() });
+        if from < target {
+            let part = move |p: &mut Partition, now| p.tier_part(from, now);
+            let Some((span, view)) = self.with(part).await?.map_err(text)? else {
+                return Ok(false);
+            };
+            let closed = Some(span).filter(|span| !span.is_active && span.end <= view.stable);
+            let Some(span) = closed.or_else(|| view.up_to_cut(from, &span)) else {
+                return Ok(false);
+            };
+            let facts = self.facts(&view, from, span).await?;
+            let history = epochs_between(&facts.epochs, start, from);
+            let segment = self.send(&view, (head, &history), (facts, span.bytes), backlog).await?;
+            backlog.rewrite.iter_mut().for_each(|rewrite| rewrite.segments.push(segment.clone()));
+            return Ok(true);
+        }
+        let segments = backlog.rewrite.take().map(|rewrite| rewrite.segments).unwrap_or_default();
+        let epochs = self.with(|p, now| p.log.epoch_starts(now)).await?.map_err(text)?;
+        let epochs = epochs_between(&super::worker_driver::epochs(epochs), start, from);
+        let (folder, list) =
+            (Folder::of(self.key, head), List { segments, start, epochs, ..List::default() });
+        let edit = Edit::replacing(self.tier, folder, head, (0, view.leader_epoch), list);
+        let new = head.followed_by(edit.finish().await.map_err(text)?.0, head.end());
+        self.commit(view, Some(Head { is_paused: false, ..new })).await.map(|()| true)
+    }
+
+    /// The backup becomes the remote log of a tiered topic, as far as the survey has confirmed it.
+    pub(super) async fn become_tiered(&self, view: &View, head: &Head) -> Result<bool, String> {
+        let next = match head.is_paused || head.end() < view.local_start {
+            true => {
+                let empty = Head::empty(&head.folder, view.local_start, head.sequence + 1);
+                head.followed_by(empty, head.end())
+            }
+            false if view.local_start > head.start => {
+                View::starting_at(head, view.local_start, view.local_start)
+            }
+            false => head.again(),
+        };
+        let next = Head { is_backup: false, is_paused: false, ..next };
+        self.commit(view, Some(next)).await.map(|()| true)
+    }
+
+    /// Copies the backup into the log of a restored partition's leader.
+    pub(super) async fn download(&self, head: &Head, log_end: Offset) -> Result<(), String> {
+        let (folder, start) = (Folder::of(self.key, head), head.start);
+        let from = log_end.max(start);
+        let unreadable = |e| format!("{e}: put it back, or run `vltava bucket repair --skip`");
+        let noted = |segment: &Segment, e| {
+            self.tier.note_bad_segment(self.key, segment, &e);
+            unreadable(e)
+        };
+        for segment in self.tier.segments_of(&folder, head, from).await.map_err(text)? {
+            let index = self.tier.load_index(&folder, &segment).await;
+            let (index, end) = (index.map_err(|e| noted(&segment, e))?, segment.sum().end);
+            let first = index.layout.chunks.partition_point(|chunk| chunk.offset <= from);
+            for number in first.saturating_sub(1)..index.layout.chunks.len() {
+                let chunk = self.tier.load_chunk(&folder, &segment, &index, number).await;
+                let chunk = chunk.map_err(|e| noted(&segment, e))?;
+                let append =
+                    move |p: &mut Partition, now| p.append_restored(&chunk, start..end, now);
+                self.with(append).await?.map_err(text)?;
+            }
+            self.with(move |p, now| p.skip_restored(start..end, now)).await?.map_err(text)?;
+        }
+        let end = head.end();
+        self.with(move |p, now| p.skip_restored(start..end, now)).await?.map_err(text)
+    }
+}

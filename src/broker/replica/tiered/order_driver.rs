@@ -1,0 +1,174 @@
+//! What `vltava bucket repair` and `clean` have a leader do. An order runs in the lane of the
+//! uploads, so that no upload of this leader is in flight.
+
+use super::{
+    Backlog,
+    plan::View,
+    survey_driver::Survey,
+    worker_driver::{Worker, text},
+};
+use crate::{
+    log::gate::Reason,
+    metadata::tiers::{Head, Key},
+    pb::tier::Segment,
+    tier::{
+        Tier,
+        list::Summarized as _,
+        names::{self, Folder},
+        rebuild::skipped,
+    },
+};
+
+/// An operator's command for one partition.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Order {
+    /// Writes a list that is lost, and with `skips` and `executes` gives up unreadable segments.
+    Repair { skips: bool, executes: bool },
+    /// Removes the unknown objects, or without `executes` only names them.
+    Clean { executes: bool },
+}
+
+/// Lines for the operator.
+#[derive(Debug, Default)]
+pub(crate) struct Outcome {
+    pub(crate) notes: Vec<String>,
+    pub(crate) problems: Vec<String>,
+}
+
+impl Outcome {
+    fn note(line: String) -> Self {
+        Self { notes: vec![line], problems: Vec::new() }
+    }
+}
+
+fn removal(executes: bool, names: &[String], tier: &Tier) -> String {
+    let verb = if executes { "removed" } else { "would remove" };
+    let last = names.last().map(|name| tier.store.url(name)).unwrap_or_default();
+    format!("{verb} {} unknown objects, such as {last}", names.len())
+}
+
+impl Worker<'_> {
+    pub(super) async fn obey(
+        &self,
+        order: Order,
+        backlog: &mut Backlog,
+    ) -> Result<Outcome, String> {
+        let Some((view, head)) = self.settled(backlog).await? else {
+            return Err("its leader has changed, or has yet to list its segments".to_owned());
+        };
+        let survey = self.look(&view, &head, backlog).await?;
+        // The next step looks at the result.
+        backlog.is_surveyed = false;
+        match order {
+            Order::Repair { skips, executes } => {
+                self.repair(&view, &head, survey, (skips, executes)).await
+            }
+            Order::Clean { executes } => self.clean(&view, &head, survey, executes).await,
+        }
+    }
+
+    async fn repair(
+        &self,
+        view: &View,
+        head: &Head,
+        survey: Survey,
+        (skips, executes): (bool, bool),
+    ) -> Result<Outcome, String> {
+        let (mut outcome, is_lost) = (Outcome::default(), survey.is_list_lost());
+        let (mut list, inventory) = (survey.own.list, survey.own.inventory);
+        let (bad, mut has_skipped) = (self.tier.bad_segments(self.key), false);
+        for segment in &mut list.segments {
+            let defect = self.tier.defect(&inventory, segment).map(text);
+            let read = |s: &Segment| format!("{} is corrupt", inventory.folder.object(s, "*"));
+            let Some(why) = defect.or_else(|| bad.contains(&segment.id).then(|| read(segment)))
+            else {
+                continue;
+            };
+            let offsets = format!("offsets {} to {}", segment.base, segment.sum().end - 1);
+            if head.is_backup && !head.is_restoring {
+                self.commit(view, Some(Head { is_paused: true, ..head.again() })).await?;
+                return Ok(Outcome::note(format!("{why}, so the backup is written anew")));
+            } else if skips && executes {
+                (*segment, has_skipped) = (skipped(segment, self.tier.entropy.uuid()), true);
+                outcome.notes.push(format!("gave up {offsets}: {why}"));
+            } else if skips {
+                outcome.notes.push(format!("would give up {offsets}: {why}"));
+            } else {
+                let fix = "put it back, or give them up with --skip";
+                outcome.problems.push(format!("{offsets} cannot be read: {why}; {fix}"));
+            }
+        }
+        outcome.problems.extend(survey.fork.clone());
+        if survey.fork.is_none() && (is_lost || has_skipped) {
+            let count = list.segments.len();
+            self.replace_list(view, head, inventory.sequence(), list).await?;
+            self.tier.forget_bad_objects(self.key);
+            outcome.notes.extend(is_lost.then(|| format!("rebuilt the list of {count} segments")));
+        } else if has_skipped {
+            outcome.notes.clear();
+        }
+        Ok(outcome)
+    }
+
+    async fn clean(
+        &self,
+        view: &View,
+        head: &Head,
+        survey: Survey,
+        executes: bool,
+    ) -> Result<Outcome, String> {
+        let (names, mut outcome) = (&survey.unlisted.unknown, Outcome::default());
+        let is_off =
+            head.is_backup && !view.becomes_tiered && !view.config.is_some_and(|c| c.copies);
+        let mut next = head.again();
+        if is_off && head.has_segments() {
+            let empty = Head::empty(&head.folder, view.local_start, next.sequence);
+            next = head.followed_by(empty, head.end());
+            let verb = if executes { "gave up" } else { "would give up" };
+            outcome.notes.push(format!("{verb} its old backup, as the backup is turned off"));
+        } else if head.is_backup && survey.fork.is_some() {
+            next.is_paused = true;
+            let verb = if executes { "is" } else { "would be" };
+            outcome.notes.push(format!("its backup {verb} replaced by what the log has now"));
+        }
+        if !names.is_empty() {
+            let note = match &survey.fork {
+                Some(_) => ". They have records that this cluster lacks",
+                None => "",
+            };
+            outcome.notes.push(removal(executes, names, self.tier) + note);
+        }
+        if executes && !outcome.notes.is_empty() {
+            self.check_deleter().await?;
+            self.delete_fenced(view, next, &[(names, Reason::Cleaned)]).await?;
+        }
+        Ok(outcome)
+    }
+
+    /// Removes the objects of a partition that has no head, and whose topic is gone or unknown.
+    pub(crate) async fn clean_unknown(&self, executes: bool) -> Result<String, String> {
+        let folder = folder_of(self.tier, self.key).await?;
+        let names = self.tier.unlisted(&folder, None).await.map_err(text)?;
+        if executes {
+            self.check_deleter().await?;
+            // The controller knows better than this broker whether the topic exists.
+            self.host.commit(self.key, -1, 0, None).await?;
+            self.delete(&Head::empty(&folder.topic, 0, 1), &names, Reason::Cleaned).await?;
+        }
+        let what = removal(executes, &names, self.tier);
+        Ok(format!("{}-{} (topic id {}): {what}", folder.topic, self.key.1, self.key.0))
+    }
+}
+
+/// The folder that a root of the partition names.
+async fn folder_of(tier: &Tier, key: Key) -> Result<Folder, String> {
+    let mut folder = Folder { topic: String::new(), key };
+    let roots = tier.store.list(&folder.lists(), &names::is_root).await.map_err(text)?;
+    for name in roots.iter().rev() {
+        if let Ok(root) = tier.load_list(&folder, name).await {
+            folder.topic = root.folder;
+            break;
+        }
+    }
+    Ok(folder)
+}

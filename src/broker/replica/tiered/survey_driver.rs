@@ -1,0 +1,289 @@
+//! The survey: a leader compares its head with what the bucket holds, before its first upload and
+//! then now and again. It deletes what `verdict` allows, rewrites a list that is lost, and adopts
+//! segments that its metadata has missed.
+
+use std::collections::BTreeSet;
+
+use super::{
+    Backlog,
+    plan::View,
+    verdict::{Evidence, Sorted},
+    worker_driver::{Worker, text},
+};
+use crate::{
+    base::{Mutant, mutant},
+    log::gate::Reason,
+    metadata::tiers::Head,
+    pb::tier::List,
+    record::batch::{BatchHeader, batches},
+    tier::{
+        Edit,
+        adopt::Candidate,
+        list::{self, Summarized as _},
+        names::Folder,
+        rebuild_driver::{Found, Wanted, key_of},
+    },
+};
+
+/// What a survey has found.
+pub(super) struct Survey {
+    /// The head's list.
+    pub(super) own: Found,
+    pub(super) unlisted: Sorted,
+    /// Why nothing may be uploaded or deleted, and the fix.
+    pub(super) fork: Option<String>,
+    /// The bucket has records that neither the head nor the local log does.
+    is_behind: bool,
+}
+
+impl Survey {
+    /// Whether no root has the list.
+    pub(super) const fn is_list_lost(&self) -> bool {
+        self.own.root.is_none() && !self.own.list.segments.is_empty()
+    }
+}
+
+impl Worker<'_> {
+    /// Whether the local log has the last batch of `candidate`, or has had it.
+    async fn has_locally(
+        &self,
+        view: &View,
+        folder: &Folder,
+        candidate: &Candidate,
+    ) -> Result<bool, String> {
+        let segment = candidate.entry(candidate.described.end_offset + 1);
+        let end = segment.sum().end;
+        if end <= view.local_start || end > view.log_end {
+            return Ok(end <= view.local_start);
+        }
+        let index = self.tier.load_index(folder, &segment).await.map_err(text)?;
+        let last = index.layout.chunks.len().saturating_sub(1);
+        let chunk = self.tier.load_chunk(folder, &segment, &index, last).await.map_err(text)?;
+        let Some((remote, _)) = batches(&chunk).map_while(Result::ok).last() else {
+            return Ok(true);
+        };
+        let from = remote.last_offset().max(view.local_start);
+        let local = BatchHeader::read(&self.read(view.leader_epoch, from, view.log_end).await?);
+        let is_compacted = view.tombstone_ms.is_some();
+        // Epochs are not enough: a cluster that starts from old disks uses the same ones again.
+        Ok(local.ok().filter(|local| local.base_offset <= from).map_or(is_compacted, |local| {
+            (local.base_offset, local.partition_leader_epoch)
+                == (remote.base_offset, remote.partition_leader_epoch)
+                && (local.crc == remote.crc || local.records_count < remote.records_count)
+        }))
+    }
+
+    /// Why the backup `head` is not of this log.
+    async fn backup_fork(&self, view: &View, head: &Head) -> Result<Option<String>, String> {
+        let last = head.end() - 1;
+        if !head.is_backup || head.is_paused || !head.has_segments() || last < view.local_start {
+            return Ok(None);
+        }
+        let epoch = self.with(move |p, now| p.log.epoch_at(last, now)).await?.map_err(text)?;
+        // Compaction can remove all batches of an epoch.
+        let differs = epoch.is_some_and(|epoch| epoch > head.end_epoch);
+        Ok((last >= view.log_end || differs).then(|| {
+            format!(
+                "its backup has records up to offset {last} that the log has lost, by an unclean \
+                 election or with a disk, so the backup has stopped. A read-only `vltava restore` \
+                 can serve them; `vltava bucket clean` gives them up"
+            )
+        }))
+    }
+
+    async fn own_list(&self, head: &Head) -> Result<Found, String> {
+        let folder = Folder::of(self.key, head);
+        if head.has_segments() {
+            return self.tier.find(&folder, Wanted::of(head)).await.map_err(text);
+        }
+        let lists = self.tier.lists_of(&folder).await.map_err(text)?;
+        let inventory = self.tier.inventory(folder, lists).await.map_err(text)?;
+        let list = List { start: head.start, ..List::default() };
+        Ok(Found { list, root: None, inventory, problems: Vec::new() })
+    }
+
+    /// Looks, and changes nothing.
+    pub(super) async fn look(
+        &self,
+        view: &View,
+        head: &Head,
+        backlog: &Backlog,
+    ) -> Result<Survey, String> {
+        let own = self.own_list(head).await?;
+        let roots = own.root.iter().flat_map(|(name, root)| {
+            root.pages.iter().map(|page| page.name.as_str()).chain([name.as_str()])
+        });
+        let in_use = own.list.segments.iter().chain(backlog.rewritten()).map(key_of).collect();
+        let (inventory, lists) = (&own.inventory, roots.collect());
+        let mut evidence =
+            Evidence { head, inventory, lists, segments: in_use, described: Vec::new() };
+        let described = self.tier.describe(inventory, evidence.to_describe(view.from)).await;
+        evidence.described = described.map_err(text)?.into_iter().map(|(c, _)| c).collect();
+        let url = self.tier.store.url(&inventory.folder.segments());
+        let mut fork = self.backup_fork(view, head).await?;
+        let last = evidence.beyond().max_by_key(|c| c.described.end_offset);
+        let is_intact = own.root.as_ref().map_or("", |(name, _)| name) == head.root;
+        if let Some(last) = last.filter(|c| view.config.is_some() && !backlog.has_attempted(c.id))
+            && !(is_intact && evidence.is_superseded(view.from, view.leader_epoch))
+            && !self.has_locally(view, &inventory.folder, last).await?
+        {
+            fork = Some(format!(
+                "{url} has records up to offset {} that this log lacks, so nothing is uploaded or \
+                 deleted. If this cluster was started from old disks, `vltava recover` adopts \
+                 them. If another cluster has uploaded them, `vltava bucket clean` removes them",
+                last.described.end_offset
+            ));
+        } else if head.is_backup && evidence.has_earlier() {
+            fork = Some(format!(
+                "{url} has records below offset {}, where the log starts, so the backup has \
+                 stopped. If the topic was tiered, set remote.storage.enable=true; otherwise run \
+                 `vltava bucket clean`",
+                head.start
+            ));
+        }
+        let is_behind = (!head.has_segments() && evidence.has_earlier())
+            || (last.is_some() && view.local_start > head.end());
+        let mut unlisted = evidence.sort(&backlog.attempts);
+        let waiting: BTreeSet<_> = backlog.garbage.iter().flat_map(|(_, names)| names).collect();
+        for names in [&mut unlisted.released, &mut unlisted.failed, &mut unlisted.unknown] {
+            names.retain(|name| !waiting.contains(name));
+        }
+        Ok(Survey { own, unlisted, fork, is_behind })
+    }
+
+    /// Deletes what was in the folder before a commit of ours, and is not in that head. No request
+    /// that is still on its way can list it then, and an old leader's commit fails.
+    pub(super) async fn delete_fenced(
+        &self,
+        view: &View,
+        next: Head,
+        groups: &[(&[String], Reason)],
+    ) -> Result<(), String> {
+        if !mutant(Mutant::TierSweepsUnfenced) {
+            self.commit(view, Some(next.clone())).await?;
+        }
+        for (names, reason) in groups {
+            self.check_deleter().await?;
+            self.delete(&next, names, *reason).await?;
+        }
+        Ok(())
+    }
+
+    /// Commits a root for `list`, above the `sequence` of every other.
+    pub(super) async fn replace_list(
+        &self,
+        view: &View,
+        head: &Head,
+        sequence: u64,
+        list: List,
+    ) -> Result<(), String> {
+        self.check_owner().await?;
+        let (folder, version) = (Folder::of(self.key, head), (sequence, view.leader_epoch));
+        let edit = Edit::replacing(self.tier, folder, head, version, list);
+        self.commit(view, Some(edit.finish().await.map_err(text)?.0)).await
+    }
+
+    /// Takes the segments that join the local log into the head. Returns whether there are any.
+    async fn adopt_missed(&self, view: &View, head: &Head) -> Result<bool, String> {
+        let start = if head.has_segments() { head.start } else { head.released().min(head.start) };
+        let end = if head.has_segments() { head.end() } else { start };
+        let wanted = Wanted { root: &head.root, offsets: start..end, is_open: true };
+        let found = self.tier.find(&Folder::of(self.key, head), wanted).await.map_err(text)?;
+        let Some(all) = list::total(&found.list) else { return Ok(false) };
+        let (from, to) = (found.list.start, all.end);
+        if !(view.local_start..=view.log_end).contains(&to)
+            || (from >= head.start && to <= head.end())
+        {
+            return Ok(false);
+        }
+        self.replace_list(view, head, found.inventory.sequence(), found.list).await?;
+        tracing::warn!(
+            topic = %view.topic,
+            partition = self.key.1,
+            "Adopted the remote offsets {from} to {}, which the metadata lacked",
+            to - 1
+        );
+        Ok(true)
+    }
+
+    /// Returns whether the head has changed. Readers with an older head may need what it does not
+    /// name, so the first survey of a leader does not yet `delete`.
+    pub(super) async fn survey(
+        &self,
+        view: &View,
+        head: &Head,
+        backlog: &mut Backlog,
+        deletes: bool,
+    ) -> Result<bool, String> {
+        self.check_deleter().await?;
+        let survey = self.look(view, head, backlog).await?;
+        let Sorted { released, failed, unknown } = &survey.unlisted;
+        let count = unknown.len() as u64;
+        self.with(move |p, _| p.note_unknown_objects(count)).await?;
+        if let Some(fork) = survey.fork {
+            backlog.is_surveyed = false;
+            return Err(fork);
+        }
+        let is_off = view.config.is_none();
+        if survey.is_behind && !is_off && !head.is_backup && self.adopt_missed(view, head).await? {
+            return Ok(true);
+        }
+        let defects =
+            || survey.own.list.segments.iter().map(|s| self.tier.defect(&survey.own.inventory, s));
+        let defect = defects().flatten().next().map(|e| e.to_string());
+        if head.is_backup && !head.is_paused && defect.is_some() {
+            // The local log has what is missing.
+            return self
+                .commit(view, Some(Head { is_paused: true, ..head.again() }))
+                .await
+                .map(|()| true);
+        }
+        self.with(move |p, _| p.note_defect(defect)).await?;
+        if survey.is_list_lost()
+            || survey.own.root.as_ref().is_some_and(|(name, _)| *name != head.root)
+        {
+            let Found { list, inventory, .. } = survey.own;
+            self.replace_list(view, head, inventory.sequence(), list).await?;
+            tracing::warn!(
+                topic = %view.topic,
+                partition = self.key.1,
+                "Rebuilt the list of remote segments from the segments"
+            );
+            return Ok(true);
+        }
+        backlog.is_surveyed = true;
+        if !deletes || view.is_held {
+            return Ok(false);
+        }
+        let goes = (is_off && !head.has_segments()) || mutant(Mutant::TierSweepsUnfenced);
+        let rest = if goes { &unknown[..] } else { &[] };
+        if released.is_empty() && failed.is_empty() && rest.is_empty() {
+            let is_unused =
+                head.is_backup && head.is_paused && !view.config.is_some_and(|c| c.copies);
+            let is_done =
+                (is_off || is_unused) && !head.has_segments() && backlog.garbage.is_empty();
+            return if is_done { self.commit(view, None).await.map(|()| true) } else { Ok(false) };
+        }
+        let groups = [
+            (&released[..], Reason::Released { offset: head.released() }),
+            (failed, Reason::FailedUpload),
+            (rest, Reason::TieringDisabled),
+        ];
+        self.delete_fenced(view, head.again(), &groups).await.map(|()| true)
+    }
+
+    /// In a read-only cluster: the owner's retention deletes the oldest segments. Returns whether
+    /// the start has moved.
+    pub(super) async fn follow_owner(&self, view: &View, head: &Head) -> Result<bool, String> {
+        if !head.has_segments() || self.tier.bad_segments(self.key).is_empty() {
+            return Ok(false);
+        }
+        let newest = self.tier.newest(&Folder::of(self.key, head)).await.map_err(text)?;
+        let start =
+            newest.found.map_or_else(|| head.end(), |(found, ..)| found.start.min(head.end()));
+        if start <= head.start {
+            return Ok(false);
+        }
+        self.commit(view, Some(View::starting_at(head, start, 0))).await.map(|()| true)
+    }
+}

@@ -1,0 +1,231 @@
+//! One live writer for each bucket: the rules. `keeper_driver` and `owner_driver` apply them.
+//!
+//! The owner is the cluster whose *token*, which is in its metadata, is in the newest object of
+//! `vltava/owner`. A copy of the cluster's disks has that token too, so it cannot be enough.
+//!
+//! What a copy cannot inherit is a running process. So a token *covers* only the broker epochs that
+//! were registered when it was made, and only a covered broker writes or deletes. One covered
+//! broker, the *keeper*, writes a heartbeat to the bucket, and replaces the token whenever a broker
+//! has restarted. If no broker is covered, the cluster was either down or is a copy. The keeper then
+//! watches the heartbeat: if that goes on, the cluster is a copy, and records so for good.
+//!
+//! Invariants:
+//! - A token is committed before its object is created, and names that object. So a crash between
+//!   the two is told from another cluster's claim.
+//! - A copy that starts while the original is down replaces the token, which the original notices.
+//! - No clocks are compared: a heartbeat states its period, and is silent if it does not change.
+//!
+//! A token that changes with every heartbeat would need no epochs, but would write metadata all the
+//! time, and a copy that is started within one period could win the race for the next.
+
+use std::fmt;
+
+use bytes::Bytes;
+
+use crate::base::Mono;
+
+/// The longest period of a heartbeat.
+pub const PERIOD_MS_MAX: i64 = 10_000;
+/// The ids of tokens that name no object.
+const COPY: &str = "copy";
+const RECOVERED: &str = "recovered";
+
+/// The parts of `TierRecord::Owner`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Token<'a> {
+    /// Stays until a restore or a claim.
+    pub lineage: &'a str,
+    /// The number of its object; 0 if it names none.
+    pub generation: u64,
+    /// Unique. Empty in a token that no keeper has made.
+    pub id: &'a str,
+    /// The highest broker epoch that may write.
+    pub covers: i64,
+}
+
+impl<'a> Token<'a> {
+    /// A token of one word is from an older version, the controller, a restore or a takeover.
+    #[must_use]
+    pub fn parse(text: &'a str) -> Self {
+        let parts = || {
+            let mut parts = text.split('.');
+            Some(Self {
+                lineage: parts.next()?,
+                generation: parts.next()?.parse().ok()?,
+                id: parts.next()?,
+                covers: parts.next()?.parse().ok()?,
+            })
+        };
+        parts().unwrap_or(Self { lineage: text, generation: 0, id: "", covers: i64::MAX })
+    }
+
+    /// That of a cluster which has seen another with its lineage alive.
+    #[must_use]
+    pub const fn of_copy(self) -> Self {
+        Self { generation: 0, id: COPY, covers: -1, ..self }
+    }
+
+    /// That of recovered metadata, which may have missed any number of tokens.
+    #[must_use]
+    pub fn of_recovery(self) -> Self {
+        if self.is_copy() { self } else { Self { id: RECOVERED, ..self.of_copy() } }
+    }
+
+    /// See [`Token::of_copy`].
+    #[must_use]
+    pub fn is_copy(&self) -> bool {
+        self.id == COPY
+    }
+
+    /// What the `newest` owner object, with its number, means for this token.
+    #[must_use]
+    pub fn standing(&self, newest: Option<(u64, &str)>) -> Standing {
+        let Some((generation, text)) = newest.filter(|(_, text)| !text.is_empty()) else {
+            return if self.generation == 1 { Standing::Pending } else { Standing::Lost };
+        };
+        let owner = Token::parse(text);
+        if owner == *self || (self.id == RECOVERED && owner.lineage == self.lineage) {
+            Standing::Owner
+        } else if generation + 1 == self.generation {
+            Standing::Pending
+        } else if generation < self.generation {
+            Standing::Lost
+        } else if owner.lineage == self.lineage {
+            Standing::Forked
+        } else {
+            Standing::Foreign
+        }
+    }
+}
+
+impl fmt::Display for Token<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { lineage, generation, id, covers } = self;
+        match id.is_empty() {
+            true => f.write_str(lineage),
+            false => write!(f, "{lineage}.{generation}.{id}.{covers}"),
+        }
+    }
+}
+
+/// How a token stands with the bucket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Standing {
+    /// The newest object has it.
+    Owner,
+    /// Its object is the next to be created.
+    Pending,
+    /// Its object is missing or corrupt, or it never had one.
+    Lost,
+    /// A copy of this cluster, or a later state of it, has replaced it.
+    Forked,
+    /// Another cluster owns the bucket.
+    Foreign,
+}
+
+/// The content of a heartbeat.
+pub(super) fn heartbeat(token: &str, period_ms: i64, unique: impl fmt::Display) -> Bytes {
+    format!("{token} {period_ms} {unique}\n").into()
+}
+
+/// The token and the period in a heartbeat.
+pub(super) fn parse_heartbeat(content: &[u8]) -> Option<(Token<'_>, i64)> {
+    let mut words = str::from_utf8(content).ok()?.split(' ');
+    let token = Token::parse(words.next()?);
+    Some((token, words.next()?.parse::<i64>().ok()?.clamp(0, PERIOD_MS_MAX)))
+}
+
+/// Whether the owner runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Liveness {
+    /// Its heartbeat goes on.
+    Alive,
+    /// It has missed three.
+    Silent,
+    /// It is silent if nothing changes for so many milliseconds more.
+    Unknown(i64),
+}
+
+/// Reads of the heartbeat.
+#[derive(Debug)]
+pub(super) struct Watch {
+    content: Option<Bytes>,
+    since: Mono,
+    read_at: Mono,
+    changes: u32,
+}
+
+impl Watch {
+    /// Takes a read that ran from `began` to `now`. A heartbeat that is missing or corrupt has
+    /// `default_period_ms`.
+    pub(super) fn observe(
+        watch: &mut Option<Self>,
+        content: Option<Bytes>,
+        (began, now): (Mono, Mono),
+        default_period_ms: i64,
+    ) -> Liveness {
+        let period = content.as_deref().and_then(parse_heartbeat).map(|(_, period)| period);
+        let silence_ms = 3 * period.unwrap_or(default_period_ms) + 1000;
+        // A change since a read of long ago says nothing about now.
+        watch.take_if(|w| w.read_at.after_ms(silence_ms) < began);
+        let fresh = || Self { content: content.clone(), since: now, read_at: now, changes: 0 };
+        let watch = watch.get_or_insert_with(fresh);
+        if watch.content != content {
+            (watch.content, watch.since, watch.changes) = (content, now, watch.changes + 1);
+        }
+        watch.read_at = now;
+        let silent_at = watch.since.after_ms(silence_ms);
+        if silent_at <= began {
+            watch.changes = 0;
+            Liveness::Silent
+        } else if watch.changes > 1 {
+            // One change can be the last request of a process that was killed.
+            Liveness::Alive
+        } else {
+            Liveness::Unknown(i64::try_from(silent_at.since(began).as_millis()).unwrap_or(0))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_stands_by_its_own_object() {
+        for (token, newest, standing) in [
+            ("a", Some((1, "a")), Standing::Owner),
+            ("a", None, Standing::Lost),
+            ("a", Some((2, "a.2.x.7")), Standing::Forked),
+            ("a.1.x.7", None, Standing::Pending),
+            ("a.3.x.7", Some((2, "b")), Standing::Pending),
+            ("a.3.x.7", Some((3, "a.3.x.7")), Standing::Owner),
+            ("a.3.x.7", Some((3, "a.3.y.7")), Standing::Forked),
+            ("a.3.x.7", Some((3, "")), Standing::Lost),
+            ("a.3.x.7", Some((1, "b")), Standing::Lost),
+            ("a.3.x.7", Some((4, "b")), Standing::Foreign),
+            ("a.0.recovered.-1", Some((9, "a.9.z.50")), Standing::Owner),
+            ("a.0.recovered.-1", Some((9, "b.9.z.50")), Standing::Foreign),
+        ] {
+            assert_eq!(Token::parse(token).standing(newest), standing, "{token} {newest:?}");
+            assert_eq!(Token::parse(token).to_string(), token);
+        }
+        assert!(Token::parse("a.3.x.7").of_copy().of_recovery().is_copy());
+    }
+
+    #[test]
+    fn a_heartbeat_is_alive_after_two_changes_and_silent_after_three_periods() {
+        let mut watch = None;
+        let mut read = |ms, n| {
+            let at = Mono(0).after_ms(ms);
+            Watch::observe(&mut watch, Some(heartbeat("a", 1000, n)), (at, at), 0)
+        };
+        assert_eq!(read(0, 1), Liveness::Unknown(4000));
+        assert_eq!(read(1000, 2), Liveness::Unknown(4000));
+        assert_eq!(read(4000, 2), Liveness::Unknown(1000));
+        assert_eq!(read(5000, 2), Liveness::Silent);
+        assert_eq!(read(6000, 3), Liveness::Unknown(4000));
+        assert_eq!(read(7000, 4), Liveness::Alive);
+        assert_eq!(read(60_000, 5), Liveness::Unknown(4000));
+    }
+}

@@ -1,0 +1,377 @@
+//! What a partition's folders hold: its list as far as that can be read, completed from the
+//! segments (`rebuild`). Nothing here writes, so readers and read-only clusters use it too.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use prost::Message as _;
+
+use super::{
+    Newest, Tier,
+    adopt::Candidate,
+    edit_driver::head_of,
+    list::{self, Summarized as _, is_gap, is_skipped},
+    names::{self, Folder, INDEXES, LOG, MANIFEST, ROOT},
+    objects_driver::CONCURRENCY,
+    rebuild,
+};
+use crate::{
+    base::{Offset, Uuid},
+    metadata::tiers::Head,
+    net::bucket::StoreError,
+    pb::tier::{Extent, Layout, List, Segment},
+    record::batch::crc32c,
+};
+
+/// A segment's base offset and id.
+pub(crate) type SegmentKey = (Offset, Uuid);
+
+/// The key of an entry.
+pub(crate) fn key_of(segment: &Segment) -> SegmentKey {
+    (segment.base, segment.id.parse().unwrap_or_default())
+}
+
+/// The objects of a partition.
+#[derive(Debug)]
+pub(crate) struct Inventory {
+    pub(crate) folder: Folder,
+    /// The names of its lists, in order.
+    pub(crate) lists: Vec<String>,
+    /// The sizes of each segment's objects, finished or not, by suffix.
+    pub(crate) segments: BTreeMap<SegmentKey, BTreeMap<String, u64>>,
+}
+
+impl Inventory {
+    fn size(&self, key: SegmentKey, suffix: &str) -> Option<u64> {
+        self.segments.get(&key)?.get(suffix).copied()
+    }
+
+    /// Whether an upload has finished all objects of the segment.
+    pub(crate) fn is_complete(&self, key: SegmentKey) -> bool {
+        names::SUFFIXES.iter().all(|suffix| self.size(key, suffix).is_some())
+    }
+
+    pub(crate) fn name(&self, (base, id): SegmentKey, suffix: &str) -> String {
+        self.folder.object(&Segment { base, id: id.to_string(), ..Segment::default() }, suffix)
+    }
+
+    /// The names of the segment's objects, the manifest first: without it a half-deleted segment
+    /// is not taken for a complete one.
+    pub(crate) fn names(&self, key: SegmentKey) -> Vec<String> {
+        let suffixes = self.segments.get(&key).into_iter().flat_map(BTreeMap::keys);
+        suffixes.rev().map(|suffix| self.name(key, suffix)).collect()
+    }
+
+    /// The highest sequence in the name of any list.
+    pub(crate) fn sequence(&self) -> u64 {
+        self.lists.iter().filter_map(|name| names::sequence_of(name)).max().unwrap_or(0)
+    }
+}
+
+/// The offsets that a list is wanted for.
+#[derive(Debug, Clone)]
+pub(crate) struct Wanted<'a> {
+    /// The root to begin with; otherwise, or if it is lost, the newest.
+    pub(crate) root: &'a str,
+    /// The list has all of these, as gaps if need be.
+    pub(crate) offsets: Range<Offset>,
+    /// It begins no earlier than the root or its first segment, and goes on as far as segments do.
+    pub(crate) is_open: bool,
+}
+
+impl<'a> Wanted<'a> {
+    /// Exactly what `head` has.
+    pub(crate) fn of(head: &'a Head) -> Self {
+        Self { root: &head.root, offsets: head.start..head.end(), is_open: false }
+    }
+}
+
+/// A list, and what it was made from.
+#[derive(Debug)]
+pub(crate) struct Found {
+    /// It has no pages.
+    pub(crate) list: List,
+    /// The root that names exactly these segments, with its name.
+    pub(crate) root: Option<(String, List)>,
+    pub(crate) inventory: Inventory,
+    /// Lists that cannot be read, and what the segments that were left out at the end lack.
+    pub(crate) problems: Vec<StoreError>,
+}
+
+/// Fails only if a request did. A bad object becomes one of the `problems`.
+fn unless_bad<T>(
+    result: Result<T, StoreError>,
+    problems: &mut Vec<StoreError>,
+) -> Result<Option<T>, StoreError> {
+    match result {
+        Err(e @ StoreError::Failed(..)) => Err(e),
+        other => Ok(other.map_err(|e| problems.push(e)).ok()),
+    }
+}
+
+impl Tier {
+    pub(crate) async fn inventory(
+        &self,
+        folder: Folder,
+        lists: Vec<String>,
+    ) -> Result<Inventory, StoreError> {
+        let mut segments = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for (name, size) in self.store.sizes(&folder.segments(), &|_| true).await? {
+            if let Some((base, id, suffix)) = names::parse_object(&name) {
+                segments.entry((base, id)).or_default().insert(suffix.to_owned(), size);
+            }
+        }
+        Ok(Inventory { folder, lists, segments })
+    }
+
+    pub(crate) async fn lists_of(&self, folder: &Folder) -> Result<Vec<String>, StoreError> {
+        self.store.list(&folder.lists(), &|name| names::sequence_of(name).is_some()).await
+    }
+
+    pub(super) fn gap_error(&self, folder: &Folder, gap: &Segment) -> StoreError {
+        let (url, last) = (self.store.url(&folder.segments()), gap.sum().end - 1);
+        StoreError::Missing(format!("a segment for offsets {} to {last} in {url}", gap.base))
+    }
+
+    /// Why the records of `segment` cannot be read, as far as the names and sizes show.
+    pub(crate) fn defect(&self, inventory: &Inventory, segment: &Segment) -> Option<StoreError> {
+        if is_gap(segment) {
+            return Some(self.gap_error(&inventory.folder, segment));
+        }
+        // Only their manifests have the sizes of the plug-in's objects. Ours need no manifest.
+        let least = match segment.layout {
+            _ if is_skipped(segment) => return None,
+            Some(at) => vec![(LOG, segment.sum().bytes), (INDEXES, at.position + at.length)],
+            None => vec![(LOG, 1), (INDEXES, 1), (MANIFEST, 1)],
+        };
+        least.into_iter().find_map(|(suffix, least)| {
+            let name = inventory.folder.object(segment, suffix);
+            match inventory.size(key_of(segment), suffix) {
+                None => Some(StoreError::Missing(self.store.url(&name))),
+                Some(size) => (size < least)
+                    .then(|| self.corrupt(&name, format!("it is truncated to {size} bytes"))),
+            }
+        })
+    }
+
+    /// The segments of `keys` whose manifests can be read, each with where its indexes end.
+    pub(crate) async fn describe(
+        &self,
+        inventory: &Inventory,
+        keys: Vec<SegmentKey>,
+    ) -> Result<Vec<(Candidate, u64)>, StoreError> {
+        let load = |key: SegmentKey| async move {
+            let manifest = self.load_manifest(&inventory.name(key, MANIFEST)).await;
+            let manifest = unless_bad(manifest, &mut Vec::new())?;
+            let manifest = manifest.filter(|m| m.remote_log_segment_metadata.start_offset == key.0);
+            Ok(manifest.map(|manifest| {
+                let (bytes, indexes_end) = (manifest.bytes(), manifest.indexes_end());
+                let described = manifest.remote_log_segment_metadata;
+                (Candidate { id: key.1, bytes, described }, indexes_end)
+            }))
+        };
+        let all = stream::iter(keys).map(load).buffered(CONCURRENCY);
+        Ok(all.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
+    }
+
+    /// Our own layout follows the plug-in's indexes. Without it a segment is read as one of Kafka.
+    async fn with_layout(
+        &self,
+        inventory: &Inventory,
+        segment: Segment,
+        position: u64,
+    ) -> Result<Segment, StoreError> {
+        let size = inventory.size(key_of(&segment), INDEXES).unwrap_or(0);
+        if size <= position {
+            return Ok(segment);
+        }
+        let name = inventory.name(key_of(&segment), INDEXES);
+        let read = self.store.get(&name, Some(position..size));
+        let content = unless_bad(read.await, &mut Vec::new())?.unwrap_or_default();
+        let is_whole = Layout::decode(content.clone()).is_ok_and(|layout| {
+            let lengths = layout.chunks.iter().map(|c| c.extent.unwrap_or_default().length);
+            layout.snapshot.is_some() && lengths.fold(0, u64::saturating_add) == segment.sum().bytes
+        });
+        let layout = Extent { position, length: size - position, crc: crc32c(&content) };
+        Ok(Segment { layout: is_whole.then_some(layout), ..segment })
+    }
+
+    /// The first root that can be read, and the segments of those of its pages that can.
+    async fn first_root(
+        &self,
+        folder: &Folder,
+        names: Vec<&str>,
+        problems: &mut Vec<StoreError>,
+    ) -> Result<Option<(String, List, Vec<Segment>)>, StoreError> {
+        for name in names {
+            let Some(root) = unless_bad(self.load_list(folder, name).await, problems)? else {
+                continue;
+            };
+            let mut segments = Vec::new();
+            for page in &root.pages {
+                let page = unless_bad(self.load_list(folder, &page.name).await, problems)?;
+                segments.extend(page.unwrap_or_default().segments);
+            }
+            segments.extend(root.segments.iter().cloned());
+            return Ok(Some((name.to_owned(), root, segments)));
+        }
+        Ok(None)
+    }
+
+    /// Adds the unlisted segments that have `offsets` which `list` lacks, and their epochs.
+    async fn complete(
+        &self,
+        list: &mut List,
+        inventory: &Inventory,
+        offsets: Range<Offset>,
+        listed_end: Offset,
+    ) -> Result<(), StoreError> {
+        let lacking = rebuild::uncovered(&list.segments, offsets);
+        let listed: BTreeSet<_> = list.segments.iter().map(key_of).collect();
+        let until = lacking.last().map_or(0, |range| range.end);
+        let unlisted =
+            inventory.segments.keys().copied().filter(|key| {
+                key.0 < until && !listed.contains(key) && inventory.is_complete(*key)
+            });
+        let described = self.describe(inventory, unlisted.collect()).await?;
+        let positions: BTreeMap<_, _> = described.iter().map(|(c, at)| (c.id, *at)).collect();
+        let all: Vec<_> = described.into_iter().map(|(candidate, _)| candidate).collect();
+        list.epochs = rebuild::history(&list.epochs, listed_end, &all);
+        let chosen: Vec<_> =
+            lacking.into_iter().flat_map(|at| rebuild::cover(&all, &list.epochs, at)).collect();
+        let added = stream::iter(chosen).map(|segment| {
+            let position = positions.get(&key_of(&segment).1).copied().unwrap_or(u64::MAX);
+            self.with_layout(inventory, segment, position)
+        });
+        list.segments.extend(added.buffered(CONCURRENCY).try_collect::<Vec<_>>().await?);
+        list.segments.sort_by_key(|segment| segment.sum().end);
+        Ok(())
+    }
+
+    /// The list of `folder`. A root names its own folder, so the topic there may be unknown.
+    pub(crate) async fn find(
+        &self,
+        folder: &Folder,
+        wanted: Wanted<'_>,
+    ) -> Result<Found, StoreError> {
+        let (lists, mut problems) = (self.lists_of(folder).await?, Vec::new());
+        let others = lists.iter().rev().filter(|name| names::is_root(name) && *name != wanted.root);
+        let roots = Some(wanted.root).filter(|name| !name.is_empty());
+        let roots = roots.into_iter().chain(others.map(String::as_str)).collect();
+        let first = self.first_root(folder, roots, &mut problems).await?;
+        let (name, root, mut listed) = first.unwrap_or_default();
+        let topic = if name.is_empty() { &folder.topic } else { &root.folder }.clone();
+        let inventory = self.inventory(Folder { topic, key: folder.key }, lists).await?;
+        let Range { mut start, end } = wanted.offsets;
+        let limit = if wanted.is_open { Offset::MAX } else { end };
+        if wanted.is_open {
+            start = start.max(root.start);
+        }
+        listed.retain(|segment| segment.sum().end > start);
+        let mut list = List { epochs: root.epochs.clone(), ..List::default() };
+        let is_within = |segment: &&Segment| !is_gap(segment) && segment.sum().end <= limit;
+        list.segments = listed.iter().filter(is_within).cloned().collect();
+        let listed_end = list::total(&root).map_or(0, |all| all.end);
+        self.complete(&mut list, &inventory, start..limit, listed_end).await?;
+        // A bucket that was copied while the cluster ran can have a list without its last segment.
+        while let Some(last) = list.segments.last().filter(|last| last.sum().end > end)
+            && let Some(missing @ StoreError::Missing(_)) = self.defect(&inventory, last)
+        {
+            problems.push(missing);
+            list.segments.pop();
+        }
+        if wanted.is_open && name.is_empty() {
+            start = list.segments.first().map_or(start, |first| first.base.max(start));
+        }
+        let end = list.segments.last().map_or(end, |last| last.sum().end.max(end));
+        let now_ms = self.clock.now().wall_ms;
+        rebuild::add_gaps(&mut list.segments, start..end, now_ms, || self.entropy.uuid());
+        (list.folder, list.start) = (inventory.folder.topic.clone(), start);
+        list.epochs = list::epochs_between(&list.epochs, start, end);
+        let is_same = !name.is_empty() && rebuild::is_same(&listed, &list.segments);
+        Ok(Found { root: is_same.then_some((name, root)), list, inventory, problems })
+    }
+
+    /// The list `name` of `head`, or all its segments in place of one that is missing or corrupt.
+    pub(crate) async fn list_or_rebuilt(
+        &self,
+        folder: &Folder,
+        head: &Head,
+        name: &str,
+    ) -> Result<List, StoreError> {
+        match self.load_list(folder, name).await {
+            Err(StoreError::Missing(_) | StoreError::Corrupt(..)) => {
+                Ok(self.find(folder, Wanted::of(head)).await?.list)
+            }
+            loaded => loaded,
+        }
+    }
+
+    /// The segments of `head` that reach beyond `from`.
+    ///
+    /// # Errors
+    /// A request failed.
+    #[doc(hidden)]
+    pub async fn segments_of(
+        &self,
+        folder: &Folder,
+        head: &Head,
+        from: Offset,
+    ) -> Result<Vec<Segment>, StoreError> {
+        if !head.has_segments() {
+            return Ok(Vec::new());
+        }
+        let root = self.list_or_rebuilt(folder, head, &head.root).await?;
+        let mut segments = match self.load_segments(folder, &root, from).await {
+            Err(StoreError::Missing(_) | StoreError::Corrupt(..)) => {
+                self.find(folder, Wanted::of(head)).await?.list.segments
+            }
+            loaded => loaded?,
+        };
+        segments.retain(|segment| segment.sum().end > from);
+        Ok(segments)
+    }
+
+    /// For when the metadata does not know. Every complete segment has only committed records,
+    /// whether or not a head has named it.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub async fn newest(&self, folder: &Folder) -> Result<Newest, StoreError> {
+        self.newest_within(folder, 0..0).await
+    }
+
+    /// As [`Tier::newest`], for a log that starts at `known.start` or later, and ends at
+    /// `known.end` or later. If no root has this list, the head names one that does not exist:
+    /// readers then rebuild it, until its leader has written one.
+    ///
+    /// # Errors
+    /// A request failed.
+    #[doc(hidden)]
+    pub async fn newest_within(
+        &self,
+        folder: &Folder,
+        known: Range<Offset>,
+    ) -> Result<Newest, StoreError> {
+        let wanted = Wanted { root: "", offsets: known, is_open: true };
+        let Found { list, root, inventory, mut problems } = self.find(folder, wanted).await?;
+        let sequence = inventory.sequence();
+        // A list that is lost costs nothing.
+        let is_list = |e: &StoreError| e.to_string().contains(&self.store.url(&folder.lists()));
+        problems.retain(|e| !is_list(e));
+        problems.extend(list.segments.iter().filter_map(|s| self.defect(&inventory, s)));
+        let unwritten = || names::list_name(sequence, 0, self.entropy.uuid(), &[], ROOT);
+        let head = list.segments.first().map(|first| match &root {
+            Some((name, root)) if root.start == list.start => head_of(root, name, first.sum(), 1),
+            _ => head_of(&list, &unwritten(), first.sum(), 1),
+        });
+        let found = head.filter(Head::is_valid).map(|head| {
+            let segments = list.segments.clone();
+            (head, list, segments)
+        });
+        Ok(Newest { sequence, found, problems })
+    }
+}

@@ -1,0 +1,161 @@
+//! `vltava bucket`: what only an operator may decide about a running cluster's bucket.
+
+use std::{collections::BTreeSet, path::PathBuf, process::ExitCode, time::Duration};
+
+use clap::{Args, Parser, Subcommand};
+use vltava_client::admin::{Admin, AdminError, Bootstrap, ClientProperties};
+
+use super::{args, fail, print};
+use crate::wire::tier::{TierRequest, action};
+
+const CLAIM_PAUSE: Duration = Duration::from_millis(250);
+
+/// Claim the cluster's bucket, repair its lists of segments, or remove unknown objects. `vltava
+/// doctor` says when one is needed.
+#[derive(Debug, Parser)]
+#[command(name = "vltava bucket", disable_help_subcommand = true)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Make this cluster the one that writes to the bucket: after its owner object was deleted, or
+    /// a copy or a restored cluster has taken the bucket.
+    Claim {
+        #[command(flatten)]
+        cluster: Cluster,
+        /// Also if another cluster is using the bucket, which stops that one's uploads.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Rebuild lost lists from the segments, and name the segments that cannot be read.
+    Repair {
+        #[command(flatten)]
+        scope: Scope,
+        /// Print the offsets that consumers would skip if those segments were given up.
+        #[arg(long)]
+        skip: bool,
+        /// With --skip: give them up.
+        #[arg(long, requires = "skip")]
+        execute: bool,
+    },
+    /// Print the objects that no list names and no decision has deleted.
+    Clean {
+        #[command(flatten)]
+        scope: Scope,
+        /// Remove them permanently.
+        #[arg(long)]
+        execute: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+struct Cluster {
+    /// A broker.
+    #[arg(long, value_name = "HOST:PORT")]
+    bootstrap_server: String,
+    /// Client properties. With ACLs, those of a super user.
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+struct Scope {
+    #[command(flatten)]
+    cluster: Cluster,
+    /// Only this topic.
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    topic: Option<String>,
+}
+
+impl Cluster {
+    fn connect(&self) -> Result<Admin, AdminError> {
+        let properties = ClientProperties::read(self.command_config.as_deref());
+        let servers = Bootstrap::Servers(self.bootstrap_server.clone());
+        Admin::new(&servers, properties.map_err(AdminError::Usage)?)
+    }
+}
+
+async fn claim(cluster: &Cluster, force: bool) -> Result<ExitCode, AdminError> {
+    let request = TierRequest { action: action::CLAIM, execute: force, ..Default::default() };
+    let (mut admin, mut is_announced) = (cluster.connect()?.manager(), false);
+    loop {
+        let response = admin.tier(&request).await?;
+        if response.is_owner {
+            return Ok(print(&format!("{}\n", response.notes.join("\n"))));
+        } else if !std::mem::replace(&mut is_announced, true) {
+            eprintln!("Waiting up to 31 s to see whether another cluster is using the bucket");
+        }
+        tokio::time::sleep(CLAIM_PAUSE).await;
+    }
+}
+
+/// Sends `request` to every broker for each topic in the bucket, and prints the lines.
+async fn order(scope: &Scope, request: TierRequest, nothing: &str) -> Result<ExitCode, AdminError> {
+    let mut admin = scope.cluster.connect()?;
+    let (mut topics, mut problems, mut lines) = (BTreeSet::new(), 0, 0);
+    for (_, state) in admin.tier_states(false).await? {
+        topics.extend(state?.topics.into_iter().map(|topic| topic.name));
+    }
+    match &scope.topic {
+        Some(topic) if !topics.contains(topic) => {
+            let why = format!("Topic {topic} is not in the bucket, or has no leader");
+            return Err(AdminError::Usage(why));
+        }
+        Some(topic) => topics.retain(|other| other == topic),
+        // The objects of unknown topics.
+        None if request.action == action::CLEAN => _ = topics.insert(String::new()),
+        None => {}
+    }
+    let names = scope.topic.as_deref().map(|topic| BTreeSet::from([topic]));
+    for topic in admin.metadata(names.as_ref()).await?.topics {
+        for partition in topic.partitions.iter().filter(|partition| partition.leader_id < 0) {
+            let name = topic.name.as_deref().unwrap_or_default();
+            print(&format!("problem: {name}-{}: it has no leader\n", partition.partition_index));
+            problems += 1;
+        }
+    }
+    for topic in topics {
+        for (_, response) in admin.tier_of_all(&TierRequest { topic, ..request.clone() }).await? {
+            let response = response?;
+            response.notes.iter().for_each(|line| _ = print(&format!("{line}\n")));
+            response.problems.iter().for_each(|line| _ = print(&format!("problem: {line}\n")));
+            (lines, problems) = (lines + response.notes.len(), problems + response.problems.len());
+        }
+    }
+    let is_dry_run = !request.execute && (request.skip || request.action == action::CLEAN);
+    Ok(match (problems, lines) {
+        (1.., _) => fail(&format!("{problems} problems remain")),
+        (0, 0) => print(nothing),
+        (0, _) if is_dry_run => print("To do that, add --execute.\n"),
+        (0, _) => ExitCode::SUCCESS,
+    })
+}
+
+async fn execute(command: Command) -> Result<ExitCode, AdminError> {
+    match command {
+        Command::Claim { cluster, force } => claim(&cluster, force).await,
+        Command::Repair { scope, skip, execute } => {
+            let request =
+                TierRequest { action: action::REPAIR, skip, execute, ..Default::default() };
+            let nothing = "Every list is intact, and its segments exist. `vltava restore verify` \
+                           also checks their content.\n";
+            order(&scope, request, nothing).await
+        }
+        Command::Clean { scope, execute } => {
+            let request = TierRequest { action: action::CLEAN, execute, ..Default::default() };
+            order(&scope, request, "There are no unknown objects.\n").await
+        }
+    }
+}
+
+pub(super) fn run(words: &[String]) -> ExitCode {
+    args::parse(words).map_or_else(
+        |code| code,
+        |Arguments { command }| {
+            vltava_client::admin::run(execute(command)).unwrap_or_else(|e| fail(&e.to_string()))
+        },
+    )
+}

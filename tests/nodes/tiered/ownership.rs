@@ -1,0 +1,134 @@
+//! Does only one live cluster write to a bucket?
+
+use super::{restore::filled, *};
+
+const READ_ONLY: &str = "vltava.remote.storage.read.only=true\n";
+
+#[test]
+fn a_clone_beside_its_original_changes_nothing_even_once_that_is_down() {
+    let (mut cluster, bucket) = filled("");
+    let (node, before) = (cluster.node_mut(1), bucket.objects(".log"));
+    let snapshot = node.dir.join("snapshot");
+    node.freeze();
+    copy(&node.data, &snapshot);
+    node.thaw();
+    let clone = clone_of(&snapshot, &bucket.settings());
+    await_offset(clone.node(1), LATEST, 400);
+    tool(clone.node(1), "topics --delete --topic t").unwrap();
+    await_doctor(clone.node(1), "this cluster is a copy");
+    assert_fails(tool(clone.node(1), "bucket claim"), "another cluster is using");
+    // Its own restart takes as long as the clone would wait.
+    node.kill_and_restart();
+    write(node, 400..500);
+    await_offset(node, LOCAL, 450);
+    assert!(before.iter().all(|path| path.exists()));
+    assert_reads(&cluster, 0..500);
+}
+
+#[test]
+fn an_original_notices_a_clone_that_ran_meanwhile_and_takes_its_bucket_back() {
+    let grace = "vltava.remote.storage.delete.grace.ms=3600000\n";
+    let (mut cluster, bucket) = filled("");
+    let node = cluster.node_mut(1);
+    node.stop();
+    let clone = clone_of(&node.data, &(bucket.settings() + grace));
+    (0..30).for_each(|_| send(clone.node(1), 0, &Batch::of(10, 1000, now_ms())));
+    await_offset(clone.node(1), LOCAL, 630);
+    tool(clone.node(1), "topics --delete --topic t").unwrap();
+    // Five times the delay of a purge without a grace period.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    drop(clone);
+    node.restart();
+    await_doctor(node, "a copy of this cluster has used");
+    assert_reads(&cluster, 0..400);
+    let node = cluster.node(1);
+    tool(node, "bucket claim").unwrap();
+    await_doctor(node, "has records up to offset 629 that this log lacks");
+    tool(node, "bucket clean --execute").unwrap();
+    write(node, 400..500);
+    await_offset(node, LOCAL, 450);
+    assert_reads(&cluster, 0..500);
+    tool(node, "doctor").unwrap();
+}
+
+#[test]
+fn a_restore_takes_the_bucket_of_a_live_cluster_only_by_force_which_can_be_undone() {
+    let (production, bucket) = filled("");
+    let staging = Cluster::of(1, &bucket.settings());
+    let (old, new) = (production.node(1), staging.node(1));
+    assert_fails(run(new, ""), "is running");
+    assert_fails(tool(new, "bucket claim"), "has the backup of another cluster");
+    run(new, " --force").unwrap();
+    write(new, 360..600);
+    await_offset(new, LOCAL, 540);
+    eventually("production's list is gone", || bucket.objects(".root").len() == 1);
+    await_doctor(old, "was restored from");
+    assert_reads(&production, 0..400);
+    assert_fails(tool(old, "bucket claim"), "pass --force");
+    tool(old, "bucket claim --force").unwrap();
+    await_doctor(new, "take the bucket back");
+    await_doctor(old, "that this log lacks");
+    tool(old, "bucket clean --execute").unwrap();
+    write(old, 400..500);
+    await_offset(old, LOCAL, 450);
+    assert_reads(&production, 0..500);
+}
+
+#[test]
+fn a_read_only_cluster_serves_beside_production_and_follows_its_retention() {
+    let (production, bucket) = filled("");
+    let staging = Cluster::of(1, &(bucket.settings() + READ_ONLY));
+    let (old, new) = (production.node(1), staging.node(1));
+    assert!(run(new, "").unwrap().contains("only reads the bucket"));
+    write(old, 400..500);
+    await_offset(old, LOCAL, 450);
+    delete_records(old, SEGMENT);
+    eventually("the first segment is gone", || bucket.objects(".log").len() == 4);
+    eventually("the restored list is gone", || bucket.objects(".root").len() == 1);
+    let before = bucket.objects("");
+    write(new, 360..600);
+    assert_reads(&staging, SEGMENT..600);
+    tool(new, "doctor").unwrap();
+    tool(new, "topics --delete --topic t").unwrap();
+    assert_fails(tool(new, "bucket clean --execute"), "read.only=true");
+    assert_eq!(bucket.objects(""), before);
+    assert_reads(&production, SEGMENT..500);
+}
+
+#[test]
+fn a_lost_owner_object_returns_by_itself_or_by_a_claim() {
+    let (mut cluster, bucket) = filled("");
+    let node = cluster.node_mut(1);
+    let owners = bucket.path().join("vltava/owner");
+    fs::remove_dir_all(&owners).unwrap();
+    write(node, 400..500);
+    await_offset(node, LOCAL, 450);
+    eventually("the owner object is back", || owners.exists());
+    node.stop();
+    fs::remove_dir_all(bucket.path().join("vltava")).unwrap();
+    node.restart();
+    await_doctor(node, "if the object was deleted, run `vltava bucket claim`");
+    tool(node, "bucket claim").unwrap();
+    write(node, 500..600);
+    await_saved(node, "t-0", 540);
+    assert_reads(&cluster, 0..600);
+}
+
+#[test]
+fn doctor_finds_brokers_with_another_store_or_key() {
+    let (mut cluster, bucket) = start(1, "");
+    let key = "vltava.remote.storage.encryption.key=0123456789abcdef0123456789abcdef\n";
+    cluster.add(2, Roles::Broker, &(bucket.settings() + key));
+    cluster.await_brokers();
+    assert_fails(
+        tool(cluster.node(1), "doctor"),
+        "give all the same vltava.remote.storage.encryption",
+    );
+    let other = Bucket::new();
+    cluster.add(3, Roles::Broker, &other.settings());
+    cluster.await_brokers();
+    assert_fails(
+        tool(cluster.node(1), "doctor"),
+        "does not see what another broker has just written",
+    );
+}
