@@ -185,7 +185,7 @@ impl Comparison {
         order.sort_by_key(|(tp, e)| (!is_required(tp), e.offsets.end - e.offsets.start));
         let unread = order.iter().find(|(tp, e)| is_required(tp) && auditor.known(tp, e).is_none());
         if let Some((tp, _)) = unread.filter(|_| effort.deadline.is_some()) {
-            let why = format!("{WAITING}the records of {tp} are being compared: raise --timeout");
+            let why = format!("{WAITING}the records of {tp} are being compared, within --timeout");
             state::change(here, [(REPORT, Some(why))]).await?;
         }
         let mut budget: Option<Instant> = None;

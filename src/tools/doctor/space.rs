@@ -54,7 +54,8 @@ fn findings(dir: &DirectorySpace) -> Vec<Finding> {
     if dir.is_purge_near {
         out.push(Finding::new(
             format!("{usage}: at {PURGE_PERCENT} % free, deleted topics are purged on all brokers"),
-            "restore those that you need (vltava undelete), or free some space",
+            "restore those that you need (vltava undelete), or free some space. Only \
+             vltava.deletion.hold prevents the purge",
         ));
     } else if loses_quarantine {
         out.push(Finding::new(

@@ -252,8 +252,8 @@ async fn reason(here: &mut Admin, ends: &mut Offsets) -> Result<Option<String>, 
     let behind = behind(here, &known).await?;
     if let Some((tp, _)) = behind.iter().find(|(_, behind)| behind.is_none()) {
         return Ok(Some(format!(
-            "no response from the source for {tp}: check the source, or proceed without it with \
-             vltava mirror failover"
+            "no response from the source for {tp}: check that the source has this partition with \
+             the same topic id and records, or if it is gone, proceed with vltava mirror failover"
         )));
     }
     let all: BTreeSet<TopicPartition> = behind.keys().cloned().collect();

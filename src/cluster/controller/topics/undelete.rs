@@ -47,6 +47,10 @@ impl Turn<'_> {
         id: Uuid,
         name: &str,
     ) -> Result<Option<String>, Refusal> {
+        // The response to an earlier attempt may have been lost.
+        if self.image().topics().id_of(name) == Some(id) {
+            return Ok(None);
+        }
         let kept = self.retained(id)?;
         if INTERNAL_TOPICS.contains(&name) {
             let text = format!("Topic name '{name}' is reserved for an internal topic.");
