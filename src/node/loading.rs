@@ -307,7 +307,7 @@ pub(crate) fn elsewhere(image: &Image, topic_id: Uuid, tp: &TopicPartition) -> E
     if image.topics().partition(topic_id, tp.partition).is_none_or(|p| p.replicas.len() > 1) {
         return Elsewhere::Replicas;
     }
-    let head = image.tiers().heads().get(&(topic_id, tp.partition));
+    let head = image.tiers().heads().get(&(topic_id, tp.partition)).filter(|head| !head.is_backup);
     head.map_or(Elsewhere::NOWHERE, |head| Elsewhere::Below(head.end()))
 }
 

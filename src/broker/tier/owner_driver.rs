@@ -150,8 +150,8 @@ impl Tier {
             };
         };
         let token = Token::parse(text);
-        if token.id.is_empty() && self.is_unclaimed(token, tiers, newest.as_ref()).await? {
-            if self.broker_epoch.get().is_some() {
+        if !token.is_copy() && self.is_unclaimed(token, tiers, newest.as_ref()).await? {
+            if self.broker_epoch.get().is_some() || !token.id.is_empty() {
                 return Ok(Standing::Pending);
             }
             let claimed = self.claim(newest.as_ref(), &self.settings.cluster_id, text).await;

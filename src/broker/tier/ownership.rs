@@ -81,12 +81,12 @@ impl<'a> Token<'a> {
     #[must_use]
     pub fn standing(&self, newest: Option<(u64, &str)>) -> Standing {
         let Some((generation, text)) = newest.filter(|(_, text)| !text.is_empty()) else {
-            return if self.generation == 1 { Standing::Pending } else { Standing::Lost };
+            return Standing::Lost;
         };
         let owner = Token::parse(text);
         if owner == *self || (self.id == RECOVERED && owner.lineage == self.lineage) {
             Standing::Owner
-        } else if generation + 1 == self.generation {
+        } else if generation + 1 == self.generation && owner.lineage == self.lineage {
             Standing::Pending
         } else if generation < self.generation {
             Standing::Lost
@@ -197,12 +197,12 @@ mod tests {
             ("a", Some((1, "a")), Standing::Owner),
             ("a", None, Standing::Lost),
             ("a", Some((2, "a.2.x.7")), Standing::Forked),
-            ("a.1.x.7", None, Standing::Pending),
-            ("a.3.x.7", Some((2, "b")), Standing::Pending),
+            ("a.1.x.7", None, Standing::Lost),
+            ("a.3.x.7", Some((2, "a")), Standing::Pending),
             ("a.3.x.7", Some((3, "a.3.x.7")), Standing::Owner),
             ("a.3.x.7", Some((3, "a.3.y.7")), Standing::Forked),
             ("a.3.x.7", Some((3, "")), Standing::Lost),
-            ("a.3.x.7", Some((1, "b")), Standing::Lost),
+            ("a.3.x.7", Some((2, "b")), Standing::Lost),
             ("a.3.x.7", Some((4, "b")), Standing::Foreign),
             ("a.0.recovered.-1", Some((9, "a.9.z.50")), Standing::Owner),
             ("a.0.recovered.-1", Some((9, "b.9.z.50")), Standing::Foreign),

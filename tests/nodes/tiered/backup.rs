@@ -33,8 +33,6 @@ fn a_plain_topic_and_share_offsets_return_with_their_configs_on_every_replica() 
         is_shared()
             && plan(node).is_ok_and(|plan| plan.contains("  15  ") && plan.contains(" 1 groups"))
     });
-    let offsets = |node: &Node| tool(node, "share-groups --describe --group s").unwrap();
-    eventually("all is acknowledged", || offsets(node).contains(" 200 "));
     let uploads = || metric(node, "vltava_remote_backup_errors");
     assert_eq!((uploads(), metric(node, "vltava_remote_unsaved_seconds")), (0.0, 0.0));
     write(node, 200..210);
@@ -44,7 +42,8 @@ fn a_plain_topic_and_share_offsets_return_with_their_configs_on_every_replica() 
     let node = new.node(1);
     run(node, "").unwrap();
     assert!(!tool(node, "configs --describe --topic t").unwrap().contains("remote.storage"));
-    assert!(offsets(node).contains(" 200 "), "{}", offsets(node));
+    let shared = tool(node, "share-groups --describe --group s").unwrap();
+    assert!(shared.contains(" 200 "), "{shared}");
     write(node, 210..220);
     await_saved(node, "t-0", 220);
     bucket.unmount();

@@ -87,6 +87,7 @@ fn a_read_only_cluster_serves_beside_production_and_follows_its_retention() {
     eventually("the restored list is gone", || bucket.objects(".root").len() == 1);
     let before = bucket.objects("");
     write(new, 360..600);
+    await_offset(new, EARLIEST, SEGMENT);
     assert_reads(&staging, SEGMENT..600);
     tool(new, "doctor").unwrap();
     tool(new, "topics --delete --topic t").unwrap();

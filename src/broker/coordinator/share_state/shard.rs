@@ -105,9 +105,18 @@ impl ShareShard {
         }
     }
 
-    /// The start offset of each share partition that has one.
+    /// The first offset that is still to be delivered, of each share partition that has one. The
+    /// stored start offset lags behind it until the next write.
     pub(super) fn start_offsets(&self) -> Vec<(ShareKey, Offset)> {
-        let all = self.states.iter().map(|(key, kept)| (key.clone(), kept.state.start_offset));
+        const ACKNOWLEDGED_OR_ARCHIVED: [i8; 2] = [2, 4];
+        let start = |state: &Snapshot| {
+            let done = state.batches.iter().filter(|b| ACKNOWLEDGED_OR_ARCHIVED.contains(&b.state));
+            done.fold(
+                state.start_offset,
+                |at, b| if b.first <= at { at.max(b.last + 1) } else { at },
+            )
+        };
+        let all = self.states.iter().map(|(key, kept)| (key.clone(), start(&kept.state)));
         all.filter(|(_, offset)| *offset >= 0).collect()
     }
 

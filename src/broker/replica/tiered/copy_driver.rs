@@ -107,7 +107,7 @@ impl Worker<'_> {
             return Ok(false);
         };
         if self.tier.is_read_only() {
-            return self.follow_owner(&view, &head).await;
+            return self.follow_owner(&view, &head, &mut backlog.known.0).await;
         }
         // Readers with an older head get that long to finish.
         let later = || self.tier.clock.now().mono.after_ms(view.garbage_delay_ms);

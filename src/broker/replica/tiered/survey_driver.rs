@@ -20,7 +20,7 @@ use crate::{
         Edit,
         adopt::Candidate,
         list::{self, Summarized as _},
-        names::Folder,
+        names::{self, Folder},
         rebuild_driver::{Found, Wanted, key_of},
     },
 };
@@ -272,18 +272,32 @@ impl Worker<'_> {
         self.delete_fenced(view, head.again(), &groups).await.map(|()| true)
     }
 
-    /// In a read-only cluster: the owner's retention deletes the oldest segments. Returns whether
-    /// the start has moved.
-    pub(super) async fn follow_owner(&self, view: &View, head: &Head) -> Result<bool, String> {
-        if !head.has_segments() || self.tier.bad_segments(self.key).is_empty() {
+    /// In a read-only cluster: the owner's retention deletes the oldest segments. `seen` is the
+    /// newest root at the last look. Returns whether the start has moved.
+    pub(super) async fn follow_owner(
+        &self,
+        view: &View,
+        head: &Head,
+        seen: &mut String,
+    ) -> Result<bool, String> {
+        if !head.has_segments() || head.is_backup {
             return Ok(false);
         }
-        let newest = self.tier.newest(&Folder::of(self.key, head)).await.map_err(text)?;
-        let start =
-            newest.found.map_or_else(|| head.end(), |(found, ..)| found.start.min(head.end()));
-        if start <= head.start {
-            return Ok(false);
+        let (folder, store) = (Folder::of(self.key, head), &self.tier.store);
+        let newest = store.list(&folder.lists(), &names::is_root).await.map_err(text)?.pop();
+        let start = match &newest {
+            Some(name) if name == seen => return Ok(false),
+            Some(name) => self.tier.load_list(&folder, name).await.map_or(0, |root| root.start),
+            // All has expired, unless the lists are merely lost.
+            None if store.list(&folder.segments(), &|_| true).await.map_err(text)?.is_empty() => {
+                head.end()
+            }
+            None => 0,
+        };
+        if start > head.start {
+            self.commit(view, Some(View::starting_at(head, start.min(head.end()), 0))).await?;
         }
-        self.commit(view, Some(View::starting_at(head, start, 0))).await.map(|()| true)
+        *seen = newest.unwrap_or_default();
+        Ok(start > head.start)
     }
 }

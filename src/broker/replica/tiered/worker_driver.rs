@@ -88,7 +88,9 @@ impl Worker<'_> {
         self.host.commit(self.key, view.leader_epoch, previous, head).await?;
         for pause in APPLY_PAUSES_MS {
             tokio::time::sleep(Duration::from_millis(pause)).await;
-            if self.with(|partition, _| partition.head().map_or(0, |head| head.sequence)).await?
+            if self
+                .with(|partition, _| partition.any_head().map_or(0, |head| head.sequence))
+                .await?
                 != previous
             {
                 return Ok(());
