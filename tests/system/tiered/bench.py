@@ -1,8 +1,9 @@
-"""Catch-up reads beside Apache Kafka, with a slow bucket, and memory with many remote segments."""
+"""Catch-up reads beside Apache Kafka, with a slow bucket, memory with many remote segments, and the requests of a backup."""
 import argparse
 import statistics
 import subprocess
 import time
+from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -10,9 +11,12 @@ from harness.node import cpu_seconds, resident_mib
 
 from . import aiven
 from .common import await_remote, check, produce, running, tool
+from .doubles import S3, s3
 from .stores import PREFIX, Proxy, minio
 
 RECORD_BYTES = 10_000
+#: S3 Standard in us-east-1, for 1,000 requests: PUT, POST and LIST, and GET. Deletions are free.
+WRITE_DOLLARS, READ_DOLLARS = 0.005, 0.0004
 
 
 def fill(bootstrap: str, megabytes: int) -> None:
@@ -87,3 +91,26 @@ def memory(folder: Path, args: argparse.Namespace) -> None:
                 more = resident_mib(pid, "VmHWM") - idle
                 print(f"  {count} remote segments, written and read: at most {more:.0f} MiB more than when idle", flush=True)
                 check(more <= 256, "above 256 MiB")
+
+
+def requests(folder: Path, args: argparse.Namespace) -> None:
+    """A backup age of five minutes, with every timer --speed times as fast."""
+    double, age, interval, partitions = S3(), 300 / args.speed, 30 / args.speed, 1000
+    timers = {PREFIX + "backup.age.ms": age, "remote.log.manager.task.interval.ms": interval, "log.segment.delete.delay.ms": 2 * interval}
+
+    def load(seconds: float) -> None:
+        deadline = time.monotonic() + seconds
+        while time.monotonic() < deadline:
+            produce(cluster.bootstrap, "slow", partitions * 3, 100, "batch.size=1")
+            time.sleep(interval)
+    with s3(double) as store, running(folder, 1, store.keys() | {key: str(int(s * 1000)) for key, s in timers.items()}) as cluster:
+        tool(cluster.bootstrap, f"topics --create --topic slow --partitions {partitions}")
+        # Until the surveys of a new leader are over.
+        load(60 + age)
+        began, first, listings = time.monotonic(), len(double.methods), double.listings
+        load(2 * age)
+        scale = 3600 / args.speed / (time.monotonic() - began)
+        counts = Counter(double.methods[first:]) + Counter(LIST=double.listings - listings)
+    counts["GET"] -= counts["LIST"]
+    dollars = scale * ((counts["PUT"] + counts["LIST"]) * WRITE_DOLLARS + counts["GET"] * READ_DOLLARS) / 1000
+    print(f"  an hour: {', '.join(f'{count * scale:.0f} {method}' for method, count in sorted(counts.items()))}; ${dollars:.2f}")

@@ -73,6 +73,8 @@ class Double:
         self.is_versioned = False
         #: The method of each request, and the key of each completed multipart upload.
         self.methods: list[str] = []
+        #: How many of the GETs were listings, which cost as much as a PUT.
+        self.listings = 0
         self.assembled: list[str] = []
 
     def admit(self, request: Request) -> None:
@@ -86,6 +88,7 @@ class Double:
     def respond(self, bucket: str, request: Request) -> Response:
         with self.lock:
             self.methods.append(request.method)
+            self.listings += request.method == "GET" and not request.key
             try:
                 if bucket != BUCKET:
                     raise Rejection(404, "NoSuchBucket", "The specified bucket does not exist.")

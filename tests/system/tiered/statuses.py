@@ -103,6 +103,23 @@ def archived(folder: Path) -> None:
             check(reader.result() == before, "the consumer skipped archived records")
 
 
+def retention_of_a_full_store(folder: Path) -> None:
+    double = S3()
+
+    def segments() -> int:
+        with double.lock:
+            return sum(key.endswith(".log") for key in double.objects)
+    with node_on(folder, double) as cluster:
+        upload(cluster, "events", 20)
+        for _ in range(2):
+            produce(cluster.bootstrap, "events", 20, 10_000)
+            await_remote(cluster.bootstrap, "events", WAIT_SECONDS)
+        double.is_full, before = True, segments()
+        tool(cluster.bootstrap, "configs --alter --topic events --add-config retention.bytes=300000")
+        until(lambda: segments() < before, WAIT_SECONDS, "the deletion of expired segments", pause=0.2)
+        check(20 <= digest(cluster.bootstrap, "events")[0] < 60, "the newest records are not readable")
+
+
 def diagnosis(setting: str, value: object, phrase: str, folder: Path) -> None:
     double = S3()
     setattr(double, setting, value)
@@ -138,6 +155,7 @@ CASES: dict[str, Callable[[Path], None]] = {
     "SSE-KMS": kms,
     "archived objects": archived,
     "a full store": partial(diagnosis, "is_full", True, "the store is full"),
+    "retention of a full store": retention_of_a_full_store,
     "If-None-Match is rejected": partial(diagnosis, "conditions", "reject", "does not support conditional writes"),
     "If-None-Match is ignored": partial(diagnosis, "conditions", "ignore", "does not support conditional writes"),
     "versioning on S3": partial(diagnosis, "is_versioned", True, "the bucket is versioned"),
