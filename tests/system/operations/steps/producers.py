@@ -157,6 +157,8 @@ def produce_bulk(world: World, topic: str, percent: int) -> None:
     moves = world.insist("metadata", world.client.reassignments)
     if moves or world.leaving:
         raise Skip
+    # The disk of a replica that is away does not show what it has yet to fetch.
+    world.await_replicas()
     world.insist("metadata", world.refresh)
     world.model.allow_purge()
     for count in range(deployment.layout.disk_mib * (1 << 20) // BULK_BYTES):
