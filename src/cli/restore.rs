@@ -127,7 +127,8 @@ fn restore(a: &Run) -> Result<String, String> {
         let plan = Box::pin(restore::run(&mut admin, tier, &options)).await?;
         let role = if tier.is_read_only() { "only reads" } else { "now owns" };
         Ok(format!(
-            "{plan}restored: every partition has these offsets, and this cluster {role} the bucket\n"
+            "{plan}restored: every partition has these offsets, and this cluster {role} the \
+             bucket\n"
         ))
     })
 }

@@ -45,7 +45,10 @@ impl Turn<'_> {
     fn write_tiered(&mut self, records: Vec<Record>) -> Result<(), Refusal> {
         // An older broker would take a backup for the remote log of a topic that is no longer
         // tiered, and delete it.
-        let is_backup = |record: &Record| matches!(record, Record::Tier(TierRecord::Head(_, Some(head))) if head.is_backup);
+        let is_backup = |record: &Record| match record {
+            Record::Tier(TierRecord::Head(_, Some(head))) => head.is_backup,
+            _ => false,
+        };
         match records.iter().any(is_backup) {
             true => self.write_gated(RECORDS_VERSION_KEPT_MARKERS, "Backups", records),
             false => self.write_gated(RECORDS_VERSION_TIERS, "Tiered topics", records),

@@ -51,7 +51,7 @@ impl Log {
         {
             tracing::warn!(
                 partition = %self.tp,
-                "Correcting the file {}{base}-{start}: the log started at offset {} at the shutdown",
+                "Correcting the file {}{base}-{start}: the log start was {} at the shutdown",
                 names::START_MARKER,
                 self.log_start
             );
