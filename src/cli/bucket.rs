@@ -1,6 +1,6 @@
 //! `vltava bucket`: what only an operator may decide about a running cluster's bucket.
 
-use std::{collections::BTreeSet, path::PathBuf, process::ExitCode, time::Duration};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Args, Parser, Subcommand};
 use vltava_client::admin::{Admin, AdminError, Bootstrap, ClientProperties};
@@ -95,28 +95,18 @@ async fn claim(cluster: &Cluster, force: bool) -> Result<ExitCode, AdminError> {
 /// Sends `request` to every broker for each topic in the bucket, and prints the lines.
 async fn order(scope: &Scope, request: TierRequest, nothing: &str) -> Result<ExitCode, AdminError> {
     let mut admin = scope.cluster.connect()?;
-    let (mut topics, mut problems, mut lines) = (BTreeSet::new(), 0, 0);
-    for (_, state) in admin.tier_states(false).await? {
-        topics.extend(state?.topics.into_iter().map(|topic| topic.name));
+    let listing = TierRequest { action: action::REPAIR, ..Default::default() };
+    let mut all = admin.manager().tier(&listing).await?.topics;
+    all.retain(|topic| scope.topic.as_ref().is_none_or(|name| *name == topic.name));
+    if let Some(topic) = scope.topic.as_ref().filter(|_| all.is_empty()) {
+        return Err(AdminError::Usage(format!("Topic {topic} is not in the bucket")));
     }
-    match &scope.topic {
-        Some(topic) if !topics.contains(topic) => {
-            let why = format!("Topic {topic} is not in the bucket, or has no leader");
-            return Err(AdminError::Usage(why));
-        }
-        Some(topic) => topics.retain(|other| other == topic),
-        // The objects of unknown topics.
-        None if request.action == action::CLEAN => _ = topics.insert(String::new()),
-        None => {}
-    }
-    let names = scope.topic.as_deref().map(|topic| BTreeSet::from([topic]));
-    for topic in admin.metadata(names.as_ref()).await?.topics {
-        for partition in topic.partitions.iter().filter(|partition| partition.leader_id < 0) {
-            let name = topic.name.as_deref().unwrap_or_default();
-            print(&format!("problem: {name}-{}: it has no leader\n", partition.partition_index));
-            problems += 1;
-        }
-    }
+    let leaderless = all.iter().flat_map(|topic| &topic.problems);
+    let (mut problems, mut lines) =
+        (leaderless.map(|line| print(&format!("problem: {line}\n"))).count(), 0);
+    // No name stands for the objects of unknown topics.
+    let unknown = (scope.topic.is_none() && request.action == action::CLEAN).then(String::new);
+    let topics = all.into_iter().map(|topic| topic.name).chain(unknown);
     for topic in topics {
         for (_, response) in admin.tier_of_all(&TierRequest { topic, ..request.clone() }).await? {
             let response = response?;

@@ -42,7 +42,7 @@ struct Bucket {
     /// Set retention.ms=-1 on topics whose records have all expired by now.
     #[arg(long)]
     keep_expired: bool,
-    /// Restore this topic, which was deleted but could still be undeleted. May be repeated.
+    /// Restore this deleted topic, whose objects are still in the bucket. May be repeated.
     #[arg(long, value_name = "NAME|ID")]
     undelete: Vec<String>,
     /// Make backed-up topics tiered, unless they are compacted, instead of copying their records.
@@ -126,9 +126,15 @@ fn restore(a: &Run) -> Result<String, String> {
             .map_err(|e| e.to_string())?;
         let plan = Box::pin(restore::run(&mut admin, tier, &options)).await?;
         let role = if tier.is_read_only() { "only reads" } else { "now owns" };
+        let but = match a.ignore_problems {
+            true => {
+                "\nnote: problems were ignored, so records may be missing: the brokers log which"
+            }
+            false => "",
+        };
         Ok(format!(
             "{plan}restored: every partition has these offsets, and this cluster {role} the \
-             bucket\n"
+             bucket{but}\n"
         ))
     })
 }

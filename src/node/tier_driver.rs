@@ -206,7 +206,12 @@ async fn upload_changes(
     let check_owner = async || tier.check_owner(broker.image().tiers()).await;
     if let Some(backup) = metadata.clone().filter(|_| metadata != uploaded.metadata) {
         check_owner().await?;
-        tier.put_backup(&Backup { taken_ms, ..backup }).await.map_err(|e| e.to_string())?;
+        let (lineage, metadata_offset) = (lineage.to_owned(), image.position.offset);
+        let incarnations =
+            image.brokers().iter().map(|b| b.incarnation.0.to_vec().into()).collect();
+        tier.put_backup(&Backup { taken_ms, lineage, metadata_offset, incarnations, ..backup })
+            .await
+            .map_err(|e| e.to_string())?;
     }
     uploaded.metadata = metadata;
     let kinds = [OFFSETS_TOPIC, SHARE_STATE_TOPIC].into_iter().zip(offsets);

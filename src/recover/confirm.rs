@@ -174,8 +174,14 @@ pub(crate) async fn pending_deletions(
         }
     }
     lines.sort();
-    let deleted = client.manager().manage(&ManageRequest::default()).await?.deleted;
-    let due = deleted.iter().filter(|topic| topic.expires_ms <= now_ms);
+    let status = client.manager().manage(&ManageRequest::default()).await?;
+    lines.extend(status.directories.iter().filter(|dir| dir.is_purge_near).map(|dir| {
+        format!(
+            "deleted topics: {} of broker {} is nearly full, so they may be purged at once",
+            dir.path, dir.broker
+        )
+    }));
+    let due = status.deleted.iter().filter(|topic| topic.expires_ms <= now_ms);
     lines.extend(due.map(|topic| format!("deleted topic {}: expired, and is purged", topic.name)));
     if !unknown.is_empty() {
         lines.push(format!("unknown, so not checked: {}", some(unknown)));

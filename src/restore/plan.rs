@@ -97,7 +97,7 @@ async fn find(tier: &Tier, topic: &Topic, partition: PartitionId) -> Result<Foun
     let known = known.cloned().unwrap_or_else(|| Head::empty(&topic.name, 0, 0));
     let folder = Folder::of((id_of(topic), partition), &known);
     let start = if known.is_discarded { known.end() } else { known.start };
-    let newest = tier.newest_within(&folder, start..start).await?;
+    let newest = tier.newest_within(&folder, (known.sequence > 0).then_some(start..start)).await?;
     let sequence = newest.sequence.max(known.sequence) + 1;
     let mut problems: Vec<_> = newest.problems.iter().map(ToString::to_string).collect();
     let (head, segments) = match newest.found {
@@ -135,6 +135,30 @@ async fn listed_topics(tier: &Tier) -> Result<BTreeMap<Uuid, PartitionId>, Store
 }
 
 impl Plan {
+    /// Adds the topics that have lists, but are not in the backup, to the deleted ones. Their configs
+    /// are unknown, so nothing of them expires.
+    async fn add_unknown(
+        &mut self,
+        tier: &Tier,
+        listed: &BTreeMap<Uuid, PartitionId>,
+    ) -> Result<(), StoreError> {
+        let Backup { topics, deleted, .. } = &mut self.backup;
+        let known: BTreeSet<_> = topics.iter().chain(&*deleted).map(id_of).collect();
+        let replication_factor = topics.iter().map(|t| t.replication_factor).max().unwrap_or(1);
+        for (id, partitions) in listed.iter().filter(|(id, _)| !known.contains(id)) {
+            let Folder { topic: name, .. } = tier.folder_of((*id, partitions - 1)).await?;
+            deleted.extend((!name.is_empty()).then(|| Topic {
+                name,
+                id: id.0.to_vec().into(),
+                partitions: *partitions,
+                replication_factor,
+                configs: vec![Config { key: "retention.ms".into(), value: "-1".into() }],
+                ..Topic::default()
+            }));
+        }
+        Ok(())
+    }
+
     /// Moves the deleted topics that were asked for among the others.
     fn undelete(&mut self, wanted: &[String]) -> Result<(), String> {
         let Backup { topics, deleted, .. } = &mut self.backup;
@@ -151,8 +175,8 @@ impl Plan {
         }
         self.notes.extend(deleted.iter().map(|topic| {
             format!(
-                "topic {} (id {}) was deleted, but could still be undeleted: to restore it, pass \
-                 --undelete {0}",
+                "topic {} (id {}) was deleted, or is newer than the metadata's backup: to restore \
+                 it, pass --undelete {0}",
                 topic.name,
                 id_of(topic)
             )
@@ -225,18 +249,17 @@ impl Plan {
         offsets
     }
 
-    async fn read_contents(&mut self, tier: &Tier, choices: &Choices) -> Result<(), StoreError> {
-        let (mut counts, mut topics) =
-            (listed_topics(tier).await?, std::mem::take(&mut self.backup.topics));
+    async fn read_contents(
+        &mut self,
+        tier: &Tier,
+        listed: &BTreeMap<Uuid, PartitionId>,
+        choices: &Choices,
+    ) -> Result<(), StoreError> {
+        let mut topics = std::mem::take(&mut self.backup.topics);
         for topic in &mut topics {
-            let listed = counts.remove(&id_of(topic));
-            self.find_heads(tier, topic, listed, choices).await?;
+            self.find_heads(tier, topic, listed.get(&id_of(topic)).copied(), choices).await?;
         }
         self.backup.topics = topics;
-        let deleted: BTreeSet<_> = self.backup.deleted.iter().map(id_of).collect();
-        self.notes.extend(counts.keys().filter(|id| !deleted.contains(id)).map(|id| {
-            format!("topic {id} is not restored: it was deleted, or is newer than the backup")
-        }));
         let ((groups, bad), (shares, more)) =
             (tier.all_offsets().await?, tier.all_share_offsets().await?);
         self.problems.extend(bad.iter().chain(&more).map(|e| format!("group offsets: {e}")));
@@ -258,8 +281,10 @@ impl Plan {
         let records = decode_batch(backup.records.clone())
             .map_err(|e| format!("the backup cannot be read: {e}"))?;
         let mut plan = Self { backup, records, problems, ..Self::default() };
+        let listed = listed_topics(tier).await.map_err(|e| e.to_string())?;
+        plan.add_unknown(tier, &listed).await.map_err(|e| e.to_string())?;
         plan.undelete(&choices.undeleted)?;
-        plan.read_contents(tier, choices).await.map_err(|e| e.to_string())?;
+        plan.read_contents(tier, &listed, choices).await.map_err(|e| e.to_string())?;
         plan.keep_retention(target);
         Ok(plan)
     }

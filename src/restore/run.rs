@@ -22,7 +22,7 @@ use crate::{
     config::tier::{READ_ONLY, URL},
     metadata::{Record, record::encode_batch},
     pb::tier::Backup,
-    tier::{Tier, owner_driver::CHECK_LASTS_MS, ownership::Liveness},
+    tier::{SKIP_DEFECTS, Tier, owner_driver::CHECK_LASTS_MS, ownership::Liveness},
     wire::{
         api::metadata::MetadataRequest,
         tier::{TierRequest, action},
@@ -133,7 +133,13 @@ async fn verify(admin: &mut Admin, plan: &Plan) -> Result<(), String> {
                 format!("the restored partitions do not respond yet ({e})")
             }
         };
-        if Instant::now() >= deadline {
+        let states = admin.tier_states(false).await.unwrap_or_default().into_iter();
+        let topics = states.filter_map(|(_, state)| state.ok()).flat_map(|state| state.topics);
+        let skips = plan.heads().any(|(_, head)| head.skips_defects);
+        let mut problems = topics.flat_map(|topic| topic.problems);
+        if let Some(problem) = problems.find(|problem| !skips && problem.ends_with(SKIP_DEFECTS)) {
+            return Err(problem);
+        } else if Instant::now() >= deadline {
             return Err(format!("{why}: see `vltava doctor`, and run this again"));
         }
         sleep(RETRY_PAUSE).await;
@@ -226,6 +232,10 @@ pub(crate) async fn run(admin: &mut Admin, tier: &Tier, options: &Options) -> Re
         let mut plan = Plan::read(tier, &target, &options.choices).await?;
         for topic in &mut plan.backup.topics {
             topic.replication_factor = topic.replication_factor.min(options.replication_factor_max);
+            let heads = topic.heads.iter_mut().filter_map(|h| h.head.as_mut());
+            heads.for_each(|head| {
+                head.skips_defects = head.is_restoring && options.ignores_problems
+            });
         }
         match plan.problems.first().filter(|_| !options.ignores_problems) {
             None => Ok(plan),
@@ -258,6 +268,9 @@ pub(crate) async fn run(admin: &mut Admin, tier: &Tier, options: &Options) -> Re
     for topic in &plan.backup.topics {
         send(&mut manager, &plan, Backup { topics: vec![topic.clone()], ..Backup::default() })
             .await?;
+    }
+    if plan.heads().any(|(_, head)| head.is_restoring && head.has_segments()) {
+        eprintln!("Waiting until the backups are copied into the replicas");
     }
     verify(admin, &plan).await?;
     for (group, offsets) in &plan.offsets {

@@ -56,6 +56,7 @@ pub(super) async fn tier(broker: &Broker, caller: &Caller, request: TierRequest)
         (action::CLEAN, Some(tier)) if request.topic.is_empty() => {
             clean_unknown_topics(broker, tier, request.execute).await
         }
+        (action::REPAIR, Some(_)) if request.topic.is_empty() => Ok(topics_with_heads(broker)),
         (action::REPAIR | action::CLEAN, Some(_)) => Ok(order(broker, &request).await),
         (action::CLAIM | action::REPAIR | action::CLEAN, None) => {
             Err(format!("Broker {} has no {URL}.", broker.node_id))
@@ -107,6 +108,23 @@ async fn claim(broker: &Broker, tier: &Tier, force: bool) -> Result<TierResponse
         }
         Claim::Watching => TierResponse::default(),
     })
+}
+
+/// Every topic in the bucket, whatever the caller may describe: a list that ACLs have filtered
+/// would pass for all. The problems are its partitions without a leader.
+fn topics_with_heads(broker: &Broker) -> TierResponse {
+    let image = broker.image();
+    let has_heads = |id| image.tiers().of_topic(id).next().is_some();
+    let topics = image.topics().iter().filter(|topic| has_heads(topic.id)).map(|topic| {
+        let leaderless = topic.iter().filter(|(_, p)| p.leader.is_none());
+        let problems = leaderless.map(|(n, _)| format!("{}-{n}: it has no leader", topic.name));
+        TieredTopic {
+            name: topic.name.to_string(),
+            problems: problems.collect(),
+            ..Default::default()
+        }
+    });
+    TierResponse { topics: topics.collect(), ..Default::default() }
 }
 
 /// Has the partitions of the topic that this broker leads carry out the request.

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     base::{ErrorCode, Mono, NodeId},
-    config::tier::{READ_ONLY, URL},
+    config::tier::{ENCRYPTION_KEY, READ_ONLY, URL},
     controller::ControllerClient,
     metadata::{
         BrokerRegistration, Image, VersionRange,
@@ -206,6 +206,23 @@ impl Keeper<'_> {
         self.publish(token, newest).await
     }
 
+    /// Whether the backup has metadata that this cluster has never had. A broker epoch is the offset
+    /// of a registration, and those since the restart follow all that was committed before it.
+    async fn is_behind(&self, image: &Image, token: Token<'_>) -> Result<bool, String> {
+        let backup = match self.tier.newest_backup().await {
+            Ok((backup, _)) => backup.filter(|backup| backup.lineage == token.lineage),
+            // A backup that this broker's key does not fit tells nothing, and must be replaced.
+            Err(e) if e.to_string().contains(ENCRYPTION_KEY) => None,
+            Err(e) => return Err(text(e)),
+        };
+        let restarted = image.brokers().alive().filter(|b| b.epoch > token.covers);
+        // A keeper can fail between a backup that has the restart and the token that covers it.
+        Ok(backup.zip(restarted.max_by_key(|b| b.epoch)).is_some_and(|(backup, broker)| {
+            backup.metadata_offset >= broker.epoch
+                && !backup.incarnations.iter().any(|id| id[..] == broker.incarnation.0)
+        }))
+    }
+
     /// Returns the milliseconds until the next step.
     async fn step(&self, image: &Image, token: Token<'_>) -> Result<i64, String> {
         let (tier, period) = (self.tier, self.period_ms());
@@ -222,6 +239,10 @@ impl Keeper<'_> {
                 Liveness::Alive => {
                     tracing::error!("{}", tier.refusal(token.of_copy(), newest).await);
                     return self.commit(image, token.of_copy()).await.map(|()| period);
+                }
+                Liveness::Silent if self.is_behind(image, token).await? => {
+                    tracing::error!("{}", tier.refusal(token.of_old_metadata(), newest).await);
+                    return self.commit(image, token.of_old_metadata()).await.map(|()| period);
                 }
                 Liveness::Silent => {}
             }

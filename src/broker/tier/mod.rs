@@ -32,3 +32,7 @@ pub use self::{
     pace_driver::Pace,
     read_driver::{Miss, Remote, RemoteRead},
 };
+
+/// How the problem of a restored partition ends that only the operator can resolve.
+#[doc(hidden)]
+pub const SKIP_DEFECTS: &str = "repeat `vltava restore run` with --ignore-problems";

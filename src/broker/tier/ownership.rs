@@ -13,6 +13,7 @@
 //! - A token is committed before its object is created, and names that object. So a crash between
 //!   the two is told from another cluster's claim.
 //! - A copy that starts while the original is down replaces the token, which the original notices.
+//! - A cluster that starts from old disks finds a newer backup of its metadata, and stops too.
 //! - No clocks are compared: a heartbeat states its period, and is silent if it does not change.
 //!
 //! A token that changes with every heartbeat would need no epochs, but would write metadata all the
@@ -29,6 +30,7 @@ pub const PERIOD_MS_MAX: i64 = 10_000;
 /// The ids of tokens that name no object.
 const COPY: &str = "copy";
 const RECOVERED: &str = "recovered";
+const BEHIND: &str = "behind";
 
 /// The parts of `TierRecord::Owner`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +65,12 @@ impl<'a> Token<'a> {
     #[must_use]
     pub const fn of_copy(self) -> Self {
         Self { generation: 0, id: COPY, covers: -1, ..self }
+    }
+
+    /// That of metadata that is older than its own backup. It stands as a fork.
+    #[must_use]
+    pub const fn of_old_metadata(self) -> Self {
+        Self { id: BEHIND, ..self.of_copy() }
     }
 
     /// That of recovered metadata, which may have missed any number of tokens.

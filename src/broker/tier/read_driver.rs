@@ -119,12 +119,6 @@ impl Tier {
         self.failures.lock().names(key, self.clock.now().mono)
     }
 
-    /// Counts a failed download that went past the cache among them.
-    pub(crate) fn note_bad_segment(&self, key: Key, segment: &Segment, error: &StoreError) {
-        let (id, now) = ((segment.id.clone(), None), self.clock.now().mono);
-        self.failures.lock().failed((key, &id, segment.sum().end), error, now);
-    }
-
     /// Forgets them, once the list no longer has them.
     pub(crate) fn forget_bad_objects(&self, key: Key) {
         self.failures.lock().forget(key);

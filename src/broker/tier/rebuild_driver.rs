@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     base::{Offset, Uuid},
-    metadata::tiers::Head,
+    metadata::tiers::{Head, Key},
     net::bucket::StoreError,
     pb::tier::{Extent, Layout, List, Segment},
     record::batch::crc32c,
@@ -78,14 +78,17 @@ pub(crate) struct Wanted<'a> {
     pub(crate) root: &'a str,
     /// The list has all of these, as gaps if need be.
     pub(crate) offsets: Range<Offset>,
-    /// It begins no earlier than the root or its first segment, and goes on as far as segments do.
+    /// It begins no earlier than the root, and goes on as far as segments do.
     pub(crate) is_open: bool,
+    /// Without a root it begins with its first segment: nobody knows where the log started.
+    pub(crate) is_start_unknown: bool,
 }
 
 impl<'a> Wanted<'a> {
     /// Exactly what `head` has.
     pub(crate) fn of(head: &'a Head) -> Self {
-        Self { root: &head.root, offsets: head.start..head.end(), is_open: false }
+        let offsets = head.start..head.end();
+        Self { root: &head.root, offsets, is_open: false, is_start_unknown: false }
     }
 }
 
@@ -129,6 +132,21 @@ impl Tier {
 
     pub(crate) async fn lists_of(&self, folder: &Folder) -> Result<Vec<String>, StoreError> {
         self.store.list(&folder.lists(), &|name| names::sequence_of(name).is_some()).await
+    }
+
+    /// The folder that a root of the partition names. Without one its topic is empty.
+    ///
+    /// # Errors
+    /// A request failed.
+    #[doc(hidden)]
+    pub async fn folder_of(&self, key: Key) -> Result<Folder, StoreError> {
+        let folder = Folder { topic: String::new(), key };
+        for name in self.store.list(&folder.lists(), &names::is_root).await?.iter().rev() {
+            if let Some(root) = unless_bad(self.load_list(&folder, name).await, &mut Vec::new())? {
+                return Ok(Folder { topic: root.folder, key });
+            }
+        }
+        Ok(folder)
     }
 
     pub(super) fn gap_error(&self, folder: &Folder, gap: &Segment) -> StoreError {
@@ -283,7 +301,7 @@ impl Tier {
             problems.push(missing);
             list.segments.pop();
         }
-        if wanted.is_open && name.is_empty() {
+        if wanted.is_start_unknown && name.is_empty() {
             start = list.segments.first().map_or(start, |first| first.base.max(start));
         }
         let end = list.segments.last().map_or(end, |last| last.sum().end.max(end));
@@ -341,7 +359,7 @@ impl Tier {
     /// # Errors
     /// A request failed.
     pub async fn newest(&self, folder: &Folder) -> Result<Newest, StoreError> {
-        self.newest_within(folder, 0..0).await
+        self.newest_within(folder, None).await
     }
 
     /// As [`Tier::newest`], for a log that starts at `known.start` or later, and ends at
@@ -354,9 +372,10 @@ impl Tier {
     pub async fn newest_within(
         &self,
         folder: &Folder,
-        known: Range<Offset>,
+        known: Option<Range<Offset>>,
     ) -> Result<Newest, StoreError> {
-        let wanted = Wanted { root: "", offsets: known, is_open: true };
+        let (is_start_unknown, offsets) = (known.is_none(), known.unwrap_or(0..0));
+        let wanted = Wanted { root: "", offsets, is_open: true, is_start_unknown };
         let Found { list, root, inventory, mut problems } = self.find(folder, wanted).await?;
         let sequence = inventory.sequence();
         // A list that is lost costs nothing.

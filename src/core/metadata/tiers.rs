@@ -113,6 +113,7 @@ impl Head {
             is_backup: self.is_backup,
             is_paused: self.is_paused,
             is_restoring: self.is_restoring,
+            skips_defects: self.skips_defects,
             ..next
         }
     }

@@ -16,7 +16,8 @@ pub mod action {
     /// Makes this cluster the bucket's owner. Ask again until the response says that it is.
     #[doc(hidden)]
     pub const CLAIM: i8 = 3;
-    /// Rebuilds the lists of the partitions of a topic that the broker leads.
+    /// Rebuilds the lists of the partitions of a topic that the broker leads. Without a topic it
+    /// lists the topics in the bucket.
     #[doc(hidden)]
     pub const REPAIR: i8 = 4;
     /// Removes their unknown objects, or without a topic those of unknown topics.

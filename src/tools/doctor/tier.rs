@@ -100,6 +100,6 @@ pub(super) async fn examine(client: &mut Admin) -> Result<Vec<Finding>, AdminErr
     }
     let notes = states.iter().flat_map(|(_, state)| &state.notes).chain(&writer.notes);
     out.extend(notes.collect::<BTreeSet<_>>().into_iter().map(Finding::note));
-    out.extend(exposure(&states));
+    out.extend(exposure(&states).into_iter().filter(|_| !is_reported));
     Ok(out)
 }

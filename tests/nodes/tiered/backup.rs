@@ -143,3 +143,20 @@ fn a_backup_is_not_overwritten_by_a_log_that_has_lost_its_records() {
     tool(node, "bucket clean --execute").unwrap();
     await_saved(node, "t-0", 20);
 }
+
+#[test]
+fn a_corrupt_segment_of_a_backup_stops_the_restore_until_it_is_given_up() {
+    let (old, bucket) = start(1, BACKUP);
+    plain(old.node(1), &[1], &[]);
+    for end in [10, 20, 30] {
+        write(old.node(1), end - 10..end);
+        await_saved(old.node(1), "t-0", end);
+    }
+    drop(old);
+    let second = bucket.objects(".log").remove(1);
+    fs::write(&second, vec![0; BATCH_BYTES]).unwrap();
+    let new = Cluster::of(1, &(bucket.settings() + BACKUP));
+    assert_fails(run(new.node(1), ""), &format!("{} is corrupt", second.display()));
+    assert!(run(new.node(1), " --ignore-problems").unwrap().contains("records may be missing"));
+    assert_eq!(read(new.client(), "t", 1, 20).len(), 20);
+}

@@ -141,6 +141,12 @@ fn a_missing_object_of_the_newest_segment_costs_at_most_its_records() {
     fs::write(&logs[1], vec![0; saved.len()]).unwrap();
     assert_fails(verify(), &format!("{} is corrupt", logs[1].display()));
     fs::write(&logs[1], saved).unwrap();
+    let (first, away) =
+        ([&logs[0], &bucket.path().join("vltava/lists")], bucket.path().join("away"));
+    let away = [away.with_extension("0"), away.with_extension("1")];
+    first.iter().zip(&away).for_each(|(path, away)| fs::rename(path, away).unwrap());
+    assert_fails(verify(), "a segment for offsets 0 to 89");
+    first.iter().zip(&away).for_each(|(path, away)| fs::rename(away, path).unwrap());
     fs::remove_file(&logs[3]).unwrap();
     assert_fails(run(node, ""), &format!("{} does not exist", logs[3].display()));
     run(node, " --ignore-problems").unwrap();

@@ -405,7 +405,7 @@ impl World {
         // No segment of 600 bytes has 60 offsets.
         let is_expired = |name: &&String| base(name).is_none_or(|base| base + 60 < head.released());
         assert_eq!(unlisted.iter().find(is_expired), None, "orphans");
-        let newest = tier.newest_within(&folder, head.start..head.start).await.unwrap();
+        let newest = tier.newest_within(&folder, Some(head.start..head.start)).await.unwrap();
         let restored = newest.found.map(|(.., segments)| segments).unwrap_or_default();
         assert!(restored.starts_with(&listed) && newest.problems.is_empty(), "a restore");
     }

@@ -6,6 +6,8 @@
 //! the state that the log had. When most of it is obsolete, or it has missed changes, the local log
 //! is uploaded anew, and one commit swaps the lists.
 
+use std::ops::Range;
+
 use super::{
     Backlog,
     plan::View,
@@ -14,10 +16,11 @@ use super::{
 use crate::{
     base::{Mono, Offset},
     metadata::tiers::Head,
+    net::bucket::StoreError,
     pb::tier::{List, Segment},
     replica::partition::Partition,
     tier::{
-        Edit,
+        Edit, SKIP_DEFECTS,
         list::{Summarized as _, epochs_between},
         names::Folder,
     },
@@ -98,27 +101,48 @@ impl Worker<'_> {
         self.commit(view, Some(next)).await.map(|()| true)
     }
 
+    /// The inner error is the bucket's.
+    async fn download_segment(
+        &self,
+        folder: &Folder,
+        segment: &Segment,
+        from: Offset,
+        offsets: Range<Offset>,
+    ) -> Result<Result<(), StoreError>, String> {
+        let index = match self.tier.load_index(folder, segment).await {
+            Ok(index) => index,
+            Err(e) => return Ok(Err(e)),
+        };
+        let first = index.layout.chunks.partition_point(|chunk| chunk.offset <= from);
+        for number in first.saturating_sub(1)..index.layout.chunks.len() {
+            let (chunk, offsets) = match self.tier.load_chunk(folder, segment, &index, number).await
+            {
+                Ok(chunk) => (chunk, offsets.clone()),
+                Err(e) => return Ok(Err(e)),
+            };
+            self.with(move |p, now| p.append_restored(&chunk, offsets, now))
+                .await?
+                .map_err(text)?;
+        }
+        Ok(Ok(()))
+    }
+
     /// Copies the backup into the log of a restored partition's leader.
     pub(super) async fn download(&self, head: &Head, log_end: Offset) -> Result<(), String> {
         let (folder, start) = (Folder::of(self.key, head), head.start);
         let from = log_end.max(start);
-        let unreadable = |e| format!("{e}: put it back, or run `vltava bucket repair --skip`");
-        let noted = |segment: &Segment, e| {
-            self.tier.note_bad_segment(self.key, segment, &e);
-            unreadable(e)
-        };
         for segment in self.tier.segments_of(&folder, head, from).await.map_err(text)? {
-            let index = self.tier.load_index(&folder, &segment).await;
-            let (index, end) = (index.map_err(|e| noted(&segment, e))?, segment.sum().end);
-            let first = index.layout.chunks.partition_point(|chunk| chunk.offset <= from);
-            for number in first.saturating_sub(1)..index.layout.chunks.len() {
-                let chunk = self.tier.load_chunk(&folder, &segment, &index, number).await;
-                let chunk = chunk.map_err(|e| noted(&segment, e))?;
-                let append =
-                    move |p: &mut Partition, now| p.append_restored(&chunk, start..end, now);
-                self.with(append).await?.map_err(text)?;
+            let offsets = start..segment.sum().end;
+            match self.download_segment(&folder, &segment, from, offsets.clone()).await? {
+                Ok(()) => {}
+                Err(e @ StoreError::Failed(..)) => return Err(text(e)),
+                Err(e) if head.skips_defects => tracing::error!(
+                    "Restoring without the records from there to offset {}: {e}",
+                    offsets.end - 1
+                ),
+                Err(e) => return Err(format!("{e}: put it back, or {SKIP_DEFECTS}")),
             }
-            self.with(move |p, now| p.skip_restored(start..end, now)).await?.map_err(text)?;
+            self.with(move |p, now| p.skip_restored(offsets, now)).await?.map_err(text)?;
         }
         let end = head.end();
         self.with(move |p, now| p.skip_restored(start..end, now)).await?.map_err(text)

@@ -9,14 +9,9 @@ use super::{
 };
 use crate::{
     log::gate::Reason,
-    metadata::tiers::{Head, Key},
+    metadata::tiers::Head,
     pb::tier::Segment,
-    tier::{
-        Tier,
-        list::Summarized as _,
-        names::{self, Folder},
-        rebuild::skipped,
-    },
+    tier::{Tier, list::Summarized as _, rebuild::skipped},
 };
 
 /// An operator's command for one partition.
@@ -56,6 +51,11 @@ impl Worker<'_> {
         let Some((view, head)) = self.settled(backlog).await? else {
             return Err("its leader has changed, or has yet to list its segments".to_owned());
         };
+        if head.is_restoring {
+            return Err(
+                "it is being restored: wait for `vltava restore run`, or repeat that".into()
+            );
+        }
         let survey = self.look(&view, &head, backlog).await?;
         // The next step looks at the result.
         backlog.is_surveyed = false;
@@ -85,7 +85,7 @@ impl Worker<'_> {
                 continue;
             };
             let offsets = format!("offsets {} to {}", segment.base, segment.sum().end - 1);
-            if head.is_backup && !head.is_restoring {
+            if head.is_backup {
                 self.commit(view, Some(Head { is_paused: true, ..head.again() })).await?;
                 return Ok(Outcome::note(format!("{why}, so the backup is written anew")));
             } else if skips && executes {
@@ -147,7 +147,7 @@ impl Worker<'_> {
 
     /// Removes the objects of a partition that has no head, and whose topic is gone or unknown.
     pub(crate) async fn clean_unknown(&self, executes: bool) -> Result<String, String> {
-        let folder = folder_of(self.tier, self.key).await?;
+        let folder = self.tier.folder_of(self.key).await.map_err(text)?;
         let names = self.tier.unlisted(&folder, None).await.map_err(text)?;
         if executes {
             self.check_deleter().await?;
@@ -158,17 +158,4 @@ impl Worker<'_> {
         let what = removal(executes, &names, self.tier);
         Ok(format!("{}-{} (topic id {}): {what}", folder.topic, self.key.1, self.key.0))
     }
-}
-
-/// The folder that a root of the partition names.
-async fn folder_of(tier: &Tier, key: Key) -> Result<Folder, String> {
-    let mut folder = Folder { topic: String::new(), key };
-    let roots = tier.store.list(&folder.lists(), &names::is_root).await.map_err(text)?;
-    for name in roots.iter().rev() {
-        if let Ok(root) = tier.load_list(&folder, name).await {
-            folder.topic = root.folder;
-            break;
-        }
-    }
-    Ok(folder)
 }

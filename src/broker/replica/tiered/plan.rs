@@ -206,7 +206,11 @@ impl View {
     fn next_of_backup(&self, head: &Head) -> Option<Head> {
         if head.is_restoring {
             let is_done = !self.is_elected && self.high_watermark >= head.end();
-            return is_done.then(|| Head { is_restoring: false, ..head.again() });
+            return is_done.then(|| Head {
+                is_restoring: false,
+                skips_defects: false,
+                ..head.again()
+            });
         }
         let is_on = self.config.is_some_and(|config| config.copies);
         if !is_on && !self.becomes_tiered && !head.is_paused {

@@ -187,7 +187,12 @@ impl Worker<'_> {
     async fn adopt_missed(&self, view: &View, head: &Head) -> Result<bool, String> {
         let start = if head.has_segments() { head.start } else { head.released().min(head.start) };
         let end = if head.has_segments() { head.end() } else { start };
-        let wanted = Wanted { root: &head.root, offsets: start..end, is_open: true };
+        let wanted = Wanted {
+            root: &head.root,
+            offsets: start..end,
+            is_open: true,
+            is_start_unknown: !head.has_segments(),
+        };
         let found = self.tier.find(&Folder::of(self.key, head), wanted).await.map_err(text)?;
         let Some(all) = list::total(&found.list) else { return Ok(false) };
         let (from, to) = (found.list.start, all.end);

@@ -185,7 +185,9 @@ impl Worker<'_> {
 
     /// After a quorum recovery the bucket may be ahead of the head.
     async fn find(&self, view: &View, head: &Head, folder: &Folder) -> Result<Head, String> {
-        let found = |end| self.tier.newest_within(folder, head.start..end);
+        // A recovery gives a partition without a head one that starts at 0.
+        let known = |end| Some(head.start..end).filter(|_| end > 0 || head.has_segments());
+        let found = |end| self.tier.newest_within(folder, known(end));
         let mut newest = found(head.start).await.map_err(text)?;
         let end = newest.found.as_ref().map_or(head.start, |(found, ..)| found.end());
         // Otherwise what ends below the local log has expired since.

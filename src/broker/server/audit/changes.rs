@@ -326,7 +326,8 @@ impl Audited for ManageRequest {
 
 impl Audited for TierRequest {
     fn is_change(&self) -> bool {
-        !matches!(self.action, tier::action::STATUS | tier::action::PROBE)
+        let is_listing = self.action == tier::action::REPAIR && self.topic.is_empty();
+        !is_listing && !matches!(self.action, tier::action::STATUS | tier::action::PROBE)
     }
 
     fn log(&self, response: Option<&Self::Response>, context: &Context) {

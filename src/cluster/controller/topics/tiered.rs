@@ -239,7 +239,15 @@ impl Turn<'_> {
     fn restore_topic(&mut self, t: &tier::Topic) -> Result<(), Refusal> {
         let id = uuid_of(&t.id);
         if self.image().topics().by_id(id).is_some() {
-            return Ok(());
+            // A repeated restore may give up what the first could not copy.
+            let skips = t.heads.iter().any(|h| h.head.as_ref().is_some_and(|h| h.skips_defects));
+            let waiting =
+                self.image().tiers().of_topic(id).filter(|(_, h)| skips && h.is_restoring);
+            let records = waiting.map(|(key, head)| {
+                let head = Head { skips_defects: true, ..head.again() };
+                TierRecord::Head(*key, Some(Arc::new(head))).into()
+            });
+            return self.write_tiered(records.collect());
         }
         let is_taken = self.image().tiers().of_topic(id).next().is_some()
             || self.image().management().deleted().contains_key(&id);
