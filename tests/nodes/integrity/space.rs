@@ -103,6 +103,9 @@ fn a_purge_is_announced_frees_enough_at_once_and_spares_what_cannot_help() {
     let warning = "at 10 % free, deleted topics are purged";
     tool(node, "doctor", 1, &["holds deleted topics 10.1 MiB", warning]);
     http(node, "/healthz?disk", 200, &[warning]);
+    node.alter((requests::BROKER, ""), &[("vltava.deletion.hold", Some("true"))]);
+    tool(node, "recover confirm", 1, &["is nearly full, so they may be purged at once"]);
+    tool(node, "recover confirm --yes", 0, &[]);
 
     disks[0].fill_to(92);
     eventually("space is freed", || disks[0].space().usable > disks[0].space().total / 5);
