@@ -5,6 +5,7 @@
 //! controller computes the same [`Outcome`] and installs it, so they need not talk to each other.
 //! Brokers need no step: the outcome's history, offsets and epochs supersede theirs.
 
+mod bucket;
 mod confirm;
 mod fates;
 mod install;

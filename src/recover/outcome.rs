@@ -184,13 +184,21 @@ impl Outcome {
         let mirror = mirror::Verdict::of(&image, surveys);
         let records = records.filter(|record| mirror.keeps(record));
         let records = records.chain(dynamic_voters.is_some().then_some(kraft));
-        let records = records.chain(tiers::unsettled(&image, tiers::State::Recovered));
-        let token = image.tiers().owner().map(|t| crate::tier::ownership::Token::parse(t));
-        let owner = token.map(|t| tiers::TierRecord::Owner(t.of_recovery().to_string().into()));
-        let records = records.chain(owner.map(Record::Tier));
         let ids = Record::ProducerIds { broker: NodeId(-1), epoch: -1, next };
         let recovered = image_of(position, records.chain([ids, hold::record(), history.record()]));
-        let recovered = recovered.map_err(|e| format!("the surveys contradict each other: {e}"))?;
+        let contradiction = |e| format!("the surveys contradict each other: {e}");
+        let with = |image: &Image, more: Vec<Record>| {
+            image_of(position, image.to_records().chain(more)).map_err(contradiction)
+        };
+        let mut recovered = recovered.map_err(contradiction)?;
+        let (found, in_bucket) = super::bucket::recover(&recovered, surveys);
+        if !found.is_empty() {
+            recovered = with(&recovered, found)?;
+        }
+        let heads = tiers::unsettled(&recovered, tiers::State::Recovered);
+        if !heads.is_empty() {
+            recovered = with(&recovered, heads)?;
+        }
 
         let is_gone = |id: &NodeId| image.management().decommission(*id).is_some_and(|d| d.is_done);
         let expected = image.brokers().iter().map(|b| b.id).chain(voters.iter().map(|v| v.id));
@@ -212,7 +220,7 @@ impl Outcome {
             findings.map(|(node, finding)| format!("unreadable on node {node}: {finding}")),
         );
         report.extend(mirror.line);
-        report.extend(topics.report);
+        report.extend(topics.report.into_iter().chain(in_bucket));
         Ok(Self {
             cluster_id: source.cluster_id.clone(),
             history,

@@ -79,6 +79,8 @@ pub(crate) struct Survey {
     pub(super) position: (LeaderEpoch, i64),
     /// The records of that, in Base64.
     pub(super) records: String,
+    #[serde(default)]
+    pub(super) bucket: super::bucket::Seen,
     /// What could not be read.
     pub(super) findings: Vec<String>,
 }
@@ -125,6 +127,10 @@ impl Survey {
             image = Arc::new(first.map_err(at(dir))?);
         }
         survey.set_image(&image);
+        match super::bucket::look(config, &survey.cluster_id, &image) {
+            Ok(seen) => survey.bucket = seen,
+            Err(why) => survey.findings.push(why),
+        }
         for path in config.log_dirs.iter().filter(|_| config.roles.broker) {
             let Some(id) = id_of(path) else { continue };
             survey.log_dirs.push(id.0);

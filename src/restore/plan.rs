@@ -97,7 +97,8 @@ async fn find(tier: &Tier, topic: &Topic, partition: PartitionId) -> Result<Foun
     let known = known.cloned().unwrap_or_else(|| Head::empty(&topic.name, 0, 0));
     let folder = Folder::of((id_of(topic), partition), &known);
     let start = if known.is_discarded { known.end() } else { known.start };
-    let newest = tier.newest_within(&folder, (known.sequence > 0).then_some(start..start)).await?;
+    let is_start_known = known.sequence > 0 && (known.is_discarded || !known.is_unexplored());
+    let newest = tier.newest_within(&folder, is_start_known.then_some(start..start)).await?;
     let sequence = newest.sequence.max(known.sequence) + 1;
     let mut problems: Vec<_> = newest.problems.iter().map(ToString::to_string).collect();
     let (head, segments) = match newest.found {
@@ -146,7 +147,7 @@ impl Plan {
         let known: BTreeSet<_> = topics.iter().chain(&*deleted).map(id_of).collect();
         let replication_factor = topics.iter().map(|t| t.replication_factor).max().unwrap_or(1);
         for (id, partitions) in listed.iter().filter(|(id, _)| !known.contains(id)) {
-            let Folder { topic: name, .. } = tier.folder_of((*id, partitions - 1)).await?;
+            let name = tier.newest_root((*id, partitions - 1)).await?.folder;
             deleted.extend((!name.is_empty()).then(|| Topic {
                 name,
                 id: id.0.to_vec().into(),

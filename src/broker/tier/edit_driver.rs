@@ -176,7 +176,7 @@ impl<'a> Edit<'a> {
             let page = self.write_page(segments.by_ref().take(PAGE_SEGMENTS).collect()).await?;
             self.root.pages.push(page);
         }
-        self.root.segments = segments.collect();
+        (self.root.segments, self.root.is_backup) = (segments.collect(), self.base.is_backup);
         self.root.epochs = list::epochs_between(&self.root.epochs, self.root.start, Offset::MAX);
         let name = self.write(&self.root, ROOT).await?;
         let head = head_of(&self.root, &name, first, self.version.0);

@@ -247,7 +247,16 @@ impl Keeper<'_> {
                 Liveness::Silent => {}
             }
         }
-        if !is_ours || token.id.is_empty() || newest_epoch(image) > token.covers {
+        if !is_ours && !token.id.is_empty() {
+            // What has taken the owner object may have taken more. A new lineage has every broker
+            // survey its partitions, and upload the metadata and offsets again.
+            tracing::warn!(
+                "The owner object in {} was lost, and is written again",
+                tier.store.url("")
+            );
+            let lineage = tier.entropy.uuid().to_string();
+            self.rotate(image, Token::parse(&lineage), newest).await?;
+        } else if token.id.is_empty() || newest_epoch(image) > token.covers {
             self.rotate(image, token, newest).await?;
         } else if found == Standing::Pending {
             self.publish(token, newest).await?;

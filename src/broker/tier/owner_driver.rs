@@ -17,6 +17,8 @@ const OWNERS: &str = "vltava/owner";
 pub const CHECK_LASTS_MS: i64 = 2000;
 /// A keeper creates its token's object within this time, unless something is wrong.
 const PENDING_MS_MAX: i64 = 15_000;
+/// A committed token reaches every broker within this time.
+const APPLY_MS_MAX: i64 = 5000;
 const PENDING_CHECK_LASTS_MS: i64 = 100;
 /// What a check says that will pass by itself.
 #[doc(hidden)]
@@ -30,7 +32,22 @@ pub(super) struct Check {
     /// When this token was first checked.
     first: Mono,
     valid_until: Mono,
-    result: Result<Standing, String>,
+    result: Result<Standing, Refused>,
+}
+
+/// Why a cluster is not the owner.
+#[derive(Debug, Clone)]
+struct Refused {
+    why: String,
+    /// When the bucket was first seen to have the token's successor. This broker's metadata may be
+    /// about to get that too.
+    succeeded_at: Option<Mono>,
+}
+
+impl From<String> for Refused {
+    fn from(why: String) -> Self {
+        Self { why, succeeded_at: None }
+    }
 }
 
 /// An object of `vltava/owner`.
@@ -141,12 +158,12 @@ impl Tier {
         }
     }
 
-    async fn look_at_owner(&self, tiers: &Tiers) -> Result<Standing, String> {
+    async fn look_at_owner(&self, tiers: &Tiers) -> Result<Standing, Refused> {
         let mut newest = self.newest_owner().await.map_err(|e| e.to_string())?;
         let Some(text) = tiers.owner() else {
             return match newest {
                 None => Ok(Standing::Owner),
-                Some(owner) => Err(self.refusal(Token::parse(""), Some(&owner)).await),
+                Some(owner) => Err(self.refusal(Token::parse(""), Some(&owner)).await.into()),
             };
         };
         let token = Token::parse(text);
@@ -159,7 +176,11 @@ impl Tier {
         }
         match standing(token, newest.as_ref()) {
             found @ (Standing::Owner | Standing::Pending) if !token.is_copy() => Ok(found),
-            _ => Err(self.refusal(token, newest.as_ref()).await),
+            found => {
+                let may_be_late = found == Standing::Forked && token.covers >= 0;
+                let succeeded_at = may_be_late.then(|| self.clock.now().mono);
+                Err(Refused { why: self.refusal(token, newest.as_ref()).await, succeeded_at })
+            }
         }
     }
 
@@ -175,7 +196,10 @@ impl Tier {
             Some(check) if asked < check.valid_until => check,
             known => {
                 let began = self.clock.now().mono;
-                let result = self.look_at_owner(tiers).await;
+                let mut result = self.look_at_owner(tiers).await;
+                if let (Err(new), Some(Check { result: Err(old), .. })) = (&mut result, &known) {
+                    new.succeeded_at = new.succeeded_at.map(|at| old.succeeded_at.unwrap_or(at));
+                }
                 let valid_until = match result {
                     Ok(Standing::Owner) => began.after_ms(CHECK_LASTS_MS),
                     Ok(_) => began.after_ms(PENDING_CHECK_LASTS_MS),
@@ -186,7 +210,10 @@ impl Tier {
             }
         };
         let check = last.insert(check);
-        let standing = check.result.clone()?;
+        let standing = check.result.clone().map_err(|Refused { why, succeeded_at }| {
+            let is_early = succeeded_at.is_some_and(|at| asked < at.after_ms(APPLY_MS_MAX));
+            if is_early { WAITING.to_owned() } else { why }
+        })?;
         let covers = tiers.owner().map_or(i64::MAX, |token| Token::parse(token).covers);
         if self.broker_epoch.get().is_some_and(|epoch| !(0..=covers).contains(&*epoch.borrow())) {
             return Err(WAITING.to_owned());

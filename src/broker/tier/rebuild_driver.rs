@@ -134,19 +134,19 @@ impl Tier {
         self.store.list(&folder.lists(), &|name| names::sequence_of(name).is_some()).await
     }
 
-    /// The folder that a root of the partition names. Without one its topic is empty.
+    /// The newest root of a partition that can be read, or an empty list.
     ///
     /// # Errors
     /// A request failed.
     #[doc(hidden)]
-    pub async fn folder_of(&self, key: Key) -> Result<Folder, StoreError> {
+    pub async fn newest_root(&self, key: Key) -> Result<List, StoreError> {
         let folder = Folder { topic: String::new(), key };
         for name in self.store.list(&folder.lists(), &names::is_root).await?.iter().rev() {
             if let Some(root) = unless_bad(self.load_list(&folder, name).await, &mut Vec::new())? {
-                return Ok(Folder { topic: root.folder, key });
+                return Ok(root);
             }
         }
-        Ok(folder)
+        Ok(List::default())
     }
 
     pub(super) fn gap_error(&self, folder: &Folder, gap: &Segment) -> StoreError {

@@ -101,6 +101,20 @@ impl Head {
         self.released_below.unwrap_or(self.start)
     }
 
+    /// Whether it starts where a local log did, and the bucket may have earlier records.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_unexplored(&self) -> bool {
+        !self.has_segments() && self.released() < self.start
+    }
+
+    /// What is released if its list is replaced.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn listed_end(&self) -> Offset {
+        if self.has_segments() { self.end() } else { 0 }
+    }
+
     /// The offsets and lists of `next`, as the successor of this head. A decision has deleted what
     /// lies below `decided` and is not listed. A start that moves without one releases nothing.
     #[doc(hidden)]
@@ -213,7 +227,8 @@ pub fn unsettled(image: &super::Image, state: State) -> Vec<Record> {
         let state = if head.is_settled() && !head.is_backup { state.into() } else { head.state };
         TierRecord::Head(key, Some(Arc::new(Head { state, ..Head::clone(&head) }))).into()
     };
-    let level = Record::FeatureLevel { name: RECORDS_VERSION.into(), level: RECORDS_VERSION_TIERS };
+    let level = image.features().level(RECORDS_VERSION).max(RECORDS_VERSION_TIERS);
+    let level = Record::FeatureLevel { name: RECORDS_VERSION.into(), level };
     (!heads.is_empty()).then_some(level).into_iter().chain(heads.into_iter().map(record)).collect()
 }
 

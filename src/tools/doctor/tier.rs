@@ -53,7 +53,7 @@ fn exposure(states: &[(i32, TierResponse)]) -> Vec<Finding> {
     let writers = || states.iter().map(|(_, s)| s).filter(|s| !s.url.is_empty() && !s.is_read_only);
     let oldest = writers().flat_map(|state| &state.topics).max_by_key(|topic| topic.unsaved_ms);
     let age = oldest.map(|topic| match topic.unsaved_ms {
-        0 => "the bucket has every record that the last round of uploads has seen".to_owned(),
+        0 => "no record waits for its upload. `vltava restore verify` checks the objects".into(),
         ms => format!(
             "the oldest record that a restore would lose is {} s old, in topic {}",
             ms / 1000,

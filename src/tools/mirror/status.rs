@@ -176,7 +176,8 @@ pub(super) async fn loss(here: &mut Admin) -> String {
     format!(
         "{records}. Groups resume from the offsets last copied; a group that was not copied yet \
          has none. Records were not compared: a source that went back to older disks can have \
-         other records at the same offsets"
+         other records at the same offsets, and one that compacted under a temporary config while \
+         the mirror was stopped has deleted keys that the copy keeps"
     )
 }
 
@@ -252,8 +253,8 @@ async fn reason(here: &mut Admin, ends: &mut Offsets) -> Result<Option<String>, 
     let behind = behind(here, &known).await?;
     if let Some((tp, _)) = behind.iter().find(|(_, behind)| behind.is_none()) {
         return Ok(Some(format!(
-            "no response from the source for {tp}: check that the source has this partition with \
-             the same topic id and records, or if it is gone, proceed with vltava mirror failover"
+            "no response from the source for {tp}: if that lasts, check that the source has it with \
+             the same topic id and records. Only if the source is gone, use vltava mirror failover"
         )));
     }
     let all: BTreeSet<TopicPartition> = behind.keys().cloned().collect();

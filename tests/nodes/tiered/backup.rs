@@ -160,3 +160,23 @@ fn a_corrupt_segment_of_a_backup_stops_the_restore_until_it_is_given_up() {
     assert!(run(new.node(1), " --ignore-problems").unwrap().contains("records may be missing"));
     assert_eq!(read(new.client(), "t", 1, 20).len(), 20);
 }
+
+#[test]
+fn a_backup_is_written_again_after_its_bucket_was_emptied() {
+    let (cluster, bucket) = start(1, BACKUP);
+    let node = cluster.node(1);
+    plain(node, &[1], &[]);
+    write(node, 0..100);
+    await_saved(node, "t-0", 100);
+    node.freeze();
+    for entry in
+        [bucket.path(), bucket.path().join("vltava")].iter().flat_map(|dir| dir.read_dir().unwrap())
+    {
+        let path = entry.unwrap().path();
+        if !path.ends_with("vltava") && !path.ends_with("heartbeat") {
+            fs::remove_dir_all(path).unwrap();
+        }
+    }
+    node.thaw();
+    await_saved(node, "t-0", 100);
+}

@@ -119,7 +119,8 @@ fn a_quorum_recovered_from_older_metadata_finds_the_newer_segments() {
     node.stop();
     fs::remove_dir_all(&metadata).unwrap();
     fs::rename(old, metadata).unwrap();
-    recover(node);
+    recover_stopped(node);
+    node.restart();
     write(node, 400..500);
     await_offset(node, LOCAL, 450);
     assert_reads(&cluster, 0..500);

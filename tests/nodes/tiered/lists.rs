@@ -79,35 +79,79 @@ fn a_start_from_an_older_snapshot_deletes_nothing_and_recover_adopts_the_rest() 
     eventually("old records are readable", || end_of(&fetch(node, &[0], 1 << 20)[0]) == Some(90));
     assert_eq!(bucket.objects(".log"), before);
     node.stop();
-    recover(node);
+    recover_stopped(node);
+    node.restart();
     await_offset(node, LATEST, 720);
     write(node, 720..900);
     await_offset(node, LOCAL, 810);
     assert_reads(&cluster, 0..900);
 }
 
-#[test]
-fn a_topic_that_recover_finds_only_on_disk_gets_its_remote_records_back() {
-    let (mut cluster, bucket) = start(1, "");
+/// Recovers from metadata that lacks the topic `t`, or only its tiering.
+fn recover_from_before_tiering(
+    settings: &str,
+    is_known: bool,
+    has_bucket: bool,
+) -> (Cluster, Bucket) {
+    let (mut cluster, bucket) = start(1, settings);
     let node = cluster.node_mut(1);
     let (metadata, old) = (node.data.join("__cluster_metadata-0"), node.dir.join("old"));
+    let untiered = |node: &Node| create(node, &[("remote.storage.enable", "false")]);
     node.make(&tiered(requests::create("other", 1, 1), &[]));
+    if is_known {
+        untiered(node);
+    }
     eventually("the bucket has an owner", || plan(node).is_ok());
     node.stop();
     copy(&metadata, &old);
     node.restart();
-    create(node, &[]);
+    if !is_known {
+        untiered(node);
+    }
+    assert_eq!(alter(node, &[("remote.storage.enable", "true")]), None);
     write(node, 0..400);
     await_offset(node, LOCAL, 360);
     node.stop();
     copy(&old, &metadata);
-    recover(node);
-    tool(node, "recover confirm --yes").unwrap();
-    await_doctor(node, "records of topic t that the cluster does not serve");
-    assert_eq!(alter(node, &[("remote.storage.enable", "true")]), None);
-    await_offset(node, EARLIEST, 0);
-    assert_reads(&cluster, 0..400);
-    assert_eq!(bucket.objects(".log").len(), 4);
+    if !has_bucket {
+        bucket.unmount();
+    }
+    recover_stopped(node);
+    if !has_bucket {
+        bucket.mount();
+    }
+    node.restart();
+    eventually("the hold is lifted", || tool(node, "recover confirm --yes").is_ok());
+    (cluster, bucket)
+}
+
+const BACKUP: &str = "vltava.remote.storage.backup.age.ms=3600000\n";
+
+#[test]
+fn recover_finds_in_the_bucket_that_a_topic_was_tiered() {
+    for (settings, is_known) in [("", false), (BACKUP, true)] {
+        let (cluster, _bucket) = recover_from_before_tiering(settings, is_known, true);
+        write(cluster.node(1), 400..500);
+        await_saved(cluster.node(1), "t-0", 450);
+        assert_reads(&cluster, 0..500);
+    }
+}
+
+#[test]
+fn after_a_recovery_without_the_bucket_the_config_brings_the_remote_records_back() {
+    let unserved = "records of topic t that the cluster does not serve";
+    for (settings, diagnosis) in [("", unserved), (BACKUP, "has records below offset 360")] {
+        let (cluster, _bucket) = recover_from_before_tiering(settings, false, false);
+        let node = cluster.node(1);
+        await_doctor(node, diagnosis);
+        let is_whole = |row: &str| row.split_whitespace().take(2).eq(["t-0", "0"]);
+        eventually("a restore has them", || {
+            plan(node).is_ok_and(|plan| plan.lines().any(is_whole))
+        });
+        assert_eq!(alter(node, &[("remote.storage.enable", "true")]), None);
+        await_offset(node, EARLIEST, 0);
+        assert_reads(&cluster, 0..400);
+    }
 }
 
 #[test]

@@ -125,13 +125,11 @@ fn await_doctor(node: &Node, part: &str) {
     eventually(part, || tool(node, "doctor").unwrap_or_else(|said| said).contains(part));
 }
 
-/// Recovers a stopped node, and starts it.
-fn recover(node: &mut Node) {
+fn recover_stopped(node: &Node) {
     for step in ["plan", "run"] {
         let (config, dir) = (node.config(), node.dir.display());
         vltava(&format!("recover {step} -c {config} --dir {dir}/surveys")).unwrap();
     }
-    node.restart();
 }
 
 /// Ends the transaction of `producer_id` in a partition of `t`, without a coordinator.

@@ -81,23 +81,29 @@ impl Worker<'_> {
         let (folder, list) =
             (Folder::of(self.key, head), List { segments, start, epochs, ..List::default() });
         let edit = Edit::replacing(self.tier, folder, head, (0, view.leader_epoch), list);
-        let new = head.followed_by(edit.finish().await.map_err(text)?.0, head.end());
+        let new = head.followed_by(edit.finish().await.map_err(text)?.0, head.listed_end());
         self.commit(view, Some(Head { is_paused: false, ..new })).await.map(|()| true)
     }
 
     /// The backup becomes the remote log of a tiered topic, as far as the survey has confirmed it.
     pub(super) async fn become_tiered(&self, view: &View, head: &Head) -> Result<bool, String> {
-        let next = match head.is_paused || head.end() < view.local_start {
-            true => {
+        let continues = head.has_segments() && !head.is_paused && head.end() >= view.local_start;
+        let next = match continues {
+            false => {
                 let empty = Head::empty(&head.folder, view.local_start, head.sequence + 1);
-                head.followed_by(empty, head.end())
+                head.followed_by(empty, head.listed_end())
             }
-            false if view.local_start > head.start => {
+            true if view.local_start > head.start => {
                 View::starting_at(head, view.local_start, view.local_start)
             }
-            false => head.again(),
+            true => head.again(),
         };
         let next = Head { is_backup: false, is_paused: false, ..next };
+        // The root says so too, before any local segment goes.
+        self.check_owner().await?;
+        let next = Head { sequence: head.sequence, ..next };
+        let edit = Edit::of(self.tier, Folder::of(self.key, head), &next, view.leader_epoch).await;
+        let (next, _) = edit.map_err(text)?.finish().await.map_err(text)?;
         self.commit(view, Some(next)).await.map(|()| true)
     }
 

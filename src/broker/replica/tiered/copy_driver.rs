@@ -130,7 +130,11 @@ impl Worker<'_> {
         }
         let upload = view.next_upload().filter(|_| !head.is_paused);
         let changed = match (view.remote_expiry(), upload) {
-            _ if view.becomes_tiered => return self.become_tiered(&view, &head).await,
+            _ if view.becomes_tiered => {
+                // A tiered topic adopts what a backup does not.
+                backlog.is_surveyed = false;
+                return self.become_tiered(&view, &head).await;
+            }
             (Some(expiry), _) => self.expire(&view, &head, expiry).await,
             (None, Some(span)) => self.upload(&view, &head, span, backlog).await,
             (None, None) if view.wants_rewrite(&head) => {

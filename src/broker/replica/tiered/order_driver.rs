@@ -147,7 +147,8 @@ impl Worker<'_> {
 
     /// Removes the objects of a partition that has no head, and whose topic is gone or unknown.
     pub(crate) async fn clean_unknown(&self, executes: bool) -> Result<String, String> {
-        let folder = self.tier.folder_of(self.key).await.map_err(text)?;
+        let topic = self.tier.newest_root(self.key).await.map_err(text)?.folder;
+        let folder = crate::tier::names::Folder { topic, key: self.key };
         let names = self.tier.unlisted(&folder, None).await.map_err(text)?;
         if executes {
             self.check_deleter().await?;

@@ -217,7 +217,7 @@ impl View {
             return Some(Head { is_paused: true, ..head.again() });
         }
         let follows = self.local_start > head.start && !self.is_held && !self.becomes_tiered;
-        let decided = if head.released() < head.start { 0 } else { self.local_start };
+        let decided = if head.is_unexplored() { 0 } else { self.local_start };
         follows.then(|| Self::starting_at(head, self.local_start, decided))
     }
 

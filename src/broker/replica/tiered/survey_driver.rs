@@ -133,7 +133,11 @@ impl Worker<'_> {
                  them. If another cluster has uploaded them, `vltava bucket clean` removes them",
                 last.described.end_offset
             ));
-        } else if head.is_backup && evidence.has_earlier() {
+        } else if head.is_backup
+            && !view.becomes_tiered
+            && head.is_unexplored()
+            && evidence.has_earlier()
+        {
             fork = Some(format!(
                 "{url} has records below offset {}, where the log starts, so the backup has \
                  stopped. If the topic was tiered, set remote.storage.enable=true; otherwise run \

@@ -1,0 +1,91 @@
+//! Topics that were tiered after the surviving metadata. Without their config, the records that
+//! have left the disks would be hidden, and a backup would take them for expired. The bucket tells.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::survey::Survey;
+use crate::{
+    base::Uuid,
+    config::{ServerConfig, tier::Location},
+    metadata::{
+        ConfigResource, Image, Record,
+        tiers::{ENABLE, Head, TierRecord, is_tiered},
+    },
+    node::tier_driver::with_bucket,
+    tier::{names, ownership::Token},
+};
+
+/// What a broker has found in its bucket.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Seen {
+    /// The ids of topics that have a remote log, although the broker's metadata does not say so.
+    tiered: BTreeSet<[u8; 16]>,
+    /// Of the owner, if that has this cluster's id.
+    lineage: Option<String>,
+}
+
+fn has_config(image: &Image, id: Uuid) -> bool {
+    image.topics().by_id(id).is_some_and(|t| is_tiered(&t.name, &image.configs().topic(&t.name)))
+}
+
+pub(super) fn look(config: &ServerConfig, cluster_id: &str, image: &Image) -> Result<Seen, String> {
+    if !config.roles.broker || !matches!(Location::read(&config.layers), Ok(Some(_))) {
+        return Ok(Seen::default());
+    }
+    let failed =
+        |e| format!("the bucket, so topics that were tiered lately are not recognized: {e}");
+    with_bucket(config, async |tier| {
+        let owner = tier.owners().await.map_err(failed)?.pop();
+        let owner = owner.filter(|owner| owner.cluster_id == cluster_id);
+        let lineage = owner.map(|owner| Token::parse(&owner.token).lineage.to_owned());
+        let lists = tier.store.list(names::LISTS, &|_| true).await.map_err(failed)?;
+        let keys: BTreeMap<_, _> =
+            lists.iter().filter_map(|name| names::key_of_list(name)).collect();
+        let mut tiered = BTreeSet::new();
+        for key in keys.into_iter().filter(|(id, _)| !has_config(image, *id)) {
+            let root = tier.newest_root(key).await.map_err(failed)?;
+            tiered.extend((!root.is_backup && !root.folder.is_empty()).then_some(key.0.0));
+        }
+        Ok(Seen { tiered, lineage })
+    })
+}
+
+/// The records that give the topics of `image` their remote logs and the cluster its bucket, and
+/// lines for the report. The heads are left to `tiers::unsettled`.
+pub(super) fn recover(image: &Image, surveys: &[Survey]) -> (Vec<Record>, Vec<String>) {
+    let (mut records, mut lines) = (Vec::new(), Vec::new());
+    let ids: BTreeSet<_> = surveys.iter().flat_map(|survey| &survey.bucket.tiered).collect();
+    for topic in ids.into_iter().filter_map(|id| image.topics().by_id(Uuid(*id))) {
+        let heads = || image.tiers().of_topic(topic.id);
+        // A head of another kind shows that tiering was turned off.
+        if has_config(image, topic.id) || heads().any(|(_, head)| !head.is_backup) {
+            continue;
+        }
+        let resource = ConfigResource::topic(&*topic.name);
+        let set = |key: &str, value: &str| Record::Config {
+            resource: resource.clone(),
+            key: key.to_owned(),
+            value: Some(value.to_owned()),
+        };
+        records.push(set(ENABLE, "true"));
+        let policy = image.configs().value(&resource, "cleanup.policy");
+        if policy.is_some_and(|policy| policy.contains("compact")) {
+            records.extend([set("cleanup.policy", "delete"), set("retention.ms", "-1")]);
+        }
+        records.extend(heads().map(|(key, head)| {
+            let head = Head { is_backup: false, is_paused: false, ..Head::clone(head) };
+            Record::Tier(TierRecord::Head(*key, Some(head.into())))
+        }));
+        lines.push(format!(
+            "found in the bucket: topic {} is tiered. Check its local retention",
+            topic.name
+        ));
+    }
+    let seen = || surveys.iter().find_map(|survey| survey.bucket.lineage.as_deref());
+    let token = image.tiers().owner().map(|token| &**token).or_else(seen).map(Token::parse);
+    records
+        .extend(token.map(|t| Record::Tier(TierRecord::Owner(t.of_recovery().to_string().into()))));
+    (records, lines)
+}
