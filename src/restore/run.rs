@@ -34,6 +34,7 @@ const RECORDS_MAX: usize = 1000;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Backups are copied into the replicas no slower than this.
 const DOWNLOAD_BYTES_PER_SECOND: u64 = 2 << 20;
+const DEFECT_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The options of `vltava restore run`.
@@ -133,16 +134,23 @@ async fn verify(admin: &mut Admin, plan: &Plan) -> Result<(), String> {
                 format!("the restored partitions do not respond yet ({e})")
             }
         };
-        let states = admin.tier_states(false).await.unwrap_or_default().into_iter();
-        let topics = states.filter_map(|(_, state)| state.ok()).flat_map(|state| state.topics);
-        let skips = plan.heads().any(|(_, head)| head.skips_defects);
-        let mut problems = topics.flat_map(|topic| topic.problems);
-        if let Some(problem) = problems.find(|problem| !skips && problem.ends_with(SKIP_DEFECTS)) {
-            return Err(problem);
-        } else if Instant::now() >= deadline {
+        if Instant::now() >= deadline {
             return Err(format!("{why}: see `vltava doctor`, and run this again"));
         }
         sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Returns once a broker cannot copy a backup for want of an object, unless it is to skip that.
+async fn first_defect(admin: &mut Admin, skips: bool) -> String {
+    loop {
+        sleep(DEFECT_PAUSE).await;
+        let states = admin.tier_states(false).await.unwrap_or_default().into_iter();
+        let topics = states.filter_map(|(_, state)| state.ok()).flat_map(|state| state.topics);
+        let mut problems = topics.flat_map(|topic| topic.problems);
+        if let Some(problem) = problems.find(|problem| !skips && problem.ends_with(SKIP_DEFECTS)) {
+            return problem;
+        }
     }
 }
 
@@ -272,7 +280,11 @@ pub(crate) async fn run(admin: &mut Admin, tier: &Tier, options: &Options) -> Re
     if plan.heads().any(|(_, head)| head.is_restoring && head.has_segments()) {
         eprintln!("Waiting until the backups are copied into the replicas");
     }
-    verify(admin, &plan).await?;
+    let mut watcher = admin.manager();
+    tokio::select! {
+        verified = verify(admin, &plan) => verified?,
+        problem = first_defect(&mut watcher, options.ignores_problems) => return Err(problem),
+    }
     for (group, offsets) in &plan.offsets {
         let committed = |(partition, offset): (&TopicPartition, &i64)| {
             (
