@@ -131,6 +131,8 @@ const BACKUP: &str = "vltava.remote.storage.backup.age.ms=3600000\n";
 fn recover_finds_in_the_bucket_that_a_topic_was_tiered() {
     for (settings, is_known) in [("", false), (BACKUP, true)] {
         let (cluster, _bucket) = recover_from_before_tiering(settings, is_known, true);
+        // A topic that was only on disk has lost its configs.
+        assert_eq!(alter(cluster.node(1), &[("internal.segment.bytes", "100000")]), None);
         write(cluster.node(1), 400..500);
         await_saved(cluster.node(1), "t-0", 450);
         assert_reads(&cluster, 0..500);
