@@ -7,7 +7,8 @@
 //! * 4: commit `f7996ba`. Segments have summaries, and log directories a manifest.
 //! * 5: commit `f57ec69`. The metadata has a history, and a deleted topic that can be restored.
 //! * 6: commit `128f21b`. A topic is tiered, and its bucket is included.
-//! * 7: commit `2608cea`, which this build writes. The metadata keeps a transaction marker for a deleted topic.
+//! * 7: commit `2608cea`, which this build writes. The metadata keeps a transaction marker for a deleted topic,
+//!   and the bucket has a backup.
 //!
 //! `OLD=path/to/vltava FORMAT=N cargo test --test nodes formats::write -- --ignored` makes one.
 
@@ -224,6 +225,8 @@ fn data_of_every_format_opens_whole_and_takes_what_is_new() {
             let mut committed = node.client();
             committed.set("isolation.level", "read_committed");
             assert_eq!(read(committed, "renamed", 1, 10).len(), 10);
+            let verified = crate::healing::vltava(&format!("restore verify -c {}", node.config()));
+            assert!(verified.unwrap().contains("verified: 553 records"));
         }
         for (_, show, shown) in SECURITY.iter().filter(|_| matches!(format, 2 | 3)) {
             assert!(tool(node, show).contains(shown), "format {format}: {show}");
@@ -303,6 +306,7 @@ fn write() {
         send(&node.client().create().unwrap(), "old", &records(0, 10));
     }
     if format >= 7 {
+        node.alter((4, ""), &[("vltava.remote.storage.backup.age.ms", Some("500"))]);
         node.create("open", 1);
         let producer: BaseProducer = node.client().set("transactional.id", "y").create().unwrap();
         producer.init_transactions(PATIENCE).unwrap();
@@ -313,7 +317,7 @@ fn write() {
         tool(node, "topics --delete --topic renamed");
         producer.commit_transaction(PATIENCE).unwrap();
     }
-    std::thread::sleep(Duration::from_secs(1));
+    std::thread::sleep(Duration::from_secs(3));
     node.stop();
     tar(&["-c", "-z", "--sparse"], &archive(format), &node.dir);
 }
