@@ -205,6 +205,11 @@ fn data_of_every_format_opens_whole_and_takes_what_is_new() {
         let mut cluster = node_of(format);
         let node = &mut cluster.nodes[0];
         tar(&["-x", "-z"], &archive(format), &node.dir);
+        if format >= 6 {
+            let verified = crate::healing::vltava(&format!("restore verify -c {}", node.config()));
+            let records = if format == 6 { 10 } else { 553 };
+            assert!(verified.unwrap().contains(&format!("verified: {records} records")));
+        }
         node.start();
         node.await_listening();
         check(node);
@@ -225,8 +230,6 @@ fn data_of_every_format_opens_whole_and_takes_what_is_new() {
             let mut committed = node.client();
             committed.set("isolation.level", "read_committed");
             assert_eq!(read(committed, "renamed", 1, 10).len(), 10);
-            let verified = crate::healing::vltava(&format!("restore verify -c {}", node.config()));
-            assert!(verified.unwrap().contains("verified: 553 records"));
         }
         for (_, show, shown) in SECURITY.iter().filter(|_| matches!(format, 2 | 3)) {
             assert!(tool(node, show).contains(shown), "format {format}: {show}");

@@ -15,8 +15,8 @@ use crate::{
 
 /// An upload that is due for so long is stuck.
 const LAG_SECONDS_MAX: i64 = 900;
-const SLOW_UPLOADS: &str =
-    "look for a hanging transaction, and at remote.log.manager.copy.max.bytes.per.second";
+const SLOW_UPLOADS: &str = "look for an open transaction, and at remote.log.copy.disable and \
+     remote.log.manager.copy.max.bytes.per.second";
 
 fn of_topic(broker: i32, state: &TierResponse, topic: &TieredTopic) -> Vec<Finding> {
     let TieredTopic { name, lag_segments, lag_seconds, unsaved_ms, unknown_objects, .. } = topic;

@@ -68,6 +68,12 @@ async fn decommission(a: &Arguments, mut client: Admin) -> Result<ExitCode, Admi
     }
     Ok(match find(&status, node) {
         None => fail(&format!("The decommission of node {node} was cancelled.")),
+        Some(removal) if removal.is_done && !status.deleted.is_empty() => print(&format!(
+            "Node {node} is decommissioned. Stop its process. Its replicas of deleted topics were \
+             not moved, and the other copies were not verified: keep its disks while you may still \
+             undelete one of those {} topics.\n",
+            status.deleted.len()
+        )),
         Some(removal) if removal.is_done => print(&format!(
             "Node {node} is decommissioned. Stop its process; its disks are no longer needed.\n"
         )),

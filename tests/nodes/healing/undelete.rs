@@ -104,10 +104,11 @@ fn a_topic_that_is_restored_after_decommissions_works_or_says_what_it_lacks() {
     cluster.node(1).make(&requests::with(topic, &[("min.insync.replicas", "2")]));
     write(&cluster, "t", 2, 0..100);
     delete(&cluster);
-    for id in [4, 3] {
-        tool(cluster.node(1), &format!("decommission {id}")).unwrap();
-        cluster.nodes.pop();
-    }
+    let removed = [4, 3].map(|id| {
+        let said = tool(cluster.node(1), &format!("decommission {id}")).unwrap();
+        assert!(said.contains("keep its disks"), "{said}");
+        cluster.nodes.pop().unwrap()
+    });
     let said = tool(cluster.node(1), "undelete t").unwrap();
     assert!(
         said.contains("Restored topic t") && said.contains("2 replica(s) instead of 3"),
@@ -118,6 +119,7 @@ fn a_topic_that_is_restored_after_decommissions_works_or_says_what_it_lacks() {
     assert!(partitions.all(|p| p.isr_nodes.len() == 2 && p.replica_nodes.len() == 2));
     write(&cluster, "t", 2, 100..200);
     assert_has(&cluster, "t", 2, 200);
+    assert!(removed.iter().all(|node| !node.log().contains("is no longer kept here")));
 
     delete(&cluster);
     cluster.node_mut(2).stop();

@@ -22,8 +22,10 @@ impl ReplicaTable {
     #[must_use]
     pub fn keeps_shelved(&self, (topic, partition): Key, image: &Image) -> bool {
         let live = image.topics().partition(topic, partition);
+        // A decommission does not move the log, so it may be the only intact copy.
+        let is_leaving = image.management().decommission(self.node_id).is_some();
         image.management().deleted().contains_key(&topic)
-            || live.is_some_and(|p| p.has_replica(self.node_id))
+            || live.is_some_and(|p| is_leaving || p.has_replica(self.node_id))
     }
 
     /// The directory in which the log of `key` is shelved.

@@ -127,10 +127,13 @@ impl Worker<'_> {
             && !(is_intact && evidence.is_superseded(view.from, view.leader_epoch))
             && !self.has_locally(view, &inventory.folder, last).await?
         {
+            let keep = match head.is_backup {
+                true => "A read-only `vltava restore` can serve them",
+                false => "If this cluster was started from old disks, `vltava recover` adopts them",
+            };
             fork = Some(format!(
                 "{url} has records up to offset {} that this log lacks, so nothing is uploaded or \
-                 deleted. If this cluster was started from old disks, `vltava recover` adopts \
-                 them. If another cluster has uploaded them, `vltava bucket clean` removes them",
+                 deleted. {keep}. If they are not needed, `vltava bucket clean` removes them",
                 last.described.end_offset
             ));
         } else if head.is_backup
