@@ -159,6 +159,14 @@ async fn scrub(admin: &mut Admin, scope: &Scope) -> Result<Report, AdminError> {
     }));
     report.unchecked.extend(brokers.failed.iter().map(|(id, why)| format!("broker {id}: {why}")));
     if scope.topic.is_none() && !scan.states.is_empty() {
+        // Older versions have no deleted topics.
+        let status = admin.manager().manage(&Default::default()).await.unwrap_or_default();
+        report.notes.extend((!status.deleted.is_empty()).then(|| {
+            let count = status.deleted.len();
+            format!(
+                "{count} deleted topics are not part of this scrub: undelete them to check them"
+            )
+        }));
         match quorum::describe(admin).await {
             Ok((quorum, _)) => {
                 let voters = quorum.current_voters.iter().map(|voter| voter.replica_id);

@@ -224,7 +224,7 @@ enum Woken {
     Ended,
     Leadership,
     Update(Update),
-    Ask(Ask),
+    Ask(Box<Ask>),
     Deadline,
 }
 
@@ -290,8 +290,8 @@ impl Run {
                 Err(_) => Woken::Ended,
             },
             update = self.updates.recv() => update.map_or(Woken::Ended, Woken::Update),
-            Some(ask) = self.signed.recv() => Woken::Ask(ask),
-            Some(ask) = self.asked.recv() => Woken::Ask(ask),
+            Some(ask) = self.signed.recv() => Woken::Ask(Box::new(ask)),
+            Some(ask) = self.asked.recv() => Woken::Ask(Box::new(ask)),
             () = tokio::time::sleep(deadline) => Woken::Deadline,
         }
     }
