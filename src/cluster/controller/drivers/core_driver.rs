@@ -261,7 +261,7 @@ impl Run {
                 }
                 Woken::Leadership => self.on_leadership().await,
                 Woken::Update(update) => self.take_in(&update),
-                Woken::Ask(ask) => asks.push(ask),
+                Woken::Ask(ask) => asks.push(*ask),
                 Woken::Deadline => {}
             }
             self.take_in_all();
