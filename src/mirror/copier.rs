@@ -16,7 +16,7 @@ use super::{
     plan::{self, NewTopic},
     promotion::Promotion,
     source,
-    state::answered,
+    state::{self, answered},
     transactions::Origins,
 };
 use crate::{
@@ -28,7 +28,7 @@ use crate::{
         partitions::{LATEST, TopicPartition, leaders},
     },
     base::ErrorCode,
-    config::mirror::{CAUGHT_UP, Mirror, ORIGIN, Origin},
+    config::mirror::{CAUGHT_UP, LATE, Mirror, ORIGIN, Origin},
     net::Credentials,
     wire::api::{
         cluster::InitProducerIdRequest,
@@ -67,6 +67,8 @@ pub struct Copier {
     /// Two successive looks at the source's end offsets. A transaction with a marker below the first has
     /// all its records below the second.
     awaited: Option<[Offsets; 2]>,
+    /// The value of `LATE`, once it is known.
+    left_out: Option<String>,
 }
 
 /// What people should know of a round, a line each.
@@ -91,6 +93,7 @@ impl Copier {
                 auditor: Auditor::default(),
                 complete: Offsets::new(),
                 awaited: None,
+                left_out: None,
             })
         };
         open().map_err(|e| e.to_string())
@@ -106,6 +109,22 @@ impl Copier {
         let done = self.copy(promoting, &mut notes).await;
         self.rounds += 1;
         done.map(|()| notes).map_err(|e| e.to_string())
+    }
+
+    /// Stores the `notes` about topics that are not mirrored, for `status` and for a `failover`,
+    /// which cannot ask the source.
+    async fn publish_left_out(&mut self, notes: &Notes) -> Result<(), AdminError> {
+        let lines = state::report(notes.iter().filter(|n| n.contains("is not mirrored")).cloned());
+        let stored = match self.left_out.take() {
+            Some(stored) => stored,
+            None => state::settings(&mut self.here).await?.remove(LATE).unwrap_or_default(),
+        };
+        if stored != lines {
+            let value = Some(lines.clone()).filter(|lines| !lines.is_empty());
+            state::change(&mut self.here, [(LATE, value)]).await?;
+        }
+        self.left_out = Some(lines);
+        Ok(())
     }
 
     async fn copy(&mut self, promoting: bool, notes: &mut Notes) -> Result<(), AdminError> {
@@ -128,6 +147,7 @@ impl Copier {
         for topics in plan::portions(plan.create) {
             self.create(topics, (&there, &here), notes).await?;
         }
+        self.publish_left_out(notes).await?;
         if !plan.grow.is_empty() {
             self.grow(plan.grow, notes).await?;
         }

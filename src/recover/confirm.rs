@@ -67,6 +67,10 @@ impl Cleanup {
     }
 }
 
+/// Their coordinators decide what is deleted.
+const INTERNAL_TOPICS: [&str; 4] =
+    ["__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"];
+
 /// Of each topic that has a replica on a running broker. The others are added to `unknown`.
 async fn cleanups(
     client: &mut Admin,
@@ -80,11 +84,9 @@ async fn cleanups(
             .iter()
             .filter(|(_, topic)| topic.partitions.iter().any(|p| p.replica_nodes.contains(&id)));
         let names: Vec<_> = held.map(|(name, _)| name.clone()).collect();
-        if names.is_empty() {
-            continue;
-        }
         if broker.is_fenced {
-            unknown.push(format!("the replicas on broker {id}, which is not running"));
+            let note = || format!("the replicas on broker {id}, which is not running");
+            unknown.extend((!names.is_empty()).then(note));
             continue;
         }
         let request = DescribeLogDirsRequest { topics: None };
@@ -94,6 +96,15 @@ async fn cleanups(
         for topic in dirs.results.iter().flat_map(|dir| &dir.topics) {
             let size = sizes.entry(&topic.name).or_default();
             *size = topic.partitions.iter().map(|p| p.partition_size).fold(*size, i64::max);
+        }
+        // Metadata leaves out what ACLs hide, without an error. The directories do not.
+        let is_hidden =
+            |name: &&&str| !topics.contains_key(**name) && !INTERNAL_TOPICS.contains(name);
+        if let hidden @ 1.. = sizes.keys().filter(is_hidden).count() {
+            unknown.push(format!("{hidden} topics on broker {id} that the user may not describe"));
+        }
+        if names.is_empty() {
+            continue;
         }
         client.turn_to_node(&broker)?;
         for (name, configs) in topics::configs(client, &names).await? {

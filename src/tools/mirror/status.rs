@@ -98,6 +98,9 @@ pub(super) async fn describe(here: &mut Admin) -> Result<String, AdminError> {
     if !behind.is_empty() {
         out += &format!("\n{}\n", table(&behind).lines().join("\n"));
     }
+    if let Some(left_out) = set.get(LATE) {
+        out += &format!("\n{left_out}\n");
+    }
     for (topic, stored) in topic_values(here, &known, CAUGHT_UP).await? {
         if is_marked_stale(&stored) {
             out += &format!(
@@ -166,10 +169,15 @@ impl Timeout {
 pub(super) async fn loss(here: &mut Admin) -> String {
     let asked = async {
         let known = here.metadata(None).await?;
-        behind(here, &known).await
+        Ok::<_, AdminError>((settings(here).await?.remove(LATE), behind(here, &known).await?))
     };
-    let behind = tokio::time::timeout(PAUSE * 2, asked).await.ok().and_then(Result::ok);
+    let known = tokio::time::timeout(PAUSE * 2, asked).await.ok().and_then(Result::ok);
+    let (left_out, behind) = known.unzip();
     let records = match behind.and_then(|all| all.into_values().sum::<Option<i64>>()) {
+        _ if let Some(lines) = left_out.flatten() => format!(
+            "whole topics are missing here ({}), and perhaps records of others",
+            lines.replace('\n', ". ")
+        ),
         Some(count) => format!("{count} records at the source were known to be missing here"),
         None => "an unknown number of records at the source is missing here".to_owned(),
     };

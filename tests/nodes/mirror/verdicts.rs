@@ -204,3 +204,17 @@ fn a_failover_says_that_it_has_not_compared_the_records() {
     let told = done(clusters.node(2), "mirror failover");
     assert!(told.contains("Records were not compared"), "{told}");
 }
+
+#[test]
+fn status_and_failover_name_a_topic_that_is_not_mirrored() {
+    let clusters = clusters(1, 1, "");
+    let (source, copy) = (clusters.node(1), clusters.node(2));
+    for (node, topic) in [(source, "t"), (source, "taken"), (copy, "taken")] {
+        node.make(&requests::create(topic, 1, 1));
+    }
+    start_mirror(source, copy, "t");
+    let note = "topic taken is not mirrored";
+    eventually("status names it", || done(copy, "mirror status").contains(note));
+    let told = done(copy, "mirror failover");
+    assert!(told.contains("whole topics are missing") && told.contains(note), "{told}");
+}

@@ -4,6 +4,7 @@ mod audit;
 mod console;
 mod controller;
 mod credentials;
+mod hold;
 mod mirror;
 mod oauth;
 mod settings;

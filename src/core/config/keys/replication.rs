@@ -90,7 +90,8 @@ keys! {
     /// Time until which the source is monitored after a switch, in milliseconds since the Unix
     /// epoch.
     "vltava.mirror.watch.until.ms": long().cluster_wide().broker();
-    /// Records found on the source after a switch that are missing from this cluster.
+    /// What the source has and this cluster lacks: topics that are not mirrored, and after a switch
+    /// records.
     "vltava.mirror.late": string().literal().cluster_wide().broker();
     /// Maximum number of cached incremental fetch sessions.
     "max.incremental.fetch.session.cache.slots": int(1000).min(0).broker()
