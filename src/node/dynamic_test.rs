@@ -181,6 +181,16 @@ const ELSEWHERE: &[(&str, &str, &[&str])] = &[
         ],
     ),
     (
+        "tests/nodes/tiered/backup.rs",
+        "a_backup_outlives_its_switch_repairs_itself_and_can_become_the_remote_tier",
+        &["vltava.remote.storage.backup.age.ms"],
+    ),
+    (
+        "tests/nodes/tiered/ownership.rs",
+        "the_grace_period_of_a_deleted_topic_changes_at_runtime",
+        &["vltava.remote.storage.delete.grace.ms"],
+    ),
+    (
         "tests/nodes/share/dead_letters.rs",
         "a_queue_that_may_not_be_one_holds_nothing_up",
         &[

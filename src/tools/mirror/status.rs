@@ -261,8 +261,9 @@ async fn reason(here: &mut Admin, ends: &mut Offsets) -> Result<Option<String>, 
     let behind = behind(here, &known).await?;
     if let Some((tp, _)) = behind.iter().find(|(_, behind)| behind.is_none()) {
         return Ok(Some(format!(
-            "no response from the source for {tp}: if that lasts, check that the source has it with \
-             the same topic id and records. Only if the source is gone, use vltava mirror failover"
+            "no response from the source for {tp}: if that lasts, check that the source has it \
+             with the same topic id and records. Only if the source is gone, use vltava mirror \
+             failover"
         )));
     }
     let all: BTreeSet<TopicPartition> = behind.keys().cloned().collect();

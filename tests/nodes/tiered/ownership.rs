@@ -133,3 +133,20 @@ fn doctor_finds_brokers_with_another_store_or_key() {
         "does not see what another broker has just written",
     );
 }
+
+#[test]
+fn the_grace_period_of_a_deleted_topic_changes_at_runtime() {
+    let (cluster, bucket) = filled("");
+    let (node, before) = (cluster.node(1), bucket.objects(".log"));
+    let grace = |ms| {
+        let keys = [("vltava.remote.storage.delete.grace.ms", Some(ms))];
+        assert_eq!(node.alter((requests::BROKER, ""), &keys).error_message, None);
+    };
+    grace("3600000");
+    tool(node, "topics --delete --topic t").unwrap();
+    // Five times the delay of a purge without a grace period.
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    assert!(!before.is_empty() && before.iter().all(|path| path.exists()));
+    grace("0");
+    eventually("the objects are deleted", || bucket.objects(".log").is_empty());
+}
