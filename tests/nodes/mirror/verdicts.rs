@@ -209,10 +209,10 @@ fn a_failover_says_that_it_has_not_compared_the_records() {
 fn status_and_failover_name_a_topic_that_is_not_mirrored() {
     let clusters = clusters(1, 1, "");
     let (source, copy) = (clusters.node(1), clusters.node(2));
-    for (node, topic) in [(source, "t"), (source, "taken"), (copy, "taken")] {
-        node.make(&requests::create(topic, 1, 1));
-    }
+    source.make(&requests::create("t", 1, 1));
+    copy.make(&requests::create("taken", 1, 1));
     start_mirror(source, copy, "t");
+    source.make(&requests::create("taken", 1, 1));
     let note = "topic taken is not mirrored";
     eventually("status names it", || done(copy, "mirror status").contains(note));
     let told = done(copy, "mirror failover");

@@ -1,12 +1,12 @@
 //! The hold on automatic deletion, for a user whom ACLs restrict.
 
-use vltava::{base::ErrorCode, config::sasl::Login};
+use vltava::{base::ErrorCode, config::sasl::Login, testing::batches::Batch};
 
 use super::{DESCRIBE, Person, guarded};
 use crate::{
     harness::{
-        eventually,
-        requests::{BROKER, alter, create},
+        PATIENCE,
+        requests::{BROKER, alter, create, produce},
     },
     healing::tool,
 };
@@ -19,7 +19,15 @@ async fn confirm_does_not_lift_the_hold_for_topics_that_it_cannot_see() {
     let node = guarded();
     let mut root = Person::enter(&node, Login::plain("root", "root")).await.unwrap();
     assert_eq!(root.ask(&create("hidden", 1, 1), 7).await.topics[0].error_code, ErrorCode::None);
-    eventually("it has a log", || node.dir.join("data/hidden-0").exists());
+    let record = produce("hidden", &Batch::of(1, 10, 0), None);
+    let written = async {
+        while root.ask(&record, 9).await.responses[0].partition_responses[0].error_code
+            != ErrorCode::None
+        {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, written).await.unwrap();
     let hold = alter((BROKER, ""), &[("vltava.deletion.hold", Some("true"))]);
     assert_eq!(root.ask(&hold, 1).await.responses[0].error_code, ErrorCode::None);
     for operation in [DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS] {
