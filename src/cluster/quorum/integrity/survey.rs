@@ -237,8 +237,8 @@ impl Survey {
         });
         QuorumError::Corrupt(format!(
             "{}. Offsets {} to {lost} cannot be recovered from this node's files. Nothing was \
-             changed. If they are a copy of a running node, run `vltava storage accept-copy -c \
-             FILE`. Otherwise restore {} from a backup{}",
+             changed. Restore {} from a backup or, if it is a copy of a running node, run `vltava \
+             storage accept-copy -c FILE`{}",
             findings.join("; "),
             reached + 1,
             self.folder.display(),
