@@ -1,7 +1,7 @@
 //! A partition's list from its segments, whose manifests say all that a list does.
 //!
 //! Segments overlap: a leader was replaced during an upload, an unclean election has superseded
-//! records, or a backup was written anew after compaction. The history with the highest leader
+//! records, or a backup was rewritten after compaction. The history with the highest leader
 //! epochs wins, as it does between replicas, and within it the newest upload.
 //!
 //! Offsets without a segment become a *gap*, an entry that fails every read. Leaving them out would

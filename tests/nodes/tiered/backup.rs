@@ -78,7 +78,7 @@ fn a_compacted_topic_returns_with_its_last_values_and_its_backup_shrinks() {
     let remote = || {
         bucket.objects(".log").iter().map(|p| fs::metadata(p).map_or(0, |m| m.len())).sum::<u64>()
     };
-    eventually("the backup is written anew", || remote() < 600_000);
+    eventually("the backup is rewritten", || remote() < 600_000);
     await_saved(node, "t-0", 103);
     drop(old);
     let mut new = Cluster::of(3, &(bucket.settings() + BACKUP));
@@ -109,7 +109,7 @@ fn a_backup_outlives_its_switch_repairs_itself_and_can_become_the_remote_tier() 
     await_saved(node, "t-0", 300);
     eventually("the old backup is gone", || bucket.objects(".log").len() == 4);
     fs::remove_file(bucket.objects(".log").remove(1)).unwrap();
-    assert!(tool(node, "bucket repair").unwrap().contains("the backup is written anew"));
+    assert!(tool(node, "bucket repair").unwrap().contains("the backup is rewritten"));
     await_saved(node, "t-0", 300);
     let tiering = [("remote.storage.enable", "true"), ("local.retention.bytes", "1")];
     assert_eq!(alter(node, &tiering), None);

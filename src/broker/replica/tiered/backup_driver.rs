@@ -4,7 +4,7 @@
 //! It grows by the same uploads as a tiered log. Compaction stays below its end
 //! (`Partition::cleanable_below`), so it gets every tombstone and marker, and replaying it gives
 //! the state that the log had. When most of it is obsolete, or it has missed changes, the local log
-//! is uploaded anew, and one commit swaps the lists.
+//! is uploaded again, and one commit swaps the lists.
 
 use std::ops::Range;
 
@@ -26,7 +26,7 @@ use crate::{
     },
 };
 
-/// A backup that is being written anew.
+/// A backup that is being rewritten.
 #[derive(Debug)]
 pub(super) struct Rewrite {
     pub(super) segments: Vec<Segment>,

@@ -66,7 +66,7 @@ impl Backlog {
         self.attempts.contains_key(&id)
     }
 
-    /// The segments of a backup that is being written anew.
+    /// The segments of a backup that is being rewritten.
     pub(super) fn rewritten(&self) -> &[Segment] {
         self.rewrite.as_ref().map_or(&[], |rewrite| &rewrite.segments)
     }

@@ -87,7 +87,7 @@ impl Worker<'_> {
             let offsets = format!("offsets {} to {}", segment.base, segment.sum().end - 1);
             if head.is_backup {
                 self.commit(view, Some(Head { is_paused: true, ..head.again() })).await?;
-                return Ok(Outcome::note(format!("{why}, so the backup is written anew")));
+                return Ok(Outcome::note(format!("{why}, so the backup is rewritten")));
             } else if skips && executes {
                 (*segment, has_skipped) = (skipped(segment, self.tier.entropy.uuid()), true);
                 outcome.notes.push(format!("gave up {offsets}: {why}"));

@@ -156,7 +156,7 @@ impl View {
         self.due().first().copied().filter(|span| span.end <= self.stable).or_else(part)
     }
 
-    /// Whether the backup is to be written anew from the local log: it has missed changes, or
+    /// Whether the backup is to be rewritten from the local log: it has missed changes, or
     /// compaction has removed most of it.
     pub(super) fn wants_rewrite(&self, head: &Head) -> bool {
         let all = head.summary();
