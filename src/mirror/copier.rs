@@ -111,10 +111,10 @@ impl Copier {
         done.map(|()| notes).map_err(|e| e.to_string())
     }
 
-    /// Stores the `notes` about topics that are not mirrored, for `status` and for a `failover`,
+    /// Stores why topics are not mirrored, for `status` and for a `failover`,
     /// which cannot ask the source.
-    async fn publish_left_out(&mut self, notes: &Notes) -> Result<(), AdminError> {
-        let lines = state::report(notes.iter().filter(|n| n.contains("is not mirrored")).cloned());
+    async fn publish_left_out(&mut self, left_out: Notes) -> Result<(), AdminError> {
+        let lines = state::report(left_out.into_iter());
         let stored = match self.left_out.take() {
             Some(stored) => stored,
             None => state::settings(&mut self.here).await?.remove(LATE).unwrap_or_default(),
@@ -132,12 +132,13 @@ impl Copier {
         let here = self.here.metadata(None).await?;
         let copies = copies(&mut self.here, &here).await?;
         let plan = plan::plan(&there, &here, &copies, &plan::select(&there, &self.topics)?);
-        notes.extend(plan.others.iter().map(|name| {
+        let mut left_out = Notes::new();
+        left_out.extend(plan.others.iter().map(|name| {
             format!(
                 "topic {name} is not mirrored: it exists here with different data; delete it here"
             )
         }));
-        notes.extend(
+        left_out.extend(
             plan.without_id
                 .iter()
                 .map(|name| format!("topic {name} is not mirrored: it has no topic id")),
@@ -145,9 +146,10 @@ impl Copier {
         self.freshness.retain(&there.topics.iter().filter_map(|t| t.name.clone()).collect());
         let is_news = !plan.create.is_empty() || !plan.grow.is_empty();
         for topics in plan::portions(plan.create) {
-            self.create(topics, (&there, &here), notes).await?;
+            self.create(topics, (&there, &here), &mut left_out).await?;
         }
-        self.publish_left_out(notes).await?;
+        notes.extend_from_slice(&left_out);
+        self.publish_left_out(left_out).await?;
         if !plan.grow.is_empty() {
             self.grow(plan.grow, notes).await?;
         }
@@ -259,12 +261,12 @@ impl Copier {
         Ok(())
     }
 
-    /// Makes topics with the ids that they have there.
+    /// Creates topics with the ids that they have there. Those that are rejected go to `left_out`.
     async fn create(
         &mut self,
         mut new: Vec<NewTopic>,
         (there, here): (&MetadataResponse, &MetadataResponse),
-        notes: &mut Notes,
+        left_out: &mut Notes,
     ) -> Result<(), AdminError> {
         let (brokers, usual) = (here.brokers.len(), self.usual_replicas(here).await?);
         let producer_id = self.newest_producer_id().await?;
@@ -311,7 +313,7 @@ impl Copier {
                     self.freshness.created(&t.name, created_ms);
                     self.freshness.configure(&t.name, None, retention);
                 }
-                Err(e) => notes.push(format!("topic {} is not mirrored: {e}", t.name)),
+                Err(e) => left_out.push(format!("topic {} is not mirrored: {e}", t.name)),
             }
         }
         Ok(())
