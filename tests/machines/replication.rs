@@ -335,6 +335,22 @@ fn a_deletion_is_over_when_every_live_replica_has_followed() {
 }
 
 #[test]
+fn a_replica_that_missed_a_deletion_joins_the_isr_only_after_it_has_followed() {
+    let mut w = World::new(&[1, 2], 1, false);
+    w.produce(1, 10).unwrap();
+    w.catch_up(2, 1);
+    w.elect(1, &[1], &[1, 2]);
+    let now = w.now;
+    assert_eq!(w.part(1).delete_records(9, now), Ok(9));
+    w.fetch(2, 1).unwrap();
+    assert_eq!(w.proposal(1), None, "the response with the log start offset may be lost");
+    w.fetch(2, 1).unwrap();
+    assert_eq!(members(w.proposal(1).as_ref()), [1, 2]);
+    w.elect(2, &[2], &[2]);
+    assert_eq!(w.part(2).log_start(), 9);
+}
+
+#[test]
 fn a_proposed_member_is_waited_for_although_the_answer_is_lost() {
     let mut w = World::new(&[1], 1, false);
     w.catch_up(2, 1);

@@ -310,7 +310,10 @@ impl Partition {
     }
 
     fn standing(&mut self, now: Mono) -> Option<(&mut Leader, Standing<'_>)> {
+        // The log start offset of a tiered partition is in the metadata, which every replica has.
+        let required_start = if self.is_tiered() { 0 } else { self.log.log_start_offset() };
         let Role::Leader(leader) = &mut self.role else { return None };
+        leader.required_start = required_start;
         let end = self.log.log_end_offset();
         let durable = self.settings.durable() && !mutant(Mutant::AckBeforeSync);
         let standing = Standing {

@@ -189,6 +189,8 @@ pub struct Leader {
     pub(super) is_cut_off: bool,
     /// The topic was restored, and this log may lack markers from that time.
     pub(super) lacks_markers: bool,
+    /// The log start offset that a follower must have reported before it joins the ISR.
+    pub(super) required_start: Offset,
 }
 
 impl Leader {
@@ -206,6 +208,7 @@ impl Leader {
             watched: false,
             is_cut_off: false,
             lacks_markers: false,
+            required_start: 0,
         };
         leader.assign(registration);
         for remote in &mut leader.remotes {
@@ -399,12 +402,14 @@ impl Leader {
 
     /// A follower may join once it has all that is committed and has come into this leader's
     /// epoch: before, it may lack what earlier leaders committed. One that lacks anything must be
-    /// heard of, or it would join only to be put out again.
+    /// heard of, or it would join only to be put out again. It must also have deleted what the
+    /// leader has: elected, it would serve those records again.
     fn may_join(&self, remote: &Remote, standing: &Standing<'_>) -> bool {
         let recently = |at| standing.now.since(at) <= standing.lag_max;
         (remote.log_end == standing.end || remote.fetched.is_some_and(recently))
             && remote.log_end >= standing.high_watermark
             && remote.log_end >= self.epoch_start
+            && remote.log_start.max(0) >= self.required_start
             && remote.admission != Admission::Rejected
             && !self.isr.contains(&remote.id)
             && Self::is_eligible(remote, standing.brokers)

@@ -381,12 +381,16 @@ impl Fetch {
             } else if let Some(traffic) = traffic {
                 traffic.sent(len);
             }
+            let log_start_offset = read.map_or(-1, |read| read.found.marks.log_start);
+            // It may have discarded the response that had it, and cannot join the ISR without it.
+            let lacks_start =
+                is_follower && (0..log_start_offset).contains(&look.fetch.log_start_offset);
             let told = Told {
-                must_tell: len > 0 || read.is_none_or(Served::sends_away),
+                must_tell: len > 0 || lacks_start || read.is_none_or(Served::sends_away),
                 has_records: len > 0,
                 settled: *settled,
                 high_watermark: read.map_or(-1, |read| read.found.marks.high_watermark),
-                log_start_offset: read.map_or(-1, |read| read.found.marks.log_start),
+                log_start_offset,
             };
             sessions.as_mut().is_none_or(|sessions| sessions.tell(&self.context, look, told))
         });
