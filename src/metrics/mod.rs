@@ -63,6 +63,12 @@ pub fn default_detail(subject: &Subject) -> &str {
     if is_large && !is_set { "topic" } else { &subject.settings.http.metrics_detail }
 }
 
+/// `vltava.http.metrics.detail.max`.
+fn detail_max(subject: &Subject) -> Detail {
+    let name: String = subject.settings.layers.get("vltava.http.metrics.detail.max");
+    Detail::from_name(&name).unwrap_or(Detail::Node)
+}
+
 /// All that is measured, as text.
 ///
 /// # Errors
@@ -72,6 +78,8 @@ pub async fn scrape(
     detail: Detail,
     format: Format,
 ) -> Result<String, JoinError> {
+    let most = detail_max(subject);
+    let detail = detail.min(most);
     let groups = match subject.serving_broker() {
         Some(broker) if detail > Detail::Node => groups::standing(broker).await,
         _ => Vec::new(),
@@ -85,7 +93,7 @@ pub async fn scrape(
             node::write(&subject, &replicas, recent, page)?;
             quorum::write(&subject, recent, page)?;
             topics::write_traffic(&subject, detail, page)?;
-            subject.broker.get().map_or(Ok(()), |broker| tier::write(broker, page))?;
+            subject.broker.get().map_or(Ok(()), |broker| tier::write(broker, most, page))?;
             if detail > Detail::Node {
                 topics::write(&subject, &replicas, detail, page)?;
                 groups::write(&groups, detail, page)?;

@@ -180,7 +180,9 @@ fn write_integrity(subject: &Subject, page: &mut Page<'_>) -> fmt::Result {
             1,
         )
     });
-    page.each(&t::CORRUPT_RANGE, ranges.collect::<BTreeSet<_>>())?;
+    if super::detail_max(subject) > super::Detail::Node {
+        page.each(&t::CORRUPT_RANGE, ranges.collect::<BTreeSet<_>>())?;
+    }
     let Some(totals) = subject.broker.get().map(|b| b.scrubber.totals()) else { return Ok(()) };
     page.one(&t::SCRUB_BYTES, Some(totals.scrubbed_bytes))?;
     page.one(&t::SCRUB_CYCLES, Some(totals.cycles))?;

@@ -2,13 +2,13 @@
 
 use std::{fmt, sync::atomic::Ordering::Relaxed};
 
-use super::{page::Page, table as t};
+use super::{Detail, page::Page, table as t};
 use crate::{replica::tiered::TopicStatus, server::Broker};
 
 /// A gauge of each topic.
 type OfTopic = fn(&TopicStatus) -> u64;
 
-pub(super) fn write(broker: &Broker, page: &mut Page<'_>) -> fmt::Result {
+pub(super) fn write(broker: &Broker, most: Detail, page: &mut Page<'_>) -> fmt::Result {
     let Some(tier) = broker.replicas.tiered.tier.get() else { return Ok(()) };
     for (metric, count) in [
         (&t::REMOTE_COPY_BYTES, &tier.copies.bytes),
@@ -26,6 +26,9 @@ pub(super) fn write(broker: &Broker, page: &mut Page<'_>) -> fmt::Result {
     page.one(&t::REMOTE_CACHE_BYTES, Some(tier.cached_bytes()))?;
     let age_ms = u64::try_from(tier.backup_age_ms.load(Relaxed)).ok();
     page.one(&t::REMOTE_BACKUP_AGE_SECONDS, age_ms.map(|ms| ms.div_ceil(1000)))?;
+    if most == Detail::Node {
+        return Ok(());
+    }
     let topics = broker.replicas.tier_status(&broker.image());
     let gauges: [(_, OfTopic); 7] = [
         (&t::REMOTE_UNSAVED_SECONDS, |topic| topic.unsaved_ms / 1000),

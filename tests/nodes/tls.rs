@@ -201,7 +201,7 @@ fn a_node_does_not_start_with_a_certificate_that_is_none() {
 }
 
 /// A node where clients and brokers meet under TLS, and others without. `ca`: whom it believes.
-fn alone(ca: &str, own: &str) -> Node {
+pub(crate) fn alone(ca: &str, own: &str) -> Node {
     let mut cluster = Cluster::unformatted(&[Roles::Both]);
     let mut node = cluster.nodes.remove(0);
     fs::write(node.dir.join("ca.pem"), ca).unwrap();
@@ -221,10 +221,10 @@ fn alone(ca: &str, own: &str) -> Node {
     node
 }
 
-const HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
+pub(crate) const HOSTS: [&str; 2] = ["localhost", "127.0.0.1"];
 
 /// Comes in at the listener with TLS, and believes whom `ca` has signed.
-async fn enter(port: u16, ca: &str) -> Result<Raw, NetError> {
+pub(crate) async fn enter(port: u16, ca: &str) -> Result<Raw, NetError> {
     let given =
         |key: &str| (key == "ssl.truststore.certificates").then(|| (key.to_owned(), ca.to_owned()));
     let credentials = Credentials::default().under(&Tls::of(&given).unwrap(), &OsFs).unwrap();

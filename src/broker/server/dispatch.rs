@@ -13,7 +13,7 @@ use crate::{
     security::{authorizer::Authorizer, quota::Limited},
     server::{
         api::{self, Row, Run},
-        audit,
+        budget,
         context::{Admin, Broker, Caller, Software},
         controller::Controller,
         guard::Access,
@@ -59,7 +59,16 @@ impl Caller {
             frame::encode_response(self.correlation_id, &response, self.version)
         };
         match encoded {
-            Ok(chunks) => chunks,
+            // Records are bounded by the limits of a fetch, and are mostly sent from files.
+            Ok(chunks)
+                if matches!(M::KEY, ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch) =>
+            {
+                chunks
+            }
+            Ok(mut chunks) => {
+                budget::hold(&mut chunks);
+                chunks
+            }
             Err(e) => {
                 tracing::error!(
                     api = %M::KEY, version = self.version,
@@ -347,7 +356,7 @@ impl Clients {
             bytes = request.len(),
             "request"
         );
-        let Some(pending) = audit::begin(row.key, &*self.admin, &caller, &r) else {
+        let Some(pending) = row.audit.and_then(|begin| begin(&*self.admin, &caller, &r)) else {
             return self.run(row, conn, caller, request, r);
         };
         self.run(row, conn, caller, request, r).map(|outcome| pending.watch(outcome))
@@ -362,7 +371,7 @@ impl Clients {
         mut r: Reader<'_>,
     ) -> Result<Outcome, Unserved> {
         if let (Run::Admin(run), Some(broker)) = (&row.run, &self.broker)
-            && let Some(handed_on) = broker.hand_on(row.key, &caller, conn.peer.ip(), request)
+            && let Some(handed_on) = broker.hand_on(row, &caller, conn.peer.ip(), request)
         {
             let (admin, frame, run) = (Arc::clone(&self.admin), request.clone(), *run);
             return Ok(Outcome::InTurn(Box::pin(async move {

@@ -16,6 +16,7 @@ use crate::{
     metadata::Image,
     pb::controller::{SubmitReply, submit_reply::Reply, submit_request::Command},
     server::{
+        api::Row,
         context::{Admin, Broker, Caller, NodeAddress, Role},
         issuers::Issuers,
     },
@@ -125,40 +126,30 @@ const HAND_ON: Duration = Duration::from_secs(30);
 /// `ConfigResource.Type.BROKER_LOGGER`: what each node decides itself.
 const BROKER_LOGGER: i8 = 8;
 
-/// Whether brokers hand `request`, which asks for `key`, on to the controller
+/// Which requests of an API a broker forwards to Apache Kafka's controllers
 /// (`KafkaApis.forwardToController`).
-fn is_for_controllers(key: ApiKey, version: i16, request: &Bytes) -> bool {
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Forward {
+    Never,
+    Always,
+    /// Config changes, except those of this node's log levels.
+    UnlessLoggers,
+}
+
+fn is_for_controllers(row: &Row, version: i16, request: &Bytes) -> bool {
     let mut r = Reader::new(request);
     if frame::decode_request_header(&mut r).is_err() {
         return false;
     }
-    match key {
-        ApiKey::AlterConfigs => AlterConfigsRequest::decode(&mut r, version)
+    match (row.forward, row.key) {
+        (Forward::Never, _) => false,
+        (Forward::Always, _) => true,
+        (Forward::UnlessLoggers, ApiKey::AlterConfigs) => {
+            AlterConfigsRequest::decode(&mut r, version)
+                .is_ok_and(|q| q.resources.iter().all(|r| r.resource_type != BROKER_LOGGER))
+        }
+        (Forward::UnlessLoggers, _) => IncrementalAlterConfigsRequest::decode(&mut r, version)
             .is_ok_and(|q| q.resources.iter().all(|r| r.resource_type != BROKER_LOGGER)),
-        ApiKey::IncrementalAlterConfigs => IncrementalAlterConfigsRequest::decode(&mut r, version)
-            .is_ok_and(|q| q.resources.iter().all(|r| r.resource_type != BROKER_LOGGER)),
-        _ => matches!(
-            key,
-            ApiKey::CreateTopics
-                | ApiKey::DeleteTopics
-                | ApiKey::CreatePartitions
-                | ApiKey::CreateAcls
-                | ApiKey::DeleteAcls
-                | ApiKey::CreateDelegationToken
-                | ApiKey::RenewDelegationToken
-                | ApiKey::ExpireDelegationToken
-                | ApiKey::ElectLeaders
-                | ApiKey::AlterPartitionReassignments
-                | ApiKey::ListPartitionReassignments
-                | ApiKey::AlterClientQuotas
-                | ApiKey::AlterUserScramCredentials
-                | ApiKey::DescribeQuorum
-                | ApiKey::UpdateFeatures
-                | ApiKey::UnregisterBroker
-                | ApiKey::UnregisterController
-                | ApiKey::AddRaftVoter
-                | ApiKey::RemoveRaftVoter
-        ),
     }
 }
 
@@ -167,16 +158,16 @@ impl Broker {
     /// it is to be served here. What comes is the answer's frame, or `None` if they gave none.
     pub(crate) fn hand_on(
         self: &Arc<Self>,
-        key: ApiKey,
+        row: &Row,
         caller: &Caller,
         host: IpAddr,
         request: &Bytes,
     ) -> Option<BoxFuture<'static, Option<Chunk>>> {
         let carrier = Arc::clone(self.controller.carrier()?);
-        if !is_for_controllers(key, caller.version, request) {
+        if !is_for_controllers(row, caller.version, request) {
             return None;
         }
-        let broker = Arc::clone(self);
+        let (broker, key) = (Arc::clone(self), row.key);
         let (frame, principal) = (request.clone(), caller.principal.clone());
         let request = ClientRequest { frame, principal, by_token: caller.by_token, host };
         Some(Box::pin(async move {

@@ -3,6 +3,7 @@
 
 pub mod api;
 mod audit;
+mod budget;
 pub mod client_metrics;
 pub mod context;
 mod controller;

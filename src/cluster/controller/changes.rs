@@ -211,6 +211,9 @@ impl Changes {
 
     fn features(&mut self, delta: &Delta) {
         let (old, new) = (delta.base().features(), delta.image().features());
+        for (name, level) in old.iter().filter(|(name, _)| new.iter().all(|(n, _)| n != *name)) {
+            self.lines.push(format!("Feature {name} changed from level {level} to 0"));
+        }
         let mut causes = Vec::new();
         for (name, level) in new.iter().filter(|(name, level)| old.level(name) != *level) {
             let before = old.level(name);

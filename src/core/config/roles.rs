@@ -36,7 +36,10 @@ impl<'a> Collector<'a> {
 
     pub(super) fn add(&mut self, key: &str, rule: impl Into<String>) {
         let setting = self.layers.fixed.get(key);
-        let sensitive = load::key_of(key).is_some_and(Key::is_sensitive);
+        // A URL may carry credentials in its user info or its query.
+        let has_credentials = |text: &str| text.contains("://") && text.contains(['@', '?']);
+        let sensitive = load::key_of(key).is_some_and(Key::is_sensitive)
+            || setting.is_some_and(|s| has_credentials(&s.value));
         self.problems.push(Problem {
             origin: setting.map(|s| s.origin.clone()),
             key: key.to_owned(),

@@ -122,6 +122,8 @@ impl Location {
         let (has_id, is_s3) = (keys.access_key_id.is_some(), matches!(service, Service::S3(_)));
         let broken = if keys.endpoint.as_ref().is_some_and(|url| !is_http(url)) {
             (ENDPOINT, "must begin with http:// or https://")
+        } else if keys.endpoint.as_ref().is_some_and(|url| url.contains('@')) {
+            (ENDPOINT, "must not contain credentials: set vltava.remote.storage.access.key.id")
         } else if secret_access_key.is_some() && !has_id {
             (ACCESS_KEY, "is required with vltava.remote.storage.secret.access.key")
         } else if is_s3 && has_id && secret_access_key.is_none() {

@@ -1,5 +1,6 @@
 //! What `ssl.*` keys say of one listener, or of a client: where certificates and keys stand, whom to
-//! trust, what to speak (`SslConfigs`, `DefaultSslEngineFactory`). No file is read here. Uses `endpoint`,
+//! trust, what to speak (`SslConfigs`, `DefaultSslEngineFactory`). Only config providers read
+//! files here. Uses `endpoint`,
 //! `jaas`, `layers`, `principals`.
 
 use std::path::PathBuf;
@@ -11,6 +12,7 @@ use super::{
     principals::PrincipalRules,
     value::split_list,
 };
+use crate::base::ports::Fs;
 
 /// TLS as one listener or one client speaks it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -122,6 +124,34 @@ impl Tls {
             layers.given(key).map(|(value, _)| (key.to_owned(), value.to_owned()))
         };
         Self::of(&given)
+    }
+
+    /// Resolves the placeholders of config providers that dynamic configs have put into passwords
+    /// and PEM text. Other values stay literal: they are described and appear in errors, which
+    /// would let an administrator read the broker's files and environment.
+    ///
+    /// # Errors
+    /// The store whose provider failed.
+    #[doc(hidden)]
+    pub fn resolve_secrets(mut self, layers: &Layers, fs: &dyn Fs) -> Result<Self, Broken> {
+        let placeholders: Vec<_> =
+            layers.dynamic_broker.values().filter(|v| v.contains("${")).collect();
+        for Store { key, place, password, key_password } in
+            self.own.iter_mut().chain(&mut self.trusted)
+        {
+            let text = match place {
+                Place::Text(text) => Some(text),
+                Place::File(_) => None,
+            };
+            for secret in text.into_iter().chain(password).chain(key_password) {
+                if placeholders.iter().any(|value| secret.expose().contains(value.as_str())) {
+                    let rule = "a config provider cannot read the file that a placeholder names";
+                    let value = layers.fixed.resolve(secret.expose(), fs);
+                    *secret = Secret::new(value.ok_or_else(|| (key.clone(), rule.to_owned()))?);
+                }
+            }
+        }
+        Ok(self)
     }
 
     /// What `given` keys say.

@@ -22,6 +22,12 @@ pub trait Field: Sized {
     /// Says how long the client is to pause, in milliseconds, if it is a response that can.
     fn set_throttle_ms(&mut self, _ms: i32) {}
 
+    /// Roughly how much memory it holds besides its own size.
+    #[doc(hidden)]
+    fn heap_bytes(&self) -> usize {
+        0
+    }
+
     /// Whether it is null.
     fn is_null(&self) -> bool {
         false
@@ -56,6 +62,10 @@ impl<T: Nullable> Field for Option<T> {
 
     fn min_size(_: Ver) -> usize {
         1
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.as_ref().map_or(0, T::heap_bytes)
     }
 
     fn is_null(&self) -> bool {
@@ -133,8 +143,12 @@ impl Field for Uuid {
 
 /// Types whose length stands before them: read as nullable, with null refused.
 macro_rules! prefixed {
-    ($t:ty, $prefix:expr, $($generic:tt)*) => {
+    ($t:ty, $prefix:expr, $heap:expr, $($generic:tt)*) => {
         impl<$($generic)*> Field for $t {
+            fn heap_bytes(&self) -> usize {
+                $heap(self)
+            }
+
             fn read(r: &mut Reader<'_>, ver: Ver) -> Result<Self, DecodeError> {
                 Self::read_nullable(r, ver)?.ok_or(DecodeError::Null)
             }
@@ -154,9 +168,13 @@ macro_rules! prefixed {
     };
 }
 
-prefixed!(String, Prefix::Short,);
-prefixed!(Bytes, Prefix::Long,);
-prefixed!(Vec<T>, Prefix::Long, T: Field);
+prefixed!(String, Prefix::Short, Self::capacity,);
+prefixed!(Bytes, Prefix::Long, Self::len,);
+prefixed!(Vec<T>, Prefix::Long, list_bytes, T: Field);
+
+fn list_bytes<T: Field>(list: &[T]) -> usize {
+    list.iter().map(T::heap_bytes).fold(size_of_val(list), usize::saturating_add)
+}
 
 impl Nullable for String {
     fn read_nullable(r: &mut Reader<'_>, ver: Ver) -> Result<Option<Self>, DecodeError> {

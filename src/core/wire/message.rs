@@ -152,6 +152,10 @@ macro_rules! schema {
                 }
             }
 
+            fn heap_bytes(&self) -> usize {
+                0_usize $( .saturating_add($crate::wire::fields::Field::heap_bytes(&self.$f)) )*
+            }
+
             fn set_throttle_ms(&mut self, ms: i32) {
                 let this = self;
                 $( schema!(@throttle this.$f, ms); )*

@@ -6,10 +6,26 @@ use vltava::{
     config::sasl::Login,
     wire::{
         api::{
-            quorum::UpdateRaftVoterRequest,
+            cluster::{
+                AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
+                FeatureUpdateKey, UnregisterBrokerRequest, UnregisterControllerRequest,
+                UpdateFeaturesRequest,
+            },
+            group_offsets::{
+                OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+            },
+            groups::DeleteGroupsRequest,
+            partitions::ElectLeadersRequest,
+            quorum::{AddRaftVoterRequest, RemoveRaftVoterRequest, UpdateRaftVoterRequest},
             quotas::{AlterClientQuotasRequest, QuotaAlteration, QuotaEntity, QuotaOp},
+            share_groups::{
+                AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
+                AlterShareGroupOffsetsRequestTopic, DeleteShareGroupOffsetsRequest,
+                DeleteShareGroupOffsetsRequestTopic,
+            },
             tokens::{CreateDelegationTokenRequest, ExpireDelegationTokenRequest},
             topics::{DeleteTopicState, DeleteTopicsRequest},
+            txn::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest},
         },
         frame::encode_request,
     },
@@ -143,4 +159,64 @@ async fn failures_and_denials_are_logged_and_counted_and_cannot_forge_lines() {
     ] {
         eventually(sample, || browser.get("/metrics").1.contains(sample));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn operations_on_nodes_features_groups_and_transactions_are_logged() {
+    let (node, _, mut root) = start("").await;
+    let (group, topic) = (|| "g".to_owned(), || "orders".to_owned());
+    root.ask(&UnregisterBrokerRequest { broker_id: 8 }, 0).await;
+    root.ask(&UnregisterControllerRequest { controller_id: 8 }, 0).await;
+    root.ask(&AddRaftVoterRequest { voter_id: 8, ..Default::default() }, 0).await;
+    root.ask(&RemoveRaftVoterRequest { voter_id: 8, ..Default::default() }, 0).await;
+    root.ask(&ElectLeadersRequest { election_type: 1, ..Default::default() }, 2).await;
+    let topics = vec![AlterReplicaLogDirTopic { name: topic(), partitions: vec![0] }];
+    let dirs = vec![AlterReplicaLogDir { path: "/none".to_owned(), topics }];
+    root.ask(&AlterReplicaLogDirsRequest { dirs }, 2).await;
+    root.ask(&DeleteGroupsRequest { groups_names: vec![group()] }, 2).await;
+    let partitions = vec![OffsetDeleteRequestPartition::default()];
+    let topics = vec![OffsetDeleteRequestTopic { name: topic(), partitions }];
+    root.ask(&OffsetDeleteRequest { group_id: group(), topics }, 0).await;
+    let partitions = vec![AlterShareGroupOffsetsRequestPartition::default()];
+    let topics = vec![AlterShareGroupOffsetsRequestTopic { topic_name: topic(), partitions }];
+    root.ask(&AlterShareGroupOffsetsRequest { group_id: group(), topics }, 0).await;
+    let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: topic() }];
+    root.ask(&DeleteShareGroupOffsetsRequest { group_id: group(), topics }, 0).await;
+    let topics = vec![WritableTxnMarkerTopic { name: topic(), partition_indexes: vec![0] }];
+    let markers = vec![WritableTxnMarker { producer_id: 5, topics, ..Default::default() }];
+    let abort = WriteTxnMarkersRequest { markers };
+    root.ask(&abort, 1).await;
+    // A coordinator's client id hides a marker only together with a broker's permission.
+    let mut alice = Person::enter(&node, Login::plain("alice", "alice")).await.unwrap();
+    for person in [&mut root, &mut alice] {
+        let frame = encode_request(1, Some("txn-marker-sender"), &abort, 1).unwrap();
+        person.0.call(frame).await.unwrap();
+    }
+    let update = FeatureUpdateKey {
+        feature: "share.version".to_owned(),
+        upgrade_type: 2,
+        ..Default::default()
+    };
+    root.ask(&UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() }, 2)
+        .await;
+    for (operation, resource, detail, count) in [
+        ("UnregisterBroker", "Broker:8", "", 1),
+        ("UnregisterController", "Controller:8", "", 1),
+        ("AddRaftVoter", "Controller:8", "directory=", 1),
+        ("RemoveRaftVoter", "Controller:8", "directory=", 1),
+        ("ElectLeaders", "Cluster:kafka-cluster", "UNCLEAN", 1),
+        ("AlterReplicaLogDirs", "Topic:orders", "partition=0, directory=/none", 1),
+        ("DeleteGroups", "Group:g", "", 1),
+        ("OffsetDelete", "Group:g", "topic=orders, partition=0", 1),
+        ("AlterShareGroupOffsets", "Group:g", "topic=orders, partition=0, offset=0", 1),
+        ("DeleteShareGroupOffsets", "Group:g", "topic=orders", 1),
+        ("WriteTxnMarkers", "Topic:orders", "ABORT partition=0, producer=5", 2),
+        ("UpdateFeatures", "Feature:share.version", "outcome=\"SUCCESS\"", 1),
+    ] {
+        let lines = node.said(&format!("Audit operation={operation:?} resource={resource:?}"));
+        assert!(lines.len() == count && lines[0].contains(detail), "{operation}: {}", node.log());
+    }
+    eventually("the disabled feature is logged", || {
+        node.said("Feature share.version changed").iter().any(|line| line.contains(" to 0"))
+    });
 }

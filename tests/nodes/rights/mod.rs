@@ -8,6 +8,8 @@ mod hold;
 mod mirror;
 mod oauth;
 mod settings;
+mod stores;
+mod tenants;
 
 use std::{
     process::Command,

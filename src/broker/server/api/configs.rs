@@ -18,6 +18,7 @@ use crate::{
             loggers,
             preprocess::{self, Decided, SET},
         },
+        budget::{EXCEEDED, Tally},
         context::{Admin, Broker, Caller, Role, owned},
         forward::{Failure, code},
     },
@@ -41,12 +42,12 @@ const GROUP: i8 = 32;
 /// DescribeConfigs.
 pub(crate) fn describe_configs(
     node: &dyn Admin,
-    _caller: &Caller,
+    caller: &Caller,
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
     let image = node.image();
     let (synonyms, docs) = (request.include_synonyms, request.include_documentation);
-    let results = request.resources.into_iter().map(|resource| {
+    let describe = |resource: DescribeConfigsResource| {
         let done = describe_one(node, &image, &resource);
         let (error_code, error_message, entries) = match done {
             Ok(entries) => (ErrorCode::None, None, entries),
@@ -57,15 +58,26 @@ pub(crate) fn describe_configs(
         let shown = entries
             .into_iter()
             .filter(|e| keys.as_ref().is_none_or(|k| k.is_empty() || k.contains(&e.name)));
+        let mut configs: Vec<_> = shown.map(|e| shown_entry(e, synonyms, docs)).collect();
+        // It may have taken over the allocation of all entries.
+        configs.shrink_to_fit();
         DescribeConfigsResult {
             error_code,
             error_message,
             resource_type: resource.resource_type,
             resource_name: resource.resource_name,
-            configs: shown.map(|e| shown_entry(e, synonyms, docs)).collect(),
+            configs,
         }
-    });
-    DescribeConfigsResponse { throttle_time_ms: 0, results: results.collect() }
+    };
+    let reject = |resource: DescribeConfigsResource, error_message| DescribeConfigsResult {
+        error_code: EXCEEDED,
+        error_message,
+        resource_type: resource.resource_type,
+        resource_name: resource.resource_name,
+        configs: Vec::new(),
+    };
+    let results = Tally::new(node.settings(), caller).entries(request.resources, describe, reject);
+    DescribeConfigsResponse { throttle_time_ms: 0, results }
 }
 
 fn describe_one(
@@ -247,9 +259,11 @@ pub async fn incremental_alter_configs(
 ) -> IncrementalAlterConfigsResponse {
     let asked: Vec<_> =
         request.resources.iter().map(|r| (r.resource_type, r.resource_name.clone())).collect();
+    let mut seen = BTreeSet::new();
+    let repeated: BTreeSet<_> = asked.iter().filter(|a| !seen.insert(*a)).cloned().collect();
     let decide = |r: &wire::IncrementalAlterConfigsResource| {
         let resource = (r.resource_type, r.resource_name.clone());
-        if asked.iter().filter(|a| **a == resource).count() > 1 {
+        if repeated.contains(&resource) {
             let text = "Each resource must appear at most once.".to_owned();
             return Some(Err(Failure::new(ErrorCode::InvalidRequest, text)));
         }

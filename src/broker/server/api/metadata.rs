@@ -43,6 +43,7 @@ pub(crate) fn metadata(broker: &Arc<Broker>, caller: Caller, request: MetadataRe
     if caller.version < TOPIC_IDS_FROM && names_by_id(&request) {
         return caller.ready(&refused(request));
     }
+    let request = crate::server::budget::distinct_topics(request);
     if to_create(broker, &caller, &request).is_empty()
         && in_doubt(broker, &caller, &request).is_none()
     {

@@ -30,8 +30,10 @@ use std::sync::Arc;
 
 use crate::{
     server::{
+        audit,
         context::{Admin, Broker, Caller, Role},
         dispatch::Outcome,
+        forward::Forward,
         guard::{self, Verdict},
     },
     wire::{
@@ -62,6 +64,10 @@ pub(crate) struct Row {
     pub(crate) key: ApiKey,
     /// What serves it.
     pub(crate) run: Run,
+    /// Begins the audit of a request; `None` if the API changes nothing that is audited.
+    pub(super) audit: Option<audit::Begin>,
+    /// Whether Apache Kafka's controllers decide it, while a broker runs under them.
+    pub(super) forward: Forward,
 }
 
 impl Row {
@@ -129,152 +135,120 @@ macro_rules! by_itself {
     };
 }
 
-/// All APIs that clients are served, by number.
-pub(crate) static ROWS: &[Row] = &[
-    Row { key: ApiKey::Produce, run: by_itself!(produce::produce) },
-    Row { key: ApiKey::Fetch, run: by_itself!(fetch::fetch) },
-    Row { key: ApiKey::ListOffsets, run: by_itself!(offsets::list_offsets) },
-    Row { key: ApiKey::Metadata, run: by_itself!(metadata::metadata) },
-    Row { key: ApiKey::OffsetCommit, run: in_time!(groups::offsets::offset_commit) },
-    Row { key: ApiKey::OffsetFetch, run: in_time!(groups::offsets::offset_fetch) },
-    Row { key: ApiKey::FindCoordinator, run: in_time!(groups::find::find_coordinator) },
-    Row { key: ApiKey::JoinGroup, run: in_time!(groups::classic::join_group) },
-    Row { key: ApiKey::Heartbeat, run: in_time!(groups::classic::heartbeat) },
-    Row { key: ApiKey::LeaveGroup, run: in_time!(groups::classic::leave_group) },
-    Row { key: ApiKey::SyncGroup, run: in_time!(groups::classic::sync_group) },
-    Row { key: ApiKey::DescribeGroups, run: at_once!(groups::admin::describe_groups) },
-    Row { key: ApiKey::ListGroups, run: at_once!(groups::admin::list_groups) },
-    Row { key: ApiKey::SaslHandshake, run: at_once!(Admin, sasl::handshake) },
-    Row { key: ApiKey::ApiVersions, run: at_once!(Admin, versions::api_versions) },
-    Row { key: ApiKey::CreateTopics, run: in_time!(Admin, topics::create_topics) },
-    Row { key: ApiKey::DeleteTopics, run: in_time!(Admin, topics_delete::delete_topics) },
-    Row { key: ApiKey::DeleteRecords, run: by_itself!(offsets::delete_records) },
-    Row { key: ApiKey::InitProducerId, run: in_time!(cluster::init_producer_id) },
-    Row { key: ApiKey::OffsetForLeaderEpoch, run: at_once!(offsets::offset_for_leader_epoch) },
-    Row { key: ApiKey::AddPartitionsToTxn, run: in_time!(txn::add_partitions_to_txn) },
-    Row { key: ApiKey::AddOffsetsToTxn, run: in_time!(txn::add_offsets_to_txn) },
-    Row { key: ApiKey::EndTxn, run: in_time!(txn::end_txn) },
-    Row { key: ApiKey::WriteTxnMarkers, run: in_time!(txn_markers::write_txn_markers) },
-    Row { key: ApiKey::TxnOffsetCommit, run: by_itself!(groups::txn_offsets::txn_offset_commit) },
-    Row { key: ApiKey::DescribeAcls, run: at_once!(Admin, security::acls::describe_acls) },
-    Row { key: ApiKey::CreateAcls, run: in_time!(Admin, security::acls::create_acls) },
-    Row { key: ApiKey::DeleteAcls, run: in_time!(Admin, security::acls::delete_acls) },
-    Row { key: ApiKey::DescribeConfigs, run: at_once!(Admin, configs::describe_configs) },
-    Row { key: ApiKey::AlterConfigs, run: in_time!(Admin, configs::alter_configs) },
-    Row { key: ApiKey::AlterReplicaLogDirs, run: at_once!(cluster::alter_replica_log_dirs) },
-    Row { key: ApiKey::DescribeLogDirs, run: at_once!(cluster::describe_log_dirs) },
-    Row { key: ApiKey::SaslAuthenticate, run: at_once!(Admin, sasl::authenticate) },
-    Row { key: ApiKey::CreatePartitions, run: in_time!(Admin, topics::create_partitions) },
-    Row {
-        key: ApiKey::CreateDelegationToken,
-        run: in_time!(Admin, security::tokens::create_delegation_token),
-    },
-    Row {
-        key: ApiKey::RenewDelegationToken,
-        run: in_time!(Admin, security::tokens::renew_delegation_token),
-    },
-    Row {
-        key: ApiKey::ExpireDelegationToken,
-        run: in_time!(Admin, security::tokens::expire_delegation_token),
-    },
-    Row {
-        key: ApiKey::DescribeDelegationToken,
-        run: at_once!(Admin, security::tokens::describe_delegation_token),
-    },
-    Row { key: ApiKey::DeleteGroups, run: in_time!(groups::admin::delete_groups) },
-    Row { key: ApiKey::ElectLeaders, run: in_time!(Admin, partitions::elect_leaders) },
-    Row {
-        key: ApiKey::IncrementalAlterConfigs,
-        run: in_time!(Admin, configs::incremental_alter_configs),
-    },
-    Row {
-        key: ApiKey::AlterPartitionReassignments,
-        run: in_time!(Admin, partitions::alter_partition_reassignments),
-    },
-    Row {
-        key: ApiKey::ListPartitionReassignments,
-        run: in_time!(Admin, partitions::list_partition_reassignments),
-    },
-    Row { key: ApiKey::OffsetDelete, run: in_time!(groups::offsets::offset_delete) },
-    Row {
-        key: ApiKey::DescribeClientQuotas,
-        run: at_once!(Admin, security::quotas::describe_client_quotas),
-    },
-    Row {
-        key: ApiKey::AlterClientQuotas,
-        run: in_time!(Admin, security::quotas::alter_client_quotas),
-    },
-    Row {
-        key: ApiKey::DescribeUserScramCredentials,
-        run: at_once!(Admin, security::scram::describe_user_scram_credentials),
-    },
-    Row {
-        key: ApiKey::AlterUserScramCredentials,
-        run: in_time!(Admin, security::scram::alter_user_scram_credentials),
-    },
-    Row { key: ApiKey::DescribeQuorum, run: in_time!(Admin, quorum::describe_quorum) },
-    Row { key: ApiKey::UpdateFeatures, run: in_time!(Admin, cluster::update_features) },
-    Row { key: ApiKey::DescribeCluster, run: at_once!(Admin, metadata::describe_cluster) },
-    Row { key: ApiKey::DescribeProducers, run: at_once!(offsets::describe_producers) },
-    Row { key: ApiKey::UnregisterBroker, run: in_time!(Admin, cluster::unregister_broker) },
-    Row { key: ApiKey::DescribeTransactions, run: at_once!(txn::describe_transactions) },
-    Row { key: ApiKey::ListTransactions, run: at_once!(txn::list_transactions) },
-    Row {
-        key: ApiKey::ConsumerGroupHeartbeat,
-        run: in_time!(groups::consumer::consumer_group_heartbeat),
-    },
-    Row {
-        key: ApiKey::ConsumerGroupDescribe,
-        run: at_once!(groups::consumer::consumer_group_describe),
-    },
-    Row { key: ApiKey::GetTelemetrySubscriptions, run: at_once!(client_metrics::subscriptions) },
-    Row { key: ApiKey::PushTelemetry, run: at_once!(client_metrics::push) },
-    Row { key: ApiKey::ListConfigResources, run: at_once!(configs::list_config_resources) },
-    Row {
-        key: ApiKey::DescribeTopicPartitions,
-        run: at_once!(metadata::describe_topic_partitions),
-    },
-    Row { key: ApiKey::ShareGroupHeartbeat, run: in_time!(groups::share::share_group_heartbeat) },
-    Row { key: ApiKey::ShareGroupDescribe, run: at_once!(groups::share::share_group_describe) },
-    Row { key: ApiKey::ShareFetch, run: by_itself!(share_fetch::share_fetch) },
-    Row { key: ApiKey::ShareAcknowledge, run: by_itself!(share_fetch::share_acknowledge) },
-    Row { key: ApiKey::AddRaftVoter, run: in_time!(Admin, quorum::add_raft_voter) },
-    Row { key: ApiKey::RemoveRaftVoter, run: in_time!(Admin, quorum::remove_raft_voter) },
-    Row { key: ApiKey::UpdateRaftVoter, run: in_time!(Controller, quorum::update_raft_voter) },
-    Row { key: ApiKey::InitializeShareGroupState, run: in_time!(share_state::initialize) },
-    Row { key: ApiKey::ReadShareGroupState, run: in_time!(share_state::read) },
-    Row { key: ApiKey::WriteShareGroupState, run: in_time!(share_state::write) },
-    Row { key: ApiKey::DeleteShareGroupState, run: in_time!(share_state::delete) },
-    Row { key: ApiKey::ReadShareGroupStateSummary, run: in_time!(share_state::summary) },
-    Row {
-        key: ApiKey::StreamsGroupHeartbeat,
-        run: by_itself!(groups::streams::streams_group_heartbeat),
-    },
-    Row {
-        key: ApiKey::StreamsGroupDescribe,
-        run: at_once!(groups::streams::streams_group_describe),
-    },
-    Row {
-        key: ApiKey::DescribeShareGroupOffsets,
-        run: in_time!(groups::share_offsets::describe_share_group_offsets),
-    },
-    Row {
-        key: ApiKey::AlterShareGroupOffsets,
-        run: in_time!(groups::share_offsets::alter_share_group_offsets),
-    },
-    Row {
-        key: ApiKey::DeleteShareGroupOffsets,
-        run: in_time!(groups::share_offsets::delete_share_group_offsets),
-    },
-    Row {
-        key: ApiKey::StreamsGroupTopologyDescriptionUpdate,
-        run: in_time!(groups::topologies::update),
-    },
-    Row { key: ApiKey::UnregisterController, run: in_time!(Admin, cluster::unregister_controller) },
-    Row { key: ApiKey::VltavaScrub, run: in_time!(super::integrity::scrub) },
-    Row { key: ApiKey::VltavaManage, run: in_time!(Admin, super::manage::manage) },
-    Row { key: ApiKey::VltavaTier, run: in_time!(super::tier::tier) },
-];
+/// A row names its audit and its forwarding, or it does not compile.
+macro_rules! rows {
+    ($($key:ident: $audit:ident, $forward:ident, $run:expr;)*) => {
+        &[$(Row {
+            key: ApiKey::$key,
+            run: $run,
+            audit: rows!(@$audit $key),
+            forward: Forward::$forward,
+        }),*]
+    };
+    (@audited $key:ident) => { Some(audit::begin::<audit::requests::$key>) };
+    (@unaudited $key:ident) => { None };
+}
+
+/// All APIs that clients are served, by number. Unaudited are reads, the ordinary work of producers
+/// and consumers, and requests between nodes.
+pub(crate) static ROWS: &[Row] = rows! {
+    Produce: unaudited, Never, by_itself!(produce::produce);
+    Fetch: unaudited, Never, by_itself!(fetch::fetch);
+    ListOffsets: unaudited, Never, by_itself!(offsets::list_offsets);
+    Metadata: unaudited, Never, by_itself!(metadata::metadata);
+    OffsetCommit: unaudited, Never, in_time!(groups::offsets::offset_commit);
+    OffsetFetch: unaudited, Never, in_time!(groups::offsets::offset_fetch);
+    FindCoordinator: unaudited, Never, in_time!(groups::find::find_coordinator);
+    JoinGroup: unaudited, Never, in_time!(groups::classic::join_group);
+    Heartbeat: unaudited, Never, in_time!(groups::classic::heartbeat);
+    LeaveGroup: unaudited, Never, in_time!(groups::classic::leave_group);
+    SyncGroup: unaudited, Never, in_time!(groups::classic::sync_group);
+    DescribeGroups: unaudited, Never, at_once!(groups::admin::describe_groups);
+    ListGroups: unaudited, Never, at_once!(groups::admin::list_groups);
+    SaslHandshake: unaudited, Never, at_once!(Admin, sasl::handshake);
+    ApiVersions: unaudited, Never, at_once!(Admin, versions::api_versions);
+    CreateTopics: audited, Always, in_time!(Admin, topics::create_topics);
+    DeleteTopics: audited, Always, in_time!(Admin, topics_delete::delete_topics);
+    DeleteRecords: audited, Never, by_itself!(offsets::delete_records);
+    InitProducerId: unaudited, Never, in_time!(cluster::init_producer_id);
+    OffsetForLeaderEpoch: unaudited, Never, at_once!(offsets::offset_for_leader_epoch);
+    AddPartitionsToTxn: unaudited, Never, in_time!(txn::add_partitions_to_txn);
+    AddOffsetsToTxn: unaudited, Never, in_time!(txn::add_offsets_to_txn);
+    EndTxn: unaudited, Never, in_time!(txn::end_txn);
+    WriteTxnMarkers: audited, Never, in_time!(txn_markers::write_txn_markers);
+    TxnOffsetCommit: unaudited, Never, by_itself!(groups::txn_offsets::txn_offset_commit);
+    DescribeAcls: unaudited, Never, at_once!(Admin, security::acls::describe_acls);
+    CreateAcls: audited, Always, in_time!(Admin, security::acls::create_acls);
+    DeleteAcls: audited, Always, in_time!(Admin, security::acls::delete_acls);
+    DescribeConfigs: unaudited, Never, at_once!(Admin, configs::describe_configs);
+    AlterConfigs: audited, UnlessLoggers, in_time!(Admin, configs::alter_configs);
+    AlterReplicaLogDirs: audited, Never, at_once!(cluster::alter_replica_log_dirs);
+    DescribeLogDirs: unaudited, Never, at_once!(cluster::describe_log_dirs);
+    SaslAuthenticate: unaudited, Never, at_once!(Admin, sasl::authenticate);
+    CreatePartitions: audited, Always, in_time!(Admin, topics::create_partitions);
+    CreateDelegationToken: audited, Always,
+        in_time!(Admin, security::tokens::create_delegation_token);
+    RenewDelegationToken: audited, Always,
+        in_time!(Admin, security::tokens::renew_delegation_token);
+    ExpireDelegationToken: audited, Always,
+        in_time!(Admin, security::tokens::expire_delegation_token);
+    DescribeDelegationToken: unaudited, Never,
+        at_once!(Admin, security::tokens::describe_delegation_token);
+    DeleteGroups: audited, Never, in_time!(groups::admin::delete_groups);
+    ElectLeaders: audited, Always, in_time!(Admin, partitions::elect_leaders);
+    IncrementalAlterConfigs: audited, UnlessLoggers,
+        in_time!(Admin, configs::incremental_alter_configs);
+    AlterPartitionReassignments: audited, Always,
+        in_time!(Admin, partitions::alter_partition_reassignments);
+    ListPartitionReassignments: unaudited, Always,
+        in_time!(Admin, partitions::list_partition_reassignments);
+    OffsetDelete: audited, Never, in_time!(groups::offsets::offset_delete);
+    DescribeClientQuotas: unaudited, Never,
+        at_once!(Admin, security::quotas::describe_client_quotas);
+    AlterClientQuotas: audited, Always, in_time!(Admin, security::quotas::alter_client_quotas);
+    DescribeUserScramCredentials: unaudited, Never,
+        at_once!(Admin, security::scram::describe_user_scram_credentials);
+    AlterUserScramCredentials: audited, Always,
+        in_time!(Admin, security::scram::alter_user_scram_credentials);
+    DescribeQuorum: unaudited, Always, in_time!(Admin, quorum::describe_quorum);
+    UpdateFeatures: audited, Always, in_time!(Admin, cluster::update_features);
+    DescribeCluster: unaudited, Never, at_once!(Admin, metadata::describe_cluster);
+    DescribeProducers: unaudited, Never, at_once!(offsets::describe_producers);
+    UnregisterBroker: audited, Always, in_time!(Admin, cluster::unregister_broker);
+    DescribeTransactions: unaudited, Never, at_once!(txn::describe_transactions);
+    ListTransactions: unaudited, Never, at_once!(txn::list_transactions);
+    ConsumerGroupHeartbeat: unaudited, Never, in_time!(groups::consumer::consumer_group_heartbeat);
+    ConsumerGroupDescribe: unaudited, Never, at_once!(groups::consumer::consumer_group_describe);
+    GetTelemetrySubscriptions: unaudited, Never, at_once!(client_metrics::subscriptions);
+    PushTelemetry: unaudited, Never, at_once!(client_metrics::push);
+    ListConfigResources: unaudited, Never, at_once!(configs::list_config_resources);
+    DescribeTopicPartitions: unaudited, Never, at_once!(metadata::describe_topic_partitions);
+    ShareGroupHeartbeat: unaudited, Never, in_time!(groups::share::share_group_heartbeat);
+    ShareGroupDescribe: unaudited, Never, at_once!(groups::share::share_group_describe);
+    ShareFetch: unaudited, Never, by_itself!(share_fetch::share_fetch);
+    ShareAcknowledge: unaudited, Never, by_itself!(share_fetch::share_acknowledge);
+    AddRaftVoter: audited, Always, in_time!(Admin, quorum::add_raft_voter);
+    RemoveRaftVoter: audited, Always, in_time!(Admin, quorum::remove_raft_voter);
+    UpdateRaftVoter: unaudited, Never, in_time!(Controller, quorum::update_raft_voter);
+    InitializeShareGroupState: unaudited, Never, in_time!(share_state::initialize);
+    ReadShareGroupState: unaudited, Never, in_time!(share_state::read);
+    WriteShareGroupState: unaudited, Never, in_time!(share_state::write);
+    DeleteShareGroupState: unaudited, Never, in_time!(share_state::delete);
+    ReadShareGroupStateSummary: unaudited, Never, in_time!(share_state::summary);
+    StreamsGroupHeartbeat: unaudited, Never, by_itself!(groups::streams::streams_group_heartbeat);
+    StreamsGroupDescribe: unaudited, Never, at_once!(groups::streams::streams_group_describe);
+    DescribeShareGroupOffsets: unaudited, Never,
+        in_time!(groups::share_offsets::describe_share_group_offsets);
+    AlterShareGroupOffsets: audited, Never,
+        in_time!(groups::share_offsets::alter_share_group_offsets);
+    DeleteShareGroupOffsets: audited, Never,
+        in_time!(groups::share_offsets::delete_share_group_offsets);
+    StreamsGroupTopologyDescriptionUpdate: unaudited, Never, in_time!(groups::topologies::update);
+    UnregisterController: audited, Always, in_time!(Admin, cluster::unregister_controller);
+    VltavaScrub: audited, Never, in_time!(super::integrity::scrub);
+    VltavaManage: audited, Never, in_time!(Admin, super::manage::manage);
+    VltavaTier: audited, Never, in_time!(super::tier::tier);
+};
 
 /// Topics that brokers keep for themselves (`Topic.java`).
 pub(crate) fn is_internal(topic: &str) -> bool {

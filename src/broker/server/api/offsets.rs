@@ -15,6 +15,7 @@ use crate::{
     },
     server::{
         api::metadata::valid_topic_name,
+        budget::{EXCEEDED, Tally},
         context::{Broker, Caller},
         dispatch::Outcome,
     },
@@ -336,7 +337,7 @@ async fn await_deletions(
 /// DescribeProducers: what this replica's log remembers, whether it leads or follows.
 pub(crate) fn describe_producers(
     broker: &Broker,
-    _caller: &Caller,
+    caller: &Caller,
     request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     let now = broker.clock.now();
@@ -348,11 +349,17 @@ pub(crate) fn describe_producers(
         coordinator_epoch: p.coordinator_epoch,
         current_txn_start_offset: p.txn_first_offset.unwrap_or(-1),
     };
+    let reject = |partition_index, error_message| DescribeProducersPartitionResult {
+        partition_index,
+        error_code: EXCEEDED,
+        error_message,
+        ..Default::default()
+    };
+    let mut tally = Tally::new(&broker.settings, caller);
     let topics = request.topics.into_iter().map(|topic| DescribeProducersTopicResult {
-        partitions: topic
-            .partition_indexes
-            .iter()
-            .map(|&partition_index| {
+        partitions: tally.entries(
+            topic.partition_indexes,
+            |partition_index| {
                 let found = match valid_topic_name(&topic.name) {
                     true => find(broker, &topic.name, partition_index),
                     false => Err(ErrorCode::InvalidTopicException),
@@ -371,8 +378,9 @@ pub(crate) fn describe_producers(
                         ..Default::default()
                     },
                 }
-            })
-            .collect(),
+            },
+            reject,
+        ),
         name: topic.name,
     });
     DescribeProducersResponse { throttle_time_ms: 0, topics: topics.collect() }

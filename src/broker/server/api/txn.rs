@@ -17,6 +17,7 @@ use crate::{
     },
     server::{
         api::is_internal,
+        budget::{EXCEEDED, Tally},
         context::{Broker, Caller},
     },
     wire::api::txn::{
@@ -189,7 +190,7 @@ pub(crate) async fn end_txn(
 /// DescribeTransactions.
 pub(crate) fn describe_transactions(
     broker: &Broker,
-    _caller: &Caller,
+    caller: &Caller,
     request: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
     let describe = |id: String| match broker.transactions.describe(&id) {
@@ -207,7 +208,13 @@ pub(crate) fn describe_transactions(
             DescribedTransactionState { error_code, transactional_id: id, ..Default::default() }
         }
     };
-    let transaction_states = request.transactional_ids.into_iter().map(describe).collect();
+    let reject = |transactional_id, _| DescribedTransactionState {
+        error_code: EXCEEDED,
+        transactional_id,
+        ..Default::default()
+    };
+    let transaction_states =
+        Tally::new(&broker.settings, caller).entries(request.transactional_ids, describe, reject);
     DescribeTransactionsResponse { throttle_time_ms: 0, transaction_states }
 }
 

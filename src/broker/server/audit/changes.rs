@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, fmt::Display};
 
-use super::{Context, Pending};
+use super::Context;
 use crate::{
     base::{ErrorCode, Uuid},
     config::{keys, load::key_of},
@@ -14,7 +14,7 @@ use crate::{
     security::{audit::sanitize, tokens},
     server::context::{Admin, Caller},
     wire::{
-        ApiKey, Reader, Request,
+        Request,
         api::{
             acls::{CreateAclsRequest, DeleteAclsRequest},
             configs::{
@@ -43,39 +43,12 @@ const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-/// Begins the audit of a request; `None` if it changes nothing that is audited.
-pub(in crate::server) fn begin(
-    key: ApiKey,
-    node: &dyn Admin,
-    caller: &Caller,
-    body: &Reader<'_>,
-) -> Option<Pending> {
-    let decode = match key {
-        ApiKey::CreateTopics => Pending::decode::<CreateTopicsRequest>,
-        ApiKey::DeleteTopics => Pending::decode::<DeleteTopicsRequest>,
-        ApiKey::CreatePartitions => Pending::decode::<CreatePartitionsRequest>,
-        ApiKey::DeleteRecords => Pending::decode::<DeleteRecordsRequest>,
-        ApiKey::AlterPartitionReassignments => {
-            Pending::decode::<AlterPartitionReassignmentsRequest>
-        }
-        ApiKey::VltavaManage => Pending::decode::<ManageRequest>,
-        ApiKey::VltavaTier => Pending::decode::<TierRequest>,
-        ApiKey::VltavaScrub => Pending::decode::<ScrubRequest>,
-        ApiKey::AlterConfigs => Pending::decode::<AlterConfigsRequest>,
-        ApiKey::IncrementalAlterConfigs => Pending::decode::<IncrementalAlterConfigsRequest>,
-        ApiKey::CreateAcls => Pending::decode::<CreateAclsRequest>,
-        ApiKey::DeleteAcls => Pending::decode::<DeleteAclsRequest>,
-        ApiKey::AlterClientQuotas => Pending::decode::<AlterClientQuotasRequest>,
-        ApiKey::AlterUserScramCredentials => Pending::decode::<AlterUserScramCredentialsRequest>,
-        ApiKey::CreateDelegationToken => Pending::decode::<CreateDelegationTokenRequest>,
-        ApiKey::RenewDelegationToken => Pending::decode::<RenewDelegationTokenRequest>,
-        ApiKey::ExpireDelegationToken => Pending::decode::<ExpireDelegationTokenRequest>,
-        _ => return None,
-    };
-    decode(node, caller, body)
-}
+pub(in crate::server) trait Audited: Request + Send + 'static {
+    /// Whether this is the cluster's own traffic.
+    fn is_routine(_node: &dyn Admin, _caller: &Caller) -> bool {
+        false
+    }
 
-pub(super) trait Audited: Request + Send + 'static {
     /// False for a dry run.
     fn is_change(&self) -> bool {
         true
@@ -86,10 +59,10 @@ pub(super) trait Audited: Request + Send + 'static {
 }
 
 /// The distinct error codes of each resource: responses do not keep the order of the request.
-struct Codes<K>(BTreeMap<K, Vec<ErrorCode>>);
+pub(super) struct Codes<K>(BTreeMap<K, Vec<ErrorCode>>);
 
 impl<K: Ord> Codes<K> {
-    fn new(results: impl Iterator<Item = (K, ErrorCode)>) -> Self {
+    pub(super) fn new(results: impl Iterator<Item = (K, ErrorCode)>) -> Self {
         let mut all: BTreeMap<K, Vec<ErrorCode>> = BTreeMap::new();
         for (key, code) in results {
             let codes = all.entry(key).or_default();
@@ -100,13 +73,13 @@ impl<K: Ord> Codes<K> {
         Self(all)
     }
 
-    fn get(&self, key: &K) -> &[ErrorCode] {
+    pub(super) fn get(&self, key: &K) -> &[ErrorCode] {
         self.0.get(key).map_or(&[], Vec::as_slice)
     }
 }
 
 /// A client's text as one word of a detail.
-fn quote(text: &str) -> String {
+pub(super) fn quote(text: &str) -> String {
     let is_plain = |b: u8| b.is_ascii_alphanumeric() || b"._-:/*@".contains(&b);
     let text = sanitize(text);
     match !text.is_empty() && text.bytes().all(is_plain) {

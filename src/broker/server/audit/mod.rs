@@ -2,6 +2,7 @@
 //! It works on frames, so it also covers requests that are denied or that Kafka's controllers answer.
 
 mod changes;
+mod operations;
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,7 +24,67 @@ use crate::{
     wire::{Chunk, Reader, frame},
 };
 
-pub(super) use self::changes::{begin, describe_topic};
+pub(super) use self::changes::describe_topic;
+
+/// The audited requests, by the names of their APIs.
+pub(super) mod requests {
+    pub(in crate::server) use crate::wire::{
+        api::{
+            acls::{CreateAclsRequest as CreateAcls, DeleteAclsRequest as DeleteAcls},
+            cluster::{
+                AlterReplicaLogDirsRequest as AlterReplicaLogDirs,
+                UnregisterBrokerRequest as UnregisterBroker,
+                UnregisterControllerRequest as UnregisterController,
+                UpdateFeaturesRequest as UpdateFeatures,
+            },
+            configs::{
+                AlterConfigsRequest as AlterConfigs,
+                IncrementalAlterConfigsRequest as IncrementalAlterConfigs,
+            },
+            group_offsets::OffsetDeleteRequest as OffsetDelete,
+            groups::DeleteGroupsRequest as DeleteGroups,
+            offsets::DeleteRecordsRequest as DeleteRecords,
+            partitions::{
+                AlterPartitionReassignmentsRequest as AlterPartitionReassignments,
+                ElectLeadersRequest as ElectLeaders,
+            },
+            quorum::{
+                AddRaftVoterRequest as AddRaftVoter, RemoveRaftVoterRequest as RemoveRaftVoter,
+            },
+            quotas::AlterClientQuotasRequest as AlterClientQuotas,
+            sasl::AlterUserScramCredentialsRequest as AlterUserScramCredentials,
+            share_groups::{
+                AlterShareGroupOffsetsRequest as AlterShareGroupOffsets,
+                DeleteShareGroupOffsetsRequest as DeleteShareGroupOffsets,
+            },
+            tokens::{
+                CreateDelegationTokenRequest as CreateDelegationToken,
+                ExpireDelegationTokenRequest as ExpireDelegationToken,
+                RenewDelegationTokenRequest as RenewDelegationToken,
+            },
+            topics::{
+                CreatePartitionsRequest as CreatePartitions, CreateTopicsRequest as CreateTopics,
+                DeleteTopicsRequest as DeleteTopics,
+            },
+            txn::WriteTxnMarkersRequest as WriteTxnMarkers,
+        },
+        manage::ManageRequest as VltavaManage,
+        scrub::ScrubRequest as VltavaScrub,
+        tier::TierRequest as VltavaTier,
+    };
+}
+
+/// [`begin`] for one API.
+pub(super) type Begin = fn(&dyn Admin, &Caller, &Reader<'_>) -> Option<Pending>;
+
+/// Begins the audit of a request; `None` if it changes nothing that is audited.
+pub(super) fn begin<R: Audited>(
+    node: &dyn Admin,
+    caller: &Caller,
+    body: &Reader<'_>,
+) -> Option<Pending> {
+    if R::is_routine(node, caller) { None } else { Pending::decode::<R>(node, caller, body) }
+}
 
 /// How long the outcome of a change is awaited after its client has disconnected.
 const ORPHAN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -92,7 +153,7 @@ pub(super) fn outlive_client<T: Default + Send + 'static>(
 }
 
 /// What the lines of one request share.
-struct Context {
+pub(super) struct Context {
     caller: Caller,
     operation: &'static str,
     /// From before the change, so that it still has the topics and tokens that are deleted.

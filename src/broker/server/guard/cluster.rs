@@ -290,14 +290,48 @@ impl Guarded for ManageRequest {
             manage::action::STATUS | manage::action::PLAN => Operation::Describe,
             _ => Operation::Alter,
         };
-        if access.cluster(operation) {
-            return Verdict::Pass;
+        let denied = match access.cluster(operation) {
+            true => topic_denial(self, access),
+            false => Some((ClusterAuthorizationFailed, format!("{operation:?} on the cluster"))),
+        };
+        if let Some((error_code, needed)) = denied {
+            let error_message =
+                Some(format!("authorization failed: {} needs {needed}", access.principal));
+            return Verdict::Refused(ManageResponse {
+                error_code,
+                error_message,
+                ..Default::default()
+            });
         }
-        let (error_code, principal) = (ClusterAuthorizationFailed, &access.principal);
-        let error_message =
-            Some(format!("authorization failed: {principal} needs {operation:?} on the cluster"));
-        Verdict::Refused(ManageResponse { error_code, error_message, ..Default::default() })
+        let sees = access.sight();
+        // They stay in the list, since tools warn by their number and expiry.
+        Verdict::Partly(Box::new(move |response: &mut ManageResponse| {
+            for topic in response.deleted.iter_mut().filter(|topic| !sees(&topic.name)) {
+                "<hidden>".clone_into(&mut topic.name);
+            }
+        }))
     }
+}
+
+/// A purge deletes a topic and an undelete creates one. Under another name its records come under
+/// other ACLs, which is as good as reading them.
+fn topic_denial(request: &ManageRequest, access: &Access) -> Option<(ErrorCode, String)> {
+    if !matches!(request.action, manage::action::PURGE | manage::action::UNDELETE) {
+        return None;
+    }
+    let (image, id) = (&access.image, request.topic_id);
+    let kept = image.management().deleted().get(&id).map(|kept| &*kept.topic.name);
+    // This node may be behind the controller. What it does not know takes the right to all topics.
+    let old = kept.or_else(|| image.topics().by_id(id).map(|topic| &*topic.name)).unwrap_or("*");
+    let needed = if request.action == manage::action::PURGE {
+        (!access.cluster_or_topic(Operation::Delete, old)).then_some("Delete on the deleted topic")
+    } else if !access.cluster_or_topic(Operation::Create, &request.name) {
+        Some("Create on the topic")
+    } else {
+        (old != request.name && !access.topic(Operation::Read, old))
+            .then_some("Read on the deleted topic")
+    };
+    needed.map(|needed| (ErrorCode::TopicAuthorizationFailed, needed.to_owned()))
 }
 
 impl Guarded for ScrubRequest {

@@ -125,7 +125,7 @@ impl Turn<'_> {
     /// All rules that any filter matches, or none if there are too many. Filters may overlap: each is
     /// answered with all that it matches.
     pub(in crate::controller) fn delete_acls(&mut self, c: &pb::DeleteAcls) -> Outcome {
-        let mut gone = BTreeMap::new();
+        let (mut gone, mut matches) = (BTreeMap::new(), 0);
         let mut results = Vec::with_capacity(c.filters.len());
         for filter in &c.filters {
             let mut acls = Vec::new();
@@ -136,6 +136,14 @@ impl Turn<'_> {
                 }
             });
             let (error, error_message) = error_fields(&found);
+            // The response lists an ACL once for each filter that matches it.
+            matches += acls.len();
+            if matches > 10 * DELETED_MAX && gone.len() <= DELETED_MAX {
+                return Outcome::refused(&invalid(format!(
+                    "The filters have more than {} matches together: send fewer at a time.",
+                    10 * DELETED_MAX
+                )));
+            }
             results.push(pb::DeletedAcls { error, error_message, acls });
             if gone.len() > DELETED_MAX {
                 return Outcome::refused(&invalid(format!(

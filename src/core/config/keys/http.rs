@@ -49,4 +49,7 @@ keys! {
     /// 50,000 replicas uses `topic`.
     "vltava.http.metrics.detail": string("partition").one_of(&["node", "topic", "partition"])
         => metrics_detail: String;
+    /// The most detail that a scrape gets, whatever it requests. With `node`, no metric names a
+    /// topic, a group or a client. `/healthz` still names unhealthy partitions.
+    "vltava.http.metrics.detail.max": string("partition").one_of(&["node", "topic", "partition"]);
 }

@@ -22,7 +22,7 @@ mod zookeeper;
 
 use container::Container;
 use given::{Given, Reader};
-use providers::Providers;
+use providers::{Declared, Providers};
 pub use unenforced::is_custom_class;
 
 use super::{
@@ -127,9 +127,14 @@ pub struct Setting {
 /// Settings by key: names of the table, or `listener.name.<listener>.<key>` with such a name.
 /// Every value keeps its key's type and rule.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Settings(BTreeMap<String, Setting>);
+pub struct Settings(BTreeMap<String, Setting>, Declared);
 
 impl Settings {
+    /// A dynamic secret with its placeholders resolved by the providers of these settings.
+    pub(super) fn resolve(&self, value: &str, files: &dyn Fs) -> Option<String> {
+        self.1.resolve(value, files)
+    }
+
     /// The setting of `name`, if it was given.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Setting> {
@@ -218,6 +223,7 @@ pub fn load(sources: &Sources<'_>) -> Result<Loaded, Problems> {
         loader.reader.problems.insert(0, Problem::of_all(advice));
     }
     loader.reader.problems.extend(unenforced::problems(&known, sources));
+    loader.providers = Declared::new(&known, &sources.environment);
     match Providers::new(&known, &sources.environment, sources.files) {
         Ok(providers) => given.into_iter().for_each(|g| loader.accept(g, &providers)),
         Err(bad) => loader.reader.bad_providers(bad, &given),
@@ -275,6 +281,7 @@ pub fn raw(sources: &Sources<'_>, resolve: bool) -> Result<BTreeMap<String, Stri
 struct Loader {
     reader: Reader,
     settings: BTreeMap<String, Setting>,
+    providers: Declared,
     /// Keys without a meaning here, with the line that says so.
     passed_by: BTreeMap<String, String>,
 }
@@ -381,7 +388,10 @@ impl Loader {
                 self.settings.insert(to.to_owned(), given.clone());
             }
         }
-        Ok(Loaded { settings: Settings(self.settings), warnings: self.reader.warnings })
+        Ok(Loaded {
+            settings: Settings(self.settings, self.providers),
+            warnings: self.reader.warnings,
+        })
     }
 }
 

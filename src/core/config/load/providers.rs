@@ -48,6 +48,39 @@ pub(super) struct Providers<'a> {
     files: Option<&'a dyn Fs>,
 }
 
+/// The providers of a node's static configuration, kept for its dynamic secrets. Dynamic configs
+/// cannot declare providers or widen their limits (CVE-2024-31141).
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Declared {
+    keys: BTreeMap<String, String>,
+    environment: Vec<(String, String)>,
+}
+
+/// The environment has secrets.
+impl std::fmt::Debug for Declared {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Declared").field("keys", &self.keys).finish_non_exhaustive()
+    }
+}
+
+impl Declared {
+    pub(super) fn new(given: &BTreeMap<&str, &str>, environment: &[(String, String)]) -> Self {
+        if !given.contains_key(NAMES) {
+            return Self::default();
+        }
+        let keys = given.iter().filter(|(name, _)| is_about_providers(name));
+        let keys = keys.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        Self { keys, environment: environment.to_vec() }
+    }
+
+    /// `None` if a provider fails. The cause is withheld: it could quote a file.
+    pub(super) fn resolve(&self, value: &str, files: &dyn Fs) -> Option<String> {
+        let keys = self.keys.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        let providers = Providers::new(&keys, &self.environment, Some(files)).ok()?;
+        Some(providers.resolve(value).ok()?.value.trim_matches(|c| c <= ' ').to_owned())
+    }
+}
+
 /// A value after its placeholders were looked up.
 pub(super) struct Resolved {
     pub(super) value: String,

@@ -118,6 +118,9 @@ impl Trusted {
         for ca in self.cas.iter().filter(is_candidate) {
             match validate(leaf, &intermediates, ca) {
                 Ok(Ok(path)) => return Ok(path),
+                Ok(Err(CertificateError::UnknownIssuer)) if is_issued_by_namesake(leaf, ca) => {
+                    return Ok(vec![leaf.clone(), ca.clone()]);
+                }
                 Ok(Err(CertificateError::UnknownIssuer)) => {}
                 Ok(Err(invalid)) => error = invalid,
                 Err(failure) => error = other(format!("cannot verify the chain: {failure}")),
@@ -138,6 +141,14 @@ impl Trusted {
         }
         Ok(())
     }
+}
+
+/// Whether `ca` signed `leaf` and has the same subject. Without key identifiers OpenSSL takes such
+/// a leaf for self-signed and never tries the CA's key; Java does.
+fn is_issued_by_namesake(leaf: &X509Ref, ca: &X509Ref) -> bool {
+    leaf.subject_name().try_cmp(ca.subject_name()).is_ok_and(std::cmp::Ordering::is_eq)
+        && ca.issued(leaf) == X509VerifyResult::OK
+        && ca.public_key().and_then(|key| leaf.verify(&key)).unwrap_or(false)
 }
 
 fn validate(

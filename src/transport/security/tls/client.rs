@@ -50,6 +50,15 @@ impl Client {
         Ok(Self { now: ArcSwap::from_pointee(config), trusted: ArcSwap::new(trusted) })
     }
 
+    /// One with the same certificates, and otherwise as `tls` says.
+    pub(super) fn with_truststore(&self, tls: &Tls, fs: &dyn Fs) -> Result<Self, TlsError> {
+        let new = Self::open(&Tls { own: None, ..tls.clone() }, fs)?;
+        let mut config = ClientConfig::clone(&new.now.load());
+        config.client_auth_cert_resolver = Arc::clone(&self.now.load().client_auth_cert_resolver);
+        new.now.store(Arc::new(config));
+        Ok(new)
+    }
+
     /// Has connections that begin from here on believe and show what `other` does.
     pub(super) fn become_like(&self, other: &Self) {
         self.now.store(other.now.load_full());

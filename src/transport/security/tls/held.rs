@@ -16,7 +16,7 @@ use crate::{
         Layers, SecurityProtocol, ServerConfig,
         endpoint::listener_prefix,
         http::{HTTPS, Https, SchemaRegistry},
-        tls::Tls,
+        tls::{Place, Tls},
     },
 };
 
@@ -140,9 +140,17 @@ impl Certificates {
     /// Why not.
     pub fn check(&self, layers: &Layers, now: u64) -> Result<(), String> {
         self.held.iter().try_for_each(|(name, held)| {
-            let tls = held.settings(name, layers)?;
-            let is_same = held.seen().tls == tls;
-            if is_same { Ok(()) } else { held.successor(name, &tls, &*self.fs, now).map(|_| ()) }
+            let tls = held.settings(name, layers, &*self.fs)?;
+            let seen = held.seen().tls.clone();
+            if seen == tls {
+                return Ok(());
+            }
+            held.successor(name, &tls, &*self.fs, now).map(|_| ()).or_else(|why| {
+                // A keystore file that is rejected already does not block a new truststore.
+                let is_trust_only = Tls { trusted: tls.trusted.clone(), ..seen } == tls;
+                let is_valid = is_trust_only && held.with_truststore(&tls, &*self.fs).is_ok();
+                if is_valid { Ok(()) } else { Err(why) }
+            })
         })
     }
 }
@@ -176,35 +184,73 @@ impl Held {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn settings(&self, name: &str, layers: &Layers) -> Result<Tls, String> {
+    fn settings(&self, name: &str, layers: &Layers, fs: &dyn Fs) -> Result<Tls, String> {
         let tls = match &self.https {
             Some(https) => https.tls(layers),
             None => Tls::of_listener(name, self.protocol, layers),
         };
-        tls.map_err(|(key, rule)| format!("{key}: {rule}"))
+        tls.and_then(|tls| tls.resolve_secrets(layers, fs))
+            .map_err(|(key, rule)| format!("{key}: {rule}"))
     }
 
     fn renew(&self, name: &str, layers: &Layers, fs: &dyn Fs, now: u64) -> Result<bool, String> {
-        let tls = self.settings(name, layers)?;
+        let tls = self.settings(name, layers, fs)?;
         let files = store::stamps(&tls, fs);
-        {
+        let has_new_truststore = {
             let mut seen = self.seen();
             if seen.tls == tls && seen.files == files && seen.retry_at.is_none_or(|at| now < at) {
                 return Ok(false);
             }
+            let is_file = tls.trusted.as_ref().is_some_and(|s| matches!(s.place, Place::File(_)));
+            let is_new =
+                seen.tls.trusted != tls.trusted || (is_file && seen.files.last() != files.last());
             *seen = Seen { tls: tls.clone(), files, retry_at: None };
+            is_new
+        };
+        let mut next = self.successor(name, &tls, fs, now);
+        // A rejected keystore must not keep a removed CA trusted, and may only lack the new CA.
+        if next.is_err()
+            && has_new_truststore
+            && let Ok(alone) = self.with_truststore(&tls, fs)
+        {
+            self.adopt(alone);
+            next = self
+                .successor(name, &tls, fs, now)
+                .map_err(|why| format!("{why} (the truststore was reloaded)"));
         }
-        let (server, client) = self.successor(name, &tls, fs, now).inspect_err(|_| {
+        self.adopt(next.inspect_err(|_| {
             let from = own_certificate(&tls, fs).map(|certificate| certificate.from);
             self.seen().retry_at = from.filter(|from| *from > now);
-        })?;
+        })?);
+        Ok(true)
+    }
+
+    fn adopt(&self, (server, client): (Option<Server>, Option<Client>)) {
         if let (Some(old), Some(new)) = (&self.server, server) {
             old.become_like(&new);
         }
         if let (Some(old), Some(new)) = (&self.client, client) {
             old.become_like(&new);
         }
-        Ok(true)
+    }
+
+    /// Server and client with their present certificates and the truststore of `tls`.
+    fn with_truststore(
+        &self,
+        tls: &Tls,
+        fs: &dyn Fs,
+    ) -> Result<(Option<Server>, Option<Client>), String> {
+        let fail = |e: TlsError| e.to_string();
+        // A server that requests no certificates would not read it.
+        store::trusted(tls.trusted.as_ref(), fs).map_err(fail)?;
+        let server = self.server.as_ref().map(|old| old.with_truststore(self.protocol, tls, fs));
+        let server = server.transpose().map_err(fail)?;
+        let client = self.client.as_ref().map(|old| old.with_truststore(tls, fs));
+        let client = client.transpose().map_err(fail)?;
+        if let (Some(server), Some(client)) = (&server, &client) {
+            agree(server, client)?;
+        }
+        Ok((server, client))
     }
 
     /// What would take the place of server and client.

@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 use rustls::{
     ServerConfig, ServerConnection,
     pki_types::CertificateDer,
-    server::{NoClientAuth, danger::ClientCertVerifier},
+    server::{NoClientAuth, ResolvesServerCert, danger::ClientCertVerifier},
 };
 
 use super::{
@@ -48,13 +48,35 @@ impl Server {
         tls: &Tls,
         fs: &dyn Fs,
     ) -> Result<Self, TlsError> {
-        let provider = provider(tls);
         let Some(own) = &tls.own else {
             let why = "a TLS listener requires a certificate and its private key".to_owned();
             return Err(TlsError::Settings { key: "ssl.keystore.location".to_owned(), why });
         };
         let identities = store::identities(own, fs, Purpose::Server)?;
-        let certificate = identities.certificate().clone();
+        let certificate = Arc::new(identities.certificate().clone());
+        Self::new(listener, protocol, tls, fs, (Arc::new(identities), certificate))
+    }
+
+    /// One with the same certificates, and otherwise as `tls` says.
+    pub(super) fn with_truststore(
+        &self,
+        protocol: SecurityProtocol,
+        tls: &Tls,
+        fs: &dyn Fs,
+    ) -> Result<Self, TlsError> {
+        let now = self.now.load();
+        let own = (Arc::clone(&now.config.cert_resolver), Arc::clone(&now.certificate));
+        Self::new(&self.listener, protocol, tls, fs, own)
+    }
+
+    fn new(
+        listener: &str,
+        protocol: SecurityProtocol,
+        tls: &Tls,
+        fs: &dyn Fs,
+        (identities, certificate): (Arc<dyn ResolvesServerCert>, Arc<Certificate>),
+    ) -> Result<Self, TlsError> {
+        let provider = provider(tls);
         let clients: Arc<dyn ClientCertVerifier> = match tls.client_auth {
             ClientAuth::None => Arc::new(NoClientAuth),
             asked => {
@@ -74,9 +96,9 @@ impl Server {
             .with_protocol_versions(&versions(tls))
             .map_err(|e| no_suite(&e))?
             .with_client_cert_verifier(clients)
-            .with_cert_resolver(Arc::new(identities));
+            .with_cert_resolver(identities);
         let names = (protocol == SecurityProtocol::Ssl).then(|| tls.principals.clone());
-        let now = Shown { config: Arc::new(config), certificate: Arc::new(certificate) };
+        let now = Shown { config: Arc::new(config), certificate };
         Ok(Self { listener: listener.to_owned(), names, now: ArcSwap::from_pointee(now) })
     }
 

@@ -10,6 +10,7 @@ use crate::{
     },
     server::{
         api::allowed,
+        budget::{EXCEEDED, Tally},
         context::{Broker, Caller},
     },
     wire::api::groups::{
@@ -34,7 +35,15 @@ pub(crate) fn describe_groups(
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let with_operations = request.include_authorized_operations;
-    let mut response = broker.groups.describe_groups(request, caller.version);
+    let groups = Tally::new(&broker.settings, caller).entries(
+        request.groups,
+        |group| broker.groups.describe_group(group, caller.version),
+        |group, error_message| wire::DescribedGroup {
+            error_message,
+            ..not_described(&group, EXCEEDED)
+        },
+    );
+    let mut response = DescribeGroupsResponse { groups, ..Default::default() };
     for group in &mut response.groups {
         let is_shown = with_operations && group.error_code == ErrorCode::None;
         group.authorized_operations = if is_shown { allowed::GROUP } else { allowed::NOT_ASKED };
@@ -73,15 +82,16 @@ impl Coordinators {
         request: DescribeGroupsRequest,
         version: i16,
     ) -> DescribeGroupsResponse {
-        let describe = |group: String| {
-            let group = Arc::from(group);
-            match self.inspect(self.partition_of(&group), |shard| shard.describe(&group)) {
-                Ok(found) => described(found, version),
-                Err(error) => not_described(&group, error),
-            }
-        };
-        let groups = request.groups.into_iter().map(describe).collect();
+        let groups = request.groups.into_iter().map(|g| self.describe_group(g, version)).collect();
         DescribeGroupsResponse { groups, ..Default::default() }
+    }
+
+    fn describe_group(&self, group: String, version: i16) -> wire::DescribedGroup {
+        let group = Arc::from(group);
+        match self.inspect(self.partition_of(&group), |shard| shard.describe(&group)) {
+            Ok(found) => described(found, version),
+            Err(error) => not_described(&group, error),
+        }
     }
 
     /// DeleteGroups, for all the groups it names; each once.

@@ -21,6 +21,7 @@ use crate::{
             allowed,
             groups::{client, text},
         },
+        budget::{EXCEEDED, Tally},
         context::{Broker, Caller},
     },
     wire::api::consumer_groups::{
@@ -56,8 +57,8 @@ pub(crate) async fn consumer_group_heartbeat(
 /// ConsumerGroupDescribe.
 pub(crate) fn consumer_group_describe(
     broker: &Broker,
-    _caller: &Caller,
-    request: ConsumerGroupDescribeRequest,
+    caller: &Caller,
+    mut request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
     if !enabled(broker) {
         let refused = request.group_ids.into_iter().map(|group_id| ConsumerGroupDescribed {
@@ -67,7 +68,19 @@ pub(crate) fn consumer_group_describe(
         });
         return ConsumerGroupDescribeResponse { groups: refused.collect(), ..Default::default() };
     }
-    let mut response = broker.groups.consumer_group_describe(&request);
+    let ids = std::mem::take(&mut request.group_ids);
+    let describe = |id| {
+        let one = ConsumerGroupDescribeRequest { group_ids: vec![id], ..request };
+        broker.groups.consumer_group_describe(&one).groups.pop().unwrap_or_default()
+    };
+    let reject = |group_id, error_message| ConsumerGroupDescribed {
+        error_code: EXCEEDED,
+        error_message,
+        group_id,
+        ..Default::default()
+    };
+    let groups = Tally::new(&broker.settings, caller).entries(ids, describe, reject);
+    let mut response = ConsumerGroupDescribeResponse { groups, ..Default::default() };
     if request.include_authorized_operations {
         for group in response.groups.iter_mut().filter(|g| g.error_code == ErrorCode::None) {
             group.authorized_operations = allowed::GROUP;

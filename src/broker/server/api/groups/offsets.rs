@@ -1,6 +1,6 @@
 //! Offsets of groups: OffsetCommit, OffsetFetch, OffsetDelete.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use futures::future::join_all;
 
@@ -20,7 +20,10 @@ use crate::{
         runtime::calls::expect_reply,
     },
     metadata::acls::Operation,
-    server::context::{Broker, Caller},
+    server::{
+        budget::{EXCEEDED, Tally},
+        context::{Broker, Caller},
+    },
     wire::api::group_offsets::{
         self as wire, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest,
         OffsetDeleteResponse, OffsetFetchRequest, OffsetFetchResponse,
@@ -49,7 +52,16 @@ pub(crate) async fn offset_fetch(
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
     let names = Names { image: broker.image(), caller, operation: Operation::Describe };
-    broker.groups.offset_fetch(request, caller.version, &names).await
+    let (mut tally, mut groups) = (Tally::new(&broker.settings, caller), Vec::new());
+    for fetch in Fetch::all(request, caller.version, &names) {
+        groups.push(if tally.admit().is_ok() {
+            tally.count(broker.groups.fetch_group(fetch, &names).await)
+        } else {
+            let group_id = fetch.call.group.to_string();
+            fetch.group_error(group_id, EXCEEDED)
+        });
+    }
+    fetch_response(groups, caller.version)
 }
 
 /// OffsetDelete.
@@ -285,7 +297,9 @@ impl Fetch {
             };
             Some(FetchTopic { name, topic_id, partitions })
         };
-        let topics = topics.map(|topics| topics.into_iter().filter_map(&mut ask).collect());
+        let mut topics: Option<Vec<_>> =
+            topics.map(|topics| topics.into_iter().filter_map(&mut ask).collect());
+        drop_repeats(topics.as_deref_mut().unwrap_or_default());
         let member_id = text(member_id);
         let group = group.into();
         let call = FetchCall { group, member_id, member_epoch, topics, require_stable };
@@ -327,6 +341,18 @@ impl Fetch {
         let topics = asked.map(|t| fetched(refuse(t.name, t.topic_id, t.partitions, error)));
         let topics = topics.chain(self.refused.into_iter().map(fetched)).collect();
         wire::OffsetFetchResponseGroup { group_id, topics, ..Default::default() }
+    }
+}
+
+/// Each offset comes with up to 4 KiB of metadata, so a long list gets each partition once. A short
+/// one is answered entry by entry, as in Kafka.
+fn drop_repeats(topics: &mut [FetchTopic]) {
+    const SHORT_LIST_MAX: usize = 1000;
+    if topics.iter().map(|t| t.partitions.len()).sum::<usize>() > SHORT_LIST_MAX {
+        let mut seen = BTreeSet::new();
+        for FetchTopic { name, partitions, .. } in topics {
+            partitions.retain(|partition| seen.insert((Arc::clone(name), *partition)));
+        }
     }
 }
 

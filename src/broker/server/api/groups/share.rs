@@ -22,6 +22,7 @@ use crate::{
             allowed,
             groups::{client, text},
         },
+        budget::{EXCEEDED, Tally},
         context::{Broker, Caller},
     },
     wire::api::share_groups::{
@@ -55,8 +56,8 @@ pub(crate) async fn share_group_heartbeat(
 /// ShareGroupDescribe.
 pub(crate) fn share_group_describe(
     broker: &Broker,
-    _caller: &Caller,
-    request: ShareGroupDescribeRequest,
+    caller: &Caller,
+    mut request: ShareGroupDescribeRequest,
 ) -> ShareGroupDescribeResponse {
     if !enabled(broker) {
         let refused = request.group_ids.into_iter().map(|group_id| ShareGroupDescribed {
@@ -66,7 +67,19 @@ pub(crate) fn share_group_describe(
         });
         return ShareGroupDescribeResponse { groups: refused.collect(), ..Default::default() };
     }
-    let mut response = broker.groups.share_group_describe(&request);
+    let ids = std::mem::take(&mut request.group_ids);
+    let describe = |id| {
+        let one = ShareGroupDescribeRequest { group_ids: vec![id], ..request };
+        broker.groups.share_group_describe(&one).groups.pop().unwrap_or_default()
+    };
+    let reject = |group_id, error_message| ShareGroupDescribed {
+        error_code: EXCEEDED,
+        error_message,
+        group_id,
+        ..Default::default()
+    };
+    let groups = Tally::new(&broker.settings, caller).entries(ids, describe, reject);
+    let mut response = ShareGroupDescribeResponse { groups, ..Default::default() };
     if request.include_authorized_operations {
         for group in response.groups.iter_mut().filter(|g| g.error_code == ErrorCode::None) {
             group.authorized_operations = allowed::GROUP;

@@ -27,6 +27,7 @@ use crate::{
     },
     metadata::Image,
     server::{
+        budget::{EXCEEDED, Tally},
         context::{Broker, Caller},
         end_offsets::{self, Ends},
     },
@@ -75,23 +76,30 @@ pub(crate) async fn delete_share_group_offsets(
 /// DescribeShareGroupOffsets, for all the groups it names.
 pub(crate) async fn describe_share_group_offsets(
     broker: &Broker,
-    _caller: &Caller,
+    caller: &Caller,
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
     let on = enabled(broker);
-    let groups = request.groups.into_iter().map(|group| async move {
+    let (mut tally, mut groups) = (Tally::new(&broker.settings, caller), Vec::new());
+    for group in request.groups {
         let group_id = group.group_id.clone();
-        let found = match on {
-            true => stand(broker, group).await,
-            false => Err(ErrorCode::UnsupportedVersion),
+        let (found, error_message) = match tally.admit() {
+            Ok(()) if on => (stand(broker, group).await, None),
+            Ok(()) => (Err(ErrorCode::UnsupportedVersion), None),
+            Err(message) => (Err(EXCEEDED), message),
         };
         let (error_code, topics) = match found {
             Ok(topics) => (ErrorCode::None, topics),
             Err(error) => (error, Vec::new()),
         };
-        DescribeShareGroupOffsetsResponseGroup { group_id, topics, error_code, error_message: None }
-    });
-    DescribeShareGroupOffsetsResponse { groups: join_all(groups).await, ..Default::default() }
+        groups.push(tally.count(DescribeShareGroupOffsetsResponseGroup {
+            group_id,
+            topics,
+            error_code,
+            error_message,
+        }));
+    }
+    DescribeShareGroupOffsetsResponse { groups, ..Default::default() }
 }
 
 /// Partitions of one topic, and its id if it exists.

@@ -38,6 +38,7 @@ use crate::{
             is_internal,
             metadata::valid_topic_name,
         },
+        budget::{EXCEEDED, Tally},
         context::{Broker, Caller},
         dispatch::Outcome,
     },
@@ -153,8 +154,8 @@ fn creatable(topic: &InternalTopic) -> pb::CreatableTopic {
 /// StreamsGroupDescribe.
 pub(crate) fn streams_group_describe(
     broker: &Broker,
-    _caller: &Caller,
-    request: StreamsGroupDescribeRequest,
+    caller: &Caller,
+    mut request: StreamsGroupDescribeRequest,
 ) -> StreamsGroupDescribeResponse {
     if !enabled(broker) {
         let refused = request.group_ids.into_iter().map(|group_id| StreamsGroupDescribed {
@@ -164,7 +165,19 @@ pub(crate) fn streams_group_describe(
         });
         return StreamsGroupDescribeResponse { groups: refused.collect(), ..Default::default() };
     }
-    let mut response = broker.groups.streams_group_describe(&request);
+    let ids = std::mem::take(&mut request.group_ids);
+    let describe = |id| {
+        let one = StreamsGroupDescribeRequest { group_ids: vec![id], ..request };
+        broker.groups.streams_group_describe(&one).groups.pop().unwrap_or_default()
+    };
+    let reject = |group_id, error_message| StreamsGroupDescribed {
+        error_code: EXCEEDED,
+        error_message,
+        group_id,
+        ..Default::default()
+    };
+    let groups = Tally::new(&broker.settings, caller).entries(ids, describe, reject);
+    let mut response = StreamsGroupDescribeResponse { groups, ..Default::default() };
     for group in response.groups.iter_mut().filter(|g| g.error_code == ErrorCode::None) {
         if request.include_authorized_operations {
             group.authorized_operations = allowed::GROUP;

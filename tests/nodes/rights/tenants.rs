@@ -1,0 +1,136 @@
+//! What one user of a shared cluster cannot do to the others.
+
+use vltava::{
+    base::{ErrorCode, Uuid},
+    config::sasl::Login,
+    wire::{
+        api::{
+            configs::{DescribeConfigsRequest, DescribeConfigsResource},
+            group_offsets::{OffsetFetchRequest, OffsetFetchRequestTopic},
+            groups::DescribeGroupsRequest,
+            metadata::{MetadataRequest, MetadataRequestTopic},
+            topics::DeleteTopicsRequest,
+            txn::DescribeTransactionsRequest,
+        },
+        manage::{ManageRequest, action},
+    },
+};
+
+use super::{DESCRIBE, Person, READ, console::start};
+use crate::harness::{
+    Node, Raw, eventually,
+    requests::{TOPIC, create},
+};
+
+const CREATE: i8 = 5;
+const DELETE: i8 = 6;
+const ALTER: i8 = 7;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_names_do_not_multiply_a_response() {
+    let node = Node::alone("vltava.response.memory.max.bytes=1048576\n");
+    node.create("t", 1);
+    Raw::connect(&node).await.coordinator(0, "g").await;
+    let configs = |times| {
+        let resource = DescribeConfigsResource {
+            resource_type: TOPIC,
+            resource_name: "t".to_owned(),
+            configuration_keys: None,
+        };
+        node.ask(
+            &DescribeConfigsRequest { resources: vec![resource; times], ..Default::default() },
+            4,
+        )
+        .results
+    };
+    let results = configs(30_000);
+    let described = results.iter().take_while(|r| r.error_code == ErrorCode::None).count();
+    assert!((100..1000).contains(&described), "{described}");
+    assert!(results[described].error_message.as_ref().unwrap().contains("vltava.response.memory"));
+    assert_eq!(results[29_999].error_code, ErrorCode::InvalidRequest);
+    eventually("the budget is returned", || {
+        configs(described - 10).iter().all(|r| r.error_code == ErrorCode::None)
+    });
+
+    let names = vec!["g".to_owned(); 50_000];
+    let groups =
+        node.ask(&DescribeGroupsRequest { groups: names.clone(), ..Default::default() }, 5);
+    assert_eq!(groups.groups[49_999].error_code, ErrorCode::InvalidRequest);
+    let txns = node.ask(&DescribeTransactionsRequest { transactional_ids: names }, 0);
+    assert_eq!(txns.transaction_states[49_999].error_code, ErrorCode::InvalidRequest);
+
+    let topic = MetadataRequestTopic { name: Some("t".to_owned()), ..Default::default() };
+    let request = MetadataRequest { topics: Some(vec![topic; 5000]), ..Default::default() };
+    assert_eq!(node.ask(&request, 12).topics.len(), 1);
+    let topic = OffsetFetchRequestTopic { name: "t".to_owned(), partition_indexes: vec![0; 5000] };
+    let request = OffsetFetchRequest {
+        group_id: "g".to_owned(),
+        topics: Some(vec![topic]),
+        ..Default::default()
+    };
+    eventually("one offset is returned", || {
+        node.ask(&request, 7).topics.first().is_some_and(|t| t.partitions.len() == 1)
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn undelete_and_metrics_keep_the_topics_of_others_private() {
+    let (node, browser, mut root) =
+        start("vltava.topic.undelete.ms=600000\nvltava.http.metrics.detail.max=node\n").await;
+    let (status, metrics) = browser.get("/metrics?detail=partition");
+    assert!(status == 200 && !metrics.contains("orders"), "{metrics}");
+
+    let topic_id = root.ask(&create("bobs", 1, 1), 7).await.topics[0].topic_id;
+    let delete = DeleteTopicsRequest {
+        topic_names: vec!["bobs".to_owned()],
+        timeout_ms: 60_000,
+        ..Default::default()
+    };
+    assert_eq!(root.ask(&delete, 5).await.responses[0].error_code, ErrorCode::None);
+    root.allow("alice", 4, "kafka-cluster", ALTER).await;
+    root.allow("alice", TOPIC, "hers", CREATE).await;
+    let mut alice = Person::enter(&node, Login::plain("alice", "alice")).await.unwrap();
+    let request = |action, topic_id, name: &str| ManageRequest {
+        action,
+        topic_id,
+        name: name.to_owned(),
+        ..Default::default()
+    };
+    for denied in [
+        request(action::PURGE, topic_id, "bobs"),
+        request(action::PURGE, Uuid([7; 16]), "bobs"),
+        request(action::UNDELETE, topic_id, "bobs"),
+        request(action::UNDELETE, topic_id, "hers"),
+    ] {
+        assert_eq!(
+            alice.ask(&denied, 0).await.error_code,
+            ErrorCode::TopicAuthorizationFailed,
+            "{denied:?}"
+        );
+    }
+    assert_eq!(alice.ask(&ManageRequest::default(), 0).await.deleted[0].name, "<hidden>");
+    for operation in [DESCRIBE, READ, DELETE] {
+        root.allow("alice", TOPIC, "bobs", operation).await;
+    }
+    assert_eq!(alice.ask(&ManageRequest::default(), 0).await.deleted[0].name, "bobs");
+    let purged = alice.ask(&request(action::PURGE, topic_id, "bobs"), 0).await;
+    assert_eq!(purged.error_code, ErrorCode::None, "{purged:?}");
+}
+
+#[test]
+fn credentials_in_a_store_url_are_rejected_and_not_shown() {
+    let mut node = Node::alone("");
+    node.stop();
+    let settings = std::fs::read_to_string(node.config()).unwrap();
+    for (url, endpoint) in [
+        ("s3://b", "http://id:hunter2@127.0.0.1:HTTP"),
+        ("s3://id:hunter2@b", "http://127.0.0.1:HTTP"),
+    ] {
+        let endpoint = endpoint.replace("HTTP", &node.http.to_string());
+        let more =
+            format!("vltava.remote.storage.url={url}\nvltava.remote.storage.endpoint={endpoint}");
+        std::fs::write(node.config(), format!("{settings}\n{more}\n")).unwrap();
+        let refusal = node.refusal();
+        assert!(refusal.contains("credentials") && !refusal.contains("hunter2"), "{refusal}");
+    }
+}
