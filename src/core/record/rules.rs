@@ -38,12 +38,17 @@ pub struct Rules {
 }
 
 impl Rules {
+    /// The bound on inflated bytes for reading a stored batch: the most that any topic admits,
+    /// since `max.message.bytes` may have been lowered after the batch was accepted.
+    #[doc(hidden)]
+    pub const STORED_INFLATED_BYTES_MAX: usize = 1 << 30;
+
     /// The bound on inflated bytes for a topic of this batch size: a hundred times as much, within
     /// 64 MiB and 1 GiB. A compressed batch is walked in pieces, so this bounds time more than
     /// memory.
     #[must_use]
     pub fn inflated_bytes_for(batch_bytes_max: usize) -> usize {
-        batch_bytes_max.saturating_mul(100).clamp(64 << 20, 1 << 30)
+        batch_bytes_max.saturating_mul(100).clamp(64 << 20, Self::STORED_INFLATED_BYTES_MAX)
     }
 }
 

@@ -4,13 +4,17 @@ use std::fs;
 
 use vltava::{
     base::ErrorCode,
+    testing::batches::Batch,
     wire::api::cluster::{
         AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
         DescribeLogDirsPartition,
     },
 };
 
-use crate::harness::{Cluster, Node, eventually, requests::BROKER};
+use crate::harness::{
+    Cluster, Node, eventually,
+    requests::{self, BROKER, TOPIC},
+};
 
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const MIB: usize = 1 << 20;
@@ -172,4 +176,26 @@ fn what_cannot_move_is_refused_and_what_comes_later_is_made_where_it_was_wished(
     assert_eq!(done.error_code, ErrorCode::None);
     eventually("it is cordoned", || node.log_dirs().iter().any(|d| d.is_cordoned));
     assert_eq!(move_to(node, "t", to), ErrorCode::InvalidReplicaAssignment);
+}
+
+#[test]
+fn a_batch_above_a_lowered_segment_size_is_replicated_and_moved() {
+    let cluster = Cluster::with_brokers(2, "message.max.bytes=3000000\n");
+    let (leader, follower) = (cluster.node(2), cluster.node(3));
+    leader.place("t", &[&[2]]);
+    let produce = |bytes| {
+        let batch = Batch { key: Some(b"0".to_vec()), ..Batch::of(1, bytes, 1) };
+        let done = leader.ask(&requests::produce("t", &batch, None), 12);
+        done.responses[0].partition_responses[0].error_code
+    };
+    assert_eq!([9, 2 * MIB, 9].map(produce), [ErrorCode::None; 3]);
+    leader.alter((TOPIC, "t"), &[("segment.bytes", Some("1048576"))]);
+    assert_eq!(produce(2 * MIB), ErrorCode::RecordListTooLarge);
+
+    let to = home(leader, "t").1;
+    assert_eq!(move_to(leader, "t", to), ErrorCode::None);
+    eventually("the replica moves", || is_there(leader, "t", to));
+    leader.reassign("t", &[3]);
+    eventually("the new replica leads", || follower.partition("t", 0).unwrap().leader_id == 3);
+    check(&cluster, 3, "t", &[1, 1, 1]);
 }

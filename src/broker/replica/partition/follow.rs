@@ -317,9 +317,7 @@ impl Partition {
     /// What becomes of a follower whose log did not do what it should.
     fn stumbled(&mut self, e: &LogError) -> Followed {
         match e {
-            LogError::Corrupt(_)
-            | LogError::UnexpectedOffset { .. }
-            | LogError::TooLarge { .. } => {
+            LogError::Corrupt(_) | LogError::UnexpectedOffset { .. } => {
                 tracing::error!(
                     partition = %self.log.topic_partition(),
                     log_end = self.log.log_end_offset(),

@@ -157,7 +157,7 @@ fn first_at_or_after(
         .file
         .read_exact_at(&mut bytes, batch.slice.pos)
         .map_err(|_| ErrorCode::KafkaStorageError)?;
-    let limit = Rules::inflated_bytes_for(bytes.len());
+    let limit = Rules::STORED_INFLATED_BYTES_MAX;
     let mut scratch = Scratch::default();
     let section = records::section(header, &bytes, limit, &mut scratch)
         .map_err(|_| ErrorCode::CorruptMessage)?;

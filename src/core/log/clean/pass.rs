@@ -212,7 +212,7 @@ impl<'a, W: Ward> Cleaning<'a, W> {
             } else if (!txns.on_batch(&h) || mutant(Mutant::CompactionCountsAborted))
                 && h.last_offset() >= from
             {
-                let limit = inflated_max(self.work, &h);
+                let limit = Rules::STORED_INFLATED_BYTES_MAX;
                 let room = self.retainer.walk(&h, batch, limit, |record| {
                     let offset = h.base_offset + i64::from(record.offset_delta);
                     record.key.is_none_or(|key| offset < from || map.put(key, offset))
@@ -412,7 +412,7 @@ impl<'a, W: Ward> Cleaning<'a, W> {
             newest.map.get(key).is_none_or(|at| offset > at || offset == at && !drops_newest)
                 && (record.value.is_some() || tombstones_stay)
         };
-        let limit = inflated_max(self.work, h);
+        let limit = Rules::STORED_INFLATED_BYTES_MAX;
         let differed = group.writer.differs();
         let at = group.writer.out().len();
         let done = self.retainer.filter(h, batch, limit, horizon, keep, group.writer.out());
@@ -554,10 +554,6 @@ enum Verdict {
     Rewritten(Placed),
     /// Its records tell. `marker`: it is a marker whose transaction is gone.
     Look { marker: bool, header_stays: bool },
-}
-
-fn inflated_max(work: &Assignment, h: &BatchHeader) -> usize {
-    Rules::inflated_bytes_for(work.config.max_message_bytes.max(h.size))
 }
 
 fn damaged(piece: &Piece, pos: u64, why: impl std::fmt::Display) -> CleanError {

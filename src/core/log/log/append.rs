@@ -92,7 +92,7 @@ impl Log {
     ///
     /// # Errors
     /// `Corrupt` or `UnexpectedOffset`: nothing was appended. `Full`: what fitted was appended,
-    /// as the log end offset tells. `TooLarge`, `Io`, `Offline`.
+    /// as the log end offset tells. `Io`, `Offline`.
     pub fn append_follower(
         &mut self,
         bytes: &[u8],
@@ -146,7 +146,8 @@ impl Log {
         if size > max { Err(LogError::TooLarge { size, max }) } else { Ok(()) }
     }
 
-    /// The batches of `bytes` that may follow the end of the log.
+    /// The batches of `bytes` that may follow the end of the log. No size limit applies: a leader
+    /// accepted them, and `segment.bytes` may have been lowered since (KAFKA-17375).
     fn check_replicated(
         &self,
         bytes: &[u8],
@@ -162,7 +163,6 @@ impl Log {
                 break;
             }
             check_crc(&header, batch)?;
-            self.check_size(&header)?;
             if header.base_offset < end || header.last_offset_delta < 0 {
                 return Err(LogError::UnexpectedOffset { got: header.base_offset, end });
             }

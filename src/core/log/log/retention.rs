@@ -123,7 +123,7 @@ pub(super) fn newest_ms(
             let body = walk
                 .body(pos, &h)
                 .map_err(|e| home.fault("reading", segment.base, names::LOG, e))?;
-            let limit = Rules::inflated_bytes_for(config.max_message_bytes.max(h.size));
+            let limit = Rules::STORED_INFLATED_BYTES_MAX;
             let read = records.walk(&h, body, limit, |record| {
                 let at = h.base_timestamp.saturating_add(record.timestamp_delta);
                 if at <= present {
