@@ -202,9 +202,10 @@ impl ShareFetch {
                 }
             };
             let mut state = slot.lock();
+            let is_verified = !state.is_unverified;
             let ready = match &mut state.role {
                 Role::Loading => false,
-                Role::Active(p) => p.can_acquire(settings),
+                Role::Active(p) => is_verified && p.can_acquire(settings),
                 Role::Gone(ErrorCode::NotLeaderOrFollower) if !part.reloaded => {
                     part.reloaded = true;
                     continue;

@@ -1,8 +1,15 @@
 //! Loads a share partition from the share coordinator (`SharePartition.maybeInitialize`). May wait.
+//!
+//! Nobody tells a leader that a group's offsets were altered or deleted. That happens only while
+//! the group is empty, but the session of a hung member outlives its membership, and keeps the
+//! share partition loaded. So a member that adds a partition to its session acquires nothing until
+//! the share coordinator was asked again. An idle share partition is loaded again. One with locks
+//! or unwritten changes is kept unless its state epoch is stale, which every reset makes it.
 
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use super::{
@@ -15,6 +22,9 @@ use crate::{
     coordinator::share_state::persister::ShareKey,
     replica::partition::Isolation,
 };
+
+/// The pause before an unavailable share coordinator is asked again.
+const VERIFY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The state epoch and the leader epoch that an offset was resolved in.
 type Epochs = (i32, LeaderEpoch);
@@ -82,7 +92,44 @@ pub(super) async fn load(inner: Arc<Inner>, slot: Arc<Slot>) {
     }
 }
 
+/// Resumes acquisition if `state_epoch` is still the coordinator's, and else unloads `slot`.
+async fn verify(inner: Arc<Inner>, slot: Arc<Slot>, state_epoch: i32) {
+    while matches!(slot.lock().role, Role::Active(_)) {
+        let summary = inner.persister.summary(slot.key.clone(), slot.leader_epoch).await;
+        match summary.map_err(told_to_members) {
+            Ok(summary) if summary.state_epoch == state_epoch => {
+                let mut state = slot.lock();
+                state.is_unverified = false;
+                state.waiting.wake();
+                return;
+            }
+            // Unloading would take the members' locks away.
+            Err(ErrorCode::CoordinatorNotAvailable) => tokio::time::sleep(VERIFY_PAUSE).await,
+            // With this code a waiting fetch loads it again.
+            Ok(_) | Err(_) => inner.remove(&slot, ErrorCode::NotLeaderOrFollower),
+        }
+    }
+}
+
 impl Inner {
+    /// A member begins to fetch from `slot`, whose offsets may have been reset since it was loaded.
+    pub(super) fn refresh(self: &Arc<Self>, slot: &Arc<Slot>) {
+        let mut state = slot.lock();
+        match &state.role {
+            Role::Active(_) if state.is_unverified => {}
+            Role::Active(partition) if partition.is_idle() => {
+                state.role = Role::Loading;
+                self.runtime.spawn(load(Arc::clone(self), Arc::clone(slot)));
+            }
+            Role::Active(partition) => {
+                let state_epoch = partition.state_epoch;
+                state.is_unverified = true;
+                self.runtime.spawn(verify(Arc::clone(self), Arc::clone(slot), state_epoch));
+            }
+            Role::Loading | Role::Gone(_) => {}
+        }
+    }
+
     fn leads(&self, slot: &Slot) -> bool {
         let replica = self.replicas.by_id(slot.key.topic, slot.key.partition);
         replica.is_some_and(|r| r.leader() == Some((self.replicas.node_id, slot.leader_epoch)))

@@ -310,6 +310,11 @@ impl SharePartition {
         is_written && !self.runs.0.values().any(|run| run.state == RecordState::Archiving)
     }
 
+    /// Whether loading it again would lose nothing: it is at rest, and no member holds a record.
+    pub(super) fn is_idle(&self) -> bool {
+        self.is_at_rest() && !self.runs.0.values().any(Run::is_held)
+    }
+
     /// The write under way has ended. Returns its number. If it failed, records are their members'
     /// again, unless their locks have ended meanwhile.
     pub fn end_write(&mut self, succeeded: bool, now: Mono) -> Option<WriteNo> {

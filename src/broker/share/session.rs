@@ -146,6 +146,18 @@ impl ShareSessions {
         }
     }
 
+    /// Those of `wanted` that a ShareFetch of `key` with `epoch` adds to its session.
+    pub(super) fn added(
+        &self,
+        key: &SessionKey,
+        epoch: i32,
+        wanted: &[PartitionKey],
+    ) -> Vec<PartitionKey> {
+        let session = self.sessions.get(key).filter(|_| epoch != INITIAL_EPOCH);
+        let is_new = |p: &PartitionKey| session.is_none_or(|s| !s.members.contains_key(p));
+        wanted.iter().copied().filter(is_new).collect()
+    }
+
     /// A ShareAcknowledge of `key` with `epoch` begins.
     ///
     /// # Errors

@@ -63,6 +63,8 @@ pub(super) struct State {
     pub(super) role: Role,
     /// Fetches that found nothing to acquire.
     pub(super) waiting: Listeners,
+    /// Whether acquisition waits for a comparison of state epochs; see `load_driver`.
+    pub(super) is_unverified: bool,
     /// Who waits for a write.
     acks: Vec<(WriteNo, oneshot::Sender<Acked>)>,
     /// When the timer looks at it.
@@ -107,7 +109,7 @@ pub(super) struct Inner {
     queues: Arc<dyn DeadLetterQueues>,
     /// So many pieces go to dead-letter queues at a time: each reads a part of a log.
     to_queues: Semaphore,
-    runtime: Handle,
+    pub(super) runtime: Handle,
     sessions: Mutex<ShareSessions>,
     table: ShardedLock<BTreeMap<ShareKey, Arc<Slot>>>,
     /// By when they are due, and their id.
@@ -162,6 +164,26 @@ impl SharePartitions {
     /// The sessions.
     pub fn sessions(&self) -> MutexGuard<'_, ShareSessions> {
         self.inner.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// [`ShareSessions::fetch`], which also refreshes the partitions that are new to the session.
+    pub(crate) fn begin_fetch(
+        &self,
+        key: &SessionKey,
+        epoch: i32,
+        has_acks: bool,
+        wanted: &[PartitionKey],
+        forgotten: &[PartitionKey],
+        conn: u64,
+    ) -> Result<Vec<PartitionKey>, ErrorCode> {
+        let mut sessions = self.sessions();
+        let added = sessions.added(key, epoch, wanted);
+        let partitions = sessions.fetch(key, epoch, has_acks, wanted, forgotten, conn)?;
+        drop(sessions);
+        for slot in added.into_iter().filter_map(|p| self.inner.find(&key.group, p)) {
+            self.inner.refresh(&slot);
+        }
+        Ok(partitions)
     }
 
     /// The settings of `group` as they are now.
@@ -291,6 +313,7 @@ impl Inner {
             state: blocking::Mutex::new(State {
                 role: Role::Loading,
                 waiting: Listeners::default(),
+                is_unverified: false,
                 acks: Vec::new(),
                 scheduled: Mono::NEVER,
             }),

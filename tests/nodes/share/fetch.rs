@@ -17,6 +17,10 @@ use vltava::{
             ShareFetchPartition, ShareFetchRequest, ShareFetchResponse, ShareFetchTopic,
             SharePartitionData,
         },
+        share_groups::{
+            AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
+            AlterShareGroupOffsetsRequestTopic,
+        },
         topics::{DeleteTopicState, DeleteTopicsRequest},
         txn::EndTxnRequest,
     },
@@ -433,4 +437,49 @@ async fn a_corrupt_batch_is_an_error_and_is_not_acquired() {
             (ErrorCode::CorruptMessage, vec![])
         );
     }
+}
+
+/// Resets the group, which is empty: no [`Member`] sends heartbeats.
+async fn reset(raw: &mut Raw, start_offset: i64) {
+    raw.coordinator(0, GROUP).await;
+    let partition = AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset };
+    let topic = AlterShareGroupOffsetsRequestTopic {
+        topic_name: "orders".into(),
+        partitions: vec![partition],
+    };
+    let request = AlterShareGroupOffsetsRequest { group_id: GROUP.into(), topics: vec![topic] };
+    let start = Instant::now();
+    loop {
+        let answer = raw.ask(&request, 0).await;
+        if answer.error_code == ErrorCode::None {
+            return assert_eq!(answer.responses[0].partitions[0].error_code, ErrorCode::None);
+        }
+        assert!(start.elapsed() < PATIENCE, "{answer:?}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_reset_applies_while_dropped_members_are_connected() {
+    let node = Node::alone("");
+    let mut a = Member::of(&node, "a").await;
+    let topic = make_shared(&mut a.raw, "orders", 1).await;
+    for n in 0..4 {
+        append(&mut a.raw, "orders", Batch::of(10, 9, n)).await;
+    }
+    assert_eq!(a.fetch(topic, 10).await, [(0, 9, 1)]);
+    assert_eq!(a.say(topic, &[(0, 9, &[ACCEPT])]).await, ErrorCode::None);
+
+    reset(&mut a.raw, 30).await;
+    let mut b = Member::of(&node, "b").await;
+    assert_eq!(b.fetch(topic, 10).await, [(30, 39, 1)], "forwards, while nothing is locked");
+
+    reset(&mut a.raw, 0).await;
+    let mut c = Member::of(&node, "c").await;
+    assert_eq!(c.fetch(topic, 10).await, [(0, 9, 1)], "backwards, while b holds locks");
+    assert_eq!(b.say(topic, &[(30, 39, &[ACCEPT])]).await, ErrorCode::InvalidRequest);
+
+    let mut d = Member::of(&node, "d").await;
+    assert_eq!(d.fetch(topic, 10).await, [(10, 19, 1)], "without a reset, c keeps its locks");
+    assert_eq!(c.say(topic, &[(0, 9, &[ACCEPT])]).await, ErrorCode::None);
 }

@@ -73,7 +73,7 @@ pub(crate) fn share_fetch(
     let has_acks = said.any(|p| !p.acknowledgement_batches.is_empty());
     let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let begun =
-        broker.share.sessions().fetch(&session, epoch, has_acks, &named, &forgotten, caller.conn);
+        broker.share.begin_fetch(&session, epoch, has_acks, &named, &forgotten, caller.conn);
     let partitions = match begun {
         Ok(partitions) => partitions,
         // So that the client does not ask again at once.

@@ -20,7 +20,10 @@ use crate::{
     coordinator::{
         group::{
             calls::{Effect, Reply},
-            consumer::{group::SubscribedTopics, records::Partitions},
+            consumer::{
+                group::SubscribedTopics,
+                records::{GroupEpoch, Partitions},
+            },
             records::Record,
             shard::{Shard, finish},
             turn::{Then, Turn},
@@ -256,8 +259,14 @@ impl Shard {
             let codes = Vec::new();
             return answer(AlterShareOffsetsReply { error: ErrorCode::None, message: None, codes });
         }
-        let records = vec![state_record(&group.id, self.initializing(&group, &partitions))];
-        let id = self.begin_work(&group.id, group.epoch, call.offsets, Some(token));
+        // A new state epoch fences the leaders that have the old state loaded (KAFKA-20910).
+        let bumped = GroupEpoch { epoch: group.epoch + 1, metadata_hash: group.metadata_hash };
+        let epoch = bumped.epoch;
+        let records = vec![
+            record(&group.id, ShareChange::Epoch(Some(bumped))),
+            state_record(&group.id, self.initializing(&group, &partitions)),
+        ];
+        let id = self.begin_work(&group.id, epoch, call.offsets, Some(token));
         turn.append(records, Then::Initialize(id, None));
     }
 
