@@ -30,6 +30,15 @@ use vltava::{
 
 use crate::harness::{Node, PATIENCE, eventually, read, requests};
 
+/// Asks for these replicas of partition 0.
+fn reassignment(topic: &str, replicas: &[i32]) -> AlterPartitionReassignmentsRequest {
+    let partition = ReassignablePartition { partition_index: 0, replicas: Some(replicas.to_vec()) };
+    AlterPartitionReassignmentsRequest {
+        topics: vec![ReassignableTopic { name: topic.to_owned(), partitions: vec![partition] }],
+        ..Default::default()
+    }
+}
+
 impl Node {
     /// The log directories.
     fn log_dirs(&self) -> Vec<DescribeLogDirsResult> {
@@ -62,13 +71,7 @@ impl Node {
 
     /// Moves partition 0 of a topic to these replicas.
     fn reassign(&self, topic: &str, replicas: &[i32]) {
-        let partition =
-            ReassignablePartition { partition_index: 0, replicas: Some(replicas.to_vec()) };
-        let request = AlterPartitionReassignmentsRequest {
-            topics: vec![ReassignableTopic { name: topic.to_owned(), partitions: vec![partition] }],
-            ..Default::default()
-        };
-        let done = self.ask(&request, 0);
+        let done = self.ask(&reassignment(topic, replicas), 0);
         assert_eq!(done.error_code, ErrorCode::None);
         assert_eq!(done.responses[0].partitions[0].error_code, ErrorCode::None, "{done:?}");
     }

@@ -169,7 +169,7 @@ impl Turn<'_> {
         target: &[i32],
         allow_factor_change: bool,
     ) -> Result<Option<PartitionChange>, Refusal> {
-        self.check_replicas(target, None)?;
+        self.check_replicas(target, None, &p.replicas)?;
         let factor = factor_of(p);
         if !allow_factor_change && factor != target.len() {
             let text =

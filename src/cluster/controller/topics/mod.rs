@@ -25,7 +25,8 @@ use crate::{
     },
     config::mirror::Origin,
     metadata::{
-        ConfigResource, PartitionRegistration, Record, configs::Properties, record::Partition,
+        BrokerRegistration, ConfigResource, PartitionRegistration, Record, configs::Properties,
+        record::Partition,
     },
     pb::controller as pb,
 };
@@ -247,14 +248,21 @@ impl Turn<'_> {
             .map_err(unable)
     }
 
+    /// Why `broker` gets no new replica, whether the placer or a request chooses it.
+    fn takes_no_replicas(&self, broker: &BrokerRegistration) -> Option<&'static str> {
+        if !broker.takes_replicas() {
+            return Some("all its log directories are cordoned");
+        }
+        let leaving = self.image().management().decommission(broker.id);
+        leaving.map(|_| "it is being decommissioned")
+    }
+
     /// Places new partitions over the brokers.
     pub(super) fn place(&mut self, count: usize, factor: usize) -> Result<Vec<Placed>, Refusal> {
         let brokers = self.draft.image().brokers();
         // One that is fenced has ended its shutdown, and may come back.
         let usable = brokers.iter().filter(|b| b.fenced || !b.in_controlled_shutdown);
-        let management = self.draft.image().management();
-        let usable =
-            usable.filter(|b| b.takes_replicas() && management.decommission(b.id).is_none());
+        let usable = usable.filter(|b| self.takes_no_replicas(b).is_none());
         let usable = usable.map(|b| Usable { id: b.id, rack: b.rack.clone(), fenced: b.fenced });
         let usable = self.avoid_unwritable(usable.collect(), factor);
         let placed = Placer::new(usable, self.rng).place(count, factor)?;
@@ -323,11 +331,13 @@ impl Turn<'_> {
     }
 
     /// Checks the replicas of one assigned partition; with `factor`, there must be so many
-    /// (`validateManualPartitionAssignment`).
+    /// (`validateManualPartitionAssignment`). A cordoned or leaving broker may be named only if it
+    /// is among the `current` replicas, so that its partitions can still be changed.
     pub(super) fn check_replicas(
         &self,
         broker_ids: &[i32],
         factor: Option<usize>,
+        current: &[NodeId],
     ) -> Result<(), Refusal> {
         if broker_ids.is_empty() {
             let text = "The manual partition assignment includes an empty replica list.";
@@ -337,10 +347,15 @@ impl Turn<'_> {
         let mut sorted: Vec<NodeId> = broker_ids.iter().map(|id| NodeId(*id)).collect();
         sorted.sort_unstable();
         for id in sorted {
-            if self.image().brokers().get(id).is_none() {
+            let Some(broker) = self.image().brokers().get(id) else {
                 return Err(assignment_refused(format!(
                     "The manual partition assignment includes broker {id}, but no such broker is \
                      registered."
+                )));
+            };
+            if let Some(why) = self.takes_no_replicas(broker).filter(|_| !current.contains(&id)) {
+                return Err(assignment_refused(format!(
+                    "The manual partition assignment includes broker {id}, but {why}."
                 )));
             }
             if !seen.insert(id) {
@@ -366,7 +381,7 @@ impl Turn<'_> {
         broker_ids: &[i32],
         factor: Option<usize>,
     ) -> Result<Placed, Refusal> {
-        self.check_replicas(broker_ids, factor)?;
+        self.check_replicas(broker_ids, factor, &[])?;
         let replicas: Vec<NodeId> = broker_ids.iter().map(|id| NodeId(*id)).collect();
         let isr = self.active_of(&replicas);
         if isr.is_empty() {
