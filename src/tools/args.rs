@@ -91,7 +91,10 @@ pub(super) fn run<T: Parser>(
     carry_out: impl FnOnce(&T) -> Result<String, String>,
 ) -> ExitCode {
     match parse(words).map(|arguments| carry_out(&arguments)) {
-        Ok(Ok(text)) => super::output::print(&text),
+        Ok(Ok(text)) => {
+            super::output::print(&text);
+            super::output::exit_code()
+        }
         Ok(Err(why)) => super::output::fail(&why),
         Err(code) => code,
     }

@@ -15,6 +15,7 @@ use super::{
         partitions::{Answers, TopicPartition, by_topic},
     },
     args,
+    output::record_failure,
     table::{Cell, Table, Width, json},
 };
 use crate::bootstrap::Servers;
@@ -112,6 +113,9 @@ async fn delete(
 }
 
 fn told(answers: Answers<i64>, as_json: bool) -> String {
+    if answers.values().any(Result::is_err) {
+        record_failure();
+    }
     if as_json {
         let columns = ["TOPIC", "PARTITION", "LOW-WATERMARK", "ERROR"];
         let columns = columns.map(|name| (name, Width::Fixed(0))).into();

@@ -9,7 +9,7 @@ use vltava_client::pattern::TopicPattern;
 use super::{
     admin::{self, Admin, AdminError, partitions::TopicPartition},
     args,
-    output::note,
+    output::{note, record_failure},
     table::{Table, Width, json},
     topics,
 };
@@ -136,10 +136,13 @@ async fn find(
         match offset {
             Ok(offset) if offset >= 0 => found.push((tp, offset)),
             Ok(_) => {}
-            Err(e) => note(&format!(
-                "Skip getting offsets for topic-partition {tp} due to error: {}",
-                e.with_class()
-            )),
+            Err(e) => {
+                record_failure();
+                note(&format!(
+                    "Skip getting offsets for topic-partition {tp} due to error: {}",
+                    e.with_class()
+                ));
+            }
         }
     }
     Ok(found)

@@ -16,6 +16,9 @@ static PASSING: AtomicBool = AtomicBool::new(false);
 /// Whether a failure of standard output was reported.
 static UNWRITABLE: AtomicBool = AtomicBool::new(false);
 
+/// Whether a part of the command failed, and the rest went on.
+static FAILED: AtomicBool = AtomicBool::new(false);
+
 /// Puts `text`, which does not end its line, in the place of the line that passes.
 pub(super) fn pass(text: &str) {
     let mut out = io::stderr().lock();
@@ -52,6 +55,22 @@ pub fn note(text: &str) {
 pub fn fail(text: &str) -> ExitCode {
     note(text);
     ExitCode::FAILURE
+}
+
+/// Reports a failure on standard output, as Kafka's group tools do. It sets [`exit_code`].
+pub(crate) fn error(text: &str) {
+    record_failure();
+    print(&format!("\nError: {text}\n"));
+}
+
+/// Sets [`exit_code`] for a failure that is reported in a table or a list.
+pub(crate) fn record_failure() {
+    FAILED.store(true, Relaxed);
+}
+
+/// The exit code of a command that ran to its end: 1 if a part of it failed.
+pub(crate) fn exit_code() -> ExitCode {
+    ExitCode::from(u8::from(FAILED.load(Relaxed) || UNWRITABLE.load(Relaxed)))
 }
 
 /// A number as `Double.toString` writes it.

@@ -43,6 +43,13 @@ fn said(cluster: &Cluster, name: &str, args: &str) -> String {
     text
 }
 
+/// The tool exits with 1, and says `why`.
+fn assert_rejected(cluster: &Cluster, name: &str, args: &str, why: &str) {
+    let (text, error, code) = told(cluster, name, args);
+    let text = text + &error;
+    assert!(code == 1 && text.contains(why), "{name} {args}: exit code {code}: {text}");
+}
+
 /// The fields of each line but the first ones.
 fn rows(text: &str, head: usize) -> Vec<Vec<&str>> {
     text.lines().skip(head).map(|l| l.split_whitespace().collect()).collect()
@@ -101,8 +108,14 @@ fn groups_are_described_reset_and_deleted(cluster: &Cluster) {
     assert!(member[5].parse::<i32>().is_ok_and(|epoch| epoch > 0), "{members}");
     let state = groups("--describe --all-groups --state");
     assert_eq!(rows(&state, 2)[0][3..], ["uniform", "Stable", "1"], "{state}");
-    let busy = groups("--reset-offsets --group g --topic t --to-latest --execute");
-    assert!(busy.contains("is inactive, but the current state is Stable"), "{busy}");
+    for (args, why) in [
+        ("--reset-offsets --topic t --to-latest --execute", "but the current state is Stable"),
+        ("--delete-offsets --topic t", "GroupSubscribedToTopicException"),
+        ("--delete", "GroupNotEmptyException"),
+        ("--delete --json", "not empty"),
+    ] {
+        assert_rejected(cluster, "consumer-groups", &format!("--group g {args}"), why);
+    }
 
     drop(consumer);
     eventually("the group is empty", || {
@@ -422,4 +435,40 @@ fn the_share_consumer_reads_past_transaction_markers() {
     // Shorter than the lock on an unacknowledged marker.
     let args = "--topic t --group s --max-messages 360 --timeout-ms 20000";
     assert_eq!(said(&cluster, "console-share-consumer", args).lines().count(), 360);
+}
+
+#[test]
+fn every_rejected_change_exits_with_1() {
+    let cluster = Cluster::of(1, "");
+    cluster.create("t", 1);
+    let dir = tempfile::tempdir().unwrap();
+    let reset = "--reset-offsets --execute --group";
+    said(&cluster, "consumer-groups", &format!("{reset} c --topic t --to-latest"));
+    said(&cluster, "share-groups", &format!("{reset} s --topic t --to-latest"));
+    let csv = file(&dir, "offsets.csv", "typo,0,0\n");
+    let plan = file(&dir, "plan.csv", "c,t,0,0\n");
+    let beyond = r#"{"version":1,"partitions":[{"topic":"t","partition":0,"offset":9}]}"#;
+    let beyond = format!("--offset-json-file {}", file(&dir, "records.json", beyond));
+    let rejected = |name: &str, args: &str, why: &str| assert_rejected(&cluster, name, args, why);
+    for (name, group, other) in [("consumer-groups", "c", "s"), ("share-groups", "s", "c")] {
+        rejected(name, &format!("{reset} {group} --topic typo --to-latest"), "\"typo\" does not");
+        rejected(name, &format!("{reset} {group} --from-file {csv}"), "\"typo\" does not");
+        rejected(name, &format!("{reset} {other} --topic t --to-latest"), "Error: ");
+        rejected(name, &format!("--delete-offsets --group {group} --topic typo"), "Error: ");
+        rejected(name, "--delete-offsets --group none --topic t", "Error: ");
+        said(&cluster, name, "--describe --group none");
+    }
+    for name in ["consumer-groups", "share-groups", "streams-groups"] {
+        rejected(name, "--delete --group none", "could not be deleted");
+    }
+    let unplanned = format!("{reset} c --group d --from-file {plan}");
+    rejected("consumer-groups", &unplanned, "No reset plan for group d");
+    rejected("delete-records", &beyond, "OffsetOutOfRangeException");
+    rejected("topics", "--create --topic t", "already exists");
+    rejected("topics", "--alter --topic t --partitions 1", "already has 1");
+    rejected("configs", "--alter --topic t --add-config retention.ms=x", "Not a number");
+    rejected("client-metrics", "--alter --name m --interval 1", "Error");
+    rejected("acls", "--add --allow-principal User:a --topic t", "SecurityDisabled");
+    rejected("leader-election", "--election-type preferred --topic typo --partition 0", "typo");
+    rejected("transactions", "abort --topic t --partition 0 --start-offset 9", "Could not find");
 }

@@ -16,7 +16,7 @@ use super::super::{
         Offsets,
         reset::{Reset, ResetOptions},
     },
-    output::{fail, print},
+    output::{exit_code, fail, print},
     streams_groups,
     topics::{delete_topics, matching},
 };
@@ -104,7 +104,7 @@ pub(crate) fn run(words: &[String]) -> ExitCode {
         Err(code) => return code,
     };
     match carry_out(&arguments) {
-        Ok(true) => ExitCode::SUCCESS,
+        Ok(true) => exit_code(),
         Ok(false) => ExitCode::FAILURE,
         Err(AdminError::Usage(text)) => fail(&text),
         Err(e) => fail(&format!("ERROR: {}", e.with_class())),

@@ -9,7 +9,7 @@ use super::{
             partitions::{TopicPartition, by_topic},
         },
         new_offsets::named,
-        output::print,
+        output::{print, record_failure},
         table::{Cell, Table, Width, json},
     },
     Arguments, error, wanted,
@@ -60,6 +60,9 @@ pub(crate) fn show_deleted(
     results: BTreeMap<String, Result<(), AdminError>>,
     as_json: bool,
 ) {
+    if results.values().any(Result::is_err) {
+        record_failure();
+    }
     if as_json {
         let columns = vec![("GROUP", Width::Fixed(0)), ("ERROR", Width::Fixed(0))];
         let why = |done: Result<(), AdminError>| done.err().map(|e| e.to_string()).into();
@@ -152,6 +155,9 @@ fn tell(
     results: BTreeMap<TopicPartition, Result<(), AdminError>>,
     as_json: bool,
 ) {
+    if whole.is_err() || results.values().any(Result::is_err) {
+        record_failure();
+    }
     let refused = results.iter().filter(|(tp, _)| tp.partition >= 0).any(|(_, r)| r.is_err());
     match whole {
         _ if as_json => {}

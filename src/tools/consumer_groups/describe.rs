@@ -16,7 +16,7 @@ use super::{
         output::{note, print},
         table::{Cell, Table, Width, json},
     },
-    Arguments, error, wanted,
+    Arguments, wanted,
 };
 
 /// Describes the groups that are asked for.
@@ -62,7 +62,7 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
 /// Says what a reader should know of the state; whether there is anything to show.
 fn tell_state(id: &str, state: &str) -> bool {
     match state {
-        "Dead" => error(&format!("Consumer group '{id}' does not exist.")),
+        "Dead" => _ = print(&format!("\nError: Consumer group '{id}' does not exist.\n")),
         "Empty" => note(&format!("\nConsumer group '{id}' has no active members.")),
         "Stable" => {}
         _ => note(&format!("\nWarning: Consumer group '{id}' is rebalancing.")),

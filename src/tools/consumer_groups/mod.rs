@@ -1,5 +1,5 @@
 //! `kafka-consumer-groups`: lists and describes groups of consumers, moves and deletes what they
-//! committed (`ConsumerGroupCommand`). As in Kafka, the exit code is 1 for mistakes in arguments only.
+//! committed (`ConsumerGroupCommand`). Unlike Kafka's, it exits with 1 after any failure.
 //!
 //! * [`list`], [`describe`], [`delete`], [`reset`]: what it does.
 
@@ -18,9 +18,12 @@ use super::{
     admin::{self, AdminError},
     args,
     new_offsets::reset::ResetOptions,
-    output::{fail, note, print},
+    output::{error, exit_code, fail, note, print},
 };
-use crate::{base::re2::expand_quotes, bootstrap::Servers};
+use crate::{
+    base::{ErrorCode, re2::expand_quotes},
+    bootstrap::Servers,
+};
 
 /// This tool helps to list, describe, delete and manage the offsets of consumer groups.
 #[derive(Debug, Parser)]
@@ -91,20 +94,17 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         Err(code) => return code,
     };
     match check(&arguments).map_err(AdminError::Usage).and_then(|()| carry_out(&arguments)) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => exit_code(),
         Err(AdminError::Usage(text)) => fail(&text),
         Err(e) => {
             // Where Java waits for an answer's future, the exception's name is part of the text.
-            let e = if arguments.reset_offsets { e.to_string() } else { e.with_class() };
-            error(&format!("Executing consumer group command failed due to {e}"));
-            ExitCode::SUCCESS
+            let why = if arguments.reset_offsets { e.to_string() } else { e.with_class() };
+            error(&format!("Executing consumer group command failed due to {why}"));
+            // A group that does not exist is an answer to --describe, and scripts poll for it.
+            let is_answer = arguments.describe && e.code() == Some(ErrorCode::GroupIdNotFound);
+            ExitCode::from(u8::from(!is_answer))
         }
     }
-}
-
-/// On standard output, as Kafka's tool does.
-fn error(text: &str) {
-    print(&format!("\nError: {text}\n"));
 }
 
 fn carry_out(a: &Arguments) -> Result<(), AdminError> {

@@ -56,11 +56,30 @@ pub(super) async fn partitions(
     admin: &mut Admin,
     topics: &[String],
 ) -> Result<BTreeSet<TopicPartition>, AdminError> {
-    let (whole, mut partitions) = named(topics)?;
+    let (whole, partitions) = named(topics)?;
+    existing(admin, &whole, partitions).await
+}
+
+/// `partitions`, and all partitions of the topics in `whole`.
+///
+/// # Errors
+/// See [`AdminError`]; it names a topic or the partitions that do not exist.
+pub(super) async fn existing(
+    admin: &mut Admin,
+    whole: &[String],
+    mut partitions: BTreeSet<TopicPartition>,
+) -> Result<BTreeSet<TopicPartition>, AdminError> {
     let names: BTreeSet<&str> =
         whole.iter().map(String::as_str).chain(partitions.iter().map(|tp| &*tp.topic)).collect();
+    if names.is_empty() {
+        return Ok(partitions);
+    }
     let mut all = BTreeSet::new();
-    for (name, topic) in admin.topics(&names).await? {
+    for topic in admin.metadata(Some(&names)).await?.topics {
+        let name = topic.name.unwrap_or_default();
+        let is_unknown = topic.error_code == ErrorCode::UnknownTopicOrPartition;
+        let why = is_unknown.then(|| format!("The topic \"{name}\" does not exist"));
+        AdminError::check(topic.error_code, why)?;
         let there = topic.partitions.iter().map(|p| p.partition_index);
         all.extend(there.map(|p| TopicPartition::new(name.as_str(), p)));
     }

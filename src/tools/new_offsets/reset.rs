@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Offsets, found, plan, plan::Plan, require_leaders, since, text};
+use super::{Offsets, existing, found, plan, plan::Plan, require_leaders, since, text};
 use crate::{
     admin::{
         Admin, AdminError,
@@ -16,7 +16,7 @@ use crate::{
     args,
     base::ports::Clock as _,
     os::OsClock,
-    output::{note, print},
+    output::{error, note, print},
     when,
 };
 
@@ -154,7 +154,8 @@ impl<'a> Reset<'a> {
     ) -> Result<(), AdminError> {
         let partitions = match self.scenario {
             Scenario::Plan => {
-                self.plan.get(&id).into_iter().flat_map(Offsets::keys).cloned().collect()
+                let planned = self.plan.get(&id).into_iter().flat_map(Offsets::keys);
+                existing(admin, &[], planned.cloned().collect()).await?
             }
             _ => partitions,
         };
@@ -191,11 +192,6 @@ impl<'a> Reset<'a> {
             print(&text(self.done, as_json));
         }
     }
-}
-
-/// On standard output, as Kafka's tools do.
-fn error(text: &str) {
-    print(&format!("\nError: {text}\n"));
 }
 
 async fn offsets_of(

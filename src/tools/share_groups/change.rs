@@ -12,7 +12,7 @@ use super::{
             self, found, plan,
             reset::{offsets_of_file, within_logs},
         },
-        output::print,
+        output::{print, record_failure},
         table::{Table, Width, json},
         when,
     },
@@ -51,7 +51,9 @@ pub(super) async fn reset(admin: &mut Admin, a: &Arguments) -> Result<(), AdminE
     };
     new_offsets::require_leaders(admin, &partitions).await?;
     let offsets = if let Some(file) = &a.from_file {
-        within_logs(admin, offsets_of_file(file, &id).map_err(AdminError::Usage)?).await?
+        let planned = offsets_of_file(file, &id).map_err(AdminError::Usage)?;
+        new_offsets::existing(admin, &[], planned.keys().cloned().collect()).await?;
+        within_logs(admin, planned).await?
     } else if let Some(text) = &a.to_datetime {
         let ms = when::datetime_ms(text).map_err(AdminError::Usage)?;
         new_offsets::since(admin, &partitions, ms).await?
@@ -97,6 +99,9 @@ pub(super) async fn delete_offsets(admin: &mut Admin, a: &Arguments) -> Result<(
         a.topic.iter().map(|name| (name.clone(), whole.clone())).collect();
     for t in answer.responses {
         results.insert(t.topic_name, AdminError::check(t.error_code, t.error_message));
+    }
+    if results.values().any(Result::is_err) {
+        record_failure();
     }
     if let Err(e) = whole {
         error(&e.to_string());

@@ -16,7 +16,7 @@ use super::{
         output::{note, print},
         table::{Table, Width, json},
     },
-    Arguments, described, error, wanted,
+    Arguments, described, wanted,
 };
 pub(crate) use crate::admin::share_groups::starts;
 use crate::wire::api::share_groups::{
@@ -77,7 +77,7 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
 fn tell_state(group: &ShareGroupDescribed) {
     let id = &group.group_id;
     match group.group_state.as_str() {
-        "Dead" => error(&format!("Share group '{id}' does not exist.")),
+        "Dead" => _ = print(&format!("\nError: Share group '{id}' does not exist.\n")),
         "Empty" => note(&format!("\nShare group '{id}' has no active members.")),
         _ => {}
     }

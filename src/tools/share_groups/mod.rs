@@ -1,5 +1,5 @@
 //! `kafka-share-groups`: lists and describes share groups, moves where they begin, and deletes them
-//! (`ShareGroupCommand`). As in Kafka, the exit code is 1 for mistakes in arguments only.
+//! (`ShareGroupCommand`). Unlike Kafka's, it exits with 1 after any failure.
 //!
 //! * [`describe`]: what is shown. [`change`]: what is done.
 
@@ -13,11 +13,12 @@ use clap::Parser;
 use super::{
     admin::{self, Admin, AdminError},
     args,
-    output::{fail, print},
+    output::{error, exit_code, fail, print},
     table::{Table, Width, json},
     when,
 };
 pub(crate) use crate::admin::share_groups::described;
+use crate::base::ErrorCode;
 use crate::bootstrap::Servers;
 use crate::wire::api::groups::ListedGroup;
 
@@ -113,18 +114,15 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         Err(code) => return code,
     };
     match check(&arguments).map_err(AdminError::Usage).and_then(|()| carry_out(&arguments)) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => exit_code(),
         Err(AdminError::Usage(text)) => fail(&text),
         Err(e) => {
             error(&format!("Executing share group command failed due to {}", e.with_class()));
-            ExitCode::SUCCESS
+            // A group that does not exist is an answer to --describe, and scripts poll for it.
+            let is_answer = arguments.describe && e.code() == Some(ErrorCode::GroupIdNotFound);
+            ExitCode::from(u8::from(!is_answer))
         }
     }
-}
-
-/// On standard output, as Kafka's tool does.
-fn error(text: &str) {
-    print(&format!("\nError: {text}\n"));
 }
 
 fn carry_out(a: &Arguments) -> Result<(), AdminError> {

@@ -15,7 +15,7 @@ use super::{
     admin::{self, Admin, AdminError, KeyType},
     args,
     new_offsets::reset::ResetOptions,
-    output::{fail, print},
+    output::{error, exit_code, fail, print},
     table::{Table, Width, json},
 };
 use crate::bootstrap::Servers;
@@ -103,18 +103,13 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         Err(code) => return code,
     };
     match check(&arguments).map_err(AdminError::Usage).and_then(|()| carry_out(&arguments)) {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(()) => exit_code(),
         Err(AdminError::Usage(text)) => fail(&text),
         Err(e) => {
             error(&format!("Executing streams group command failed due to {}", e.with_class()));
             ExitCode::FAILURE
         }
     }
-}
-
-/// On standard output, as Kafka's tool does.
-fn error(text: &str) {
-    print(&format!("\nError: {text}\n"));
 }
 
 fn carry_out(a: &Arguments) -> Result<(), AdminError> {

@@ -28,7 +28,7 @@ def resetting_a_consumer_group_names_the_cause(c: Client) -> None:
     topic = c.topic()
     c.expect("commit", wire.commit(c.target.at, c.name, topic, 0), NONE)
     done = share_groups(c, "--reset-offsets", "--topic", topic, "--to-current", "--execute")
-    expect_output(c, done, 0, f"Group {c.name} is not a share group.")
+    expect_output(c, done, 1 if c.target.program else 0, f"Group {c.name} is not a share group.")
 
 
 @case("KIP-1323")

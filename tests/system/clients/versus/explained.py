@@ -58,6 +58,7 @@ class Reason:
 
 WORDS = "the same mistake in other words"
 NOTHING_DONE = "Kafka's tool gives 0 though nothing was done; ours gives 1, and the reason alone"
+FAILED = "Kafka's tool gives 0 though a group or a partition failed"
 UNREAD = "Kafka's tool gives 0 though it could not read"
 TRACE = "Kafka's tool shows the exception, too"
 EXPLAINED = [Reason(*row) for row in [
@@ -102,7 +103,11 @@ EXPLAINED = [Reason(*row) for row in [
     ("reassign-partitions", "generate for unknown brokers", r"[<>] ", "ours names the broker"),
     ("leader-election", "no server", r">err Missing required", WORDS),
 
+    ("*-groups", "reset a topic that is not there", r"[<>] Error: ", "ours names the topic"),
     ("consumer-groups", "reset *", r"([<>] exit|< (Error: .*)?$|<err (WARN: No action|Option)|>err )", NOTHING_DONE),
+    ("*-groups", "*", r"< exit 0|> exit 1", FAILED),
+    ("delete-records", "*", r"< exit 0|> exit 1", FAILED),
+    ("get-offsets", "*", r"< exit 0|> exit 1", FAILED),
     ("consumer-groups", "validate a bad pattern", r"[<>] The regular expression", WORDS),
     ("*-groups", "two actions", r">err Command must include", WORDS),
     ("delete-records", "a topic that is not there", r"[<>] partition: none-0",
