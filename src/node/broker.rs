@@ -107,7 +107,7 @@ pub(crate) async fn start(
 ) -> Result<RunningBroker, NodeError> {
     // Bound early, so that port 0 is known before it is advertised; accepted from late.
     let bound = sockets::bind(config, &world.certificates).await?;
-    let subscription = first_image(client.source()).await;
+    let subscription = first_image(client.source(), config).await?;
     let tier = tier_driver::of_broker(config, world, &dirs.cluster_id, &subscription.image)?;
     let replicas = load(config, world, dirs, &subscription.image)?;
     tier.into_iter().for_each(|tier| tier_driver::attach(tier, &replicas));
@@ -267,17 +267,31 @@ pub(crate) async fn start(
 }
 
 /// The first image that is worth serving from: one in which the cluster has its features.
-async fn first_image(source: &Arc<dyn MetadataSource>) -> Subscription {
-    let mut subscription = source.subscribe();
+/// Fails only if the registration timeout is set: the first node of a cluster may wait for long.
+async fn first_image(
+    source: &Arc<dyn MetadataSource>,
+    config: &ServerConfig,
+) -> Result<Subscription, NodeError> {
+    const KEY: &str = "initial.broker.registration.timeout.ms";
+    let ms = config.cluster.initial_registration_timeout_ms;
+    let limit = config.layers.given(KEY).map(|_| Duration::from_millis(ms.unsigned_abs().into()));
+    let (mut subscription, began) = (source.subscribe(), tokio::time::Instant::now());
     loop {
+        let has_no_leader = source.high_watermark() == i64::MAX;
+        if has_no_leader && limit.is_some_and(|limit| began.elapsed() > limit) {
+            return Err(NodeError::Ended(format!(
+                "no active controller responded within {ms} ms ({KEY}); start a majority of the \
+                 controllers, or check their addresses"
+            )));
+        }
         let caught_up = subscription.image.position.offset + 1 >= source.high_watermark();
         if subscription.image.features().metadata_version().is_some() && caught_up {
-            return subscription;
+            return Ok(subscription);
         }
         // What is committed may become known without an update.
         match tokio::time::timeout(FIRST_IMAGE_LOOK, subscription.updates.recv()).await {
             Ok(Some(update)) => subscription.image = update.image,
-            Ok(None) => return subscription,
+            Ok(None) => return Ok(subscription),
             Err(_) => {}
         }
     }

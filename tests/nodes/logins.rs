@@ -16,6 +16,7 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
 use vltava::{
+    base::ErrorCode,
     config::sasl::Login,
     net::{Credentials, NetError, PeerClient, PeerConfig},
     tools::page::Page,
@@ -167,6 +168,14 @@ fn old_clients_log_in_their_way() {
     assert_eq!(said(node, &[&chosen, &proof("x"), &metadata]), first, "closed in silence");
     let twice = said(node, &[&chosen, &proof("wonder land"), &chosen, &proof("wonder land")]);
     assert_eq!(twice, [&first[..], &[0; 4]].concat().repeat(2), "once more as soon as they are in");
+
+    let framed = frame(&SaslHandshakeRequest { mechanism: "PLAIN".to_owned() }, 1);
+    for late in [&frame(&ApiVersionsRequest::default(), 0), &framed] {
+        let answers = said(node, &[&framed, late]);
+        // After the length and the correlation id.
+        let code = answers.get(first.len() + 8..first.len() + 10);
+        assert_eq!(code, Some(&ErrorCode::IllegalSaslState.code().to_be_bytes()[..]));
+    }
 }
 
 fn frame<R: Request>(request: &R, version: i16) -> Vec<u8> {

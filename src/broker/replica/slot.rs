@@ -369,6 +369,20 @@ impl Slot {
         })
     }
 
+    /// [`Slot::offset_for`] up to the log end, which a follower answers too.
+    pub(crate) fn local_offset_for(
+        &self,
+        leader_epoch: LeaderEpoch,
+        timestamp: i64,
+        now: Now,
+    ) -> Result<TimedOffset, Refusal> {
+        Seek::run(timestamp, Isolation::LogEnd, |seek| {
+            let mut partition = self.lock_for_io()?;
+            partition.check_replica(leader_epoch)?;
+            partition.seek(seek, now)
+        })
+    }
+
     /// As `Partition::epoch_end`, of the leader in `leader_epoch` (-1: whichever it is in).
     ///
     /// # Errors

@@ -31,7 +31,7 @@ use crate::{
                 SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
                 SaslHandshakeResponse,
             },
-            versions::ApiVersionsRequest,
+            versions::{ApiVersionsRequest, ApiVersionsResponse},
         },
         codec::{Chunk, Reader},
         frame::{self, ApiKey},
@@ -165,12 +165,18 @@ impl Login {
                 self.framed(node, session, &caller, &proof)
             }
             _ => {
+                let answer = match key {
+                    Some(key) if matches!(self.phase, Phase::Proof { .. }) => {
+                        illegal_state(&caller, key)
+                    }
+                    _ => None,
+                };
                 let api = header.api().map_or("UNKNOWN", ApiKey::name);
                 let api = constant_name(api);
                 self.log_failure(&format!(
                     "Unexpected Kafka request of type {api} during SASL handshake"
                 ));
-                Outcome::Close
+                answer.map_or(Outcome::Close, |answer| self.refuse(answer))
             }
         };
         Ok(Some(outcome))
@@ -316,6 +322,20 @@ impl Login {
             tokio::time::sleep(delay).await;
             answer
         }))
+    }
+}
+
+/// The response to a request of the handshake that comes where SaslAuthenticate is due.
+fn illegal_state(caller: &Caller, key: ApiKey) -> Option<Vec<Chunk>> {
+    let error_code = ErrorCode::IllegalSaslState;
+    match key {
+        ApiKey::ApiVersions => {
+            Some(caller.chunks(&ApiVersionsResponse { error_code, ..Default::default() }))
+        }
+        ApiKey::SaslHandshake => {
+            Some(caller.chunks(&SaslHandshakeResponse { error_code, mechanisms: Vec::new() }))
+        }
+        _ => None,
     }
 }
 

@@ -48,7 +48,7 @@ pub struct ConfigEntry {
 #[must_use]
 pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers) -> Vec<ConfigEntry> {
     let mut out: Vec<_> = keys::topic_keys()
-        .filter(|key| !key.internal)
+        .filter(|key| key.is_listed() || overrides.contains_key(key.name))
         // State that only `vltava mirror` sets is no default that a topic could inherit.
         .filter(|key| {
             ![UNFINISHED, CAUGHT_UP].contains(&key.name) || overrides.contains_key(key.name)
@@ -83,7 +83,7 @@ fn topic_entry(key: &Key, overrides: &BTreeMap<String, String>, layers: &Layers)
 #[must_use]
 pub fn describe_broker(layers: &Layers) -> Vec<ConfigEntry> {
     let mut names: BTreeSet<&str> =
-        keys::server_keys().filter(|key| !key.internal).map(|key| key.name).collect();
+        keys::server_keys().filter(|key| key.is_listed()).map(|key| key.name).collect();
     names.extend(layers.fixed.iter().map(|(name, _)| name));
     names.extend(layers.dynamic_default.keys().map(String::as_str));
     names.extend(layers.dynamic_broker.keys().map(String::as_str));

@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeMap, fmt, net::IpAddr};
 
+use super::value::{split_list, without_trailing_comma};
 use crate::base::NodeId;
 
 /// How a connection is protected (`SecurityProtocol.java`).
@@ -156,7 +157,7 @@ pub fn parse_http_listener(text: &str) -> Result<(String, u16), String> {
 /// The first entry that is none, with the rule.
 pub fn parse_protocol_map(text: &str) -> Result<BTreeMap<String, SecurityProtocol>, String> {
     let mut out = BTreeMap::new();
-    for pair in super::value::split_list(text) {
+    for pair in split_list(without_trailing_comma(text)) {
         let (name, protocol) = pair
             .rsplit_once(':')
             .ok_or_else(|| format!("\"{pair}\" is not of the form NAME:PROTOCOL"))?;
@@ -255,7 +256,7 @@ pub fn parse_voter(text: &str) -> Result<Voter, String> {
 /// The rule that `text` breaks.
 pub fn parse_ip_limits(text: &str) -> Result<BTreeMap<String, usize>, String> {
     let mut out = BTreeMap::new();
-    for pair in super::value::split_list(text) {
+    for pair in split_list(without_trailing_comma(text)) {
         let shape = || format!("\"{pair}\" is not of the form host:count");
         let (host, count) = pair.rsplit_once(':').ok_or_else(shape)?;
         let host = host.trim().trim_start_matches('[').trim_end_matches(']');

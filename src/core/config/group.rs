@@ -135,7 +135,7 @@ pub fn describe_group(own: &BTreeMap<String, String>, layers: &Layers) -> Vec<Co
             documentation: Some(key.doc),
         }
     };
-    let shown = KEYS.iter().filter(|key| !key.internal || own.contains_key(key.name));
+    let shown = KEYS.iter().filter(|key| key.is_listed() || own.contains_key(key.name));
     let mut entries: Vec<_> = shown.map(entry).collect();
     entries.sort_by(|a, b| a.name.cmp(&b.name));
     entries
@@ -177,7 +177,7 @@ mod tests {
                 ("consumer.session.timeout.ms", Some("50000"), 8),
             ]
         );
-        assert_eq!(shown.len(), KEYS.iter().filter(|key| !key.internal).count());
+        assert_eq!(shown.len(), KEYS.iter().filter(|key| key.is_listed()).count());
         assert_eq!(shown[6], ("share.auto.offset.reset", Some("latest"), 5));
         assert_eq!(all[2].synonyms.len(), 3, "own, static, default");
     }

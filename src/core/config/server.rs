@@ -559,8 +559,8 @@ pub(super) mod tests {
         assert!(told.contains("org.apache.kafka.metadata.authorizer.StandardAuthorizer"), "{told}");
         let told = load(COMBINED, "super.users=User:a;b").unwrap_err();
         assert!(told.contains("principalType:principalName but got b"), "{told}");
-        let (text, _) = refused("transaction.two.phase.commit.enable=true");
-        assert!(text.contains("two-phase commit (KIP-939) is not implemented yet"), "{text}");
+        let (text, _) = refused("create.topic.policy.class.name=x.Policy");
+        assert!(text.contains("create.topic.policy.class.name"), "{text}");
         let (text, warnings) = refused("ssl.protocol=TLS\nssl.provider=BC");
         assert_eq!(text, "");
         assert_eq!(warnings.len(), 2, "{warnings:?}");

@@ -102,6 +102,12 @@ pub fn split_list(raw: &str) -> Vec<String> {
     raw.split(',').map(|part| part.trim().to_owned()).collect()
 }
 
+/// A list of a node's settings without the comma after its last entry, which Kafka 4.0 accepts.
+/// Dynamic configs keep it and are rejected, as in Kafka 4.4, which may have to read them.
+pub(super) fn without_trailing_comma(raw: &str) -> &str {
+    raw.trim_end().strip_suffix(',').filter(|list| !list.trim().is_empty()).unwrap_or(raw)
+}
+
 impl Value {
     /// Reads `raw` as a value of `key`.
     ///

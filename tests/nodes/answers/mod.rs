@@ -5,6 +5,7 @@ mod alone;
 mod cluster;
 mod odd;
 mod odd_rest;
+mod parity;
 
 use vltava::{
     base::Uuid,

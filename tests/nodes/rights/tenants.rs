@@ -9,6 +9,10 @@ use vltava::{
             group_offsets::{OffsetFetchRequest, OffsetFetchRequestTopic},
             groups::DescribeGroupsRequest,
             metadata::{MetadataRequest, MetadataRequestTopic},
+            tokens::{
+                CreatableRenewers, CreateDelegationTokenRequest, DescribeDelegationTokenOwner,
+                DescribeDelegationTokenRequest,
+            },
             topics::DeleteTopicsRequest,
             txn::DescribeTransactionsRequest,
         },
@@ -16,7 +20,7 @@ use vltava::{
     },
 };
 
-use super::{DESCRIBE, Person, READ, console::start};
+use super::{DESCRIBE, Person, READ, console::start, guarded, guarded_with};
 use crate::harness::{
     Node, Raw, eventually,
     requests::{TOPIC, create},
@@ -132,5 +136,61 @@ fn credentials_in_a_store_url_are_rejected_and_not_shown() {
         std::fs::write(node.config(), format!("{settings}\n{more}\n")).unwrap();
         let refusal = node.refusal();
         assert!(refusal.contains("credentials") && !refusal.contains("hunter2"), "{refusal}");
+    }
+}
+
+async fn enter(node: &Node, user: &str) -> Person {
+    Person::enter(node, Login::plain(user, user)).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_an_absent_topic_reveals_that_only_with_describe() {
+    let node = guarded();
+    let mut root = enter(&node, "root").await;
+    root.ask(&create("present", 1, 1), 7).await;
+    for topic in ["present", "absent"] {
+        root.allow("alice", 2, topic, DESCRIBE).await;
+    }
+    let mut alice = enter(&node, "alice").await;
+    for (topic, code) in [
+        ("absent", ErrorCode::UnknownTopicOrPartition),
+        ("present", ErrorCode::TopicAuthorizationFailed),
+        ("hidden", ErrorCode::TopicAuthorizationFailed),
+    ] {
+        let request = DeleteTopicsRequest { topic_names: vec![topic.into()], ..Default::default() };
+        assert_eq!(alice.ask(&request, 5).await.responses[0].error_code, code, "{topic}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_is_described_to_its_requester_and_renewers() {
+    const USER: i8 = 7;
+    const CREATE_TOKENS: i8 = 13;
+    let node = guarded_with("delegation.token.secret.key=k\n");
+    let mut root = enter(&node, "root").await;
+    root.allow("alice", USER, "User:bob", CREATE_TOKENS).await;
+    let renewer =
+        CreatableRenewers { principal_type: "User".into(), principal_name: "node".into() };
+    let for_bob = CreateDelegationTokenRequest {
+        owner_principal_type: Some("User".into()),
+        owner_principal_name: Some("bob".into()),
+        renewers: vec![renewer],
+        max_lifetime_ms: -1,
+    };
+    let token = enter(&node, "alice").await.ask(&for_bob, 3).await;
+    let hidden =
+        root.ask(&CreateDelegationTokenRequest { renewers: Vec::new(), ..for_bob }, 3).await;
+    assert_eq!([token.error_code, hidden.error_code], [ErrorCode::None; 2]);
+    for user in ["alice", "node"] {
+        let mut caller = enter(&node, user).await;
+        for (filter, count) in [(None, 1), (Some("bob"), 1), (Some(user), 1), (Some("root"), 0)] {
+            let owners = filter.map(|name| {
+                let (principal_type, principal_name) = ("User".into(), name.into());
+                vec![DescribeDelegationTokenOwner { principal_type, principal_name }]
+            });
+            let shown = caller.ask(&DescribeDelegationTokenRequest { owners }, 3).await.tokens;
+            let ids: Vec<_> = shown.iter().map(|t| &t.token_id).collect();
+            assert_eq!(ids, vec![&token.token_id; count], "{user} asks for {filter:?}");
+        }
     }
 }

@@ -10,6 +10,7 @@ use std::{
 use crate::{
     base::ErrorCode,
     coordinator::transaction::calls::{InitCall, Producer},
+    metadata::features::METADATA_VERSION_CORDONED,
     pb::controller::{self as pb, submit_reply::Reply, submit_request::Command},
     replica::slot::Usage,
     server::{
@@ -99,6 +100,9 @@ pub(crate) fn describe_log_dirs(
             });
         }
     }
+    // Below that version the controller does not know of cordons, and places replicas regardless.
+    let has_cordons =
+        broker.image().features().metadata_version() >= Some(METADATA_VERSION_CORDONED);
     let results = broker.replicas.dirs().iter().zip(by_dir).map(|(dir, topics)| {
         let space = dir.log_dir.space().ok();
         let error_code = match dir.log_dir.offline_reason() {
@@ -122,7 +126,7 @@ pub(crate) fn describe_log_dirs(
             },
             total_bytes: bytes(space.map(|s| s.total)),
             usable_bytes: bytes(space.map(|s| s.usable)),
-            is_cordoned: broker.replicas.is_cordoned(dir.id),
+            is_cordoned: has_cordons && broker.replicas.is_cordoned(dir.id),
         }
     });
     DescribeLogDirsResponse { results: results.collect(), ..Default::default() }

@@ -33,6 +33,9 @@ use crate::{
 /// threads that may wait for the disk are few and needed by others.
 static SEARCHES: Semaphore = Semaphore::const_new(4);
 
+/// With this replica id, ListOffsets asks about the log of any replica, also a follower.
+const DEBUGGING_REPLICA_ID: i32 = -2;
+
 /// The replica of a partition, or why there is none.
 fn find(broker: &Broker, topic: &str, partition: PartitionId) -> Result<Arc<Slot>, ErrorCode> {
     broker.replicas.find(TopicRef::Name(topic), partition, &broker.image)
@@ -110,11 +113,6 @@ fn named_twice(request: &ListOffsetsRequest) -> BTreeSet<(String, PartitionId)> 
 fn listed(broker: &Broker, caller: &Caller, request: &ListOffsetsRequest) -> ListOffsetsResponse {
     let twice = named_twice(request);
     let mut told = BTreeSet::new();
-    let isolation = match request.isolation_level {
-        _ if request.replica_id >= 0 => Isolation::LogEnd,
-        1 => Isolation::ReadCommitted,
-        _ => Isolation::ReadUncommitted,
-    };
     let may = |name: &str| caller.may(Operation::Describe, ResourceKind::Topic, name);
     let denied = request.topics.iter().filter(|topic| !may(&topic.name));
     let denied: BTreeSet<String> = denied.map(|topic| topic.name.clone()).collect();
@@ -129,7 +127,7 @@ fn listed(broker: &Broker, caller: &Caller, request: &ListOffsetsRequest) -> Lis
                         Err(ErrorCode::TopicAuthorizationFailed.into())
                     }
                     Some(_) => Err(ErrorCode::InvalidRequest.into()),
-                    None => list_one(broker, caller, &topic.name, p, isolation),
+                    None => list_one(broker, caller, request, &topic.name, p),
                 };
                 let (error_code, found) = match found {
                     Ok(found) => (ErrorCode::None, found),
@@ -174,9 +172,9 @@ fn timestamp_is_known(timestamp: i64, version: i16) -> bool {
 fn list_one(
     broker: &Broker,
     caller: &Caller,
+    request: &ListOffsetsRequest,
     topic: &str,
     asked: &ListOffsetsPartition,
-    isolation: Isolation,
 ) -> Result<TimedOffset, Refusal> {
     let unread = unread_from(asked.timestamp);
     if unread.is_none() && !timestamp_is_known(asked.timestamp, caller.version) {
@@ -187,7 +185,13 @@ fn list_one(
     if let Some(offset) = unread {
         return slot.first_unread(offset, now);
     }
-    let found = slot.offset_for(asked.current_leader_epoch, asked.timestamp, isolation, now);
+    let (epoch, timestamp) = (asked.current_leader_epoch, asked.timestamp);
+    let found = match (request.replica_id, request.isolation_level) {
+        (DEBUGGING_REPLICA_ID, _) => slot.local_offset_for(epoch, timestamp, now),
+        (0.., _) => slot.offset_for(epoch, timestamp, Isolation::LogEnd, now),
+        (_, 1) => slot.offset_for(epoch, timestamp, Isolation::ReadCommitted, now),
+        _ => slot.offset_for(epoch, timestamp, Isolation::ReadUncommitted, now),
+    };
     found.map_err(|refusal| match refusal.code {
         // Older clients do not know the code that says it.
         ErrorCode::OffsetNotAvailable if caller.version < 5 => ErrorCode::LeaderNotAvailable.into(),

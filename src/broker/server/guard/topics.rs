@@ -8,7 +8,7 @@ use crate::{
         ErrorCode::{self, TopicAuthorizationFailed},
         Uuid,
     },
-    metadata::acls::Operation,
+    metadata::acls::{Operation, ResourceKind},
     wire::api::{
         metadata::{
             DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, MetadataRequest,
@@ -87,11 +87,19 @@ impl Guarded for DeleteTopicsRequest {
         let mut denied: Vec<_> = old.into_iter().map(|name| (Some(name), Uuid::ZERO)).collect();
         let new = take_denied(&mut self.topics, |t| t.name.as_deref().is_none_or(may));
         denied.extend(new.into_iter().map(|topic| (topic.name, topic.topic_id)));
-        partly(denied, |answer: &mut DeleteTopicsResponse, denied| {
-            answer.responses.extend(denied.into_iter().map(|(name, topic_id)| {
-                let error_code = TopicAuthorizationFailed;
-                DeletableTopicResult { name, topic_id, error_code, ..Default::default() }
-            }));
+        // Describe is enough to learn that a topic does not exist.
+        let is_absent = |name: &str| {
+            access.sees(ResourceKind::Topic, name) && access.image.topics().id_of(name).is_none()
+        };
+        let denied = denied.into_iter().map(|(name, topic_id)| {
+            let error_code = match name.as_deref().is_some_and(is_absent) {
+                true => ErrorCode::UnknownTopicOrPartition,
+                false => TopicAuthorizationFailed,
+            };
+            DeletableTopicResult { name, topic_id, error_code, ..Default::default() }
+        });
+        partly(denied.collect(), |answer: &mut DeleteTopicsResponse, denied| {
+            answer.responses.extend(denied);
         })
     }
 }

@@ -8,6 +8,7 @@ use crate::{
     metadata::{
         Record,
         credentials::{ScramCredential, ScramMechanism},
+        features::METADATA_VERSION_SCRAM,
     },
     pb::controller as pb,
 };
@@ -55,25 +56,39 @@ impl Turn<'_> {
         c: &pb::AlterScramCredentials,
     ) -> Outcome {
         let users = c.deletions.iter().map(|d| &d.user).chain(c.upsertions.iter().map(|u| &u.user));
-        let mut times = BTreeMap::<&str, usize>::new();
-        for user in users.clone() {
-            *times.entry(user).or_default() += 1;
+        let deletions = c.deletions.iter().map(|d| self.scram_deletion(d));
+        let upsertions =
+            c.upsertions.iter().map(|u| self.check_scram().and_then(|()| upsertion(u)));
+        // A user's first error is the answer to all entries of that user.
+        let mut by_user = BTreeMap::<&str, Result<Record, Refusal>>::new();
+        for (user, record) in users.clone().zip(deletions.chain(upsertions)) {
+            let text = "A user credential cannot be altered twice in the same request";
+            let decided = match by_user.remove(user.as_str()) {
+                None => record,
+                Some(first) => {
+                    first.and_then(|_| Err(Refusal::new(ErrorCode::DuplicateResource, text)))
+                }
+            };
+            by_user.insert(user, decided);
         }
-        let records = c.deletions.iter().map(|d| self.scram_deletion(d));
-        let records: Vec<_> = records.chain(c.upsertions.iter().map(upsertion)).collect();
-        let results = users.zip(records).map(|(user, record)| {
-            if times.get(user.as_str()).is_some_and(|times| *times > 1) {
-                let text = "A user credential cannot be altered twice in the same request";
-                return Err(Refusal::new(ErrorCode::DuplicateResource, text));
-            }
-            self.write_secured(vec![record?])
-        });
+        let decided = users.filter_map(|user| by_user.get(user.as_str()).cloned());
+        let results = decided.map(|record| self.write_secured(vec![record?]));
         results_of(results.collect::<Vec<_>>())
     }
 
+    fn check_scram(&self) -> Result<(), Refusal> {
+        if self.image().features().metadata_version() >= Some(METADATA_VERSION_SCRAM) {
+            return Ok(());
+        }
+        let text = "The current metadata.version does not support SCRAM";
+        Err(Refusal::new(ErrorCode::UnsupportedVersion, text))
+    }
+
+    /// A credential that an earlier release stored at an old metadata version can be deleted.
     fn scram_deletion(&self, c: &pb::ScramDeletion) -> Result<Record, Refusal> {
         let mechanism = mechanism_of(&c.user, c.mechanism)?;
         if self.image().scram().get(&c.user, mechanism).is_none() {
+            self.check_scram()?;
             let text = "Attempt to delete a user credential that does not exist";
             return Err(Refusal::new(ErrorCode::ResourceNotFound, text));
         }

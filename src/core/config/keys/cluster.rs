@@ -18,7 +18,8 @@ keys! {
     /// too. Unless this key or `broker.heartbeat.interval.ms` is set, a broker that no other
     /// broker can reach either is fenced after about a second.
     "broker.session.timeout.ms": int(9000).controller() => session_timeout_ms: i32;
-    /// How long, in milliseconds, a starting broker tries to register before it shuts down.
+    /// How long, in milliseconds, a starting broker tries to register before it shuts down. Unless
+    /// this key is set, it first waits for an active controller without a limit; Kafka does not.
     "initial.broker.registration.timeout.ms": int(60_000).broker()
         => initial_registration_timeout_ms: i32;
     /// Socket timeout, in milliseconds, for requests from a broker to the controller.

@@ -70,7 +70,7 @@ keys! {
     /// Maximum number of concurrent warmup replicas: a task keeps running while its new owner
     /// restores the state. With 0, tasks move immediately and wait for their state.
     "streams.num.warmup.replicas": int(0)
-        .min(0).broker_key("group.streams.num.warmup.replicas");
+        .min(0).broker_key("group.streams.num.warmup.replicas").unlisted();
     /// Assignor of a streams group.
     "streams.assignor.name": string("sticky")
         .one_of(&["sticky"]).broker_key("group.streams.assignors");

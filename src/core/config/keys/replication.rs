@@ -65,13 +65,13 @@ keys! {
     "controller.quota.window.size.seconds": int(1).min(1).controller().unused(QUOTAS);
     /// Maximum bytes per second that throttled leader replicas send.
     "leader.replication.throttled.rate": long(9_223_372_036_854_775_807)
-        .min(0).cluster_wide().broker();
+        .min(0).cluster_wide().broker().unlisted();
     /// Maximum bytes per second that throttled follower replicas fetch.
     "follower.replication.throttled.rate": long(9_223_372_036_854_775_807)
-        .min(0).cluster_wide().broker();
+        .min(0).cluster_wide().broker().unlisted();
     /// Maximum bytes per second for moves between log directories.
     "replica.alter.log.dirs.io.max.bytes.per.second": long(9_223_372_036_854_775_807)
-        .min(0).cluster_wide().broker();
+        .min(0).cluster_wide().broker().unlisted();
     /// Maximum bytes in one fetch response, regardless of what the client requests.
     "fetch.max.bytes": int(57_671_680).min(1024).broker() => client_fetch_max_bytes: i32;
     /// Bootstrap servers of the source cluster. `vltava mirror` sets all `vltava.mirror.*` keys

@@ -182,6 +182,9 @@ pub struct Key {
     pub refused: Option<&'static str>,
     /// Whether it is hidden from DescribeConfigs and the documentation.
     pub internal: bool,
+    /// Whether DescribeConfigs shows it only where it is set, as Kafka does. It is documented.
+    #[doc(hidden)]
+    pub unlisted: bool,
 }
 
 macro_rules! constructors {
@@ -248,6 +251,7 @@ setters! {
     unused(why: &'static str) unused = Some(why);
     refused(why: &'static str) refused = Some(why);
     internal() internal = true;
+    unlisted() unlisted = true;
 }
 
 // Why keys are `unused`, where several subjects say so.
@@ -279,7 +283,13 @@ impl Key {
             unused: None,
             refused: None,
             internal: false,
+            unlisted: false,
         }
+    }
+
+    /// Whether DescribeConfigs shows it even where it is not set.
+    pub(in crate::config) const fn is_listed(&self) -> bool {
+        !self.internal && !self.unlisted
     }
 
     /// How it changes. An update of an `unused` key is stored and described, and has no effect.

@@ -58,10 +58,11 @@ keys! {
     /// Maximum number of concurrent warmup replicas: a task keeps running while its new owner
     /// restores the state. With 0, tasks move immediately and wait for their state.
     "group.streams.num.warmup.replicas": int(0)
-        .min(0).beside(&[AtMost("group.streams.max.warmup.replicas")]).broker()
+        .min(0).beside(&[AtMost("group.streams.max.warmup.replicas")]).broker().unlisted()
         => num_warmup_replicas: i32;
     /// Maximum number of warmup replicas that a streams group may set.
-    "group.streams.max.warmup.replicas": int(20).min(0).broker() => max_warmup_replicas: i32;
+    "group.streams.max.warmup.replicas": int(20).min(0).broker().unlisted()
+        => max_warmup_replicas: i32;
     /// Whether applications are asked to describe their topologies (KIP-1331), for
     /// `kafka-streams-groups --describe --topology`. Any class turns it on; it is not loaded: the group's
     /// coordinator keeps descriptions in memory, as

@@ -32,7 +32,7 @@ keys! {
     "transaction.partition.verification.enable": boolean(true).cluster_wide().broker();
     /// Whether external coordinators may keep transactions prepared.
     "transaction.two.phase.commit.enable": boolean(false)
-        .broker().refused("two-phase commit (KIP-939) is not implemented yet; set it to false");
+        .broker().unused("clients cannot use two-phase commit (KIP-939), as with Kafka 4.4");
     /// Backoff, in milliseconds, before retrying to add partitions to a busy transaction.
     "add.partitions.to.txn.retry.backoff.ms": int(20).min(1).broker();
     /// Maximum time, in milliseconds, to retry adding partitions to a busy transaction.

@@ -29,7 +29,7 @@ use super::{
     keys::{self, Key, ignored},
     legacy,
     oauth::strimzi,
-    value::{Value, split_list},
+    value::{Value, split_list, without_trailing_comma},
 };
 use crate::base::ports::Fs;
 
@@ -294,6 +294,10 @@ impl Loader {
         let Some(key) = key_of(&given.name) else { return self.unknown(&given.name, given.origin) };
         let Some(value) = self.reader.look_up(&given, providers) else { return };
         let Given { name, value: typed, origin } = given;
+        let value = match key.kind {
+            keys::Kind::List => without_trailing_comma(&value).to_owned(),
+            _ => value,
+        };
         let parsed = match Value::parse(key, &value) {
             Ok(parsed) => parsed,
             Err(rule) => {

@@ -166,7 +166,7 @@ fn told(done: Result<i64, ErrorCode>) -> (ErrorCode, i64) {
     done.map_or_else(|code| (code, -1), |at| (ErrorCode::None, at))
 }
 
-/// DescribeDelegationToken: one's own tokens and those that one may renew; others by rule.
+/// DescribeDelegationToken: the tokens that the caller owns, requested or may renew; others by ACL.
 pub(crate) fn describe_delegation_token(
     node: &dyn Admin,
     caller: &Caller,
@@ -186,9 +186,8 @@ pub(crate) fn describe_delegation_token(
     });
     let image = node.image();
     let shown = image.tokens().iter().filter(|token| {
-        owners.as_ref().is_none_or(|owners| owners.contains(&token.owner))
-            && (token.owner == caller.principal
-                || token.renewers.contains(&caller.principal)
+        owners.as_ref().is_none_or(|owners| owners.iter().any(|owner| is_party(token, owner)))
+            && (is_party(token, &caller.principal)
                 || caller.may(Operation::Describe, ResourceKind::DelegationToken, &token.id)
                 || caller.may(
                     Operation::DescribeTokens,
@@ -198,6 +197,11 @@ pub(crate) fn describe_delegation_token(
     });
     let tokens = shown.map(|token| described(&key, token)).collect();
     DescribeDelegationTokenResponse { tokens, ..Default::default() }
+}
+
+/// `TokenInformation.ownerOrRenewer`, which includes the requester.
+fn is_party(token: &DelegationToken, principal: &Principal) -> bool {
+    token.owner == *principal || token.requester == *principal || token.renewers.contains(principal)
 }
 
 fn described(key: &Secret, token: &DelegationToken) -> DescribedDelegationToken {
