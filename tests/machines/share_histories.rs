@@ -231,7 +231,7 @@ fn offsets_of_a_group_without_members_are_moved_and_deleted() {
     // The group begins with it.
     let token = alter(&mut w, 7);
     assert!(take(&mut w, token).is_none(), "it waits for the share coordinators");
-    assert_eq!(asked(&w), ["t-0@7/1"]);
+    assert_eq!(asked(&w), ["t-0@7/2"], "a reset raises the epoch");
     let busy = alter(&mut w, 8);
     assert!(matches!(take(&mut w, busy), Some(Reply::AlterShareOffsets(r))
             if r.error == ErrorCode::CoordinatorNotAvailable));
@@ -240,7 +240,7 @@ fn offsets_of_a_group_without_members_are_moved_and_deleted() {
             if r.codes == [NONE] && r.error == NONE));
     let joined = beat(&mut w, "a", 0, Some("t+u"));
     assert_eq!(given(&joined).as_deref(), Some("t{0}"));
-    assert_eq!(asked(&w), ["u-0@-1/2", "u-1@-1/2"]);
+    assert_eq!(asked(&w), ["u-0@-1/3", "u-1@-1/3"]);
     initialize_all(&mut w, NONE);
     let token = alter(&mut w, 9);
     let delete = |topics: &[&str]| {

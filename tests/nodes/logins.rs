@@ -171,7 +171,10 @@ fn old_clients_log_in_their_way() {
 
     let framed = frame(&SaslHandshakeRequest { mechanism: "PLAIN".to_owned() }, 1);
     for late in [&frame(&ApiVersionsRequest::default(), 0), &framed] {
-        let answers = said(node, &[&framed, late]);
+        let (mut stream, mut answers) = (TcpStream::connect(safe(node)).unwrap(), Vec::new());
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.write_all(&[&framed[..], late].concat()).unwrap();
+        stream.read_to_end(&mut answers).expect("the node closes the connection");
         // After the length and the correlation id.
         let code = answers.get(first.len() + 8..first.len() + 10);
         assert_eq!(code, Some(&ErrorCode::IllegalSaslState.code().to_be_bytes()[..]));

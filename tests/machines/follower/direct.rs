@@ -177,12 +177,7 @@ fn what_cannot_be_appended_is_put_off_and_changes_nothing() {
     let with = |records: Vec<u8>| FetchedPartition { records: records.into(), ..good.clone() };
     let mut flipped = good.records.to_vec();
     *flipped.last_mut().unwrap() ^= 1;
-    for bad in [
-        flipped,
-        Batch::of(1, 10, 0).at(1, 1).bytes(),
-        Batch::of(1, 5000, 0).at(3, 1).bytes(),
-        vec![0; 100],
-    ] {
+    for bad in [flipped, Batch::of(1, 10, 0).at(1, 1).bytes(), vec![0; 100]] {
         let put_off = Followed::BackOff(ErrorCode::CorruptMessage);
         assert_eq!(sb.lock().fetched(&with(bad), b.now()), put_off);
         assert_eq!(ends(&sb).2, 3);

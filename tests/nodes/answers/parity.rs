@@ -152,7 +152,6 @@ fn a_node_starts_with_trailing_commas_and_the_key_of_two_phase_commit() {
     );
     node.create("t", 1);
     assert_eq!(node.ask(&DescribeLogDirsRequest { topics: None }, 5).results.len(), 1);
-    node.await_log("transaction.two.phase.commit.enable");
     let stored = node.alter((TOPIC, "t"), &[("cleanup.policy", Some("compact,"))]);
     assert_eq!(stored.error_code, ErrorCode::InvalidConfig, "as in Kafka 4.4");
 }

@@ -54,9 +54,7 @@ fn a_leaving_broker_takes_no_new_replicas() {
     // The throttle keeps the broker registered.
     node.place("t", &[&[3]]);
     node.produce("t", 60, 100_000);
-    eventually("the decommission starts", || {
-        crate::healing::tool(node, "decommission 3 --no-wait --throttle 10K").is_ok()
-    });
+    crate::healing::tool(node, "decommission 3 --no-wait --throttle 100K").unwrap();
     assert_takes_no_replicas(node, 3, "it is being decommissioned.");
 }
 
