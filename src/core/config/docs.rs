@@ -65,10 +65,10 @@ broker.rack=${env:RACK}
 ssl.keystore.password=${file:/etc/kafka/secrets.properties:keystore}
 ```
 
-In dynamic configs, placeholders are resolved in the passwords and PEM text of `ssl.*` keys, and
-only by providers in the broker's static configuration. The cluster stores the placeholder. Limit
-the providers with `allowed.paths` and `allowlist.pattern`. Other dynamic values stay literal,
-because clients can read them back.
+In dynamic configs, a placeholder can be the whole value of a password or PEM text of an `ssl.*` key.
+Only providers in the broker's static configuration resolve it, and the cluster stores the
+placeholder. Limit the providers with `allowed.paths` and `allowlist.pattern`. Other dynamic values
+stay literal, because clients can read them back.
 
 Save the file as UTF-8; UTF-16 and Latin-1 are also accepted. Kafka always reads Latin-1, so write
 non-ASCII characters in passwords as Unicode escapes if both read the file.

@@ -1,7 +1,6 @@
 //! What `ssl.*` keys say of one listener, or of a client: where certificates and keys stand, whom to
 //! trust, what to speak (`SslConfigs`, `DefaultSslEngineFactory`). Only config providers read
-//! files here. Uses `endpoint`,
-//! `jaas`, `layers`, `principals`.
+//! files here. Uses `endpoint`, `jaas`, `layers`, `principals`.
 
 use std::path::PathBuf;
 
@@ -128,7 +127,8 @@ impl Tls {
 
     /// Resolves the placeholders of config providers that dynamic configs have put into passwords
     /// and PEM text. Other values stay literal: they are described and appear in errors, which
-    /// would let an administrator read the broker's files and environment.
+    /// would let an administrator read the broker's files and environment. For the same reason a
+    /// placeholder must be the whole value: inside a certificate, a secret would be served.
     ///
     /// # Errors
     /// The store whose provider failed.
@@ -144,10 +144,11 @@ impl Tls {
                 Place::File(_) => None,
             };
             for secret in text.into_iter().chain(password).chain(key_password) {
-                if placeholders.iter().any(|value| secret.expose().contains(value.as_str())) {
-                    let rule = "a config provider cannot read the file that a placeholder names";
-                    let value = layers.fixed.resolve(secret.expose(), fs);
-                    *secret = Secret::new(value.ok_or_else(|| (key.clone(), rule.to_owned()))?);
+                let given = secret.clone();
+                for value in placeholders.iter().filter(|v| given.expose().contains(v.as_str())) {
+                    let resolved = resolve_whole(value, layers, fs);
+                    let resolved = resolved.map_err(|rule| (key.clone(), rule.to_owned()))?;
+                    *secret = Secret::new(secret.expose().replace(value.as_str(), &resolved));
                 }
             }
         }
@@ -190,6 +191,21 @@ impl Tls {
             allows_other_names: yes("ssl.allow.san.changes"),
             left_out,
         })
+    }
+}
+
+/// `value` itself if it names no provider: a password may contain `${`.
+fn resolve_whole(value: &str, layers: &Layers, fs: &dyn Fs) -> Result<String, &'static str> {
+    let resolved = layers.fixed.resolve(value, fs);
+    let resolved = resolved.ok_or("a config provider cannot read what a placeholder names")?;
+    let text = value.trim_matches(|c| c <= ' ');
+    if resolved == text {
+        return Ok(value.to_owned());
+    }
+    let inner = text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
+    match inner.is_some_and(|inner| !inner.contains(['{', '}'])) {
+        true => Ok(resolved),
+        false => Err("a placeholder in a dynamic config must be the whole value"),
     }
 }
 

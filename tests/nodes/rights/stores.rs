@@ -1,11 +1,14 @@
 //! Keystores and truststores: unusual certificates, partial renewals, secrets from config providers.
 
-use std::fs;
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
 
 use vltava::base::ErrorCode;
 
 use crate::{
-    harness::{authority::Authority, eventually, requests::BROKER},
+    harness::{PATIENCE, authority::Authority, eventually, requests::BROKER},
     tls::{HOSTS, alone, enter},
 };
 
@@ -73,7 +76,24 @@ async fn dynamic_secrets_come_from_the_static_providers_only() {
         node.alter((BROKER, "1"), &[&keys[..], more].concat())
     };
     let declared = [("config.providers", Some("own")), ("config.providers.own.class", Some(CLASS))];
+    let word = format!("${{dir:{allowed}:word}}");
+    let trust = |pem: &str| {
+        let keys = [
+            ("listener.name.safe.ssl.truststore.location", Some("")),
+            ("listener.name.safe.ssl.truststore.certificates", Some(pem)),
+        ];
+        node.alter((BROKER, "1"), &keys)
+    };
+    let after_begin = [
+        (location, Some("")),
+        ("listener.name.safe.ssl.keystore.key", Some("-----BEGIN X")),
+        ("listener.name.safe.ssl.keystore.certificate.chain", Some(&word)),
+    ];
     for refused in [
+        // An error must not quote what a provider has read.
+        trust(&format!("-----BEGIN {word}-----")),
+        trust(&format!("-----BEGIN {word} CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----")),
+        node.alter((BROKER, "1"), &after_begin),
         set(&format!("${{dir:{other}:key}}"), &[]),
         set(&format!("${{own:{other}:key}}"), &declared),
         set(&format!("${{dir:{allowed}:word}}"), &[]),
@@ -86,5 +106,13 @@ async fn dynamic_secrets_come_from_the_static_providers_only() {
     assert_eq!(taken.error_code, ErrorCode::None, "{taken:?}");
     node.await_log("Reloaded the certificate of");
     enter(node.http, &new.pem).await.unwrap();
+    node.stop();
+    node.restart();
+    // The static keystore is from the old CA.
+    let deadline = Instant::now() + PATIENCE;
+    while let Err(e) = enter(node.http, &new.pem).await {
+        assert!(Instant::now() < deadline, "{e}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
     assert!(!node.log().contains("hunter2") && !node.log().contains(key.lines().nth(1).unwrap()));
 }

@@ -13,7 +13,7 @@ use vltava::{
                 CreatableRenewers, CreateDelegationTokenRequest, DescribeDelegationTokenOwner,
                 DescribeDelegationTokenRequest,
             },
-            topics::DeleteTopicsRequest,
+            topics::{CreateTopicsRequest, DeleteTopicsRequest},
             txn::DescribeTransactionsRequest,
         },
         manage::{ManageRequest, action},
@@ -47,11 +47,11 @@ async fn repeated_names_do_not_multiply_a_response() {
         )
         .results
     };
-    let results = configs(30_000);
+    let results = configs(300_000);
     let described = results.iter().take_while(|r| r.error_code == ErrorCode::None).count();
     assert!((100..1000).contains(&described), "{described}");
     assert!(results[described].error_message.as_ref().unwrap().contains("vltava.response.memory"));
-    assert_eq!(results[29_999].error_code, ErrorCode::InvalidRequest);
+    assert_eq!(results[299_999].error_code, ErrorCode::InvalidRequest);
     eventually("the budget is returned", || {
         configs(described - 10).iter().all(|r| r.error_code == ErrorCode::None)
     });
@@ -75,6 +75,26 @@ async fn repeated_names_do_not_multiply_a_response() {
     eventually("one offset is returned", || {
         node.ask(&request, 7).topics.first().is_some_and(|t| t.partitions.len() == 1)
     });
+}
+
+#[test]
+fn the_budget_does_not_limit_a_description_of_all_topics() {
+    let node = Node::alone("vltava.response.memory.max.bytes=1048576\n");
+    let names: Vec<_> = (0..400).map(|n| format!("t{n}")).collect();
+    let topics = names.iter().flat_map(|name| create(name, 1, 1).topics).collect();
+    node.ask(&CreateTopicsRequest { topics, ..create("", 1, 1) }, 7);
+    let all = MetadataRequest { topics: None, ..Default::default() };
+    eventually("all topics exist", || node.ask(&all, 12).topics.len() == names.len());
+    let resource = |name: &String| DescribeConfigsResource {
+        resource_type: TOPIC,
+        resource_name: name.clone(),
+        configuration_keys: None,
+    };
+    let resources = names.iter().chain(&names[..1]).map(resource).collect();
+    let mut results =
+        node.ask(&DescribeConfigsRequest { resources, ..Default::default() }, 4).results;
+    assert_eq!(results.pop().unwrap().error_code, ErrorCode::InvalidRequest, "the budget is spent");
+    assert!(results.iter().all(|r| r.error_code == ErrorCode::None && !r.configs.is_empty()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

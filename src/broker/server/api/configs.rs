@@ -76,7 +76,17 @@ pub(crate) fn describe_configs(
         resource_name: resource.resource_name,
         configs: Vec::new(),
     };
-    let results = Tally::new(node.settings(), caller).entries(request.resources, describe, reject);
+    let (mut tally, mut described) = (Tally::new(node.settings(), caller), BTreeSet::new());
+    let entry = |resource: DescribeConfigsResource| {
+        // Each topic is described once in any case: as with Metadata, the cluster's size bounds that.
+        let id = image.topics().id_of(&resource.resource_name);
+        let is_first = resource.resource_type == TOPIC && id.is_some_and(|id| described.insert(id));
+        match if is_first { Ok(()) } else { tally.admit() } {
+            Ok(()) => tally.count(describe(resource)),
+            Err(message) => reject(resource, message),
+        }
+    };
+    let results = request.resources.into_iter().map(entry).collect();
     DescribeConfigsResponse { throttle_time_ms: 0, results }
 }
 

@@ -53,8 +53,8 @@ keys! {
     "queued.max.request.bytes": long(-1) => queued_max_request_bytes: i64;
     /// Memory in bytes for large responses that are being built or sent, fetches aside. Past it, a
     /// request that describes configs, groups, offsets, producers or transactions gets
-    /// INVALID_REQUEST for its remaining entries.
-    "vltava.response.memory.max.bytes": long(536_870_912).min(1_048_576);
+    /// INVALID_REQUEST for its remaining entries. The configs of each topic are still returned once.
+    "vltava.response.memory.max.bytes": long(268_435_456).min(1_048_576);
     /// Number of queued requests at which reading pauses.
     "queued.max.requests": int(500).min(1)
         .unused("the request queue is limited in bytes, by `queued.max.request.bytes`");

@@ -40,7 +40,8 @@ pub(super) fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
         let (body, after) = block
             .split_once(END)
             .filter(|(body, _)| !body.contains(BEGIN))
-            .ok_or_else(|| format!("the block {BEGIN}{label}{DASHES} has no END line"))?;
+            // The label is not quoted: without its dashes, it is whatever secret follows.
+            .ok_or("a PEM block has no END line")?;
         rest = after;
         if label.ends_with("CERTIFICATE") || label.ends_with("PRIVATE KEY") {
             out.push(Block { label, der: decode(label, body)? });
