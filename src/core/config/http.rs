@@ -143,6 +143,13 @@ impl Https {
         }
         Ok(tls)
     }
+
+    /// The listener whose truststore verifies client certificates, and whose CRLs therefore apply.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn trusts_like(&self) -> &str {
+        self.certificate_listener.as_deref().unwrap_or(HTTPS)
+    }
 }
 
 fn requests_certificates(tls: Option<&Tls>) -> bool {

@@ -60,6 +60,36 @@ pub enum Place {
     Text(Secret),
 }
 
+/// A file of certificate revocation lists.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CrlFile {
+    /// The key of the configuration that names it.
+    pub key: String,
+    /// Its path.
+    pub path: PathBuf,
+}
+
+impl CrlFile {
+    const KEY: &str = "vltava.ssl.crl.location";
+
+    /// The file for `listener`. An empty value with the listener's prefix turns the check off there.
+    #[must_use]
+    pub fn of_listener(listener: &str, layers: &Layers) -> Option<Self> {
+        let keys = [format!("{}{}", listener_prefix(listener), Self::KEY), Self::KEY.to_owned()];
+        let key = keys.into_iter().find(|key| layers.fixed.contains(key))?;
+        Self::all(layers).find(|file| file.key == key)
+    }
+
+    /// All that are configured.
+    pub fn all(layers: &Layers) -> impl Iterator<Item = Self> {
+        let given = layers.fixed.iter().map(|(key, setting)| (key, setting.value.trim()));
+        given
+            .filter(|(key, path)| key.ends_with(Self::KEY) && !path.is_empty())
+            .map(|(key, path)| Self { key: key.to_owned(), path: path.into() })
+    }
+}
+
 /// What a client has to show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientAuth {

@@ -11,7 +11,7 @@ use tokio::{
     sync::Semaphore,
     time::timeout,
 };
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::{stream::Stream, tls::Session};
 use crate::security::{
@@ -23,6 +23,9 @@ use crate::security::{
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Bytes that are taken in at a time: nothing large is held for somebody who is not known.
 const STEP_BYTES: usize = 4 * 1024;
+
+/// How often an open connection looks whether the CRLs have changed.
+const REVOCATION_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Half of the processors, at least one, may be at it.
 static AT_ONCE: LazyLock<Semaphore> =
@@ -52,7 +55,8 @@ impl From<rustls::Error> for Failure {
 pub async fn accept(socket: TcpStream, tls: &Server) -> Result<Stream, Failure> {
     let (socket, mut session) = shake_hands(socket, tls.begin()?.into()).await?;
     let shown = session.connection().peer_certificates();
-    session.principal = tls.principal(shown).map_err(Failure::Refused)?;
+    (session.principal, session.admitted) =
+        (tls.principal(shown).map_err(Failure::Refused)?, tls.admitted(shown));
     Ok(Stream { socket, tls: Some(Box::new(session)) })
 }
 
@@ -81,6 +85,35 @@ pub async fn accept_or_tell(socket: TcpStream, tls: &Server, peer: IpAddr) -> Op
         }
     }
     None
+}
+
+/// Completes, and logs it, when the certificate that the client of `stream` presented is revoked.
+#[doc(hidden)]
+pub fn revocation(stream: &Stream, peer: IpAddr) -> impl Future<Output = ()> + Send + use<> {
+    let admitted = stream.tls.as_ref().and_then(|tls| tls.admitted.clone());
+    async move {
+        let Some(admitted) = admitted else { return std::future::pending().await };
+        // The first check is unconditional: the lists may have changed during the handshake.
+        let mut checked = 0;
+        loop {
+            tokio::time::sleep(REVOCATION_INTERVAL).await;
+            let generation = admitted.generation();
+            if std::mem::replace(&mut checked, generation) == generation {
+                continue;
+            }
+            let admitted = admitted.clone();
+            // In a task of its own, like a step of the handshake.
+            let check = tokio::spawn(async move {
+                let _turn = AT_ONCE.acquire().await;
+                tokio::task::spawn_blocking(move || admitted.revoked_subject()).await
+            });
+            if let Ok(Ok(Some(subject))) = check.await {
+                let subject = audit::sanitize(&subject);
+                warn!(%peer, "Closing connection: the certificate of \"{subject}\" is revoked");
+                return;
+            }
+        }
+    }
 }
 
 async fn shake_hands(

@@ -22,7 +22,7 @@ use super::{
     ConnInfo, ConnLimits, NetError, Service,
     conn::{self, Stop},
     descriptors::Descriptors,
-    handshake::accept_or_tell,
+    handshake::{accept_or_tell, revocation},
     memory::Memory,
     quota::{ConnectionQuota, NoPlace},
     stream::Stream,
@@ -377,7 +377,12 @@ impl Accepting {
                 let Some(done) = done else { return };
                 (info.principal, stream) = (done.principal(), done);
             }
-            conn::serve(stream, info, service, limits, memory, &slot.idle, stop).await;
+            let revoked = revocation(&stream, peer.ip());
+            tokio::select! {
+                biased;
+                () = revoked => {}
+                () = conn::serve(stream, info, service, limits, memory, &slot.idle, stop) => {}
+            }
             drop(slot);
         });
         quota.runs(place, task);

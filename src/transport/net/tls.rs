@@ -15,7 +15,10 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::{base::Principal, security::tls::explain};
+use crate::{
+    base::Principal,
+    security::tls::{Admitted, explain},
+};
 
 /// Bytes that are read from a socket at most at a time: several records.
 const READ_BYTES_MAX: usize = 128 * 1024;
@@ -33,6 +36,8 @@ pub(super) struct Session {
     connection: Connection,
     /// Who the other side is by its certificate.
     pub(super) principal: Principal,
+    /// The client's certificate, where CRLs apply.
+    pub(super) admitted: Option<Admitted>,
     /// Decrypted bytes for which there was no room: no more than a record, and for a moment.
     left_over: BytesMut,
     /// The other side said that nothing follows.
@@ -46,6 +51,7 @@ impl Session {
         Self {
             connection,
             principal: Principal::anonymous(),
+            admitted: None,
             left_over: BytesMut::new(),
             ended: false,
         }

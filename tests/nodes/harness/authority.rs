@@ -4,8 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-    date_time_ymd,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer,
+    KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, date_time_ymd,
 };
 
 pub(crate) struct Authority {
@@ -16,10 +16,7 @@ pub(crate) struct Authority {
 
 impl Authority {
     pub(crate) fn new(name: &str) -> Self {
-        let mut params = params(name, &[]);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
-        let key = KeyPair::generate().unwrap();
+        let (params, key) = (ca_params(name), KeyPair::generate().unwrap());
         let pem = pem("CERTIFICATE", params.self_signed(&key).unwrap().der());
         Self { issuer: Issuer::new(params, key), pem }
     }
@@ -59,6 +56,57 @@ impl Authority {
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         pem("PRIVATE KEY", &key.serialize_der()) + &pem("CERTIFICATE", certificate.der())
     }
+}
+
+#[allow(dead_code, reason = "one of the binaries with this file does without")]
+impl Authority {
+    /// Like [`Authority::sign`], with a serial number that a CRL can list.
+    pub(crate) fn sign_numbered(&self, serial: u64, owner: &str, hosts: &[&str]) -> String {
+        let mut params = params(owner, hosts);
+        params.serial_number = Some(serial.into());
+        self.sign_as(params)
+    }
+
+    /// A CA below this one.
+    pub(crate) fn intermediate(&self, serial: u64, name: &str) -> Self {
+        let (mut params, key) = (ca_params(name), KeyPair::generate().unwrap());
+        params.serial_number = Some(serial.into());
+        let pem = pem("CERTIFICATE", params.signed_by(&key, &self.issuer).unwrap().der());
+        Self { issuer: Issuer::new(params, key), pem }
+    }
+
+    /// A current CRL that revokes `serials`, as PEM text.
+    pub(crate) fn crl(&self, serials: &[u64]) -> String {
+        pem("X509 CRL", &self.crl_der(serials, 4000))
+    }
+
+    /// A CRL that expires as `year` begins.
+    pub(crate) fn crl_der(&self, serials: &[u64], year: i32) -> Vec<u8> {
+        let this_update = date_time_ymd(2010, 1, 1);
+        let revoked = |serial: &u64| RevokedCertParams {
+            serial_number: (*serial).into(),
+            revocation_time: this_update,
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let params = CertificateRevocationListParams {
+            this_update,
+            next_update: date_time_ymd(year, 1, 1),
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            revoked_certs: serials.iter().map(revoked).collect(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        params.signed_by(&self.issuer).unwrap().der().to_vec()
+    }
+}
+
+fn ca_params(name: &str) -> CertificateParams {
+    use KeyUsagePurpose::{CrlSign, DigitalSignature, KeyCertSign};
+    let mut params = params(name, &[]);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyCertSign, DigitalSignature, CrlSign];
+    params
 }
 
 fn params(owner: &str, hosts: &[&str]) -> CertificateParams {

@@ -7,6 +7,7 @@ mod credentials;
 mod hold;
 mod mirror;
 mod oauth;
+mod revocation;
 mod settings;
 mod stores;
 mod tenants;

@@ -32,7 +32,10 @@ use tonic::{
 use crate::{
     base::Principal,
     metadata::acls::ResourceKind,
-    net::{Descriptors, Stream, handshake::accept_or_tell},
+    net::{
+        Descriptors, Stream,
+        handshake::{self, accept_or_tell},
+    },
     quorum::rpc::login::{self, Gate},
     security::{
         audit::{self, Attempt},
@@ -257,6 +260,13 @@ async fn identify(
         // A host is checked once: an outage of DNS must not break the quorum.
         _ => Box::pin(pending()),
     };
+    let by_crl = handshake::revocation(stream, peer);
+    let revoked = Box::pin(async move {
+        tokio::select! {
+            () = revoked => {}
+            () = by_crl => {}
+        }
+    });
     Ok(Peer::Node { revoked, lifetime })
 }
 

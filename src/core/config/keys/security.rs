@@ -123,6 +123,9 @@ keys! {
     "ssl.truststore.type": string("JKS").per_broker();
     /// Trusted certificates as PEM text.
     "ssl.truststore.certificates": password().per_broker();
+    /// File with certificate revocation lists (CRLs), in PEM or DER; reloaded when it changes. Each CA
+    /// in a peer's chain needs a CRL there. See [revocation](security.md#revocation).
+    "vltava.ssl.crl.location": string().path();
     /// Whether a client certificate is required, optional or not requested. For a `SASL_SSL`
     /// listener it applies only with the listener prefix.
     "ssl.client.auth": string("none")

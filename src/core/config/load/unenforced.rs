@@ -72,8 +72,9 @@ fn java_properties(
         && properties.get(REVOCATION).is_some_and(|value| value.eq_ignore_ascii_case("true"));
     let trusts_default =
         properties.contains_key(TRUSTSTORE) && listeners.any(|prefix| !has_truststore(prefix));
-    let revocation = "CRLs and OCSP are not checked, so revoked certificates would be accepted: \
-                      deny their principals by ACL and remove it from the JVM options";
+    let revocation = "OCSP and CRL distribution points are not queried, so revoked certificates \
+                      would be accepted: set vltava.ssl.crl.location and remove it from the JVM \
+                      options";
     let truststore = "listeners do not use it, so any public CA could sign client certificates: \
                       set ssl.truststore.location";
     [

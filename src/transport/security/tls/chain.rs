@@ -20,6 +20,7 @@ use super::{
     certificate::Certificate,
     key,
     policy::{self, Digest, Purpose},
+    revocation::{Revocations, Status},
 };
 use crate::security::audit::sanitize;
 
@@ -41,6 +42,7 @@ pub(super) struct Trusted {
     subjects: Vec<DistinguishedName>,
     /// Public CAs no longer sign with SHA-1, so under the system's roots it can only be a forgery.
     allows_sha1: bool,
+    revocations: Option<Arc<Revocations>>,
 }
 
 impl Trusted {
@@ -55,7 +57,20 @@ impl Trusted {
             }
         }
         let subjects = subjects.into_iter().map(DistinguishedName::from).collect();
-        Self { cas, pinned, subjects, allows_sha1: !is_system_store }
+        Self { cas, pinned, subjects, allows_sha1: !is_system_store, revocations: None }
+    }
+
+    /// The same, except for what `revocations` list.
+    pub(super) fn unless_revoked(self, revocations: Option<&Arc<Revocations>>) -> Self {
+        Self { revocations: revocations.cloned(), ..self }
+    }
+
+    pub(super) const fn revocations(&self) -> Option<&Arc<Revocations>> {
+        self.revocations.as_ref()
+    }
+
+    pub(super) fn cas(&self) -> &[X509] {
+        &self.cas
     }
 
     /// The names that a server sends with its request for a certificate.
@@ -82,6 +97,7 @@ impl Trusted {
         let leaf = X509::from_der(own).map_err(|_| CertificateError::BadEncoding)?;
         check_key(&leaf)?;
         if self.pinned.contains(own.as_ref()) {
+            self.check_revocation(&[leaf])?;
             return Ok(certificate);
         }
         let path = self.find_path(&leaf, others, now)?;
@@ -89,7 +105,31 @@ impl Trusted {
         let (ca, issued) = path.split_last().ok_or(CertificateError::UnknownIssuer)?;
         check_key(ca)?;
         issued.iter().try_for_each(|link| self.check_link(link))?;
+        self.check_revocation(&path)?;
         Ok(certificate)
+    }
+
+    /// `path` ends with a certificate of the truststore, which needs no CRL but can be on one.
+    fn check_revocation(&self, path: &[X509]) -> Result<(), CertificateError> {
+        let (Some(lists), Some(last)) = (&self.revocations, path.last()) else { return Ok(()) };
+        let links = path.iter().zip(path.iter().skip(1)).enumerate();
+        let statuses: Vec<_> =
+            links.map(|(at, (link, issuer))| (link, lists.status(link, issuer, at > 0))).collect();
+        let revokes_last = |ca: &X509| {
+            ca != last
+                && lists.status(last, ca, false) == Status::Revoked
+                && ca.public_key().and_then(|key| last.verify(&key)).unwrap_or(false)
+        };
+        if statuses.iter().any(|(_, s)| *s == Status::Revoked) || self.cas.iter().any(revokes_last)
+        {
+            return Err(CertificateError::Revoked);
+        }
+        match statuses.iter().find(|(_, status)| *status == Status::Unknown) {
+            None => Ok(()),
+            Some((link, _)) => {
+                Err(reject(link, &format!("has an issuer without a CRL in {}", lists.key())))
+            }
+        }
     }
 
     /// The validated path from `leaf` to a trusted CA.

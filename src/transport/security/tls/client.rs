@@ -6,8 +6,8 @@ use arc_swap::ArcSwap;
 use rustls::{ClientConfig, ClientConnection, client::Resumption, pki_types::ServerName};
 
 use super::{
-    TlsError, chain::Trusted, no_suite, policy::Purpose, provider, store, trust::OfServers,
-    versions,
+    TlsError, chain::Trusted, no_suite, policy::Purpose, provider, revocation::Revocations, store,
+    trust::OfServers, versions,
 };
 use crate::{base::ports::Fs, config::tls::Tls};
 
@@ -34,25 +34,39 @@ impl Client {
     /// # Errors
     /// What is wrong with them, or what is missing.
     pub fn open(tls: &Tls, fs: &dyn Fs) -> Result<Self, TlsError> {
+        Self::open_with(tls, None, fs)
+    }
+
+    /// Like [`Client::open`], and rejects what `crls` list.
+    pub(super) fn open_with(
+        tls: &Tls,
+        crls: Option<&Arc<Revocations>>,
+        fs: &dyn Fs,
+    ) -> Result<Self, TlsError> {
         let provider = provider(tls);
         let own = tls.own.as_ref().map(|own| store::identities(own, fs, Purpose::Client));
-        let trusted = Arc::new(store::trusted(tls.trusted.as_ref(), fs)?);
+        let trusted = Arc::new(store::trusted(tls.trusted.as_ref(), fs)?.unless_revoked(crls));
         let judge = OfServers { trusted: Arc::clone(&trusted), checks_host: tls.checks_host };
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions(tls))
             .map_err(|e| no_suite(&e))?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(judge));
-        let config = match own.transpose()? {
+        let mut config = match own.transpose()? {
             Some(own) => config.with_client_cert_resolver(Arc::new(own)),
             None => config.with_no_client_auth(),
         };
+        if crls.is_some() {
+            // A resumed session is not verified again.
+            config.resumption = Resumption::disabled();
+        }
         Ok(Self { now: ArcSwap::from_pointee(config), trusted: ArcSwap::new(trusted) })
     }
 
     /// One with the same certificates, and otherwise as `tls` says.
     pub(super) fn with_truststore(&self, tls: &Tls, fs: &dyn Fs) -> Result<Self, TlsError> {
-        let new = Self::open(&Tls { own: None, ..tls.clone() }, fs)?;
+        let trusted = self.trusted.load_full();
+        let new = Self::open_with(&Tls { own: None, ..tls.clone() }, trusted.revocations(), fs)?;
         let mut config = ClientConfig::clone(&new.now.load());
         config.client_auth_cert_resolver = Arc::clone(&self.now.load().client_auth_cert_resolver);
         new.now.store(Arc::new(config));

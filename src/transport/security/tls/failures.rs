@@ -26,6 +26,9 @@ pub fn explain(e: &Error) -> String {
                  connect"
             }
             AlertDescription::CertificateExpired => "this node's certificate has expired: renew it",
+            AlertDescription::CertificateRevoked => {
+                "this node's certificate is revoked: replace it"
+            }
             AlertDescription::CertificateRequired => {
                 "the peer requires a client certificate, but this node sent none \
                  (ssl.keystore.location)"
@@ -62,6 +65,9 @@ fn certificate(why: &CertificateError) -> String {
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "the peer's certificate is not valid for this purpose (extended key usage)"
+        }
+        CertificateError::Revoked => {
+            "the peer's certificate, or that of its CA, is revoked (vltava.ssl.crl.location)"
         }
         CertificateError::Other(why) => return why.to_string(),
         CertificateError::BadSignature => {

@@ -9,14 +9,16 @@ use std::{
 
 use rustls::Connection;
 
-use super::{Certificate, Client, Server, TlsError, explain, policy::Purpose, store};
+use super::{
+    Certificate, Client, Server, TlsError, explain, policy::Purpose, revocation::Revocations, store,
+};
 use crate::{
     base::ports::Fs,
     config::{
         Layers, SecurityProtocol, ServerConfig,
         endpoint::listener_prefix,
         http::{HTTPS, Https, SchemaRegistry},
-        tls::{Place, Tls},
+        tls::{ClientAuth, CrlFile, Place, Tls},
     },
 };
 
@@ -37,6 +39,8 @@ struct Held {
     server: Option<Arc<Server>>,
     /// If this node connects to such listeners of others.
     client: Option<Arc<Client>>,
+    /// If server or client checks certificates against CRLs.
+    crls: Option<Arc<Revocations>>,
     /// The settings and files that were looked at last, whether they were taken or not.
     seen: Mutex<Seen>,
 }
@@ -65,24 +69,27 @@ impl Certificates {
     /// What is wrong with one of them: the node cannot start.
     pub fn open(config: &ServerConfig, fs: Arc<dyn Fs>) -> Result<Self, TlsError> {
         let mut held = BTreeMap::new();
+        let crl = |listener: &str| CrlFile::of_listener(listener, &config.layers);
         let bound = config.listeners.iter().filter_map(|l| Some((&l.endpoint, l.tls.as_ref()?)));
         for (at, tls) in bound {
             let dials = at.name == config.inter_broker_listener && config.roles.broker;
             let dials = dials || config.controller_listener_names.first() == Some(&at.name);
-            let own = Held::open(&at.name, at.protocol, (true, dials), tls, &*fs)?;
+            let own = Held::open(&at.name, at.protocol, (true, dials), tls, crl(&at.name), &*fs)?;
             held.insert(at.name.clone(), own);
         }
         if let (Some(name), Some(tls)) =
             (config.controller_listener_names.first(), &config.controller_tls)
             && !held.contains_key(name)
         {
-            let theirs = Held::open(name, config.controller_protocol, (false, true), tls, &*fs)?;
+            let theirs =
+                Held::open(name, config.controller_protocol, (false, true), tls, crl(name), &*fs)?;
             held.insert(name.clone(), theirs);
         }
         if let Some(https) = config.https() {
             let tls =
                 https.tls(&config.layers).map_err(|(key, why)| TlsError::Settings { key, why })?;
-            let own = Held::open(HTTPS, SecurityProtocol::Ssl, (true, false), &tls, &*fs)?;
+            let crl = crl(https.trusts_like());
+            let own = Held::open(HTTPS, SecurityProtocol::Ssl, (true, false), &tls, crl, &*fs)?;
             held.insert(HTTPS.to_owned(), Held { https: Some(https), ..own });
         }
         if let Some(SchemaRegistry { tls, .. }) = config.schema_registry()
@@ -90,6 +97,13 @@ impl Certificates {
         {
             // Only a check: the registry's client reads the files itself.
             Client::open(&tls, &*fs)?;
+        }
+        let in_use: Vec<_> = held.values().filter_map(|h| Some(h.crls.as_ref()?.key())).collect();
+        if let Some(file) = CrlFile::all(&config.layers).find(|f| !in_use.contains(&&*f.key)) {
+            let why = "applies to no listener on which this node verifies certificates, so nothing \
+                       would be revoked: set ssl.client.auth for an SSL or SASL_SSL listener, or \
+                       remove it";
+            return Err(TlsError::Settings { key: file.key, why: why.to_owned() });
         }
         Ok(Self { held, fs })
     }
@@ -122,6 +136,15 @@ impl Certificates {
     /// the Unix epoch. What became of it, by listener.
     pub fn renew(&self, layers: &Layers, now: u64) -> Vec<(String, Renewal)> {
         let renewed = |(name, held): (&String, &Held)| {
+            if let Some(crls) = &held.crls {
+                let tls = held.settings(name, layers, &*self.fs);
+                crls.refresh(
+                    name,
+                    &tls.unwrap_or_else(|_| held.seen().tls.clone()),
+                    &*self.fs,
+                    now,
+                );
+            }
             let renewal = match held.renew(name, layers, &*self.fs, now) {
                 Ok(false) => return None,
                 Ok(true) => {
@@ -161,11 +184,15 @@ impl Held {
         protocol: SecurityProtocol,
         (serves, dials): (bool, bool),
         tls: &Tls,
+        crl: Option<CrlFile>,
         fs: &dyn Fs,
     ) -> Result<Self, TlsError> {
+        let crl = crl.filter(|_| dials || tls.client_auth != ClientAuth::None);
+        let crls = crl.map(|file| Revocations::open(file, tls, fs)).transpose()?.map(Arc::new);
         let seen = Seen { tls: tls.clone(), files: store::stamps(tls, fs), retry_at: None };
-        let server = serves.then(|| Server::open(name, protocol, tls, fs)).transpose()?;
-        let client = dials.then(|| Client::open(tls, fs)).transpose()?;
+        let server = serves.then(|| Server::open_with(name, protocol, tls, crls.as_ref(), fs));
+        let server = server.transpose()?;
+        let client = dials.then(|| Client::open_with(tls, crls.as_ref(), fs)).transpose()?;
         if let (Some(server), Some(client)) = (&server, &client) {
             agree(server, client).map_err(|why| TlsError::Settings {
                 key: format!("{}ssl.truststore.location", listener_prefix(name)),
@@ -176,7 +203,7 @@ impl Held {
             })?;
         }
         let (server, client) = (server.map(Arc::new), client.map(Arc::new));
-        Ok(Self { protocol, https: None, server, client, seen: Mutex::new(seen) })
+        Ok(Self { protocol, https: None, server, client, crls, seen: Mutex::new(seen) })
     }
 
     fn seen(&self) -> std::sync::MutexGuard<'_, Seen> {
@@ -262,9 +289,11 @@ impl Held {
         now: u64,
     ) -> Result<(Option<Server>, Option<Client>), String> {
         let fail = |e: TlsError| e.to_string();
-        let server = self.server.as_ref().map(|_| Server::open(name, self.protocol, tls, fs));
+        let crls = self.crls.as_ref();
+        let server =
+            self.server.as_ref().map(|_| Server::open_with(name, self.protocol, tls, crls, fs));
         let server = server.transpose().map_err(fail)?;
-        let client = self.client.as_ref().map(|_| Client::open(tls, fs));
+        let client = self.client.as_ref().map(|_| Client::open_with(tls, crls, fs));
         let client = client.transpose().map_err(fail)?;
         if let Some(new) = own_certificate(tls, fs).filter(|new| new.from > now) {
             return Err(format!(
@@ -280,7 +309,12 @@ impl Held {
         if let (Some(new), Some(dials)) = (&server, &client)
             && let (Some(old), Some(dialled)) = (&self.server, &self.client)
         {
-            for (server, client) in [(new, dials), (new, &**dialled), (&**old, dials)] {
+            let mut pairs = vec![(new, dials)];
+            // An old certificate that is revoked or has expired connects to nobody anyway.
+            if agree(old, dialled).is_ok() {
+                pairs.extend([(new, &**dialled), (&**old, dials)]);
+            }
+            for (server, client) in pairs {
                 agree(server, client).map_err(|why| {
                     format!(
                         "nodes with the old and the new certificates could not connect to each \

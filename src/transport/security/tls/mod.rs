@@ -13,6 +13,7 @@ mod key;
 mod pem;
 mod pkcs12;
 mod policy;
+mod revocation;
 mod server;
 mod signature;
 mod store;
@@ -26,6 +27,7 @@ use rustls::{
     version::{TLS12, TLS13},
 };
 
+pub(crate) use self::revocation::Admitted;
 pub use self::{
     certificate::Certificate,
     client::Client,

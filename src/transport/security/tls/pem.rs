@@ -33,6 +33,11 @@ pub(super) struct Block<'a> {
 /// # Errors
 /// What is wrong with one of them.
 pub(super) fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
+    blocks_of(text, |label| label.ends_with("CERTIFICATE") || label.ends_with("PRIVATE KEY"))
+}
+
+/// The blocks of `text` whose label `is_wanted`, in their order.
+pub(super) fn blocks_of(text: &str, is_wanted: fn(&str) -> bool) -> Result<Vec<Block<'_>>, String> {
     let (mut out, mut rest) = (Vec::new(), text);
     while let Some((_, block)) = rest.split_once(BEGIN) {
         let (label, block) = block.split_once(DASHES).unwrap_or((block, ""));
@@ -43,7 +48,7 @@ pub(super) fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
             // The label is not quoted: without its dashes, it is whatever secret follows.
             .ok_or("a PEM block has no END line")?;
         rest = after;
-        if label.ends_with("CERTIFICATE") || label.ends_with("PRIVATE KEY") {
+        if is_wanted(label) {
             out.push(Block { label, der: decode(label, body)? });
         }
     }

@@ -5,12 +5,22 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use rustls::{
     ServerConfig, ServerConnection,
-    pki_types::CertificateDer,
-    server::{NoClientAuth, ResolvesServerCert, danger::ClientCertVerifier},
+    pki_types::{CertificateDer, UnixTime},
+    server::{
+        NoClientAuth, NoServerSessionStorage, ResolvesServerCert, danger::ClientCertVerifier,
+    },
 };
 
 use super::{
-    Certificate, TlsError, no_suite, policy::Purpose, provider, store, trust::OfClients, versions,
+    Certificate, TlsError,
+    chain::Trusted,
+    no_suite,
+    policy::Purpose,
+    provider,
+    revocation::{Admitted, Revocations},
+    store,
+    trust::OfClients,
+    versions,
 };
 use crate::{
     base::{Principal, ports::Fs},
@@ -35,6 +45,8 @@ pub struct Server {
 struct Shown {
     config: Arc<ServerConfig>,
     certificate: Arc<Certificate>,
+    /// What verifies clients, if they are checked against CRLs.
+    with_crls: Option<Arc<Trusted>>,
 }
 
 impl Server {
@@ -48,13 +60,24 @@ impl Server {
         tls: &Tls,
         fs: &dyn Fs,
     ) -> Result<Self, TlsError> {
+        Self::open_with(listener, protocol, tls, None, fs)
+    }
+
+    /// Like [`Server::open`], and rejects what `crls` list.
+    pub(super) fn open_with(
+        listener: &str,
+        protocol: SecurityProtocol,
+        tls: &Tls,
+        crls: Option<&Arc<Revocations>>,
+        fs: &dyn Fs,
+    ) -> Result<Self, TlsError> {
         let Some(own) = &tls.own else {
             let why = "a TLS listener requires a certificate and its private key".to_owned();
             return Err(TlsError::Settings { key: "ssl.keystore.location".to_owned(), why });
         };
         let identities = store::identities(own, fs, Purpose::Server)?;
         let certificate = Arc::new(identities.certificate().clone());
-        Self::new(listener, protocol, tls, fs, (Arc::new(identities), certificate))
+        Self::new(listener, protocol, tls, crls, fs, (Arc::new(identities), certificate))
     }
 
     /// One with the same certificates, and otherwise as `tls` says.
@@ -66,21 +89,25 @@ impl Server {
     ) -> Result<Self, TlsError> {
         let now = self.now.load();
         let own = (Arc::clone(&now.config.cert_resolver), Arc::clone(&now.certificate));
-        Self::new(&self.listener, protocol, tls, fs, own)
+        let crls = now.with_crls.as_ref().and_then(|trusted| trusted.revocations());
+        Self::new(&self.listener, protocol, tls, crls, fs, own)
     }
 
     fn new(
         listener: &str,
         protocol: SecurityProtocol,
         tls: &Tls,
+        crls: Option<&Arc<Revocations>>,
         fs: &dyn Fs,
         (identities, certificate): (Arc<dyn ResolvesServerCert>, Arc<Certificate>),
     ) -> Result<Self, TlsError> {
-        let provider = provider(tls);
+        let (provider, mut with_crls) = (provider(tls), None);
         let clients: Arc<dyn ClientCertVerifier> = match tls.client_auth {
             ClientAuth::None => Arc::new(NoClientAuth),
             asked => {
-                let trusted = store::trusted(tls.trusted.as_ref(), fs)?;
+                let trusted =
+                    Arc::new(store::trusted(tls.trusted.as_ref(), fs)?.unless_revoked(crls));
+                with_crls = crls.map(|_| Arc::clone(&trusted));
                 if trusted.subjects().is_empty() {
                     let why =
                         "ssl.client.auth requests client certificates, but no CA is trusted: \
@@ -92,13 +119,18 @@ impl Server {
                 Arc::new(OfClients { trusted, is_mandatory: asked == ClientAuth::Required })
             }
         };
-        let config = ServerConfig::builder_with_provider(provider)
+        let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions(tls))
             .map_err(|e| no_suite(&e))?
             .with_client_cert_verifier(clients)
             .with_cert_resolver(identities);
+        if with_crls.is_some() {
+            // A resumed session is not verified again.
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+            config.send_tls13_tickets = 0;
+        }
         let names = (protocol == SecurityProtocol::Ssl).then(|| tls.principals.clone());
-        let now = Shown { config: Arc::new(config), certificate };
+        let now = Shown { config: Arc::new(config), certificate, with_crls };
         Ok(Self { listener: listener.to_owned(), names, now: ArcSwap::from_pointee(now) })
     }
 
@@ -125,6 +157,12 @@ impl Server {
     /// There is no memory or entropy for it.
     pub fn begin(&self) -> Result<ServerConnection, rustls::Error> {
         ServerConnection::new(Arc::clone(&self.now.load().config))
+    }
+
+    /// What is needed to notice that a client's certificate is revoked later; `None` without CRLs.
+    pub(crate) fn admitted(&self, shown: Option<&[CertificateDer<'static>]>) -> Option<Admitted> {
+        let trusted = self.now.load().with_crls.clone()?;
+        Some(Admitted { trusted, chain: shown?.into(), at: UnixTime::now() })
     }
 
     /// Who showed these certificates, the own one first.

@@ -101,11 +101,12 @@ pub(super) fn stamps(tls: &Tls, fs: &dyn Fs) -> Vec<Stamp> {
         Place::File(path) => Some(path),
         Place::Text(_) => None,
     });
-    let stamp = |path| {
-        let file = fs.open(path, OpenMode::Read)?;
-        io::Result::Ok((file.modified_ms()?, file.len()?))
-    };
-    files.map(|path| stamp(path).ok()).collect()
+    files.map(|path| stamp(path, fs)).collect()
+}
+
+pub(super) fn stamp(path: &Path, fs: &dyn Fs) -> Stamp {
+    let file = fs.open(path, OpenMode::Read).ok()?;
+    Some((file.modified_ms().ok()?, file.len().ok()?))
 }
 
 fn failed(store: &Store, why: String) -> TlsError {

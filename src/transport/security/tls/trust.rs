@@ -66,7 +66,7 @@ impl ServerCertVerifier for OfServers {
 /// Verifies the certificates of clients.
 #[derive(Debug)]
 pub(super) struct OfClients {
-    pub(super) trusted: Trusted,
+    pub(super) trusted: Arc<Trusted>,
     /// A client without a certificate is rejected.
     pub(super) is_mandatory: bool,
 }
