@@ -12,14 +12,10 @@ use tokio::{
 
 use crate::{
     base::ports::{Clock, Fs},
-    config::{
-        ServerConfig,
-        kerberos::KerberosTerms,
-        oauth::{TokenTerms, strimzi::JwksCredential},
-    },
-    net,
+    config::{ServerConfig, kerberos::KerberosTerms, oauth::TokenTerms},
+    net::{self, fetch::introspection::Introspector},
     preflight::keytab,
-    security::oauth::{KeySet, basic_authorization},
+    security::oauth::KeySet,
     server::issuers::Issuers,
 };
 
@@ -49,13 +45,22 @@ impl Drop for Reading {
 /// Reads what the listeners of `config` name, again and again.
 ///
 /// # Errors
-/// A keytab is missing, or has no key for its listener.
+/// A keytab is missing, or has no key for its listener; or the settings of an introspection endpoint
+/// cannot be used.
 pub(crate) async fn start(
     config: &ServerConfig,
     fs: &Arc<dyn Fs>,
     clock: &Arc<dyn Clock>,
     issuers: &Arc<Issuers>,
 ) -> Result<Reading, String> {
+    for listener in &config.listeners {
+        let name = &listener.endpoint.name;
+        let Some(terms) = listener.sasl.as_ref().and_then(|s| s.tokens.as_ref()) else { continue };
+        let opened = Introspector::open(terms, fs).await;
+        if let Some(introspector) = opened.map_err(|why| format!("listener {name}: {why}"))? {
+            issuers.set_introspector(name, introspector);
+        }
+    }
     let mut urls = BTreeMap::<&str, &TokenTerms>::new();
     for terms in config.listeners.iter().filter_map(|l| l.sasl.as_ref()?.tokens.as_ref()) {
         let Some(url) = &terms.keys else { continue };
@@ -138,7 +143,7 @@ impl JwksLoader {
 
     async fn load(&self) -> Result<(), String> {
         let (url, tls) = (&self.url, &self.terms.tls);
-        let authorization = self.authorization().await?;
+        let authorization = net::fetch::authorization(&self.terms, &self.fs).await?;
         let authorization = authorization.as_deref();
         let document =
             net::fetch::fetch_authorized(url, authorization, tls, &self.fs, DOCUMENT_MAX);
@@ -150,21 +155,5 @@ impl JwksLoader {
             true => Err("it has no RSA, P-256, P-384, P-521 or Ed25519 key".to_owned()),
             false => Ok(()),
         }
-    }
-
-    async fn authorization(&self) -> Result<Option<String>, String> {
-        let credential = self.terms.strimzi.as_ref().and_then(|s| s.jwks_credential.as_ref());
-        Ok(Some(match credential {
-            None => return Ok(None),
-            Some(JwksCredential::Basic(id, secret)) => basic_authorization(id, secret.expose()),
-            Some(JwksCredential::Bearer(token)) => format!("Bearer {}", token.expose()),
-            Some(JwksCredential::BearerFile(path)) => {
-                let url = format!("file:{path}");
-                let token = net::fetch(&url, &self.terms.tls, &self.fs, DOCUMENT_MAX).await;
-                let token =
-                    token.map_err(|e| format!("oauth.server.bearer.token.location={path}: {e}"))?;
-                format!("Bearer {}", String::from_utf8_lossy(&token).trim())
-            }
-        }))
     }
 }

@@ -304,8 +304,8 @@ impl Clients {
         session: &mut Session,
         request: &Bytes,
     ) -> Result<Outcome, Unserved> {
-        if let Some(mut login) = session.login.take() {
-            let dealt_with = login.receive(&*self.admin, conn, session, request);
+        if let Some(login) = session.login.take() {
+            let dealt_with = login.receive(&self.admin, conn, session, request);
             session.login = Some(login);
             if let Some(outcome) = dealt_with? {
                 return Ok(outcome);

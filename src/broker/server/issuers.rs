@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 
 use crate::{
     config::sasl::ListenerSasl,
+    net::fetch::introspection::Introspector,
     security::{
         kerberos::{Keytab, ReplayCache},
         login::Exchange,
@@ -25,6 +26,8 @@ pub struct Issuers {
     wanted: Notify,
     /// By JWKS URL. Each keeps a request that arrives while its loader is busy.
     reloads: Mutex<BTreeMap<String, Arc<Notify>>>,
+    /// By listener.
+    introspectors: Mutex<BTreeMap<String, Arc<Introspector>>>,
     keytabs: Mutex<BTreeMap<String, Arc<Keytab>>>,
     /// What was sent with tickets, at whatever listener.
     pub(super) replays: ReplayCache,
@@ -44,6 +47,20 @@ impl Issuers {
     /// These are published at `url` now.
     pub fn publish(&self, url: &str, keys: KeySet) {
         self.all().insert(url.to_owned(), Arc::new(keys));
+    }
+
+    /// Has the tokens of `listener` validated by `introspector`.
+    #[doc(hidden)]
+    pub fn set_introspector(&self, listener: &str, introspector: Introspector) {
+        let mut all = self.introspectors.lock().unwrap_or_else(PoisonError::into_inner);
+        all.insert(listener.to_owned(), Arc::new(introspector));
+    }
+
+    /// The response of the provider of `listener` about `token`.
+    pub(super) async fn introspect(&self, listener: &str, token: &str) -> Result<Vec<u8>, String> {
+        let all = || self.introspectors.lock().unwrap_or_else(PoisonError::into_inner);
+        let introspector = all().get(listener).cloned().ok_or("the node is still starting")?;
+        introspector.introspect(token).await
     }
 
     /// The content of the keytab `path`, as it was last read.

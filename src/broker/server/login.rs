@@ -2,7 +2,11 @@
 //! ApiVersions, SaslHandshake and SaslAuthenticate are answered, and frames are short. Where logins end
 //! after a time, SaslHandshake begins another on the same connection (KIP-368).
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    net::IpAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use tokio::time::Instant;
@@ -17,7 +21,7 @@ use crate::{
     security::{
         audit::Attempt,
         kerberos::Service,
-        login::{Exchange, Known, Progress, Refusal},
+        login::{Exchange, Identity, Known, Progress, Refusal},
         scram::LEGACY_NONCE,
     },
     server::{
@@ -51,15 +55,34 @@ enum Phase {
     Greeted,
     /// The client's proof is awaited: in SaslAuthenticate if it is `framed`, else as it stands.
     Proof { framed: bool },
+    /// The provider is being asked about its token. It must send nothing meanwhile.
+    Introspecting,
     /// It is in.
     Done,
     /// It is told so, and nothing else.
     Refused,
 }
 
-/// The login of one connection.
+/// The login of one connection. A response that waits for a provider shares it.
+#[derive(Debug, Clone)]
+pub(super) struct Login(Arc<Mutex<State>>);
+
+/// A proof that is yet to be checked, and whom to answer; nobody if it came without a header.
+struct Proof {
+    message: Vec<u8>,
+    caller: Option<Caller>,
+}
+
+/// What a frame calls for.
+enum Step {
+    /// It is a request of a client that is in.
+    Serve,
+    Answer(Outcome),
+    Check(Box<Proof>),
+}
+
 #[derive(Debug)]
-pub(super) struct Login {
+struct State {
     terms: Arc<ListenerSasl>,
     refusal_delay: Duration,
     accepts_legacy_nonce: bool,
@@ -69,6 +92,8 @@ pub(super) struct Login {
     again: Option<Instant>,
     /// Who is in already.
     known: Option<Principal>,
+    /// Who has come in since the last request, for the session to take over.
+    admitted: Option<Identity>,
     /// When they have to log in again.
     ends: Option<Instant>,
     /// For the audit log.
@@ -77,7 +102,7 @@ pub(super) struct Login {
     peer: IpAddr,
 }
 
-impl Drop for Login {
+impl Drop for State {
     /// A rejected token is reported after the client's acknowledgement, which it can withhold.
     fn drop(&mut self) {
         let sent_token = self.attempt.mechanism == Some(Mechanism::OauthBearer.name());
@@ -94,7 +119,7 @@ impl Login {
         let terms = settings.listener(&conn.listener)?.sasl.clone()?;
         let delay = u64::try_from(settings.net.failed_authentication_delay_ms).unwrap_or(0);
         let legacy_nonce = format!("{}{LEGACY_NONCE}", listener_prefix(&conn.listener));
-        Some(Self {
+        let state = State {
             terms,
             accepts_legacy_nonce: settings.layers.get(&legacy_nonce),
             refusal_delay: Duration::from_millis(delay),
@@ -102,16 +127,23 @@ impl Login {
             exchange: Exchange::new(Mechanism::Plain),
             again: None,
             known: None,
+            admitted: None,
             ends: None,
             attempt: Attempt::default(),
             listener: Arc::clone(&conn.listener),
             peer: conn.peer.ip(),
-        })
+        };
+        Some(Self(Arc::new(Mutex::new(state))))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The longest frame that is read now, if there is such a limit.
     pub(super) fn frame_bytes_max(&self) -> Option<usize> {
-        (self.phase != Phase::Done).then_some(self.terms.receive_bytes_max)
+        let state = self.state();
+        (state.phase != Phase::Done).then_some(state.terms.receive_bytes_max)
     }
 
     /// Deals with `request`, unless it is one of a client that is in: then `None`.
@@ -119,22 +151,59 @@ impl Login {
     /// # Errors
     /// `Malformed`: the connection ends.
     pub(super) fn receive(
+        &self,
+        node: &Arc<dyn Admin>,
+        conn: &ConnInfo,
+        session: &mut Session,
+        request: &Bytes,
+    ) -> Result<Option<Outcome>, Unserved> {
+        let mut state = self.state();
+        if let Some(Identity { principal, by_token, .. }) = state.admitted.take() {
+            (session.principal, session.by_token) = (principal, by_token);
+        }
+        let proof = match state.step(&**node, conn, session, request)? {
+            Step::Serve => return Ok(None),
+            Step::Answer(outcome) => return Ok(Some(outcome)),
+            Step::Check(proof) => proof,
+        };
+        let Some(token) = state.exchange.token_to_introspect(&proof.message, &state.terms) else {
+            return Ok(Some(state.answer(&**node, &proof)));
+        };
+        state.phase = Phase::Introspecting;
+        let (login, node, listener) = (self.clone(), Arc::clone(node), Arc::clone(&conn.listener));
+        Ok(Some(Outcome::InTurn(Box::pin(async move {
+            let response = node.issuers().introspect(&listener, &token).await;
+            let mut state = login.state();
+            state.phase = Phase::Proof { framed: proof.caller.is_some() };
+            state.exchange.set_introspection(response);
+            state.answer(&*node, &proof)
+        }))))
+    }
+}
+
+impl State {
+    fn step(
         &mut self,
         node: &dyn Admin,
         conn: &ConnInfo,
         session: &mut Session,
         request: &Bytes,
-    ) -> Result<Option<Outcome>, Unserved> {
+    ) -> Result<Step, Unserved> {
+        let check = |message: &[u8], caller| {
+            Ok(Step::Check(Box::new(Proof { message: message.to_vec(), caller })))
+        };
         match self.phase {
             Phase::Done if self.begins_again(request) => {}
             Phase::Done => {
                 let over = self.ends.is_some_and(|end| end <= Instant::now());
-                return Ok(over.then_some(Outcome::Close));
+                return Ok(if over { Step::Answer(Outcome::Close) } else { Step::Serve });
             }
-            Phase::Refused => return Ok(Some(Outcome::Silent)),
-            Phase::Proof { framed: false } => {
-                return Ok(Some(self.bare(node, session, request)));
+            Phase::Refused => return Ok(Step::Answer(Outcome::Silent)),
+            Phase::Introspecting => {
+                self.log_failure("Unexpected Kafka request during token introspection");
+                return Ok(Step::Answer(Outcome::Close));
             }
+            Phase::Proof { framed: false } => return check(request, None),
             Phase::New | Phase::Greeted | Phase::Proof { framed: true } => {}
         }
         let mut r = Reader::new(request);
@@ -162,7 +231,7 @@ impl Login {
             }
             (Some(ApiKey::SaslAuthenticate), Phase::Proof { .. }) => {
                 let proof = SaslAuthenticateRequest::decode(&mut r, header.version)?.auth_bytes;
-                self.framed(node, session, &caller, &proof)
+                return check(&proof, Some(caller));
             }
             _ => {
                 let answer = match key {
@@ -179,7 +248,7 @@ impl Login {
                 answer.map_or(Outcome::Close, |answer| self.refuse(answer))
             }
         };
-        Ok(Some(outcome))
+        Ok(Step::Answer(outcome))
     }
 
     /// Whether a client that is in logs in once more. Where logins do not end, SaslHandshake is
@@ -206,20 +275,24 @@ impl Login {
         caller.ready(&SaslHandshakeResponse { error_code: ErrorCode::None, mechanisms })
     }
 
-    fn framed(
-        &mut self,
-        node: &dyn Admin,
-        session: &mut Session,
-        caller: &Caller,
-        proof: &[u8],
-    ) -> Outcome {
-        match self.check(node, session, proof) {
+    fn answer(&mut self, node: &dyn Admin, proof: &Proof) -> Outcome {
+        match &proof.caller {
+            Some(caller) => self.framed(node, caller, &proof.message),
+            None => self.bare(node, &proof.message),
+        }
+    }
+
+    fn framed(&mut self, node: &dyn Admin, caller: &Caller, proof: &[u8]) -> Outcome {
+        match self.check(node, proof) {
             Ok((message, lasts)) => caller.ready(&SaslAuthenticateResponse {
                 auth_bytes: message.into(),
                 session_lifetime_ms: i64::try_from(lasts.as_millis()).unwrap_or(i64::MAX),
                 ..SaslAuthenticateResponse::default()
             }),
-            Err(why) if why.is_empty() => Outcome::Close,
+            Err(why) if why.is_empty() => {
+                self.phase = Phase::Refused;
+                Outcome::Close
+            }
             Err(why) => {
                 let answer = SaslAuthenticateResponse {
                     error_code: ErrorCode::SaslAuthenticationFailed,
@@ -232,8 +305,8 @@ impl Login {
     }
 
     /// Clients of SaslHandshake version 0 send their proof without a header, and are answered so.
-    fn bare(&mut self, node: &dyn Admin, session: &mut Session, proof: &[u8]) -> Outcome {
-        match self.check(node, session, proof) {
+    fn bare(&mut self, node: &dyn Admin, proof: &[u8]) -> Outcome {
+        match self.check(node, proof) {
             // There the client has the last word.
             Ok(_) if self.is_in_by(Mechanism::Gssapi) => Outcome::Silent,
             Ok((message, _)) => {
@@ -252,12 +325,7 @@ impl Login {
 
     /// Goes on with the login: what to answer, and once they are in, for how long; zero: for as long as
     /// they are connected.
-    fn check(
-        &mut self,
-        node: &dyn Admin,
-        session: &mut Session,
-        proof: &[u8],
-    ) -> Result<(Vec<u8>, Duration), String> {
+    fn check(&mut self, node: &dyn Admin, proof: &[u8]) -> Result<(Vec<u8>, Duration), String> {
         let (image, now_ms) = (node.image(), node.now_ms());
         let token_key = node.settings().token_key();
         let issuer = self.terms.tokens.as_ref().and_then(|terms| terms.keys.as_deref());
@@ -303,8 +371,7 @@ impl Login {
         });
         let lasts = self.terms.lasts.get(&mechanism).copied().into_iter().chain(shown).min();
         self.known = Some(identity.principal.clone());
-        session.principal = identity.principal;
-        session.by_token = identity.by_token;
+        self.admitted = Some(identity);
         self.phase = Phase::Done;
         self.ends = lasts.map(|lasts| Instant::now() + lasts);
         Ok((last, lasts.unwrap_or_default()))

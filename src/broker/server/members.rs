@@ -111,6 +111,16 @@ impl Gate for Members {
         enabled.then(|| Exchange::new(wanted))
     }
 
+    fn prepare<'a>(&'a self, exchange: &'a mut Exchange, message: &[u8]) -> BoxFuture<'a, ()> {
+        let token = self.terms.as_ref().and_then(|t| exchange.token_to_introspect(message, t));
+        Box::pin(async move {
+            if let Some(token) = token {
+                let response = self.controller.issuers.introspect(&self.listener, &token).await;
+                exchange.set_introspection(response);
+            }
+        })
+    }
+
     fn receive(&self, exchange: &mut Exchange, message: &[u8]) -> Result<Progress, Refusal> {
         let Some(terms) = &self.terms else {
             let why = "SASL is not enabled on this listener".to_owned();

@@ -241,6 +241,12 @@ impl ServerConfig {
     pub fn sign_in_mechanisms(&self) -> Vec<(&ListenerSasl, Mechanism)> {
         let is_usable = |(sasl, mechanism): &(&ListenerSasl, Mechanism)| match mechanism {
             Mechanism::Gssapi => false,
+            // A session's token is checked on each request, without waiting for a provider.
+            Mechanism::OauthBearer
+                if sasl.tokens.as_ref().is_some_and(|terms| terms.introspection().is_some()) =>
+            {
+                false
+            }
             // Anyone can write an unsigned token, so its listener has to be named.
             Mechanism::OauthBearer => {
                 !self.http.sign_in_listeners.is_empty()

@@ -104,11 +104,11 @@ impl Tokens {
     async fn fetch(&self) -> Result<(String, i64), String> {
         let source = &*self.source;
         if let Some(token) = &source.token {
-            return oauth::issued(token.expose());
+            return given(token.expose());
         }
         let Some(client) = &source.client else {
             let text = fetch::fetch(&source.url, &source.tls, &self.fs, ANSWER_MAX).await?;
-            return oauth::issued(String::from_utf8_lossy(&text).trim());
+            return given(String::from_utf8_lossy(&text).trim());
         };
         let (authorization, fields) = oauth::request(client);
         let mut pause = RETRY;
@@ -129,9 +129,19 @@ impl Tokens {
     }
 }
 
+/// A token from a file or an option. An opaque one does not say when it expires, so it is soon read again.
+fn given(token: &str) -> Result<(String, i64), String> {
+    const OPAQUE_KEPT_MS: i64 = 5000;
+    let is_opaque = !token.is_empty() && token.split('.').count() != 3;
+    if is_opaque { Ok((token.to_owned(), now_ms() + OPAQUE_KEPT_MS)) } else { oauth::issued(token) }
+}
+
 fn granted(answer: Result<Vec<u8>, Failure>) -> Result<(String, i64), String> {
     match answer {
-        Ok(answer) => oauth::granted(&answer),
+        Ok(answer) => oauth::granted(&answer).or_else(|why| {
+            let (token, lifetime_ms) = oauth::granted_opaque(&answer).ok_or(why)?;
+            Ok((token, now_ms().saturating_add(lifetime_ms)))
+        }),
         Err(Failure::Refused(status, answer)) => match oauth::denied(&answer) {
             Some(why) => Err(format!("HTTP status {status}: {why}")),
             None => Err(format!("HTTP status {status}")),

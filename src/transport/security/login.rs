@@ -94,6 +94,8 @@ pub struct Exchange {
     /// Why a token did not do, which is told when the client has taken note of it.
     refused: Option<Refusal>,
     needs_jwks_reload: bool,
+    /// The provider's response about the token of the next message, or why there is none.
+    introspected: Option<Result<Vec<u8>, String>>,
     kerberos: Acceptor,
     accepts_legacy_nonce: bool,
 }
@@ -107,6 +109,7 @@ impl Exchange {
             challenged: None,
             refused: None,
             needs_jwks_reload: false,
+            introspected: None,
             kerberos: Acceptor::default(),
             accepts_legacy_nonce: false,
         }
@@ -128,6 +131,23 @@ impl Exchange {
     #[must_use]
     pub const fn needs_jwks_reload(&self) -> bool {
         self.needs_jwks_reload
+    }
+
+    /// The token of `message`, if its provider must be asked before [`Exchange::receive`] takes it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn token_to_introspect(&self, message: &[u8], terms: &ListenerSasl) -> Option<String> {
+        const MESSAGE_BYTES_MAX: usize = 64 * 1024;
+        terms.tokens.as_ref()?.introspection()?;
+        let is_first = self.mechanism == Mechanism::OauthBearer && self.refused.is_none();
+        let (_, token) = oauth::token_of(message).ok().filter(|_| is_first)?;
+        (message.len() <= MESSAGE_BYTES_MAX).then(|| token.to_owned())
+    }
+
+    /// Takes the provider's response about that token, or why there is none.
+    #[doc(hidden)]
+    pub fn set_introspection(&mut self, response: Result<Vec<u8>, String>) {
+        self.introspected = Some(response);
     }
 
     /// Takes the client's next message. `nonce` is new each time.
@@ -211,9 +231,17 @@ impl Exchange {
         if let Some(refusal) = self.refused.take() {
             return Err(refusal);
         }
+        // Clients treat a rejection as fatal, so while the provider fails they are only disconnected.
+        let response = self.introspected.take().transpose().map_err(|why| Refusal {
+            told: String::new(),
+            why: format!("token introspection failed: {why}"),
+        })?;
         let checked = oauth::token_of(message).and_then(|(acts_for, token)| {
             let terms = known.terms.tokens.as_ref().ok_or(oauth::Refused::Malformed(""))?;
-            let (user, until) = oauth::check(token, terms, known.issuer, known.now_ms)?;
+            let (user, until) = match &response {
+                Some(response) => oauth::introspection::validate(response, terms, known.now_ms)?,
+                None => oauth::check(token, terms, known.issuer, known.now_ms)?,
+            };
             match acts_for.is_empty() || acts_for == user {
                 true => Ok((user, until)),
                 false => Err(oauth::Refused::ForAnother),

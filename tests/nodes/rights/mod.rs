@@ -5,6 +5,7 @@ mod console;
 mod controller;
 mod credentials;
 mod hold;
+mod introspection;
 mod mirror;
 mod oauth;
 mod revocation;

@@ -81,7 +81,7 @@ fn start_controller(jwks: &str, variables: &[(&str, &str)]) -> Node {
 }
 
 /// Authenticates as a node does before gRPC.
-fn is_admitted(node: &Node, token: &str) -> bool {
+pub(super) fn is_admitted(node: &Node, token: &str) -> bool {
     let message = oauth::message(token);
     let length = u32::try_from(message.len()).unwrap().to_be_bytes();
     let mut stream = TcpStream::connect(node.controller_address()).unwrap();

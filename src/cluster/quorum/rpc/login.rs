@@ -43,6 +43,11 @@ pub trait Gate: Send + Sync + fmt::Debug {
     fn asks(&self) -> bool;
     /// Begins a login; `None`: the mechanism is not enabled.
     fn begin(&self, mechanism: &str) -> Option<Exchange>;
+    /// Fetches what [`Gate::receive`] needs to check `message`.
+    #[doc(hidden)]
+    fn prepare<'a>(&'a self, _exchange: &'a mut Exchange, _message: &[u8]) -> BoxFuture<'a, ()> {
+        Box::pin(std::future::ready(()))
+    }
     /// Takes the next message of a login.
     ///
     /// # Errors
@@ -100,6 +105,7 @@ pub(super) async fn accept(
     loop {
         let message = read(stream).await?;
         attempt.observe(exchange.mechanism(), &message);
+        gate.prepare(&mut exchange, &message).await;
         match gate.receive(&mut exchange, &message) {
             Ok(Progress::Goes(message)) => write(stream, &[GOES_ON], &message).await?,
             Ok(Progress::In(identity, last)) => {

@@ -120,8 +120,8 @@ impl TokenSource {
 /// What makes a token good.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenTerms {
-    /// Where the keys are that sign tokens (`sasl.oauthbearer.jwks.endpoint.url`); `None`: nobody signs
-    /// them, and everybody may write one. For tests only.
+    /// Where the keys are that sign tokens (`sasl.oauthbearer.jwks.endpoint.url`); `None`: they are
+    /// introspected, or else nobody signs them and everybody may write one, which is for tests only.
     pub keys: Option<String>,
     /// Whom to believe there: `ssl.*` options of the login module, as in Kafka; without them the system's
     /// authorities.
@@ -142,6 +142,15 @@ pub struct TokenTerms {
     pub required: Vec<String>,
     /// Set if the listener names Strimzi's validator, whose rules then apply in place of Kafka's.
     pub strimzi: Option<StrimziTerms>,
+}
+
+impl TokenTerms {
+    /// Set if the provider validates each token.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn introspection(&self) -> Option<&strimzi::Introspection> {
+        self.strimzi.as_ref()?.introspection.as_ref()
+    }
 }
 
 /// Reads what is set for the listener `name`, whose login module is `module`.

@@ -20,14 +20,10 @@ pub(in crate::config) const PRINCIPAL_BUILDER: &str =
 /// The internal key that carries the result of [`overrides`].
 pub const OVERRIDES: &str = "vltava.oauth.overrides";
 
-/// Options that restrict access and are not implemented, with the reason.
-const UNENFORCED: [(&str, &str); 2] = [
-    ("oauth.custom.claim.check", "JsonPath filters are not evaluated"),
-    (
-        "oauth.introspection.endpoint.uri",
-        "tokens are validated only locally, with the keys of oauth.jwks.endpoint.uri",
-    ),
-];
+const JWKS: &str = "oauth.jwks.endpoint.uri";
+const INTROSPECTION: &str = "oauth.introspection.endpoint.uri";
+/// The limit of every request to a provider.
+const TIMEOUT_MAX: Duration = Duration::from_secs(20);
 
 /// Options that select a grant other than client credentials with a secret.
 const OTHER_GRANTS: [&str; 5] = [
@@ -49,8 +45,25 @@ pub struct StrimziTerms {
     pub ignores_key_use: bool,
     /// `oauth.jwks.expiry.seconds`: how long keys are trusted without a successful refresh.
     pub key_expiry: Duration,
-    /// How to authenticate to the JWKS endpoint.
+    /// How to authenticate to the JWKS or introspection endpoint.
     pub jwks_credential: Option<JwksCredential>,
+    /// Set if the provider validates each token, instead of its keys.
+    #[doc(hidden)]
+    pub introspection: Option<Introspection>,
+}
+
+/// Token introspection (RFC 7662).
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Introspection {
+    /// `oauth.introspection.endpoint.uri`.
+    pub url: String,
+    /// `oauth.introspection.token.param.name`.
+    pub token_parameter: String,
+    /// `oauth.valid.token.type`.
+    pub token_type: Option<String>,
+    /// `oauth.read.timeout.seconds`.
+    pub timeout: Duration,
 }
 
 /// A claim that holds the user name.
@@ -163,15 +176,24 @@ impl Options {
 
     /// The validator's configuration. `waived` is `vltava.security.waived.settings`.
     pub(super) fn validator(&self, waived: &[String]) -> Result<TokenTerms, String> {
-        for (name, why) in UNENFORCED {
-            if self.get(name).is_some() && !waived.iter().any(|waived| waived == name) {
+        let introspection = self.introspection()?;
+        // Options that decide who gets in and would not apply, with the reason.
+        let unenforced = [
+            ("oauth.custom.claim.check", true, "JsonPath filters are not evaluated"),
+            (INTROSPECTION, introspection.is_none(), "oauth.jwks.endpoint.uri is set too"),
+            ("oauth.userinfo.endpoint.uri", introspection.is_some(), "user info is not requested"),
+        ];
+        for (name, is_skipped, why) in unenforced {
+            if is_skipped && self.get(name).is_some() && !waived.iter().any(|waived| waived == name)
+            {
                 return Err(format!(
                     "{name}: {why}, so its checks would be skipped: remove it, or start without it \
                      by adding {name} to vltava.security.waived.settings"
                 ));
             }
         }
-        let keys = self.url("oauth.jwks.endpoint.uri", "to the provider's JWKS endpoint")?;
+        let condition = format!("unless {INTROSPECTION} is");
+        let keys = introspection.is_none().then(|| self.url(JWKS, &condition)).transpose()?;
         // An issuer that is set is checked whatever `oauth.check.issuer` says.
         if self.flag("oauth.check.issuer", true)? {
             self.require("oauth.valid.issuer.uri", "unless oauth.check.issuer=false")?;
@@ -192,13 +214,15 @@ impl Options {
         let skips_type_check = self.flag("oauth.validation.skip.type.check", false)?;
         let strimzi = StrimziTerms {
             usernames: self.usernames()?,
-            checks_token_type: self.flag("oauth.check.access.token.type", !skips_type_check)?,
+            checks_token_type: self.flag("oauth.check.access.token.type", !skips_type_check)?
+                && introspection.is_none(),
             ignores_key_use: self.flag("oauth.jwks.ignore.key.use", false)?,
             key_expiry,
             jwks_credential: self.jwks_credential(),
+            introspection,
         };
         Ok(TokenTerms {
-            keys: Some(keys),
+            keys,
             tls: self.tls()?,
             refresh,
             audience,
@@ -209,6 +233,19 @@ impl Options {
             required: Vec::new(),
             strimzi: Some(strimzi),
         })
+    }
+
+    fn introspection(&self) -> Result<Option<Introspection>, String> {
+        if self.get(INTROSPECTION).is_none() || self.get(JWKS).is_some() {
+            return Ok(None);
+        }
+        let parameter = self.get("oauth.introspection.token.param.name").map(str::trim);
+        Ok(Some(Introspection {
+            url: self.url(INTROSPECTION, "")?,
+            token_parameter: parameter.filter(|p| !p.is_empty()).unwrap_or("token").to_owned(),
+            token_type: self.get("oauth.valid.token.type").map(str::to_owned),
+            timeout: self.seconds("oauth.read.timeout.seconds", 10)?.min(TIMEOUT_MAX),
+        }))
     }
 
     fn usernames(&self) -> Result<Vec<UsernameClaim>, String> {

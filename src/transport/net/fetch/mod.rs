@@ -12,11 +12,19 @@ use tokio::task::spawn_blocking;
 use self::environment::Environment;
 use crate::{
     base::ports::Fs,
-    config::tls::Tls,
-    security::tls::{Client, explain},
+    config::{
+        oauth::{TokenTerms, strimzi::JwksCredential},
+        tls::Tls,
+    },
+    security::{
+        oauth::basic_authorization,
+        tls::{Client, explain},
+    },
 };
 
 mod environment;
+#[doc(hidden)]
+pub mod introspection;
 
 /// The limit for a whole request, including redirects and the response body.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -86,6 +94,26 @@ pub async fn fetch_authorized(
     read.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
 }
 
+/// The `Authorization` header for the JWKS or introspection endpoint of `terms`.
+///
+/// # Errors
+/// The file with the token cannot be read.
+#[doc(hidden)]
+pub async fn authorization(terms: &TokenTerms, fs: &Arc<dyn Fs>) -> Result<Option<String>, String> {
+    const TOKEN_BYTES_MAX: usize = 1024 * 1024;
+    Ok(Some(match terms.strimzi.as_ref().and_then(|s| s.jwks_credential.as_ref()) {
+        None => return Ok(None),
+        Some(JwksCredential::Basic(id, secret)) => basic_authorization(id, secret.expose()),
+        Some(JwksCredential::Bearer(token)) => format!("Bearer {}", token.expose()),
+        Some(JwksCredential::BearerFile(path)) => {
+            let token = fetch(&format!("file:{path}"), &terms.tls, fs, TOKEN_BYTES_MAX).await;
+            let token =
+                token.map_err(|e| format!("oauth.server.bearer.token.location={path}: {e}"))?;
+            format!("Bearer {}", String::from_utf8_lossy(&token).trim())
+        }
+    }))
+}
+
 /// A client for several GET requests to one server: loading the CA roots costs more than a request.
 #[derive(Clone)]
 pub struct Session {
@@ -151,9 +179,12 @@ async fn client_for(
     tls: &Tls,
     fs: &Arc<dyn Fs>,
 ) -> Result<reqwest::Client, String> {
-    let has_credentials =
-        request.authorization.is_some() || !url.username().is_empty() || url.password().is_some();
     let is_post = request.form.is_some();
+    // A form can carry a token.
+    let has_credentials = is_post
+        || request.authorization.is_some()
+        || !url.username().is_empty()
+        || url.password().is_some();
     let redirects = Policy::custom(move |attempt| {
         let keeps_method = matches!(attempt.status().as_u16(), 307 | 308);
         match check_redirect(attempt.previous(), attempt.url(), has_credentials) {

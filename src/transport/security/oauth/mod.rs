@@ -15,6 +15,7 @@ pub use self::keys::KeySet;
 use crate::config::oauth::{TokenClient, TokenTerms};
 
 mod claims;
+pub(crate) mod introspection;
 mod keys;
 #[cfg(test)]
 mod validation_test;
@@ -114,6 +115,10 @@ pub fn check(
     keys: &KeySet,
     now_ms: i64,
 ) -> Result<Bearer, Refused> {
+    // Such terms have no keys, which below would mean that no signature is needed.
+    if terms.introspection().is_some() {
+        return Err(Refused::Token("it is too long for introspection"));
+    }
     let parts: Vec<&str> = token.split('.').collect();
     let [header, claims, signature] = parts[..] else {
         return Err(Refused::Token("expected three parts"));
@@ -200,6 +205,12 @@ pub fn granted(answer: &[u8]) -> Result<(String, i64), String> {
     // As `JwtResponseParser` looks for it.
     let token = ["access_token", "id_token"].into_iter().find_map(|field| text(&answer, field));
     issued(token.ok_or("the response has no access_token")?)
+}
+
+/// A token that is not a JWT and its lifetime in milliseconds, if the response has both.
+pub(crate) fn granted_opaque(answer: &[u8]) -> Option<(String, i64)> {
+    let answer: Value = serde_json::from_slice(answer).ok()?;
+    Some((text(&answer, "access_token")?.to_owned(), time(&answer, "expires_in")?))
 }
 
 /// Why there is none, as whoever issues them says it (section 5.2).

@@ -1,0 +1,94 @@
+//! Asks an OAuth provider whether a token is active (RFC 7662).
+//!
+//! Anyone who can connect causes such a request, so a listener has a fixed number in flight. A request
+//! keeps its place until it ends, even if its client disconnects. The others wait in order, and the
+//! timeout includes that wait. Responses are not cached, so a revoked token fails at once.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use tokio::{
+    sync::{Mutex, Semaphore},
+    time::{Instant, timeout_at},
+};
+
+use super::{Request, authorization, client_for, exchange, parse};
+use crate::{
+    base::ports::Fs,
+    config::oauth::{TokenTerms, strimzi::Introspection},
+    security::oauth::introspection::form,
+};
+
+const IN_FLIGHT_MAX: usize = 32;
+const RESPONSE_BYTES_MAX: usize = 256 * 1024;
+/// Loading the CA certificates costs more than a request, but a renewed truststore must be noticed.
+const CLIENT_LIFETIME: Duration = Duration::from_secs(60);
+
+/// The introspection endpoint of one listener.
+pub struct Introspector {
+    terms: TokenTerms,
+    endpoint: Introspection,
+    fs: Arc<dyn Fs>,
+    in_flight: Arc<Semaphore>,
+    client: Mutex<Option<(Instant, reqwest::Client)>>,
+}
+
+impl fmt::Debug for Introspector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Introspector").finish_non_exhaustive()
+    }
+}
+
+impl Introspector {
+    /// `None` if `terms` have tokens validated locally. Sends nothing.
+    ///
+    /// # Errors
+    /// The URL, the truststore or the credential cannot be used.
+    pub async fn open(terms: &TokenTerms, fs: &Arc<dyn Fs>) -> Result<Option<Self>, String> {
+        let Some(endpoint) = terms.introspection().cloned() else { return Ok(None) };
+        let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+        let (terms, fs, client) = (terms.clone(), Arc::clone(fs), Mutex::default());
+        let this = Self { terms, endpoint, fs, in_flight, client };
+        this.client().await.map_err(|why| format!("oauth.introspection.endpoint.uri: {why}"))?;
+        authorization(&this.terms, &this.fs).await?;
+        Ok(Some(this))
+    }
+
+    /// The body of the provider's response about `token`.
+    ///
+    /// # Errors
+    /// Why there is none. The text has neither the token nor anything that the provider sent.
+    pub async fn introspect(self: Arc<Self>, token: &str) -> Result<Vec<u8>, String> {
+        let (deadline, seconds) =
+            (Instant::now() + self.endpoint.timeout, self.endpoint.timeout.as_secs());
+        let permit = timeout_at(deadline, Arc::clone(&self.in_flight).acquire_owned()).await;
+        let permit = permit.map_err(|_| {
+            format!("{IN_FLIGHT_MAX} earlier requests were still in flight after {seconds} s")
+        })?;
+        let form = form(&self.endpoint, token);
+        let request = tokio::spawn(async move {
+            let _permit = permit;
+            let response = timeout_at(deadline, self.post(&form)).await;
+            response.map_err(|_| format!("no response within {seconds} s"))?
+        });
+        request.await.map_err(|e| e.to_string())?
+    }
+
+    async fn post(&self, form: &str) -> Result<Vec<u8>, String> {
+        let authorization = authorization(&self.terms, &self.fs).await?;
+        let request = Request { authorization: authorization.as_deref(), form: Some(form) };
+        let (client, url) = (self.client().await?, parse(&self.endpoint.url)?);
+        exchange(&client, url, request, RESPONSE_BYTES_MAX).await.map_err(|e| e.to_string())
+    }
+
+    async fn client(&self) -> Result<reqwest::Client, String> {
+        let mut held = self.client.lock().await;
+        if let Some((_, client)) = held.as_ref().filter(|(at, _)| at.elapsed() < CLIENT_LIFETIME) {
+            return Ok(client.clone());
+        }
+        let post = Request { authorization: None, form: Some("") };
+        let url = parse(&self.endpoint.url)?;
+        let client = client_for(&url, &post, &self.terms.tls, &self.fs).await?;
+        *held = Some((Instant::now(), client.clone()));
+        Ok(client)
+    }
+}

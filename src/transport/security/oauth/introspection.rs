@@ -1,0 +1,34 @@
+//! The messages of token introspection (RFC 7662), by the rules of Strimzi's
+//! `OAuthIntrospectionValidator`. `net/fetch/introspection` carries them.
+
+use super::{Bearer, Refused, claims, text};
+use crate::config::oauth::{TokenTerms, strimzi::Introspection};
+
+/// The request's body.
+pub(crate) fn form(terms: &Introspection, token: &str) -> String {
+    let mut form = form_urlencoded::Serializer::new(String::new());
+    form.append_pair(&terms.token_parameter, token).finish()
+}
+
+/// The user and the expiry, if the provider's `response` says that the token is valid here.
+pub(crate) fn validate(
+    response: &[u8],
+    terms: &TokenTerms,
+    now_ms: i64,
+) -> Result<Bearer, Refused> {
+    let claims = claims::parse_json(response).unwrap_or_default();
+    match claims.get("active").and_then(serde_json::Value::as_bool) {
+        Some(true) => {}
+        Some(false) => return Err(Refused::Claims("is not active")),
+        None => {
+            return Err(Refused::Claims(
+                "has an introspection response that is not JSON with a boolean \"active\"",
+            ));
+        }
+    }
+    let expected = terms.introspection().and_then(|terms| terms.token_type.as_deref());
+    if expected.is_some_and(|expected| text(&claims, "token_type") != Some(expected)) {
+        return Err(Refused::Claims("has another token_type than oauth.valid.token.type"));
+    }
+    claims::validate(&claims, terms, now_ms)
+}

@@ -1,0 +1,252 @@
+//! OAuth token introspection, against a mock provider: whom it admits, and what its failures do.
+
+use std::{
+    io::{BufRead as _, BufReader, Read as _, Write as _},
+    net::{TcpListener, TcpStream},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
+    },
+    thread,
+    time::Duration,
+};
+
+use futures::future::join_all;
+use serde_json::json;
+use vltava::{
+    base::ErrorCode,
+    config::sasl::{Login, Mechanism},
+    net::NetError,
+    security::oauth,
+    wire::api::sasl::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest},
+};
+
+use super::{Person, guarded_with, oauth::is_admitted, vltava};
+use crate::harness::{
+    CLUSTER_ID, Cluster, Node, PATIENCE, Raw, Roles, eventually, requests::create,
+};
+
+const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
+const VALIDATOR: &str = "io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler";
+const LOGIN: &str = "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler";
+
+/// A token's text says what the provider answers.
+#[derive(Default)]
+struct Provider {
+    /// The forms of all introspection requests.
+    forms: Mutex<Vec<String>>,
+    /// Requests about the token `slow` that have arrived; they wait for `is_released`.
+    slow: AtomicUsize,
+    is_released: AtomicBool,
+    is_root_revoked: AtomicBool,
+}
+
+impl Provider {
+    fn start() -> (Arc<Self>, String) {
+        let (listener, provider) =
+            (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::<Self>::default());
+        let (url, shared) =
+            (format!("http://{}", listener.local_addr().unwrap()), provider.clone());
+        thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let provider = shared.clone();
+                thread::spawn(move || provider.serve(&stream));
+            }
+        });
+        (provider, url)
+    }
+
+    fn serve(&self, mut stream: &TcpStream) {
+        let mut reader = BufReader::new(stream);
+        let lines = reader.by_ref().lines().map_while(Result::ok);
+        let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+        let header = |name: &str| head.iter().find_map(|line| line.strip_prefix(name));
+        let length = header("content-length: ").map_or(0, |n| n.parse().unwrap());
+        let mut form = String::new();
+        _ = reader.take(length).read_to_string(&mut form);
+        let (status, body) = if header("POST /token ").is_some() {
+            (200, json!({"access_token": "root", "expires_in": 600}).to_string())
+        } else if header("authorization: ") != Some(&oauth::basic_authorization("kafka", "s3cret"))
+        {
+            (401, String::new())
+        } else {
+            self.forms.lock().unwrap().push(form.clone());
+            self.introspect(form.strip_prefix("token=").unwrap_or_default())
+        };
+        _ = write!(stream, "HTTP/1.1 {status} -\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    }
+
+    fn introspect(&self, token: &str) -> (u16, String) {
+        let mut claims = json!({"active": true, "username": "alice", "sub": "id", "iss": "us",
+            "aud": ["kafka"], "token_type": "access", "exp": 1_u64 << 32});
+        match token {
+            "alice" | "a%2Bb%26c" => {}
+            "root" if !self.is_root_revoked.load(SeqCst) => claims["username"] = "root".into(),
+            "slow" => {
+                self.slow.fetch_add(1, SeqCst);
+                while !self.is_released.load(SeqCst) {
+                    thread::sleep(Duration::from_millis(10));
+                }
+            }
+            "text-active" => claims["active"] = "true".into(),
+            "expired" => claims["exp"] = 1.into(),
+            "endless" => claims["exp"] = ().into(),
+            "foreign" => claims["iss"] = "them".into(),
+            "for-others" => claims["aud"] = "others".into(),
+            "refresh" => claims["token_type"] = "refresh".into(),
+            "nameless" => claims["username"] = ().into(),
+            "html" => return (200, "<html>".to_owned()),
+            "failing" => return (500, claims.to_string()),
+            "huge" => claims["more"] = "x".repeat(1 << 20).into(),
+            _ => claims["active"] = false.into(),
+        }
+        (200, claims.to_string())
+    }
+}
+
+/// The lines that have `listener` introspect tokens at `url`.
+fn settings(listener: &str, url: &str, options: &str) -> String {
+    let own = format!("listener.name.{listener}.oauthbearer");
+    format!(
+        "listener.name.{listener}.sasl.enabled.mechanisms=PLAIN,OAUTHBEARER\n\
+         {own}.sasl.server.callback.handler.class={VALIDATOR}\n\
+         {own}.sasl.jaas.config={MODULE} oauth.introspection.endpoint.uri=\"{url}/introspect\" \
+         oauth.client.id=kafka oauth.client.secret=s3cret oauth.valid.issuer.uri=us \
+         oauth.check.audience=true oauth.valid.token.type=access oauth.username.claim=username \
+         {options};\n"
+    )
+}
+
+fn proof(token: &str) -> SaslAuthenticateRequest {
+    SaslAuthenticateRequest { auth_bytes: oauth::message(token).into() }
+}
+
+async fn handshake(node: &Node) -> Raw {
+    let mut raw = Raw::dial(node.http, PATIENCE).await.unwrap();
+    raw.ask(&SaslHandshakeRequest { mechanism: Mechanism::OauthBearer.name().into() }, 1).await;
+    raw
+}
+
+async fn present(node: &Node, token: &str) -> Result<(Raw, SaslAuthenticateResponse), NetError> {
+    let mut raw = handshake(node).await;
+    let response = raw.try_ask(&proof(token), 2).await?;
+    Ok((raw, response))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_provider_decides_who_a_token_admits() {
+    let (provider, url) = Provider::start();
+    let node = guarded_with(&settings("safe", &url, ""));
+    for (token, expected) in [
+        ("alice", ErrorCode::TopicAuthorizationFailed),
+        ("a+b&c", ErrorCode::TopicAuthorizationFailed),
+        ("root", ErrorCode::None),
+    ] {
+        let (mut raw, response) = present(&node, token).await.unwrap();
+        assert!(response.auth_bytes.is_empty() && response.session_lifetime_ms > 0, "{response:?}");
+        assert_eq!(raw.ask(&create("t", 1, 1), 7).await.topics[0].error_code, expected, "{token}");
+    }
+
+    let file = node.dir.join("client.properties");
+    let client = format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n\
+         sasl.login.callback.handler.class={LOGIN}\nsasl.jaas.config={MODULE} \
+         oauth.token.endpoint.uri=\"{url}/token\" oauth.client.id=a oauth.client.secret=b;\n"
+    );
+    std::fs::write(&file, client).unwrap();
+    let (server, file) = (super::safe(&node), file.display().to_string());
+    let list = ["topics", "--list", "--bootstrap-server", &server, "--command-config", &file];
+    assert_eq!(vltava(&list), "t\n", "a tool takes an opaque token");
+
+    provider.is_root_revoked.store(true, SeqCst);
+    let claims = json!({"username": "root", "iss": "us", "aud": "kafka", "exp": 1_u64 << 32});
+    let mut claims: std::collections::BTreeMap<_, _> = serde_json::from_value(claims).unwrap();
+    let unsigned = oauth::unsigned(&claims);
+    claims.insert("padding".to_owned(), "x".repeat(70_000).into());
+    for (token, why) in [
+        ("root", "is not active"),
+        (&unsigned, "is not active"),
+        (&oauth::unsigned(&claims), "too long for introspection"),
+        ("text-active", "not JSON with a boolean"),
+        ("html", "not JSON with a boolean"),
+        ("expired", "has expired"),
+        ("endless", "has no expiry"),
+        ("foreign", "another issuer"),
+        ("for-others", "another audience"),
+        ("refresh", "another token_type"),
+        ("nameless", "no claim with a user name"),
+    ] {
+        let (mut raw, challenge) = present(&node, token).await.unwrap();
+        assert_eq!(challenge.auth_bytes, r#"{"status":"invalid_token"}"#, "{why}");
+        let rejection = raw.ask(&SaslAuthenticateRequest { auth_bytes: vec![1].into() }, 2).await;
+        assert_eq!(rejection.error_code, ErrorCode::SaslAuthenticationFailed, "{why}");
+        node.await_log(why);
+    }
+    assert!(provider.forms.lock().unwrap().iter().all(|form| form.len() < 1000));
+
+    // A client retries after a disconnection, and gives up after an error code.
+    for (token, why) in [("failing", "HTTP status 500"), ("huge", "the response is longer")] {
+        assert!(present(&node, token).await.is_err(), "{token}");
+        node.await_log(&format!("token introspection failed: {why}"));
+    }
+    assert!(!node.log().contains("s3cret") && !node.log().contains(&unsigned));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_provider_gets_a_bounded_number_of_requests() {
+    let (provider, url) = Provider::start();
+    let node = guarded_with(&settings("safe", &url, "oauth.read.timeout.seconds=20"));
+    let mut waiting = join_all((0..50).map(|_| handshake(&node))).await;
+    for raw in &mut waiting {
+        raw.send(&proof("slow"), 2).await;
+    }
+    eventually("the limit is reached", || provider.slow.load(SeqCst) >= 32);
+    // A request that does not wait for the outcome ends its connection.
+    let mut hasty = waiting.remove(0);
+    hasty.send(&create("t", 1, 1), 7).await;
+    assert!(hasty.receive::<SaslAuthenticateRequest>(2).await.is_err());
+    let mut root = Person::enter(&node, Login::plain("root", "root")).await.unwrap();
+    assert_eq!(root.ask(&create("t", 1, 1), 7).await.topics[0].error_code, ErrorCode::None);
+    assert_eq!(provider.slow.load(SeqCst), 32);
+
+    provider.is_released.store(true, SeqCst);
+    for raw in &mut waiting {
+        assert!(raw.receive::<SaslAuthenticateRequest>(2).await.unwrap().session_lifetime_ms > 0);
+    }
+}
+
+#[test]
+fn a_controller_introspects_the_tokens_of_nodes_and_times_out() {
+    let (provider, url) = Provider::start();
+    let mut cluster = Cluster::unformatted(&[Roles::Controller]);
+    let common = format!(
+        "{}listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
+         sasl.mechanism.controller.protocol=PLAIN\n\
+         listener.name.controller.plain.sasl.jaas.config={} username=root password=r user_root=r;\n",
+        cluster.settings(""),
+        super::PLAIN,
+    );
+    let mut node = cluster.nodes.remove(0);
+    let configure = |node: &Node, url: &str, options: &str| {
+        node.configure(&(common.clone() + &settings("controller", url, options)));
+    };
+    configure(&node, &url, "");
+    node.format(CLUSTER_ID, &[]);
+    let https = url.replace("http", "https");
+    for (options, why) in [
+        ("oauth.ssl.truststore.location=\"DIR/none.pem\"", "none.pem: no such file"),
+        ("oauth.server.bearer.token.location=\"DIR/none\"", "oauth.server.bearer.token.location"),
+        ("oauth.userinfo.endpoint.uri=x", "user info is not requested"),
+    ] {
+        configure(&node, &https, options);
+        let refusal = node.refusal();
+        assert!(refusal.contains(why), "{refusal}");
+    }
+    configure(&node, &url, "oauth.read.timeout.seconds=2");
+    node.start();
+    node.await_log("This node is the active controller");
+    eventually("an active token is admitted", || is_admitted(&node, "root"));
+    assert!(!is_admitted(&node, "unknown") && !is_admitted(&node, "slow"));
+    node.await_log("token introspection failed: no response within 2 s");
+    provider.is_released.store(true, SeqCst);
+}
