@@ -47,9 +47,8 @@ struct Lag {
     seconds: Option<f64>,
 }
 
-/// All groups that this broker coordinates.
-pub(super) async fn standing(broker: &Broker) -> Vec<Group> {
-    let groups = broker.groups.standing();
+/// `groups`, which this broker coordinates, with their lag.
+pub(super) async fn standing(broker: &Broker, groups: Vec<GroupStanding>) -> Vec<Group> {
     let image = broker.image();
     // What was committed to a topic that is gone says nothing of one that is there.
     let known = |topic: &str, partition| {

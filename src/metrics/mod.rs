@@ -4,7 +4,7 @@
 //!
 //! * [`table`]: THE table of metrics; `docs/metrics.md` is made from it ([`docs`]).
 //! * [`subject`]: the parts of a node, as they come while it starts.
-//! * `node`, `quorum`, `topics`, `groups`, `clients`: the numbers, by detail.
+//! * `node`, `quorum`, `topics`, `groups`, `share`, `clients`: the numbers, by detail.
 //! * `recent`: rates and averages over a window.
 //! * `page`: one scrape as text. The only file that knows the crate which writes the formats.
 
@@ -15,6 +15,7 @@ mod node;
 mod page;
 mod quorum;
 mod recent;
+mod share;
 pub mod subject;
 pub mod table;
 mod tier;
@@ -80,9 +81,14 @@ pub async fn scrape(
 ) -> Result<String, JoinError> {
     let most = detail_max(subject);
     let detail = detail.min(most);
-    let groups = match subject.serving_broker() {
-        Some(broker) if detail > Detail::Node => groups::standing(broker).await,
-        _ => Vec::new(),
+    let (groups, share_lags) = match subject.serving_broker() {
+        Some(broker) if detail > Detail::Node => {
+            let all = broker.groups.standing();
+            let shares = all.iter().filter(|g| g.group_type == "share");
+            let shares = shares.map(|g| Arc::clone(&g.group)).collect();
+            tokio::join!(groups::standing(broker, all), share::lags(broker, shares))
+        }
+        _ => Default::default(),
     };
     let recent = subject.window.recent(subject.now().mono);
     let subject = Arc::clone(subject);
@@ -93,7 +99,10 @@ pub async fn scrape(
             node::write(&subject, &replicas, recent, page)?;
             quorum::write(&subject, recent, page)?;
             topics::write_traffic(&subject, detail, page)?;
-            subject.broker.get().map_or(Ok(()), |broker| tier::write(broker, most, page))?;
+            if let Some(broker) = subject.broker.get() {
+                tier::write(broker, most, page)?;
+                share::write(broker, &share_lags, detail, page)?;
+            }
             if detail > Detail::Node {
                 topics::write(&subject, &replicas, detail, page)?;
                 groups::write(&groups, detail, page)?;

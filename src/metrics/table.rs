@@ -277,6 +277,36 @@ metrics! {
         LAG_SECONDS: Gauge "vltava_consumergroup_lag_seconds"
             ["consumergroup", "topic", "partition"];
     }
+    "Share groups" {
+        /// Records of a topic that the share group has yet to finish. Reported by its coordinator,
+        /// like its members, state and rebalances, which are among the metrics of groups.
+        SHARE_TOPIC_LAG: Gauge "vltava_sharegroup_lag_sum" ["group", "topic"];
+        /// The same for a partition. Absent until the group has a start offset there.
+        SHARE_LAG: Gauge "vltava_sharegroup_lag" ["group", "topic", "partition"]
+            for "kafka-share-groups.sh --describe";
+        /// Records that members have acknowledged: `Accept`, `Release`, `Reject` or `Renew`.
+        SHARE_ACKNOWLEDGED: Counter "kafka_server_sharegroupmetrics_recordacknowledgements"
+            ["ackType"] for "kafka.server:type=ShareGroupMetrics,name=RecordAcknowledgementsPerSec";
+        /// Records from the start offset to the last acquired one. Reported by the partition's
+        /// leader while the group has a share session there.
+        SHARE_IN_FLIGHT: Gauge "kafka_server_sharepartitionmetrics_inflightmessagecount"
+            ["group", "topic", "partition"]
+            for "kafka.server:type=SharePartitionMetrics,name=InFlightMessageCount";
+        /// Batches in which those records were acquired.
+        SHARE_BATCHES: Gauge "kafka_server_sharepartitionmetrics_inflightbatchcount"
+            ["group", "topic", "partition"]
+            for "kafka.server:type=SharePartitionMetrics,name=InFlightBatchCount";
+        /// Records whose acquisition lock has expired since the leader loaded the share partition.
+        SHARE_LOCK_TIMEOUTS: Counter "kafka_server_sharepartitionmetrics_acquisitionlocktimeout"
+            ["group", "topic", "partition"]
+            for "kafka.server:type=SharePartitionMetrics,name=AcquisitionLockTimeoutPerSec";
+        /// Share sessions on this broker; `group.share.max.share.sessions` limits them.
+        SHARE_SESSIONS: Gauge "kafka_server_sharesessioncache_sharesessionscount"
+            for "kafka.server:type=ShareSessionCache,name=ShareSessionsCount";
+        /// Partitions in those sessions.
+        SHARE_SESSION_PARTITIONS: Gauge "kafka_server_sharesessioncache_sharepartitionscount"
+            for "kafka.server:type=ShareSessionCache,name=SharePartitionsCount";
+    }
     "Clients" {
         /// Clients that push metrics to this broker, with their software and address; always 1.
         CLIENT_INFO: Gauge "vltava_client_info"

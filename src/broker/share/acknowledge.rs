@@ -62,7 +62,7 @@ impl AckBatch {
     }
 
     /// Runs of offsets from `from` on of which the same is said.
-    fn parts(&self, from: Offset) -> Vec<(Offset, Offset, AckType)> {
+    pub(super) fn parts(&self, from: Offset) -> Vec<(Offset, Offset, AckType)> {
         let mut out: Vec<(Offset, Offset, AckType)> = Vec::new();
         if let [all] = self.types[..] {
             return vec![(from, self.last, all)];

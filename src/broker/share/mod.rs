@@ -32,6 +32,7 @@ pub mod removed_partitions;
 mod runs;
 pub mod session;
 pub mod settings;
+mod stats;
 pub mod table_driver;
 
 #[allow(deprecated)]

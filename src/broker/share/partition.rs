@@ -56,6 +56,8 @@ pub struct SharePartition {
     pub(super) writes: Writes,
     /// Given up, and yet to be sent to the group's queue.
     letters: Vec<DeadLetters>,
+    /// Records whose acquisition lock has expired.
+    pub(super) lock_timeouts: u64,
 }
 
 impl SharePartition {
@@ -82,6 +84,7 @@ impl SharePartition {
             earliest: Mono::NEVER,
             writes: Writes::default(),
             letters: Vec::new(),
+            lock_timeouts: 0,
         };
         for batch in &state.batches {
             let kept = RecordState::from_kept_id(batch.state);
@@ -250,6 +253,7 @@ impl SharePartition {
                 self.earliest = self.earliest.min(run.deadline);
                 continue;
             }
+            self.lock_timeouts += run.last.abs_diff(*first) + 1;
             let state = run.given_back(settings.limits());
             *run = Run::free(run.last, state, run.deliveries);
             changed.push(kept(*first, run));

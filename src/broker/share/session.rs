@@ -107,6 +107,13 @@ impl ShareSessions {
         self.sessions.len()
     }
 
+    /// The partitions of all sessions together.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn partition_count(&self) -> usize {
+        self.sessions.values().map(|session| session.members.len()).sum()
+    }
+
     /// Whether no session is held.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -30,6 +30,7 @@ use super::{
     removed_partitions::RemovedPartitions,
     session::{Disconnected, Ended, PartitionKey, SessionKey, ShareSessions},
     settings::{GroupSettings, ShareSettings},
+    stats::AckCounts,
 };
 use crate::{
     base::{ErrorCode, Mono, Now, blocking, ports::Clock},
@@ -77,7 +78,7 @@ pub(super) struct Slot {
     pub(super) key: ShareKey,
     id: u64,
     pub(super) leader_epoch: i32,
-    state: blocking::Mutex<State>,
+    pub(super) state: blocking::Mutex<State>,
 }
 
 impl Slot {
@@ -111,7 +112,8 @@ pub(super) struct Inner {
     to_queues: Semaphore,
     pub(super) runtime: Handle,
     sessions: Mutex<ShareSessions>,
-    table: ShardedLock<BTreeMap<ShareKey, Arc<Slot>>>,
+    pub(super) acknowledged: AckCounts,
+    pub(super) table: ShardedLock<BTreeMap<ShareKey, Arc<Slot>>>,
     /// By when they are due, and their id.
     timers: Mutex<BTreeMap<(Mono, u64), Weak<Slot>>>,
     /// Wakes the timer early.
@@ -145,6 +147,7 @@ impl SharePartitions {
             to_queues: Semaphore::new(TO_QUEUES_MAX),
             runtime: Handle::current(),
             sessions: Mutex::new(ShareSessions::new(sessions_max)),
+            acknowledged: AckCounts::default(),
             table: ShardedLock::default(),
             timers: Mutex::default(),
             earlier: Notify::new(),
@@ -233,7 +236,11 @@ impl SharePartitions {
         let now = self.inner.clock.now();
         let mut state = slot.lock();
         let write = match &mut state.role {
-            Role::Active(p) => p.acknowledge_or_explain(&session.member, acks, &settings, now)?,
+            Role::Active(p) => {
+                let write = p.acknowledge_or_explain(&session.member, acks, &settings, now)?;
+                self.inner.acknowledged.add(acks, p.start_offset());
+                write
+            }
             Role::Loading => return Err(ErrorCode::InvalidRecordState.into()),
             Role::Gone(_) => return Err(ErrorCode::UnknownTopicOrPartition.into()),
         };

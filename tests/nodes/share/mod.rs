@@ -4,6 +4,7 @@ mod dead_letters;
 mod faults;
 mod fetch;
 mod groups;
+mod metrics;
 mod quota;
 mod state;
 

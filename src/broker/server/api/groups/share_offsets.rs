@@ -102,6 +102,21 @@ pub(crate) async fn describe_share_group_offsets(
     DescribeShareGroupOffsetsResponse { groups, ..Default::default() }
 }
 
+impl Broker {
+    /// By topic and partition, the lag of a share group that this broker coordinates, in records.
+    /// `None` where it is unknown, and empty if the group's state cannot be read.
+    #[doc(hidden)]
+    pub async fn share_group_lag(&self, group: &str) -> BTreeMap<String, Vec<(i32, Option<i64>)>> {
+        let all = DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None };
+        let topics = stand(self, all).await.unwrap_or_default().into_iter().map(|topic| {
+            let lags =
+                topic.partitions.iter().map(|p| (p.partition_index, (p.lag >= 0).then_some(p.lag)));
+            (topic.topic_name, lags.collect())
+        });
+        topics.collect()
+    }
+}
+
 /// Partitions of one topic, and its id if it exists.
 type Asked = (String, Option<Uuid>, Vec<PartitionId>);
 
