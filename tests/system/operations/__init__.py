@@ -7,6 +7,7 @@ faults show when two of them meet. The oracle is therefore a model of what the m
   search      a script from a seed, and a shorter one from a failure (Hypothesis)
   model       what users were promised; no I/O
   deployment  processes, disks and the command-line tools
+  store       the bucket: a directory, or a double of S3
   client      Kafka requests, each sent once
   world       the three together: retries, the current fault, and violations
   checks      the cluster against the model

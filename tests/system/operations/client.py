@@ -9,14 +9,14 @@ from harness.probe import Reader, Refused
 from harness.probe import _exact as exact
 from security.rights.messages import Messages
 
-from .model import Entry, Record, Scan
+from .model import Entry, Marker, Record, Scan
 
 Address = tuple[str, int]
 Response = dict[str, Any]
 
 TOPIC, BROKER, GROUP = 2, 4, 32
 GROUP_COORDINATOR, TRANSACTION_COORDINATOR = 0, 1
-EARLIEST, LATEST = -2, -1
+EARLIEST_LOCAL, EARLIEST, LATEST = -4, -2, -1
 OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE = 1, 2
 TIMEOUT_SECONDS = 3.0
 TRANSACTIONAL, CONTROL = 16, 32
@@ -132,17 +132,19 @@ class Client:
         leader = self.leader(topic, index)
         start = position = self.offset(leader.address, topic, index, EARLIEST)
         entries: list[Entry] = []
+        markers: list[Marker] = []
         while True:
             wanted = {"Partition": index, "CurrentLeaderEpoch": leader.epoch, "FetchOffset": position, "PartitionMaxBytes": 4 << 20}
             response = self.call(leader.address, 1, 12, 30, MaxBytes=4 << 20, IsolationLevel=1,
                                  Topics=[{"Topic": topic, "Partitions": [wanted]}])
             row = ok(f"Fetch {topic}-{index}@{position}", ok("Fetch", response)["Responses"][0]["Partitions"][0])
             if position >= row["LastStableOffset"]:
-                return Scan(max(start, row["LogStartOffset"]), position, row["HighWatermark"], leader.epoch, entries)
+                return Scan(max(start, row["LogStartOffset"]), position, row["HighWatermark"], leader.epoch, entries, markers)
             found, end = committed_entries(row["Records"] or b"", row["AbortedTransactions"] or [])
             if end <= position:
                 raise OSError(f"Fetch {topic}-{index}@{position} returns nothing below {row['LastStableOffset']}")
             entries += [entry for entry in found if entry.offset >= position]
+            markers += markers_in(row["Records"])
             position = end
 
 
@@ -167,6 +169,11 @@ def batches(data: bytes) -> Iterator[bytes]:
     while at + 12 <= len(data) and at + 61 <= (end := at + 12 + struct.unpack_from(">i", data, at + 8)[0]) <= len(data):
         yield data[at:end]
         at = end
+
+
+def markers_in(data: bytes) -> list[Marker]:
+    headers = (struct.unpack_from(">q13xh20xq", batch) for batch in batches(data))
+    return [Marker(base, producer) for base, attributes, producer in headers if attributes & CONTROL]
 
 
 def committed_entries(data: bytes, aborted: list[Response]) -> tuple[list[Entry], int]:

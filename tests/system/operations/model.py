@@ -31,6 +31,7 @@ class Outcome(Enum):
 @dataclass(eq=False)
 class Transaction:
     name: str
+    producer_id: int
     outcome: Outcome = Outcome.OPEN
     #: Microseconds, from the request that ended it to the response.
     ended: tuple[int, int] = (0, 0)
@@ -65,6 +66,11 @@ class Entry(NamedTuple):
     id: int
 
 
+class Marker(NamedTuple):
+    offset: int
+    producer_id: int
+
+
 class Scan(NamedTuple):
     """A read_committed read from `start` to the last stable offset."""
     start: int
@@ -72,6 +78,7 @@ class Scan(NamedTuple):
     end: int
     leader_epoch: int
     entries: list[Entry]
+    markers: list[Marker]
 
 
 @dataclass(eq=False)
@@ -105,6 +112,17 @@ class Partition:
         return record.is_tombstone or any(
             other.key == record.key and other.outcome != Outcome.ABORTED and (other.offset is None or other.offset > offset)
             for other in self.records.values())
+
+    def cut(self, end: int, markers: list[Marker]) -> list[Transaction]:
+        """A restore ends the log at `end`. Aborts and returns the transactions that are open there."""
+        self.records = {number: r for number, r in self.records.items() if r.offset is None or r.offset < end}
+        self.deleted_before = min(self.deleted_before, end)
+        last = {r.transaction: r.offset for r in self.records.values() if r.transaction and r.offset is not None}
+        spanning = [transaction for transaction, offset in last.items() if end <= next(
+            (m.offset for m in markers if m.producer_id == transaction.producer_id and m.offset > offset), -1)]
+        for transaction in spanning:
+            transaction.outcome = Outcome.ABORTED
+        return spanning
 
     def observe(self, scan: Scan) -> None:
         """Raises for the first promise that `scan` breaks. Otherwise what it shows is promised from now on."""

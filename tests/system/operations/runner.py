@@ -124,7 +124,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--replay", type=Path, nargs="+", default=[], metavar="FILE")
     parser.add_argument("--steps", type=int, default=40, help="drawn for each seed; those that do not apply are skipped")
     parser.add_argument("--feature", action="append", default=[], choices=search.features(),
-                        help=f"enable this in every seed; the only way to enable {', '.join(search.OPTIONAL)}")
+                        help="enable this in every seed")
     parser.add_argument("--known", action="append", default=[], metavar="KIND",
                         help="print violations of this kind (a glob) and go on")
     parser.add_argument("--shrink", type=float, default=600, metavar="SECONDS", help="for each failure; 0 for none")

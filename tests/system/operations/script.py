@@ -45,6 +45,8 @@ class Layout:
     last_disk_mib: int = 48
     #: Log directories of each broker, on one file system.
     directories: int = 1
+    #: Of the bucket, if a step needs one: `directory`, or `s3`, which excludes cuts.
+    store: str = "directory"
 
 
 @dataclass(frozen=True)

@@ -14,8 +14,6 @@ from harness.node import CACHE
 
 from .script import STEPS, TOPICS, Call, Layout, Script, Value
 
-#: Features that only run on request, because their steps meet known faults.
-OPTIONAL = {"bucket"}
 # Not in the working directory.
 set_hypothesis_home_dir(CACHE / "hypothesis")
 SETTINGS = settings(database=None, deadline=None, suppress_health_check=list(HealthCheck))
@@ -26,18 +24,18 @@ def features() -> list[str]:
 
 
 @st.composite
-def layouts(draw: st.DrawFn) -> Layout:
+def layouts(draw: st.DrawFn, enabled: Collection[str | None]) -> Layout:
     controllers, nodes = draw(st.sampled_from([(3, 3), (3, 4), (3, 4), (3, 5), (1, 4), (1, 4), (1, 5), (1, 6)]))
+    stores = ["s3", "s3", "directory"] if "bucket" in enabled and "cuts" not in enabled else ["directory"]
     return Layout(controllers, nodes, last_disk_mib=draw(st.sampled_from([48, 24])),
-                  directories=draw(st.sampled_from([1, 2])))
+                  directories=draw(st.sampled_from([1, 2])), store=draw(st.sampled_from(stores)))
 
 
 @st.composite
 def scripts(draw: st.DrawFn, required: Collection[str], length: int) -> Script:
     """Swarm testing: a few features in each script, so that their steps meet often. For the same reason each argument
     has a favorite value, which all steps with that argument share."""
-    optional = [feature for feature in features() if feature not in OPTIONAL]
-    enabled = {None, *required, *(draw(st.sampled_from(optional)) for _ in range(draw(st.integers(3, 5))))}
+    enabled = {None, *required, *(draw(st.sampled_from(features())) for _ in range(draw(st.integers(3, 5))))}
     names = [name for name, step in sorted(STEPS.items()) if step.feature in enabled for _ in range(step.weight)]
     favorites: dict[str, Value] = {"topic": TOPICS[0]}
 
@@ -49,7 +47,7 @@ def scripts(draw: st.DrawFn, required: Collection[str], length: int) -> Script:
     def call(name: str, **fixed: Value) -> Call:
         return Call(name, {key: value(key, values) for key, values in STEPS[name].choices.items()} | fixed)
 
-    layout = draw(layouts())
+    layout = draw(layouts(enabled))
     calls = [call(name, topic=topic) for topic in reversed(TOPICS) for name in ["create", "produce"]]
     return Script(layout, calls + [call(draw(st.sampled_from(names))) for _ in range(length)])
 

@@ -9,16 +9,18 @@ from . import (
     bucket,
     consumers,
     disks,
+    forks,
     mirror,
     nodes,
     placement,
     producers,
     recovery,
+    restores,
     topics,
 )
 
 #: Importing a module registers its steps.
-MODULES = [bucket, consumers, disks, mirror, nodes, placement, producers, recovery, topics]
+MODULES = [bucket, consumers, disks, forks, mirror, nodes, placement, producers, recovery, restores, topics]
 
 
 def begin(world: World, features: Collection[str | None]) -> None:

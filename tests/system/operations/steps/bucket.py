@@ -1,34 +1,108 @@
-"""Tiered storage and the backup on a directory: uploads, store errors, lost objects, and `restore`."""
-import copy
-import shutil
+"""Tiered storage and the backup: uploads, store errors, and lost objects."""
+from collections.abc import Collection
 
+from clients.reported import wire
 from harness import disk
 
 from .. import checks
-from ..client import BROKER, TOPIC
+from ..client import BROKER, EARLIEST_LOCAL, LATEST, TOPIC, Client, encode
 from ..deployment import run
-from ..model import Partition, Pending, Violation
+from ..model import Partition, Pending, Record, Violation
 from ..script import TOPICS, Skip, step
-from ..world import World
+from ..store import S3, Directory, segment_of
+from ..world import World, now_ms
 from . import disks
-from .mirror import Copy
-from .producers import abort_all
-from .topics import ROLLING
+from .producers import abort_all, write
+from .topics import ROLLING, printed_id
 
-URL = "vltava.remote.storage.url"
 BACKUP_AGE = "vltava.remote.storage.backup.age.ms"
 TIERED = ROLLING | {"remote.storage.enable": "true", "local.retention.ms": "500"}
+#: Longer than `segment.ms`.
+ROLL_SECONDS = 0.7
+#: A wrong deletion takes less: three missed heartbeats, a round of uploads, and `file.delete.delay.ms`.
+SWEEP_SECONDS = 3
 
 
 class Bucket:
     def __init__(self, world: World) -> None:
-        self.path, self.backs_up = world.deployment.mount("bucket", 512), False
-        for node in world.deployment.brokers():
-            world.deployment.configure(node, {URL: f"file://{self.path}", "vltava.remote.storage.max.age.ms": 500})
+        deployment, self.backs_up = world.deployment, False
+        self.store = S3(deployment) if deployment.layout.store == "s3" else Directory(deployment.mount("bucket", 512))
+        self.keys = self.store.keys | {"vltava.remote.storage.max.age.ms": "500"}
+        for node in deployment.brokers():
+            deployment.configure(node, dict(self.keys))
 
 
 def is_tiered(partition: Partition) -> bool:
     return "remote.storage.enable" in partition.topic.configs
+
+
+def segments(store: Directory | S3, partition: Partition) -> dict[int, str]:
+    """The objects with its records, by base offset."""
+    key = printed_id(partition.topic), partition.index
+    return {found[2]: name for name in store.names() if (found := segment_of(name)) and found[:2] == key}
+
+
+def check_kept(world: World, store: Directory | S3, partition: Partition, bases: Collection[int]) -> None:
+    """A read does not show that a segment is gone while a broker has it in memory."""
+    gone = set(bases) - set(segments(store, partition))
+    world.model.expire(now_ms(), [partition.topic])
+    if any(offset in gone and not partition.may_be_deleted(offset, record, offset + 1) for offset, record in partition.promised()):
+        world.report(Violation("segment-deleted", f"the bucket has lost {len(gone)} of {len(bases)} segments of {partition}"))
+
+
+def write_unpromised(world: World, client: Client, partition: Partition) -> None:
+    """To a cluster whose log will be given up. No read that the model checks may have this record."""
+    name, index, batch = partition.topic.name, partition.index, encode([Record(-1, "fork", "k0", now_ms())], 20, wire.Producer())
+    world.insist("write", lambda: client.produce(client.leader(name, index).address, name, index, batch, -1))
+
+
+def settle(world: World) -> None:
+    """Nothing holds uploads back."""
+    world.await_replicas()
+    disks.repair(world)
+    abort_all(world)
+
+
+def await_offload(world: World, partition: Partition) -> None:
+    """Until only the bucket has its records."""
+    def check() -> None:
+        at = world.client.leader(name, index).address
+        local, end = (world.client.offset(at, name, index, which) for which in [EARLIEST_LOCAL, LATEST])
+        if local < end:
+            raise Pending("not-uploaded", f"{partition} has {local}..{end} on its leader")
+
+    name, index = partition.topic.name, partition.index
+    world.insist("uploads", check)
+
+
+def offloaded(world: World, topic: str) -> Partition:
+    """For a step that needs remote records: tiers the topic, and moves a new segment to the bucket."""
+    partition = world.partition(topic, 0)
+    if partition.topic.is_compacted or partition in world.spoiled:
+        raise Skip
+    settle(world)
+    if not is_tiered(partition):
+        tier(world, topic)
+    write(world, partition, ["k0", "k1", "k2"])
+    await_offload(world, partition)
+    return partition
+
+
+def planned_ends(world: World) -> tuple[dict[str, int], str]:
+    """Where a restore would end each partition, and all that it says. No ends if it has a problem."""
+    plan = run("restore", "plan", "-c", world.sound_brokers()[0].config, "--keep-expired")
+    rows = [row for line in plan.text.splitlines() if len(row := line.split()) > 4 and row[2].isdigit()]
+    return {row[0]: int(row[2]) for row in rows if plan.is_ok and "had stopped" not in plan.text}, plan.text
+
+
+def await_uploads(world: World, partitions: list[Partition]) -> None:
+    def check() -> None:
+        ends, text = planned_ends(world)
+        for partition in partitions:
+            end = world.client.scan(partition.topic.name, partition.index).end
+            if ends.get(str(partition)) != end:
+                raise Pending("not-uploaded", f"{partition} ends at {end}, but a restore gives: {text}")
+    world.insist("uploads", check)
 
 
 @step("bucket", 4, topic=TOPICS)
@@ -45,12 +119,12 @@ def tier(world: World, topic: str) -> None:
 def reject_uploads(world: World) -> None:
     """The store is read-only until the next heal."""
     world.await_replicas()
-    path = world.part(Bucket).path
+    store = world.part(Bucket).store
     try:
-        disk.run("mount", "-o", "remount,ro", path)
+        store.set_writable(False)
     except disk.NotRun:
         raise Skip from None  # An upload has a file open.
-    world.inject("reject_uploads", world.sound_brokers()[-1], lambda: disk.run("mount", "-o", "remount,rw", path))
+    world.inject("reject_uploads", world.sound_brokers()[-1], lambda: store.set_writable(True))
 
 
 @step("bucket", 2)
@@ -64,7 +138,7 @@ def back_up(world: World) -> None:
 def lose_objects(world: World, what: str) -> None:
     """Neither has records."""
     world.heal()
-    shutil.rmtree(world.part(Bucket).path / "vltava" / what, ignore_errors=True)
+    world.part(Bucket).store.remove(f"vltava/{what}")
     if what == "lists":
         world.await_replicas()
         world.tool("bucket", "repair")
@@ -77,47 +151,22 @@ def clean_bucket(world: World) -> None:
     world.tool("bucket", "clean", "--execute")
 
 
-def await_uploads(world: World, partitions: list[Partition]) -> None:
-    def check() -> None:
-        plan = run("restore", "plan", "-c", world.sound_brokers()[0].config, "--keep-expired")
-        rows = {row[0]: row[2] for line in plan.text.splitlines() if len(row := line.split()) > 4}
-        for partition in partitions:
-            end = world.client.scan(partition.topic.name, partition.index).end
-            if not plan.is_ok or rows.get(str(partition)) != str(end) or "had stopped" in plan.text:
-                raise Pending("not-uploaded", f"{partition} ends at {end}, but a restore gives: {plan.text}")
-    world.insist("uploads", check)
+@step("bucket", 2, topic=TOPICS)
+def offload(world: World, topic: str) -> None:
+    offloaded(world, topic)
 
 
-@step("bucket", 3, source=["live", "copy"], lost=["nothing", "manifest", "lists"])
-def restore(world: World, source: str, lost: str) -> None:
-    """A drill, read-only beside the cluster or from a copy of its bucket. It has every record that was uploaded."""
-    restored, bucket, scratch = world.part(Copy), world.part(Bucket), world.deployment.scratch / "bucket"
-    partitions = [p for p in world.model.partitions() if (is_tiered(p) or bucket.backs_up) and p not in world.spoiled]
-    if restored.exists or not partitions:
+@step("bucket", 2, topic=TOPICS, key=[".root", ".log", ".indexes", ".rsm-manifest", "vltava/metadata", "vltava/owner"],
+      code=["OperationAborted", "ConditionalRequestConflict", "Conflict"])
+def conflict(world: World, topic: str, key: str, code: str) -> None:
+    """The next PUT of such a key gets a 409. That of an owner object may be in a later step."""
+    store = world.part(Bucket).store
+    if not isinstance(store, S3):
         raise Skip
-    world.await_replicas()
-    disks.repair(world)
-    abort_all(world)
-    checks.data(world)
-    await_uploads(world, partitions)
-    words = ["restore", "run", "-c", restored.node.config, "--max-replication-factor", 1, "--keep-expired"]
-    if source == "live":
-        restored.create({URL: f"file://{bucket.path}"})
-        if "is running" not in (done := restored.tool(*words)).text:
-            world.report(Violation("second-writer", done.text))
-        restored.discard()
-        restored.create({URL: f"file://{bucket.path}", "vltava.remote.storage.read.only": "true"})
-    else:
-        disk.halt([node.pid for node in world.deployment.brokers()])
-        disks.copy(bucket.path, scratch)
-        world.deployment.cluster.heal()
-        for path in sorted(scratch.rglob("*.rsm-manifest"))[-1:] if lost == "manifest" else []:
-            path.unlink()
-        if lost == "lists":
-            shutil.rmtree(scratch / "vltava/lists", ignore_errors=True)
-        restored.create({URL: f"file://{scratch}"})
-    if not (done := restored.tool(*words)).is_ok:
-        world.report(Violation("restore-refused", done.text))
-    for partition in partitions if done.is_ok else []:
-        checks.records(world, copy.deepcopy(partition.topic).partitions[partition.index], restored.client)
-    restored.discard()
+    partition = offloaded(world, topic)
+    with store.lock:
+        store.conflicts[key] = code
+    offloaded(world, topic)
+    world.log(f"409 for {store.conflicted}")
+    checks.records(world, partition)
+    await_uploads(world, [partition])

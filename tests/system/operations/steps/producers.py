@@ -94,7 +94,7 @@ def write(world: World, partition: Partition, keys: Sequence[str], transactional
     producers = world.part(Producers)
     producer = producers.get(transactional_id)
     if transactional_id and not producer.transaction:
-        producer.transaction = Transaction(producers.name("transaction"))
+        producer.transaction = Transaction(producers.name("transaction"), producer.id)
     records = new_records(world, partition, producer.name, keys, age_ms)
     for record in records:
         record.transaction, record.is_tombstone = producer.transaction, is_tombstone

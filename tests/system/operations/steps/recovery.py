@@ -52,13 +52,19 @@ def recover(world: World, survivor: str) -> None:
     if survivor == "backup" and backup.nodes != set(deployment.nodes):
         return
     checks.data(world)
-    nodes, surveys = list(deployment.nodes.values()), deployment.scratch / "surveys"
+    nodes = list(deployment.nodes.values())
     world.stop(nodes, hands_over=False)
     for node in nodes if survivor == "backup" else nodes[:-1]:
         clear(node.data)
         if survivor == "backup" and node.id == 1:
             copy(backup.path, node.data)
         deployment.format(node)
+    run_recovery(world)
+
+
+def run_recovery(world: World) -> None:
+    """All nodes are stopped."""
+    backup, nodes, surveys = world.part(Backup), list(world.deployment.nodes.values()), world.deployment.scratch / "surveys"
     clear(surveys)
     for action, node in [("plan", node) for node in nodes] + [("run", node) for node in nodes if node.controller]:
         done = run("recover", action, "-c", node.config, "--dir", surveys)
