@@ -73,6 +73,7 @@ class Runner:
                 steps.end(world)
             except Violation as violation:
                 result.violation = violation
+                world.log_state()
             except (OSError, RuntimeError, subprocess.SubprocessError):
                 result.violation = Violation("harness", traceback.format_exc())
             log(str(result.violation or "passed"))

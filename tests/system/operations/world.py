@@ -1,7 +1,9 @@
 """What steps act on: the deployment, its model, and the one fault that may be in effect."""
 import signal
+import subprocess
 import time
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -108,6 +110,15 @@ class World:
     def sound_brokers(self) -> list[Node]:
         return [node for node in self.deployment.brokers()
                 if node.id not in self.leaving and not (self.fault and self.fault.node is node)]
+
+    def log_state(self) -> None:
+        """The disks do not outlive a failed run."""
+        for address in self.client.addresses():
+            with suppress(OSError):
+                self.log(f"metadata of {address}: {self.client.metadata(address)}")
+        for words in [["metadata-quorum", "describe", "--replication"], ["doctor"]]:
+            with suppress(OSError, Violation, subprocess.SubprocessError):
+                self.tool(*words)
 
     def tool(self, *words: object) -> Output:
         servers = ",".join(f"{host}:{port}" for host, port in self.client.addresses())

@@ -5,7 +5,7 @@ from clients.reported import wire
 from harness import disk
 
 from .. import checks
-from ..client import BROKER, EARLIEST_LOCAL, LATEST, TOPIC, Client, encode
+from ..client import EARLIEST_LOCAL, LATEST, TOPIC, Client, encode
 from ..deployment import run
 from ..model import Partition, Pending, Record, Violation
 from ..script import TOPICS, Skip, step
@@ -13,7 +13,7 @@ from ..store import S3, Directory, segment_of
 from ..world import World, now_ms
 from . import disks
 from .producers import abort_all, write
-from .topics import ROLLING, printed_id
+from .topics import ROLLING, configure_broker, printed_id
 
 BACKUP_AGE = "vltava.remote.storage.backup.age.ms"
 TIERED = ROLLING | {"remote.storage.enable": "true", "local.retention.ms": "500"}
@@ -34,6 +34,11 @@ class Bucket:
 
 def is_tiered(partition: Partition) -> bool:
     return "remote.storage.enable" in partition.topic.configs
+
+
+def expires_soon(world: World, partition: Partition) -> bool:
+    """Whether retention can delete a record during the step that writes it."""
+    return world.model.retention_ms(partition.topic) < 1000 * world.patience
 
 
 def segments(store: Directory | S3, partition: Partition) -> dict[int, str]:
@@ -129,8 +134,7 @@ def reject_uploads(world: World) -> None:
 
 @step("bucket", 2)
 def back_up(world: World) -> None:
-    world.need_controller()
-    world.insist("configs", lambda: world.client.alter_configs(BROKER, "", {BACKUP_AGE: "2000"}))
+    configure_broker(world, "", {BACKUP_AGE: "2000"})
     world.part(Bucket).backs_up = True
 
 

@@ -19,6 +19,7 @@ from .bucket import (
     await_offload,
     await_uploads,
     check_kept,
+    expires_soon,
     offloaded,
     segments,
     write_unpromised,
@@ -53,7 +54,8 @@ def start_clone(world: World, copies: dict[Path, Path], stack: ExitStack) -> Cli
                          changes=SETTINGS | REPLICATED, namespaces=False)
     nodes = [clone.nodes[number] for number in deployment.nodes]
     for node in nodes:
-        deployment.configure(node, {"metadata.log.dir": copies[deployment.nodes[node.id].data]})
+        metadata = copies[deployment.nodes[node.id].data]
+        deployment.configure(node, {"metadata.log.dir": metadata, "log.dirs": metadata})
         if node.broker:
             folders = [str(copies[deployment.disks[node.id]] / path.name) for path in deployment.log_dirs(node.id)]
             deployment.configure(node, {**world.part(Bucket).keys, "vltava.topic.undelete.ms": 0, "log.dirs": ",".join(folders)})
@@ -111,6 +113,9 @@ def start_from_old_disks(world: World, topic: str) -> None:
             raise Pending("unreported-old-disks", done.text)
 
     deployment, store, partition = world.deployment, world.part(Bucket).store, offloaded(world, topic)
+    # Retention would delete the segment that the old disks lack, and its offsets would then be assigned again.
+    if expires_soon(world, partition):
+        return
     finish_moves(world)
     world.await_replicas()
     checks.data(world)

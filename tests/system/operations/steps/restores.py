@@ -18,6 +18,7 @@ from .bucket import (
     Bucket,
     await_uploads,
     check_kept,
+    expires_soon,
     is_tiered,
     offloaded,
     planned_ends,
@@ -109,7 +110,7 @@ def restore_without_segment(world: World, topic: str, objects: str) -> None:
     markers, store = scan_of(world, partition).markers, copy_bucket(world)
     intact = segments(store, partition)
     # A short retention could delete the missing segment with the others.
-    if not intact or world.model.retention_ms(partition.topic) < 1000 * world.patience:
+    if not intact or expires_soon(world, partition):
         return
     end, expected = max(intact), twin(partition)
     for path in list((store.path / intact.pop(end)).parent.glob(f"{end:020}-*.{'*' if objects == 'all' else objects}")):
@@ -149,7 +150,7 @@ def restore_in_transaction(world: World, topic: str, producer: str, how: str) ->
         end_transaction(world, producer, how)
     scan = checks.records(world, partition)
     # A short retention could move the end past the segment that is rejected.
-    if scan and world.model.retention_ms(partition.topic) >= 1000 * world.patience:
+    if scan and not expires_soon(world, partition):
         end, expected = world.insist("uploads", has_first), twin(partition)
         spanning = expected.cut(end, scan.markers)
         restored.create(copy_bucket(world).keys)
@@ -176,7 +177,7 @@ def restore_by_force(world: World, topic: str) -> None:
     restored, bucket = spare(world), world.part(Bucket)
     store, partition = bucket.store, offloaded(world, topic)
     # The new owner's retention deletes objects that production has not released yet.
-    if any(world.model.retention_ms(other.topic) < 1000 * world.patience for other in saved(world)):
+    if any(expires_soon(world, other) for other in saved(world)):
         return
     await_uploads(world, saved(world))
     before = segments(store, partition)
