@@ -181,6 +181,30 @@ pub fn emptied(header: &BatchHeader) -> [u8; BATCH_HEADER_BYTES] {
     out
 }
 
+/// A batch without records or producer that covers offsets whose records are gone.
+#[doc(hidden)]
+#[must_use]
+pub fn placeholder(
+    base_offset: i64,
+    last_offset_delta: i32,
+    leader_epoch: i32,
+) -> [u8; BATCH_HEADER_BYTES] {
+    emptied(&BatchHeader {
+        base_offset,
+        size: 0,
+        partition_leader_epoch: leader_epoch,
+        crc: 0,
+        attributes: 0,
+        last_offset_delta,
+        base_timestamp: -1,
+        max_timestamp: -1,
+        producer_id: -1,
+        producer_epoch: -1,
+        base_sequence: -1,
+        records_count: 0,
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::{

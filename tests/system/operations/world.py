@@ -116,9 +116,8 @@ class World:
         for address in self.client.addresses():
             with suppress(OSError):
                 self.log(f"metadata of {address}: {self.client.metadata(address)}")
-        for words in [["metadata-quorum", "describe", "--replication"], ["doctor"]]:
-            with suppress(OSError, Violation, subprocess.SubprocessError):
-                self.tool(*words)
+        with suppress(OSError, Violation, subprocess.SubprocessError):
+            self.tool("doctor")
 
     def tool(self, *words: object) -> Output:
         servers = ",".join(f"{host}:{port}" for host, port in self.client.addresses())

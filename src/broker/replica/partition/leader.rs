@@ -313,7 +313,9 @@ impl Leader {
     /// # Errors
     /// `UnknownLeaderEpoch` if it is no replica although it knows the leader epoch, which it does
     /// if `knows_epoch`: this leader has not yet heard of a reassignment. `NotLeaderOrFollower`
-    /// otherwise, and from an earlier life of the broker (KIP-903).
+    /// otherwise, and for any epoch of an active broker but its own (KIP-903). Kafka accepts a
+    /// higher one, but that may be of a clone of the cluster: its position would count as the real
+    /// follower's, and on an idle partition no later fetch would correct it.
     pub fn check_follower(
         &self,
         replica: NodeId,
@@ -329,7 +331,7 @@ impl Leader {
             });
         }
         let known = brokers.active_epoch(replica);
-        if replica_epoch != -1 && known.is_some_and(|known| known > replica_epoch) {
+        if replica_epoch != -1 && known.is_some_and(|known| known != replica_epoch) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         Ok(())

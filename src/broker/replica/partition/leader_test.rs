@@ -108,8 +108,11 @@ fn only_active_brokers_of_the_known_life_join() {
         let all = brokers(&[(2, 20)]);
         leader.check_follower(NodeId(2), epoch, knows, &all).err()
     };
-    assert_eq!((check(20, true), check(-1, true), check(21, true)), (None, None, None));
+    assert_eq!((check(20, true), check(-1, true)), (None, None));
     assert_eq!(check(19, true), Some(ErrorCode::NotLeaderOrFollower));
+    assert_eq!(check(21, true), Some(ErrorCode::NotLeaderOrFollower), "a clone of broker 2");
+    let is_fenced = brokers(&[]);
+    assert_eq!(leader.check_follower(NodeId(2), 21, true, &is_fenced), Ok(()));
     let stranger = |knows| leader.check_follower(NodeId(9), -1, knows, &brokers(&[])).err();
     assert_eq!(stranger(true), Some(ErrorCode::UnknownLeaderEpoch));
     assert_eq!(stranger(false), Some(ErrorCode::NotLeaderOrFollower));

@@ -8,10 +8,7 @@ use crate::{
     base::{Mono, Mutant, Now, Offset, mutant},
     config::tier::TierConfig,
     log::{LogError, Span, gate::Reason},
-    record::{
-        batch::{BatchHeader, batches},
-        retain::emptied,
-    },
+    record::{batch::batches, retain::placeholder},
     replica::tiered::plan::{Cut, View},
 };
 
@@ -281,21 +278,9 @@ impl Partition {
         }
         while self.log.log_end_offset() < offsets.end {
             let base_offset = self.log.log_end_offset();
-            let header = BatchHeader {
-                base_offset,
-                size: 0,
-                partition_leader_epoch: self.log.latest_epoch(now)?.unwrap_or(0),
-                crc: 0,
-                attributes: 0,
-                last_offset_delta: (offsets.end - base_offset - 1).min(1 << 30) as i32,
-                base_timestamp: -1,
-                max_timestamp: -1,
-                producer_id: -1,
-                producer_epoch: -1,
-                base_sequence: -1,
-                records_count: 0,
-            };
-            if self.log.append_follower(&emptied(&header), self.leader_epoch, now)?.is_none() {
+            let delta = (offsets.end - base_offset - 1).min(1 << 30) as i32;
+            let batch = placeholder(base_offset, delta, self.log.latest_epoch(now)?.unwrap_or(0));
+            if self.log.append_follower(&batch, self.leader_epoch, now)?.is_none() {
                 break;
             }
         }

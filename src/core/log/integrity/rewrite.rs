@@ -28,7 +28,7 @@ use crate::{
         BatchHeader,
         batch::{assign, batches},
         control::EndTxnMarker,
-        retain::emptied,
+        retain::placeholder,
     },
 };
 
@@ -252,7 +252,8 @@ impl Output<'_> {
                         .into_iter()
                         .chain(abort.map(|(txn, _)| txn.last_offset));
                     let end = stops.filter(|stop| *stop > at).fold(offsets.end, Offset::min);
-                    empty_batch(i32::try_from(end - at - 1).unwrap_or(i32::MAX - 1))
+                    placeholder(at, i32::try_from(end - at - 1).unwrap_or(i32::MAX - 1), -1)
+                        .to_vec()
                 }
             };
             assign(&mut bytes, at, epochs.epoch_at(at).unwrap_or(-1));
@@ -277,24 +278,6 @@ impl Output<'_> {
         }
         self.writer.copy(bytes, Placed::of(h, h.size)).map_err(|e| self.source.fault(e))
     }
-}
-
-fn empty_batch(last_offset_delta: i32) -> Vec<u8> {
-    let header = BatchHeader {
-        base_offset: 0,
-        size: 0,
-        partition_leader_epoch: -1,
-        crc: 0,
-        attributes: 0,
-        last_offset_delta,
-        base_timestamp: -1,
-        max_timestamp: -1,
-        producer_id: -1,
-        producer_epoch: -1,
-        base_sequence: -1,
-        records_count: 0,
-    };
-    emptied(&header).to_vec()
 }
 
 impl Log {
