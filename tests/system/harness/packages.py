@@ -106,6 +106,12 @@ def go_program(name, at, sources, *files):
     return folder / name
 
 
+def kafka_go() -> Path:
+    """The leg of segmentio/kafka-go."""
+    files = [f"kafkago/{name}" for name in ["go.mod", "go.sum", "main.go"]]
+    return go_program("kafkago", MATRIX / "kafkago", ["."], *files)
+
+
 def enter_python():
     """Begins this program again under that Python; where it cannot be had, returns."""
     try:

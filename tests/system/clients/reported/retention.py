@@ -1,10 +1,10 @@
 """What is deleted, and when: retention, clocks, compaction."""
 import time
 
-from harness import probe
+from harness import packages, probe
 
 from . import report, wire
-from .stage import check, equal, until
+from .stage import Stage, check, equal, run, until
 
 DAY = 86_400_000
 
@@ -93,6 +93,30 @@ def compaction(s):
         wire.produce(node.at, name, ["tick"], keys=["tick"])
         return [(r.key, r.value) for r in wire.fetch(node.at, name).records if r.key != b"tick"]
     until(lambda: kept() == [(b"a", b"a9")], "one value of a, and nothing of b", pause=0.25)
+
+
+@report("segmentio/kafka-go#874", "kafka-go panics on a compacted topic with empty batches")
+def kafka_go_after_restarts(s: Stage) -> None:
+    program = packages.kafka_go()
+    node = cleaner(s)
+    name = s.topic(node.at, cleanup_policy="compact")
+    for n in range(5):
+        if n:
+            # Each restart begins a leader epoch, whose first batch compaction then empties.
+            equal(node.stop(), 0, "the exit code")
+            s.led(node.boot().at, name)
+        equal(wire.produce(node.at, name, [str(n)], keys=["k"]).error, wire.NONE, "produce")
+    eager = {"segment_ms": 200, "min_cleanable_dirty_ratio": "0.01"}
+    equal(wire.alter(node.at, wire.TOPIC, name, **eager)[0], wire.NONE, "the new configs")
+
+    def is_compacted() -> bool:
+        wire.produce(node.at, name, ["tick"], keys=["tick"])
+        return wire.fetch(node.at, name).values[:1] == ["4"]
+    until(is_compacted, "the old values are gone", pause=0.25)
+    done = run(program, node.bootstrap, "--read", name, seconds=40)
+    equal(done.code, 0, f"the exit code of kafka-go ({done.text[:300]})")
+    lines = done.text.splitlines()
+    equal((lines[0], set(lines[1:])), ("k=4", {"tick=tick"}), "the records")
 
 
 @report("karafka/karafka#2608", "the first record was compacted away, and a search by time gives -1")
