@@ -8,6 +8,7 @@ import tempfile
 import time
 from pathlib import Path
 
+from . import probe
 from .cluster import find_program
 from .node import ROOT, NotRun, answers_api_versions, free_ports, until
 
@@ -94,6 +95,8 @@ def play(world):
     time.sleep(2)
     world.java("kafka", "kafka.Kafka", world.config)
     world.up("kafka")
+    # Kafka responds before its controller has told it of any broker, itself included.
+    until(lambda: probe.metadata(("127.0.0.1", world.port))[0], 30, "Kafka's registration", pause=0.05)
     fill(world)
     before = world.seen()
     world.end("kafka")
