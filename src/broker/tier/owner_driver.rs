@@ -146,10 +146,18 @@ impl Tier {
                 "cluster {id} was restored from {url} or has claimed it, {stops}. Stop it, or take \
                  the bucket back with `vltava bucket claim`"
             ),
-            Standing::Foreign => format!(
-                "{url} belongs to another cluster, which has or had the id {id}: set {URL} to \
-                 another prefix, or run `vltava restore`"
-            ),
+            Standing::Foreign => {
+                // Old metadata does not know the lineage that replaced a deleted owner object.
+                let or_claim = match id == self.settings.cluster_id {
+                    true => ". If that was this cluster, whose owner object was deleted, run \
+                             `vltava bucket claim`",
+                    false => "",
+                };
+                format!(
+                    "{url} belongs to another cluster, which has or had the id {id}: set {URL} to \
+                     another prefix, or run `vltava restore`{or_claim}"
+                )
+            }
             Standing::Owner | Standing::Pending | Standing::Lost => format!(
                 "{url} lacks this cluster's object in {OWNERS}, {stops}. Check that {URL} and its \
                  endpoint are the same on all brokers; if the object was deleted, run `vltava \

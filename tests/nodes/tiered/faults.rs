@@ -99,6 +99,7 @@ fn another_cluster_with_the_same_id_neither_writes_nor_deletes() {
     create(node, &[]);
     write(node, 0..200);
     node.await_log("belongs to another cluster");
+    node.await_log("whose owner object was deleted, run `vltava bucket claim`");
     assert_fails(tool(node, "doctor"), "vltava restore");
     assert_eq!((offset(node, LOCAL), bucket.objects("")), (0, before));
 }

@@ -25,7 +25,7 @@ SWEEP_SECONDS = 3
 
 class Bucket:
     def __init__(self, world: World) -> None:
-        deployment, self.backs_up = world.deployment, False
+        deployment, self.backs_up, self.lost_owner = world.deployment, False, False
         self.store = S3(deployment) if deployment.layout.store == "s3" else Directory(deployment.mount("bucket", 512))
         self.keys = self.store.keys | {"vltava.remote.storage.max.age.ms": "500"}
         for node in deployment.brokers():
@@ -68,12 +68,19 @@ def settle(world: World) -> None:
     abort_all(world)
 
 
+def claim_if_advised(world: World) -> None:
+    """A deleted owner object is written again, unless a crash or old metadata comes between."""
+    if world.part(Bucket).lost_owner and "object was deleted, run `vltava bucket claim`" in world.tool("doctor").text:
+        world.tool("bucket", "claim")
+
+
 def await_offload(world: World, partition: Partition) -> None:
     """Until only the bucket has its records."""
     def check() -> None:
         at = world.client.leader(name, index).address
         local, end = (world.client.offset(at, name, index, which) for which in [EARLIEST_LOCAL, LATEST])
         if local < end:
+            claim_if_advised(world)
             raise Pending("not-uploaded", f"{partition} has {local}..{end} on its leader")
 
     name, index = partition.topic.name, partition.index
@@ -106,6 +113,7 @@ def await_uploads(world: World, partitions: list[Partition]) -> None:
         for partition in partitions:
             end = world.client.scan(partition.topic.name, partition.index).end
             if ends.get(str(partition)) != end:
+                claim_if_advised(world)
                 raise Pending("not-uploaded", f"{partition} ends at {end}, but a restore gives: {text}")
     world.insist("uploads", check)
 
@@ -143,6 +151,7 @@ def lose_objects(world: World, what: str) -> None:
     """Neither has records."""
     world.heal()
     world.part(Bucket).store.remove(f"vltava/{what}")
+    world.part(Bucket).lost_owner |= what == "owner"
     if what == "lists":
         world.await_replicas()
         world.tool("bucket", "repair")
