@@ -65,7 +65,7 @@ broker.rack=${env:RACK}
 ssl.keystore.password=${file:/etc/kafka/secrets.properties:keystore}
 ```
 
-In dynamic configs, a placeholder can be the whole value of a password or PEM text of an `ssl.*` key.
+In dynamic configs, a placeholder can be the whole password or PEM text of an `ssl.*` key.
 Only providers in the broker's static configuration resolve it, and the cluster stores the
 placeholder. Limit the providers with `allowed.paths` and `allowlist.pattern`. Other dynamic values
 stay literal, because clients can read them back.

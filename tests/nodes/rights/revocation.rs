@@ -95,11 +95,12 @@ async fn a_revocation_rejects_new_connections_and_closes_open_ones() {
     put(&node, "crl.pem", ca.crl(&[2]), "Reloaded the CRLs");
     assert!(alice.enter(node.http).await.is_err());
     node.await_log("SSL handshake failed: the peer's certificate, or that of its CA, is revoked");
+    // Both are closed while they are idle.
+    let closing = "Closing connection: the certificate of \"O=Test,CN=alice\" is revoked";
+    eventually(closing, || node.said(closing).len() == 2);
     for open in [&mut hers, &mut at_controller] {
-        let ended = open.receive::<MetadataRequest>(12).await.unwrap_err().to_string();
-        assert!(ended.contains("closed"), "{ended}");
+        open.try_ask(&ApiVersionsRequest::default(), 0).await.unwrap_err();
     }
-    node.await_log("Closing connection: the certificate of \"O=Test,CN=alice\" is revoked");
     his.ask(&MetadataRequest::default(), 12).await;
 
     // The last good list stays, also if a CA of the same name has signed the new one.

@@ -200,7 +200,7 @@ impl List {
             };
             if !is_supported {
                 return Err(format!(
-                    "has a delta, indirect or partial CRL (extension {}): use the CA's complete CRL",
+                    "has a delta, indirect or partial CRL (extension {}): use a complete CRL",
                     extension.extn_id
                 ));
             }
