@@ -231,6 +231,33 @@ fn a_controller_is_added_and_removed() {
 }
 
 #[test]
+fn the_removal_of_the_active_controller_succeeds_through_a_broker() {
+    let roles = [Roles::Controller, Roles::Controller, Roles::Controller, Roles::Broker];
+    let mut cluster = Cluster::unformatted(&roles);
+    let all: Vec<_> = cluster.nodes[..3].iter().map(|node| node.controller_address()).collect();
+    for (index, node) in cluster.nodes.iter_mut().enumerate() {
+        node.configure(&format!(
+            "controller.quorum.bootstrap.servers={}\ncontroller.quorum.auto.join.enable={}\n",
+            all.join(","),
+            index < 3
+        ));
+        let how = if index == 0 { "--standalone" } else { "--no-initial-controllers" };
+        node.format(CLUSTER_ID, &[how]);
+        node.restart();
+    }
+    let servers = cluster.nodes[3].address();
+    let by = ["--bootstrap-server", &servers];
+    let with = |status: &str| Vec::from_iter(members(by).into_iter().filter(|m| m[2] == status));
+    eventually("three voters", || with("Follower").len() == 2);
+    for _ in 0..2 {
+        eventually("a leader", || with("Leader").len() == 1);
+        let [id, directory, _] = &with("Leader")[0];
+        let remove = ["remove-controller", "-i", id, "-d", directory];
+        run("kafka-metadata-quorum.sh", &[&by[..], &remove].concat());
+    }
+}
+
+#[test]
 fn every_controller_leads_to_the_active_one() {
     let nodes = Cluster::with(&[Roles::Controller; 3], "").nodes;
     // The leader knows the directory of a follower that has called it.

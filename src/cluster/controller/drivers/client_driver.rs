@@ -18,6 +18,10 @@ use crate::{
     quorum::{Caller, Leadership, MetadataSource, QuorumTimeouts, Voter, channel_to},
 };
 
+/// A leader that removes itself as a voter hands over before it responds. A retry at its successor
+/// would fail with VOTER_NOT_FOUND, so its response is awaited for this much longer.
+const HANDOVER_GRACE: Duration = Duration::from_secs(2);
+
 /// Why a command has no answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
@@ -145,10 +149,17 @@ impl ControllerClient {
             let mut leadership = self.shared.source.leadership();
             leadership.mark_unchanged();
             let request = pb::SubmitRequest { command: Some(command.clone()) };
+            let moved = async {
+                let leader = moved_from(asked, &mut leadership).await;
+                if matches!(&command, SubmitCommand::RemoveVoter(voter) if voter.id == asked.0) {
+                    tokio::time::sleep(HANDOVER_GRACE).await;
+                }
+                leader
+            };
             let answer = tokio::select! {
                 answer = tokio::time::timeout_at(deadline, client.submit(request)) => answer,
                 // Who was asked may be frozen or cut off: it answers nobody any longer.
-                leader = moved_from(asked, &mut leadership) => {
+                leader = moved => {
                     "another controller took over".clone_into(&mut last);
                     search.moved(Some(leader.0));
                     continue;
