@@ -1,7 +1,8 @@
 //! Certificate revocation lists: whom they reject, their reloading, and settings that stop the start.
 
-use std::fs;
+use std::{fs, time::Duration};
 
+use tokio::time::{sleep, timeout};
 use vltava::{
     config::tls::Tls,
     net::{Credentials, NetError, PeerConfig},
@@ -95,11 +96,15 @@ async fn a_revocation_rejects_new_connections_and_closes_open_ones() {
     put(&node, "crl.pem", ca.crl(&[2]), "Reloaded the CRLs");
     assert!(alice.enter(node.http).await.is_err());
     node.await_log("SSL handshake failed: the peer's certificate, or that of its CA, is revoked");
-    // Both are closed while they are idle.
-    let closing = "Closing connection: the certificate of \"O=Test,CN=alice\" is revoked";
-    eventually(closing, || node.said(closing).len() == 2);
+    node.await_log("Closing connection: the certificate of \"O=Test,CN=alice\" is revoked");
+    // Each connection has its own timer, and the log shows a repeated line once.
     for open in [&mut hers, &mut at_controller] {
-        open.try_ask(&ApiVersionsRequest::default(), 0).await.unwrap_err();
+        let closed = async {
+            while open.try_ask(&ApiVersionsRequest::default(), 0).await.is_ok() {
+                sleep(Duration::from_millis(50)).await;
+            }
+        };
+        timeout(Duration::from_secs(30), closed).await.unwrap();
     }
     his.ask(&MetadataRequest::default(), 12).await;
 
