@@ -149,8 +149,10 @@ impl Tier {
             Standing::Foreign => {
                 // Old metadata does not know the lineage that replaced a deleted owner object.
                 let or_claim = match id == self.settings.cluster_id {
-                    true => ". If that was this cluster, whose owner object was deleted, run \
-                             `vltava bucket claim`",
+                    true => {
+                        ". If that was this cluster, whose owner object was deleted, run \
+                             `vltava bucket claim`"
+                    }
                     false => "",
                 };
                 format!(

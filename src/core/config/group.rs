@@ -33,9 +33,8 @@ pub(super) fn effective(
     }
 }
 
-/// The keys that say how far a group may go where the broker says `broker`, and their values; not every
-/// key has both.
-fn bounds(broker: &Key, layers: &Layers) -> [(String, i64); 2] {
+/// The lowest and the highest value that a group may set in place of `broker`. Not every key has both.
+fn bounds(broker: &Key, layers: &Layers) -> (i64, i64) {
     let (min, mut max) = broker.bounds();
     for beside in broker.beside {
         if let Beside::AtMost(name) = beside {
@@ -43,8 +42,7 @@ fn bounds(broker: &Key, layers: &Layers) -> [(String, i64); 2] {
         }
     }
     let value = |name: &str, or| server_key(name).map_or(or, |_| layers.number(name));
-    let (least, most) = (value(&min, i64::MIN), value(&max, i64::MAX));
-    [(min, least), (max, most)]
+    (value(&min, i64::MIN), value(&max, i64::MAX))
 }
 
 fn parse(key: &Key, text: &str) -> Result<Value, String> {
@@ -56,9 +54,11 @@ fn parse(key: &Key, text: &str) -> Result<Value, String> {
             invalid()
         ));
     }
-    Value::parse(key, text).map_err(|why| match key.broker_key {
-        Some(_) => invalid(),
-        None => format!("{}: {why}", invalid()),
+    Value::parse(key, text).map_err(|why| match key.name {
+        "streams.assignor.name" => {
+            format!("{}: '{text}' is not a registered task assignor; {why}", invalid())
+        }
+        _ => format!("{}: {why}", invalid()),
     })
 }
 
@@ -78,12 +78,14 @@ pub fn validate(own: &BTreeMap<String, String>, layers: &Layers) -> Result<(), S
             continue;
         }
         let value = i64::from_value(value.or_else(|| layers.value(broker.name)));
-        let [(min, least), (max, most)] = bounds(broker, layers);
-        if value < least {
-            return Err(format!("{} must be greater than or equal to {min}", key.name));
-        }
-        if value > most {
-            return Err(format!("{} must be less than or equal to {max}", key.name));
+        let (least, most) = bounds(broker, layers);
+        if !(least..=most).contains(&value) {
+            let rule = match (least, most) {
+                (i64::MIN, _) => format!("less than or equal to {most}"),
+                (_, i64::MAX) => format!("greater than or equal to {least}"),
+                _ => format!("in the range {least} to {most} inclusive."),
+            };
+            return Err(format!("{} must be {rule}", key.name));
         }
     }
     // Other lists lose their duplicates silently; Kafka rejects them in this one.

@@ -282,12 +282,13 @@ impl<'a> Walk<'a> {
             return Ok(());
         }
         let n = self.issues_count;
-        let (code, why) = if self.bad_timestamp {
-            (ErrorCode::InvalidTimestamp, "an invalid timestamp")
+        let (code, message) = if self.bad_timestamp {
+            let text = "One or more records have been rejected due to invalid timestamp";
+            (ErrorCode::InvalidTimestamp, text.to_owned())
         } else {
-            (ErrorCode::InvalidRecord, "no key")
+            let text = format!("the batch was rejected: {n} of its records have no key");
+            (ErrorCode::InvalidRecord, text)
         };
-        let message = format!("the batch was rejected: {n} of its records have {why}");
         Err(Refusal { code, message, issues: std::mem::take(&mut self.issues) })
     }
 }

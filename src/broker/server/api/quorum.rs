@@ -88,6 +88,7 @@ fn described(quorum: pb::DescribeQuorumReply) -> DescribeQuorumResponse {
     };
     let partition = QuorumPartition {
         partition_index: 0,
+        error_message: Some(String::new()),
         leader_id: quorum.leader,
         leader_epoch: quorum.epoch,
         high_watermark: quorum.high_watermark,
@@ -105,6 +106,7 @@ fn described(quorum: pb::DescribeQuorumReply) -> DescribeQuorumResponse {
             partitions: vec![partition],
         }],
         nodes: nodes.collect(),
+        error_message: Some(String::new()),
         ..Default::default()
     }
 }

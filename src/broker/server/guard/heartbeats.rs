@@ -125,7 +125,8 @@ impl Gated for StreamsGroupHeartbeatRequest {
         } else {
             return None;
         };
-        Some(StreamsGroupHeartbeatResponse { error_code, ..Default::default() })
+        let status = Some(Vec::new());
+        Some(StreamsGroupHeartbeatResponse { error_code, status, ..Default::default() })
     }
 }
 

@@ -230,7 +230,7 @@ impl Turn<'_> {
             )));
         }
         if self.image().brokers().controller(id).is_none() {
-            let text = format!("Controller ID {id} is not currently registered");
+            let text = format!("Controller ID {id} is not currently registered.");
             return Err(Refusal::new(ErrorCode::ControllerIdNotRegistered, text));
         }
         self.draft.push(Record::UnregisterController { id });

@@ -41,7 +41,7 @@ fn entity_of(parts: &[pb::QuotaEntity]) -> Result<QuotaEntity, Refusal> {
     }
     if let Some(address) = entity.get(&EntityKind::Ip) {
         if entity.len() > 1 {
-            let text = "Invalid client quota entity: ip cannot be combined with user or client-id";
+            let text = "Invalid quota entity combination: ip excludes user and client-id";
             return Err(invalid(text));
         }
         if let Some(text) = address.as_deref().filter(|text| text.parse::<IpAddr>().is_err()) {

@@ -369,7 +369,9 @@ impl super::groups::ConsumerGroups {
         if !member.assignment.is_empty() {
             let assignment = Assignment::decode(&member.assignment).map_err(|_| MALFORMED)?;
             if !assignment.user_data.is_empty() {
-                return Err("an unsupported custom assignor is in use");
+                return Err("an unsupported custom assignor is in use. Please refer to the \
+                            documentation or switch to a default assignor before re-attempting \
+                            the upgrade");
             }
             partitions = assignment.partitions(&self.image);
         }

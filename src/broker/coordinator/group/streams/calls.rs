@@ -121,7 +121,7 @@ impl StreamsHeartbeatReply {
     /// A refusal.
     #[must_use]
     pub fn error(error: ErrorCode, message: Option<String>) -> Self {
-        Self { error, message, ..Self::default() }
+        Self { error, message, acceptable_recovery_lag: -1, ..Self::default() }
     }
 }
 

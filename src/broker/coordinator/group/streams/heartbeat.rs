@@ -465,7 +465,8 @@ fn check_epoch(member: &StreamsMember, call: &StreamsHeartbeatCall) -> Result<()
         ErrorCode::FencedMemberEpoch,
         format!(
             "The streams group member has a {which} member epoch ({said}) than the one known by \
-             the group coordinator ({known}). The member must abandon all its tasks and rejoin."
+             the group coordinator ({known}). The member must abandon all its partitions and \
+             rejoin."
         ),
     ))
 }

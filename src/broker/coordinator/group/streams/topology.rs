@@ -143,7 +143,7 @@ impl Topology {
             .filter(|name| !numbers.0.contains_key(*name))
             .collect();
         if !missing.is_empty() {
-            let trouble = Trouble::MissingSources(named("Source topics", &missing, "do not exist"));
+            let trouble = Trouble::MissingSources(named("Source topics", &missing, "are missing"));
             return Ok(Configured { trouble: Some(trouble), ..Configured::default() });
         }
         let mut numbers = numbers.repartitions(self)?;

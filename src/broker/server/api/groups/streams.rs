@@ -84,9 +84,8 @@ pub(crate) fn streams_group_heartbeat(
     request: StreamsGroupHeartbeatRequest,
 ) -> Outcome {
     if !enabled(broker) {
-        let error_code = ErrorCode::UnsupportedVersion;
-        let refused = StreamsGroupHeartbeatResponse { error_code, ..Default::default() };
-        return caller.ready(&refused);
+        let refused = StreamsHeartbeatReply::error(ErrorCode::UnsupportedVersion, None);
+        return caller.ready(&heartbeat_response(refused));
     }
     let broker = Arc::clone(broker);
     Outcome::Later(Box::pin(async move {
@@ -373,7 +372,6 @@ fn topology_of(topology: wire::StreamsTopology) -> Result<Topology, Refused> {
 }
 
 fn heartbeat_response(reply: StreamsHeartbeatReply) -> StreamsGroupHeartbeatResponse {
-    let is_in = reply.error == ErrorCode::None;
     let status = reply.status.into_iter().map(|(status, status_detail)| wire::StreamsStatus {
         status_code: status as i8,
         status_detail,
@@ -392,7 +390,7 @@ fn heartbeat_response(reply: StreamsHeartbeatReply) -> StreamsGroupHeartbeatResp
         task_offset_interval_ms: reply.task_offset_interval_ms,
         acceptable_recovery_lag: reply.acceptable_recovery_lag,
         // Null would keep alive what clients were told before.
-        status: is_in.then(|| status.collect()),
+        status: Some(status.collect()),
         active_tasks,
         standby_tasks,
         warmup_tasks,
