@@ -24,7 +24,7 @@ pub(super) fn effective(
     let own = own.get(name).and_then(|text| parse(key, text.trim()).ok());
     match (own, key.broker_key.and_then(server_key)) {
         (Some(Value::Number(n)), Some(broker)) => {
-            let [(_, min), (_, max)] = bounds(broker, layers);
+            let (min, max) = bounds(broker, layers);
             // As a minimum after a maximum would be, were they crossed.
             Some(Value::Number(n.min(max).max(min)))
         }
