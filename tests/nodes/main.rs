@@ -14,6 +14,7 @@ mod formats;
 mod harness;
 mod healing;
 mod integrity;
+mod large_requests;
 mod limits;
 mod logins;
 mod metamorphic;

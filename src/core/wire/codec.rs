@@ -21,8 +21,8 @@ pub enum DecodeError {
     /// A length below -1.
     #[error("negative length")]
     NegativeLength,
-    /// More elements than any list has.
-    #[error("array with more than a million elements")]
+    /// More elements than an array, or all arrays of a request, may have.
+    #[error("more than 1,000,000 elements in an array, or 2,000,000 in all of a request")]
     TooMany,
     /// A null where the schema of this version allows none.
     #[error("null in a non-nullable field")]
@@ -75,13 +75,15 @@ pub(super) enum Prefix {
 pub struct Reader<'a> {
     frame: &'a Bytes,
     rest: &'a [u8],
+    /// How many more elements its arrays may have together.
+    pub(super) elements_left: usize,
 }
 
 impl<'a> Reader<'a> {
     /// A reader at the start of `frame`.
     #[must_use]
     pub fn new(frame: &'a Bytes) -> Self {
-        Self { frame, rest: frame }
+        Self { frame, rest: frame, elements_left: usize::MAX }
     }
 
     /// How many bytes are left.
@@ -161,7 +163,7 @@ impl<'a> Reader<'a> {
     pub(super) fn tagged(&mut self) -> Result<(u32, Self), DecodeError> {
         let tag = self.uvarint()?;
         let size = usize::try_from(self.uvarint()?).map_err(|_| DecodeError::Truncated)?;
-        Ok((tag, Self { frame: self.frame, rest: self.take(size)? }))
+        Ok((tag, Self { rest: self.take(size)?, ..*self }))
     }
 
     /// Passes over a whole section of tagged fields.

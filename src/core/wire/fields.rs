@@ -212,9 +212,10 @@ impl<T: Field> Nullable for Vec<T> {
         if n.saturating_mul(T::min_size(ver).max(1)) > r.remaining() {
             return Err(DecodeError::Truncated);
         }
-        if n > ELEMENTS_MAX {
+        if n > ELEMENTS_MAX.min(r.elements_left) {
             return Err(DecodeError::TooMany);
         }
+        r.elements_left = r.elements_left.saturating_sub(n);
         // An element can be larger in memory than in the frame: at first no more room than the
         // frame itself takes, or a page, then the vector's own doubling as elements prove to be there.
         let justified = r.remaining().max(4096).checked_div(size_of::<T>()).unwrap_or_default();

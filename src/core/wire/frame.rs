@@ -232,6 +232,8 @@ impl RequestHeader {
 /// # Errors
 /// As the bytes are wrong.
 pub fn decode_request_header(r: &mut Reader<'_>) -> Result<RequestHeader, DecodeError> {
+    // Nested arrays would multiply the limit of one: 100 MiB of empty strings take 2.4 GB.
+    r.elements_left = 2_000_000;
     let header = RequestHeader {
         api_key: i16::read(r, HEADER)?,
         version: i16::read(r, HEADER)?,

@@ -8,13 +8,61 @@ use crate::base::{ErrorCode, Uuid};
 
 /// A seeded source of numbers (SplitMix64).
 #[derive(Debug, Clone)]
-pub struct Source(u64);
+pub struct Source(u64, Option<Growth>);
+
+/// A message with one long array and plausible values. Other arrays have one element.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct Shape {
+    /// Which array is long, in the order of encoding.
+    pub array: usize,
+    /// Its length.
+    pub length: usize,
+    /// The length of the first array in each of its elements.
+    pub inner_length: usize,
+    /// Whether names and indexes in it differ. Otherwise they are `t` and 0.
+    pub is_distinct: bool,
+    /// Bytes that are added to each name in it.
+    pub padding: usize,
+    /// The value of every id.
+    pub id: Uuid,
+}
+
+#[derive(Debug, Clone)]
+struct Growth {
+    shape: Shape,
+    arrays: usize,
+    /// The index in the long array, while that is filled.
+    element: Option<usize>,
+    is_inner_next: bool,
+}
+
+impl Growth {
+    fn index(&self) -> usize {
+        self.element.filter(|_| self.shape.is_distinct).unwrap_or(0)
+    }
+
+    fn name(&self) -> String {
+        let padding = "x".repeat(self.element.map_or(0, |_| self.shape.padding));
+        match self.index() {
+            0 => format!("t{padding}"),
+            index => format!("t{index}{padding}"),
+        }
+    }
+}
 
 impl Source {
     /// A source that always yields the same numbers for the same seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(seed, None)
+    }
+
+    /// A source of one message of this shape.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shaped(shape: Shape) -> Self {
+        Self(0, Some(Growth { shape, arrays: 0, element: None, is_inner_next: false }))
     }
 
     /// The next number.
@@ -44,6 +92,11 @@ macro_rules! integers {
         impl Sample for $t {
             /// Edges as often as anything else.
             fn sample(g: &mut Source, _: Ver) -> Self {
+                if let Some(growth) = &g.1 {
+                    // One byte is a resource type or an operation, and 2 is a valid one.
+                    let value = if size_of::<Self>() == 1 { 2 } else { growth.index() };
+                    return Self::try_from(value).unwrap_or(0);
+                }
                 let bytes = g.next_u64().to_le_bytes();
                 match g.below(6) {
                     0 => Self::MIN,
@@ -73,7 +126,7 @@ impl Sample for f64 {
 
 impl Sample for bool {
     fn sample(g: &mut Source, _: Ver) -> Self {
-        g.below(2) == 1
+        g.1.is_none() && g.below(2) == 1
     }
 }
 
@@ -85,6 +138,9 @@ impl Sample for ErrorCode {
 
 impl Sample for Uuid {
     fn sample(g: &mut Source, _: Ver) -> Self {
+        if let Some(growth) = &g.1 {
+            return growth.shape.id;
+        }
         let mut out = [0; 16];
         if g.below(4) > 0 {
             out.fill_with(|| g.next_u64().to_le_bytes()[0]);
@@ -96,6 +152,9 @@ impl Sample for Uuid {
 impl Sample for String {
     /// Mostly short; now and then longer than a one-byte length can say.
     fn sample(g: &mut Source, _: Ver) -> Self {
+        if let Some(growth) = &g.1 {
+            return growth.name();
+        }
         let len =
             if g.below(40) == 0 { 100_usize.saturating_add(g.below(200)) } else { g.below(9) };
         let letters = ['a', 'Z', '0', '.', '-', '_', 'é', '漢', '🦀', '\0'];
@@ -105,6 +164,9 @@ impl Sample for String {
 
 impl Sample for Bytes {
     fn sample(g: &mut Source, _: Ver) -> Self {
+        if let Some(growth) = &g.1 {
+            return growth.name().into();
+        }
         let len = if g.below(40) == 0 { 5000 } else { g.below(20) };
         (0..len).map(|_| g.next_u64().to_le_bytes()[0]).collect()
     }
@@ -118,14 +180,35 @@ impl Sample for Records {
 
 impl<T: Sample> Sample for Vec<T> {
     fn sample(g: &mut Source, ver: Ver) -> Self {
-        let len = g.below(4);
-        (0..len).map(|_| T::sample(g, ver)).collect()
+        let Some(growth) = &mut g.1 else {
+            let len = g.below(4);
+            return (0..len).map(|_| T::sample(g, ver)).collect();
+        };
+        let (shape, is_long) = (growth.shape, growth.arrays == growth.shape.array);
+        growth.arrays = growth.arrays.saturating_add(1);
+        if !is_long {
+            let is_inner = std::mem::take(&mut growth.is_inner_next);
+            let len = if is_inner { shape.inner_length } else { 1 };
+            return (0..len).map(|_| T::sample(g, ver)).collect();
+        }
+        let enter = |g: &mut Source, element: Option<usize>| {
+            if let Some(growth) = &mut g.1 {
+                (growth.element, growth.is_inner_next) = (element, element.is_some());
+            }
+        };
+        let element = |index| {
+            enter(g, Some(index));
+            T::sample(g, ver)
+        };
+        let all = (0..shape.length).map(element).collect();
+        enter(g, None);
+        all
     }
 }
 
 impl<T: Sample> Sample for Option<T> {
     fn sample(g: &mut Source, ver: Ver) -> Self {
-        (g.below(3) > 0).then(|| T::sample(g, ver))
+        (g.1.is_some() || g.below(3) > 0).then(|| T::sample(g, ver))
     }
 }
 

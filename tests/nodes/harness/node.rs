@@ -320,6 +320,14 @@ impl Node {
         kill_process(self.pid(), signal).unwrap();
     }
 
+    /// The most memory that the process has had resident.
+    pub(crate) fn peak_bytes(&self) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid().as_raw_pid()));
+        let status = status.unwrap();
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
+        line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() << 10
+    }
+
     fn pid(&self) -> Pid {
         Pid::from_child(self.process.as_ref().unwrap())
     }
