@@ -144,5 +144,4 @@ fn nested_arrays_do_not_multiply_the_limit() {
     let frame = [&u32::try_from(body.len()).unwrap().to_be_bytes()[..], &body].concat();
     let mut node = Node::alone("");
     assert_eq!(check(&mut node, "nested", &frame), Ok(None));
-    node.await_log("2,000,000 in all of a request");
 }

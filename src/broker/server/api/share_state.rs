@@ -45,7 +45,10 @@ pub(super) fn topic(broker: &Broker) -> pb::CreatableTopic {
     }
 }
 
-/// Asks about all partitions of all topics at once, and gives the answers in the request's order.
+/// Partitions of one request that wait for the coordinator at a time: each takes over a KiB.
+const IN_FLIGHT_MAX: usize = 4096;
+
+/// Asks about all partitions of all topics, and gives the answers in the request's order.
 async fn each<P, R, F: Future<Output = R>>(
     group: &str,
     topics: Vec<(Uuid, Vec<P>)>,
@@ -55,15 +58,30 @@ async fn each<P, R, F: Future<Output = R>>(
     if group.is_empty() {
         return Vec::new();
     }
-    let topics = topics.into_iter().map(|(topic, partitions)| {
-        let asks = partitions.into_iter().map(|p| {
+    let mut results = Vec::with_capacity(topics.len());
+    let mut waiting = Vec::new();
+    for (index, (topic, partitions)) in topics.into_iter().enumerate() {
+        results.push((topic, Vec::with_capacity(partitions.len())));
+        for p in partitions {
             let key = ShareKey { group: group.into(), topic, partition: partition(&p) };
-            ask(key, p)
-        });
-        let asks = join_all(asks);
-        async move { (topic, asks.await) }
-    });
-    join_all(topics).await
+            waiting.push((index, ask(key, p)));
+            if waiting.len() == IN_FLIGHT_MAX {
+                collect(std::mem::take(&mut waiting), &mut results).await;
+            }
+        }
+    }
+    collect(waiting, &mut results).await;
+    results
+}
+
+/// Adds each answer to the topic with its index.
+async fn collect<F: Future>(waiting: Vec<(usize, F)>, results: &mut [(Uuid, Vec<F::Output>)]) {
+    let (indexes, asks): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
+    for (index, answer) in indexes.into_iter().zip(join_all(asks).await) {
+        if let Some((_, answers)) = results.get_mut(index) {
+            answers.push(answer);
+        }
+    }
 }
 
 /// Asks the share coordinator unless an epoch is negative, which would bypass its fencing
