@@ -241,13 +241,13 @@ fn a_rollback_needs_a_kafka_that_can_load_the_metadata() {
     node.configure(&settings);
     node.format(CLUSTER_ID, &["--release-version", "3.3"]);
     node.restart();
-    let user = "--alter --user u --add-config SCRAM-SHA-256=[password=x]";
-    said(&format!("configs --bootstrap-server {} {user}", node.address()), 0);
+    let group = "--alter --group g --add-config consumer.session.timeout.ms=50000";
+    said(&format!("configs --bootstrap-server {} {group}", node.address()), 0);
     node.stop();
-    for words in ["plan", "rollback", "rollback --kafka-version 3.4.1"] {
-        assert!(takeover(node, words, 1).contains("SCRAM credentials require Apache Kafka 3.5"));
+    for words in ["plan", "rollback", "rollback --kafka-version 3.9.1"] {
+        assert!(takeover(node, words, 1).contains("group configs require Apache Kafka 4.0"));
     }
-    assert!(takeover(node, "rollback --kafka-version 3.5", 0).contains("3.5 to 4.4 can start"));
+    assert!(takeover(node, "rollback --kafka-version 4.0", 0).contains("4.0 to 4.4 can start"));
 }
 
 #[test]

@@ -157,13 +157,15 @@ mod tests {
         let check = |name, value| validate(&own(name, value), &layers);
         let no = |name, value| check(name, value).unwrap_err();
         assert_eq!(check("consumer.session.timeout.ms", "50000"), Ok(()));
-        assert!(no("consumer.session.timeout.ms", "44999").contains("greater than or equal"));
-        assert!(no("consumer.heartbeat.interval.ms", "15001").contains("less than or equal"));
+        assert!(no("consumer.session.timeout.ms", "44999").contains("range 45000 to 60000"));
+        assert!(no("consumer.heartbeat.interval.ms", "15001").contains("range 5000 to 15000"));
         assert!(no("consumer.assignment.interval.ms", "x").contains("Invalid value x"));
         assert_eq!(check("share.auto.offset.reset", "by_duration:PT1H"), Ok(()));
         assert!(no("share.auto.offset.reset", "none").contains("by_duration:<PnDTnHnMn.nS>"));
         assert!(no("share.isolation.level", "x").contains("Invalid value x"));
-        assert!(no("share.record.lock.duration.ms", "14999").contains("greater than or equal"));
+        assert!(no("share.record.lock.duration.ms", "14999").contains("range 15000 to 60000"));
+        assert!(no("streams.num.standby.replicas", "3").ends_with("less than or equal to 2"));
+        assert!(no("streams.task.offset.interval.ms", "1").contains("greater than or equal to 15"));
         assert!(check("share.delivery.count.limit", "11").is_err());
         assert_eq!(check("streams.rack.aware.assignment.tags", "a, b"), Ok(()));
         assert!(no("streams.rack.aware.assignment.tags", "a, a").contains("duplicate tag keys"));

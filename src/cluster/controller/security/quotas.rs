@@ -123,7 +123,7 @@ mod tests {
             (&[("users", Some("a"))], "Unhandled client quota entity type: users"),
             (&[("user", Some(""))], "Empty user not supported"),
             (&[("user", None), ("user", Some("a"))], "duplicate entity entry user"),
-            (&[("user", None), ("ip", None)], "cannot be combined"),
+            (&[("user", None), ("ip", None)], "Invalid quota entity combination"),
             (&[("ip", Some("300.0.0.1"))], "is not a valid IP"),
         ] {
             let refusal = entity_of(&parts(list)).unwrap_err();
