@@ -91,6 +91,9 @@ struct Member {
     turn: u64,
     /// The request since which it is to be looked at.
     unsettled_since: u64,
+    /// The leader epoch in the request whose response had the following two. A follower discards
+    /// a response to a request of an earlier epoch.
+    told_epoch: i32,
     high_watermark: Offset,
     log_start_offset: Offset,
 }
@@ -147,6 +150,7 @@ impl Session {
             fetch,
             turn: id,
             unsettled_since: self.request,
+            told_epoch: -1,
             high_watermark: -1,
             log_start_offset: -1,
         };
@@ -198,10 +202,13 @@ impl Session {
     /// Whether the response tells of this partition; notes what it says. A `request` that was
     /// overtaken settles only what no later one has named or found news for. If it settled nothing,
     /// a follower that keeps adding partitions would have all of them read with each request.
-    fn note(&mut self, id: u64, told: Told, request: u64) -> bool {
+    fn note(&mut self, look: &Look, told: Told, request: u64) -> bool {
+        let (id, epoch) = (look.id, look.fetch.current_leader_epoch);
         let Some(member) = self.members.get_mut(&id) else { return true };
         let changed = member.high_watermark != told.high_watermark
-            || member.log_start_offset != told.log_start_offset;
+            || member.log_start_offset != told.log_start_offset
+            || (self.follower.is_some() && member.told_epoch != epoch);
+        member.told_epoch = epoch;
         member.high_watermark = told.high_watermark;
         member.log_start_offset = told.log_start_offset;
         let was = self.unsettled.remove(&(member.turn, id));
@@ -401,7 +408,7 @@ impl FetchSessions {
     /// for every partition that was looked at, when the response is final.
     pub fn tell(&mut self, context: &FetchContext, look: &Look, told: Told) -> bool {
         let Some(session) = self.sessions.get_mut(&context.session_id) else { return true };
-        session.note(look.id, told, context.request) || !context.incremental
+        session.note(look, told, context.request) || !context.incremental
     }
 
     /// Makes room for a newcomer of `size` partitions; `false` if no session may be pushed out.

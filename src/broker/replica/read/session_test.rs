@@ -66,6 +66,19 @@ fn a_session_sends_and_tells_differences() {
 }
 
 #[test]
+fn a_follower_gets_the_high_watermark_again_in_a_new_leader_epoch() {
+    let (mut all, now) = (FetchSessions::new(10), Mono(0));
+    let mut poll = |id, epoch, current_leader_epoch| {
+        let wanted = vec![PartitionFetch { current_leader_epoch, ..fetch("a", 0, 6) }];
+        let ask = SessionAsk { follower: Some(1), ..ask(id, epoch) };
+        let context = all.begin(ask, wanted, vec![], now, 77).unwrap();
+        all.tell(&context, &context.looks[0], told(6, false))
+    };
+    let responses = [poll(0, 0, 4), poll(77, 1, 4), poll(77, 2, 5), poll(77, 3, 5)];
+    assert_eq!(responses, [true, false, true, false]);
+}
+
+#[test]
 fn only_what_rang_or_had_something_is_looked_at() {
     let (mut all, now) = (FetchSessions::new(10), Mono(0));
     let three = vec![fetch("a", 0, 0), fetch("b", 0, 0), fetch("c", 0, 0)];
