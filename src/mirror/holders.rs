@@ -7,15 +7,12 @@
 //! Where holders disagree, [`Described::merged`] takes the value that keeps most. A mirror topic
 //! has one value for all its replicas, and too much data is the error that can be corrected.
 
-use std::{
-    cmp::Ordering,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     admin::{Admin, AdminError, configs::Kind},
     base::ErrorCode,
-    config::ConfigSource,
+    config::{ConfigSource, disagreement::keeping_most},
     wire::api::{
         configs::{
             DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult as Entry,
@@ -91,24 +88,6 @@ pub(super) fn is_own(entry: &Entry) -> bool {
     entry.config_source == ConfigSource::Topic.code()
 }
 
-/// Of two values of `key`, one that keeps and accepts all records that either does.
-fn keeping_most(key: &str, a: &str, b: &str) -> String {
-    if key == POLICY && a != b {
-        let in_both = |policy: &&str| b.split(',').any(|other| other.trim() == *policy);
-        return a.split(',').map(str::trim).filter(in_both).collect::<Vec<_>>().join(",");
-    }
-    let rank = |text: &str| {
-        text.parse::<f64>().ok().map(|number| match key {
-            "retention.ms" | "retention.bytes" if number < 0.0 => f64::INFINITY,
-            "flush.messages" | "flush.ms" => -number,
-            _ => number,
-        })
-    };
-    // Among words the first wins: `false` for unclean elections, and the producer's `CreateTime`.
-    let order = rank(a).zip(rank(b)).map_or_else(|| b.cmp(a), |(a, b)| a.total_cmp(&b));
-    if order == Ordering::Less { b } else { a }.to_owned()
-}
-
 impl Described {
     /// One value for each key; `None` if no holder has responded. While a holder is missing, the
     /// values `so_far` stand in for it.
@@ -143,23 +122,6 @@ impl Described {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_value_that_keeps_most_wins_in_either_order() {
-        for (key, a, b, most) in [
-            ("retention.ms", "-1", "86400000", "-1"),
-            ("retention.bytes", "9", "10", "10"),
-            ("max.message.bytes", "1048588", "5000000", "5000000"),
-            ("min.cleanable.dirty.ratio", "0.5", "0.75", "0.75"),
-            ("flush.messages", "1", "9223372036854775807", "1"),
-            ("unclean.leader.election.enable", "true", "false", "false"),
-            ("message.timestamp.type", "LogAppendTime", "CreateTime", "CreateTime"),
-            (POLICY, "compact,delete", "compact", "compact"),
-            (POLICY, "compact", "delete", ""),
-        ] {
-            assert_eq!([keeping_most(key, a, b), keeping_most(key, b, a)], [most, most], "{key}");
-        }
-    }
 
     #[test]
     fn a_missing_holder_does_not_lower_what_was_copied() {

@@ -23,7 +23,12 @@ use crate::{
     pb::tier::{Backup, Commit, Offsets},
     replica::{table::ReplicaTable, tiered::driver::is_janitor},
     server::{Broker, context},
-    tier::{Settings, Tier, backup_driver::backup_of, owner_driver::WAITING, ownership::Token},
+    tier::{
+        Settings, Tier,
+        backup_driver::{backup_of, inherited_retention},
+        owner_driver::WAITING,
+        ownership::Token,
+    },
 };
 
 /// The access to the bucket of `config`; `None` if it has none. Must be called within a runtime.
@@ -197,7 +202,8 @@ async fn upload_changes(
     let collect = move || {
         let layers = context::layers(&own.settings, own.node_id, &seen);
         let backup = || backup_of(&seen, &layers, &own.cluster_id, encrypts);
-        let coverage = own.replicas.tier_coverage(&seen);
+        let mut coverage = own.replicas.tier_coverage(&seen);
+        coverage.retention = inherited_retention(&layers);
         (is_janitor(&seen, own.node_id).then(backup), offsets(&own, &seen), coverage)
     };
     let (metadata, offsets, coverage) = spawn_blocking(collect).await.map_err(|e| e.to_string())?;

@@ -286,6 +286,7 @@ impl Plan {
         plan.add_unknown(tier, &listed).await.map_err(|e| e.to_string())?;
         plan.undelete(&choices.undeleted)?;
         plan.read_contents(tier, &listed, choices).await.map_err(|e| e.to_string())?;
+        plan.merge_retention(&tier.all_coverage().await.map_err(|e| e.to_string())?);
         plan.keep_retention(target);
         Ok(plan)
     }

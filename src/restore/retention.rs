@@ -1,13 +1,13 @@
 //! The bucket has the only copy of the records, so a restore must not start their deletion: not by
 //! another broker default than the old cluster had, and not unasked because time has passed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Plan;
 use crate::{
-    config::keys,
+    config::{disagreement::keeping_most, keys},
     metadata::{Record, ResourceType},
-    pb::tier::{Config, Topic},
+    pb::tier::{Config, Coverage, Topic},
 };
 
 const RETENTION_MS: &str = "retention.ms";
@@ -36,22 +36,50 @@ fn has_expired(topic: &Topic, inherited: &[Config], now_ms: i64) -> bool {
 }
 
 impl Plan {
-    /// Whether the topics will inherit `old` from a cluster-wide config that is restored.
-    fn restores_default(&self, old: &Config) -> bool {
-        let broker_key = keys::topic_key(&old.key).and_then(|key| key.broker_key);
-        self.records.iter().any(|record| {
-            matches!(record, Record::Config { resource, key, value: Some(value) }
-                if resource.kind == ResourceType::Broker
-                    && Some(&**key) == broker_key
-                    && *value == old.value)
+    /// The cluster-wide config that is restored for the topic config `name`, if there is one.
+    fn restored_default(&self, name: &str) -> Option<&str> {
+        let broker_key = keys::topic_key(name)?.broker_key?;
+        self.records.iter().find_map(|record| match record {
+            Record::Config { resource, key, value }
+                if resource.kind == ResourceType::Broker && &**key == broker_key =>
+            {
+                value.as_deref()
+            }
+            _ => None,
         })
+    }
+
+    /// The backup has one broker's defaults, but each leader applied its own. A broker that is not
+    /// the last leader of any partition may be long gone, so its defaults do not count.
+    pub(super) fn merge_retention(&mut self, brokers: &[Coverage]) {
+        let restored: BTreeSet<_> = self.backup.topics.iter().map(|topic| &topic.id).collect();
+        let mut last_leaders = BTreeMap::new();
+        for (broker, coverage) in brokers.iter().enumerate() {
+            for topic in coverage.topics.iter().filter(|topic| restored.contains(&topic.id)) {
+                for partition in &topic.partitions {
+                    let this = (partition.at_ms, broker);
+                    let last = last_leaders.entry((&topic.id, partition.index)).or_insert(this);
+                    *last = this.max(*last);
+                }
+            }
+        }
+        let leaders: BTreeSet<_> = last_leaders.into_values().map(|(_, broker)| broker).collect();
+        for config in &mut self.backup.retention {
+            let theirs =
+                leaders.iter().filter_map(|at| value(&brokers[*at].retention, &config.key));
+            config.value =
+                theirs.fold(config.value.clone(), |a, b| keeping_most(&config.key, &a, b));
+        }
     }
 
     pub(super) fn keep_retention(&mut self, target: &Target) {
         let inherited = self.backup.retention.clone();
         for old in &inherited {
-            let differs = target.defaults.iter().any(|new| new.get(&old.key) != Some(&old.value));
-            if !differs || self.restores_default(old) {
+            let differs = match self.restored_default(&old.key) {
+                Some(new) => new != old.value,
+                None => target.defaults.iter().any(|new| new.get(&old.key) != Some(&old.value)),
+            };
+            if !differs {
                 continue;
             }
             let topics = self.backup.topics.iter_mut();
@@ -87,7 +115,7 @@ mod tests {
             ConfigResource,
             tiers::{Head, Summary},
         },
-        pb::tier::PartitionHead,
+        pb::tier::{PartitionHead, coverage},
     };
 
     /// The topic's configs and the number of problems. Its newest record is from the time 0.
@@ -112,11 +140,29 @@ mod tests {
 
     #[test]
     fn the_old_default_is_set_only_where_a_topic_would_inherit_another() {
-        let (resource, value) = (ConfigResource::all_brokers(), Some("100".into()));
-        let cluster_wide = Record::Config { resource, key: "log.retention.ms".into(), value };
+        let cluster_wide = |ms: &str| {
+            let (resource, value) = (ConfigResource::all_brokers(), Some(ms.into()));
+            vec![Record::Config { resource, key: "log.retention.ms".into(), value }]
+        };
         assert_eq!(restore(vec![], "100", 0, false), (String::new(), 0));
         assert_eq!(restore(vec![], "5", 50, false), ("100".into(), 0));
-        assert_eq!(restore(vec![cluster_wide], "5", 50, false), (String::new(), 0));
+        assert_eq!(restore(cluster_wide("100"), "5", 50, false), (String::new(), 0));
+        assert_eq!(restore(cluster_wide("5"), "100", 50, false), ("100".into(), 0));
+    }
+
+    #[test]
+    fn the_longest_retention_of_the_last_leaders_is_kept() {
+        let retention = |ms: &str| vec![Config { key: RETENTION_MS.into(), value: ms.into() }];
+        let leader = |index, at_ms, ms| {
+            let partitions = vec![coverage::Partition { index, end: 9, at_ms }];
+            let topics = vec![coverage::Topic { partitions, ..Default::default() }];
+            Coverage { topics, retention: retention(ms) }
+        };
+        let mut plan = Plan::default();
+        plan.backup.retention = retention("100");
+        plan.backup.topics = vec![Topic::default()];
+        plan.merge_retention(&[leader(0, 1, "-1"), leader(0, 2, "50"), leader(1, 1, "700")]);
+        assert_eq!(plan.backup.retention, retention("700"));
     }
 
     #[test]

@@ -63,6 +63,15 @@ fn topic_of(
     }
 }
 
+/// What topics inherit from a broker with `layers`, for the keys that delete records.
+#[doc(hidden)]
+#[must_use]
+pub fn inherited_retention(layers: &Layers) -> Vec<Config> {
+    let defaults = describe_topic(&BTreeMap::new(), layers).into_iter();
+    let retention = defaults.filter(|entry| RETENTION_KEYS.contains(&&*entry.name));
+    retention.filter_map(|e| Some(Config { key: e.name, value: e.value? })).collect()
+}
+
 /// What a restore needs of `image`. Configs of single brokers and delegation tokens are of no use
 /// in another cluster.
 #[must_use]
@@ -89,12 +98,8 @@ pub fn backup_of(image: &Image, layers: &Layers, cluster_id: &str, with_secrets:
         let partitions = kept.partitions.iter().map(|p| &**p).collect();
         topic_of(image, (kept.topic.id, &kept.topic.name), &kept.topic.configs, partitions)
     });
-    let defaults = describe_topic(&BTreeMap::new(), layers).into_iter();
-    let retention = defaults.filter(|entry| RETENTION_KEYS.contains(&&*entry.name));
     Backup {
-        retention: retention
-            .filter_map(|e| Some(Config { key: e.name, value: e.value? }))
-            .collect(),
+        retention: inherited_retention(layers),
         cluster_id: cluster_id.to_owned(),
         next_producer_id: image.next_producer_id(),
         topics: topics.collect(),

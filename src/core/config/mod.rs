@@ -3,6 +3,8 @@
 
 pub mod client_metrics;
 pub mod describe;
+#[doc(hidden)]
+pub mod disagreement;
 pub mod docs;
 pub mod dynamic;
 pub mod endpoint;

@@ -115,6 +115,20 @@ fn a_restore_deletes_no_record_by_retention_and_replaces_no_password() {
     assert_reads(&cluster, 0..SEGMENT);
 }
 
+#[test]
+fn a_restore_keeps_the_retention_of_the_leader_where_brokers_disagree() {
+    let (old, bucket) = start(3, "");
+    let node = old.node(1);
+    let year = "retention.ms=31536000000";
+    tool(node, &format!("configs --alter --broker 3 --add-config log.{year}")).unwrap();
+    node.make(&tiered(requests::place("t", &[&[3]]), &[]));
+    write_at(old.node(3), 0, 0..100, now_ms() - 30 * 86_400_000);
+    eventually("the plan keeps them", || plan(node).is_ok_and(|plan| plan.contains(year)));
+    drop(old);
+    let cluster = Cluster::of(1, &bucket.settings());
+    assert!(run(cluster.node(1), "").unwrap().contains(year));
+}
+
 /// A cluster of one with 400 records, of which 360 are remote.
 pub(super) fn filled(settings: &str) -> (Cluster, Bucket) {
     let (cluster, bucket) = start(1, settings);
