@@ -156,8 +156,17 @@ impl Promotion {
         let is_new = known.is_none();
         let (ends, since) = self.seen.insert(known.unwrap_or_else(|| (ends, Instant::now())));
         let stable = found(here.stable_ends(all).await?)?;
-        if let Some((tp, _)) = ends.iter().find(|(tp, end)| stable.get(*tp) != Some(*end)) {
-            return Ok(Some(format!("{tp} does not end at the same offset as at the source")));
+        if let Some((tp, end)) = ends.iter().find(|(tp, end)| stable.get(*tp) != Some(*end)) {
+            let cause = match stable.get(tp).filter(|own| *own > end) {
+                Some(own) => format!(
+                    ": {own} here, {end} there. The source has lost records, for example by a \
+                     start from old disks. `vltava mirror failover` keeps this copy as it is"
+                ),
+                None => String::new(),
+            };
+            return Ok(Some(format!(
+                "{tp} does not end at the same offset as at the source{cause}"
+            )));
         }
         let quiet = options.quiet_seconds.map_or(QUIET, Duration::from_secs);
         if is_new || since.elapsed() < quiet {

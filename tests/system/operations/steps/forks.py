@@ -25,6 +25,7 @@ from .bucket import (
     write_unpromised,
 )
 from .disks import clear, copy
+from .mirror import Copy
 from .placement import finish_moves
 from .producers import write
 from .recovery import run_recovery
@@ -131,6 +132,8 @@ def start_from_old_disks(world: World, topic: str) -> None:
     world.stop(nodes, hands_over=False)
     for path, old in copies.items():
         copy(old, path)
+    mirror = world.part(Copy)
+    mirror.has_forked = mirror.exists
     world.start(nodes)
     for _ in range(STALE_WRITES):
         write_unpromised(world, world.client, partition)

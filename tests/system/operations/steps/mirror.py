@@ -24,6 +24,8 @@ class Copy:
         self.node = Vltava(deployment.folder / "copy", deployment.scratch / "copy", deployment.cluster.program)
         self.client = Client(world.client.messages, lambda: [("127.0.0.1", self.node.port)])
         self.exists = False
+        # The source has gone back to old disks, and may have other records at offsets that were copied.
+        self.has_forked = False
         deployment.stack.callback(self.node.kill)
 
     def create(self, keys: Mapping[str, str]) -> None:
@@ -41,7 +43,7 @@ class Copy:
     def discard(self) -> None:
         self.node.kill()
         shutil.rmtree(self.node.log_dir)
-        self.exists = False
+        self.exists = self.has_forked = False
 
     def tool(self, *words: object) -> Output:
         done = run(*words, "--bootstrap-server", self.node.bootstrap)
@@ -102,6 +104,8 @@ def promote_mirror(world: World) -> None:
                     checks.records(world, twin, mirror.client)
                     compare_retention(world, partition, mirror.client)
             checks.group_offsets(world, topic, mirror.client)
+    elif mirror.has_forked and "does not end at the same offset" in done.text:
+        world.log("the copy of a source that went back is not promoted")
     elif "differs:" not in done.text and not any(topic.is_deleted for topic in world.model.topics):
         world.report(Violation("promote-without-end", done.text))
     mirror.discard()
