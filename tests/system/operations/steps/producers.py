@@ -161,10 +161,14 @@ def produce_bulk(world: World, topic: str, percent: int) -> None:
     world.await_replicas()
     world.insist("metadata", world.refresh)
     world.model.allow_purge()
+    live = {node.id: deployment.live_percent(node.id) for node in deployment.brokers()}
     for count in range(deployment.layout.disk_mib * (1 << 20) // BULK_BYTES):
         partition = partitions[count % len(partitions)]
-        if all(deployment.live_percent(number) < percent for number in partition.replicas):
+        # By count too: a follower that waits for a purge leaves the ISR, and its disk stops growing.
+        if all(max(live[number], deployment.live_percent(number)) < percent for number in partition.replicas):
             write(world, partition, [f"bulk-{world.model.record_count}"], padding=BULK_BYTES)
+            for number in partition.replicas:
+                live[number] += 100 * BULK_BYTES / deployment.capacity(number)
 
 
 @step("cuts", 3, topic=TOPICS, partition=PARTITIONS, seconds=[2, 3])
