@@ -221,6 +221,30 @@ fn what_nobody_knows_may_be_done_late_or_never() {
 }
 
 #[test]
+fn a_write_that_is_pending_during_a_fault_may_take_effect_twice() {
+    let pending = |line: String| line.replace("10305]", "10400]");
+    let created = [
+        pending(meta("topic/c", "create", Some("id-c"), 300, "")),
+        meta("topic/c", "delete", None, 320, ""),
+        read("topic/c", Some("id-c"), 410, "1"),
+    ];
+    let deleted = [
+        meta("topic/c", "create", Some("id-c"), 290, ""),
+        pending(meta("topic/c", "delete", None, 300, "")),
+        meta("topic/c", "create", Some("id-d"), 320, ""),
+        meta("topic/c", "create", Some("id-e"), 410, ""),
+    ];
+    let faults = [
+        r#"{"nemesis":{"what":"all","t":10310,"stale":true}}"#.to_owned(),
+        r#"{"nemesis":{"what":"heal","t":10390}}"#.to_owned(),
+        r#"{"live":{"t":10395,"ms":1}}"#.to_owned(),
+    ];
+    assert!(points(&and(&created)).contains(&14));
+    assert!(!points(&and(&[&faults[..], &created].concat())).contains(&14));
+    assert!(points(&and(&[&faults[..], &deleted].concat())).contains(&14));
+}
+
+#[test]
 fn a_good_run_with_one_change_of_the_metadata_gone_fails() {
     let lines = whole();
     for (at, line) in lines.iter().enumerate() {

@@ -47,6 +47,7 @@ impl Checker {
             via: if meta.op == MetaOp::Read { via } else { NOWHERE },
             already: meta.already,
             open: meta.info.is_some(),
+            optional: false,
         };
         if meta.op == MetaOp::Create && value != 0 {
             self.made_once(meta, key, value, t);
@@ -85,12 +86,31 @@ impl Checker {
                     }
                 }
             }
-            match search(&mut ops) {
+            let mut answer = search(&mut ops);
+            // Only then: each optional operation doubles the search.
+            if matches!(answer, Answer::Stuck(_)) {
+                let earlier: Vec<_> = ops.iter().filter_map(|op| self.first_attempt(op)).collect();
+                ops.extend(earlier);
+                answer = search(&mut ops);
+            }
+            match answer {
                 Answer::Fits => {}
                 Answer::Unknown => self.verdict.undecided.push(name),
                 Answer::Stuck(at) => self.no_order(&name, &ops, &at),
             }
         }
+    }
+
+    /// A broker forwards a write again if the controller fails over before it responds, as Kafka's
+    /// does, so the write can take effect twice. A deletion cannot: it is forwarded by topic id.
+    fn first_attempt(&self, op: &Operation) -> Option<Operation> {
+        let value = match op.op {
+            MetaOp::Create => 0,
+            MetaOp::Set | MetaOp::Unset => op.value,
+            MetaOp::Delete | MetaOp::Read => return None,
+        };
+        let may_be_retried = !op.open && !self.cluster.is_calm((op.invoked, op.completed));
+        may_be_retried.then_some(Operation { value, optional: true, ..*op })
     }
 
     /// How far a read may be behind: as far as the run says, and while brokers may hear nothing,

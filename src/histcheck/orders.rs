@@ -34,6 +34,8 @@ pub(super) struct Operation {
     pub(super) already: bool,
     /// Nobody knows whether it has effect, now or later or at all.
     pub(super) open: bool,
+    /// It has its effect before `completed`, or none at all.
+    pub(super) optional: bool,
 }
 
 /// Reads without a place.
@@ -149,7 +151,8 @@ fn search_up_to(ops: &mut [Operation], tried_max: usize) -> Answer {
         }
         // The last that is pushed is tried first: of answered ones the earliest.
         for at in next.into_iter().rev() {
-            if let Some(value) = search.after(&place, at) {
+            let unchanged = search.ops[at].optional.then_some(place.value);
+            for value in search.after(&place, at).into_iter().chain(unchanged) {
                 let mut then = place.clone();
                 search.add(&mut then, at, value);
                 stack.push(then);
@@ -242,6 +245,7 @@ mod tests {
             via: NOWHERE,
             already: false,
             open: false,
+            optional: false,
         }
     }
 
