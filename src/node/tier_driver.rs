@@ -20,7 +20,7 @@ use crate::{
     },
     metadata::{Image, ResourceType, tiers::is_tiered},
     net::bucket,
-    pb::tier::{Backup, Commit, Offsets},
+    pb::tier::{Backup, Commit, Config, Offsets},
     replica::{table::ReplicaTable, tiered::driver::is_janitor},
     server::{Broker, context},
     tier::{
@@ -140,6 +140,7 @@ struct Uploaded {
     /// Of the token then. Under another owner the bucket may have got other content.
     lineage: String,
     metadata: Option<Backup>,
+    defaults: Vec<Config>,
     /// Of `__consumer_offsets` and of `__share_group_state`.
     offsets: [Shards; 2],
 }
@@ -202,14 +203,20 @@ async fn upload_changes(
     let collect = move || {
         let layers = context::layers(&own.settings, own.node_id, &seen);
         let backup = || backup_of(&seen, &layers, &own.cluster_id, encrypts);
-        let mut coverage = own.replicas.tier_coverage(&seen);
-        coverage.retention = inherited_retention(&layers);
-        (is_janitor(&seen, own.node_id).then(backup), offsets(&own, &seen), coverage)
+        let coverage = own.replicas.tier_coverage(&seen);
+        let defaults = inherited_retention(&layers);
+        (is_janitor(&seen, own.node_id).then(backup), offsets(&own, &seen), coverage, defaults)
     };
-    let (metadata, offsets, coverage) = spawn_blocking(collect).await.map_err(|e| e.to_string())?;
+    let (metadata, offsets, coverage, defaults) =
+        spawn_blocking(collect).await.map_err(|e| e.to_string())?;
     let taken_ms = broker.clock.now().wall_ms;
     // A round can outlast the token with which it began.
     let check_owner = async || tier.check_owner(broker.image().tiers()).await;
+    if defaults != uploaded.defaults {
+        check_owner().await?;
+        tier.put_defaults(broker.node_id, defaults.clone()).await.map_err(|e| e.to_string())?;
+        uploaded.defaults = defaults;
+    }
     if let Some(backup) = metadata.clone().filter(|_| metadata != uploaded.metadata) {
         check_owner().await?;
         let (lineage, metadata_offset) = (lineage.to_owned(), image.position.offset);

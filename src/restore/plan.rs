@@ -286,7 +286,9 @@ impl Plan {
         plan.add_unknown(tier, &listed).await.map_err(|e| e.to_string())?;
         plan.undelete(&choices.undeleted)?;
         plan.read_contents(tier, &listed, choices).await.map_err(|e| e.to_string())?;
-        plan.merge_retention(&tier.all_coverage().await.map_err(|e| e.to_string())?);
+        let (defaults, unreadable) = tier.all_defaults().await.map_err(|e| e.to_string())?;
+        plan.problems.extend(unreadable.iter().map(ToString::to_string));
+        plan.merge_retention(&defaults);
         plan.keep_retention(target);
         Ok(plan)
     }

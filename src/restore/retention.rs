@@ -1,13 +1,13 @@
 //! The bucket has the only copy of the records, so a restore must not start their deletion: not by
 //! another broker default than the old cluster had, and not unasked because time has passed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::Plan;
 use crate::{
     config::{disagreement::keeping_most, keys},
     metadata::{Record, ResourceType},
-    pb::tier::{Config, Coverage, Topic},
+    pb::tier::{BrokerDefaults, Config, Topic},
 };
 
 const RETENTION_MS: &str = "retention.ms";
@@ -49,26 +49,15 @@ impl Plan {
         })
     }
 
-    /// The backup has one broker's defaults, but each leader applied its own. A broker that is not
-    /// the last leader of any partition may be long gone, so its defaults do not count.
-    pub(super) fn merge_retention(&mut self, brokers: &[Coverage]) {
-        let restored: BTreeSet<_> = self.backup.topics.iter().map(|topic| &topic.id).collect();
-        let mut last_leaders = BTreeMap::new();
-        for (broker, coverage) in brokers.iter().enumerate() {
-            for topic in coverage.topics.iter().filter(|topic| restored.contains(&topic.id)) {
-                for partition in &topic.partitions {
-                    let this = (partition.at_ms, broker);
-                    let last = last_leaders.entry((&topic.id, partition.index)).or_insert(this);
-                    *last = this.max(*last);
+    /// The backup has one broker's defaults, but each leader applied its own.
+    pub(super) fn merge_retention(&mut self, brokers: &[(i32, BrokerDefaults)]) {
+        let registered = brokers.iter().filter(|(id, _)| self.backup.brokers.contains(id));
+        for (_, defaults) in registered {
+            for config in &mut self.backup.retention {
+                if let Some(theirs) = value(&defaults.retention, &config.key) {
+                    config.value = keeping_most(&config.key, &config.value, theirs);
                 }
             }
-        }
-        let leaders: BTreeSet<_> = last_leaders.into_values().map(|(_, broker)| broker).collect();
-        for config in &mut self.backup.retention {
-            let theirs =
-                leaders.iter().filter_map(|at| value(&brokers[*at].retention, &config.key));
-            config.value =
-                theirs.fold(config.value.clone(), |a, b| keeping_most(&config.key, &a, b));
         }
     }
 
@@ -115,7 +104,7 @@ mod tests {
             ConfigResource,
             tiers::{Head, Summary},
         },
-        pb::tier::{PartitionHead, coverage},
+        pb::tier::PartitionHead,
     };
 
     /// The topic's configs and the number of problems. Its newest record is from the time 0.
@@ -151,17 +140,13 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_retention_of_the_last_leaders_is_kept() {
+    fn the_longest_retention_of_the_registered_brokers_is_kept() {
         let retention = |ms: &str| vec![Config { key: RETENTION_MS.into(), value: ms.into() }];
-        let leader = |index, at_ms, ms| {
-            let partitions = vec![coverage::Partition { index, end: 9, at_ms }];
-            let topics = vec![coverage::Topic { partitions, ..Default::default() }];
-            Coverage { topics, retention: retention(ms) }
-        };
+        let broker = |id, ms| (id, BrokerDefaults { retention: retention(ms) });
         let mut plan = Plan::default();
         plan.backup.retention = retention("100");
-        plan.backup.topics = vec![Topic::default()];
-        plan.merge_retention(&[leader(0, 1, "-1"), leader(0, 2, "50"), leader(1, 1, "700")]);
+        plan.backup.brokers = vec![1, 2, 3];
+        plan.merge_retention(&[broker(2, "700"), broker(3, "50"), broker(4, "-1")]);
         assert_eq!(plan.backup.retention, retention("700"));
     }
 

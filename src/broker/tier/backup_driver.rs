@@ -20,7 +20,7 @@ use crate::{
         record::encode_batch,
     },
     net::bucket::StoreError,
-    pb::tier::{Backup, Commit, Config, Coverage, Offsets, PartitionHead, Topic},
+    pb::tier::{Backup, BrokerDefaults, Commit, Config, Coverage, Offsets, PartitionHead, Topic},
     record::batch::crc32c,
     security::sealed,
 };
@@ -28,6 +28,7 @@ use crate::{
 const OFFSETS: &str = "vltava/offsets";
 const SHARE_OFFSETS: &str = "vltava/share-offsets";
 const COVERAGE: &str = "vltava/coverage";
+const DEFAULTS: &str = "vltava/defaults";
 /// Backups of the metadata that are kept, in case that the newest is corrupt.
 const KEPT: usize = 3;
 /// The first byte of an object.
@@ -100,6 +101,7 @@ pub fn backup_of(image: &Image, layers: &Layers, cluster_id: &str, with_secrets:
     });
     Backup {
         retention: inherited_retention(layers),
+        brokers: image.brokers().iter().map(|broker| broker.id.0).collect(),
         cluster_id: cluster_id.to_owned(),
         next_producer_id: image.next_producer_id(),
         topics: topics.collect(),
@@ -288,7 +290,31 @@ impl Tier {
         self.put_sealed(&format!("{COVERAGE}/{broker}"), all).await
     }
 
-    /// What all brokers have uploaded of that. A bad object only makes a restore more cautious.
+    /// Uploads what topics inherit from `broker`.
+    ///
+    /// # Errors
+    /// A request failed.
+    #[doc(hidden)]
+    pub async fn put_defaults(
+        &self,
+        broker: NodeId,
+        retention: Vec<Config>,
+    ) -> Result<(), StoreError> {
+        self.put_sealed(&format!("{DEFAULTS}/{broker}"), &BrokerDefaults { retention }).await
+    }
+
+    /// The defaults that brokers have uploaded, by broker id, and the objects that cannot be read.
+    ///
+    /// # Errors
+    /// The objects cannot be listed.
+    #[doc(hidden)]
+    pub async fn all_defaults(
+        &self,
+    ) -> Result<(Vec<(i32, BrokerDefaults)>, Vec<StoreError>), StoreError> {
+        self.all_numbered(DEFAULTS).await
+    }
+
+    /// The coverage that all brokers have uploaded. A bad object only makes a restore more cautious.
     ///
     /// # Errors
     /// The objects cannot be listed.

@@ -144,7 +144,7 @@ impl ReplicaTable {
             id: id.0.to_vec().into(),
             partitions,
         };
-        Coverage { topics: topics.into_iter().map(topic).collect(), ..Coverage::default() }
+        Coverage { topics: topics.into_iter().map(topic).collect() }
     }
 
     /// By topic. Takes the lock of each tiered partition in turn.
