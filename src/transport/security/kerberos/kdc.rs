@@ -19,10 +19,12 @@ pub(super) const USAGE_TGS_REP: u32 = 8;
 
 const SERVER_UNKNOWN: i64 = 7;
 const PREAUTH_REQUIRED: i64 = 25;
+const MODIFIED: i64 = 41;
 
 /// In the order in which Java and MIT prefer them.
 const CIPHERS: [Cipher; 4] =
     [Cipher::Aes256Sha1, Cipher::Aes128Sha1, Cipher::Aes256Sha384, Cipher::Aes128Sha256];
+const SHA1_CIPHERS: [Cipher; 2] = [Cipher::Aes256Sha1, Cipher::Aes128Sha1];
 /// Ends referrals that go in a circle.
 const REQUESTS_MAX: usize = 12;
 
@@ -109,6 +111,8 @@ pub struct TicketExchange {
     service: Name,
     /// Where to look next if that realm does not know the service.
     fallback_realm: Option<String>,
+    /// Those that a TGS request offers for the session key.
+    ciphers: &'static [Cipher],
     nonce: u32,
     requests: usize,
 }
@@ -124,7 +128,8 @@ impl TicketExchange {
         let fallback = conf.default_realm().filter(|r| mapped.is_none() && *r != client.realm);
         let realm = mapped.unwrap_or(&client.realm).to_owned();
         let service = Name { parts: vec![service.to_owned(), host], realm };
-        Self { step, service, fallback_realm: fallback.map(str::to_owned), nonce: 0, requests: 0 }
+        let fallback_realm = fallback.map(str::to_owned);
+        Self { step, service, fallback_realm, ciphers: &CIPHERS, nonce: 0, requests: 0 }
     }
 
     /// The principal that the next request asks for, in the realm of the KDC that is asked.
@@ -159,7 +164,7 @@ impl TicketExchange {
                 let preauth = preauth.as_ref().map(|p| preauth_key(keys, p).map(|key| (p, key)));
                 as_req(client, keys, preauth.transpose()?, &wanted, stamp)
             }
-            Step::Tgt(tgt) => tgs_req(tgt, &wanted, stamp),
+            Step::Tgt(tgt) => tgs_req(tgt, &wanted, self.ciphers, stamp),
         };
         Ok((wanted.realm, message.ok_or("the system clock is out of range")?))
     }
@@ -219,6 +224,12 @@ impl TicketExchange {
                 self.service.realm = self.fallback_realm.take().unwrap_or_default();
                 Ok(())
             }
+            // ApacheDS, and so Hadoop's MiniKdc, verifies the checksum over the request as it
+            // encodes it again, without the SHA-2 types that it does not know.
+            (Step::Tgt(_), MODIFIED) if self.ciphers != SHA1_CIPHERS => {
+                self.ciphers = &SHA1_CIPHERS;
+                Ok(())
+            }
             (Step::Keys { client, .. } | Step::Tgt(Credential { client, .. }), code) => {
                 let why = explain(code, wanted);
                 Err(format!("the KDC rejected the request of {client} for {wanted}: {why}"))
@@ -255,8 +266,13 @@ fn as_req(
     Some(requests::kdc_req(AS_REQ, &padata, body))
 }
 
-fn tgs_req(tgt: &Credential, wanted: &Name, stamp: Stamp<'_>) -> Option<Vec<u8>> {
-    let body = requests::body(None, wanted, &CIPHERS, stamp.number())?;
+fn tgs_req(
+    tgt: &Credential,
+    wanted: &Name,
+    ciphers: &[Cipher],
+    stamp: Stamp<'_>,
+) -> Option<Vec<u8>> {
+    let body = requests::body(None, wanted, ciphers, stamp.number())?;
     let checksum = tgt.key.checksum(USAGE_TGS_CHECKSUM, &[&body]);
     let checksum = (tgt.key.cipher.checksum_type(), &checksum[..]);
     let proof = requests::ap_req(tgt, USAGE_TGS_AUTHENTICATOR, checksum, None, stamp)?;
