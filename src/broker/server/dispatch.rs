@@ -98,7 +98,7 @@ const fn is_exempt(key: ApiKey) -> bool {
     )
 }
 
-/// Why a request gets no answer. A peer's mistake, never logged above debug.
+/// Why a request gets no answer. Only a limit is logged above debug: Kafka may not have it.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unserved {
     /// The bytes are no request.
@@ -249,7 +249,14 @@ impl Clients {
                 if let Some(requests) = &self.requests {
                     requests.unserved();
                 }
-                tracing::debug!(peer = %conn.peer, "Closing the connection: {e}");
+                if matches!(e, Unserved::Malformed(DecodeError::TooMany)) {
+                    tracing::warn!(
+                        peer = %conn.peer.ip(),
+                        "Closing the connection: {e}. The client must send smaller requests"
+                    );
+                } else {
+                    tracing::debug!(peer = %conn.peer, "Closing the connection: {e}");
+                }
                 Dispatch::Close
             }
         }
