@@ -287,7 +287,7 @@ impl Plan {
         plan.undelete(&choices.undeleted)?;
         plan.read_contents(tier, &listed, choices).await.map_err(|e| e.to_string())?;
         let (defaults, unreadable) = tier.all_defaults().await.map_err(|e| e.to_string())?;
-        plan.problems.extend(unreadable.iter().map(ToString::to_string));
+        plan.notes.extend(unreadable.iter().map(ToString::to_string));
         plan.merge_retention(&defaults);
         plan.keep_retention(target);
         Ok(plan)
