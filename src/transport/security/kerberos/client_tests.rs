@@ -23,12 +23,21 @@ pub(crate) struct Kdc {
     key_byte: u8,
     requires_preauth: bool,
     nonce_offset: u32,
+    /// The error for a request with any KDC option.
+    option_error: Option<u32>,
 }
 
 impl Kdc {
     pub(crate) fn at(now_ms: i64) -> Self {
         let now = u64::try_from(now_ms / 1000).unwrap();
-        Self { now, cipher: 18, key_byte: 1, requires_preauth: false, nonce_offset: 0 }
+        Self {
+            now,
+            cipher: 18,
+            key_byte: 1,
+            requires_preauth: false,
+            nonce_offset: 0,
+            option_error: None,
+        }
     }
 
     fn key(&self, byte: u8) -> Key {
@@ -51,6 +60,10 @@ impl Kdc {
         let mut fields = Fields::of_message(request, if is_as { 10 } else { 12 }).unwrap();
         let padata = fields.seek(3);
         let mut body = Fields::of(fields.take(4).unwrap()).unwrap();
+        let has_options = body.take(0).unwrap() != put_flags(0);
+        if let Some(code) = self.option_error.filter(|_| has_options) {
+            return self.error(code);
+        }
         let realm = body.seek(2).unwrap();
         let mut service = messages::name(body.take(3).unwrap(), realm).unwrap();
         let nonce = messages::unsigned(body.seek(7).unwrap()).unwrap() + self.nonce_offset;
@@ -160,6 +173,14 @@ fn a_keytab_authenticates_with_and_without_preauthentication() {
     for (cipher, requires_preauth) in (17..=20).flat_map(|c| [(c, false), (c, true)]) {
         let kdc = Kdc { cipher, requires_preauth, ..Kdc::at(NOW_MS) };
         assert_eq!(kdc.authenticate(|_, _| {}).as_deref(), Ok("alice"), "{kdc:?}");
+    }
+}
+
+#[test]
+fn a_kdc_without_referrals_is_asked_again_without_them() {
+    for code in [13, 41] {
+        let kdc = Kdc { option_error: Some(code), ..Kdc::at(NOW_MS) };
+        assert_eq!(kdc.authenticate(|_, _| {}).as_deref(), Ok("alice"), "{code}");
     }
 }
 

@@ -18,6 +18,7 @@ pub(super) const USAGE_TGS_AUTHENTICATOR: u32 = 7;
 pub(super) const USAGE_TGS_REP: u32 = 8;
 
 const SERVER_UNKNOWN: i64 = 7;
+const BAD_OPTION: i64 = 13;
 const PREAUTH_REQUIRED: i64 = 25;
 const MODIFIED: i64 = 41;
 
@@ -111,8 +112,8 @@ pub struct TicketExchange {
     service: Name,
     /// Where to look next if that realm does not know the service.
     fallback_realm: Option<String>,
-    /// Those that a TGS request offers for the session key.
-    ciphers: &'static [Cipher],
+    /// The KDC knows neither referrals (RFC 6806) nor the SHA-2 types (RFC 8009).
+    is_kdc_old: bool,
     nonce: u32,
     requests: usize,
 }
@@ -129,7 +130,7 @@ impl TicketExchange {
         let realm = mapped.unwrap_or(&client.realm).to_owned();
         let service = Name { parts: vec![service.to_owned(), host], realm };
         let fallback_realm = fallback.map(str::to_owned);
-        Self { step, service, fallback_realm, ciphers: &CIPHERS, nonce: 0, requests: 0 }
+        Self { step, service, fallback_realm, is_kdc_old: false, nonce: 0, requests: 0 }
     }
 
     /// The principal that the next request asks for, in the realm of the KDC that is asked.
@@ -164,7 +165,7 @@ impl TicketExchange {
                 let preauth = preauth.as_ref().map(|p| preauth_key(keys, p).map(|key| (p, key)));
                 as_req(client, keys, preauth.transpose()?, &wanted, stamp)
             }
-            Step::Tgt(tgt) => tgs_req(tgt, &wanted, self.ciphers, stamp),
+            Step::Tgt(tgt) => tgs_req(tgt, &wanted, self.is_kdc_old, stamp),
         };
         Ok((wanted.realm, message.ok_or("the system clock is out of range")?))
     }
@@ -224,10 +225,10 @@ impl TicketExchange {
                 self.service.realm = self.fallback_realm.take().unwrap_or_default();
                 Ok(())
             }
-            // ApacheDS, and so Hadoop's MiniKdc, verifies the checksum over the request as it
-            // encodes it again, without the SHA-2 types that it does not know.
-            (Step::Tgt(_), MODIFIED) if self.ciphers != SHA1_CIPHERS => {
-                self.ciphers = &SHA1_CIPHERS;
+            // ApacheDS rejects CANONICALIZE, and verifies the checksum over the request as it
+            // encodes it again, without the types that it does not know.
+            (Step::Tgt(_), BAD_OPTION | MODIFIED) if !self.is_kdc_old => {
+                self.is_kdc_old = true;
                 Ok(())
             }
             (Step::Keys { client, .. } | Step::Tgt(Credential { client, .. }), code) => {
@@ -262,17 +263,16 @@ fn as_req(
         padata.extend(preauth.cookie.clone().map(|cookie| (requests::PA_FX_COOKIE, cookie)));
         padata.push((requests::PA_ENC_TIMESTAMP, encrypted));
     }
-    let body = requests::body(Some(client), wanted, &ciphers, stamp.number())?;
+    let body = requests::body(0, Some(client), wanted, &ciphers, stamp.number())?;
     Some(requests::kdc_req(AS_REQ, &padata, body))
 }
 
-fn tgs_req(
-    tgt: &Credential,
-    wanted: &Name,
-    ciphers: &[Cipher],
-    stamp: Stamp<'_>,
-) -> Option<Vec<u8>> {
-    let body = requests::body(None, wanted, ciphers, stamp.number())?;
+fn tgs_req(tgt: &Credential, wanted: &Name, is_kdc_old: bool, stamp: Stamp<'_>) -> Option<Vec<u8>> {
+    let (options, ciphers) = match is_kdc_old {
+        true => (0, &SHA1_CIPHERS[..]),
+        false => (requests::CANONICALIZE, &CIPHERS[..]),
+    };
+    let body = requests::body(options, None, wanted, ciphers, stamp.number())?;
     let checksum = tgt.key.checksum(USAGE_TGS_CHECKSUM, &[&body]);
     let checksum = (tgt.key.cipher.checksum_type(), &checksum[..]);
     let proof = requests::ap_req(tgt, USAGE_TGS_AUTHENTICATOR, checksum, None, stamp)?;

@@ -25,7 +25,7 @@ const PA_ETYPE_INFO2: i64 = 19;
 pub(super) const PA_FX_COOKIE: u32 = 133;
 
 /// The KDC option that allows referrals to other realms (RFC 6806).
-const CANONICALIZE: u32 = 1 << 16;
+pub(super) const CANONICALIZE: u32 = 1 << 16;
 const MUTUAL_REQUIRED: u32 = 1 << 29;
 
 /// The time and the randomness of one message.
@@ -93,12 +93,13 @@ pub(super) fn put_padata(padata: &[(u32, Vec<u8>)]) -> Vec<u8> {
 
 /// `KDC-REQ-BODY`. Only an AS request names its `client`.
 pub(super) fn body(
+    options: u32,
     client: Option<&Name>,
     service: &Name,
     ciphers: &[Cipher],
     nonce: u32,
 ) -> Option<Vec<u8>> {
-    let mut fields = vec![(0, put_flags(if client.is_some() { 0 } else { CANONICALIZE }))];
+    let mut fields = vec![(0, put_flags(options))];
     fields.extend(client.map(|client| (1, put_name(client, false))));
     let ciphers: Vec<u8> = ciphers.iter().flat_map(|c| put_number(c.code().into())).collect();
     fields.extend([
