@@ -1,6 +1,8 @@
 //! [`Store`] over the `object_store` crate.
 
-use std::{collections::BTreeMap, error::Error, io, ops::Range, path::PathBuf, sync::Arc};
+use std::{
+    collections::BTreeMap, error::Error, io, ops::Range, path::PathBuf, sync::Arc, time::Duration,
+};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, future::BoxFuture, stream};
@@ -21,6 +23,8 @@ pub const UPLOAD_BYTES_MAX: usize = 2 * PART_BYTES;
 const WHOLE_BYTES_MAX: u64 = 1 << 30;
 /// Linux's `NAME_MAX`.
 const FILE_NAME_BYTES_MAX: usize = 255;
+/// Before the retries of a conditional write that met another operation on its key.
+const CONFLICT_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(500)];
 const VERSIONED: &str = "the bucket is versioned, so it keeps deleted and expired records until a \
                          lifecycle rule expires noncurrent versions: check that it has one";
 
@@ -68,16 +72,25 @@ impl Cloud {
     async fn write_new(&self, name: &str, content: Bytes) -> Result<Option<PutResult>, StoreError> {
         self.check_mounted(name).await?;
         let path = self.path(name)?;
-        let error = match self.client.put_opts(&path, content.into(), PutMode::Create.into()).await
-        {
-            Ok(written) => return Ok(Some(written)),
-            Err(e) => e,
+        let mut pauses = CONFLICT_PAUSES.into_iter();
+        let error = loop {
+            let put = self.client.put_opts(&path, content.clone().into(), PutMode::Create.into());
+            let error = match put.await {
+                Ok(written) => return Ok(Some(written)),
+                Err(e) => e,
+            };
+            // The crate says so for every 409, whatever the conflict was.
+            if !matches!(error, object_store::Error::AlreadyExists { .. }) {
+                break error;
+            }
+            if self.exists(&path, None).await {
+                return Ok(None);
+            }
+            match pauses.next() {
+                Some(pause) => tokio::time::sleep(pause).await,
+                None => break error,
+            }
         };
-        // The crate says so for every 409, whatever the conflict was.
-        let may_exist = matches!(error, object_store::Error::AlreadyExists { .. });
-        if may_exist && self.exists(&path, None).await {
-            return Ok(None);
-        }
         let cause = Cause::of(&error);
         let why = if cause.is_not_implemented() {
             format!("{NO_CONDITIONAL_WRITES}. {}", cause.details())
