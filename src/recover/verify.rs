@@ -61,13 +61,14 @@ async fn problems(client: &mut Admin, outcome: &Outcome) -> Result<Vec<String>, 
         }
     }
     absent.extend(outcome.ends.keys().filter(|name| !seen.contains(name)).map(ToString::to_string));
+    let mut unserved = Vec::new();
     for (tp, found) in client.offsets(&led, LATEST).await? {
         let ends = outcome.ends.get(tp.topic.as_str());
         let expected = ends.and_then(|ends| ends.get(usize::try_from(tp.partition).ok()?)).copied();
         match (found, expected.unwrap_or(0)) {
             (Ok(end), expected) if end >= expected => {}
             (Ok(end), expected) => short.push(format!("{tp} at {end} instead of {expected}")),
-            (Err(e), _) => offline.push(format!("{tp} ({e})")),
+            (Err(e), _) => unserved.push(format!("{tp} ({e})")),
         }
     }
     let kinds = [
@@ -78,6 +79,11 @@ async fn problems(client: &mut Admin, outcome: &Outcome) -> Result<Vec<String>, 
         ),
         (old, "not recovered", "run `vltava recover run` on every controller, with these surveys"),
         (offline, "without a leader", "start all brokers; if one is lost, run an unclean election"),
+        (
+            unserved,
+            "not served by their leaders",
+            "run `vltava doctor`: a tiered partition waits until its leader may use the bucket",
+        ),
         (
             short,
             "readable only in part",

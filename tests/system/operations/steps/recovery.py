@@ -8,6 +8,7 @@ from ..deployment import run
 from ..model import Violation
 from ..script import Skip, step
 from ..world import World, now_ms
+from .bucket import claim_if_advised
 from .disks import Damage, clear, copy, repair
 from .placement import finish_moves
 from .producers import Producers
@@ -72,7 +73,11 @@ def run_recovery(world: World) -> None:
             raise Violation("recover-refused", f"{action} on node {node.id}: {done.text}")
     world.log(done.text)
     world.start(nodes)
-    if not (done := world.tool("recover", "verify", "--dir", surveys)).is_ok:
+    done = world.tool("recover", "verify", "--dir", surveys)
+    if not done.is_ok and "run `vltava doctor`" in done.text:
+        claim_if_advised(world)
+        done = world.tool("recover", "verify", "--dir", surveys)
+    if not done.is_ok:
         raise Violation("recover-unverified", done.text)
     time.sleep(CHECKING_SECONDS)
     # Older copies belong to the history before the recovery.
