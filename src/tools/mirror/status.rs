@@ -276,6 +276,14 @@ async fn reason(here: &mut Admin, ends: &mut Offsets) -> Result<Option<String>, 
     }
     let open = ends.iter().find(|(tp, end)| stable.get(*tp).is_some_and(|stable| stable < *end));
     if let Some((tp, _)) = open {
+        let mut stored = topic_values(here, &known, CAUGHT_UP).await?.into_iter();
+        if stored.any(|(topic, value)| topic == tp.topic && is_marked_stale(&value)) {
+            return Ok(Some(format!(
+                "a transaction is open in {tp}, whose copy was behind for longer than \
+                 delete.retention.ms, so the source may have deleted its marker. If its producer \
+                 has stopped, delete the topic here, and it is copied again"
+            )));
+        }
         return Ok(Some(format!(
             "a transaction is open in {tp}: stop its producer, or wait until it times out"
         )));

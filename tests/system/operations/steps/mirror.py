@@ -26,6 +26,7 @@ class Copy:
         self.exists = False
         # The source has gone back to old disks, and may have other records at offsets that were copied.
         self.has_forked = False
+        self.was_stopped = False
         deployment.stack.callback(self.node.kill)
 
     def create(self, keys: Mapping[str, str]) -> None:
@@ -43,7 +44,7 @@ class Copy:
     def discard(self) -> None:
         self.node.kill()
         shutil.rmtree(self.node.log_dir)
-        self.exists = self.has_forked = False
+        self.exists = self.has_forked = self.was_stopped = False
 
     def tool(self, *words: object) -> Output:
         done = run(*words, "--bootstrap-server", self.node.bootstrap)
@@ -82,6 +83,7 @@ def stop_mirror(world: World) -> None:
     except Violation as behind:
         world.log(str(behind))
     mirror.node.kill()
+    mirror.was_stopped = True
 
 
 @step("mirror", 1)
@@ -106,6 +108,8 @@ def promote_mirror(world: World) -> None:
             checks.group_offsets(world, topic, mirror.client)
     elif mirror.has_forked and "does not end at the same offset" in done.text:
         world.log("the copy of a source that went back is not promoted")
+    elif "the source may have deleted its marker" in done.text and mirror.was_stopped:
+        world.log("a copy that has missed a marker is not promoted")
     elif "differs:" not in done.text and not any(topic.is_deleted for topic in world.model.topics):
         world.report(Violation("promote-without-end", done.text))
     mirror.discard()
