@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{
     admin::{Admin, AdminError, configs::Kind},
     base::ErrorCode,
-    config::{ConfigSource, disagreement::keeping_most},
+    config::{ConfigSource, topic::keeping_most},
     wire::api::{
         configs::{
             DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult as Entry,

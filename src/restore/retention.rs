@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::Plan;
 use crate::{
-    config::{disagreement::keeping_most, keys},
+    config::{keys, topic::keeping_most},
     metadata::{Record, ResourceType},
     pb::tier::{BrokerDefaults, Config, Topic},
 };

@@ -3,8 +3,6 @@
 
 pub mod client_metrics;
 pub mod describe;
-#[doc(hidden)]
-pub mod disagreement;
 pub mod docs;
 pub mod dynamic;
 pub mod endpoint;

@@ -178,6 +178,27 @@ pub fn validate_topic_configs(
     Ok(())
 }
 
+/// Of two values of `key`, one that keeps and accepts all records that either does. Brokers
+/// may disagree on a default, and too much data is the error that can be corrected.
+#[doc(hidden)]
+#[must_use]
+pub fn keeping_most(key: &str, a: &str, b: &str) -> String {
+    if key == "cleanup.policy" && a != b {
+        let in_both = |policy: &&str| b.split(',').any(|other| other.trim() == *policy);
+        return a.split(',').map(str::trim).filter(in_both).collect::<Vec<_>>().join(",");
+    }
+    let rank = |text: &str| {
+        text.parse::<f64>().ok().map(|number| match key {
+            "retention.ms" | "retention.bytes" if number < 0.0 => f64::INFINITY,
+            "flush.messages" | "flush.ms" => -number,
+            _ => number,
+        })
+    };
+    // Among words the first wins: `false` for unclean elections, and the producer's `CreateTime`.
+    let order = rank(a).zip(rank(b)).map_or_else(|| b.cmp(a), |(a, b)| a.total_cmp(&b));
+    if order.is_lt() { b } else { a }.to_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -253,5 +274,22 @@ mod tests {
         }
         let fine = map(&[("internal.segment.bytes", "100"), ("cleanup.policy", "")]);
         assert_eq!(validate_topic_configs(&fine, &Layers::default()), Ok(()));
+    }
+
+    #[test]
+    fn the_value_that_keeps_most_wins_in_either_order() {
+        for (key, a, b, most) in [
+            ("retention.ms", "-1", "86400000", "-1"),
+            ("retention.bytes", "9", "10", "10"),
+            ("max.message.bytes", "1048588", "5000000", "5000000"),
+            ("min.cleanable.dirty.ratio", "0.5", "0.75", "0.75"),
+            ("flush.messages", "1", "9223372036854775807", "1"),
+            ("unclean.leader.election.enable", "true", "false", "false"),
+            ("message.timestamp.type", "LogAppendTime", "CreateTime", "CreateTime"),
+            ("cleanup.policy", "compact,delete", "compact", "compact"),
+            ("cleanup.policy", "compact", "delete", ""),
+        ] {
+            assert_eq!([keeping_most(key, a, b), keeping_most(key, b, a)], [most, most], "{key}");
+        }
     }
 }
