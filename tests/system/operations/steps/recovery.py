@@ -87,6 +87,7 @@ def run_recovery(world: World) -> None:
     restore_configs(world)
     if "confirm" in run("recover", "--help").text and not (done := world.tool("recover", "confirm", "--yes")).is_ok:
         raise Violation("recover-refused", done.text)
+    claim_if_advised(world)
     world.await_replicas()
     checks.data(world)
 
