@@ -157,10 +157,12 @@ impl Promotion {
         let (ends, since) = self.seen.insert(known.unwrap_or_else(|| (ends, Instant::now())));
         let stable = found(here.stable_ends(all).await?)?;
         if let Some((tp, end)) = ends.iter().find(|(tp, end)| stable.get(*tp) != Some(*end)) {
-            let cause = match stable.get(tp).filter(|own| *own > end) {
+            // While producers write, the copy can pass an end that was read a moment ago.
+            let cause = match stable.get(tp).filter(|own| !is_new && *own > end) {
                 Some(own) => format!(
-                    ": {own} here, {end} there. The source has lost records, for example by a \
-                     start from old disks. `vltava mirror failover` keeps this copy as it is"
+                    ": {own} here, {end} there. If that lasts, the source has lost records, for \
+                     example by a start from old disks, and `vltava mirror failover` keeps this \
+                     copy as it is"
                 ),
                 None => String::new(),
             };
