@@ -137,8 +137,8 @@ type Shards = BTreeMap<PartitionId, Vec<Commit>>;
 /// What was last uploaded, without its time.
 #[derive(Default)]
 struct Uploaded {
-    /// Of the token then. Under another owner the bucket may have got other content.
-    lineage: String,
+    /// The owner's token then. A new one may follow another owner, or an emptied bucket.
+    token: String,
     metadata: Option<Backup>,
     defaults: Vec<Config>,
     /// Of `__consumer_offsets` and of `__share_group_state`.
@@ -196,8 +196,8 @@ async fn upload_changes(
     let image = broker.image();
     let Some(token) = image.tiers().owner() else { return Ok(()) };
     let lineage = Token::parse(token).lineage;
-    if uploaded.lineage != lineage {
-        *uploaded = Uploaded { lineage: lineage.to_owned(), ..Uploaded::default() };
+    if *uploaded.token != **token {
+        *uploaded = Uploaded { token: token.to_string(), ..Uploaded::default() };
     }
     let (own, seen, encrypts) = (Arc::clone(broker), Arc::clone(&image), tier.encrypts());
     let collect = move || {

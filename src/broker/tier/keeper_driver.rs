@@ -247,16 +247,22 @@ impl Keeper<'_> {
                 Liveness::Silent => {}
             }
         }
-        if !is_ours && !token.id.is_empty() {
+        // A keeper can fail between the commit of the first token and its object. A new lineage
+        // would then make this cluster a stranger to its own earlier metadata.
+        let is_unpublished = !is_ours
+            && token.generation == 1
+            && newest.is_none()
+            && !tier.has_heartbeat().await.map_err(text)?;
+        if !is_ours && !token.id.is_empty() && !is_unpublished {
             // What has taken the owner object may have taken more. A new lineage has every broker
-            // survey its partitions, and upload the metadata and offsets again.
+            // survey its partitions.
             tracing::warn!(
                 "The owner object in {} was lost, and is written again",
                 tier.store.url("")
             );
             let lineage = tier.entropy.uuid().to_string();
             self.rotate(image, Token::parse(&lineage), newest).await?;
-        } else if token.id.is_empty() || newest_epoch(image) > token.covers {
+        } else if is_unpublished || token.id.is_empty() || newest_epoch(image) > token.covers {
             self.rotate(image, token, newest).await?;
         } else if found == Standing::Pending {
             self.publish(token, newest).await?;

@@ -116,6 +116,27 @@ fn a_lost_owner_object_returns_by_itself_or_by_a_claim() {
 }
 
 #[test]
+fn a_first_token_without_its_object_keeps_its_lineage_and_gets_its_backup() {
+    let (mut cluster, bucket) = start(1, "");
+    let (node, own) = (cluster.node_mut(1), bucket.path().join("vltava"));
+    let lineage = || {
+        eventually("the metadata is backed up", || own.join("metadata").exists());
+        let owner = fs::read_to_string(own.join("owner/0000000001")).unwrap();
+        owner.split('.').next().unwrap().to_owned()
+    };
+    let first = lineage();
+    node.stop();
+    fs::remove_dir_all(&own).unwrap();
+    node.restart();
+    assert_eq!(lineage(), first);
+    // A broker that keeps running must not take its earlier uploads for granted.
+    node.freeze();
+    fs::remove_dir_all(&own).unwrap();
+    node.thaw();
+    eventually("the metadata is backed up again", || own.join("metadata").exists());
+}
+
+#[test]
 fn doctor_finds_brokers_with_another_store_or_key() {
     let (mut cluster, bucket) = start(1, "");
     let key = "vltava.remote.storage.encryption.key=0123456789abcdef0123456789abcdef\n";
