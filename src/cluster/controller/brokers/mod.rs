@@ -224,10 +224,11 @@ impl Turn<'_> {
             return Err(Refusal::new(ErrorCode::UnsupportedVersion, text));
         }
         if id == self.settings.node || self.settings.controllers.contains(&id) {
-            return Err(invalid(format!(
+            let text = format!(
                 "Controller {id} is a quorum voter: remove it first with kafka-metadata-quorum.sh \
                  remove-controller"
-            )));
+            );
+            return Err(Refusal::new(ErrorCode::InvalidRequest, text));
         }
         if self.image().brokers().controller(id).is_none() {
             let text = format!("Controller ID {id} is not currently registered.");
