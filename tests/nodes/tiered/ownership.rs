@@ -119,6 +119,7 @@ fn a_lost_owner_object_returns_by_itself_or_by_a_claim() {
 fn a_first_token_without_its_object_keeps_its_lineage_and_gets_its_backup() {
     let (mut cluster, bucket) = start(1, "");
     let (node, own) = (cluster.node_mut(1), bucket.path().join("vltava"));
+    create(node, &[]);
     let lineage = || {
         eventually("the metadata is backed up", || own.join("metadata").exists());
         let owner = fs::read_to_string(own.join("owner/0000000001")).unwrap();
