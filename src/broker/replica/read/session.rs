@@ -91,11 +91,11 @@ struct Member {
     turn: u64,
     /// The request since which it is to be looked at.
     unsettled_since: u64,
-    /// The leader epoch in the request whose response had the following two. A follower discards
-    /// a response to a request of an earlier epoch.
-    told_epoch: i32,
-    high_watermark: Offset,
-    log_start_offset: Offset,
+    /// The last request in which a follower named it. A follower's requests overlap, and it
+    /// discards what the responses to earlier ones say of the partition.
+    named_in: u64,
+    /// The high watermark and the log start offset that the client has been sent.
+    marks: Option<(Offset, Offset)>,
 }
 
 #[derive(Debug)]
@@ -139,6 +139,9 @@ impl Session {
             self.places.get(&key).and_then(|id| Some((*id, self.members.get_mut(id)?)))
         {
             (member.fetch, member.unsettled_since) = (fetch, self.request);
+            if self.follower.is_some() {
+                (member.named_in, member.marks) = (self.request, None);
+            }
             self.unsettled.insert((member.turn, id));
             return;
         }
@@ -146,14 +149,8 @@ impl Session {
         self.next += 1;
         self.places.insert(key, id);
         self.unsettled.insert((id, id));
-        let member = Member {
-            fetch,
-            turn: id,
-            unsettled_since: self.request,
-            told_epoch: -1,
-            high_watermark: -1,
-            log_start_offset: -1,
-        };
+        let member =
+            Member { fetch, turn: id, unsettled_since: self.request, named_in: 0, marks: None };
         self.members.insert(id, member);
     }
 
@@ -202,15 +199,13 @@ impl Session {
     /// Whether the response tells of this partition; notes what it says. A `request` that was
     /// overtaken settles only what no later one has named or found news for. If it settled nothing,
     /// a follower that keeps adding partitions would have all of them read with each request.
-    fn note(&mut self, look: &Look, told: Told, request: u64) -> bool {
-        let (id, epoch) = (look.id, look.fetch.current_leader_epoch);
+    fn note(&mut self, id: u64, told: Told, request: u64) -> bool {
         let Some(member) = self.members.get_mut(&id) else { return true };
-        let changed = member.high_watermark != told.high_watermark
-            || member.log_start_offset != told.log_start_offset
-            || (self.follower.is_some() && member.told_epoch != epoch);
-        member.told_epoch = epoch;
-        member.high_watermark = told.high_watermark;
-        member.log_start_offset = told.log_start_offset;
+        let marks = Some((told.high_watermark, told.log_start_offset));
+        let changed = member.marks != marks;
+        if request >= member.named_in {
+            member.marks = marks;
+        }
         let was = self.unsettled.remove(&(member.turn, id));
         if told.has_records {
             member.turn = self.next;
@@ -408,7 +403,7 @@ impl FetchSessions {
     /// for every partition that was looked at, when the response is final.
     pub fn tell(&mut self, context: &FetchContext, look: &Look, told: Told) -> bool {
         let Some(session) = self.sessions.get_mut(&context.session_id) else { return true };
-        session.note(look, told, context.request) || !context.incremental
+        session.note(look.id, told, context.request) || !context.incremental
     }
 
     /// Makes room for a newcomer of `size` partitions; `false` if no session may be pushed out.

@@ -66,16 +66,31 @@ fn a_session_sends_and_tells_differences() {
 }
 
 #[test]
-fn a_follower_gets_the_high_watermark_again_in_a_new_leader_epoch() {
-    let (mut all, now) = (FetchSessions::new(10), Mono(0));
-    let mut poll = |id, epoch, current_leader_epoch| {
-        let wanted = vec![PartitionFetch { current_leader_epoch, ..fetch("a", 0, 6) }];
-        let ask = SessionAsk { follower: Some(1), ..ask(id, epoch) };
-        let context = all.begin(ask, wanted, vec![], now, 77).unwrap();
-        all.tell(&context, &context.looks[0], told(6, false))
-    };
-    let responses = [poll(0, 0, 4), poll(77, 1, 4), poll(77, 2, 5), poll(77, 3, 5)];
-    assert_eq!(responses, [true, false, true, false]);
+fn a_follower_gets_the_high_watermark_again_after_a_response_that_it_discards() {
+    for is_overtaken in [false, true] {
+        let mut all = FetchSessions::new(10);
+        let begin = |all: &mut FetchSessions, id, epoch, wanted| {
+            let ask = SessionAsk { follower: Some(1), ..ask(id, epoch) };
+            all.begin(ask, wanted, vec![], Mono(0), 77).unwrap()
+        };
+        let first = begin(&mut all, 0, 0, vec![fetch("a", 0, 3)]);
+        all.tell(&first, &first.looks[0], told(3, true));
+        // It is sent before the first response arrives, and gets the same records.
+        let discarded = begin(&mut all, 77, 1, vec![]);
+        if !is_overtaken {
+            all.tell(&discarded, &discarded.looks[0], told(6, true));
+        }
+        let next = begin(&mut all, 77, 2, vec![fetch("a", 0, 6)]);
+        if is_overtaken {
+            all.tell(&discarded, &discarded.looks[0], told(6, true));
+        }
+        assert!(all.tell(&next, &next.looks[0], told(6, false)));
+        let idle = begin(&mut all, 77, 3, vec![]);
+        assert!(!all.tell(&idle, &next.looks[0], told(6, false)));
+        let new_epoch = PartitionFetch { current_leader_epoch: 5, ..fetch("a", 0, 6) };
+        let last = begin(&mut all, 77, 4, vec![new_epoch]);
+        assert!(all.tell(&last, &last.looks[0], told(6, false)));
+    }
 }
 
 #[test]
