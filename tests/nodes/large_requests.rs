@@ -60,6 +60,12 @@ impl Visitor for Cases {
                 let nested = Shape { length: 999, inner_length: 1000, is_distinct: true, ..one };
                 shapes.push(("nested", nested));
             }
+            // A long name that is copied for each of its partitions.
+            let padded = |inner_length| size(Shape { padding: 10, inner_length, ..one });
+            if inner > 0 && names > 0 && padded(2) - padded(1) == inner {
+                let wide = Shape { padding: 32_000, inner_length: 100_000, ..one };
+                shapes.push(("wide", Shape { is_distinct: true, ..wide }));
+            }
             if let Some(length) = 3000_usize.checked_div(names) {
                 shapes.push(("long", Shape { length, padding: 32_000, is_distinct: true, ..one }));
             }

@@ -22,7 +22,10 @@ pub enum DecodeError {
     #[error("negative length")]
     NegativeLength,
     /// More elements than an array, or all arrays of a request, may have.
-    #[error("more than 1,000,000 elements in an array, or 2,000,000 in all of a request")]
+    #[error(
+        "more than 1,000,000 elements in an array, 2,000,000 in all of a request, or 64 MiB of \
+         names above 249 bytes if each is counted for every element below it"
+    )]
     TooMany,
     /// A null where the schema of this version allows none.
     #[error("null in a non-nullable field")]
@@ -77,13 +80,18 @@ pub struct Reader<'a> {
     rest: &'a [u8],
     /// How many more elements its arrays may have together.
     pub(super) elements_left: usize,
+    /// The length of the long names in the structures that enclose this position.
+    pub(super) long_name_bytes: usize,
+    /// How much more such names may take when they are copied for each element below them.
+    pub(super) copied_bytes_left: usize,
 }
 
 impl<'a> Reader<'a> {
     /// A reader at the start of `frame`.
     #[must_use]
     pub fn new(frame: &'a Bytes) -> Self {
-        Self { frame, rest: frame, elements_left: usize::MAX }
+        let (elements_left, copied_bytes_left) = (usize::MAX, usize::MAX);
+        Self { frame, rest: frame, elements_left, long_name_bytes: 0, copied_bytes_left }
     }
 
     /// How many bytes are left.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::codec::{DecodeError, Prefix, Reader, Ver, Writer};
-use crate::base::{ErrorCode, Uuid, counters};
+use crate::base::{ErrorCode, Uuid, counters, limits::TOPIC_NAME_LEN_MAX};
 
 /// A type that stands in a schema.
 pub trait Field: Sized {
@@ -180,6 +180,9 @@ impl Nullable for String {
     fn read_nullable(r: &mut Reader<'_>, ver: Ver) -> Result<Option<Self>, DecodeError> {
         let Some(n) = r.length(ver, Prefix::Short)? else { return Ok(None) };
         let text = std::str::from_utf8(r.take(n)?).map_err(|_| DecodeError::BadUtf8)?;
+        if n > TOPIC_NAME_LEN_MAX {
+            r.long_name_bytes = r.long_name_bytes.saturating_add(n);
+        }
         Ok(Some(text.to_owned()))
     }
 
@@ -216,12 +219,16 @@ impl<T: Field> Nullable for Vec<T> {
             return Err(DecodeError::TooMany);
         }
         r.elements_left = r.elements_left.saturating_sub(n);
+        let enclosing = r.long_name_bytes;
+        let left = r.copied_bytes_left.checked_sub(n.saturating_mul(enclosing));
+        r.copied_bytes_left = left.ok_or(DecodeError::TooMany)?;
         // An element can be larger in memory than in the frame: at first no more room than the
         // frame itself takes, or a page, then the vector's own doubling as elements prove to be there.
         let justified = r.remaining().max(4096).checked_div(size_of::<T>()).unwrap_or_default();
         let mut out = Self::with_capacity(n.min(justified.max(1)));
         for _ in 0..n {
             out.push(T::read(r, ver)?);
+            r.long_name_bytes = enclosing;
         }
         Ok(Some(out))
     }

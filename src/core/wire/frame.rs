@@ -243,6 +243,8 @@ pub fn decode_request_header(r: &mut Reader<'_>) -> Result<RequestHeader, Decode
     if header.api().is_some_and(|api| api.is_flexible(header.version)) {
         r.skip_tagged()?;
     }
+    // Handlers key partitions by their topic or group: a name of 32 KB above 100,000 takes 3 GB.
+    (r.long_name_bytes, r.copied_bytes_left) = (0, 64 << 20);
     Ok(header)
 }
 

@@ -174,7 +174,8 @@ impl Sample for Bytes {
 
 impl Sample for Records {
     fn sample(g: &mut Source, ver: Ver) -> Self {
-        if g.below(4) == 0 { Self::Null } else { Self::Bytes(Bytes::sample(g, ver)) }
+        let is_null = g.1.is_none() && g.below(4) == 0;
+        if is_null { Self::Null } else { Self::Bytes(Bytes::sample(g, ver)) }
     }
 }
 

@@ -30,9 +30,10 @@ use super::{Cluster, PATIENCE, clients, cluster::Home, eventually, ports::free_p
 
 pub(crate) const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAABA";
 
-/// The binary, in silence.
+/// The binary, in silence. `TESTED_BINARY` replaces cargo's own build.
 fn vltava(args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_vltava"));
+    let built = env!("CARGO_BIN_EXE_vltava");
+    let mut command = Command::new(std::env::var_os("TESTED_BINARY").unwrap_or(built.into()));
     command.args(args).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command
 }

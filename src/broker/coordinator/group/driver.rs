@@ -2,7 +2,7 @@
 //! log they have done: regular expressions looked up, share partitions initialized. May wait.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, OnceLock},
 };
 
@@ -179,11 +179,9 @@ impl Coordinators {
         groups: impl Iterator<Item = Arc<str>>,
     ) -> Vec<(Arc<str>, ErrorCode)> {
         let mut by_partition: BTreeMap<PartitionId, Vec<Arc<str>>> = BTreeMap::new();
-        for group in groups {
-            let groups = by_partition.entry(self.partition_of(&group)).or_default();
-            if !groups.contains(&group) {
-                groups.push(group);
-            }
+        let mut seen = BTreeSet::new();
+        for group in groups.filter(move |group| seen.insert(Arc::clone(group))) {
+            by_partition.entry(self.partition_of(&group)).or_default().push(group);
         }
         let deleted = by_partition.into_iter().map(|(partition, groups)| async move {
             let (groups, mut refused) = self.forget_share_groups(partition, groups).await;

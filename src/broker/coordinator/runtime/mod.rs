@@ -12,6 +12,7 @@
 //!
 //! Does not know what a shard keeps: no group, transaction or share partition is named here.
 
+pub(crate) mod bounded_driver;
 pub mod calls;
 pub(crate) mod codec;
 pub mod load;

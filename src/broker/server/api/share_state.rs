@@ -3,13 +3,14 @@
 //! (`ShareCoordinatorService.java`). Requests without a group are answered with nothing, and so are
 //! those with a topic without partitions, of which the first API only passes over that topic.
 
-use std::future::Future;
-
-use futures::future::join_all;
+use std::{future::Future, sync::Arc};
 
 use crate::{
     base::{ErrorCode, PartitionId, Uuid},
-    coordinator::share_state::persister::{ShareKey, ShareWrite},
+    coordinator::{
+        runtime::bounded_driver::join_bounded,
+        share_state::persister::{ShareKey, ShareWrite},
+    },
     pb::controller as pb,
     server::context::{Broker, Caller},
     wire::api::share_state::{
@@ -45,9 +46,6 @@ pub(super) fn topic(broker: &Broker) -> pb::CreatableTopic {
     }
 }
 
-/// Partitions of one request that wait for the coordinator at a time: each takes over a KiB.
-const IN_FLIGHT_MAX: usize = 4096;
-
 /// Asks about all partitions of all topics, and gives the answers in the request's order.
 async fn each<P, R, F: Future<Output = R>>(
     group: &str,
@@ -58,30 +56,17 @@ async fn each<P, R, F: Future<Output = R>>(
     if group.is_empty() {
         return Vec::new();
     }
-    let mut results = Vec::with_capacity(topics.len());
-    let mut waiting = Vec::new();
-    for (index, (topic, partitions)) in topics.into_iter().enumerate() {
-        results.push((topic, Vec::with_capacity(partitions.len())));
-        for p in partitions {
-            let key = ShareKey { group: group.into(), topic, partition: partition(&p) };
-            waiting.push((index, ask(key, p)));
-            if waiting.len() == IN_FLIGHT_MAX {
-                collect(std::mem::take(&mut waiting), &mut results).await;
-            }
-        }
+    let (mut counts, mut all) = (Vec::with_capacity(topics.len()), Vec::new());
+    for (topic, partitions) in topics {
+        counts.push((topic, partitions.len()));
+        all.extend(partitions.into_iter().map(|p| (topic, p)));
     }
-    collect(waiting, &mut results).await;
-    results
-}
-
-/// Adds each answer to the topic with its index.
-async fn collect<F: Future>(waiting: Vec<(usize, F)>, results: &mut [(Uuid, Vec<F::Output>)]) {
-    let (indexes, asks): (Vec<_>, Vec<_>) = waiting.into_iter().unzip();
-    for (index, answer) in indexes.into_iter().zip(join_all(asks).await) {
-        if let Some((_, answers)) = results.get_mut(index) {
-            answers.push(answer);
-        }
-    }
+    let group: Arc<str> = group.into();
+    let asks = all.into_iter().map(|(topic, p)| {
+        ask(ShareKey { group: Arc::clone(&group), topic, partition: partition(&p) }, p)
+    });
+    let mut answers = join_bounded(asks).await.into_iter();
+    counts.into_iter().map(|(topic, n)| (topic, answers.by_ref().take(n).collect())).collect()
 }
 
 /// Asks the share coordinator unless an epoch is negative, which would bypass its fencing

@@ -6,14 +6,16 @@ use std::{
     sync::Arc,
 };
 
-use futures::future::join_all;
 use regex::Regex;
 
 use crate::{
     base::{ErrorCode, re2::expand_quotes},
-    coordinator::transaction::{
-        calls::{AddCall, EndCall, ListedTxn, Producer},
-        records::TopicPartition,
+    coordinator::{
+        runtime::bounded_driver::join_bounded,
+        transaction::{
+            calls::{AddCall, EndCall, ListedTxn, Producer},
+            records::TopicPartition,
+        },
     },
     server::{
         api::is_internal,
@@ -62,7 +64,7 @@ pub(crate) async fn add_partitions_to_txn(
         return AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() };
     }
     let all = request.transactions.into_iter().map(|t| add(broker, caller.version, t));
-    let results_by_transaction = join_all(all).await;
+    let results_by_transaction = join_bounded(all).await;
     AddPartitionsToTxnResponse { results_by_transaction, ..Default::default() }
 }
 

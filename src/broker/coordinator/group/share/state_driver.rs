@@ -14,7 +14,7 @@ use crate::{
             consumer::{heartbeat::Refused, records::Partitions},
             driver::Coordinators,
         },
-        runtime::calls::expect_reply,
+        runtime::{bounded_driver::join_bounded, calls::expect_reply},
         share_state::persister::ShareKey,
     },
 };
@@ -77,7 +77,7 @@ impl Coordinators {
                 (name, Some((id, code)))
             }
         });
-        let topics = join_all(forgets).await;
+        let topics = join_bounded(forgets).await;
         let done = topics.iter().filter_map(|(_, deleted)| match deleted {
             Some((id, ErrorCode::None)) => Some(*id),
             _ => None,
@@ -136,8 +136,9 @@ impl Coordinators {
             (group, code)
         });
         let refused: Vec<_> =
-            join_all(done).await.into_iter().filter(|(_, c)| *c != ErrorCode::None).collect();
-        let left = groups.into_iter().filter(|g| refused.iter().all(|(r, _)| r != g)).collect();
+            join_bounded(done).await.into_iter().filter(|(_, c)| *c != ErrorCode::None).collect();
+        let stay: BTreeSet<_> = refused.iter().map(|(group, _)| group).collect();
+        let left = groups.into_iter().filter(|group| !stay.contains(group)).collect();
         (left, refused)
     }
 }

@@ -2,8 +2,6 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use futures::future::join_all;
-
 use super::{Names, TopicNames, text};
 use crate::{
     base::{ErrorCode, PartitionId, Uuid},
@@ -17,7 +15,7 @@ use crate::{
                 FetchedTopic,
             },
         },
-        runtime::calls::expect_reply,
+        runtime::{bounded_driver::join_bounded, calls::expect_reply},
     },
     metadata::acls::Operation,
     server::{
@@ -102,7 +100,7 @@ impl Coordinators {
     ) -> OffsetFetchResponse {
         let groups = Fetch::all(request, version, names).into_iter();
         let groups = groups.map(|fetch| self.fetch_group(fetch, names));
-        fetch_response(join_all(groups).await, version)
+        fetch_response(join_bounded(groups).await, version)
     }
 
     async fn fetch_group(

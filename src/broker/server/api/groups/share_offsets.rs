@@ -7,8 +7,6 @@ use std::{
     sync::Arc,
 };
 
-use futures::future::join_all;
-
 use super::share::enabled;
 use crate::{
     base::{ErrorCode, Offset, PartitionId, Uuid},
@@ -22,7 +20,7 @@ use crate::{
                 state_driver::Deleted,
             },
         },
-        runtime::calls::expect_reply,
+        runtime::{bounded_driver::join_bounded, calls::expect_reply},
         share_state::persister::{ShareKey, ShareSummary},
     },
     metadata::Image,
@@ -144,9 +142,7 @@ async fn stand(
         }
     };
     let group: Arc<str> = group.group_id.into();
-    let summaries =
-        asked.iter().map(|(_, id, partitions)| summaries(broker, &group, *id, partitions));
-    let summaries: Vec<_> = join_all(summaries).await.into_iter().collect::<Result<_, _>>()?;
+    let summaries = summaries(broker, &group, &asked).await?;
     let mut lagging = Vec::new();
     for ((name, ..), found) in asked.iter().zip(&summaries) {
         let known = found.iter().filter(|(_, s)| s.is_some_and(|s| has_lag(&s)));
@@ -165,23 +161,23 @@ async fn stand(
     Ok(topics.collect())
 }
 
-/// Of each partition; `None` where nothing is kept.
+/// Of each partition of each topic; `None` where nothing is kept.
 async fn summaries(
     broker: &Broker,
     group: &Arc<str>,
-    topic: Option<Uuid>,
-    partitions: &[PartitionId],
-) -> Result<Vec<(PartitionId, Option<ShareSummary>)>, ErrorCode> {
-    let Some(topic) = topic else {
-        return Ok(partitions.iter().map(|p| (*p, None)).collect());
-    };
-    let persister = broker.groups.share_persister()?;
-    let each = partitions.iter().map(|partition| {
-        let key = ShareKey { group: Arc::clone(group), topic, partition: *partition };
-        let summary = persister.summary(key, -1);
-        async move { Ok((*partition, kept(summary.await)?)) }
+    asked: &[Asked],
+) -> Result<Vec<Vec<(PartitionId, Option<ShareSummary>)>>, ErrorCode> {
+    let mut keys = Vec::new();
+    for (_, topic, partitions) in asked {
+        keys.extend(partitions.iter().map(|partition| (*topic, *partition)));
+    }
+    let each = keys.into_iter().map(|(topic, partition)| async move {
+        let Some(topic) = topic else { return Ok((partition, None)) };
+        let key = ShareKey { group: Arc::clone(group), topic, partition };
+        Ok((partition, kept(broker.groups.share_persister()?.summary(key, -1).await)?))
     });
-    join_all(each).await.into_iter().collect()
+    let mut found = join_bounded(each).await.into_iter();
+    asked.iter().map(|(.., partitions)| found.by_ref().take(partitions.len()).collect()).collect()
 }
 
 /// What is kept of a share partition. If no share coordinator could be asked, the client is to ask
