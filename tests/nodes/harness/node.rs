@@ -33,7 +33,8 @@ pub(crate) const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAABA";
 /// The binary, in silence. `TESTED_BINARY` replaces cargo's own build.
 fn vltava(args: &[&str]) -> Command {
     let built = env!("CARGO_BIN_EXE_vltava");
-    let mut command = Command::new(std::env::var_os("TESTED_BINARY").unwrap_or(built.into()));
+    let mut command =
+        Command::new(std::env::var_os("TESTED_BINARY").unwrap_or_else(|| built.into()));
     command.args(args).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command
 }
