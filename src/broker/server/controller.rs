@@ -14,7 +14,7 @@ use crate::{
     pb::controller::{submit_reply::Reply, submit_request::Command},
     server::{
         context::{Admin, NodeAddress, Role},
-        forward::{Failure, limit, settled},
+        forward::{Failure, check_size, limit, settled},
         issuers::Issuers,
     },
 };
@@ -100,6 +100,7 @@ impl Admin for Controller {
 
     fn submit(&self, command: Command, timeout_ms: i32) -> BoxFuture<'_, Result<Reply, Failure>> {
         Box::pin(async move {
+            check_size(&command)?;
             let done = tokio::time::timeout(limit(timeout_ms), self.handle.submit(command)).await;
             let reply = done.map_err(|_| {
                 Failure::new(ErrorCode::RequestTimedOut, "The controller did not respond in time.")

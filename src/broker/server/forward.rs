@@ -10,7 +10,10 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 
 use crate::{
-    base::{ErrorCode, NodeId, Uuid},
+    base::{
+        ErrorCode, NodeId, Uuid,
+        limits::{COMMAND_BYTES_MAX, COMMAND_ENTRIES_MAX},
+    },
     config::{Layers, ServerConfig},
     controller::{ClientError, ClientRequest},
     metadata::Image,
@@ -85,6 +88,34 @@ pub(crate) fn limit(timeout_ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0).max(100))
 }
 
+/// Rejects a command that would occupy the controller for seconds, or that gRPC cannot carry and
+/// would be retried until its timeout. The message is short, because each entry gets a copy.
+///
+/// # Errors
+/// POLICY_VIOLATION, which Kafka returns above 10,000 metadata records.
+pub(crate) fn check_size(command: &Command) -> Result<(), Failure> {
+    let entries = match command {
+        Command::CreateTopics(c) => c.topics.len(),
+        Command::DeleteTopics(c) => c.topic_ids.len(),
+        Command::CreatePartitions(c) => c.topics.len(),
+        Command::AlterConfigs(c) => c.resources.len(),
+        Command::IncrementalAlterConfigs(c) => c.resources.len(),
+        Command::AlterClientQuotas(c) => c.entries.len(),
+        Command::AlterScramCredentials(c) => c.deletions.len() + c.upsertions.len(),
+        Command::CreateAcls(c) => c.acls.len(),
+        Command::DeleteAcls(c) => c.filters.len(),
+        // An election or a reassignment may name every partition of the cluster.
+        _ => 0,
+    };
+    if entries <= COMMAND_ENTRIES_MAX && command.encoded_len() <= COMMAND_BYTES_MAX {
+        return Ok(());
+    }
+    Err(Failure::new(
+        ErrorCode::PolicyViolation,
+        "Over 100,000 changes or 32 MiB: split the request.",
+    ))
+}
+
 /// Why a command has no answer, as a client is told.
 fn unanswered(e: &ClientError) -> ErrorCode {
     match e {
@@ -102,6 +133,7 @@ impl Broker {
     /// `RequestTimedOut` after `timeout_ms`, `UnsupportedVersion` if the controller does not know the
     /// command, or what the controller says of the whole command.
     pub async fn submit(&self, command: Command, timeout_ms: i32) -> Result<Reply, Failure> {
+        check_size(&command)?;
         let reply = self
             .controller
             .submit(command, limit(timeout_ms))

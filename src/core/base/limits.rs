@@ -10,6 +10,10 @@ pub const LOG_OVERHEAD_BYTES: usize = 12;
 pub const PRODUCER_BATCHES_RETAINED: usize = 5;
 /// Partitions that one CreateTopics request may add (`ReplicationControlManager`).
 pub const PARTITIONS_PER_CREATE_MAX: usize = 10_000;
+/// Most topics, configs, users, quotas or ACLs in one command to the controller.
+pub const COMMAND_ENTRIES_MAX: usize = 100_000;
+/// Largest command to the controller, and largest reply.
+pub const COMMAND_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Longest topic name, in characters (`Topic.java`).
 pub const TOPIC_NAME_LEN_MAX: usize = 249;
 /// Producer ids in a block that the controller hands out (`ProducerIdsBlock.java`).

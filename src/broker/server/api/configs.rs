@@ -53,20 +53,12 @@ pub(crate) fn describe_configs(
             Ok(entries) => (ErrorCode::None, None, entries),
             Err(failure) => (failure.code, failure.message, Vec::new()),
         };
-        let keys: Option<BTreeSet<String>> =
-            resource.configuration_keys.map(|k| k.into_iter().collect());
-        let shown = entries
-            .into_iter()
-            .filter(|e| keys.as_ref().is_none_or(|k| k.is_empty() || k.contains(&e.name)));
-        let mut configs: Vec<_> = shown.map(|e| shown_entry(e, synonyms, docs)).collect();
-        // It may have taken over the allocation of all entries.
-        configs.shrink_to_fit();
         DescribeConfigsResult {
             error_code,
             error_message,
             resource_type: resource.resource_type,
             resource_name: resource.resource_name,
-            configs,
+            configs: entries.into_iter().map(|e| shown_entry(e, synonyms, docs)).collect(),
         }
     };
     let reject = |resource: DescribeConfigsResource, error_message| DescribeConfigsResult {
@@ -77,17 +69,32 @@ pub(crate) fn describe_configs(
         configs: Vec::new(),
     };
     let (mut tally, mut described) = (Tally::new(node.settings(), caller), BTreeSet::new());
-    let entry = |resource: DescribeConfigsResource| {
+    let entry = |mut resource: DescribeConfigsResource| {
         // Each topic is described once in any case: as with Metadata, the cluster's size bounds that.
         let id = image.topics().id_of(&resource.resource_name);
         let is_first = resource.resource_type == TOPIC && id.is_some_and(|id| described.insert(id));
-        match if is_first { Ok(()) } else { tally.admit() } {
-            Ok(()) => tally.count(describe(resource)),
+        let keys = resource.configuration_keys.take().unwrap_or_default();
+        if is_first {
+            return tally.count(with_keys(describe(resource), keys));
+        }
+        match tally.admit() {
+            // Counted whole: a description costs the same time however few keys are kept.
+            Ok(()) => with_keys(tally.count(describe(resource)), keys),
             Err(message) => reject(resource, message),
         }
     };
     let results = request.resources.into_iter().map(entry).collect();
     DescribeConfigsResponse { throttle_time_ms: 0, results }
+}
+
+/// Keeps only `keys`, unless there are none.
+fn with_keys(mut result: DescribeConfigsResult, keys: Vec<String>) -> DescribeConfigsResult {
+    if !keys.is_empty() {
+        let keys = BTreeSet::from_iter(keys);
+        result.configs.retain(|config| keys.contains(&config.name));
+        result.configs.shrink_to_fit();
+    }
+    result
 }
 
 fn describe_one(

@@ -10,9 +10,9 @@ use std::{
 use tokio::{sync::watch, time::Instant};
 use tonic::{Code, Status, service::interceptor::InterceptedService, transport::Channel};
 
-use super::{carrier_driver::Carrier, service_driver::MESSAGE_BYTES_MAX};
+use super::carrier_driver::Carrier;
 use crate::{
-    base::{ErrorCode, NodeId},
+    base::{ErrorCode, NodeId, limits::COMMAND_BYTES_MAX},
     controller::command::SubmitCommand,
     pb::controller::{self as pb, controller_client},
     quorum::{Caller, Leadership, MetadataSource, QuorumTimeouts, Voter, channel_to},
@@ -237,8 +237,8 @@ impl ControllerClient {
         };
         Some(
             Client::new(InterceptedService::new(channel, caller))
-                .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                .max_encoding_message_size(MESSAGE_BYTES_MAX),
+                .max_decoding_message_size(COMMAND_BYTES_MAX)
+                .max_encoding_message_size(COMMAND_BYTES_MAX),
         )
     }
 

@@ -9,19 +9,16 @@ use tonic::{Request, Response, Status, Streaming, service::Routes};
 
 use super::{core_driver::ControllerHandle, lines_driver};
 use crate::{
-    base::{ErrorCode, NodeId},
+    base::{ErrorCode, NodeId, limits::COMMAND_BYTES_MAX},
     pb::controller::{self as pb, controller_server},
 };
-
-/// Largest command or answer, in bytes.
-pub(super) const MESSAGE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Adds the controller's service to the routes of the controller listener.
 #[must_use]
 pub fn add_to(routes: Routes, controller: ControllerHandle) -> Routes {
     let service = controller_server::ControllerServer::new(ControllerService { controller })
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        .max_decoding_message_size(COMMAND_BYTES_MAX)
+        .max_encoding_message_size(COMMAND_BYTES_MAX);
     routes.add_service(service)
 }
 

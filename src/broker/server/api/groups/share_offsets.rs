@@ -167,9 +167,11 @@ async fn summaries(
     group: &Arc<str>,
     asked: &[Asked],
 ) -> Result<Vec<Vec<(PartitionId, Option<ShareSummary>)>>, ErrorCode> {
-    let mut keys = Vec::new();
+    let (image, mut keys) = (broker.image(), Vec::new());
     for (_, topic, partitions) in asked {
-        keys.extend(partitions.iter().map(|partition| (*topic, *partition)));
+        // A partition that does not exist has no state, so no coordinator is asked for it.
+        let existing = |p| topic.filter(|id| image.topics().partition(*id, p).is_some());
+        keys.extend(partitions.iter().map(|partition| (existing(*partition), *partition)));
     }
     let each = keys.into_iter().map(|(topic, partition)| async move {
         let Some(topic) = topic else { return Ok((partition, None)) };
