@@ -1,33 +1,3 @@
-//! Vltava: a Kafka-compatible, KRaft-style log cluster.
-//!
-//! The server and the command line. Each other directory of `src` is a crate, whose released paths are
-//! re-exported here. `ARCHITECTURE.md` has the order of the modules, and a test checks it.
+//! Vltava.
 
-#![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
-
-#[cfg(any(test, feature = "sim"))]
-pub use vltava_broker::testing;
-pub use vltava_broker::{
-    base, config, controller, coordinator, log, metadata, net, os, pb, quorum, record, replica,
-    security, server, share, telemetry, tier, wire,
-};
-pub use vltava_histcheck as histcheck;
-
-pub mod cli;
-pub mod http;
-pub mod metrics;
-pub mod node;
-mod preflight;
-mod recover;
-mod restore;
-pub mod takeover;
-
-/// The released paths of the tools, the web console and the mirror.
-pub mod tools {
-    pub use vltava_console as page;
-    pub use vltava_tools::{
-        COMMANDS, args, command, contents, health_check, mirror, output, progress, releases,
-        schema, server_file,
-    };
-    pub(crate) use vltava_tools::{doctor, scrub};
-}
+pub use vltava_app::*;

@@ -7,5 +7,6 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
-    vltava::cli::run(std::env::args_os().collect())
+    vltava_app::version::set_commit(env!("VLTAVA_COMMIT"));
+    vltava_app::cli::run(std::env::args_os().collect())
 }

@@ -8,7 +8,7 @@
 use std::fs;
 
 use bytes::Bytes;
-use vltava::wire::{
+use vltava_app::wire::{
     Message, Reader, Request,
     codec::to_bytes,
     frame,

@@ -75,8 +75,8 @@ pub const AUDIT_CHANGES: &str = "vltava::audit::changes";
 pub const AUDIT_REJECTED: &str = "vltava::audit::rejected";
 
 /// The crates of this project; a room's lines are the same from each.
-const CRATES: [&str; 5] =
-    ["vltava", "vltava_core", "vltava_transport", "vltava_cluster", "vltava_broker"];
+const CRATES: [&str; 6] =
+    ["vltava", "vltava_app", "vltava_core", "vltava_transport", "vltava_cluster", "vltava_broker"];
 
 /// `target` without the crate that the room is built in: `vltava::log::…`.
 fn by_room(target: &str) -> Cow<'_, str> {

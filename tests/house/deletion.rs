@@ -64,12 +64,12 @@ const ALLOWED: &[(&str, &str)] = &[
     ("src/broker/tier/probe_driver.rs:probe", "its trial object"),
     ("src/broker/tier/keeper_driver.rs:publish", "the superseded owner object"),
     ("src/cluster/quorum/", "the quorum's own files"),
-    ("src/recover/install.rs:install", "its staging directory"),
-    ("src/takeover/swap.rs:", "staged metadata and the manifest"),
-    ("src/takeover/tiered.rs:save_tiered_epochs", "a start marker"),
-    ("src/takeover/tiered.rs:replace_kafka_lists", "Kafka's list of remote segments, rebuilt"),
-    ("src/cli/init/mod.rs:put", "a new config file"),
-    ("src/cli/dev.rs:run", "the temporary directory of `vltava dev`"),
+    ("src/app/recover/install.rs:install", "its staging directory"),
+    ("src/app/takeover/swap.rs:", "staged metadata and the manifest"),
+    ("src/app/takeover/tiered.rs:save_tiered_epochs", "a start marker"),
+    ("src/app/takeover/tiered.rs:replace_kafka_lists", "Kafka's list of remote segments, rebuilt"),
+    ("src/app/cli/init/mod.rs:put", "a new config file"),
+    ("src/app/cli/dev.rs:run", "the temporary directory of `vltava dev`"),
 ];
 
 /// Adds `FUNCTION` for each destructive call in `code`, which is in `function`. Tests are left out.

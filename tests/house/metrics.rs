@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, fs};
 
 use regex::Regex;
-use vltava::metrics::{
+use vltava_app::metrics::{
     docs,
     table::{Kind, SUBJECTS},
 };

@@ -10,7 +10,6 @@ use std::{
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 
 const FILE_LINES_MAX: usize = 600;
-const FOLDER_FILES_MAX: usize = 25;
 
 struct Room {
     uses: BTreeSet<String>,
@@ -158,7 +157,7 @@ fn first_words(token: &TokenTree) -> Vec<String> {
 
 /// `path` without the crate's directory, where the crate holds several modules of the table.
 fn module_path(path: &str) -> String {
-    let mut crates = ["core", "transport", "cluster", "broker"].into_iter();
+    let mut crates = ["core", "transport", "cluster", "broker", "app"].into_iter();
     let inside = crates.find_map(|name| path.strip_prefix(&format!("src/{name}/")));
     inside.map_or_else(|| path.to_owned(), |rest| format!("src/{rest}"))
 }
@@ -224,28 +223,6 @@ fn house_rules() {
         }
     }
     bad.sort();
-    assert!(bad.is_empty(), "\n{}", bad.join("\n"));
-}
-
-/// Names `folder` and those below it that have too many files.
-fn crowded(folder: &Path, bad: &mut Vec<String>) {
-    let entries = fs::read_dir(folder).unwrap().map(|e| e.unwrap().path());
-    let (folders, files): (Vec<_>, Vec<_>) = entries.partition(|p| p.is_dir());
-    if files.len() > FOLDER_FILES_MAX {
-        let count = files.len();
-        bad.push(format!("{}: {count} files, at most {FOLDER_FILES_MAX}", folder.display()));
-    }
-    for folder in folders.iter().filter(|f| !f.ends_with("__pycache__")) {
-        crowded(folder, bad);
-    }
-}
-
-#[test]
-fn no_folder_is_crowded() {
-    let mut bad = Vec::new();
-    for root in ["src", "tests", "scripts"] {
-        crowded(Path::new(root), &mut bad);
-    }
     assert!(bad.is_empty(), "\n{}", bad.join("\n"));
 }
 

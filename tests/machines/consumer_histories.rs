@@ -8,7 +8,7 @@ use std::{
 };
 
 use crate::group_world::World;
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, NodeId, PartitionId, Uuid},
     coordinator::{
         Client, ConsumerSettings, Settings,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
 
 use crate::group_world::{Logged, World, protocols};
 use bytes::{BufMut as _, Bytes, BytesMut};
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, NodeId, Uuid},
     coordinator::{
         Client, ConsumerSettings, Settings,

@@ -12,7 +12,7 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures::{FutureExt as _, future::BoxFuture};
 use tokio::sync::watch;
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, NodeId, Offset, PartitionId, Uuid},
     coordinator::{
         Appended, Bounds, Chunk, Client, Coordinators, Settings, ShardLog,

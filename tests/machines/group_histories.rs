@@ -9,7 +9,7 @@ use std::{
 
 use crate::group_world::{World, protocols};
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Uuid},
     coordinator::{
         Client, Settings,

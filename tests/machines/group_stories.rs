@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
 
 use crate::group_world::{Logged, World, protocols};
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Uuid},
     coordinator::{
         Client, Settings,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Mono, Now, Offset},
     coordinator::{
         Appended, Settings,

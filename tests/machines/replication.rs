@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use futures::channel::oneshot;
-use vltava::{
+use vltava_app::{
     base::{
         ErrorCode, Mono, NodeId, Now, Offset, TopicPartition, Uuid,
         ports::{FileSlice, Fs},

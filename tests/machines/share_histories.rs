@@ -9,7 +9,7 @@ use std::{
 };
 
 use crate::group_world::{Logged, World, protocols};
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, NodeId, PartitionId, Uuid},
     config::keys::share_groups::ShareConfig,
     coordinator::{
@@ -390,7 +390,7 @@ impl History {
     fn initialized(&self) -> Partitions {
         let mut all = Partitions::new();
         for logged in &self.w.log {
-            use vltava::coordinator::group::share::records::ShareChange;
+            use vltava_app::coordinator::group::share::records::ShareChange;
             let Logged::Plain(Record::Share(record)) = logged else { continue };
             if let ShareChange::State(Some(state)) = &record.change {
                 for (id, topic) in &state.initialized {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use crate::group_world::World;
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, NodeId, Uuid},
     config::keys::streams_groups::StreamsConfig,
     coordinator::{
@@ -387,7 +387,7 @@ fn no_task_has_two_users_and_in_the_end_each_has_one() {
 #[cfg(feature = "mutants")]
 #[test]
 fn a_planted_bug_is_found() {
-    use vltava::base::mutant::{Mutant, plant};
+    use vltava_app::base::mutant::{Mutant, plant};
     if std::env::var_os("STREAMS_BUG").is_some() {
         plant(Some(Mutant::TwoOwners));
         return histories(1..=60);

@@ -9,7 +9,7 @@ use std::{
 };
 
 use crate::txn_world::World;
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     coordinator::{
         runtime::{calls::Token, machine::Machine as _},

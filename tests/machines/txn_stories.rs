@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
 
 use crate::txn_world::World;
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     coordinator::{
         runtime::machine::Machine as _,

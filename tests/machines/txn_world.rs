@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Mono, Now, Offset},
     coordinator::{
         Appended,

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     wire::{
         api::{

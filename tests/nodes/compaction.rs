@@ -12,7 +12,7 @@ use rdkafka::{
     Message as _,
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
-use vltava::base::ErrorCode;
+use vltava_app::base::ErrorCode;
 
 use crate::harness::{Node, PATIENCE, read, requests};
 

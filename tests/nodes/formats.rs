@@ -24,7 +24,7 @@ use rdkafka::{
     consumer::{BaseConsumer, CommitMode, Consumer as _},
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     wire::api::{
         cluster::{FeatureUpdateKey, UpdateFeaturesRequest},

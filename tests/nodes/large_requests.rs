@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     base::Uuid,
     wire::{
         codec::to_bytes,

@@ -18,7 +18,7 @@ use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpSocket, TcpStream},
 };
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     wire::{
         api::{sasl::SaslHandshakeRequest, versions::ApiVersionsRequest},
@@ -51,7 +51,7 @@ async fn connect(host: &str, port: u16) -> TcpStream {
 async fn is_served(stream: &mut TcpStream) -> bool {
     let request = ApiVersionsRequest::default();
     for chunk in encode_request(1, Some("test"), &request, 0).unwrap() {
-        let vltava::wire::Chunk::Bytes(bytes) = chunk else { panic!("bytes") };
+        let vltava_app::wire::Chunk::Bytes(bytes) = chunk else { panic!("bytes") };
         if stream.write_all(&bytes).await.is_err() {
             return false;
         }

@@ -15,7 +15,7 @@ use rdkafka::{
     consumer::{BaseConsumer, Consumer as _},
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     config::sasl::Login,
     net::{Credentials, NetError, PeerClient, PeerConfig},

@@ -13,7 +13,7 @@ use rdkafka::{
     message::{Header, Headers as _, OwnedHeaders, OwnedMessage},
     producer::{BaseRecord, DefaultProducerContext, Producer as _, ThreadedProducer},
 };
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     wire::api::{
         metadata::MetadataResponsePartition,

@@ -12,7 +12,7 @@ use rdkafka::{
     message::{Header, OwnedHeaders},
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
-use vltava::tools::page::{Answer, Page};
+use vltava_app::tools::page::{Answer, Page};
 
 use crate::harness::{Node, PATIENCE, eventually};
 

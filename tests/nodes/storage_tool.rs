@@ -9,7 +9,7 @@ use std::{
 };
 
 use tempfile::TempDir;
-use vltava::{
+use vltava_app::{
     base::NodeId,
     config::meta_properties::{META_PROPERTIES, MetaProperties},
     record::{BatchBuilder, ControlType, bootstrap::BootstrapFile, control::control_batch},
@@ -295,7 +295,7 @@ fn releases_and_features_are_explained() {
     }
     let uuid = s.run(&["storage", "random-uuid"]).out;
     assert_eq!(uuid.trim_end().len(), 22);
-    assert!(uuid.trim_end().parse::<vltava::base::Uuid>().is_ok());
+    assert!(uuid.trim_end().parse::<vltava_app::base::Uuid>().is_ok());
 }
 
 #[test]

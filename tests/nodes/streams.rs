@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     wire::api::{
         groups::DeleteGroupsRequest,

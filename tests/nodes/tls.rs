@@ -14,7 +14,7 @@ use std::{
     },
 };
 
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     config::tls::Tls,
     net::{Credentials, NetError, PeerConfig},

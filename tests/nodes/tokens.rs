@@ -14,7 +14,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use vltava::security::oauth;
+use vltava_app::security::oauth;
 
 use crate::harness::{CLUSTER_ID, Cluster, Node, Roles, eventually};
 

@@ -11,7 +11,7 @@ use rdkafka::{
     message::OwnedMessage,
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     testing::batches::Batch,
     wire::{

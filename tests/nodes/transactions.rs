@@ -15,7 +15,7 @@ use rdkafka::{
     message::OwnedMessage,
     producer::{BaseRecord, DefaultProducerContext, Producer as _, ThreadedProducer},
 };
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     testing::batches::Batch,
     wire::api::{

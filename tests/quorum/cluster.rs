@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::{net::TcpListener, time::timeout};
-use vltava::{
+use vltava_app::{
     base::{NodeId, Uuid},
     controller::{ControllerDriver, ControllerHandle},
     log::{FileCache, LogDir},

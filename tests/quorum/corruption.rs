@@ -10,7 +10,7 @@ use std::{
 };
 
 use tokio::time::{sleep, timeout};
-use vltava::{
+use vltava_app::{
     base::ports::Fs,
     config::meta_properties::MetaProperties,
     os::OsFs,

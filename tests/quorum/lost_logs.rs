@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use tokio::time::timeout;
-use vltava::quorum::{LogPolicy, MetadataSource as _};
+use vltava_app::quorum::{LogPolicy, MetadataSource as _};
 
 use super::cluster::{Cluster, Member, commit, leader, reaches, set, timeouts, together};
 

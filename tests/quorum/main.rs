@@ -10,7 +10,7 @@ mod voters;
 use std::{path::Path, sync::Arc, time::Duration};
 
 use tokio::{net::TcpListener, time::timeout};
-use vltava::{
+use vltava_app::{
     base::{NodeId, Uuid},
     controller::{
         BrokerLifecycle, BrokerSettings, BrokerState, ConfigSchema, ControllerClient,

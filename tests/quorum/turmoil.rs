@@ -19,7 +19,7 @@ use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::{Server, server::Connected};
 use turmoil::net::{TcpListener, TcpStream};
-use vltava::{
+use vltava_app::{
     base::{NodeId, Uuid, ports::Fs as _},
     log::{FileCache, LogDir},
     metadata::{ConfigResource, Image, Record},

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::{net::TcpListener, time::timeout};
-use vltava::{
+use vltava_app::{
     base::{NodeId, Uuid},
     log::{FileCache, LogDir},
     metadata::{ConfigResource, Record},

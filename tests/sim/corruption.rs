@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use vltava::{
+use vltava_app::{
     base::{Now, Offset, ports::Fs as _},
     log::{
         Log, LogError,

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use vltava::testing::fs::Op;
+use vltava_app::testing::fs::Op;
 
 use crate::{
     broker::End,

@@ -2,7 +2,7 @@
 //! witnesses, and the deletion and restoration of a topic that is being written.
 
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     base::{NodeId, Uuid},
     controller::{Command, Policy, command::SubmitCommand},
     metadata::features,
@@ -81,7 +81,7 @@ impl World {
         let image = self.quorum.image().clone();
         let mut seats = (1000..).take(SEATS);
         if let Some(id) = seats.find(|id| image.brokers().controller(NodeId(*id)).is_none()) {
-            let range = |(name, r): (&str, vltava::metadata::VersionRange)| pb::FeatureRange {
+            let range = |(name, r): (&str, vltava_app::metadata::VersionRange)| pb::FeatureRange {
                 name: name.to_owned(),
                 min: r.min.into(),
                 max: r.max.into(),

@@ -3,7 +3,7 @@
 
 use std::sync::Mutex;
 
-use vltava::base::mutant::{Mutant, plant};
+use vltava_app::base::mutant::{Mutant, plant};
 
 use crate::{jobs, number, plan::BAD_DISK_SEEDS, run_until_found};
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, LeaderEpoch, Offset, PartitionId, Uuid},
     controller::{Command, Reply},
     coordinator::{group::offsets::calls::EndTxnCall, transaction::records::TopicPartition},

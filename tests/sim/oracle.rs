@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     base::{NodeId, Offset},
     replica::table::{ReplicaTable, Slot},
 };

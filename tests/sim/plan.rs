@@ -1,7 +1,7 @@
 //! What one seed does: how large its cluster is, how durable, and which faults strike it. Every
 //! seed draws its own subset of them (a swarm), so that rare combinations are met too.
 
-use vltava::testing::clock::Seeded;
+use vltava_app::testing::clock::Seeded;
 
 use crate::clients::{TOPIC, txn_clients::TXN_TOPIC};
 

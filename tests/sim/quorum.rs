@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use vltava::{
+use vltava_app::{
     base::{Mono, Now},
     controller::{Command, Core, Draft, Outcome, Reply},
     metadata::{Image, Loader, Position, Record, record},
@@ -112,7 +112,7 @@ impl Quorum {
     }
 
     /// Brings `loader` up to `offset`.
-    pub fn follow(&self, loader: &mut Loader, offset: i64) -> Option<vltava::metadata::Update> {
+    pub fn follow(&self, loader: &mut Loader, offset: i64) -> Option<vltava_app::metadata::Update> {
         let from = usize::try_from(loader.image().position.offset + 1).unwrap();
         let to = usize::try_from(offset + 1).unwrap().max(from);
         let batches = self.log[from..to].iter().map(|e| (e.at, e.records.as_slice()));

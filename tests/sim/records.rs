@@ -2,7 +2,7 @@
 //! no other record has. What coordinators write has a number made of its content, above [`OWN`].
 
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     base::{LeaderEpoch, Now, Offset},
     coordinator::group::records::Record,
     record::{BatchBuilder, BatchHeader, Compression},

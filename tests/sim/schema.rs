@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use vltava::{
+use vltava_app::{
     base::NodeId,
     controller::{ConfigSchema, EffectiveConfig, Settings, TopicDefaults},
     log::{LogConfig, RATIO_WHOLE},

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use vltava::base::Offset;
+use vltava_app::base::Offset;
 
 use crate::{
     net::Key,

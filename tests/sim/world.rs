@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use vltava::{base::NodeId, testing::clock::Seeded};
+use vltava_app::{base::NodeId, testing::clock::Seeded};
 
 use crate::{
     broker::{Broker, BrokerEvent},

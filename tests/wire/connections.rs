@@ -18,7 +18,7 @@ use tokio::{
     sync::{Semaphore, mpsc},
 };
 
-use vltava::{
+use vltava_app::{
     base::ports::{File, FileSlice, Fs as _, OpenMode},
     net::{
         ConnInfo, ConnLimits, ConnectionLimits, ConnectionQuota, Dispatch, Listener,

@@ -7,7 +7,7 @@ use tokio::{
     net::TcpStream,
     time::timeout,
 };
-use vltava::{
+use vltava_app::{
     base::ports::{FileSlice, Fs as _, OpenMode},
     config::{SecurityProtocol, tls::Tls},
     net::{

@@ -7,7 +7,7 @@ use kafka_protocol::{
     messages as theirs,
     protocol::{Decodable, Encodable, Message as TheirMessage},
 };
-use vltava::wire::{
+use vltava_app::wire::{
     DecodeError, Message, Reader, Request, Ver,
     api::{
         acls, client_metrics, cluster, configs, consumer_groups, controllers, fetch, group_offsets,
@@ -377,7 +377,7 @@ fn outside<M: Message + Sample>(_: i16, _: u64) {
 fn framed<M: Message + Sample>(version: i16, seed: u64) {
     let (ours, body) = round_trip::<M>(version, seed);
     let chunks = frame::encode_response(77, &ours, version).unwrap();
-    let bytes = vltava::wire::codec::to_bytes(&chunks).unwrap();
+    let bytes = vltava_app::wire::codec::to_bytes(&chunks).unwrap();
     let (len, frame) = bytes.split_first_chunk().unwrap();
     assert_eq!(i32::from_be_bytes(*len), i32::try_from(frame.len()).unwrap());
     assert!(frame.ends_with(&body));
@@ -409,7 +409,7 @@ fn request_headers_agree_with_kafka_protocol() {
 fn header<M: Request + Sample>(version: i16, client_id: Option<&str>) {
     let (ours, body) = round_trip::<M>(version, 1);
     let chunks = frame::encode_request(-5, client_id, &ours, version).unwrap();
-    let bytes = vltava::wire::codec::to_bytes(&chunks).unwrap().slice(4..);
+    let bytes = vltava_app::wire::codec::to_bytes(&chunks).unwrap().slice(4..);
 
     let mut r = Reader::new(&bytes);
     let header = frame::decode_request_header(&mut r).unwrap();

@@ -10,7 +10,7 @@ use kafka_protocol::{
     records::{self as theirs, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions},
 };
 use proptest::prelude::*;
-use vltava::record::{
+use vltava_app::record::{
     BatchBuilder, BatchHeader, Codec, Compression, EndTxnMarker, ProduceContext, Records, Rules,
     Scratch, batch::check_crc, records::section, validate,
 };
@@ -164,7 +164,7 @@ proptest! {
             bytes.truncate(cut.index(bytes.len()));
         }
         if sealed && bytes.len() > 21 {
-            let crc = vltava::record::batch::crc32c(&bytes[21..]).to_be_bytes();
+            let crc = vltava_app::record::batch::crc32c(&bytes[21..]).to_be_bytes();
             bytes[17..21].copy_from_slice(&crc);
         }
         let rules = Rules { inflated_bytes_max: 1 << 20, ..Rules::default() };

@@ -1,6 +1,6 @@
 //! A cluster whose producer ids were exhausted by a forged mirror origin recovers.
 
-use vltava::{
+use vltava_app::{
     base::NodeId,
     metadata::{Position, Record, features},
 };

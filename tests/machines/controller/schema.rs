@@ -1,8 +1,8 @@
 //! A configuration table for stories.
 
-use vltava::controller::{ConfigSchema, EffectiveConfig};
-use vltava::metadata::configs::Properties;
-use vltava::metadata::{ConfigResource, ResourceType};
+use vltava_app::controller::{ConfigSchema, EffectiveConfig};
+use vltava_app::metadata::configs::Properties;
+use vltava_app::metadata::{ConfigResource, ResourceType};
 
 /// A configuration table of three keys.
 #[derive(Debug)]

@@ -2,12 +2,12 @@
 
 use std::fmt::Write as _;
 
-use vltava::base::{NodeId, Uuid};
-use vltava::controller::Reply;
-use vltava::controller::command::SubmitBody;
-use vltava::metadata::record::{Partition, PartitionChange};
-use vltava::metadata::{PartitionRegistration, Record};
-use vltava::pb::controller as pb;
+use vltava_app::base::{NodeId, Uuid};
+use vltava_app::controller::Reply;
+use vltava_app::controller::command::SubmitBody;
+use vltava_app::metadata::record::{Partition, PartitionChange};
+use vltava_app::metadata::{PartitionRegistration, Record};
+use vltava_app::pb::controller as pb;
 
 fn ids(v: &[NodeId]) -> String {
     let all: Vec<String> = v.iter().map(ToString::to_string).collect();
@@ -21,7 +21,7 @@ fn short_dir(id: &Uuid) -> String {
     }
 }
 
-fn topic_of(id: Uuid, update: &vltava::metadata::Update) -> String {
+fn topic_of(id: Uuid, update: &vltava_app::metadata::Update) -> String {
     let images = [update.delta.image(), update.delta.base()];
     let name = images.iter().find_map(|i| i.topics().by_id(id).map(|t| t.name.to_string()));
     name.unwrap_or_else(|| "?".to_owned())
@@ -49,7 +49,7 @@ fn state(p: &PartitionRegistration) -> String {
     s
 }
 
-pub(crate) fn show(r: &Record, update: &vltava::metadata::Update) -> String {
+pub(crate) fn show(r: &Record, update: &vltava_app::metadata::Update) -> String {
     match r {
         Record::NoOp => "no-op".to_owned(),
         Record::FeatureLevel { name, level } => format!("feature {name} {level}"),
@@ -121,7 +121,7 @@ pub(crate) fn show(r: &Record, update: &vltava::metadata::Update) -> String {
 }
 
 fn error(what: &str, code: i32, message: Option<&String>) -> String {
-    let name = vltava::base::ErrorCode::from_code(i16::try_from(code).unwrap()).name();
+    let name = vltava_app::base::ErrorCode::from_code(i16::try_from(code).unwrap()).name();
     format!("{what}: {name}{}", message.map_or(String::new(), |m| format!(" ({m})")))
 }
 

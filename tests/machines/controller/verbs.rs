@@ -1,10 +1,10 @@
 //! What the verbs of a story ask of the controller.
 
-use vltava::base::{Mono, NodeId, Uuid};
-use vltava::controller::command::SubmitCommand;
-use vltava::controller::{Command, Core, Draft};
-use vltava::metadata::Record;
-use vltava::pb::controller as pb;
+use vltava_app::base::{Mono, NodeId, Uuid};
+use vltava_app::controller::command::SubmitCommand;
+use vltava_app::controller::{Command, Core, Draft};
+use vltava_app::metadata::Record;
+use vltava_app::pb::controller as pb;
 
 use super::words::Words;
 use super::world::{World, settings};

@@ -2,12 +2,12 @@
 
 use std::{fmt::Write as _, sync::Arc};
 
-use vltava::base::{Mono, NodeId, Now};
-use vltava::controller::command::SubmitCommand;
-use vltava::controller::{Command, Core, Draft, Outcome, Settings, TopicDefaults};
-use vltava::metadata::record;
-use vltava::metadata::{Image, Loader, Position, Record};
-use vltava::pb::controller as pb;
+use vltava_app::base::{Mono, NodeId, Now};
+use vltava_app::controller::command::SubmitCommand;
+use vltava_app::controller::{Command, Core, Draft, Outcome, Settings, TopicDefaults};
+use vltava_app::metadata::record;
+use vltava_app::metadata::{Image, Loader, Position, Record};
+use vltava_app::pb::controller as pb;
 
 use super::schema::SmallSchema;
 use super::show::{answer, show};

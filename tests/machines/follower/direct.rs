@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use super::world::{Node, bounds, bytes_upto, ends, produce, registration};
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, NodeId, ports::Fs as _},
     metadata::{PartitionRegistration, topics::Exceptional},
     replica::{
@@ -120,7 +120,7 @@ fn a_new_replica_begins_where_its_leaders_log_does() {
     for n in 0..8 {
         produce(&a, &sa, 5, 700, n);
     }
-    sa.lock().log.delete_below(20, vltava::log::gate::Reason::DeleteRecords, a.now()).unwrap();
+    sa.lock().log.delete_below(20, vltava_app::log::gate::Reason::DeleteRecords, a.now()).unwrap();
     assert_eq!(b.pull(&sb, &a, &sa), Followed::AskBounds);
     assert!(sb.lock().next_fetch(b.now()).is_none(), "the leader's bounds come first");
     let moved = Followed::Moved { bytes: 0 };
@@ -136,7 +136,7 @@ fn records_deleted_out_of_the_middle_of_a_batch_are_no_hindrance() {
     let ([a, b, c], [sa, sb, sc]) = three(false);
     produce(&a, &sa, 10, 10, 1);
     c.catch_up(&sc, &a, &sa);
-    sa.lock().log.delete_below(4, vltava::log::gate::Reason::DeleteRecords, a.now()).unwrap();
+    sa.lock().log.delete_below(4, vltava_app::log::gate::Reason::DeleteRecords, a.now()).unwrap();
     assert_eq!(b.pull(&sb, &a, &sa), Followed::AskBounds);
     sb.lock().bounded(bounds(&sa), b.now());
     assert_eq!(ends(&sb), (4, 4, 4));

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, NodeId, Uuid},
     metadata::{
         Delta, Endpoint, Image, PartitionRegistration, Record, brokers::Brokers,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::world::{Node, bytes_upto, ends, produce, registration};
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, LeaderEpoch, NodeId},
     log::gate::Reason,
     metadata::PartitionRegistration,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     record::{Scratch, control::EndTxnMarker, validate::Validated},
     replica::{

@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     base::{
         ErrorCode, LeaderEpoch, NodeId, Now, Offset, TopicPartition, Uuid,
         ports::{Clock, Fs as _},
@@ -200,7 +200,7 @@ pub(crate) fn produce(node: &Node, slot: &Slot, count: usize, bytes: usize, valu
     let mut batch = Batch::of(count, bytes, node.now().wall_ms);
     batch.values = vec![vec![value; bytes]; count];
     let records = Bytes::from(batch.bytes());
-    let mut scratch = vltava::record::Scratch::default();
+    let mut scratch = vltava_app::record::Scratch::default();
     let done = slot.lock().produce(&records, false, 9, node.now(), &mut scratch);
     done.unwrap().last_offset
 }
@@ -215,7 +215,7 @@ pub(crate) fn bytes_upto(node: &Node, slot: &Slot, upto: Offset) -> Vec<u8> {
             let from = out.len();
             out.resize(from + slice.len, 0);
             slice.file.read_exact_at(&mut out[from..], slice.pos).unwrap();
-            for batch in vltava::record::batch::batches(&out[from..]) {
+            for batch in vltava_app::record::batch::batches(&out[from..]) {
                 at = batch.unwrap().0.next_offset();
             }
         }

@@ -1,6 +1,6 @@
 //! Do the balancer, decommissions and undelete keep their bounds, and name what blocks them?
 
-use vltava::{
+use vltava_app::{
     base::NodeId,
     controller::command::SubmitCommand,
     pb::controller::{self as pb, manage::Action},

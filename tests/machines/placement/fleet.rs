@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     base::{NodeId, Uuid},
     controller::command::{SubmitBody, SubmitCommand},
     metadata::management::Goal,

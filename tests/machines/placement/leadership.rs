@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::world::{World, assigned, dir, numbers};
-use vltava::base::{ErrorCode, NodeId};
-use vltava::pb::controller as pb;
+use vltava_app::base::{ErrorCode, NodeId};
+use vltava_app::pb::controller as pb;
 
 fn told(code: ErrorCode, text: &str) -> (ErrorCode, Option<String>) {
     (code, Some(text.to_owned()))

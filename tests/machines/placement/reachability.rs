@@ -1,6 +1,6 @@
 //! Does leadership leave a broker that reaches the controller, but that no other broker can reach?
 
-use vltava::{base::ErrorCode, pb::controller as pb};
+use vltava_app::{base::ErrorCode, pb::controller as pb};
 
 use super::world::World;
 

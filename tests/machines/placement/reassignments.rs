@@ -1,7 +1,7 @@
 //! Stories of reassignments (KIP-455): partitions that move, that change their mind, that turn back.
 
 use super::world::{World, numbers};
-use vltava::base::ErrorCode;
+use vltava_app::base::ErrorCode;
 
 const NONE: (ErrorCode, Option<String>) = (ErrorCode::None, None);
 

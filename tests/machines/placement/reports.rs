@@ -1,7 +1,7 @@
 //! Do elections follow what brokers report about their logs and disks?
 
 use bytes::Bytes;
-use vltava::{base::ErrorCode, pb::controller as pb};
+use vltava_app::{base::ErrorCode, pb::controller as pb};
 
 use super::world::{World, dir, numbers};
 

@@ -4,17 +4,17 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use vltava::base::{ErrorCode, Mono, NodeId, Now, Uuid};
-use vltava::controller::command::{SubmitBody, SubmitCommand};
-use vltava::controller::{
+use vltava_app::base::{ErrorCode, Mono, NodeId, Now, Uuid};
+use vltava_app::controller::command::{SubmitBody, SubmitCommand};
+use vltava_app::controller::{
     Command, ConfigSchema, Core, Draft, EffectiveConfig, Policy, Reply, Settings, TopicDefaults,
 };
-use vltava::metadata::configs::Properties;
-use vltava::metadata::{
+use vltava_app::metadata::configs::Properties;
+use vltava_app::metadata::{
     ConfigResource, Image, LeaderRecoveryState, Loader, PartitionRegistration, Position, Record,
     ResourceType,
 };
-use vltava::pb::controller as pb;
+use vltava_app::pb::controller as pb;
 
 /// A configuration table that accepts everything.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ mod odd;
 mod odd_rest;
 mod parity;
 
-use vltava::{
+use vltava_app::{
     base::Uuid,
     testing::batches::Batch,
     wire::api::{

@@ -4,7 +4,7 @@
 
 use std::{fmt::Debug, time::Instant};
 
-use vltava::{
+use vltava_app::{
     base::Uuid,
     testing::batches::Batch,
     wire::{

@@ -1,6 +1,6 @@
 //! More odd requests: of consumer and share groups, transactions, and partitions.
 
-use vltava::wire::api::{
+use vltava_app::wire::api::{
     cluster::*, consumer_groups::*, partitions::*, share_fetch::*, share_groups::*, txn::*,
 };
 

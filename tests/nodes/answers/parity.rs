@@ -1,6 +1,6 @@
 //! Admin requests and settings that Kafka's own tests and tools rely on.
 
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     record::{BatchBuilder, Compression},
     testing::batches::Batch,

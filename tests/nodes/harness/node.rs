@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use rdkafka::ClientConfig;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Uuid},
     wire::{
         api::{

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Uuid},
     net::{NetError, PeerClient, PeerConfig},
     wire::{

@@ -1,6 +1,6 @@
 //! Requests that many tests make, in the wire's own schemas.
 
-use vltava::{
+use vltava_app::{
     testing::batches::Batch,
     wire::{
         api::{

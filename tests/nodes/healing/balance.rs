@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use vltava::{base::ports::Fs as _, os::OsFs};
+use vltava_app::{base::ports::Fs as _, os::OsFs};
 
 use super::{assert_fails, assert_has, entries, placement, tool, write};
 use crate::harness::{CLUSTER_ID, Cluster, Node, Roles, eventually, requests};

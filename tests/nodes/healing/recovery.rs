@@ -3,7 +3,7 @@
 use std::{fs, path::Path, thread::sleep, time::Duration};
 
 use rdkafka::Offset;
-use vltava::wire::api::cluster::InitProducerIdRequest;
+use vltava_app::wire::api::cluster::InitProducerIdRequest;
 
 use super::{assert_fails, assert_has, commit, committed, entries, tool, vltava, write};
 use crate::harness::{CLUSTER_ID, Cluster, Node, Roles, eventually, requests};

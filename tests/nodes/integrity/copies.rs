@@ -2,7 +2,7 @@
 
 use std::{fs, time::UNIX_EPOCH};
 
-use vltava::{base::ErrorCode, testing::batches::Batch};
+use vltava_app::{base::ErrorCode, testing::batches::Batch};
 
 use super::{
     repair::{fetch, fill, offsets, run, tool},

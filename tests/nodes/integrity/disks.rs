@@ -18,7 +18,7 @@ use rdkafka::{
     Message as _,
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
-use vltava::{
+use vltava_app::{
     base::{
         ErrorCode,
         ports::{Fs as _, Space},

@@ -11,7 +11,7 @@ use rdkafka::{
     Message as _,
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
-use vltava::{base::ErrorCode, testing::batches::Batch};
+use vltava_app::{base::ErrorCode, testing::batches::Batch};
 
 use crate::harness::{CLUSTER_ID, Cluster, Node, PATIENCE, eventually, read, requests};
 

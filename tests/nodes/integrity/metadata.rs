@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use vltava::{base::ErrorCode, testing::batches::Batch};
+use vltava_app::{base::ErrorCode, testing::batches::Batch};
 
 use crate::harness::{CLUSTER_ID, Cluster, Node, Roles, eventually, read, requests};
 

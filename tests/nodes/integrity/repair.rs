@@ -13,7 +13,7 @@ use rdkafka::{
     consumer::{BaseConsumer, CommitMode, Consumer as _},
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Uuid},
     record::batch::{CRC_FROM, batches, crc32c},
     testing::batches::Batch,

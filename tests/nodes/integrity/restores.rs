@@ -7,7 +7,7 @@ use std::{
 };
 
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
-use vltava::base::ErrorCode;
+use vltava_app::base::ErrorCode;
 
 use super::repair::{fetch, fill, http, offsets, segment, tool};
 use crate::harness::{Node, PATIENCE, eventually, read, requests};

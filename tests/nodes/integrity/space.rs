@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     testing::batches::Batch,
     wire::{

@@ -17,7 +17,7 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
 
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Uuid},
     testing::batches::Batch,
     wire::api::{

@@ -1,6 +1,6 @@
 //! Auto-created topics, with separate controllers.
 
-use vltava::wire::api::metadata::{MetadataRequest, MetadataRequestTopic};
+use vltava_app::wire::api::metadata::{MetadataRequest, MetadataRequestTopic};
 
 use crate::{
     harness::{Cluster, Node, Roles, eventually},

@@ -1,6 +1,6 @@
 //! Log directories that take no new replicas (KIP-1066), changed while brokers run.
 
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     wire::api::topics::{
         CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,

@@ -2,7 +2,7 @@
 //! subscriptions to clients' metrics.
 
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     wire::api::{
         configs::{

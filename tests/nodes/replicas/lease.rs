@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use vltava::{base::ErrorCode, testing::batches::Batch, wire::api::produce::ProduceRequest};
+use vltava_app::{base::ErrorCode, testing::batches::Batch, wire::api::produce::ProduceRequest};
 
 use crate::harness::{Cluster, Node, eventually, requests};
 

@@ -17,7 +17,7 @@ use rdkafka::{
     Message as _,
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     wire::api::{
         cluster::{DescribeLogDirsRequest, DescribeLogDirsResult},

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     testing::batches::Batch,
     wire::api::cluster::{

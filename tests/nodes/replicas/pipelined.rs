@@ -3,7 +3,9 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use tokio::runtime::Runtime;
-use vltava::{base::ErrorCode, testing::batches::Batch, wire::api::versions::ApiVersionsRequest};
+use vltava_app::{
+    base::ErrorCode, testing::batches::Batch, wire::api::versions::ApiVersionsRequest,
+};
 
 use crate::harness::{Cluster, Node, Raw, eventually, requests};
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use vltava::base::ErrorCode;
+use vltava_app::base::ErrorCode;
 
 use crate::harness::{
     Cluster, eventually,

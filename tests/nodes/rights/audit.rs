@@ -2,7 +2,7 @@
 
 use std::{io::Write as _, net::TcpStream};
 
-use vltava::{
+use vltava_app::{
     config::sasl::Login,
     wire::{
         api::{

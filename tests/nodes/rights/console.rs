@@ -11,7 +11,7 @@ use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
 };
-use vltava::{
+use vltava_app::{
     config::{sasl::Login, tls::Tls},
     net::{Stream, handshake},
     os::OsFs,

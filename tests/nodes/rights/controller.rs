@@ -7,7 +7,7 @@ use std::{
     time::{Instant, SystemTime, UNIX_EPOCH},
 };
 
-use vltava::security::oauth;
+use vltava_app::security::oauth;
 
 use super::{PLAIN, UNSIGNED, guarded, safe, vltava};
 use crate::harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually};

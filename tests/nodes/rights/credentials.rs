@@ -6,7 +6,7 @@ use base64::{
     Engine as _,
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
-use vltava::{
+use vltava_app::{
     base::Uuid,
     config::{sasl::Mechanism, tls::Tls},
     metadata::{Image, Position, Record, credentials::ScramMechanism, loader::image_of},
@@ -67,7 +67,8 @@ async fn a_keystore_as_truststore_admits_only_its_own_certificate() {
             let config =
                 PeerConfig { credentials: tls(client, store).unwrap(), ..PeerConfig::new() };
             let answer = async {
-                let mut peer = vltava::net::PeerClient::connect("localhost", port, &config).await?;
+                let mut peer =
+                    vltava_app::net::PeerClient::connect("localhost", port, &config).await?;
                 peer.call(encode_request(1, None, &MetadataRequest::default(), 12).unwrap()).await
             };
             assert_eq!(answer.await.is_ok(), admitted, "{client} against {store}");

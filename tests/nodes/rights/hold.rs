@@ -1,6 +1,6 @@
 //! The hold on automatic deletion, for a user whom ACLs restrict.
 
-use vltava::{base::ErrorCode, config::sasl::Login, testing::batches::Batch};
+use vltava_app::{base::ErrorCode, config::sasl::Login, testing::batches::Batch};
 
 use super::{DESCRIBE, Person, guarded};
 use crate::{

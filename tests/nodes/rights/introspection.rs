@@ -13,7 +13,7 @@ use std::{
 
 use futures::future::join_all;
 use serde_json::json;
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     config::sasl::{Login, Mechanism},
     net::NetError,

@@ -1,6 +1,6 @@
 //! The state of a mirror cannot be written as ordinary configuration.
 
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Uuid},
     config::{
         mirror::{CLIENT, ORIGIN, SOURCE, STAGE, TOPICS},

@@ -25,7 +25,7 @@ use rdkafka::{
     error::{KafkaError, RDKafkaErrorCode},
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Uuid},
     config::sasl::{Login, Mechanism},
     metadata::credentials::ScramMechanism,
@@ -435,7 +435,7 @@ async fn a_token_lets_its_owner_in_until_it_ends() {
     let request = CreateDelegationTokenRequest { max_lifetime_ms: -1, ..Default::default() };
     let token = root.ask(&request, 3).await;
     assert_eq!(token.error_code, ErrorCode::None, "{token:?}");
-    let password = vltava::security::tokens::password(&token.hmac);
+    let password = vltava_app::security::tokens::password(&token.hmac);
     let by_token = Login { by_token: true, ..login(&token.token_id, &password) };
     let mut guest = Person::enter(node, by_token.clone()).await.unwrap();
     let made = guest.ask(&create("t", 1, 1), 7).await;

@@ -12,7 +12,7 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use rcgen::{KeyPair, PKCS_ED25519, SigningKey as _};
 use serde_json::{Value, json};
-use vltava::{
+use vltava_app::{
     config::{
         jaas::Secret,
         oauth::strimzi::JwksCredential,

@@ -3,7 +3,7 @@
 use std::{fs, time::Duration};
 
 use tokio::time::{sleep, timeout};
-use vltava::{
+use vltava_app::{
     config::tls::Tls,
     net::{Credentials, NetError, PeerConfig},
     os::OsFs,

@@ -2,7 +2,7 @@
 
 use std::{os::unix::fs::PermissionsExt as _, path::Path};
 
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, ports::Fs as _},
     config::{
         ServerConfig, Sources,

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use vltava::base::ErrorCode;
+use vltava_app::base::ErrorCode;
 
 use crate::{
     harness::{PATIENCE, authority::Authority, eventually, requests::BROKER},

@@ -1,6 +1,6 @@
 //! What one user of a shared cluster cannot do to the others.
 
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Uuid},
     config::sasl::Login,
     wire::{

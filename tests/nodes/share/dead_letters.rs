@@ -7,7 +7,7 @@ use rdkafka::{
     ClientConfig, Message as _,
     message::{Headers as _, OwnedMessage},
 };
-use vltava::{base::ErrorCode, testing::batches::Batch};
+use vltava_app::{base::ErrorCode, testing::batches::Batch};
 
 use super::{
     GROUP, append,

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Uuid},
     histcheck::{Checker, Point, Verdict},
     testing::batches::Batch,

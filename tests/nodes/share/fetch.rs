@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Uuid},
     testing::batches::Batch,
     wire::api::{

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Uuid},
     wire::{
         api::{

@@ -10,7 +10,7 @@ mod state;
 
 use std::time::{Duration, Instant};
 
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Uuid},
     testing::batches::Batch,
     wire::api::{

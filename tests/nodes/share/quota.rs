@@ -1,6 +1,6 @@
 //! Share consumers are held to `consumer_byte_rate`.
 
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     testing::batches::Batch,
     wire::api::{

@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt as _, join_all, ready};
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, NodeId, Offset, PartitionId},
     coordinator::{
         Appended, Bounds, Chunk, ShardLog, SharePersister, ShareStates,

@@ -15,7 +15,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     record::batch::batches,
     testing::batches::Batch,
@@ -134,7 +134,7 @@ fn recover_stopped(node: &Node) {
 
 /// Ends the transaction of `producer_id` in a partition of `t`, without a coordinator.
 fn end_transaction(node: &Node, partition: i32, producer_id: i64, commits: bool) {
-    use vltava::wire::api::txn::{
+    use vltava_app::wire::api::txn::{
         WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest,
     };
     let topics =
@@ -150,9 +150,9 @@ fn end_transaction(node: &Node, partition: i32, producer_id: i64, commits: bool)
 
 /// A tiered topic that keeps little locally.
 fn tiered(
-    request: vltava::wire::api::topics::CreateTopicsRequest,
+    request: vltava_app::wire::api::topics::CreateTopicsRequest,
     more: &[(&str, &str)],
-) -> vltava::wire::api::topics::CreateTopicsRequest {
+) -> vltava_app::wire::api::topics::CreateTopicsRequest {
     let own = [
         ("remote.storage.enable", "true"),
         ("internal.segment.bytes", "100000"),

@@ -10,7 +10,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use vltava::{
+use vltava_app::{
     base::Offset,
     log::{Assignment, CleanError, CleanTerms, Cleaning, LogError, SLOT_BYTES},
     replica::{
@@ -214,7 +214,7 @@ impl World {
     }
 
     /// Whether newer records of a key replace older ones in a partition.
-    pub fn is_compacted(&self, topic: vltava::base::Uuid) -> bool {
+    pub fn is_compacted(&self, topic: vltava_app::base::Uuid) -> bool {
         let topic = self.quorum.image().topics().by_id(topic);
         topic.is_some_and(|t| schema::is_compacted(&self.plan, &t.name))
     }

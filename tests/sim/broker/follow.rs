@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, LeaderEpoch, NodeId, Offset},
     controller::{
         Command, Reply,
@@ -307,7 +307,7 @@ impl World {
         let result = slot.and_then(|slot| {
             let mut partition = slot.lock();
             partition.check_leader(epoch)?;
-            let at = |p: &mut vltava::replica::partition::Partition, timestamp| {
+            let at = |p: &mut vltava_app::replica::partition::Partition, timestamp| {
                 p.offset_for(timestamp, Isolation::LogEnd, now).map_err(|r| r.code)
             };
             Ok((at(&mut partition, -2)?.offset, at(&mut partition, -1)?.offset))

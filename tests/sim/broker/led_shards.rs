@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use futures::{FutureExt as _, future::BoxFuture};
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, NodeId, Offset, PartitionId},
     controller::{Command, command::SubmitCommand},
     coordinator::{

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, PartitionId},
     coordinator::{
         ShardLog as _,

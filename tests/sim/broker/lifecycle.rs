@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Uuid, ports::Fs},
     controller::{
         Command, Reply,
@@ -44,7 +44,7 @@ impl World {
         let Some(life) = self.life(b) else { return };
         let bytes = |id: &Uuid| Bytes::copy_from_slice(&id.0);
         if life.epoch < 0 {
-            let range = |(name, r): (&str, vltava::metadata::VersionRange)| pb::FeatureRange {
+            let range = |(name, r): (&str, vltava_app::metadata::VersionRange)| pb::FeatureRange {
                 name: name.to_owned(),
                 min: r.min.into(),
                 max: r.max.into(),

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use futures::channel::oneshot;
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, PartitionId},
     coordinator::{
         group::{calls::Call, offsets::calls::EndTxnCall, shard::Shard},

@@ -19,7 +19,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use vltava::{
+use vltava_app::{
     base::{
         ErrorCode, Mono, NodeId, Now, Offset, PartitionId, Uuid,
         ports::{Clock, Entropy, Fs},

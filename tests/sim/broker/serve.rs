@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use futures::channel::oneshot;
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Offset},
     replica::{
         partition::{Committed, Isolation},

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Mutant, Offset, mutant},
     coordinator::share_state::{
         calls::{ShareAsk, ShareReply},
@@ -443,7 +443,7 @@ impl World {
 
 /// The offsets that are accepted.
 fn accepted(acks: &[AckBatch]) -> Vec<Offset> {
-    use vltava::share::acknowledge::AckType::Accept;
+    use vltava_app::share::acknowledge::AckType::Accept;
     let each = |ack: &AckBatch| {
         let (one, types) = (ack.types.len() == 1, ack.types.clone());
         let kind = move |n: usize| if one { types[0] } else { types[n] };

@@ -5,7 +5,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Now, Offset, PartitionId},
     coordinator::{
         group::{calls::Call, offsets::calls::TxnCommitCall, shard::Shard},

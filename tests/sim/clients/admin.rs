@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     controller::{Command, command::SubmitCommand},
     node::offsets_log::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC},
     pb::controller as pb,

@@ -2,7 +2,7 @@
 //! read it from its beginning again and again.
 
 use bytes::Bytes;
-use vltava::base::{ErrorCode, Offset};
+use vltava_app::base::{ErrorCode, Offset};
 
 use crate::{
     clients::{Client, Producer},

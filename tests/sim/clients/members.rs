@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Offset, PartitionId, Uuid},
     coordinator::{
         Client as Caller,

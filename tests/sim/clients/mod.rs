@@ -11,7 +11,7 @@ pub mod txn_clients;
 use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Offset},
     metadata::Image,
 };

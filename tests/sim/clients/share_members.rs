@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use vltava::{
+use vltava_app::{
     base::ErrorCode,
     coordinator::share_state::calls::ShareAsk,
     node::offsets_log::SHARE_STATE_TOPIC,

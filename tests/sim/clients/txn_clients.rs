@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Offset},
     coordinator::{
         group::{

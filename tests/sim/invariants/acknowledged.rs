@@ -1,7 +1,7 @@
 //! `acknowledged`: whoever begins to serve as the leader has everything that was committed, and
 //! everything that was acknowledged with acks=all.
 
-use vltava::replica::table::Slot;
+use vltava_app::replica::table::Slot;
 
 use crate::{broker::Seen, net::Key, world::World};
 

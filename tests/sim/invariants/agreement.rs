@@ -1,6 +1,6 @@
 //! `agreement`: what lies below any replica's high watermark is the same on all, for ever.
 
-use vltava::base::Offset;
+use vltava_app::base::Offset;
 
 use crate::{oracle::Sight, world::World};
 

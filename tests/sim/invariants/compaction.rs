@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use vltava::base::Offset;
+use vltava_app::base::Offset;
 
 use crate::{
     net::Key,

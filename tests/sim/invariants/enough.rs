@@ -1,7 +1,7 @@
 //! `enough`: what is acknowledged with acks=all is in at least `min.insync.replicas` logs; in the
 //! durable mode on so many disks.
 
-use vltava::base::{NodeId, Offset};
+use vltava_app::base::{NodeId, Offset};
 
 use crate::{net::Key, world::World};
 

@@ -1,7 +1,7 @@
 //! `equal`: once the cluster is whole and quiet, the replicas of a partition are equal byte for
 //! byte, and hold all that was committed and acknowledged, once and in order.
 
-use vltava::base::Offset;
+use vltava_app::base::Offset;
 
 use crate::{clients::TOPIC, net::Key, records, world::World};
 

@@ -1,7 +1,7 @@
 //! `lease`: a broker that was fenced acknowledges no acks=1 write that the new leader lacks. The
 //! managed seeds, whose witnesses fence within a second, keep a leader lease as a node does.
 
-use vltava::{base::Offset, pb::controller as pb, replica::lease::Input};
+use vltava_app::{base::Offset, pb::controller as pb, replica::lease::Input};
 
 use crate::{net::Key, world::World};
 

@@ -1,7 +1,7 @@
 //! `metadata`: what the controller commits keeps the rules of partitions: epochs grow, the ISR lies
 //! within the replicas, the leader within the ISR, and eligible leaders outside it.
 
-use vltava::metadata::Delta;
+use vltava_app::metadata::Delta;
 
 use crate::world::World;
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, Uuid},
     controller::{
         Command, Reply,

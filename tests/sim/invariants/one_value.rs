@@ -1,7 +1,7 @@
 //! `one-value`: an offset has one value for ever, whoever tells it, and every value was sent by a
 //! producer as it is.
 
-use vltava::base::Offset;
+use vltava_app::base::Offset;
 
 use crate::{
     net::Key,

@@ -1,7 +1,7 @@
 //! `sessions`: a broker is fenced for silence only after a whole session without a heartbeat, and
 //! then it is, whatever wall clocks say.
 
-use vltava::metadata::Delta;
+use vltava_app::metadata::Delta;
 
 use crate::{
     plan::{MS, SECOND},

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, collections::BTreeSet, sync::Arc};
 
-use vltava::{
+use vltava_app::{
     base::{Mono, Offset},
     share::{acknowledge::AckBatch, acquire::Acquired},
 };

@@ -4,7 +4,7 @@
 //! acts on nothing else. `read-committed`: who reads committed data is given all of committed
 //! transactions and nothing of others. `offset-regress`: the offset that counts never goes back.
 
-use vltava::base::{Offset, PartitionId};
+use vltava_app::base::{Offset, PartitionId};
 
 use crate::{
     broker::txn_serve::Stable,

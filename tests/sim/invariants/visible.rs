@@ -1,7 +1,7 @@
 //! `visible`: a consumer is given nothing from above the high watermark, nothing that is not
 //! committed, and no bytes that are damaged.
 
-use vltava::base::Offset;
+use vltava_app::base::Offset;
 
 use crate::{net::Key, records, world::World};
 

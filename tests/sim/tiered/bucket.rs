@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::time::sleep;
-use vltava::{
+use vltava_app::{
     net::bucket::{Call, Store, StoreError, Upload},
     testing::clock::Seeded,
 };

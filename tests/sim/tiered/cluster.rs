@@ -11,7 +11,7 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
 };
-use vltava::{
+use vltava_app::{
     base::{
         LeaderEpoch, Mono, NodeId, Now, TopicPartition, Uuid,
         ports::{Clock, Fs as _},

@@ -17,7 +17,7 @@ use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
 };
-use vltava::{
+use vltava_app::{
     base::{ErrorCode, NodeId, Now, Offset, ports::Clock as _},
     config::tier::TierConfig,
     log::{LogConfig, Origin},

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use vltava::{
+use vltava_app::{
     base::Offset,
     record::batch::{BatchHeader, batches},
     replica::partition::Found,
 };
 
 pub fn bytes_of(found: &Found) -> Vec<u8> {
-    let read = |slice: &vltava::base::ports::FileSlice| {
+    let read = |slice: &vltava_app::base::ports::FileSlice| {
         let mut bytes = vec![0; slice.len];
         slice.file.read_exact_at(&mut bytes, slice.pos).unwrap();
         bytes
@@ -71,7 +71,7 @@ impl Oracle {
                 known == Some(batch) || (known.is_none() && h.base_offset < from),
                 "other records at offset {next}"
             );
-            let is_listed = |txn: &vltava::log::AbortedTxn| {
+            let is_listed = |txn: &vltava_app::log::AbortedTxn| {
                 txn.producer_id == h.producer_id && txn.first_offset <= h.base_offset
             };
             if h.is_control() && is_abort(batch) {

@@ -221,7 +221,7 @@ mod tests {
     fn loggers_stand_for_files_that_there_are() {
         let exists = |path: String| {
             let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-            let crates = [".", "core", "transport", "cluster", "broker"];
+            let crates = ["app", "core", "transport", "cluster", "broker"];
             crates.iter().any(|name| OsFs.stat(&src.join(name).join(&path)).unwrap().is_some())
         };
         for (logger, targets) in LOGGERS {

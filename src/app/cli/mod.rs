@@ -153,7 +153,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
         return (command.run)(rest);
     }
     match rest.first().map(String::as_str) {
-        Some("--version" | "-V") => print(&version()),
+        Some("--version" | "-V" | "version") => print(&version()),
         Some("--help" | "-h" | "help") => {
             let topic = rest.get(1..).unwrap_or_default();
             match commands().find(|c| c.called_by(topic).is_some()) {
@@ -178,7 +178,7 @@ fn scripts() -> String {
 
 fn version() -> String {
     let kafka = args::KAFKA_VERSION;
-    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("VLTAVA_COMMIT"));
+    let (version, commit) = (crate::version::VERSION, crate::version::commit());
     format!("vltava {version} (compatible with Apache Kafka {kafka}), commit {commit}\n")
 }
 

@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// What a node of Kafka 4.3.1 wrote that was given topics, a group, a user, a rule and a quota, and stopped.
-const LOG: &[u8] = include_bytes!("../../tests/golden/kafka/00000000000000000000.log");
+const LOG: &[u8] = include_bytes!("../../../tests/golden/kafka/00000000000000000000.log");
 const VOTE: &[u8] = br#"{"clusterId":"","leaderId":1,"leaderEpoch":1,"votedId":-1,
     "appliedOffset":0,"currentVoters":[{"voterId":1}],"data_version":0}"#;
 const META: &[u8] = b"#\n#Wed Dec 23 22:37:34 UTC 2026\ncluster.id=MkU3OEVBNTcwNTJENDM2Qg\n\

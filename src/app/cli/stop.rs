@@ -133,7 +133,7 @@ mod tests {
             pid: 1,
             args: args.split(' ').map(str::to_owned).collect(),
             program: "vltava".to_owned(),
-            directory: Path::new(env!("CARGO_MANIFEST_DIR")).to_owned(),
+            directory: Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."),
         }
     }
 

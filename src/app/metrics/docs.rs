@@ -33,7 +33,7 @@ const HEAD: &str = "| metric | type | labels | description | replaces |\n|---|--
 const INTRO: &str = "\
 # Metrics and health
 
-Generated from the metrics table; edit `src/metrics/table.rs` and run
+Generated from the metrics table; edit `src/app/metrics/table.rs` and run
 `UPDATE=1 cargo test --test house metrics::`.
 
 A node serves metrics over HTTP at `vltava.http.listener`; without that key, metrics are neither

@@ -25,7 +25,7 @@ use crate::{
     },
 };
 
-#[path = "../../tests/nodes/harness/ports.rs"]
+#[path = "../../../tests/nodes/harness/ports.rs"]
 mod ports;
 
 /// A key, its values for all brokers and for this one alone, and what is then said where it works.
@@ -219,7 +219,7 @@ fn every_dynamic_key_has_a_row() {
     let dynamic = used.filter(|k| k.changes() != Mode::ReadOnly).map(|k| k.name);
     assert_eq!(rows, dynamic.collect(), "a key that may change needs a test that shows its effect");
     for (file, test, keys) in ELSEWHERE {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(file);
         let text = String::from_utf8(OsFs.read(&path, 1 << 20).unwrap()).unwrap();
         assert!(text.contains(&format!("fn {test}(")), "{keys:?}: {file} has no {test}");
     }

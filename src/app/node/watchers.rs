@@ -93,7 +93,7 @@ pub(crate) fn announce(config: &ServerConfig, cluster_id: &str) {
         roles = config.layers.given("process.roles").map(|(roles, _)| roles),
         listeners = listeners.join(","),
         "Starting Vltava {} (commit {})",
-        env!("CARGO_PKG_VERSION"),
-        env!("VLTAVA_COMMIT")
+        crate::version::VERSION,
+        crate::version::commit()
     );
 }

@@ -1,0 +1,33 @@
+//! The server and the command line, and the other crates' modules under one root for the tests.
+//!
+//! This crate is internal: `src/lib.rs` lists what is promised to users of the library.
+
+#![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
+
+#[cfg(any(test, feature = "sim"))]
+pub use vltava_broker::testing;
+pub use vltava_broker::{
+    base, config, controller, coordinator, log, metadata, net, os, pb, quorum, record, replica,
+    security, server, share, telemetry, tier, wire,
+};
+pub use vltava_histcheck as histcheck;
+
+pub mod cli;
+pub mod http;
+pub mod metrics;
+pub mod node;
+mod preflight;
+mod recover;
+mod restore;
+pub mod takeover;
+pub mod version;
+
+/// The tools, the web console and the mirror.
+pub mod tools {
+    pub use vltava_console as page;
+    pub use vltava_tools::{
+        COMMANDS, args, command, contents, health_check, mirror, output, progress, releases,
+        schema, server_file,
+    };
+    pub(crate) use vltava_tools::{doctor, scrub};
+}
