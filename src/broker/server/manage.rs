@@ -45,6 +45,7 @@ pub(super) async fn manage(node: &dyn Admin, _: &Caller, r: ManageRequest) -> Ma
         }
     };
     ManageResponse {
+        format_level: node.image().features().format_level().cast_signed(),
         is_running: reply.is_running,
         is_auto: reply.is_auto,
         moves_left: reply.moves_left,

@@ -58,6 +58,8 @@ messages! {
         decommissions: Vec<NodeRemoval>;
         deleted: Vec<RestorableTopic>;
         directories: Vec<DirectorySpace> = 0.., tag 0;
+        /// The oldest data format whose versions can read the metadata; 0 if unknown.
+        format_level: i8 = 0.., tag 1;
     }
 
     /// The space of a log directory, as its broker last reported it.

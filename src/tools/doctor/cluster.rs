@@ -6,7 +6,7 @@ use super::{Finding, listeners::Door};
 use crate::{
     admin::{self, Admin, AdminError, ClientProperties},
     args::joined,
-    base::ports::Clock as _,
+    base::{ErrorCode, ports::Clock as _},
     config_file::broker_configs,
     metadata::hold,
     os::OsClock,
@@ -15,6 +15,7 @@ use crate::{
     topics, topics_describe,
     wire::{
         api::{metadata::MetadataResponsePartition, quorum::QuorumPartition},
+        manage::ManageRequest,
         scrub::ScrubResponse,
     },
 };
@@ -79,7 +80,15 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
     let (state, _) = quorum::describe(client).await?;
     out.extend(of_quorum(&state, OsClock::new().now().wall_ms));
     out.extend(super::balance::examine(client).await?);
-    out.extend(super::space::examine(client).await?);
+    match client.manager().manage(&ManageRequest::default()).await {
+        Ok(status) => {
+            out.extend(super::space::examine(&status));
+            out.extend(of_rollback(status.format_level));
+        }
+        Err(AdminError::Unsupported(_)) => {}
+        Err(e) if e.code() == Some(ErrorCode::UnsupportedVersion) => {}
+        Err(e) => return Err(e),
+    }
     out.extend(super::tier::examine(client).await?);
     if client.holds_deletion().await? {
         out.push(Finding::new(hold::NOTICE, hold::FIX));
@@ -123,6 +132,16 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
         out.extend(of_replication(name, &topic.partitions, &running));
     }
     Ok(())
+}
+
+/// Each release, with the newest data format that it reads.
+const RELEASES: [(&str, i8); 4] = [("0.1.0", 1), ("0.2.0", 3), ("0.3.0", 6), ("0.4.0", 7)];
+
+/// How far the cluster can be rolled back. Nothing for a broker that does not report its level, or
+/// is newer than this tool.
+fn of_rollback(level: i8) -> Option<Finding> {
+    let (release, _) = RELEASES.iter().find(|(_, format)| (1..=*format).contains(&level))?;
+    Some(Finding::note(format!("the oldest version that can run this cluster is {release}")))
 }
 
 /// The under-replicated partitions of a topic, and the brokers that are the likely cause.
@@ -235,6 +254,14 @@ fn of_quorum(state: &QuorumPartition, now_ms: i64) -> Vec<Finding> {
 mod tests {
     use super::*;
     use crate::wire::api::quorum::QuorumReplica;
+
+    #[test]
+    fn a_format_level_names_the_oldest_release_that_reads_it() {
+        for (level, release) in [(1, "0.1.0"), (2, "0.2.0"), (4, "0.3.0"), (7, "0.4.0")] {
+            assert!(of_rollback(level).unwrap().what.ends_with(release), "{level}");
+        }
+        assert_eq!((of_rollback(0), of_rollback(i8::MAX)), (None, None));
+    }
 
     #[test]
     fn internal_topics_need_as_many_brokers_as_copies() {

@@ -3,25 +3,18 @@
 
 use super::Finding;
 use crate::{
-    admin::{Admin, AdminError},
     base::{
-        ErrorCode,
         ports::Space,
         space::{PURGE_PERCENT, purge_is_near},
     },
-    wire::manage::{DirectorySpace, ManageRequest},
+    wire::manage::{DirectorySpace, ManageResponse},
 };
 
-pub(super) async fn examine(client: &Admin) -> Result<Vec<Finding>, AdminError> {
-    let status = match client.manager().manage(&ManageRequest::default()).await {
-        Err(AdminError::Unsupported(_)) => return Ok(Vec::new()),
-        Err(e) if e.code() == Some(ErrorCode::UnsupportedVersion) => return Ok(Vec::new()),
-        status => status?,
-    };
+pub(super) fn examine(status: &ManageResponse) -> Vec<Finding> {
     // The last report of a broker that is down may be outdated.
     let is_up =
         |id| status.brokers.iter().any(|b| b.id == id && !["down", "dead"].contains(&&*b.state));
-    Ok(status.directories.iter().filter(|dir| is_up(dir.broker)).flat_map(findings).collect())
+    status.directories.iter().filter(|dir| is_up(dir.broker)).flat_map(findings).collect()
 }
 
 fn mib(bytes: i64) -> String {
