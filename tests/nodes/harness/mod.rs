@@ -42,3 +42,11 @@ pub(crate) fn eventually(what: &str, mut is: impl FnMut() -> bool) {
         sleep(Duration::from_millis(10));
     }
 }
+
+/// For a test that this host cannot run: says so past cargo's capture, and fails under `CI`.
+pub(crate) fn cannot_run(why: &str) {
+    use std::io::Write as _;
+    assert!(std::env::var_os("CI").is_none_or(|ci| ci.is_empty()), "not run: {why}");
+    let test = std::thread::current().name().unwrap_or_default().to_owned();
+    writeln!(std::io::stderr(), "not run: {test} {why}").unwrap();
+}

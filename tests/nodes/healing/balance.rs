@@ -183,7 +183,7 @@ impl Tmpfs {
         fs::create_dir(&root).unwrap();
         let options = ["-t", "tmpfs", "-o", "size=100m", "tmpfs"];
         if !Command::new("mount").args(options).arg(&root).status().is_ok_and(|s| s.success()) {
-            eprintln!("skipped: needs permission to mount a tmpfs");
+            crate::harness::cannot_run("needs permission to mount a tmpfs");
             return None;
         }
         Some(Self(root))

@@ -60,7 +60,7 @@ impl Disk {
         let mounted = run("mkfs.ext4", &["-q", "-F", "-m", "0"], &image)
             && run("mount", &["-o", "loop", image.to_str().unwrap()], &root);
         if !mounted {
-            eprintln!("skipped: needs mkfs.ext4 and permission to mount a loop device");
+            crate::harness::cannot_run("needs mkfs.ext4 and permission to mount a loop device");
             return None;
         }
         Some(Self(root))
