@@ -29,6 +29,7 @@ const GONE: &[(&str, &str)] = &[
     ),
     ("--zk-tls-config-file", "ZooKeeper is not used; omit the option"),
     ("--broker-list", "use --bootstrap-server HOST:PORT"),
+    ("--whitelist", "use --include PATTERN"),
     ("--new-consumer", "the new consumer is always used; omit the option"),
     ("--admin.config", "use --command-config FILE"),
     ("--max-wait-ms", "omit the option"),
@@ -197,6 +198,7 @@ mod tests {
             told("--broker-list=a:1").unwrap(),
             "--broker-list is no longer supported: use --bootstrap-server HOST:PORT"
         );
+        assert!(told("--whitelist").unwrap().contains("--include"));
         assert!(told("--zookeeper").unwrap().contains("specify a broker"));
         assert_eq!(told("--bootstrap-server"), None);
         assert_eq!(told("--what"), None);

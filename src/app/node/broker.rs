@@ -107,7 +107,9 @@ pub(crate) async fn start(
 ) -> Result<RunningBroker, NodeError> {
     // Bound early, so that port 0 is known before it is advertised; accepted from late.
     let bound = sockets::bind(config, &world.certificates).await?;
+    watchers::status("Waiting for a majority of the controllers");
     let subscription = first_image(client.source(), config).await?;
+    watchers::status("Loading logs and registering with the controller");
     let tier = tier_driver::of_broker(config, world, &dirs.cluster_id, &subscription.image)?;
     let replicas = load(config, world, dirs, &subscription.image)?;
     tier.into_iter().for_each(|tier| tier_driver::attach(tier, &replicas));

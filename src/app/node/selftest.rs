@@ -29,10 +29,17 @@ pub(crate) async fn dial_back(broker: Arc<Broker>) {
             Ok(Err(e)) => e.to_string(),
             Err(_) => "no response within 5 s".to_owned(),
         };
+        let is_remapped = broker.settings.listener(name).is_some_and(|l| l.endpoint.port != port);
+        let advice = if is_remapped && **name != *broker.settings.inter_broker_listener {
+            "That is expected if a container publishes the listener on that port; otherwise \
+             advertise the port that it listens on"
+        } else {
+            "Clients will fail to connect unless they see the network differently; set \
+             advertised.listeners to an address that they can reach"
+        };
         tracing::warn!(
             "advertised.listeners: this node cannot reach itself at the advertised address \
-             {name}://{host}:{port}: {why}. Clients will fail to connect unless they see the \
-             network differently; set advertised.listeners to an address that they can reach"
+             {name}://{host}:{port}: {why}. {advice}"
         );
     }
 }

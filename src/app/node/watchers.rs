@@ -65,7 +65,7 @@ pub(crate) fn started(world: &World) {
     if let Some(subject) = &world.subject {
         subject.has_started();
     }
-    tell("READY=1");
+    tell("READY=1\nSTATUS=Running");
 }
 
 /// The node begins to stop.
@@ -73,7 +73,12 @@ pub(crate) fn stopping(world: &World) {
     if let Some(subject) = &world.subject {
         subject.begins_to_stop();
     }
-    tell("STOPPING=1");
+    tell("STOPPING=1\nSTATUS=Shutting down");
+}
+
+/// What `systemctl status` shows during a start, which can take long.
+pub(crate) fn status(text: &str) {
+    tell(&format!("STATUS={text}"));
 }
 
 fn tell(state: &str) {

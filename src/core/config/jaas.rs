@@ -222,6 +222,13 @@ fn tokens(text: &str) -> Result<Vec<Token>, String> {
                 }
                 out.push(Token::Word(word));
             }
+            '#' => {
+                let line = text.matches('\n').count() + 1 - rest.filter(|c| *c == '\n').count();
+                return Err(format!(
+                    "found # on line {line}: JAAS comments start with //, and a value with # \
+                     must be quoted"
+                ));
+            }
             c => out.push(Token::Sign(c)),
         }
     }
@@ -300,6 +307,10 @@ mod tests {
             ("A required user=\"secret;", "unterminated value: missing \""),
             ("A required user=\"secret\n\";", "unterminated value: missing \""),
             ("A required; B required;", "more than one login module"),
+            (
+                "A required\n# users\nuser_a=b;\n",
+                "found # on line 2: JAAS comments start with //, and a value with # must be quoted",
+            ),
             ("/* A required;", "unterminated comment: missing */"),
         ] {
             let told = parse_module(text).unwrap_err();

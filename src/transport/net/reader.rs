@@ -44,6 +44,9 @@ fn hint(size: i32) -> &'static str {
         [b'G', b'E', b'T', b' '] | [b'P', b'O', b'S', b'T'] | [b'P', b'R', b'I', b' '] => {
             "; the peer appears to use HTTP"
         }
+        [b'H', b'T', b'T', b'P'] => {
+            "; this port serves HTTP, such as the web console: use the port of a Kafka listener"
+        }
         _ => "",
     }
 }

@@ -107,6 +107,13 @@ pub(super) fn meant(name: &str, raw: &str) -> Result<Meant, String> {
     Ok(Meant { value: value.into_owned(), why })
 }
 
+/// A warning for what looks like a comment in `super.users`. It is not removed: `#` is valid in a
+/// distinguished name, and the shorter name could be somebody else's.
+pub(super) fn kept_comment(name: &str, value: &str) -> Option<String> {
+    let at = (name == "super.users").then(|| comment(value, Shape::Name)).flatten()?;
+    Some(format!("{name}: \"{}\" is read as part of the principals; {COMMENT}", &value[at..]))
+}
+
 /// Where a comment begins behind the value: `#` or `//` between spaces. `/mnt/disk #2` has none.
 fn comment(value: &str, shape: Shape) -> Option<usize> {
     let signs = value.char_indices().filter(|(_, c)| matches!(c, '#' | '＃' | '/'));
@@ -190,6 +197,14 @@ mod tests {
 
     fn value(name: &str, raw: &str) -> String {
         meant(name, raw).unwrap().value
+    }
+
+    #[test]
+    fn a_comment_after_super_users_is_kept_and_reported() {
+        let typed = "User:admin # operators";
+        assert_eq!(value("super.users", typed), typed);
+        assert!(kept_comment("super.users", typed).unwrap().contains("\"# operators\""));
+        assert_eq!(kept_comment("super.users", "User:CN=node #2;User:1.2=#16"), None);
     }
 
     #[test]

@@ -222,6 +222,8 @@ pub fn load(sources: &Sources<'_>) -> Result<Loaded, Problems> {
     if let Some(advice) = zookeeper::advice(sources.path, &known) {
         loader.reader.problems.insert(0, Problem::of_all(advice));
     }
+    let migration = sources.files.and_then(|files| zookeeper::migration(&known, files));
+    loader.reader.problems.extend(migration.map(Problem::of_all));
     loader.reader.problems.extend(unenforced::problems(&known, sources));
     loader.providers = Declared::new(&known, &sources.environment);
     match Providers::new(&known, &sources.environment, sources.files) {
@@ -314,6 +316,8 @@ impl Loader {
                 .warnings
                 .push(format!("{origin}: {name} has duplicate entries; using {list}"));
         }
+        let comment = meant::kept_comment(&name, &typed);
+        self.reader.warnings.extend(comment.map(|warning| format!("{origin}: {warning}")));
         let other = self.settings.get(&name).filter(|before| before.value != value);
         if let (Some(_), Origin::File { line, path }) = (other, &origin) {
             self.reader

@@ -1,8 +1,9 @@
 //! A server's file of the time when Kafka had ZooKeeper: what it is called, and the lines that make it
 //! a file of a node without. Synchronous. Uses `endpoint`, `value`.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::Path};
 
+use crate::base::ports::Fs;
 use crate::config::{SecurityProtocol, endpoint, value::split_list};
 
 /// The name of the controllers' listener, unless another is given.
@@ -21,11 +22,48 @@ pub(super) fn advice(path: &str, given: &BTreeMap<&str, &str>) -> Option<String>
          over an existing cluster, generate each broker's file with: vltava takeover plan -c \
          {path} --zookeeper HOST:PORT --output DIR"
     );
-    let lines = alone_on_loopback(given).into_iter().map(|(key, value)| format!("{key}={value}"));
+    let is_replicated = |key: &&str| match text(given, key) {
+        Some(value) => value != "1",
+        None => !["default.replication.factor", "min.insync.replicas"].contains(key),
+    };
+    let single = REPLICA_COUNTS.into_iter().filter(is_replicated).map(|key| (key, "1".to_owned()));
+    let lines = alone_on_loopback(given)
+        .into_iter()
+        .chain(single)
+        .map(|(key, value)| format!("{key}={value}"));
     let lines = lines.collect::<Vec<_>>().join("\n");
     Some(format!(
         "{head}\nFor a new single-node cluster only, append these lines instead:\n{lines}"
     ))
+}
+
+/// What one node cannot provide above 1. Only the first two default to 1.
+const REPLICA_COUNTS: [&str; 7] = [
+    "default.replication.factor",
+    "min.insync.replicas",
+    "offsets.topic.replication.factor",
+    "transaction.state.log.replication.factor",
+    "transaction.state.log.min.isr",
+    "share.coordinator.state.topic.replication.factor",
+    "share.coordinator.state.topic.min.isr",
+];
+
+/// Rejects a new controller for Kafka's migration from ZooKeeper (KIP-866), which would start an
+/// empty cluster. Where a metadata log exists, the key is a harmless leftover.
+pub(super) fn migration(given: &BTreeMap<&str, &str>, files: &dyn Fs) -> Option<String> {
+    const KEY: &str = "zookeeper.metadata.migration.enable";
+    text(given, KEY).filter(|value| value.eq_ignore_ascii_case("true"))?;
+    text(given, "process.roles").filter(|roles| roles.contains("controller"))?;
+    let named = ["metadata.log.dir", "log.dirs", "log.dir"].iter().find_map(|key| text(given, key));
+    let directory = named.unwrap_or("/tmp/kafka-logs").split(',').next()?.trim();
+    let log = files.stat(&Path::new(directory).join("__cluster_metadata-0"));
+    matches!(log, Ok(None)).then(|| {
+        format!(
+            "{KEY}=true: this controller would not read ZooKeeper, and would start an empty \
+             cluster. To migrate, run: vltava takeover plan -c BROKER_FILE --zookeeper HOST:PORT \
+             --output DIR. Otherwise remove the key"
+        )
+    })
 }
 
 /// Keys that `listeners` and `advertised.listeners` replaced in Kafka 3.0.
@@ -161,6 +199,28 @@ mod tests {
         let lines = told.lines().filter(|l| !l.contains(' ')).collect::<Vec<_>>().join("\n");
         assert!(lines.starts_with("process.roles="), "{told}");
         load(&format!("{text}\n{lines}")).unwrap_or_else(|e| panic!("{lines}: {e}"))
+    }
+
+    #[test]
+    fn only_a_new_migration_controller_is_rejected() {
+        let directory = tempfile::tempdir().unwrap();
+        let given = [
+            ("zookeeper.metadata.migration.enable", "true"),
+            ("process.roles", "controller"),
+            ("log.dirs", directory.path().to_str().unwrap()),
+        ];
+        let problem = || super::migration(&given.into(), &crate::os::OsFs);
+        assert!(problem().unwrap().contains("vltava takeover plan"));
+        std::fs::create_dir(directory.path().join("__cluster_metadata-0")).unwrap();
+        assert_eq!(problem(), None);
+    }
+
+    #[test]
+    fn the_printed_lines_leave_no_replication_that_one_node_cannot_give() {
+        let config = works("broker.id=0\ndefault.replication.factor=3\nmin.insync.replicas=2");
+        for key in super::REPLICA_COUNTS {
+            assert_eq!(config.layers.value(key).unwrap().text(), "1", "{key}");
+        }
     }
 
     #[test]
