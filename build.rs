@@ -25,6 +25,8 @@ fn main() {
     println!("cargo::rerun-if-env-changed=VLTAVA_COMMIT");
     // Only a release is rebuilt for each commit: it would cost every test run a minute.
     let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
+    // `cargo install --git` marks its checkout, which never changes.
+    let is_installed = Path::new(".cargo-ok").exists();
     let of_checkout = || {
         let log =
             git(&["rev-parse", "--git-path", "logs/HEAD"]).filter(|log| Path::new(log).exists());
@@ -35,6 +37,6 @@ fn main() {
     };
     // The container build has no repository, and is told.
     let given = env::var("VLTAVA_COMMIT").ok().filter(|commit| !commit.is_empty());
-    let commit = given.or_else(|| is_release.then(of_checkout).flatten());
+    let commit = given.or_else(|| (is_release || is_installed).then(of_checkout).flatten());
     println!("cargo::rustc-env=VLTAVA_COMMIT={}", commit.as_deref().unwrap_or("unknown"));
 }

@@ -8,6 +8,7 @@ services:
     hostname: kafka-1
     read_only: true
     restart: unless-stopped
+    stop_grace_period: 60s
     ports:
       - "9092:9092"
     volumes:
@@ -27,10 +28,12 @@ services:
 
   kafka-2:
     image: vltava
-    build: ..
+    # kafka-1 builds the image.
+    pull_policy: never
     hostname: kafka-2
     read_only: true
     restart: unless-stopped
+    stop_grace_period: 60s
     ports:
       - "9192:9092"
     volumes:
@@ -50,10 +53,12 @@ services:
 
   kafka-3:
     image: vltava
-    build: ..
+    # kafka-1 builds the image.
+    pull_policy: never
     hostname: kafka-3
     read_only: true
     restart: unless-stopped
+    stop_grace_period: 60s
     ports:
       - "9292:9092"
     volumes:

@@ -8,6 +8,7 @@ services:
     hostname: kafka
     read_only: true
     restart: unless-stopped
+    stop_grace_period: 60s
     ports:
       - "9092:9092"
     volumes:

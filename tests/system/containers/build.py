@@ -2,6 +2,8 @@
 import json
 import os
 import subprocess
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from harness import packages
@@ -18,9 +20,9 @@ def call(*command: str | Path, **variables: str) -> str:
     return done.stdout.strip()
 
 
-def debian_base() -> Path:
-    """The packages of debian:bookworm-slim as a tar file, from this machine's Debian mirror."""
-    archive = CACHE / f"debian-{SUITE}-slim.tar"
+def debian_base(suite: str, architecture: str, *more: str) -> Path:
+    """The packages of debian:SUITE-slim and `more` as a tar file, from this machine's Debian mirror."""
+    archive = CACHE / "-".join(["debian", suite, architecture, *more, "slim.tar"])
     if not archive.exists():
         packages.debian("mmdebstrap")
         mirrors = call("apt-get", "indextargets", "--format", "$(REPO_URI)", f"Codename: {SUITE}",
@@ -29,13 +31,16 @@ def debian_base() -> Path:
         partial = CACHE / f"partial-{os.getpid()}.tar"
         excluded = [f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in ["doc", "info", "locale", "man"]]
         call("mmdebstrap", "--quiet", "--variant=minbase", "--dpkgopt=force-unsafe-io", *excluded,
-             "--dpkgopt=path-include=/usr/share/doc/*/copyright", SUITE, partial, *mirrors[:1])
+             "--dpkgopt=path-include=/usr/share/doc/*/copyright", f"--architectures={architecture}",
+             *(f"--include={name}" for name in more), "--skip=check/qemu",
+             '--customize-hook=truncate --size=0 "$1/etc/hostname" "$1/etc/resolv.conf"', suite, partial, *mirrors[:1])
         partial.rename(archive)
     return archive
 
 
-def unpack(target: str, binary: Path, work: Path, into: Path) -> float:
-    """Builds a target into `into`/rootfs and `into`/config.json, and returns its size in MiB."""
+@contextmanager
+def image(target: str, binary: Path, work: Path, architecture: str, **arguments: str) -> Iterator[Callable[..., str]]:
+    """Builds a target as `vltava`, and gives the buildah whose storage has it."""
     packages.debian("buildah")
     work = work / f"build-{target}"
 
@@ -47,18 +52,26 @@ def unpack(target: str, binary: Path, work: Path, into: Path) -> float:
     try:
         if target == "default":
             base = buildah("from", "scratch")
-            call("tar", "-xf", debian_base(), "-C", buildah("mount", base))
+            buildah("config", "--arch", architecture, base)
+            call("tar", "-xf", debian_base(SUITE, architecture), "-C", buildah("mount", base))
             buildah("commit", "--rm", "--format", "docker", base, "localhost/base")
         # Without --target, the Dockerfile must give the default image.
         buildah("bud", "--isolation", "chroot", "--format", "docker", "--pull-never", "--tag", "vltava",
                 *(["--target", target] if target != "default" else []), "--build-arg", "BASE=localhost/base",
+                "--arch", architecture, *(f"--build-arg={name}={value}" for name, value in arguments.items()),
                 "--build-context", f"build={work / 'stage'}", "--file", ROOT / "Dockerfile", ROOT)
-        into.mkdir(parents=True)
-        call("cp", "-a", buildah("mount", buildah("from", "vltava")), into / "rootfs")
-        config = json.loads(buildah("inspect", "--type", "image", "vltava"))["Docker"]["config"]
+        yield buildah
     finally:
         buildah("rm", "--all")
         subprocess.run(["umount", work / "storage" / "overlay"], capture_output=True, check=False)
+
+
+def unpack(target: str, binary: Path, work: Path, into: Path) -> float:
+    """Builds a target into `into`/rootfs and `into`/config.json, and returns its size in MiB."""
+    with image(target, binary, work, call("dpkg", "--print-architecture")) as buildah:
+        into.mkdir(parents=True)
+        call("cp", "-a", buildah("mount", buildah("from", "vltava")), into / "rootfs")
+        config = json.loads(buildah("inspect", "--type", "image", "vltava"))["Docker"]["config"]
     (into / "config.json").write_text(json.dumps(config, indent=1))
     if "BEGIN CERTIFICATE" not in (into / "rootfs/etc/ssl/certs/ca-certificates.crt").read_text():
         raise RuntimeError("the image has no CA roots")

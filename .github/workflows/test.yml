@@ -1,0 +1,17 @@
+name: Test
+on:
+  push:
+    branches: [main]
+  pull_request:
+permissions:
+  contents: read
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+      - uses: mamba-org/setup-micromamba@v2
+      - run: sudo apt-get install -y debian-archive-keyring
+      # The tests mount disks and create network namespaces.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
