@@ -11,6 +11,10 @@
 //! * [`share`]: acquires records one by one (KIP-932).
 //! * [`fetched`]: records as they came; [`settings`]: Java's properties; [`sensors`]: its metrics.
 //! * [`bootstrap`], [`pattern`]: addresses and topic patterns as Java's clients read them.
+//!
+//! # Decisions
+//! - The tools use our own client (`src/client`) over our schemas: `confluent-kafka` 1.0, native
+//!   and maintained, has no share consumer, and 385,000 lines to build.
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 

@@ -8,6 +8,24 @@
 //! * [`ending`]: how a copy becomes a cluster of its own. [`transactions`] ends what is open.
 //! * [`watch`]: what remains to do afterwards.
 //! * [`state`]: its state in the brokers' configs.
+//!
+//! # Mirroring
+//! 1. `vltava mirror create` (`tools/mirror`) writes cluster-wide broker configs (`config/mirror`):
+//!    the source, its client settings, the mirror's state. Every broker applies them
+//!    (`node/mirror`).
+//! 2. The live broker with the lowest id creates the topics with their source ids, and syncs
+//!    configs, ACLs and group offsets (`mirror/copier`). It reads configs from the brokers that
+//!    hold the topic (`mirror/holders`), and records when each compacted topic was last caught up
+//!    (`mirror/freshness`). A topic config marks a mirror topic as read-only. The controller starts
+//!    its leader epochs, and all later producer ids, far above the source's
+//!    (`controller/topics/mirrored`).
+//! 3. Leaders fetch from the source as consumers, using the replica fetchers, and append as
+//!    followers do, preserving offsets, epochs and bytes (`replica/partition/mirror`). They resume
+//!    from their log end offset. Local followers replicate as usual.
+//! 4. For `promote` that broker, which has the source's credentials, compares the clusters
+//!    (`mirror/compare`) and writes the result into the configs, where the command reads it.
+//! 5. `mirror/ending` resolves open transactions across partitions and removes the topic configs.
+//!    `mirror/watch` keeps checking the source.
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 

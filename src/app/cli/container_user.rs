@@ -1,5 +1,9 @@
 //! Volumes that the container's user cannot write. Bitnami's and Debezium's images leave theirs to
 //! user 1001, to which the default image can change without being root in between.
+//!
+//! # Decisions
+//! - The image changes to user 1001 by a set-user-ID launcher (`cli/container_user`). Starting as
+//!   root would also open those volumes, but would fail `runAsNonRoot`.
 
 use std::{
     env, fs, io,

@@ -4,6 +4,15 @@
 //! Each stopped node writes a [`Survey`] of its metadata and replicas. From the same surveys every
 //! controller computes the same [`Outcome`] and installs it, so they need not talk to each other.
 //! Brokers need no step: the outcome's history, offsets and epochs supersede theirs.
+//!
+//! # A lost quorum
+//! A metadata *history* has an id and a generation (`metadata/history`), which every call to a
+//! controller names (`quorum/lineage`). `recover/survey` describes each stopped node.
+//! `recover/outcome` is a function of the surveys, so the controllers need not talk: each installs
+//! the same checkpoint (`recover/install`), with the next generation and without any partition
+//! leader. `recover/fates` decides between old metadata and the disks on each topic's name and
+//! existence. `recover/mirror` drops a mirror that the disks show has ended. The checkpoint turns
+//! on the deletion hold (`metadata/hold`).
 
 mod bucket;
 mod confirm;

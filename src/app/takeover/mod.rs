@@ -4,6 +4,28 @@
 //!
 //! Every number that only grows goes on above what either system used: offsets and epochs of the metadata
 //! log, leader epochs (an equal one would let two leaderships write under one number) and partition epochs.
+//!
+//! # Takeover
+//! 1. `takeover/kafka/log` reads Kafka's newest snapshot and log, or `takeover/zookeeper` its
+//!    znodes, into an image. `takeover/plan` and `takeover/survey` check it and the partitions,
+//!    `takeover/settings` the configs, `preflight` the host. `takeover/convert` writes config files
+//!    for ZooKeeper-mode brokers.
+//! 2. `takeover/exchange` raises every monotonic counter, writes the converted metadata into a
+//!    staging directory, and reads it back.
+//! 3. `takeover/swap` moves it into place by renames. `takeover.json` records the progress; no node
+//!    starts there before the end.
+//! 4. The first start finds a checkpoint and ordinary partitions. `coordinator/transaction/recheck`
+//!    sends the markers that Kafka skipped. Rollback takes the same steps (`takeover/rollback`).
+//!
+//! # Decisions
+//! - ZooKeeper's TLS goes through a loopback relay to our TLS client (`cli/takeover/zookeeper`).
+//!   That of `zookeeper-client` reads only PEM, verifies with webpki, and links a third crypto
+//!   library.
+//! - A ZooKeeper-mode container claims its ZooKeeper (`takeover/single`): that is the only place
+//!   where two such brokers meet. A persistent znode names the broker, and an ephemeral one shows
+//!   that it runs.
+//! - A takeover lists Kafka's segments from the plug-in's manifests, not from
+//!   `__remote_log_metadata`, whose partitions are on other brokers.
 
 pub(crate) mod brokers;
 pub(crate) mod convert;

@@ -12,6 +12,22 @@
 //!
 //! Does not know the wire: `server/api` makes calls of requests, and responses of replies. Only
 //! what coordinators ask of other brokers (markers, share state) is written as requests here.
+//!
+//! # Groups, transactions, share state
+//! 1. Each partition of `__consumer_offsets`, `__transaction_state` or `__share_group_state` is a
+//!    *shard*: a state machine. Its leader is the coordinator.
+//! 2. A call reads the last written state and returns records for one append. The state changes
+//!    after the append; the response waits for the high watermark.
+//! 3. A new leader replays the log into a new shard (`coordinator/runtime`).
+//! 4. Transactions: after a commit or abort, `markers_driver` sends markers to the partition
+//!    leaders, one request per broker. The transaction is complete when all are written. A
+//!    producer's first batch of a transaction waits on the leader until `server/txn_verifier` has
+//!    checked with the coordinator.
+//! 5. Share groups: ShareFetch goes to the partition leader. `share/fetch_driver` reads the log;
+//!    `share/partition` acquires records for members and tracks delivery state by range.
+//!    Acknowledgements complete when the share coordinator has written them (`share/table_driver`).
+//!    A record that a group gives up on goes to its dead-letter queue (`server/dead_letters`)
+//!    before it is archived.
 
 pub mod group;
 mod released;

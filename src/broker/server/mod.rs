@@ -1,5 +1,11 @@
 //! The API table, handlers, forwarding to the controller: what a broker does for its clients,
 //! and a controller for those who ask it directly. Each request is one row of `api::ROWS`.
+//!
+//! # Decisions
+//! - After a retriable produce error, the producer's later in-flight batches on that connection get
+//!   the same error, even if the cause has ended (`server/pipeline`). OUT_OF_ORDER_SEQUENCE_NUMBER
+//!   would make librdkafka bump its epoch and resend in-doubt records of other partitions, as
+//!   duplicates.
 
 pub mod api;
 mod audit;

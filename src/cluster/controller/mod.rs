@@ -3,6 +3,17 @@
 //! [`Core`] holds what only the active controller knows (sessions, an index over the image) and
 //! decides; every decision writes records into a [`Draft`], which the driver proposes to the quorum.
 //! Uses `base`, `config`, `metadata`, `quorum`, `pb`.
+//!
+//! # Metadata changes
+//! 1. The handler sends a command through `controller/drivers/client_driver` to the active
+//!    controller.
+//! 2. In `controller/drivers/core_driver` each queued command writes records and a reply into a
+//!    draft: the image plus pending changes. One draft is proposed at a time.
+//! 3. `quorum/storage/log_store` writes and syncs, Raft commits, `quorum/machine` applies. Replies
+//!    are sent.
+//! 4. On every broker `node/publish` publishes the changes: to replicas, coordinators, configs, and
+//!    last to the image that serves Metadata. So a broker never advertises itself as leader before
+//!    it leads.
 
 mod backlog;
 mod balance;

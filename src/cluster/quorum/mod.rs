@@ -8,6 +8,22 @@
 //!                 -> network / service (peers)
 //!                 -> machine -> image -> source (subscribers) -> observe/service (observers)
 //! ```
+//!
+//! # Decisions
+//! - The metadata log is an ordinary log. Raft entries are in `__cluster_metadata-0`, written by
+//!   the `log` module with group-committed fsync (offset = Raft index, leader epoch = term). The
+//!   vote is a small file, replaced by write, fsync, rename and directory fsync.
+//! - openraft 0.10 (pinned alpha) for streaming append, leader transfer and heartbeat metrics.
+//!   Every openraft type stays inside `quorum`.
+//! - redb caches the applied image, not sled: sled 0.34 has had no release since 2021 and its flush
+//!   lost data in tests; redb is maintained, pure Rust and crash-safe. Durability does not depend
+//!   on it: it is rebuilt from checkpoint and log.
+//! - The quorum stores records, not commands. Decision code may change between versions without
+//!   diverging.
+//! - Brokers follow by a gRPC stream, not as Raft learners; they store their image (`image.redb`)
+//!   and start from it.
+//! - A checkpoint is written once the log tail is twice the size of the last one
+//!   (`quorum/machine`), besides Kafka's limits: startup reads both.
 
 mod describe;
 mod entry;

@@ -1,5 +1,10 @@
 //! Configuration: THE table of keys, values, loading and layering, what a server and a topic make
 //! of them, what DescribeConfigs tells of them. Pure: text in, values out. Uses `base`.
+//!
+//! # Decisions
+//! - The config table names every key. A Kafka key that Vltava does not need is ignored, with the
+//!   reason. An unknown key gets a warning with the closest match, since reporters and tools have
+//!   their own keys. Only an unknown `vltava.` key fails startup.
 
 pub mod client_metrics;
 pub mod describe;

@@ -17,6 +17,15 @@
 //! The gate does not judge: whether a deletion is due is for the caller, who holds the locks and
 //! knows the metadata. A check in the `Fs` port would see every call, but only paths, and would
 //! cost the append path.
+//!
+//! # Disk space and deletion
+//! 1. `log/dir/space` counts what a directory holds besides live logs, and frees it in one order.
+//!    `replica/dirs/space_driver` runs it each second. Only the controller purges deleted topics
+//!    (`controller/topics/reclaim`). Both use the levels in `base/space`.
+//! 2. Whatever removes or truncates records takes a `Reason`, which is logged (`log/gate`).
+//!    `tests/house/deletion.rs` lists every other call that can destroy a file.
+//! 3. At startup, a replica that the metadata gives to others is deleted only if that metadata
+//!    continues the history of the last run (`log/dir/assigned`). Otherwise it becomes a stray.
 
 use std::{fmt, io, path::Path};
 

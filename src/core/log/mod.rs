@@ -3,6 +3,34 @@
 //!
 //! Who calls: `replica` and `quorum` each hold a [`Log`] behind a lock of their own. A [`LogDir`]
 //! is shared by the logs that live in it; a [`FileCache`] by all directories of the process.
+//!
+//! # Decisions
+//! - The tail cache is 4 MiB of rings per log directory, filled by a leader's appends of up to 20
+//!   KiB. For such a batch a copy is cheaper than the three system calls of a `sendfile`. Scrubs
+//!   and recovery never read it.
+//! - Partition logs on disk are byte-for-byte Kafka's. Integrity data is in files that Kafka
+//!   ignores.
+//! - Old batches are verified before `sendfile`. It costs catch-up reads a copy and a CRC, but
+//!   librdkafka checks no CRC by default, and no client can detect a wrong base offset.
+//! - I/O stays on the calling thread, and a hung thread is replaced: a thread hand-off costs more
+//!   than an append. `log/dir/stall` flags the directory, `net/standby` replaces a blocked worker,
+//!   and `base/blocking` closes the stuck connection or restarts the fetcher. Code that serves
+//!   several directories uses `Slot::{try_lock, lock_for_io, update}` or `LogDir::run`.
+//! - A batch that repeats the sequence of an ended transaction gets OUT_OF_ORDER_SEQUENCE_NUMBER.
+//!   librdkafka sends one after an abort with a lost response, and Kafka acknowledges it without
+//!   writing it.
+//! - Files are deleted gradually (`log/dir/removal`): 4 MiB at a time, then a pause three times as
+//!   long as that took, unless the disk is over 90 % full. Freeing a GB at once blocks every
+//!   `fdatasync` (half a second on ext4 with `discard`). A file that is still being read is removed
+//!   whole.
+//! - Two durability modes. Kafka's default (page cache), and `flush.messages=1` (acknowledge after
+//!   fsync) with group commit per log directory: if three or more logs wait and little else is
+//!   dirty, one `syncfs` serves them all (`log/dir/flush_driver`). It reports a failed write only
+//!   once, so after a failure each log's files are synced individually.
+//! - Space is preallocated (`log/segment`: `fallocate` without changing the length, by the
+//!   segment's current size, 16 MiB at most, within 2 % of the file system, unless that is over 80
+//!   % full): allocating blocks one by one took ext4 longer than the copy. The excess is freed when
+//!   the segment is closed, at a clean shutdown, and after a minute without appends.
 
 pub mod checkpoint;
 mod clean;

@@ -2,6 +2,9 @@
 //!
 //! A record is a fact. [`Delta::replay`] is the only place that turns records into state; everything
 //! else reads an [`Image`], whose clone costs nothing.
+//!
+//! # Decisions
+//! - Persistent maps (`imbl`) for the image.
 
 pub mod acls;
 pub mod brokers;

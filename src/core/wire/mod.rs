@@ -6,6 +6,10 @@
 //! * [`frame`]: request and response headers, the table of APIs, whole frames.
 //! * [`api`]: the schemas, one file a family, mirrored by `server/api`.
 //! * [`metadata_log`]: the records of Apache Kafka's metadata log.
+//!
+//! # Decisions
+//! - Wire schemas are ours, defined by a `message!` macro. The kafka-protocol crate is only the
+//!   differential oracle in tests.
 #![deny(clippy::indexing_slicing, clippy::as_conversions, clippy::arithmetic_side_effects)]
 #![cfg_attr(test, expect(clippy::indexing_slicing, reason = "a test fails by panicking"))]
 

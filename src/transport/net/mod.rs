@@ -12,6 +12,13 @@
 //! * [`tokens`]: what to come in with where tokens are asked for; [`fetch`] has them from elsewhere.
 //! * `kerberos`: service tickets from the KDC.
 //! * [`peer`]: a client for frames: the self-test of listeners, follower fetch.
+//!
+//! # Decisions
+//! - Responses are coalesced into one write, up to 256 KiB, while more requests are pending
+//!   (`net/conn`): a client with many partitions sends many small requests at once.
+//! - A short busy-wait (`net/spin`, at most `vltava.listener.spin.us`, one thread): a closed-loop
+//!   client is back sooner than an idle core wakes. Meanwhile `SO_RCVLOWAT` hides small requests
+//!   from the reactor, whose needless wake-ups cost a quarter of p50 and p99.
 
 pub mod bucket;
 mod conn;

@@ -1,4 +1,10 @@
 //! Who somebody is, and what they may do. Synchronous; uses `base`, `config` and `metadata`.
+//!
+//! # Decisions
+//! - The Kerberos client is ours (`security/kerberos/kdc`, `net/kerberos`), on the server side's
+//!   ciphers and DER codec. `sspi` 0.23 fails for a principal without pre-authentication, which is
+//!   MIT's default, has no AES with SHA-2, and queries the KDC for each connection. `libgssapi`
+//!   needs the system's shared libraries.
 
 pub mod audit;
 pub mod authorizer;

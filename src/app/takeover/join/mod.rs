@@ -9,6 +9,16 @@
 //!
 //! Kafka's own metadata directory stays as it is, so that its broker can come back, until our controllers
 //! have taken over.
+//!
+//! # A broker under Apache Kafka's controllers
+//! 1. `takeover/join/follow_driver` fetches `__cluster_metadata` as an observer.
+//!    `takeover/join/tail` holds back uncommitted records, `takeover/kafka/fold` builds images, and
+//!    `quorum/observe/relay` publishes them as usual.
+//! 2. The broker's controller requests go through `controller/drivers/carrier_driver`, which
+//!    `takeover/join/carrier_driver` implements over Kafka's protocol. Client requests are
+//!    forwarded in an Envelope (`server/forward`).
+//! 3. When Vltava controllers respond at those addresses, an ordinary observer feeds the relay, and
+//!    that transport closes.
 
 mod admission;
 mod carrier_driver;

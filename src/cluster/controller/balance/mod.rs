@@ -2,6 +2,19 @@
 //! it with the image, `planner` decides on moves, `moves` makes them a few at a time, `capacity`
 //! keeps them within the disks, `blockers` says what holds them back, and `requests` answers
 //! operators. Only started moves are in the metadata: a new controller plans the rest again.
+//!
+//! # Balancing and decommissions
+//! 1. `node/usage_driver` reports sizes, rates and free space. They are soft state of the active
+//!    controller.
+//! 2. `controller/balance/planner` turns a model of the cluster into steps, and
+//!    `controller/balance/moves` starts a few at a time: a reassignment and a `ReplicaMove` record,
+//!    which carries the throttle. A new controller plans the rest again.
+//!    `controller/balance/capacity` counts space per file system for the plan, at the start of a
+//!    move and while it copies, and reverts what no longer fits.
+//! 3. The receiving broker throttles its fetches, or moves the replica between its directories, and
+//!    stops copying at 90 % (`replica/dirs/balanced`).
+//! 4. The tools and the console use VltavaManage (`wire/manage`), which only they see in
+//!    ApiVersions.
 
 mod blockers;
 mod capacity;

@@ -1,5 +1,23 @@
 //! Nodes: registration of brokers and controllers, and the end of a registration
 //! (`ClusterControlManager.java`). Uses `metadata`.
+//!
+//! # Node failures
+//! 1. A broker process dies: its heartbeat stream breaks within a millisecond. The active
+//!    controller dials its addresses (`controller/drivers/lines_driver`), and fences it at once
+//!    only if all refuse the connection. A silent broker is fenced once the others' probes
+//!    (`node/witness_driver`) and the controller agree (`controller/brokers/witnesses`), or after
+//!    `broker.session.timeout.ms`.
+//! 2. A controller process dies: quorum followers see their stream break (`quorum/upkeep/attend`)
+//!    and request votes. A majority must have seen the same, or have timed out.
+//! 3. A leader is partitioned: its lease ends within 500 ms, and it holds acks=1 responses
+//!    (`replica/partition/held`). After 1.5 s as a witness, or a session timeout, without contact
+//!    to any controller or its followers, a broker redirects producers (`replica/cut_off_driver`).
+//!    A quorum leader without a majority resigns (`quorum/upkeep`). A broker that reaches the
+//!    controller but that no other can reach loses its lease, and after 9 s its partitions
+//!    (`controller/brokers/reachability`).
+//! 4. Clients of a dead leader query another broker, which delays its response until the election,
+//!    half a second at most (`replica/lost_driver`).
+//! 5. A controlled shutdown transfers leadership first (`node/shutdown`, `quorum/upkeep/handover`).
 
 mod heartbeats;
 pub(super) mod lease;

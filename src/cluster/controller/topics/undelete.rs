@@ -1,6 +1,16 @@
 //! Deleted topics that are kept for `vltava.topic.undelete.ms`. Clients see an ordinary deletion;
 //! brokers keep the logs, and coordinators the offsets, for as long as the metadata lists the topic
 //! as deleted.
+//!
+//! # Undelete
+//! The metadata keeps the topic's configs and partitions (`controller/topics/undelete`). Brokers
+//! *shelve* its logs: closed, and renamed like any deleted log but with the topic id
+//! (`log/dir/shelf`). Coordinators move its offsets to the name `deleted:ID`
+//! (`coordinator/group/offsets/deleted`). Both follow the image alone, so a node that was down
+//! catches up. A transaction that ends meanwhile commits its marker to the metadata, and the
+//! restored partition's leader writes it before any other batch (`metadata/kept_markers`). After a
+//! quorum recovery, coordinators repeat the last decisions that name a deleted topic
+//! (`coordinator/transaction/recheck`).
 
 use std::sync::Arc;
 

@@ -1,6 +1,12 @@
 //! Changes of the voters (KIP-853): one at a time, a new voter catches up first, and a voter is
 //! its node id and its directory. A controller that is no voter keeps the log as a learner.
 //! Uses `base`.
+//!
+//! # Quorum voters
+//! A voter is a node id and a directory id (KIP-853). Any other controller replicates the log as a
+//! learner, registers with the leader (`quorum/voters/enrol`) and becomes a voter by AddRaftVoter
+//! or
+//! `controller.quorum.auto.join.enable`. Voters change one at a time (`quorum/voters`).
 
 pub(super) mod enrol;
 pub(super) mod recall;

@@ -6,6 +6,13 @@
 //! do with it is in `log/clean`.
 //!
 //! Does not know threads, nor which log is next: `replica` does.
+//!
+//! # Compaction
+//! 1. `replica/cleaner_driver` picks the dirtiest log (`log/clean/plan`).
+//! 2. `log/clean/pass` builds a bounded map of each key's newest offset, then rewrites segments
+//!    into `.cleaned` files, without the partition lock.
+//! 3. After an fsync, `log/log/clean` swaps them in by renames, under the lock. Startup completes
+//!    or rolls back an interrupted swap (`log/recovery/leftovers`).
 
 #[cfg(test)]
 pub(super) mod clean_test;
