@@ -205,7 +205,7 @@ fn house_rules() {
         let mut found = Vec::new();
         starts(text.parse().unwrap(), depth, &mut found);
         check_landlords(path, &found, &landlords, &mut bad);
-        if room_name == "testing" || room_name.ends_with(".rs") {
+        if ["testing", "released"].contains(&room_name) || room_name.ends_with(".rs") {
             continue;
         }
         let Some(room) = rooms.get(room_name) else {

@@ -1,4 +1,17 @@
-//! Paths of earlier releases. Nothing in this repository uses them.
+//! Paths and functions of earlier releases. Nothing in this repository uses them.
+
+use super::{partition::Partition, table::Slot};
+use crate::base::{ErrorCode, Now};
+
+impl Partition {
+    #[deprecated = "without effect: the connection repeats an error for the batches in flight"]
+    pub fn turn_away(&mut self, _producer: (i64, i16), _code: ErrorCode, _now: Now) {}
+}
+
+impl Slot {
+    #[deprecated = "without effect: the connection repeats an error for the batches in flight"]
+    pub fn turn_away(&self, _producer: (i64, i16), _code: ErrorCode, _now: Now) {}
+}
 
 #[deprecated = "moved to `replica::wake_up`"]
 pub mod bell {

@@ -1,4 +1,4 @@
-//! The public Rust paths of both releases still compile. `docs/upgrade.md` names the four types that do not.
+//! The public Rust paths of 0.1.0 and 0.2.0 still compile. `docs/upgrade.md` names the four types that do not.
 
 #![allow(unused_imports, deprecated)]
 
@@ -12,7 +12,9 @@ macro_rules! paths {
 }
 
 mod first;
+mod lists;
 mod second;
+mod signatures;
 
 #[test]
 fn a_moved_module_has_the_items_of_its_new_place() {
