@@ -276,6 +276,24 @@ async fn controllers_join_by_themselves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replaced_disk_joins_by_itself() {
+    let mut c = Cluster::new(true);
+    c.up(1, &[1]).await;
+    c.up(2, &[]).await;
+    c.up(3, &[]).await;
+    c.voters_are(&[1, 2, 3]).await;
+    c.kill(3).await;
+    let (fresh, listener) = (Uuid([53; 16]), c.bind(3).await);
+    c.start(3, fresh, &[], listener).await;
+    c.described(|d| d.voters.iter().any(|voter| voter.directory_id == fresh)).await;
+    c.commit("with the new disk").await;
+    c.kill(1).await;
+    let offset = c.commit("with its vote").await;
+    reaches(&*c.members[&3].quorum, offset).await;
+    c.all_down().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replaced_disk_has_no_vote() {
     let mut c = Cluster::new(false);
     let all = [1, 2, 3];

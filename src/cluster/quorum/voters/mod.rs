@@ -5,8 +5,7 @@
 //! # Quorum voters
 //! A voter is a node id and a directory id (KIP-853). Any other controller replicates the log as a
 //! learner, registers with the leader (`quorum/voters/enrol`) and becomes a voter by AddRaftVoter
-//! or
-//! `controller.quorum.auto.join.enable`. Voters change one at a time (`quorum/voters`).
+//! or `controller.quorum.auto.join.enable`. Voters change one at a time (`quorum/voters`).
 
 pub(super) mod enrol;
 pub(super) mod recall;
@@ -237,6 +236,9 @@ impl VoterChanges {
             port: node.port,
         };
         let key = node.key();
+        if as_voter && let Some(old) = self.replaced_by(key) {
+            self.remove(old, timeout).await?;
+        }
         let is_voter = self.members().voter_ids().any(|id| id == key.id);
         match (is_voter, as_voter) {
             (true, _) => self.update(key, &[endpoint], timeout).await,
@@ -249,6 +251,13 @@ impl VoterChanges {
                 self.make_learner(key.id, peer, known.as_ref(), deadline).await
             }
         }
+    }
+
+    /// The voter with the id of `new` and another directory, unless it still responds: two running
+    /// nodes with one id would remove each other in turns.
+    fn replaced_by(&self, new: VoterKey) -> Option<VoterKey> {
+        let old = self.voters().iter().map(Voter::key).find(|old| old.id == new.id)?;
+        (old != new && !self.peers.silent(&[old.id]).is_empty()).then_some(old)
     }
 
     /// Ends what a leader before this one left half done: leaves a joint set of voters.
