@@ -107,6 +107,19 @@ async fn a_fetch_does_not_wait_for_more_than_it_can_get_at_once() {
 }
 
 #[tokio::test]
+async fn a_fetch_response_has_the_order_of_its_request() {
+    let node = Node::alone("");
+    let mut raw = Raw::connect(&node).await;
+    for name in ["a", "b"] {
+        raw.make(&requests::create(name, 2, 1)).await;
+    }
+    let mut request = fetch(&[named("a"), named("b"), named("a")], 0);
+    request.topics[2].partitions[0].partition = 1;
+    let topics = raw.ask(&request, 12).await.responses;
+    assert_eq!(topics.iter().map(|t| &t.topic).collect::<Vec<_>>(), ["a", "b", "a"]);
+}
+
+#[tokio::test]
 async fn a_repeated_batch_has_the_time_at_which_it_was_appended() {
     let node = Node::alone("");
     let mut raw = Raw::connect(&node).await;

@@ -1,7 +1,7 @@
 //! Fetch, for consumers and followers: what they ask for, and what `replica` answers, in Kafka's
 //! words.
 
-use std::{collections::BTreeMap, mem::take, sync::Arc, time::Duration};
+use std::{mem::take, sync::Arc, time::Duration};
 
 use crate::{
     base::{ErrorCode, NodeId, Uuid},
@@ -148,18 +148,20 @@ fn respond(broker: &Broker, caller: &Caller, fetch: Fetch) -> FetchResponse {
     }
     let mut response =
         FetchResponse { session_id: fetch.context.session_id, ..FetchResponse::default() };
-    let mut places: BTreeMap<(Uuid, Arc<str>), usize> = BTreeMap::new();
+    // In the order of the request, even if that names a topic twice: the Java consumer rotates its
+    // partitions by this order, so that none starves (KIP-74).
     for (fetch, result) in fetch.done(&broker.replicas) {
         let data = partition_data(fetch.partition, result, caller.version);
-        let at = *places.entry((fetch.topic_id, fetch.topic)).or_insert_with_key(|(id, topic)| {
-            response.responses.push(FetchableTopicResponse {
-                topic: topic.to_string(),
-                topic_id: *id,
-                partitions: Vec::new(),
-            });
-            response.responses.len() - 1
-        });
-        response.responses[at].partitions.push(data);
+        match response.responses.last_mut() {
+            Some(last) if last.topic_id == fetch.topic_id && *last.topic == *fetch.topic => {
+                last.partitions.push(data);
+            }
+            _ => response.responses.push(FetchableTopicResponse {
+                topic: fetch.topic.to_string(),
+                topic_id: fetch.topic_id,
+                partitions: vec![data],
+            }),
+        }
     }
     point_to_leaders(broker, caller, &mut response);
     response
