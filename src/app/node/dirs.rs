@@ -2,7 +2,7 @@
 //! a replica lies where it does not know (`LogDirFailureChannel`, `AssignmentsManager.java`,
 //! KIP-858).
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tokio::{
@@ -43,7 +43,7 @@ pub(crate) fn cordoned(
     dirs: &[(String, Uuid)],
 ) -> Vec<Uuid> {
     let paths = settings.cordoned_under(&context::layers(settings, node_id, image));
-    let named = |name: &str| paths.iter().any(|p| p.display().to_string() == name);
+    let named = |name: &str| paths.iter().any(|p| p == Path::new(name));
     dirs.iter().filter(|(name, _)| named(name)).map(|(_, id)| *id).collect()
 }
 

@@ -71,6 +71,8 @@ fn cordoned_directories_take_no_new_replicas() {
     assert_eq!(code, ErrorCode::InvalidRequest);
     assert!(why.starts_with("Unexpected broker id, expected 2"), "{why}");
 
+    assert_eq!(cordon(node, 3, &path("b/")).0, ErrorCode::None);
+    eventually("a trailing slash names the same directory", || is_cordoned(node) == [false, true]);
     assert_eq!(cordon(node, 3, &path("a")).0, ErrorCode::None);
     eventually("a is cordoned", || is_cordoned(node) == [true, false]);
     cluster.node(2).place("t", &[&[3], &[3], &[3], &[3]]);
