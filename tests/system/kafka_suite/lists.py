@@ -6,14 +6,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 HERE = Path(__file__).resolve().parent
-REASON = re.compile(r"(fail|skip) (fault|difference|wording|unreleased|internals|plug-in|setup): "
-                    r"(.+\.)")
+REASON = re.compile(r"(fail|may-fail|skip) "
+                    r"(fault|difference|wording|unreleased|internals|plug-in|setup): (.+\.)")
 
 
 class TestClass(NamedTuple):
     name: str
-    #: None for a class whose outcomes are not in expected.txt yet.
-    seconds: int | None
+    seconds: int
     methods: str = ".*"
 
     @property
@@ -25,6 +24,8 @@ class Reason(NamedTuple):
     outcome: str
     kind: str
     sentence: str
+    #: The difference shows only with some timings.
+    may_pass: bool
 
 
 class Result(NamedTuple):
@@ -52,8 +53,7 @@ def read_lines(name: str) -> Iterator[str]:
 
 def read_classes() -> list[TestClass]:
     rows = (line.split() for line in read_lines("classes.txt"))
-    return [TestClass(name, None if seconds == "not-run" else int(seconds), *methods)
-            for seconds, name, *methods in rows]
+    return [TestClass(name, int(seconds), *methods) for seconds, name, *methods in rows]
 
 
 def read_expected() -> dict[str, Reason]:
@@ -61,7 +61,8 @@ def read_expected() -> dict[str, Reason]:
     reason = None
     for line in read_lines("expected.txt"):
         if match := REASON.fullmatch(line):
-            reason = Reason(match[1].upper(), match[2], match[3])
+            reason = Reason(match[1].removeprefix("may-").upper(), match[2], match[3],
+                            may_pass=match[1] == "may-fail")
         elif reason and re.fullmatch(r"  \S+", line) and line.strip() not in expected:
             expected[line.strip()] = reason
         else:
@@ -74,6 +75,6 @@ def find_problem(result: Result, reason: Reason | None) -> str | None:
     if result.outcome == (reason.outcome if reason else "PASS"):
         return None
     if result.outcome == "PASS":
-        return "passes: remove it from expected.txt"
+        return None if reason and reason.may_pass else "passes: remove it from expected.txt"
     listed = f"listed as {reason.outcome}" if reason else "not in expected.txt"
     return f"{result.outcome}, {listed}: {result.detail}"

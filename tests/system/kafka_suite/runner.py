@@ -1,6 +1,6 @@
 """Runs Apache Kafka's integration tests against $NODE_BINARY or a release build, and compares the
-outcomes with kafka_suite/expected.txt. Needs Java 17, Maven and root. By default it runs the
-classes that have recorded outcomes. LOG_LEVEL sets the log level of the Java side."""
+outcomes with kafka_suite/expected.txt. Needs Java 17, Maven and root.
+LOG_LEVEL sets the log level of the Java side."""
 
 import argparse
 import queue
@@ -26,7 +26,6 @@ SAMPLE_CLASS_SECONDS = 20
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     which = parser.add_mutually_exclusive_group()
-    which.add_argument("--all", action="store_true", help="also the classes marked not-run")
     which.add_argument("--only", metavar="CLASS[#REGEX]", nargs="+",
                        help="these classes, or those of their methods that match")
     which.add_argument("--sample", metavar="N", type=int,
@@ -64,11 +63,10 @@ def select(classes: list[TestClass], args: argparse.Namespace) -> list[TestClass
         return named
     if args.sample:
         print(f"--sample {args.sample} --seed {args.seed}", flush=True)
-        classes = [c for c in classes if c.seconds and c.seconds <= SAMPLE_CLASS_SECONDS]
+        classes = [c for c in classes if c.seconds <= SAMPLE_CLASS_SECONDS]
         classes = random.Random(args.seed).sample(classes, min(args.sample, len(classes)))
-    classes = [test for test in classes if args.all or test.seconds is not None]
     # The longest come first, so that the workers end together.
-    return sorted(classes, key=lambda test: -(test.seconds or 0))
+    return sorted(classes, key=lambda test: -test.seconds)
 
 
 def run_classes(journals: list[Journal], java_options: list[str], logs: Path, jobs: int) -> None:
@@ -158,8 +156,7 @@ def main() -> int:
     except KeyboardInterrupt:
         print(f"interrupted: resume with --results {directory}")
         return 130
-    unrecorded = sum(test.seconds is None for test in classes)
-    print(f"{len(selected)} of {len(classes)} classes; {unrecorded} have no recorded outcomes")
+    print(f"{len(selected)} of {len(classes)} classes")
     print(f"results and logs, kept after a failure or with --results: {directory}")
     results = [result for journal in journals for result in journal.results]
     failed = report(results, find_gaps(journals, classes, expected), expected)
