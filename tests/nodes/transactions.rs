@@ -380,6 +380,21 @@ fn now_ms() -> i64 {
 }
 
 #[tokio::test]
+async fn a_lowered_message_size_does_not_block_a_marker() {
+    let cluster = Cluster::of(1, "");
+    cluster.create("t", 1);
+    let mut raw = Raw::connect(&cluster.nodes[0]).await;
+    raw.coordinator(1, "tx").await;
+    let (_, id, _) = raw.init(5, (-1, -1)).await;
+    assert_eq!(raw.produce((id, 0), 0).await, ErrorCode::None);
+    let lowered = cluster.nodes[0].alter((2, "t"), &[("max.message.bytes", Some("10"))]);
+    assert_eq!(lowered.error_code, ErrorCode::None);
+    assert_eq!(raw.end((id, 0), true).await.0, ErrorCode::None);
+    // A new epoch begins only after the markers are written.
+    assert_eq!(raw.init(5, (-1, -1)).await.0, ErrorCode::None);
+}
+
+#[tokio::test]
 async fn each_transaction_has_an_epoch_and_partitions_are_added_by_brokers() {
     let mut cluster = Cluster::of(1, "");
     cluster.create("t", 1);

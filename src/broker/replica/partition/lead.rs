@@ -219,7 +219,9 @@ impl Partition {
         }
         self.check_append(true)?;
         self.write_kept_markers(now)?;
-        if batch.batch.len() > self.settings.rules.batch_bytes_max {
+        // A marker completes records that were accepted already.
+        let is_marker = matches!(origin, Origin::Marker { .. });
+        if !is_marker && batch.batch.len() > self.settings.rules.batch_bytes_max {
             return Err(ErrorCode::MessageTooLarge.into());
         }
         self.append(batch, origin, now)
