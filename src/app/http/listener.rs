@@ -114,12 +114,15 @@ async fn accept(socket: TcpListener, routes: Router, tls: Option<Arc<Server>>) {
 }
 
 async fn answer(socket: TcpStream, address: IpAddr, routes: Router, tls: Option<Arc<Server>>) {
+    // This listener opens before the metadata is known, so that health checks can follow a start.
+    let is_provisional = tls.as_ref().is_some_and(|tls| tls.is_provisional());
     let stream = match tls {
         Some(tls) => accept_or_tell(socket, &tls, address).await,
         None => Some(Stream::from(socket)),
     };
     let Some(stream) = stream else { return };
-    let routes = routes.layer(Extension(Peer { address, principal: stream.principal() }));
+    let principal = if is_provisional { Principal::anonymous() } else { stream.principal() };
+    let routes = routes.layer(Extension(Peer { address, principal }));
     let mut terms = http1::Builder::new();
     terms.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIME);
     terms.keep_alive(false).max_buf_size(REQUEST_BYTES_MAX);

@@ -8,7 +8,7 @@ use crate::{
     base::civil::Civil,
     config::{Layers, ServerConfig},
     net::{Credentials, PeerConfig, Tickets, Tokens},
-    node::boot::World,
+    node::boot::{NodeError, World},
     quorum::{Dial, LoginDial, TcpDial, TlsDial},
     security::tls::{Certificates, Renewal},
 };
@@ -61,37 +61,55 @@ pub(super) async fn follow(
     if world.certificates.is_empty() {
         return;
     }
-    let (mut look, layers) = (tokio::time::interval(LOOK_INTERVAL), Arc::new(layers));
+    let mut look = tokio::time::interval(LOOK_INTERVAL);
     let mut told_day = 0;
     loop {
         tokio::select! {
             _ = look.tick() => {}
             () = changed.notified() => {}
         }
-        let now = u64::try_from(world.clock.now().wall_ms / 1000).unwrap_or(0);
-        let (held, layers) = (Arc::clone(&world.certificates), Arc::clone(&layers));
-        let renewed = tokio::task::spawn_blocking(move || held.renew(&layers(), now)).await;
-        for (listener, renewal) in renewed.unwrap_or_default() {
-            match renewal {
-                Renewal::Taken(Some(own)) => tracing::info!(
-                    listener,
-                    "Reloaded the certificate of \"{}\", valid until {}; open connections keep \
-                     the old one",
-                    own.subject,
-                    date(own.until)
-                ),
-                Renewal::Taken(None) => tracing::info!(listener, "Reloaded the truststore"),
-                Renewal::Refused(why) => {
-                    tracing::error!(
-                        listener,
-                        "Failed to reload the certificate; keeping the old one: {why}"
-                    );
-                }
-            }
-        }
+        let now = seconds(&world);
+        renew(&world, layers(), now).await;
         if now / DAY_S != told_day {
             told_day = now / DAY_S;
             warn_of_ends(&world.certificates, now);
+        }
+    }
+}
+
+/// Applies the dynamic keystores and truststores, before the broker accepts a client.
+pub(super) async fn load_dynamic(world: &World, layers: Layers) -> Result<(), NodeError> {
+    let now = seconds(world);
+    let (held, own) = (Arc::clone(&world.certificates), layers.clone());
+    let loaded = tokio::task::spawn_blocking(move || held.load_dynamic_trust(&own, now)).await;
+    loaded.map_err(std::io::Error::from)?.map_err(NodeError::Ended)?;
+    renew(world, layers, now).await;
+    Ok(())
+}
+
+fn seconds(world: &World) -> u64 {
+    u64::try_from(world.clock.now().wall_ms / 1000).unwrap_or(0)
+}
+
+async fn renew(world: &World, layers: Layers, now: u64) {
+    let held = Arc::clone(&world.certificates);
+    let renewed = tokio::task::spawn_blocking(move || held.renew(&layers, now)).await;
+    for (listener, renewal) in renewed.unwrap_or_default() {
+        match renewal {
+            Renewal::Taken(Some(own)) => tracing::info!(
+                listener,
+                "Reloaded the certificate of \"{}\", valid until {}; open connections keep \
+                     the old one",
+                own.subject,
+                date(own.until)
+            ),
+            Renewal::Taken(None) => tracing::info!(listener, "Reloaded the truststore"),
+            Renewal::Refused(why) => {
+                tracing::error!(
+                    listener,
+                    "Failed to reload the certificate; keeping the old one: {why}"
+                );
+            }
         }
     }
 }

@@ -1,14 +1,11 @@
 //! Keystores and truststores: unusual certificates, partial renewals, secrets from config providers.
 
-use std::{
-    fs,
-    time::{Duration, Instant},
-};
+use std::fs;
 
 use vltava_app::base::ErrorCode;
 
 use crate::{
-    harness::{PATIENCE, authority::Authority, eventually, requests::BROKER},
+    harness::{authority::Authority, eventually, requests::BROKER},
     tls::{HOSTS, alone, enter},
 };
 
@@ -40,6 +37,34 @@ async fn a_rejected_keystore_does_not_freeze_the_truststore() {
     put("ca.pem", &new.pem);
     node.await_log("the truststore was reloaded");
     enter(node.http, &new.pem).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_restart_never_returns_to_the_static_truststore() {
+    let (old, new) = (Authority::new("old"), Authority::new("new"));
+    let mut node = alone(&old.pem, &old.sign("node", &HOSTS));
+    let rotation = [
+        ("truststore", "both.pem", old.pem.clone() + &new.pem),
+        ("keystore", "renewed.pem", new.sign("node", &HOSTS)),
+        ("truststore", "new.pem", new.pem.clone()),
+    ];
+    for (done, (store, file, pem)) in rotation.into_iter().enumerate() {
+        let (key, path) = (format!("listener.name.safe.ssl.{store}.location"), node.dir.join(file));
+        fs::write(&path, pem).unwrap();
+        // Each step is valid only once the one before it is in force.
+        eventually(&format!("step {done} is accepted"), || {
+            node.alter((BROKER, "1"), &[(&key, path.to_str())]).error_code == ErrorCode::None
+        });
+    }
+    node.kill_and_restart();
+    eventually("the broker serves", || node.metadata().is_some());
+    enter(node.http, &new.pem).await.unwrap();
+
+    node.stop();
+    fs::remove_file(node.dir.join("new.pem")).unwrap();
+    node.start();
+    assert!(!node.ended().success());
+    node.await_log("failed to load the truststore that a dynamic config sets for listener SAFE");
 }
 
 #[tokio::test]
@@ -108,11 +133,8 @@ async fn dynamic_secrets_come_from_the_static_providers_only() {
     enter(node.http, &new.pem).await.unwrap();
     node.stop();
     node.restart();
+    eventually("the broker serves", || node.metadata().is_some());
     // The static keystore is from the old CA.
-    let deadline = Instant::now() + PATIENCE;
-    while let Err(e) = enter(node.http, &new.pem).await {
-        assert!(Instant::now() < deadline, "{e}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    enter(node.http, &new.pem).await.unwrap();
     assert!(!node.log().contains("hunter2") && !node.log().contains(key.lines().nth(1).unwrap()));
 }

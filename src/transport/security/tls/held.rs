@@ -90,6 +90,7 @@ impl Certificates {
                 https.tls(&config.layers).map_err(|(key, why)| TlsError::Settings { key, why })?;
             let crl = crl(https.trusts_like());
             let own = Held::open(HTTPS, SecurityProtocol::Ssl, (true, false), &tls, crl, &*fs)?;
+            own.server.iter().for_each(|server| server.set_provisional(config.roles.broker));
             held.insert(HTTPS.to_owned(), Held { https: Some(https), ..own });
         }
         if let Some(SchemaRegistry { tls, .. }) = config.schema_registry()
@@ -130,6 +131,26 @@ impl Certificates {
     pub fn shown(&self) -> impl Iterator<Item = (&str, Arc<Certificate>)> {
         let own = |(name, held): (_, &Held)| Some((name, held.server.as_ref()?.certificate()));
         self.held.iter().map(|(name, held)| (name.as_str(), held)).filter_map(own)
+    }
+
+    /// Loads the dynamic truststores, before a broker accepts clients. The static ones may trust a
+    /// CA that an operator has removed since.
+    ///
+    /// # Errors
+    /// One cannot be loaded: the broker must not start.
+    #[doc(hidden)]
+    pub fn load_dynamic_trust(&self, layers: &Layers, now: u64) -> Result<(), String> {
+        for (name, held) in &self.held {
+            held.load_dynamic_trust(name, layers, &*self.fs, now).map_err(|why| {
+                format!(
+                    "failed to load the truststore that a dynamic config sets for listener \
+                     {name}: {why}. Restore its file and password: the truststore of the \
+                     configuration file may admit other clients"
+                )
+            })?;
+            held.server.iter().for_each(|server| server.set_provisional(false));
+        }
+        Ok(())
     }
 
     /// Takes what changed since the last call: files, or what `layers` say. `now` is in seconds since
@@ -211,13 +232,56 @@ impl Held {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn settings(&self, name: &str, layers: &Layers, fs: &dyn Fs) -> Result<Tls, String> {
+    fn unresolved(&self, name: &str, layers: &Layers) -> Result<Tls, String> {
         let tls = match &self.https {
             Some(https) => https.tls(layers),
             None => Tls::of_listener(name, self.protocol, layers),
         };
-        tls.and_then(|tls| tls.resolve_secrets(layers, fs))
-            .map_err(|(key, rule)| format!("{key}: {rule}"))
+        tls.map_err(|(key, rule)| format!("{key}: {rule}"))
+    }
+
+    fn settings(&self, name: &str, layers: &Layers, fs: &dyn Fs) -> Result<Tls, String> {
+        resolve(self.unresolved(name, layers)?, layers, fs)
+    }
+
+    fn load_dynamic_trust(
+        &self,
+        name: &str,
+        layers: &Layers,
+        fs: &dyn Fs,
+        now: u64,
+    ) -> Result<(), String> {
+        let tls = self.unresolved(name, layers)?;
+        let verifies = self.client.is_some() || tls.client_auth != ClientAuth::None;
+        if !verifies || tls.trusted == self.seen().tls.trusted {
+            return Ok(());
+        }
+        let trust = resolve(Tls { own: None, ..tls }, layers, fs)?;
+        if let Some(crls) = &self.crls {
+            crls.refresh(name, &trust, fs, now);
+        }
+        // After a rotation of the CA the static certificate is not trusted, so both change at once.
+        self.adopt(self.with_truststore(&trust, fs).or_else(|_| {
+            let both = self.reopen(name, &self.settings(name, layers, fs)?, fs)?;
+            match &both {
+                (Some(server), Some(client)) => agree(server, client).map(|()| both),
+                _ => Ok(both),
+            }
+        })?);
+        Ok(())
+    }
+
+    fn reopen(
+        &self,
+        name: &str,
+        tls: &Tls,
+        fs: &dyn Fs,
+    ) -> Result<(Option<Server>, Option<Client>), String> {
+        let (crls, fail) = (self.crls.as_ref(), |e: TlsError| e.to_string());
+        let server =
+            self.server.as_ref().map(|_| Server::open_with(name, self.protocol, tls, crls, fs));
+        let client = self.client.as_ref().map(|_| Client::open_with(tls, crls, fs));
+        Ok((server.transpose().map_err(fail)?, client.transpose().map_err(fail)?))
     }
 
     fn renew(&self, name: &str, layers: &Layers, fs: &dyn Fs, now: u64) -> Result<bool, String> {
@@ -288,13 +352,7 @@ impl Held {
         fs: &dyn Fs,
         now: u64,
     ) -> Result<(Option<Server>, Option<Client>), String> {
-        let fail = |e: TlsError| e.to_string();
-        let crls = self.crls.as_ref();
-        let server =
-            self.server.as_ref().map(|_| Server::open_with(name, self.protocol, tls, crls, fs));
-        let server = server.transpose().map_err(fail)?;
-        let client = self.client.as_ref().map(|_| Client::open_with(tls, crls, fs));
-        let client = client.transpose().map_err(fail)?;
+        let (server, client) = self.reopen(name, tls, fs)?;
         if let Some(new) = own_certificate(tls, fs).filter(|new| new.from > now) {
             return Err(format!(
                 "the new certificate is not valid for another {} s: check the clocks of this node \
@@ -325,6 +383,10 @@ impl Held {
         }
         Ok((server, client))
     }
+}
+
+fn resolve(tls: Tls, layers: &Layers, fs: &dyn Fs) -> Result<Tls, String> {
+    tls.resolve_secrets(layers, fs).map_err(|(key, rule)| format!("{key}: {rule}"))
 }
 
 /// The keystore's certificate. `None` also if it cannot be read, which opening it reports.

@@ -1,6 +1,9 @@
 //! TLS of one listener. Uses `store`, `trust`, `certificate`.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use arc_swap::ArcSwap;
 use rustls::{
@@ -38,6 +41,7 @@ pub struct Server {
     /// How a client's certificate names it; `None` where a login does.
     names: Option<PrincipalRules>,
     now: ArcSwap<Shown>,
+    is_provisional: AtomicBool,
 }
 
 /// What it shows and asks now.
@@ -131,12 +135,28 @@ impl Server {
         }
         let names = (protocol == SecurityProtocol::Ssl).then(|| tls.principals.clone());
         let now = Shown { config: Arc::new(config), certificate, with_crls };
-        Ok(Self { listener: listener.to_owned(), names, now: ArcSwap::from_pointee(now) })
+        Ok(Self {
+            listener: listener.to_owned(),
+            names,
+            now: ArcSwap::from_pointee(now),
+            is_provisional: AtomicBool::new(false),
+        })
     }
 
     /// Has connections that begin from here on find what `other` shows and asks.
     pub(super) fn become_like(&self, other: &Self) {
         self.now.store(other.now.load_full());
+    }
+
+    pub(super) fn set_provisional(&self, is_provisional: bool) {
+        self.is_provisional.store(is_provisional, Ordering::Release);
+    }
+
+    /// Whether a dynamic truststore may still replace the static one at this start.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_provisional(&self) -> bool {
+        self.is_provisional.load(Ordering::Acquire)
     }
 
     /// The certificate that clients are shown.
