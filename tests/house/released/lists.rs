@@ -56,9 +56,11 @@ fn sources(directory: &str) -> Vec<(String, String)> {
 /// Other tests keep the two references equal to the tables in the source.
 #[test]
 fn config_keys_and_metrics() {
-    for (name, page) in [("keys", "docs/config.md"), ("metrics", "docs/metrics.md")] {
-        check(name, matches(r"(?m)^\| `([a-z][\w.]+)` \|", &fs::read_to_string(page).unwrap()));
-    }
+    let rows = |page| matches(r"(?m)^\| `([a-z][\w.]+)` \|", &fs::read_to_string(page).unwrap());
+    check("metrics", rows("docs/metrics.md"));
+    // The reference omits internal keys.
+    let table = vltava_app::config::keys::server_keys().map(|key| key.name.to_owned());
+    check("keys", table.chain(rows("docs/config.md")).collect());
 }
 
 #[test]
