@@ -120,6 +120,24 @@ async fn a_revocation_rejects_new_connections_and_closes_open_ones() {
 }
 
 #[tokio::test]
+async fn an_unusable_truststore_delays_no_revocation() {
+    let ca = Authority::new("ca");
+    let mut node = mutual(&ca, &ca.pem, &ca.crl(&[]), "");
+    start(&mut node);
+    let alice = Client::new(&node, "alice", &ca.sign_numbered(2, "alice", &[]));
+    for (unusable, revoked) in [(String::new(), 2), (Authority::new("other").pem, 3)] {
+        fs::write(node.dir.join("ca.pem"), unusable).unwrap();
+        fs::write(node.dir.join("crl.pem"), ca.crl(&[revoked])).unwrap();
+        let applied = async {
+            while alice.enter(node.http).await.is_ok() == (revoked == 2) {
+                sleep(Duration::from_millis(100)).await;
+            }
+        };
+        timeout(Duration::from_secs(30), applied).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn every_ca_of_a_chain_needs_a_crl_and_can_be_revoked() {
     let ca = Authority::new("ca");
     let [good, revoked, silent] =

@@ -127,6 +127,8 @@ async fn dynamic_secrets_come_from_the_static_providers_only() {
         assert_eq!(refused.error_code, ErrorCode::InvalidRequest, "{refused:?}");
         assert!(!refused.error_message.unwrap().contains("hunter2"));
     }
+    let unresolved = set(&format!("${{dir:{allowed}:absent}}"), &[]).error_message.unwrap();
+    assert!(unresolved.contains("placeholder"), "{unresolved}");
     let taken = set(&format!("${{dir:{allowed}:key}}"), &[]);
     assert_eq!(taken.error_code, ErrorCode::None, "{taken:?}");
     node.await_log("Reloaded the certificate of");

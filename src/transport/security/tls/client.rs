@@ -63,6 +63,11 @@ impl Client {
         Ok(Self { now: ArcSwap::from_pointee(config), trusted: ArcSwap::new(trusted) })
     }
 
+    /// What verifies servers now.
+    pub(super) fn trusted(&self) -> Arc<Trusted> {
+        self.trusted.load_full()
+    }
+
     /// One with the same certificates, and otherwise as `tls` says.
     pub(super) fn with_truststore(&self, tls: &Tls, fs: &dyn Fs) -> Result<Self, TlsError> {
         let trusted = self.trusted.load_full();

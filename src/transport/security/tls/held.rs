@@ -157,15 +157,7 @@ impl Certificates {
     /// the Unix epoch. What became of it, by listener.
     pub fn renew(&self, layers: &Layers, now: u64) -> Vec<(String, Renewal)> {
         let renewed = |(name, held): (&String, &Held)| {
-            if let Some(crls) = &held.crls {
-                let tls = held.settings(name, layers, &*self.fs);
-                crls.refresh(
-                    name,
-                    &tls.unwrap_or_else(|_| held.seen().tls.clone()),
-                    &*self.fs,
-                    now,
-                );
-            }
+            held.refresh_crls(name, layers, &*self.fs, now);
             let renewal = match held.renew(name, layers, &*self.fs, now) {
                 Ok(false) => return None,
                 Ok(true) => {
@@ -244,6 +236,19 @@ impl Held {
         resolve(self.unresolved(name, layers)?, layers, fs)
     }
 
+    /// The settings without the keystore, whose config provider may fail.
+    fn trust(&self, name: &str, layers: &Layers, fs: &dyn Fs) -> Result<Tls, String> {
+        resolve(Tls { own: None, ..self.unresolved(name, layers)? }, layers, fs)
+    }
+
+    fn refresh_crls(&self, name: &str, layers: &Layers, fs: &dyn Fs, now: u64) {
+        let Some(crls) = &self.crls else { return };
+        let tls = self.trust(name, layers, fs).unwrap_or_else(|_| self.seen().tls.clone());
+        let trusted = self.server.as_ref().and_then(|server| server.trusted());
+        let trusted = trusted.or_else(|| self.client.as_ref().map(|client| client.trusted()));
+        crls.refresh(name, &tls, trusted.as_ref().map_or(&[], |trusted| trusted.cas()), fs, now);
+    }
+
     fn load_dynamic_trust(
         &self,
         name: &str,
@@ -256,10 +261,8 @@ impl Held {
         if !verifies || tls.trusted == self.seen().tls.trusted {
             return Ok(());
         }
-        let trust = resolve(Tls { own: None, ..tls }, layers, fs)?;
-        if let Some(crls) = &self.crls {
-            crls.refresh(name, &trust, fs, now);
-        }
+        let trust = self.trust(name, layers, fs)?;
+        self.refresh_crls(name, layers, fs, now);
         // After a rotation of the CA the static certificate is not trusted, so both change at once.
         self.adopt(self.with_truststore(&trust, fs).or_else(|_| {
             let both = self.reopen(name, &self.settings(name, layers, fs)?, fs)?;
@@ -277,7 +280,8 @@ impl Held {
         tls: &Tls,
         fs: &dyn Fs,
     ) -> Result<(Option<Server>, Option<Client>), String> {
-        let (crls, fail) = (self.crls.as_ref(), |e: TlsError| e.to_string());
+        let (crls, fail) =
+            (self.crls.as_ref(), |e: TlsError| format!("{e}{}", placeholder_hint(tls)));
         let server =
             self.server.as_ref().map(|_| Server::open_with(name, self.protocol, tls, crls, fs));
         let client = self.client.as_ref().map(|_| Client::open_with(tls, crls, fs));
@@ -285,7 +289,18 @@ impl Held {
     }
 
     fn renew(&self, name: &str, layers: &Layers, fs: &dyn Fs, now: u64) -> Result<bool, String> {
-        let tls = self.settings(name, layers, fs)?;
+        match self.settings(name, layers, fs) {
+            Ok(tls) => self.reload(name, tls, fs, now),
+            Err(why) => {
+                // A keystore whose secret is missing must not keep a removed CA trusted either.
+                let own = self.seen().tls.own.clone();
+                self.reload(name, Tls { own, ..self.trust(name, layers, fs)? }, fs, now)?;
+                Err(why)
+            }
+        }
+    }
+
+    fn reload(&self, name: &str, tls: Tls, fs: &dyn Fs, now: u64) -> Result<bool, String> {
         let files = store::stamps(&tls, fs);
         let has_new_truststore = {
             let mut seen = self.seen();
@@ -382,6 +397,19 @@ impl Held {
             }
         }
         Ok((server, client))
+    }
+}
+
+/// As in Kafka, a placeholder without a value stays as it is, and then fails as a password or as PEM.
+fn placeholder_hint(tls: &Tls) -> &'static str {
+    let mut secrets = tls.own.iter().chain(&tls.trusted).flat_map(|store| {
+        let text = if let Place::Text(text) = &store.place { Some(text) } else { None };
+        text.into_iter().chain(&store.password).chain(&store.key_password)
+    });
+    if secrets.any(|secret| secret.expose().contains("${")) {
+        " (no config provider resolved a placeholder: check its path, its key and allowed.paths)"
+    } else {
+        ""
     }
 }
 

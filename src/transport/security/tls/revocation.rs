@@ -4,7 +4,7 @@
 //!
 //! - Unknown is not valid: each certificate below the trusted CA needs a CRL that its issuer signed.
 //! - The lists are replaced apart from the keystore and the truststore, so that a node loads a CRL
-//!   even if it revokes that node, and a rejected keystore delays no revocation.
+//!   even if it revokes that node, and a rejected or unreadable store delays no revocation.
 //! - A file that cannot be used never replaces the lists in force.
 //! - An expired CRL stays in force and is logged. Rejecting every peer would turn a late renewal
 //!   into an outage of the whole cluster.
@@ -86,7 +86,7 @@ impl Revocations {
     /// Reads `file`, for the truststore of `tls`.
     pub(super) fn open(file: CrlFile, tls: &Tls, fs: &dyn Fs) -> Result<Self, TlsError> {
         let seen = Mutex::new(Inputs::of(&file, tls, fs));
-        let lists = ArcSwap::from_pointee(load(&file, tls, fs)?);
+        let lists = ArcSwap::from_pointee(load(&file, tls, &[], fs)?);
         Ok(Self { file, lists, generation: 1.into(), seen, logged_day: 0.into() })
     }
 
@@ -97,12 +97,19 @@ impl Revocations {
 
     /// Reloads the file if it or the truststore has changed, and logs the outcome. `now` is in seconds
     /// since the Unix epoch.
-    pub(super) fn refresh(&self, listener: &str, tls: &Tls, fs: &dyn Fs, now: u64) {
+    pub(super) fn refresh(
+        &self,
+        listener: &str,
+        tls: &Tls,
+        in_force: &[X509],
+        fs: &dyn Fs,
+        now: u64,
+    ) {
         let (inputs, path) = (Inputs::of(&self.file, tls, fs), self.file.path.display());
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         if *seen != inputs {
             *seen = inputs;
-            match load(&self.file, tls, fs) {
+            match load(&self.file, tls, in_force, fs) {
                 Ok(lists) => {
                     self.lists.store(Arc::new(lists));
                     self.generation.fetch_add(1, Ordering::Release);
@@ -151,7 +158,8 @@ impl Inputs {
     }
 }
 
-fn load(file: &CrlFile, tls: &Tls, fs: &dyn Fs) -> Result<Vec<List>, TlsError> {
+/// `in_force` are the CAs that admit peers now. The truststore of `tls` may never replace them.
+fn load(file: &CrlFile, tls: &Tls, in_force: &[X509], fs: &dyn Fs) -> Result<Vec<List>, TlsError> {
     let fail = |why: String| TlsError::Store {
         key: file.key.clone(),
         place: format!("={}", file.path.display()),
@@ -159,8 +167,8 @@ fn load(file: &CrlFile, tls: &Tls, fs: &dyn Fs) -> Result<Vec<List>, TlsError> {
     };
     let bytes = fs.read(&file.path, FILE_BYTES_MAX);
     let lists = parse(bytes.map_err(|e| fail(format!("cannot be read: {e}")))?).map_err(fail)?;
-    let trusted = store::trusted(tls.trusted.as_ref(), fs)?;
-    if !lists.iter().any(|list| trusted.cas().iter().any(|ca| list.is_signed_by(ca))) {
+    let have_signed = |cas: &[X509]| lists.iter().any(|l| cas.iter().any(|ca| l.is_signed_by(ca)));
+    if !have_signed(in_force) && !have_signed(store::trusted(tls.trusted.as_ref(), fs)?.cas()) {
         let why = "has no CRL that a CA in the truststore signed, so every peer would be rejected";
         return Err(fail(why.to_owned()));
     }

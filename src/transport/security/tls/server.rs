@@ -148,6 +148,11 @@ impl Server {
         self.now.store(other.now.load_full());
     }
 
+    /// What verifies clients now, if they are checked against CRLs.
+    pub(super) fn trusted(&self) -> Option<Arc<Trusted>> {
+        self.now.load().with_crls.clone()
+    }
+
     pub(super) fn set_provisional(&self, is_provisional: bool) {
         self.is_provisional.store(is_provisional, Ordering::Release);
     }
@@ -181,7 +186,7 @@ impl Server {
 
     /// What is needed to notice that a client's certificate is revoked later; `None` without CRLs.
     pub(crate) fn admitted(&self, shown: Option<&[CertificateDer<'static>]>) -> Option<Admitted> {
-        let trusted = self.now.load().with_crls.clone()?;
+        let trusted = self.trusted()?;
         Some(Admitted { trusted, chain: shown?.into(), at: UnixTime::now() })
     }
 
