@@ -110,7 +110,7 @@ pub(crate) async fn start(
     watchers::status("Waiting for a majority of the controllers");
     let subscription = first_image(client.source(), config).await?;
     let layers = context::layers(config, config.node_id, &subscription.image);
-    certificates::load_dynamic(world, layers).await?;
+    certificates::load_dynamic(config, world, layers).await?;
     watchers::status("Loading logs and registering with the controller");
     let tier = tier_driver::of_broker(config, world, &dirs.cluster_id, &subscription.image)?;
     let replicas = load(config, world, dirs, &subscription.image)?;

@@ -15,6 +15,8 @@ use crate::{
 
 /// How often files are looked at.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+const WAIVED: &str = "vltava.security.waived.settings";
+const DYNAMIC_TRUSTSTORE: &str = "dynamic.truststore";
 const DAY_S: u64 = 86_400;
 /// So long before a certificate expires it is told, once a day.
 const WARN_BEFORE_S: u64 = 30 * DAY_S;
@@ -78,11 +80,25 @@ pub(super) async fn follow(
 }
 
 /// Applies the dynamic keystores and truststores, before the broker accepts a client.
-pub(super) async fn load_dynamic(world: &World, layers: Layers) -> Result<(), NodeError> {
+pub(super) async fn load_dynamic(
+    config: &ServerConfig,
+    world: &World,
+    layers: Layers,
+) -> Result<(), NodeError> {
     let now = seconds(world);
     let (held, own) = (Arc::clone(&world.certificates), layers.clone());
     let loaded = tokio::task::spawn_blocking(move || held.load_dynamic_trust(&own, now)).await;
-    loaded.map_err(std::io::Error::from)?.map_err(NodeError::Ended)?;
+    if let Err(why) = loaded.map_err(std::io::Error::from)? {
+        // The config can be corrected only while a controller runs, which may be this node.
+        if !layers.get::<Vec<String>>(WAIVED).iter().any(|name| name == DYNAMIC_TRUSTSTORE) {
+            return Err(NodeError::Ended(format!(
+                "{why}. To start with that one and correct the config, add {DYNAMIC_TRUSTSTORE} \
+                 to {WAIVED}"
+            )));
+        }
+        tracing::warn!("Starting because {WAIVED} has {DYNAMIC_TRUSTSTORE}: {why}");
+        world.certificates.load_dynamic_trust(&config.layers, now).map_err(NodeError::Ended)?;
+    }
     renew(world, layers, now).await;
     Ok(())
 }

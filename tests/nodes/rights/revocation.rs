@@ -175,6 +175,20 @@ async fn every_ca_of_a_chain_needs_a_crl_and_can_be_revoked() {
     node.await_log("has an issuer without a CRL in vltava.ssl.crl.location");
 }
 
+#[test]
+fn a_dynamic_truststore_that_would_have_no_effect_is_rejected() {
+    let ca = Authority::new("ca");
+    let console =
+        format!("vltava.http.listener=https://127.0.0.1:{}\nvltava.http.page=true\n", free_port());
+    let mut node = mutual(&ca, &ca.pem, &ca.crl(&[]), &console);
+    start(&mut node);
+    for (listener, fix) in [("SAFE", "lower case"), ("https", "restart")] {
+        let key = format!("listener.name.{listener}.ssl.truststore.location");
+        let result = node.alter((BROKER, "1"), &[(&key, node.dir.join("ca.pem").to_str())]);
+        assert!(result.error_message.is_some_and(|why| why.contains(fix)), "{listener}");
+    }
+}
+
 #[tokio::test]
 async fn a_node_replaces_its_own_revoked_certificate() {
     let ca = Authority::new("ca");

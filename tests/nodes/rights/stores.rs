@@ -65,6 +65,16 @@ async fn a_restart_never_returns_to_the_static_truststore() {
     node.start();
     assert!(!node.ended().success());
     node.await_log("failed to load the truststore that a dynamic config sets for listener SAFE");
+
+    let settings = fs::read_to_string(node.config()).unwrap();
+    fs::write(node.config(), settings + "\nvltava.security.waived.settings=dynamic.truststore\n")
+        .unwrap();
+    node.restart();
+    eventually("the broker serves", || node.metadata().is_some());
+    let both = node.dir.join("both.pem");
+    let corrected =
+        node.alter((BROKER, "1"), &[("listener.name.safe.ssl.truststore.location", both.to_str())]);
+    assert_eq!(corrected.error_code, ErrorCode::None, "{corrected:?}");
 }
 
 #[tokio::test]

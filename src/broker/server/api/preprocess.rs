@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     base::ErrorCode,
-    config::dynamic,
+    config::{dynamic, http::HTTPS},
     metadata::ConfigResource,
     server::{
         api::loggers,
@@ -48,7 +48,7 @@ pub(super) fn decide(
 }
 
 /// Checks the changes of one resource as far as only this node can; all that is not a broker's
-/// passes, and on a controller everything does.
+/// passes, and a controller checks only the keys' form.
 ///
 /// # Errors
 /// `InvalidRequest`: the change is another broker's, or does not suit this one.
@@ -57,6 +57,9 @@ pub(super) fn check(
     (kind, name): (i8, &str),
     changes: &[Change<'_>],
 ) -> Result<(), Failure> {
+    if kind == BROKER {
+        check_tls_prefixes(changes)?;
+    }
     if node.role() != Role::Broker || kind != BROKER {
         return Ok(());
     }
@@ -80,14 +83,39 @@ pub(super) fn check(
     dynamic::check_pools(&set, &layers).map_err(refuse)
 }
 
+/// Kafka ignores a listener prefix with capitals, so a CA would stay trusted without a word.
+fn check_tls_prefixes(changes: &[Change<'_>]) -> Result<(), Failure> {
+    let is_ignored = |key: &str| {
+        key.contains(".ssl.")
+            && key.starts_with("listener.name.")
+            && key.contains(char::is_uppercase)
+    };
+    match changes.iter().find(|(key, operation, _)| *operation == SET && is_ignored(key)) {
+        Some((key, ..)) => Err(refuse(format!(
+            "{key} would have no effect: write the listener name in lower case"
+        ))),
+        None => Ok(()),
+    }
+}
+
 /// New certificates must be such as clients and the other brokers would take for the old ones
 /// (`DynamicListenerConfig`).
 fn check_certificates(node: &dyn Admin, changes: &[Change<'_>]) -> Result<(), Failure> {
     if !changes.iter().any(|(key, ..)| key.contains(".ssl.")) {
         return Ok(());
     }
+    let shares_trust = node.settings().https().is_some_and(|https| https.trusts_like() != HTTPS);
     let mut layers = node.layers(&node.image());
     for (key, operation, value) in changes {
+        if shares_trust
+            && *operation == SET
+            && key.starts_with("listener.name.https.ssl.truststore.")
+        {
+            return Err(refuse(format!(
+                "{key}: the web console uses the truststore of its sign-in listener. To give it \
+                 its own, set the key in the configuration file and restart"
+            )));
+        }
         match value.filter(|_| *operation == SET) {
             Some(value) => layers.dynamic_broker.insert((*key).to_owned(), value.to_owned()),
             None => layers.dynamic_broker.remove(*key),
