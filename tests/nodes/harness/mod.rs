@@ -48,5 +48,5 @@ pub(crate) fn cannot_run(why: &str) {
     use std::io::Write as _;
     assert!(std::env::var_os("CI").is_none_or(|ci| ci.is_empty()), "not run: {why}");
     let test = std::thread::current().name().unwrap_or_default().to_owned();
-    writeln!(std::io::stderr(), "not run: {test} {why}").unwrap();
+    std::io::stderr().write_all(format!("not run: {test} {why}\n").as_bytes()).unwrap();
 }
