@@ -87,16 +87,17 @@ def configs(boot, topic):
               re.search(r"\(id: (\d+)", tool("broker-api-versions", *to)).group(1)]
     static = tool("configs", *to, *broker, "--describe", "--all")
     check(re.search(r"^\s*node\.id=\d+ ", static, re.M), "the broker's node.id is not shown")
-    tool("configs", *to, *broker, "--alter", "--add-config", "log.retention.ms=98765432")
+    # Other clients use this broker meanwhile and check the defaults of their topics: no topic inherits this key.
+    tool("configs", *to, *broker, "--alter", "--add-config", "max.connections.per.ip=98765432")
     told = lambda: tool("configs", *to, *broker, "--describe")
-    until(lambda: "log.retention.ms=98765432" in told(), "the broker's altered value")
-    tool("configs", *to, *broker, "--alter", "--delete-config", "log.retention.ms")
-    until(lambda: "log.retention.ms" not in told(), "the broker's deleted value to go")
+    until(lambda: "max.connections.per.ip=98765432" in told(), "the broker's altered value")
+    tool("configs", *to, *broker, "--alter", "--delete-config", "max.connections.per.ip")
+    until(lambda: "max.connections.per.ip" not in told(), "the broker's deleted value to go")
     everyone = ["--entity-type", "brokers", "--entity-default"]
-    tool("configs", *to, *everyone, "--alter", "--add-config", "log.retention.ms=87654321")
+    tool("configs", *to, *everyone, "--alter", "--add-config", "max.connections.per.ip=87654321")
     told = lambda: tool("configs", *to, *everyone, "--describe")
-    until(lambda: "log.retention.ms=87654321" in told(), "the cluster-wide value")
-    tool("configs", *to, *everyone, "--alter", "--delete-config", "log.retention.ms")
+    until(lambda: "max.connections.per.ip=87654321" in told(), "the cluster-wide value")
+    tool("configs", *to, *everyone, "--alter", "--delete-config", "max.connections.per.ip")
 
 
 def console(boot, topic):
