@@ -1,4 +1,65 @@
-//! Paths of earlier releases. Nothing in this repository uses them.
+//! Paths and functions of earlier releases.
+
+use super::{
+    Coordinators,
+    group::shard::Shard,
+    runtime::{
+        calls::{Ticket, Token},
+        machine::Machine,
+        ports::Appended,
+    },
+    transaction::shard::TxnShard,
+};
+use crate::base::{ErrorCode, Mono, Offset, PartitionId};
+
+type At<M> = <M as Machine>::At;
+type Effects<M> = Vec<<M as Machine>::Effect>;
+
+/// Methods of [`Machine`] that callers of 0.1.0 use without importing the trait.
+macro_rules! inherent {
+    ($shard:ty: $($name:ident($($argument:ident: $kind:ty),*);)*) => {
+        impl $shard {
+            $(pub fn $name(&mut self, $($argument: $kind),*) {
+                Machine::$name(self, $($argument),*);
+            })*
+        }
+    };
+    ($shard:ty) => {
+        inherent! { $shard:
+            handle(token: Token, call: <Self as Machine>::Call, at: At<Self>,
+                out: &mut Effects<Self>);
+            appended(ticket: Ticket, result: Result<Appended, ErrorCode>, at: At<Self>,
+                out: &mut Effects<Self>);
+            committed(high_watermark: Offset, at: At<Self>, out: &mut Effects<Self>);
+            on_deadline(at: At<Self>, out: &mut Effects<Self>);
+        }
+
+        impl $shard {
+            pub fn first_uncommitted(&self) -> Option<Offset> {
+                Machine::first_uncommitted(self)
+            }
+
+            pub fn next_deadline(&self) -> Mono {
+                Machine::next_deadline(self)
+            }
+        }
+    };
+}
+
+inherent!(Shard);
+inherent!(TxnShard);
+inherent! { Shard:
+    commit_lost(error: ErrorCode, at: At<Self>, out: &mut Effects<Self>);
+    replay_end_txn(producer_id: i64, commit: bool);
+}
+
+impl Coordinators {
+    #[deprecated = "renamed to `served`"]
+    #[must_use]
+    pub fn coordinated(&self) -> Vec<PartitionId> {
+        self.served()
+    }
+}
 
 #[deprecated = "moved to `coordinator::group::assignor`"]
 pub mod assignor {

@@ -1,9 +1,88 @@
 //! Paths and functions of earlier releases. Nothing in this repository uses them.
 
-use super::{partition::Partition, table::Slot};
-use crate::base::{ErrorCode, Now};
+use std::{
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use bytes::Bytes;
+use futures::channel::oneshot::Receiver;
+
+use super::{
+    partition::{Committed, Found, Partition, Receipt, Refusal},
+    read::session::{FetchContext, FetchSessions, Look},
+    table::{Acks, ReplicaTable, Slot},
+    txn::Origin,
+    wake_up::{Listeners, WakeUp},
+};
+use crate::{
+    base::{ErrorCode, Now, Offset},
+    log::VerificationGuard,
+    record::Validated,
+};
+
+impl WakeUp {
+    #[deprecated = "renamed to `poll_woken`"]
+    pub fn poll_rung(&self, request: u64, cx: &mut Context<'_>) -> Poll<()> {
+        self.poll_woken(request, cx)
+    }
+}
+
+impl Listeners {
+    #[deprecated = "renamed to `wake`"]
+    pub fn ring(&mut self) {
+        self.wake();
+    }
+}
+
+impl FetchSessions {
+    #[deprecated = "renamed to `woken`"]
+    pub fn rang(&mut self, context: &FetchContext, ids: &[u64]) -> Vec<Look> {
+        self.woken(context, ids)
+    }
+}
+
+impl ReplicaTable {
+    #[deprecated = "use `append_from`"]
+    pub fn append_own(
+        &self,
+        slot: &Arc<Slot>,
+        batch: &Validated,
+        leader_epoch: i32,
+    ) -> Result<(Offset, Offset), Refusal> {
+        self.append_from(slot, batch, Some(leader_epoch), Origin::Group(None))
+    }
+
+    #[deprecated = "renamed to `produce`"]
+    pub fn produce_in_txn(
+        &self,
+        slot: &Arc<Slot>,
+        records: &Bytes,
+        guard: Option<VerificationGuard>,
+        acks: Acks,
+        api_version: i16,
+        now: Now,
+    ) -> Result<(Receipt, Option<Receiver<Committed>>), Refusal> {
+        self.produce(slot, records, guard, acks, api_version, now)
+    }
+}
 
 impl Partition {
+    #[deprecated = "a fetch registers itself"]
+    pub fn listen(&mut self, wake_up: &Arc<WakeUp>, id: u64) {
+        self.readers.add(wake_up, id);
+    }
+
+    #[deprecated = "a fetch registers itself"]
+    pub fn listen_as_follower(&mut self, wake_up: &Arc<WakeUp>, id: u64) {
+        self.followers.add(wake_up, id);
+    }
+
+    #[deprecated = "use `marks`"]
+    pub fn nothing(&mut self, now: Now) -> Result<Found, Refusal> {
+        self.marks(now).map(Found::nothing)
+    }
+
     #[deprecated = "without effect: the connection repeats an error for the batches in flight"]
     pub fn turn_away(&mut self, _producer: (i64, i16), _code: ErrorCode, _now: Now) {}
 }

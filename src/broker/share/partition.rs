@@ -33,7 +33,7 @@ pub(super) struct Writes {
     /// The number of the write that carries what is queued.
     pub(super) next: WriteNo,
     pub(super) queued: Vec<StateBatch>,
-    under_way: Option<Vec<StateBatch>>,
+    pub(super) under_way: Option<Vec<StateBatch>>,
 }
 
 /// One partition of one share group.

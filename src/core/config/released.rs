@@ -18,3 +18,15 @@ pub mod sections {
         transactions::TransactionConfig,
     };
 }
+
+impl super::TopicConfig {
+    #[deprecated = "the log derives it from its own settings"]
+    #[must_use]
+    pub fn max_segment_ms(&self) -> i64 {
+        if self.cleanup.compact && self.max_compaction_lag_ms > 0 {
+            self.max_compaction_lag_ms.min(self.segment_ms)
+        } else {
+            self.segment_ms
+        }
+    }
+}

@@ -11,6 +11,33 @@ macro_rules! paths {
     )*};
 }
 
+/// Methods of 0.1.0 that `functions.txt` cannot see behind an alias or a macro.
+macro_rules! methods {
+    ($($owner:ty [$($method:ident)*])*) => {
+        const _: () = {
+            use vltava::{coordinator, quorum, replica, share};
+            $($(let _ = <$owner>::$method;)*)*
+        };
+    };
+}
+
+methods! {
+    replica::bell::Bell [begin_request is_superseded new poll_rung take]
+    replica::bell::Listeners [add]
+    replica::partition::Partition [listen listen_as_follower]
+    coordinator::Coordinators [elected hold partition_of resigned serve set_partition_count stop]
+    coordinator::ShareStates [elected hold resigned serve set_partition_count stop]
+    coordinator::Transactions [hold partition_of resigned serve set_partition_count stop]
+    coordinator::shard::Shard [appended commit_lost committed first_uncommitted handle next_deadline
+        on_deadline replay_end_txn]
+    coordinator::txn_shard::TxnShard [appended committed first_uncommitted handle next_deadline
+        on_deadline]
+    quorum::Doorman [check_cluster]
+    quorum::Quorum [doorman]
+    share::leavers::Leavers [has is_empty]
+    dyn coordinator::OffsetsLog [bounds committed read]
+}
+
 mod first;
 mod lists;
 mod second;

@@ -9,10 +9,29 @@ use super::{
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mutant, Now, Offset, mutant},
-    log::LogError,
+    log::{EpochEnd, LogError},
 };
 
 impl Partition {
+    /// Where the log of a reader at `from` diverges from this one, if it does.
+    ///
+    /// # Errors
+    /// `OffsetOutOfRange`, or the directory failed.
+    pub fn divergence(
+        &mut self,
+        from: Offset,
+        last_epoch: LeaderEpoch,
+        now: Now,
+    ) -> Result<Option<EpochEnd>, Refusal> {
+        if last_epoch < 0 || self.is_remote(from) || mutant(Mutant::SkipEpochTruncation) {
+            return Ok(None);
+        }
+        let end = self.log.end_offset_for(last_epoch, now)?;
+        let end = end.filter(|_| from >= self.log.log_start_offset());
+        let end = end.ok_or(ErrorCode::OffsetOutOfRange)?;
+        Ok((end.epoch < last_epoch || end.end < from).then_some(end))
+    }
+
     /// Where the log stands.
     ///
     /// # Errors
@@ -132,14 +151,7 @@ impl Partition {
         last_epoch: LeaderEpoch,
         now: Now,
     ) -> Result<Served, Refusal> {
-        let mut diverging = None;
-        if last_epoch >= 0 && !self.is_remote(reading.from) && !mutant(Mutant::SkipEpochTruncation)
-        {
-            let end = self.log.end_offset_for(last_epoch, now)?;
-            let end = end.filter(|_| reading.from >= self.log.log_start_offset());
-            let end = end.ok_or(ErrorCode::OffsetOutOfRange)?;
-            diverging = (end.epoch < last_epoch || end.end < reading.from).then_some(end);
-        }
+        let diverging = self.divergence(reading.from, last_epoch, now)?;
         let found = match diverging {
             Some(_) => Found::nothing(self.marks(now)?),
             None => self.read_if(reading, now)?,
