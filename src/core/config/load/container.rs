@@ -237,6 +237,11 @@ pub(super) fn additions(
         let others = || dialects::data_directory(given, sources, container).filter(|_| !is_used);
         out.push(("log.dirs", bitnamis.or_else(others).unwrap_or_else(|| DATA.to_owned())));
     }
+    if text("vltava.log.level").is_none() {
+        let level = environment::root_log_level(&sources.environment);
+        // Testcontainers waits for the lines that `cli` logs when the node is ready.
+        out.extend(level.map(|level| ("vltava.log.level", format!("{level},cli=info"))));
+    }
     if zookeeper::is_configured(given) {
         out.extend(zookeeper::single_node(given));
         let internal = internal_topics(given, &out);

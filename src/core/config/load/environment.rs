@@ -81,7 +81,7 @@ const SCRIPTS: &[(&[&str], &str)] = &[
         &[
             "KAFKA_LOG4J_OPTS",
             "KAFKA_LOG4J_CMD_OPTS",
-            "KAFKA_LOG4J_ROOT_LOGLEVEL",
+            ROOT_LOG_LEVEL,
             "KAFKA_LOG4J_LOGGERS",
             "KAFKA_TOOLS_LOG4J_LOGLEVEL",
             "LOG_DIR",
@@ -107,6 +107,20 @@ const SCRIPTS: &[(&[&str], &str)] = &[
          `ssl.*`",
     ),
 ];
+
+const ROOT_LOG_LEVEL: &str = "KAFKA_LOG4J_ROOT_LOGLEVEL";
+
+/// Our name for the level that Apache's and Confluent's images give to Log4j's root logger.
+pub(super) fn root_log_level(environment: &[(String, String)]) -> Option<&'static str> {
+    let (_, level) = environment.iter().find(|(name, _)| name == ROOT_LOG_LEVEL)?;
+    match level.trim().to_ascii_lowercase().as_str() {
+        "fatal" => Some("error"),
+        "all" => Some("trace"),
+        level => {
+            ["off", "error", "warn", "info", "debug", "trace"].into_iter().find(|l| *l == level)
+        }
+    }
+}
 
 /// Options of the Java process that a Kafka server is.
 pub(super) const JAVA_OPTIONS: &str = "KAFKA_OPTS";
@@ -134,6 +148,7 @@ pub(super) fn without_effect(
     let set = |name: &str| {
         let given = environment.iter().any(|(n, value)| n == name && !value.is_empty());
         let heeded = (has_log_file && name == "LOG_DIR")
+            || (container && name == ROOT_LOG_LEVEL && root_log_level(environment).is_some())
             || (name == JAVA_OPTIONS && jaas_file(environment).is_some())
             || (name == JAVA_OPTIONS && environment.iter().any(names_kerberos));
         let for_oauth = name == JAVA_OPTIONS

@@ -25,10 +25,14 @@ services:
     depends_on: {topics: {condition: service_completed_successfully}}
     entrypoint: [/bin/sh, -c]
     command: ["kafka-console-consumer --bootstrap-server kafka:29092 --topic users --from-beginning --max-messages 1"]
+  offsets:
+    image: confluentinc/cp-kafka
+    depends_on: {topics: {condition: service_completed_successfully}}
+    command: kafka-run-class kafka.tools.GetOffsetShell --bootstrap-server kafka:29092 --topic users --time -2
   too-few:
     image: confluentinc/cp-kafka
     depends_on: {kafka: {condition: service_healthy}}
     command: cub kafka-ready 2 1 --bootstrap_broker_list=kafka:29092
 x-test:
-  prints: {reader: [ada]}
+  prints: {reader: [ada], offsets: ["users:0:0", "users:1:0", "users:2:0"]}
   fails: {too-few: "Kafka at kafka:29092 is not ready after 1 s"}
