@@ -38,32 +38,48 @@ def debian_base(suite: str, architecture: str, *more: str) -> Path:
     return archive
 
 
+Buildah = Callable[..., str]
+BUILD = ["bud", "--isolation", "chroot", "--format", "docker", "--pull-never", "--tag", "vltava"]
+
+
 @contextmanager
-def image(target: str, binary: Path, work: Path, architecture: str, **arguments: str) -> Iterator[Callable[..., str]]:
-    """Builds a target as `vltava`, and gives the buildah whose storage has it."""
+def storage(work: Path) -> Iterator[Buildah]:
+    """A buildah with its images and cache mounts in `work`."""
     packages.debian("buildah")
-    work = work / f"build-{target}"
+    work.mkdir(parents=True, exist_ok=True)
 
     def buildah(*words: str | Path) -> str:
         return call("buildah", "--storage-driver", "overlay", "--root", work / "storage", "--runroot",
-                    work / "run", *words)
+                    work / "run", *words, TMPDIR=str(work))
 
-    call(ROOT / "scripts" / "install", "--image", work / "stage" / "rootfs", VLTAVA_BINARY=str(binary))
     try:
-        if target == "default":
-            base = buildah("from", "scratch")
-            buildah("config", "--arch", architecture, base)
-            call("tar", "-xf", debian_base(SUITE, architecture), "-C", buildah("mount", base))
-            buildah("commit", "--rm", "--format", "docker", base, "localhost/base")
-        # Without --target, the Dockerfile must give the default image.
-        buildah("bud", "--isolation", "chroot", "--format", "docker", "--pull-never", "--tag", "vltava",
-                *(["--target", target] if target != "default" else []), "--build-arg", "BASE=localhost/base",
-                "--arch", architecture, *(f"--build-arg={name}={value}" for name, value in arguments.items()),
-                "--build-context", f"build={work / 'stage'}", "--file", ROOT / "Dockerfile", ROOT)
         yield buildah
     finally:
         buildah("rm", "--all")
         subprocess.run(["umount", work / "storage" / "overlay"], capture_output=True, check=False)
+
+
+def add_base(buildah: Buildah, archive: Path, *config: str) -> None:
+    """Makes a tar file the image localhost/base."""
+    base = buildah("from", "scratch")
+    buildah("config", *config, base)
+    call("tar", "-xf", archive, "-C", buildah("mount", base))
+    buildah("commit", "--rm", "--format", "docker", base, "localhost/base")
+
+
+@contextmanager
+def image(target: str, binary: Path, work: Path, architecture: str, **arguments: str) -> Iterator[Buildah]:
+    """Builds a target as `vltava`, and gives the buildah whose storage has it."""
+    work = work / f"build-{target}"
+    call(ROOT / "scripts" / "install", "--image", work / "stage" / "rootfs", VLTAVA_BINARY=str(binary))
+    with storage(work) as buildah:
+        if target == "default":
+            add_base(buildah, debian_base(SUITE, architecture), "--arch", architecture)
+        # Without --target, the Dockerfile must give the default image.
+        buildah(*BUILD, *(["--target", target] if target != "default" else []), "--build-arg", "BASE=localhost/base",
+                "--arch", architecture, *(f"--build-arg={name}={value}" for name, value in arguments.items()),
+                "--build-context", f"build={work / 'stage'}", "--file", ROOT / "Dockerfile", ROOT)
+        yield buildah
 
 
 def unpack(target: str, binary: Path, work: Path, into: Path) -> float:
