@@ -8,7 +8,6 @@ use vltava_app::{
     base::{ErrorCode, PartitionId},
     coordinator::{
         group::{calls::Call, offsets::calls::EndTxnCall, shard::Shard},
-        runtime::machine::Machine as _,
         transaction::{
             calls::{MarkerAnswer, Markers},
             records::TopicPartition,
