@@ -96,7 +96,7 @@ pub(crate) fn open(
     let shared = shared(config, REQUEST_MEMORY_BYTES, &broker.connections);
     let serve = |listener: Listener| {
         let service = Clients::of_broker(Arc::clone(broker)).counted_in(requests.clone());
-        listener.serve(Arc::new(service), shared.clone())
+        service.serve(listener, shared.clone())
     };
     bound.0.into_iter().map(serve).collect()
 }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::{
     base::Principal,
-    net::{ConnInfo, Dispatch, Payer, Response, Service},
+    net::{ConnInfo, Dispatch, Listener, ListenerHandle, Payer, Response, Service, Shared},
     security::{authorizer::Authorizer, quota::Limited},
     server::{
         api::{self, Row, Run},
@@ -225,6 +225,15 @@ impl Service for Clients {
 }
 
 impl Clients {
+    /// Serves `listener`. It instantiates the connection loop in this crate, which is optimized for
+    /// speed, unlike its caller's.
+    #[doc(hidden)]
+    #[inline(never)]
+    #[must_use = "dropping the handle ends the listener and its connections"]
+    pub fn serve(self, listener: Listener, shared: Shared) -> ListenerHandle {
+        listener.serve(Arc::new(self), shared)
+    }
+
     fn dispatch(&self, conn: &ConnInfo, session: &mut Session, request: &Bytes) -> Dispatch {
         let outcome = self.handle(conn, session, request);
         let allowance = session.allowance.take();
