@@ -9,7 +9,7 @@ use crate::{jobs, number, plan::BAD_DISK_SEEDS, run_until_found};
 
 /// Every bug that the simulation must find, and the first seed that met it when it was last looked for:
 /// the search begins there.
-const ALL: [(Mutant, u64); 36] = [
+const ALL: [(Mutant, u64); 38] = [
     (Mutant::AckBeforeIsr, 1),
     (Mutant::HighWatermarkIsLogEnd, 1),
     (Mutant::SkipEpochTruncation, 3),
@@ -43,13 +43,16 @@ const ALL: [(Mutant, u64); 36] = [
     (Mutant::TopicIdReused, 26),
     (Mutant::FlushAfterDeletion, 103),
     (Mutant::VolumeSyncSkipped, 13),
+    (Mutant::JournalUnsynced, 1),
+    (Mutant::JournalEmptiedEarly, 1),
     (Mutant::CorruptionSkipped, BAD_DISK_SEEDS + 1),
     (Mutant::TxnIndexTrusted, BAD_DISK_SEEDS + 1),
     (Mutant::ShortReplicaElected, BAD_DISK_SEEDS + 10),
 ];
 
 /// Bugs that seeds rarely meet. `tests/planted-bugs` names the test that finds each.
-const RARE: [Mutant; 6] = [
+const RARE: [Mutant; 7] = [
+    Mutant::JournalOutlivesSegment,
     Mutant::LoadedUnseen,
     Mutant::LoadUncommitted,
     Mutant::AcceptStaleCoordinator,

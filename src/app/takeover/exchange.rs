@@ -28,7 +28,7 @@ use crate::{
         ServerConfig,
         meta_properties::{Ensemble, IdentityError, METADATA_LOG},
     },
-    log::names::PARTITION_METADATA,
+    log::{LogDir, LogError, names::PARTITION_METADATA},
     metadata::{
         Image, Position, Record,
         features::{KRAFT_VERSION, RECORDS_VERSION, RECORDS_VERSION_SECURITY, oldest_release},
@@ -153,6 +153,10 @@ impl<'a> StoppedNode<'a> {
         let dirs = config.all_directories();
         let mut locks = Vec::new();
         for dir in &dirs {
+            match LogDir::complete_segments(fs, dir) {
+                Err(LogError::Locked(_)) => return Err(TakeoverError::Running(dir.clone())),
+                done => done.map_err(|e| at(dir)(io::Error::other(e)))?,
+            }
             let path = dir.join(LOCK);
             // Whoever ran there left one; without it nothing is written.
             if fs.stat(&path).map_err(at(&path))?.is_some() {

@@ -36,6 +36,7 @@ mod close_driver;
 pub mod cut_off_driver;
 pub mod dirs;
 pub mod fetcher;
+mod flushes;
 pub mod integrity;
 pub mod isr_driver;
 pub mod isr_queue;

@@ -6,7 +6,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Bound,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicUsize, Ordering},
     },
 };
@@ -36,7 +36,7 @@ use crate::{
         NodeId, Now, Offset, PartitionId, TopicPartition, Uuid, blocking,
         ports::{Clock, Entropy},
     },
-    log::{FlushDriver, FlushMark, LogDir, LogError, VerificationGuard, integrity::Manifest},
+    log::{FlushDriver, LogDir, VerificationGuard, integrity::Manifest},
     metadata::{self, Image},
     record::Scratch,
 };
@@ -404,15 +404,20 @@ impl ReplicaTable {
         now: Now,
     ) -> Result<(Receipt, Option<oneshot::Receiver<Committed>>), Refusal> {
         let producer = Producer { guard, acks, api_version, may_skip_batches: true };
-        self.produce_for(producer, slot, records, now)
+        let mut flushes = Vec::new();
+        let done = self.produce_for(producer, slot, records, now, &mut flushes);
+        self.flush_all(flushes);
+        done
     }
 
+    /// Adds `slot` to `flushes` if it needs [`ReplicaTable::flush_all`].
     pub(crate) fn produce_for(
         &self,
         producer: Producer,
         slot: &Arc<Slot>,
         records: &Bytes,
         now: Now,
+        flushes: &mut Vec<Arc<Slot>>,
     ) -> Result<(Receipt, Option<oneshot::Receiver<Committed>>), Refusal> {
         let done = SCRATCH.with_borrow_mut(|scratch| {
             let mut partition = slot.lock_for_io()?;
@@ -433,7 +438,7 @@ impl ReplicaTable {
             self.isr.watch(slot);
         }
         if durable {
-            self.flush(slot);
+            flushes.push(Arc::clone(slot));
         }
         Ok((done, wait))
     }
@@ -477,50 +482,5 @@ impl ReplicaTable {
                 self.isr.propose(&slot);
             }
         }
-    }
-
-    /// Asks for a flush of `slot`; whoever waits is told when it is done. While one is under way
-    /// the request joins the next, which covers all that came meanwhile: group commit.
-    pub fn flush(&self, slot: &Arc<Slot>) {
-        let flusher = Arc::downgrade(&self.dirs[slot.dir()].flusher);
-        begin_flush(slot, flusher, &self.clock);
-    }
-
-    /// As [`ReplicaTable::flush`], for a task that must not hang: beginning a flush opens files.
-    pub(super) fn flush_isolated(&self, slot: &Arc<Slot>) {
-        if blocking::Replaceable::current().is_some() {
-            return self.flush(slot);
-        }
-        let flusher = Arc::downgrade(&self.dirs[slot.dir()].flusher);
-        let (owned, clock) = (Arc::clone(slot), Arc::clone(&self.clock));
-        slot.log_dir().run(move || begin_flush(&owned, flusher, &clock));
-    }
-}
-
-fn begin_flush(slot: &Arc<Slot>, flusher: Weak<FlushDriver>, clock: &Arc<dyn Clock>) {
-    // Without a driver the process is stopping; the clean stop flushes.
-    let Some(driver) = flusher.upgrade() else { return };
-    // The end of a stall flushes what is due.
-    let Some(ticket) = slot.lock_for_io().ok().and_then(|mut p| p.begin_flush()) else { return };
-    let (slot, clock, asked) = (Arc::clone(slot), Arc::clone(clock), clock.now().mono);
-    let waits = Arc::clone(&driver.waits);
-    let done = move |done: Result<_, _>| {
-        if done.is_ok() {
-            waits.count(clock.now().mono.since(asked));
-        }
-        end_flush(&slot, flusher, &clock, done);
-    };
-    driver.submit(ticket, Box::new(done));
-}
-
-fn end_flush(
-    slot: &Arc<Slot>,
-    flusher: Weak<FlushDriver>,
-    clock: &Arc<dyn Clock>,
-    done: Result<FlushMark, LogError>,
-) {
-    let again = slot.lock().end_flush(done, clock.now());
-    if again {
-        begin_flush(slot, flusher, clock);
     }
 }

@@ -135,6 +135,8 @@ impl Work {
                 Some(slot.lock().high_watermark())
             }),
             Self::RecoveryPoints => {
+                // A failure has taken the directory offline, which logs it.
+                _ = table.dirs()[dir].log_dir.checkpoint_journal();
                 write_recovery_points_in(table, dir);
                 write_cleaner_points_in(table, dir);
             }

@@ -10,7 +10,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use futures::task::AtomicWaker;
+use crate::base::wake::Signal;
 
 #[derive(Debug, Default)]
 struct News {
@@ -23,7 +23,7 @@ struct News {
 pub struct WakeUp {
     news: Mutex<News>,
     request: AtomicU64,
-    waker: AtomicWaker,
+    waker: Signal,
 }
 
 impl WakeUp {

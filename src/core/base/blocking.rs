@@ -4,7 +4,7 @@
 //! replaces the task ([`Replaceable`]).
 
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     fmt,
     future::poll_fn,
     pin::Pin,
@@ -28,6 +28,7 @@ pub type Hook = fn(&mut dyn FnMut());
 static HOOK: OnceLock<Hook> = OnceLock::new();
 
 thread_local! {
+    static IS_IN_CALL: Cell<bool> = const { Cell::new(false) };
     static CURRENT: RefCell<Option<Arc<Replaceable>>> = const { RefCell::new(None) };
 }
 
@@ -37,11 +38,12 @@ pub fn set_hook(hook: Hook) {
 }
 
 /// Runs `work` on this thread without holding up other tasks if it blocks. `work` must not use the
-/// async runtime.
+/// async runtime. Calls within it cost nothing, so a request wraps all its appends in one.
 pub fn call<T>(mut work: impl FnMut() -> T) -> T {
     let mut result = None;
-    if let Some(hook) = HOOK.get() {
+    if let Some(hook) = HOOK.get().filter(|_| !IS_IN_CALL.replace(true)) {
         hook(&mut || result = Some(work()));
+        IS_IN_CALL.set(false);
     }
     result.unwrap_or_else(work)
 }

@@ -16,6 +16,8 @@ pub mod repeats;
 #[doc(hidden)]
 pub mod space;
 pub mod time;
+#[doc(hidden)]
+pub mod wake;
 
 pub use durations::Durations;
 pub use error_code::ErrorCode;

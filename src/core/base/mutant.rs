@@ -106,6 +106,15 @@ pub enum Mutant {
     TierLogWins,
     /// A replica that skips the remote records does not get their producers.
     TierSnapshotSkipped,
+    /// A commit of the journal is not synced.
+    #[doc(hidden)]
+    JournalUnsynced,
+    /// A checkpoint empties the journal without syncing the segments.
+    #[doc(hidden)]
+    JournalEmptiedEarly,
+    /// Entries stay in the journal when their segment is truncated or renamed.
+    #[doc(hidden)]
+    JournalOutlivesSegment,
 }
 
 /// Whether that bug is planted.

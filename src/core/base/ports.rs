@@ -93,6 +93,11 @@ pub trait File: Send + Sync + fmt::Debug {
     /// disk. Only a hint.
     fn evict(&self, _pos: u64, _len: u64) {}
 
+    /// Turns direct I/O on or off, where the file system has it. Buffers, positions and lengths must
+    /// then be aligned to its blocks.
+    #[doc(hidden)]
+    fn bypass_cache(&self, _is_direct: bool) {}
+
     /// Fills `buf` from `pos`.
     ///
     /// # Errors

@@ -24,9 +24,10 @@
 //!   `fdatasync` (half a second on ext4 with `discard`). A file that is still being read is removed
 //!   whole.
 //! - Two durability modes. Kafka's default (page cache), and `flush.messages=1` (acknowledge after
-//!   fsync) with group commit per log directory: if three or more logs wait and little else is
-//!   dirty, one `syncfs` serves them all (`log/dir/flush_driver`). It reports a failed write only
-//!   once, so after a failure each log's files are synced individually.
+//!   fsync), where one commit of the directory's journal serves all logs (`log/dir/journal`). Of the
+//!   logs that bypass it, three or more share a `syncfs` if little else is dirty
+//!   (`log/dir/flush_driver`). That reports a failed write only once, so after a failure each log's
+//!   files are synced individually.
 //! - Space is preallocated (`log/segment`: `fallocate` without changing the length, by the
 //!   segment's current size, 16 MiB at most, within 2 % of the file system, unless that is over 80
 //!   % full): allocating blocks one by one took ext4 longer than the copy. The excess is freed when

@@ -13,7 +13,10 @@ use std::{
     time::UNIX_EPOCH,
 };
 
-use rustix::{fs::FlockOperation, io::Errno};
+use rustix::{
+    fs::{FlockOperation, OFlags},
+    io::Errno,
+};
 
 use super::patient::patiently;
 use crate::base::ports::{DirEntry, File, FileLock, Fs, OpenMode, Space, Volume};
@@ -78,6 +81,12 @@ impl File for OsFile {
             // Without the hint the cached copy is read, which is still correct.
             let _ = rustix::fs::fadvise(&self.0, pos, Some(len), rustix::fs::Advice::DontNeed);
         }
+    }
+
+    fn bypass_cache(&self, is_direct: bool) {
+        let flags = if is_direct { OFlags::DIRECT } else { OFlags::empty() };
+        // The page cache only costs more.
+        let _ = rustix::fs::fcntl_setfl(&self.0, flags);
     }
 
     fn write_all_at(&self, parts: &[&[u8]], mut pos: u64) -> io::Result<()> {

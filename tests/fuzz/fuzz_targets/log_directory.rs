@@ -26,6 +26,15 @@ const FILES: [(&str, bool); 9] = [
     (".kafka_cleanshutdown", false),
 ];
 
+/// A journal page with a valid checksum.
+fn page(payload: &[u8]) -> Vec<u8> {
+    let payload = &payload[..payload.len().min(4081)];
+    let body = [&[0; 8][..], &[1], &(payload.len() as u16).to_be_bytes(), payload].concat();
+    let mut page = [&crc32c(&body).to_be_bytes()[..], &body].concat();
+    page.resize(4096, 0);
+    page
+}
+
 fuzz_target!(|data: &[u8]| {
     let (fs, root) = (Arc::new(SimFs::new(0)), Path::new("/data"));
     fs.create_dir_all(&root.join("t-0")).unwrap();
@@ -33,6 +42,9 @@ fuzz_target!(|data: &[u8]| {
         let head = if checksummed { format!("0 {:08x}\n", crc32c(body)) } else { String::new() };
         fs.write_atomic(&root.join(name), &[head.as_bytes(), body].concat()).unwrap();
     }
+    let journal = [page(&[]), page(&[]), page(data.rsplit(|b| *b == b'|').next().unwrap())];
+    fs.write_atomic(&root.join(".vltava_journal.0"), &journal.concat()).unwrap();
+    fs.write_atomic(&root.join(".vltava_journal.1"), data).unwrap();
     _ = ShelfMarks::parse(&format!("0 {:08x}\n{}", crc32c(data), String::from_utf8_lossy(data)));
     let (dir, state) = LogDir::open(fs, root, Arc::new(FileCache::new(8))).unwrap();
     let now = Now { mono: Mono(0), wall_ms: 0 };

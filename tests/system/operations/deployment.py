@@ -79,6 +79,8 @@ class Deployment:
             self.configure(node, {"vltava.http.listener": f"{node.host}:{node.row['http_port']}", "metadata.log.dir": node.data})
             if node.broker:
                 self.configure(node, {"log.dirs": ",".join(map(str, self.log_dirs(node.id)))})
+            if layout.synced:
+                self.configure(node, {"log.flush.interval.messages": 1})
         #: The highest use of each disk since its entry was reset, in percent.
         self.peaks = dict.fromkeys(self.disks, 0.0)
         stop = threading.Event()

@@ -47,6 +47,8 @@ class Layout:
     directories: int = 1
     #: Of the bucket, if a step needs one: `directory`, or `s3`, which excludes cuts.
     store: str = "directory"
+    #: 1: every append is flushed, which goes through the journal.
+    synced: int = 0
 
 
 @dataclass(frozen=True)

@@ -1,6 +1,7 @@
 """A script from a seed, and a shorter script from one that fails."""
 import time
 from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
 from contextlib import suppress
 from random import Random
 
@@ -63,7 +64,7 @@ def generate(number: int, required: Collection[str], length: int) -> Script:
         drawn.append(script)
 
     collect()
-    return drawn[-1]
+    return replace(drawn[-1], layout=replace(drawn[-1].layout, synced=number % 2))
 
 
 def subsequences(indexes: Sequence[int]) -> st.SearchStrategy[tuple[int, ...]]:

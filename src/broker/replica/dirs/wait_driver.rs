@@ -22,6 +22,10 @@ impl Slot {
         mut signal: oneshot::Receiver<Committed>,
         deadline: Option<Instant>,
     ) -> Committed {
+        // Most partitions of a request are done by the time that its first is.
+        if let Ok(Some(outcome)) = signal.try_recv() {
+            return outcome;
+        }
         loop {
             let stalled = self.is_stalled();
             let check = Instant::now() + if stalled { Duration::ZERO } else { CHECK_INTERVAL };

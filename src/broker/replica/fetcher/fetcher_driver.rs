@@ -28,7 +28,7 @@ use super::{
     versions_driver::{self, Versions},
 };
 use crate::{
-    base::{ErrorCode, LeaderEpoch, NodeId, Offset, blocking},
+    base::{ErrorCode, LeaderEpoch, NodeId, Offset, blocking, wake},
     net::PeerClient,
     replica::{
         lost_driver::LostLeaders,
@@ -391,17 +391,25 @@ impl Fetcher {
         if std::mem::take(&mut self.failures) > 0 {
             tracing::info!(leader = %self.leader, "Replica fetcher resumed");
         }
-        for topic in response.responses {
-            for data in topic.partitions {
+        let flushes = wake::together(|| blocking::call(|| self.hear_all(number, &response)));
+        self.table.flush_all(flushes);
+        Ok(())
+    }
+
+    /// Returns the partitions to flush.
+    fn hear_all(&mut self, number: u64, response: &FetchResponse) -> Vec<Arc<Slot>> {
+        let mut flushes = Vec::new();
+        for topic in &response.responses {
+            for data in &topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
                 let Some(asked) = self.plan.asked(key, number) else { continue };
                 match self.table.by_id(key.0, key.1) {
-                    Some(slot) => self.hear_partition(key, &slot, &asked, &data),
+                    Some(slot) => self.hear_partition(key, &slot, &asked, data, &mut flushes),
                     None => self.forget(key),
                 }
             }
         }
-        Ok(())
+        flushes
     }
 
     fn hear_partition(
@@ -410,6 +418,7 @@ impl Fetcher {
         slot: &Arc<Slot>,
         asked: &FetchPosition,
         data: &PartitionData,
+        flushes: &mut Vec<Arc<Slot>>,
     ) {
         let now = self.table.clock.now();
         let Ok(mut partition) = slot.lock_for_io() else { return self.plan.touch(key) };
@@ -433,7 +442,7 @@ impl Fetcher {
         }
         drop(partition);
         if flush || flushed.is_some() {
-            self.table.flush(slot);
+            flushes.push(Arc::clone(slot));
         }
         self.flushing.extend(flushed.map(|f| (key, Arc::clone(slot), f)));
         if followed == Followed::Same && (lags || log_start != asked.log_start) {

@@ -243,6 +243,9 @@ impl Partition {
             self.flush = Flush::RunningAskedAgain;
             return None;
         }
+        if self.settings.durable() {
+            self.log.use_journal();
+        }
         // Where nobody waits for the disk, only what no append touches any more goes there.
         let closed_only = std::mem::take(&mut self.rolled) && !self.settings.durable();
         let ticket =

@@ -8,7 +8,7 @@ use futures::channel::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    base::ErrorCode,
+    base::{ErrorCode, blocking, wake},
     metadata::acls::{Operation, ResourceKind},
     record::batch::claims_transaction,
     replica::{
@@ -88,16 +88,17 @@ pub(super) fn append(
     broker: &Arc<Broker>,
     caller: Caller,
     acks: Acks,
-    request: ProduceRequest,
+    mut request: ProduceRequest,
     admitted: Admitted,
 ) -> Outcome {
     let may_skip_batches = caller.software.is_librdkafka();
     let producer = Producer { guard: None, acks, api_version: caller.version, may_skip_batches };
-    let mut stage = Stage { broker, caller: &caller, producer, admitted, waits: Vec::new() };
-    let mut response = ProduceResponse {
-        responses: request.topic_data.into_iter().enumerate().map(|t| stage.topic(t)).collect(),
-        ..Default::default()
-    };
+    let (waits, flushes) = (Vec::new(), Vec::new());
+    let mut stage = Stage { broker, caller: &caller, producer, admitted, waits, flushes };
+    let append_all = || request.topic_data.drain(..).enumerate().map(|t| stage.topic(t)).collect();
+    let responses = wake::together(|| blocking::call(append_all));
+    let mut response = ProduceResponse { responses, ..Default::default() };
+    broker.replicas.flush_all(stage.flushes);
     let waits = stage.waits;
     if acks == Acks::None {
         let failed = response
@@ -131,6 +132,7 @@ struct Stage<'a> {
     producer: Producer,
     admitted: Admitted,
     waits: Vec<Wait>,
+    flushes: Vec<Arc<Slot>>,
 }
 
 impl Stage<'_> {
@@ -165,7 +167,8 @@ impl Stage<'_> {
         let now = self.broker.clock.now();
         let guard = self.admitted.remove(&(topic, partition)).unwrap_or(Ok(None))?;
         let producer = Producer { guard, ..self.producer };
-        let (receipt, wait) = self.broker.replicas.produce_for(producer, slot, records, now)?;
+        let (receipt, wait) =
+            self.broker.replicas.produce_for(producer, slot, records, now, &mut self.flushes)?;
         self.waits.extend(wait.map(|w| (topic, partition, Arc::clone(slot), w)));
         Ok(receipt)
     }

@@ -1,5 +1,8 @@
 //! Group commit for one log directory: a few threads that sync what many logs ask for.
 //!
+//! One thread commits the journal, which answers all logs whose batches are in it. The others
+//! maintain the journal, and sync the remaining logs.
+//!
 //! While a log's files are being synced, further requests for it gather; the next sync answers all
 //! of them. Where several logs wait, one sync of the file system answers them all: an `fsync` of each
 //! would write its inode and empty the device's cache every time. While much else waits to be
@@ -13,14 +16,17 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use super::WHOLE_FROM;
+use super::{LogDir, WHOLE_FROM, journal};
 use crate::{
-    base::Durations,
+    base::{Durations, wake},
     log::{
         error::LogError,
         log::flush::{FlushMark, FlushTicket, Unsynced},
     },
 };
+
+/// Small enough for a simulation to fill it many times.
+const STEPPED_JOURNAL_BYTES: u64 = 64 << 10;
 
 /// Called on a sync thread with the outcome: it should take its partition's lock, call
 /// [`Log::flushed`](crate::log::Log::flushed) and wake whoever waits, no more.
@@ -40,7 +46,19 @@ struct Queue {
     running: BTreeSet<u64>,
     /// The file system as a whole is being synced: who comes meanwhile waits for the next time.
     whole: bool,
+    /// Requests for the next commit of the journal.
+    journaled: Vec<Job>,
+    is_committing: bool,
+    /// A directory whose journal needs upkeep, until a thread takes it.
+    upkeep: Option<Arc<LogDir>>,
+    is_maintaining: bool,
     stopping: bool,
+}
+
+enum Work {
+    /// The log that waits longest, and whether several wait.
+    Sync(Asked, bool),
+    Upkeep(Arc<LogDir>),
 }
 
 /// The requests for one log.
@@ -50,6 +68,7 @@ type Asked = (u64, Vec<Job>);
 struct Shared {
     queue: Mutex<Queue>,
     wake: Condvar,
+    wake_committer: Condvar,
 }
 
 /// The sync threads of one log directory. Dropping it finishes what was asked for.
@@ -80,6 +99,8 @@ impl FlushDriver {
             let name = format!("log-sync-{n}");
             out.threads.push(thread::Builder::new().name(name).spawn(move || shared.work())?);
         }
+        let committer = thread::Builder::new().name("log-journal".to_owned());
+        out.threads.push(committer.spawn(move || while shared.commit_once() {})?);
         Ok(out)
     }
 
@@ -93,7 +114,8 @@ impl FlushDriver {
     /// Whether something waits to be synced.
     #[must_use]
     pub fn is_asked(&self) -> bool {
-        !self.shared.lock().order.is_empty()
+        let queue = self.shared.lock();
+        queue.has_work() || !queue.journaled.is_empty()
     }
 
     /// Syncs, on this thread, what waits longest, as a thread would; false if nothing waits.
@@ -101,21 +123,44 @@ impl FlushDriver {
         if !self.is_asked() {
             return false;
         }
-        self.shared.work_once();
+        if !self.shared.lock().journaled.is_empty() {
+            self.shared.commit_once();
+        }
+        if self.shared.lock().has_work() {
+            self.shared.work_once(STEPPED_JOURNAL_BYTES);
+        }
         true
     }
 
     /// Asks for `ticket` to be synced. Does not wait.
     pub fn submit(&self, ticket: FlushTicket, done: FlushDone) {
+        self.submit_all(vec![(ticket, done)]);
+    }
+
+    /// As [`FlushDriver::submit`], so that one commit of the journal serves them all.
+    #[doc(hidden)]
+    pub fn submit_all(&self, requests: Vec<(FlushTicket, FlushDone)>) {
         let mut queue = self.shared.lock();
-        let log = ticket.log_id;
-        let jobs = queue.waiting.entry(log).or_default();
-        jobs.push(Job { ticket, done });
-        if jobs.len() == 1 && !queue.running.contains(&log) {
-            queue.order.push_back(log);
-            drop(queue);
-            self.shared.wake.notify_one();
+        let (was_idle, before) = (queue.journaled.is_empty(), queue.order.len());
+        for (ticket, done) in requests {
+            if ticket.is_journaled() {
+                queue.journaled.push(Job { ticket, done });
+                continue;
+            }
+            let log = ticket.log_id;
+            let jobs = queue.waiting.entry(log).or_default();
+            jobs.push(Job { ticket, done });
+            if jobs.len() == 1 && !queue.running.contains(&log) {
+                queue.order.push_back(log);
+            }
         }
+        let commits = was_idle && !queue.is_committing && !queue.journaled.is_empty();
+        let logs = queue.order.len() - before;
+        drop(queue);
+        if commits {
+            self.shared.wake_committer.notify_one();
+        }
+        (0..logs.min(self.threads.len())).for_each(|_| self.shared.wake.notify_one());
     }
 }
 
@@ -123,6 +168,7 @@ impl Drop for FlushDriver {
     fn drop(&mut self) {
         self.shared.lock().stopping = true;
         self.shared.wake.notify_all();
+        self.shared.wake_committer.notify_all();
         for thread in self.threads.drain(..) {
             // A panic there has been reported already.
             _ = thread.join();
@@ -137,13 +183,57 @@ impl Shared {
     }
 
     fn work(&self) {
-        while self.work_once() {}
+        while self.work_once(journal::FILE_BYTES) {}
+    }
+
+    /// Waits for requests, and answers them with one commit; false to stop.
+    fn commit_once(&self) -> bool {
+        let idle = |queue: &mut Queue| queue.journaled.is_empty() && !queue.stopping;
+        let woken = self.wake_committer.wait_while(self.lock(), idle);
+        let mut queue = woken.unwrap_or_else(PoisonError::into_inner);
+        let next = Vec::with_capacity(queue.journaled.len());
+        let jobs = std::mem::replace(&mut queue.journaled, next);
+        let Some(dir) = jobs.first().map(|job| Arc::clone(job.ticket.dir())) else { return false };
+        queue.is_committing = true;
+        drop(queue);
+        let is_committed = dir.commit_journal().is_ok();
+        wake::together(|| {
+            // A request waits for its partitions in order, so it is woken once.
+            for Job { ticket, done } in jobs.into_iter().rev() {
+                // A replica may just have moved to another directory.
+                let is_covered = is_committed && Arc::ptr_eq(ticket.dir(), &dir);
+                done(if is_covered { ticket.offline() } else { ticket.sync() });
+            }
+        });
+        self.ask_for_upkeep(&dir);
+        self.lock().is_committing = false;
+        true
+    }
+
+    fn ask_for_upkeep(&self, dir: &Arc<LogDir>) {
+        if dir.journal_needs_upkeep() {
+            let mut queue = self.lock();
+            if !std::mem::replace(&mut queue.is_maintaining, true) {
+                queue.upkeep = Some(Arc::clone(dir));
+                self.wake.notify_one();
+            }
+        }
     }
 
     /// Answers the requests for one log, or for all that wait; false to stop.
-    fn work_once(&self) -> bool {
-        let Some((first, several)) = self.take() else { return false };
+    fn work_once(&self, journal_bytes: u64) -> bool {
+        let (first, several) = match self.take() {
+            None => return false,
+            Some(Work::Sync(first, several)) => (first, several),
+            Some(Work::Upkeep(dir)) => {
+                // A failure has taken the directory offline, which logs it.
+                _ = dir.maintain_journal(journal_bytes);
+                self.lock().is_maintaining = false;
+                return true;
+            }
+        };
         let mut taken = vec![first];
+        ticket(&taken).inspect(|ticket| self.ask_for_upkeep(ticket.dir()));
         let rest = (several && is_volume_quiet(&taken)).then(|| self.take_rest()).flatten();
         let whole = rest.is_some();
         taken.extend(rest.into_iter().flatten());
@@ -164,14 +254,17 @@ impl Shared {
         true
     }
 
-    /// The requests for the log that waits longest, and whether several wait; `None` to stop.
-    fn take(&self) -> Option<(Asked, bool)> {
+    /// `None` to stop.
+    fn take(&self) -> Option<Work> {
         let mut queue = self.lock();
         loop {
+            if let Some(dir) = queue.upkeep.take() {
+                return Some(Work::Upkeep(dir));
+            }
             if !queue.whole
                 && let Some(first) = queue.pop()
             {
-                return Some((first, queue.order.len() + 1 >= WHOLE_FROM));
+                return Some(Work::Sync(first, queue.order.len() + 1 >= WHOLE_FROM));
             }
             if queue.stopping && queue.running.is_empty() {
                 self.wake.notify_all();
@@ -190,6 +283,10 @@ impl Shared {
 }
 
 impl Queue {
+    fn has_work(&self) -> bool {
+        !self.order.is_empty() || self.upkeep.is_some()
+    }
+
     fn pop(&mut self) -> Option<Asked> {
         let log = self.order.pop_front()?;
         self.running.insert(log);
@@ -236,7 +333,7 @@ fn run(jobs: Vec<Job>) {
         }
     }
     let Some(first) = jobs.first() else { return };
-    let mut failed = first.ticket.sync_all(&files, &folders).err();
+    let mut failed = first.ticket.dir().sync_files(&files, &folders).err();
     let all_well = failed.is_none();
     for job in jobs {
         // The first is told what happened, the others that the directory is offline.

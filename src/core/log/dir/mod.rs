@@ -9,6 +9,7 @@ pub(super) mod assigned;
 mod copy;
 pub mod flush_driver;
 mod future;
+pub(super) mod journal;
 pub(super) mod removal;
 mod room;
 pub(super) mod shelf;
@@ -29,6 +30,7 @@ use std::{
 
 use self::{
     future::Futures,
+    journal::Journal,
     removal::Removals,
     room::Room,
     shelf::Shelf,
@@ -111,6 +113,7 @@ pub struct LogDir {
     corrupt_logs: CorruptLogs,
     removals: blocking::Mutex<Removals>,
     ledger: Ledger,
+    journal: Journal,
     pub(super) futures: Mutex<Futures>,
     shelf: blocking::Mutex<Shelf>,
     next_log_id: AtomicU64,
@@ -120,11 +123,11 @@ pub struct LogDir {
 }
 
 impl LogDir {
-    /// Locks and reads the directory at `path`, which must exist; nothing in it is changed. Before
-    /// the first log is, [`LogDir::take_marker`] and [`LogDir::settle`] are to follow.
+    /// Locks and reads the directory at `path`, which must exist, and replays its journal. Before
+    /// the first log is changed, [`LogDir::take_marker`] and [`LogDir::settle`] are to follow.
     ///
     /// # Errors
-    /// `Locked`, or `Io` if the directory cannot be read.
+    /// `Locked`, `Io` if the directory cannot be read, or `Full` if the replay finds no space.
     pub fn open(
         fs: Arc<dyn Fs>,
         path: &Path,
@@ -136,11 +139,11 @@ impl LogDir {
             done => done.map_err(|e| io_error("locking", &path, e))?,
         };
         let monitor = Monitor::new(Arc::clone(&fs));
-        let dir = Self {
+        let dir = Arc::new_cyclic(|dir| Self {
             volume: fs.volume(&path),
             ledger: Ledger::new(fs.device(&path)),
             volume_failed: AtomicBool::new(false),
-            fs: Arc::new(MonitoredFs::new(Arc::clone(&monitor))),
+            fs: Arc::new(MonitoredFs::new(Arc::clone(&monitor), dir.clone())),
             path,
             files,
             offline: OnceLock::new(),
@@ -154,13 +157,15 @@ impl LogDir {
             next_log_id: AtomicU64::new(0),
             stored: blocking::Mutex::default(),
             volume_syncing: blocking::Mutex::default(),
+            journal: Journal::default(),
             _lock: lock,
-        };
+        });
         let state = dir.read_state()?;
+        dir.replay_journal(state.clean)?;
         state.partitions.iter().for_each(|found| dir.expect_quarantined(&found.tp));
         let strays = state.leftovers.iter().filter(|leftover| leftover.fate == Fate::Stray);
         strays.for_each(|stray| dir.note_stray(&stray.name));
-        Ok((Arc::new(dir), state))
+        Ok((dir, state))
     }
 
     /// The canonical path.
@@ -321,6 +326,7 @@ impl LogDir {
         broker_epoch: i64,
         logs: &BTreeMap<TopicPartition, CleanEntry>,
     ) -> Result<(), LogError> {
+        self.close_journal()?;
         self.mark_stopped()?;
         let seal = self.seal()?;
         let text = checkpoint::text(logs.iter().map(|(tp, e)| {

@@ -82,6 +82,7 @@ impl Log {
         self.epochs.assign(leader_epoch, base_offset);
         let stored = BatchHeader { base_offset, partition_leader_epoch: leader_epoch, ..*header };
         debug_assert_eq!(BatchHeader::read(batch).map(|h| h.crc).ok(), Some(header.crc));
+        self.journal(&stored, &[&prefix, rest], batch.len());
         self.note(&stored, marker, now)?;
         Ok(Appended { base_offset, last_offset, duplicate_of: None, rolled })
     }
@@ -115,7 +116,8 @@ impl Log {
             let (run, after) = rest.split_at(fit);
             let end = run.iter().map(|(at, h, _)| at + h.size).max().unwrap_or(*at);
             self.write(&[&bytes[*at..end]], false)?;
-            for (_, header, marker) in run {
+            for (start, header, marker) in run {
+                self.journal(header, &[&bytes[*start..][..header.size]], end - at);
                 self.epochs.assign(header.partition_leader_epoch, header.base_offset);
                 self.note(header, *marker, now)?;
             }
@@ -287,7 +289,10 @@ impl Log {
     fn write(&mut self, parts: &[&[u8]], is_awaited: bool) -> Result<(), LogError> {
         let home = Home::of(&self.dir, &self.tp);
         match self.segments.last_mut() {
-            Some(active) => active.write(home, parts, is_awaited),
+            // Only a sync of the segment itself durably removes what a failed write left.
+            Some(active) => {
+                active.write(home, parts, is_awaited).inspect_err(|_| self.journaled = None)
+            }
             None => Ok(()),
         }
     }

@@ -75,8 +75,16 @@ impl FlushTicket {
     /// # Errors
     /// `Io`, or `Offline` if the directory failed before.
     pub fn sync(&self) -> Result<FlushMark, LogError> {
-        self.sync_all(&self.files, &self.folders)?;
+        match self.is_journaled() {
+            true => self.dir.commit_journal()?,
+            false => self.dir.sync_files(&self.files, &self.folders)?,
+        }
         Ok(self.mark)
+    }
+
+    /// Whether it needs only a commit of the journal.
+    pub(in crate::log) fn is_journaled(&self) -> bool {
+        self.files.is_empty() && self.folders.is_empty()
     }
 
     pub(in crate::log) fn files(&self) -> &[Unsynced] {
@@ -87,7 +95,7 @@ impl FlushTicket {
         &self.folders
     }
 
-    pub(in crate::log) fn dir(&self) -> &LogDir {
+    pub(in crate::log) fn dir(&self) -> &Arc<LogDir> {
         &self.dir
     }
 
@@ -95,19 +103,21 @@ impl FlushTicket {
     pub(in crate::log) fn offline(&self) -> Result<FlushMark, LogError> {
         self.dir.check().map(|()| self.mark)
     }
+}
 
-    /// Syncs these in the name of the ticket's directory.
-    pub(in crate::log) fn sync_all(
+impl LogDir {
+    /// Syncs these. A failure takes the directory offline.
+    pub(in crate::log) fn sync_files(
         &self,
         files: &[Unsynced],
         folders: &[PathBuf],
     ) -> Result<(), LogError> {
-        self.dir.check()?;
+        self.check()?;
         let mut folders: Vec<&Path> = folders.iter().map(PathBuf::as_path).collect();
         for Unsynced { path, file } in files {
             let cached =
-                self.dir.files().get(&mut file.clone(), || Err(io::ErrorKind::NotFound.into()));
-            let file = match cached.or_else(|_| self.dir.fs().open(path, OpenMode::ReadWrite)) {
+                self.files().get(&mut file.clone(), || Err(io::ErrorKind::NotFound.into()));
+            let file = match cached.or_else(|_| self.fs().open(path, OpenMode::ReadWrite)) {
                 // It was deleted meanwhile, and a crash must not bring it back unsynced.
                 Err(e) if is_missing(&e) => {
                     let folder = path.parent().filter(|folder| !folders.contains(folder));
@@ -122,12 +132,12 @@ impl FlushTicket {
             }
         }
         for folder in folders {
-            match self.dir.fs().sync_dir(folder) {
+            match self.fs().sync_dir(folder) {
                 // The partition was deleted or moved meanwhile: nobody rests on its entries
                 // (KAFKA-15391).
                 Err(e)
                     if is_missing(&e)
-                        && folder != self.dir.path()
+                        && folder != self.path()
                         && !mutant(Mutant::FlushAfterDeletion) => {}
                 done => done.map_err(|e| self.fatal("syncing", e))?,
             }
@@ -136,9 +146,9 @@ impl FlushTicket {
     }
 
     /// Even a full disk is final here: what was written before can be lost.
-    fn fatal(&self, doing: &str, e: io::Error) -> LogError {
-        let context = format!("{doing} {}", self.dir.path().display());
-        self.dir.fail(format!("{context}: {e}"));
+    pub(in crate::log) fn fatal(&self, doing: &str, e: io::Error) -> LogError {
+        let context = format!("{doing} {}", self.path().display());
+        self.fail(format!("{context}: {e}"));
         LogError::Io { context, source: e }
     }
 }
@@ -281,7 +291,8 @@ impl Log {
         if scope != Scope::Batches {
             self.save_epochs(upto, all)?;
         }
-        let mut files = self.data_files(upto);
+        let is_journaled = !entries && !indexes && !all && self.is_journaled();
+        let mut files = if is_journaled { Vec::new() } else { self.data_files(upto) };
         files.append(&mut self.index_files(all)?);
         if all {
             files.extend(self.small_files());
@@ -291,7 +302,7 @@ impl Log {
             folders.push(self.folder());
             folders.push(self.dir.path().to_owned());
         }
-        if files.is_empty() && folders.is_empty() {
+        if files.is_empty() && folders.is_empty() && !is_journaled {
             return Ok(None);
         }
         let (log_id, dir) = (self.id, Arc::clone(&self.dir));

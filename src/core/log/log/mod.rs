@@ -10,6 +10,7 @@ pub(super) mod clean;
 pub(super) mod close;
 pub(super) mod flush;
 mod home;
+mod journaled;
 pub(super) mod read;
 mod recent;
 pub(super) mod retention;
@@ -22,7 +23,7 @@ use std::{
 };
 
 pub(super) use self::home::Home;
-use self::recent::Recent;
+use self::{journaled::Journaled, recent::Recent};
 use super::{
     dir::{LogDir, state::CleanEntry},
     epochs::{EpochEnd, Epochs},
@@ -124,6 +125,7 @@ pub struct Log {
     /// Aborts the cleaning that is under way.
     pub(super) cleaning: Option<Arc<AtomicBool>>,
     pub(super) integrity: Box<Integrity>,
+    journaled: Option<Box<Journaled>>,
 }
 
 impl Log {
@@ -164,6 +166,7 @@ impl Log {
             first_dirty: None,
             cleaning: None,
             integrity: Box::default(),
+            journaled: None,
         }
     }
 

@@ -488,6 +488,7 @@ impl Segment {
         pos: u64,
         permit: &Permit,
     ) -> Result<(), LogError> {
+        home.dir.uncover(&home.path(self.base, names::LOG))?;
         let file = self.log_file(home)?;
         permit
             .truncate(&*file, pos)

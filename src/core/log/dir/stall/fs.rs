@@ -1,11 +1,11 @@
-//! The file system of a log directory: reports every operation that can block to the monitor, and
-//! connects its files to the tail cache.
+//! The file system of a log directory: reports every operation that can block to the monitor,
+//! connects its files to the tail cache, and has the journal release a path before it changes.
 
 use std::{
     io,
     os::fd::BorrowedFd,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Weak},
 };
 
 use super::{Kind, Monitor};
@@ -14,79 +14,97 @@ use crate::{
         blocking::Mutex,
         ports::{DirEntry, File, FileLock, Fs, OpenMode, Space, Volume},
     },
-    log::dir::tail::{Tail, TailCache},
+    log::dir::{
+        LogDir,
+        tail::{Tail, TailCache},
+    },
 };
 
 #[derive(Debug)]
-pub(in crate::log::dir) struct MonitoredFs(Arc<Monitor>, Arc<TailCache>);
+pub(in crate::log::dir) struct MonitoredFs {
+    monitor: Arc<Monitor>,
+    cache: Arc<TailCache>,
+    dir: Weak<LogDir>,
+}
 
 impl MonitoredFs {
-    pub(in crate::log::dir) fn new(monitor: Arc<Monitor>) -> Self {
-        Self(monitor, Arc::default())
+    pub(in crate::log::dir) fn new(monitor: Arc<Monitor>, dir: Weak<LogDir>) -> Self {
+        Self { monitor, cache: Arc::default(), dir }
+    }
+
+    fn uncover(&self, path: &Path) -> io::Result<()> {
+        self.dir.upgrade().map_or(Ok(()), |dir| dir.uncover(path).map_err(io::Error::other))
     }
 }
 
 impl Fs for MonitoredFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        let file = self.0.track(Kind::Other, || self.0.fs.open(path, mode))?;
-        let (monitor, cache) = (Arc::clone(&self.0), Arc::clone(&self.1));
+        if mode == OpenMode::Truncate {
+            self.uncover(path)?;
+        }
+        let file = self.monitor.track(Kind::Other, || self.monitor.fs.open(path, mode))?;
+        let (monitor, cache) = (Arc::clone(&self.monitor), Arc::clone(&self.cache));
         Ok(Arc::new(MonitoredFile { file: Some(file), monitor, cache, tail: Mutex::default() }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.0.track(Kind::Other, || self.0.fs.create_dir_all(path))
+        self.monitor.track(Kind::Other, || self.monitor.fs.create_dir_all(path))
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        self.0.track(Kind::Other, || self.0.fs.read_dir(path))
+        self.monitor.track(Kind::Other, || self.monitor.fs.read_dir(path))
     }
 
     fn stat(&self, path: &Path) -> io::Result<Option<DirEntry>> {
-        self.0.track(Kind::Other, || self.0.fs.stat(path))
+        self.monitor.track(Kind::Other, || self.monitor.fs.stat(path))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.0.track(Kind::Other, || self.0.fs.rename(from, to))
+        self.uncover(from)?;
+        self.uncover(to)?;
+        self.monitor.track(Kind::Other, || self.monitor.fs.rename(from, to))
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.0.track(Kind::Other, || self.0.fs.remove_file(path))
+        self.uncover(path)?;
+        self.monitor.track(Kind::Other, || self.monitor.fs.remove_file(path))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.0.track(Kind::Other, || self.0.fs.remove_dir_all(path))
+        self.uncover(path)?;
+        self.monitor.track(Kind::Other, || self.monitor.fs.remove_dir_all(path))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.0.track(Kind::Sync, || self.0.fs.sync_dir(path))
+        self.monitor.track(Kind::Sync, || self.monitor.fs.sync_dir(path))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn FileLock>> {
-        self.0.track(Kind::Other, || self.0.fs.lock(path))
+        self.monitor.track(Kind::Other, || self.monitor.fs.lock(path))
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
-        self.0.track(Kind::Other, || self.0.fs.space(path))
+        self.monitor.track(Kind::Other, || self.monitor.fs.space(path))
     }
 
     fn volume(&self, path: &Path) -> Option<Box<dyn Volume>> {
-        self.0.fs.volume(path)
+        self.monitor.fs.volume(path)
     }
 
     fn cache_id(&self, path: &Path) -> Option<String> {
-        self.0.fs.cache_id(path)
+        self.monitor.fs.cache_id(path)
     }
 
     fn file_id(&self, path: &Path) -> Option<String> {
-        self.0.track(Kind::Other, || self.0.fs.file_id(path))
+        self.monitor.track(Kind::Other, || self.monitor.fs.file_id(path))
     }
 
     fn device(&self, path: &Path) -> Option<u64> {
-        self.0.track(Kind::Other, || self.0.fs.device(path))
+        self.monitor.track(Kind::Other, || self.monitor.fs.device(path))
     }
 
     fn canonical(&self, path: &Path) -> io::Result<PathBuf> {
-        self.0.track(Kind::Other, || self.0.fs.canonical(path))
+        self.monitor.track(Kind::Other, || self.monitor.fs.canonical(path))
     }
 }
 
@@ -174,6 +192,10 @@ impl File for MonitoredFile {
         if let Some(file) = &self.file {
             self.monitor.track(Kind::Other, || file.evict(pos, len));
         }
+    }
+
+    fn bypass_cache(&self, is_direct: bool) {
+        self.file.iter().for_each(|file| file.bypass_cache(is_direct));
     }
 
     fn is_sole(&self) -> bool {

@@ -1,0 +1,151 @@
+//! Writes what a crash left in the journal into the segments, before anything reads them.
+//!
+//! The journal may be outdated: after a kill, Apache Kafka or an older version can have run here
+//! without knowing it, and a copy of a running node has files of different ages. So a batch is only
+//! written behind the batch that it followed, never over another intact one, and never if a later
+//! segment has its offsets.
+
+use std::{collections::BTreeMap, io, path::Path, sync::Arc};
+
+use super::{
+    FILE_BYTES, FILES,
+    format::{self, Anchor, Contents, Entry},
+};
+use crate::{
+    base::{
+        Offset, TopicPartition,
+        ports::{File, Fs, OpenMode},
+    },
+    log::{
+        FileCache, LogDir, LogError,
+        error::{is_full, is_missing},
+        log::flush::Unsynced,
+        names,
+    },
+    record::{
+        BatchHeader,
+        batch::{BATCH_BODY_AT, check_crc},
+    },
+};
+
+impl LogDir {
+    /// Replays the journal at `path`, if there is one. For tools that use the segments of a stopped
+    /// node without opening its directories.
+    ///
+    /// # Errors
+    /// As [`LogDir::open`].
+    #[doc(hidden)]
+    pub fn complete_segments(fs: &Arc<dyn Fs>, path: &Path) -> Result<(), LogError> {
+        if FILES.iter().all(|name| matches!(fs.stat(&path.join(name)), Ok(None))) {
+            return Ok(());
+        }
+        Self::open(Arc::clone(fs), path, Arc::new(FileCache::new(1))).map(drop)
+    }
+
+    /// Replays the journal, syncs the segments and removes it. A failure leaves it for the next start.
+    pub(in crate::log::dir) fn replay_journal(&self, is_clean: bool) -> Result<(), LogError> {
+        let mut files = Vec::new();
+        for path in FILES.map(|name| self.path.join(name)) {
+            match self.fs.read(&path, FILE_BYTES) {
+                Ok(bytes) => files.push((path, Contents::parse(&bytes))),
+                Err(e) if is_missing(&e) => {}
+                Err(e) => return Err(self.fault("reading", &path, e)),
+            }
+        }
+        if files.is_empty() {
+            return Ok(());
+        }
+        let dir = self.path.display();
+        if is_clean {
+            tracing::warn!(%dir, "Discarding the journal: another version has run here since");
+            return self.remove_journal();
+        }
+        files.sort_by_key(|(_, contents)| contents.generation);
+        let mut by_segment: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (path, contents) in &files {
+            if contents.is_corrupt {
+                tracing::error!(
+                    "{} is corrupt. If the machine failed, this broker may have lost records of \
+                     topics with flush.messages=1 that only other replicas still have. Check the disk",
+                    path.display()
+                );
+            }
+            for entry in contents.commits.iter().flat_map(|commit| format::entries(commit)) {
+                by_segment.entry((entry.partition, entry.anchor.segment)).or_default().push(entry);
+            }
+        }
+        let restored = match self.restore_all(&by_segment) {
+            Err(LogError::Full(_)) => {
+                files.iter().for_each(|(path, contents)| self.trim_journal(path, contents));
+                self.restore_all(&by_segment)
+            }
+            done => done,
+        }?;
+        if restored > 0 {
+            tracing::info!(%dir, batches = restored, "Restored record batches from the journal");
+        }
+        self.remove_journal()
+    }
+
+    fn trim_journal(&self, path: &Path, contents: &Contents) {
+        let file = self.fs.open(path, OpenMode::ReadWrite);
+        // If it fails, so does the replay, for lack of space.
+        _ = file.and_then(|file| file.set_len(contents.used_bytes as u64));
+    }
+
+    /// Returns how many batches were missing.
+    fn restore_all(
+        &self,
+        by_segment: &BTreeMap<(&str, Offset), Vec<Entry<'_>>>,
+    ) -> Result<usize, LogError> {
+        let (mut restored, mut segments) = (0, Vec::new());
+        for (&(partition, base), entries) in by_segment {
+            let tp = TopicPartition::from_dir_name(partition);
+            let Some(tp) = tp.filter(|_| !partition.contains(['/', '\0'])) else { continue };
+            let bases: Vec<_> = self.segment_sizes(&tp)?.into_iter().map(|(b, _)| b).collect();
+            // Recovery reports a segment that somebody has deleted.
+            if !bases.contains(&base) {
+                continue;
+            }
+            let next = bases.into_iter().filter(|other| *other > base).min();
+            let path = self.folder(&tp).join(names::file(base, names::LOG));
+            let fault = |e| self.fault("replaying the journal into", &path, e);
+            let file = self.fs.open(&path, OpenMode::ReadWrite).map_err(fault)?;
+            for entry in entries.iter().filter(|e| next.is_none_or(|n| e.header.base_offset < n)) {
+                restored += usize::from(restore(&*file, entry).map_err(fault)?);
+            }
+            segments.push(Unsynced::at(path));
+        }
+        self.sync_segments(&segments).map(|()| restored)
+    }
+}
+
+/// Returns whether the batch was missing.
+fn restore(file: &dyn File, entry: &Entry<'_>) -> io::Result<bool> {
+    let (anchor, size) = (entry.anchor, file.len()?);
+    let read = |position: u64, len: usize| {
+        let mut bytes = vec![0; if position + len as u64 <= size { len } else { 0 }];
+        file.read_exact_at(&mut bytes, position).map(|()| bytes)
+    };
+    let header_at = |at| read(at, BATCH_BODY_AT).map(|bytes| BatchHeader::read(&bytes).ok());
+    let is_anchor = |header| Anchor::new(anchor.segment, anchor.position, &header) == anchor;
+    if anchor.end() > size || !header_at(anchor.position)?.is_some_and(is_anchor) {
+        return Ok(false);
+    }
+    let mut is_present = false;
+    if let Some(header) = header_at(anchor.end())? {
+        let found = read(anchor.end(), header.size)?;
+        is_present = found == entry.batch;
+        // A torn write can also zero the offset or the epoch, which the CRC does not cover.
+        let is_same = header.crc == entry.header.crc
+            && header.partition_leader_epoch <= entry.header.partition_leader_epoch;
+        if !is_same && !found.is_empty() && check_crc(&header, &found).is_ok() {
+            return Ok(false);
+        }
+    }
+    // Also if it is present: after a failed sync, the page cache has bytes that the disk lacks.
+    match file.write_all_at(&[entry.batch], anchor.end()) {
+        Err(e) if is_present && is_full(&e) => Ok(false),
+        written => written.map(|()| !is_present),
+    }
+}
