@@ -276,8 +276,13 @@ impl Plan {
     ) -> Result<Self, String> {
         let (backup, skipped) = tier.newest_backup().await.map_err(|e| e.to_string())?;
         let problems: Vec<_> = skipped.iter().map(ToString::to_string).collect();
-        let none =
-            || format!("{} has no backup of a cluster's metadata: check {URL}", tier.store.url(""));
+        let none = || {
+            format!(
+                "{} has no backup of a cluster's metadata: check {URL}, or wait for the \
+                 first backup if it was just turned on",
+                tier.store.url("")
+            )
+        };
         let backup = backup.ok_or_else(|| problems.first().cloned().unwrap_or_else(none))?;
         let records = decode_batch(backup.records.clone())
             .map_err(|e| format!("the backup cannot be read: {e}"))?;

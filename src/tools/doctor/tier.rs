@@ -54,6 +54,10 @@ fn exposure(states: &[(i32, TierResponse)]) -> Vec<Finding> {
     let oldest = writers().flat_map(|state| &state.topics).max_by_key(|topic| topic.unsaved_ms);
     let age = oldest.map(|topic| match topic.unsaved_ms {
         0 => "no record waits for its upload. `vltava restore verify` checks the objects".into(),
+        1..1000 => format!(
+            "a restore would lose records of topic {}, which wait for their upload",
+            topic.name
+        ),
         ms => format!(
             "the oldest record that a restore would lose is {} s old, in topic {}",
             ms / 1000,

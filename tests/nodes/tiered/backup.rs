@@ -180,3 +180,14 @@ fn a_backup_is_written_again_after_its_bucket_was_emptied() {
     node.thaw();
     await_saved(node, "t-0", 100);
 }
+
+#[test]
+fn doctor_knows_of_unsaved_records_before_the_next_round_of_uploads() {
+    let slow = "vltava.remote.storage.backup.age.ms=36000000\nremote.log.manager.task.interval.ms=3600000\n";
+    let (cluster, _bucket) = start(1, slow);
+    let node = cluster.node(1);
+    plain(node, &[1], &[]);
+    write(node, 0..3);
+    let (Ok(said) | Err(said)) = tool(node, "doctor");
+    assert!(said.contains("a restore would lose") && !said.contains("no record waits"), "{said}");
+}

@@ -105,10 +105,13 @@ impl Partition {
         }
     }
 
-    /// For how long the oldest record that the bucket lacks has waited.
+    /// For how long the oldest record that the bucket lacks has waited. It is 0 only if there is
+    /// none, and 1 until the driver's next round has seen it.
     pub(in crate::replica) fn unsaved_ms(&self, now: Mono) -> u64 {
         let oldest = self.tiered.as_ref().and_then(|tiered| tiered.unsaved.waiting.front());
-        oldest.map_or(0, |seen| u64::try_from(now.since(seen.since).as_millis()).unwrap_or(0))
+        let age = oldest.map_or(0, |seen| now.since(seen.since).as_millis());
+        let saved = self.any_head().map_or(0, |head| head.end()).max(self.log.log_start_offset());
+        u64::try_from(age).unwrap_or(0).max(u64::from(self.log.log_end_offset() > saved))
     }
 
     /// A log end that the bucket has reached, and when the log ended there; `None` on a follower.
