@@ -14,7 +14,7 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
 
-use crate::harness::{CLUSTER_ID, Cluster, Node, PATIENCE, read};
+use crate::harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, read};
 
 fn send(producer: &BaseProducer, topic: &str, from: i32, to: i32) {
     for n in from..to {
@@ -217,4 +217,18 @@ fn a_second_signal_gives_no_false_warning() {
     let log = node.log();
     assert!(!log.contains("hit its timeout") && !log.contains("min.insync.replicas"), "{log}");
     assert!(!log.contains("Controlled shutdown timed out"), "{log}");
+}
+
+#[test]
+fn the_log_is_reopened_while_a_node_waits_for_its_quorum() {
+    let mut cluster = Cluster::unformatted(&[Roles::Both; 3]);
+    cluster.nodes[0].configure(&cluster.settings(""));
+    let node = &mut cluster.nodes[0];
+    node.format(CLUSTER_ID, &[]);
+    node.start();
+    node.await_log("durability");
+    let log = node.dir.join("node.log");
+    fs::rename(&log, node.dir.join("rotated.log")).unwrap();
+    node.signal(rustix::process::Signal::HUP);
+    eventually("there is a new log", || log.exists());
 }

@@ -99,7 +99,10 @@ pub(super) fn check_directories(config: &ServerConfig, file: &Path) -> Result<()
 fn command(config: &ServerConfig, file: &Path, cluster_id: &str, flags: &str) -> String {
     let quorum = if config.voters.is_empty() && config.roles.controller { " -s" } else { "" };
     let file = quoted(&file.display().to_string());
-    format!("{} format -t {cluster_id} -c {file}{flags}{quorum}", storage_tool())
+    // The reader of a service's log is another user, whose files the node could not write.
+    let user = std::env::var("USER").ok().filter(|_| std::env::var_os("NOTIFY_SOCKET").is_some());
+    let sudo = user.map(|user| format!("sudo -u {} ", quoted(&user))).unwrap_or_default();
+    format!("{sudo}{} format -t {cluster_id} -c {file}{flags}{quorum}", storage_tool())
 }
 
 /// The storage tool as the reader can call it, who called this process.

@@ -1,5 +1,5 @@
-//! `kafka-server-stop`: tells the running servers of this user to stop, all of them or those of a
-//! node id or role, which is read from the file that each was started with.
+//! `kafka-server-stop`: tells the running servers of this user (as root, of any) to stop, all of them
+//! or those of a node id or role, which is read from the file that each was started with.
 
 use std::{path::Path, process::ExitCode};
 

@@ -9,15 +9,22 @@ use crate::telemetry;
 pub(crate) struct Signals {
     terminate: tokio::signal::unix::Signal,
     interrupt: tokio::signal::unix::Signal,
-    hang_up: tokio::signal::unix::Signal,
 }
 
 impl Signals {
     pub(super) fn new() -> Result<Self, NodeError> {
+        // In a task of its own: logs are also rotated while a node starts or stops.
+        let mut hang_up = signal(SignalKind::hangup())?;
+        tokio::spawn(async move {
+            while hang_up.recv().await.is_some() {
+                if let Err(e) = telemetry::reopen() {
+                    tracing::error!("Failed to reopen the log file: {e}");
+                }
+            }
+        });
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
-            hang_up: signal(SignalKind::hangup())?,
         })
     }
 
@@ -47,22 +54,13 @@ impl Signals {
                 None => std::future::pending().await,
             }
         };
-        tokio::pin!(controller, broker);
-        loop {
-            tokio::select! {
-                _ = self.terminate.recv() => return Ok(()),
-                _ = self.interrupt.recv() => return Ok(()),
-                _ = self.hang_up.recv() => {
-                    if let Err(e) = telemetry::reopen() {
-                        tracing::error!("Failed to reopen the log file: {e}");
-                    }
-                }
-                why = &mut controller => {
-                    let why = why.unwrap_or_else(|| "its task exited".to_owned());
-                    return Err(NodeError::Ended(format!("the controller failed: {why}")));
-                }
-                why = &mut broker => return Err(NodeError::Ended(why)),
+        tokio::select! {
+            () = self.again() => Ok(()),
+            why = controller => {
+                let why = why.unwrap_or_else(|| "its task exited".to_owned());
+                Err(NodeError::Ended(format!("the controller failed: {why}")))
             }
+            why = broker => Err(NodeError::Ended(why)),
         }
     }
 }

@@ -187,7 +187,7 @@ impl Service for Clients {
 
     fn open(&self, conn: &ConnInfo) -> Session {
         Session {
-            host: format!("/{}", conn.peer.ip()).into(),
+            host: format!("/{}", conn.peer.ip().to_canonical()).into(),
             principal: conn.principal.clone(),
             by_token: false,
             login: Login::at(&*self.admin, conn),

@@ -15,7 +15,7 @@ use rustix::{
     thread,
 };
 
-/// A running process of the same user.
+/// A running process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Process {
     /// Its id.
@@ -95,6 +95,7 @@ pub fn detach() -> io::Result<()> {
 }
 
 /// The running processes of this user but this one, by id. Those that end meanwhile are left out.
+/// For root also those of other users, unless they run in a container.
 ///
 /// # Errors
 /// `/proc` cannot be read.
@@ -106,7 +107,10 @@ pub fn processes() -> io::Result<Vec<Process>> {
         let Some(pid) = entry.file_name().to_str().and_then(|n| n.parse::<u32>().ok()) else {
             continue;
         };
-        let foreign = entry.metadata().map_or(true, |m| m.uid() != user);
+        let namespace = |process: &Path| fs::read_link(process.join("ns/pid")).ok();
+        let is_roots =
+            || user == 0 && namespace(&entry.path()) == namespace(Path::new("/proc/self"));
+        let foreign = entry.metadata().map_or(true, |m| m.uid() != user && !is_roots());
         if foreign || pid == own {
             continue;
         }

@@ -318,7 +318,7 @@ impl Node {
         fs::rename(self.dir.join(name), self.dir.join(format!("lost-{name}"))).unwrap();
     }
 
-    fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         kill_process(self.pid(), signal).unwrap();
     }
 

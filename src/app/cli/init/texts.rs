@@ -111,7 +111,8 @@ impl Cluster {
             ]
         } else {
             let folders = format!(
-                "One per host. Copy it there as {own}, then run once as the node's user:\n\
+                "One per host. Copy it there as {own}, give it to the node's user (chown -R),\n\
+                 then run once as that user:\n\
                  \x20 cd {own}\n  kafka-storage.sh format -t {id} -c server.properties \\\n    \
                  --add-scram \"$(cat administrator)\" && rm administrator\nStart it:\n{start}"
             );
