@@ -145,6 +145,9 @@ impl World {
             op = Op::Write;
         }
         let part = [".log", "checkpoint", "t-"][self.rng.below(3)];
+        // Most acknowledgements of the durable mode rest on the journal alone.
+        let has_journal = self.plan.durable && op != Op::Rename;
+        let part = if has_journal && part == "t-" { "journal" } else { part };
         let broker = &mut self.brokers[b];
         broker.fs.fail_next(op, part, io::ErrorKind::Other);
         (broker.frail, broker.disk_armed) = (true, true);

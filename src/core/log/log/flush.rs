@@ -13,7 +13,10 @@ use std::{
 
 use super::{Home, Log, Presence};
 use crate::{
-    base::{Mutant, Now, Offset, mutant, ports::OpenMode},
+    base::{
+        Mutant, Now, Offset, mutant,
+        ports::{File, OpenMode},
+    },
     log::{
         dir::LogDir,
         error::{LogError, is_missing},
@@ -126,10 +129,7 @@ impl LogDir {
                 }
                 opened => opened.map_err(|e| self.fatal("opening a file in", e))?,
             };
-            match file.sync() {
-                Err(_) if mutant(Mutant::RetryFailedSync) && file.sync().is_ok() => {}
-                done => done.map_err(|e| self.fatal("syncing a file in", e))?,
-            }
+            self.sync_file(&*file)?;
         }
         for folder in folders {
             match self.fs().sync_dir(folder) {
@@ -143,6 +143,13 @@ impl LogDir {
             }
         }
         Ok(())
+    }
+
+    pub(in crate::log) fn sync_file(&self, file: &dyn File) -> Result<(), LogError> {
+        match file.sync() {
+            Err(_) if mutant(Mutant::RetryFailedSync) && file.sync().is_ok() => Ok(()),
+            done => done.map_err(|e| self.fatal("syncing a file in", e)),
+        }
     }
 
     /// Even a full disk is final here: what was written before can be lost.

@@ -144,7 +144,7 @@ impl LogDir {
         if mutant(Mutant::JournalUnsynced) {
             return Ok(());
         }
-        file.sync().map_err(|e| self.fatal("syncing the journal in", e))
+        self.sync_file(file)
     }
 
     /// Whether [`LogDir::maintain_journal`] has work.

@@ -66,7 +66,8 @@ impl LogDir {
             if contents.is_corrupt {
                 tracing::error!(
                     "{} is corrupt. If the machine failed, this broker may have lost records of \
-                     topics with flush.messages=1 that only other replicas still have. Check the disk",
+                     topics with flush.messages=1 that only other replicas still have. Check the \
+                     disk",
                     path.display()
                 );
             }
