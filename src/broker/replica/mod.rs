@@ -50,6 +50,7 @@ pub mod lease_driver;
 pub mod life;
 pub mod lost_driver;
 pub mod partition;
+mod partition_map;
 pub mod publish;
 pub mod quota;
 pub mod read;

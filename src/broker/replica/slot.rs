@@ -9,7 +9,7 @@ use std::{
     fmt,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
 };
 
@@ -63,6 +63,8 @@ pub struct Slot {
     state: Mutex<Partition>,
     /// Applied in order by the next holder of `state`.
     deferred: Mutex<Vec<Update>>,
+    /// Spares every request that lock.
+    has_deferred: AtomicBool,
     /// What clients write and read of the topic, if that is counted.
     pub(super) traffic: Option<Arc<Traffic>>,
 }
@@ -135,6 +137,7 @@ impl Slot {
             log_dirs,
             state: Mutex::new(state),
             deferred: Mutex::default(),
+            has_deferred: AtomicBool::new(false),
             traffic,
         })
     }
@@ -159,8 +162,11 @@ impl Slot {
         &self,
         mut partition: MutexGuard<'a, Partition>,
     ) -> MutexGuard<'a, Partition> {
-        let deferred = std::mem::take(&mut *self.deferred.lock());
-        deferred.into_iter().for_each(|Update(update)| update(&mut partition));
+        if self.has_deferred.load(Ordering::SeqCst) {
+            self.has_deferred.store(false, Ordering::SeqCst);
+            let deferred = std::mem::take(&mut *self.deferred.lock());
+            deferred.into_iter().for_each(|Update(update)| update(&mut partition));
+        }
         partition
     }
 
@@ -194,6 +200,7 @@ impl Slot {
             return Some(update(&mut partition));
         }
         self.deferred.lock().push(Update(Box::new(|partition| _ = update(partition))));
+        self.has_deferred.store(true, Ordering::SeqCst);
         None
     }
 

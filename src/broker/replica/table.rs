@@ -4,7 +4,6 @@
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
-    ops::Bound,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicUsize, Ordering},
@@ -26,6 +25,7 @@ use super::{
         Committed, Partition, Receipt, Refusal, Served,
         lead::{FollowerRead, Producer},
     },
+    partition_map::PartitionMap,
     quota::Quotas,
     read::shards::SessionShards,
     traffic::{Counted, Replication, Traffic},
@@ -65,9 +65,16 @@ pub struct Dir {
 #[derive(Debug, Default)]
 struct Slots {
     by_name: BTreeMap<Arc<str>, Uuid>,
-    by_id: BTreeMap<(Uuid, PartitionId), Arc<Slot>>,
+    by_id: PartitionMap<Uuid, Arc<Slot>>,
     /// By topic, if it is counted.
     traffic: Option<BTreeMap<Uuid, Arc<Traffic>>>,
+}
+
+impl Slots {
+    fn of_topic(&self, topic: Uuid) -> impl Iterator<Item = &Arc<Slot>> {
+        let from = self.by_id.values_from((topic, PartitionId::MIN));
+        from.take_while(move |slot| slot.topic_id == topic)
+    }
 }
 
 /// How a client names a topic.
@@ -247,13 +254,13 @@ impl ReplicaTable {
     pub fn by_name(&self, topic: &str, partition: PartitionId) -> Option<Arc<Slot>> {
         let slots = self.read_slots();
         let id = *slots.by_name.get(topic)?;
-        slots.by_id.get(&(id, partition)).cloned()
+        slots.by_id.get((id, partition)).cloned()
     }
 
     /// The replica of a partition by its topic's id.
     #[must_use]
     pub fn by_id(&self, topic: Uuid, partition: PartitionId) -> Option<Arc<Slot>> {
-        self.read_slots().by_id.get(&(topic, partition)).cloned()
+        self.read_slots().by_id.get((topic, partition)).cloned()
     }
 
     /// The replica of a partition that a client names; `image` is the metadata that clients are
@@ -288,14 +295,13 @@ impl ReplicaTable {
     /// All replicas, by topic id and partition.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Slot>> {
-        let (mut all, mut after) = (Vec::new(), Bound::Unbounded);
+        let (mut all, mut from) = (Vec::new(), (Uuid::ZERO, PartitionId::MIN));
         loop {
             let slots = self.read_slots();
-            let step = slots.by_id.range((after, Bound::Unbounded)).take(WALK_STEP);
-            let Some(last) = step.inspect(|(_, slot)| all.push(Arc::clone(slot))).last() else {
-                return all;
-            };
-            after = Bound::Excluded(*last.0);
+            let mut rest = slots.by_id.values_from(from);
+            all.extend(rest.by_ref().take(WALK_STEP).cloned());
+            let Some(next) = rest.next() else { return all };
+            from = (next.topic_id, next.partition);
         }
     }
 
@@ -326,9 +332,7 @@ impl ReplicaTable {
     /// The replicas of one topic.
     #[must_use]
     pub fn of_topic(&self, topic: Uuid) -> Vec<Arc<Slot>> {
-        let slots = self.read_slots();
-        let range = (topic, PartitionId::MIN)..=(topic, PartitionId::MAX);
-        slots.by_id.range(range).map(|(_, s)| Arc::clone(s)).collect()
+        self.read_slots().of_topic(topic).cloned().collect()
     }
 
     /// How many replicas there are.
@@ -359,10 +363,9 @@ impl ReplicaTable {
     /// Takes a replica out.
     pub fn remove(&self, topic: Uuid, partition: PartitionId) -> Option<Arc<Slot>> {
         let mut slots = self.write_slots();
-        let slot = slots.by_id.remove(&(topic, partition))?;
+        let slot = slots.by_id.remove((topic, partition))?;
         self.choice.removed(slot.dir());
-        let range = (topic, PartitionId::MIN)..=(topic, PartitionId::MAX);
-        if slots.by_id.range(range).next().is_none() {
+        if slots.of_topic(topic).next().is_none() {
             if slots.by_name.get(&slot.topic) == Some(&topic) {
                 slots.by_name.remove(&slot.topic);
             }

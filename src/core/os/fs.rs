@@ -94,8 +94,11 @@ impl File for OsFile {
             // What was written before memory ran short is written again.
             return again(|| self.0.write_all_at(one, pos));
         }
-        let mut slices: Vec<_> = parts.iter().map(|p| io::IoSlice::new(p)).collect();
-        let mut left = slices.as_mut_slice();
+        let mut left: &mut [_] = match parts {
+            // A leader's append needs no allocation.
+            [prefix, rest] => &mut [io::IoSlice::new(prefix), io::IoSlice::new(rest)],
+            _ => &mut parts.iter().map(|p| io::IoSlice::new(p)).collect::<Vec<_>>(),
+        };
         while left.iter().any(|s| !s.is_empty()) {
             // The kernel takes at most IOV_MAX parts a call.
             let take = left.len().min(1024);

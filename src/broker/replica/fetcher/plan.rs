@@ -5,12 +5,13 @@
 //! is not named again. Questions may overlap: an answer counts for a partition only if what was
 //! last asked of it was in that question or an earlier one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::{
     base::{ErrorCode, Mono, PartitionId, Uuid},
     replica::{
         partition::follower::FetchPosition,
+        partition_map::PartitionMap,
         read::session::{INITIAL_EPOCH, NO_SESSION},
     },
 };
@@ -70,7 +71,7 @@ struct Member {
 #[derive(Debug)]
 pub struct FetchPlan {
     session: Session,
-    members: BTreeMap<Key, Member>,
+    members: PartitionMap<Uuid, Member>,
     /// Partitions that the leader's session names.
     named: usize,
     /// Partitions whose position is to be looked at before the next question.
@@ -91,7 +92,7 @@ impl Default for FetchPlan {
     fn default() -> Self {
         Self {
             session: Session::None { close: NO_SESSION },
-            members: BTreeMap::new(),
+            members: PartitionMap::default(),
             named: 0,
             changed: BTreeSet::new(),
             forgotten: BTreeSet::new(),
@@ -108,13 +109,15 @@ impl FetchPlan {
     /// Whether there is no partition.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.members.is_empty()
+        self.members.len() == 0
     }
 
     /// Adds a partition, or begins anew with one that is there: its leader epoch is another.
     pub fn add(&mut self, key: Key) {
         self.end_delay(key);
-        self.members.entry(key).or_default();
+        if self.members.get(key).is_none() {
+            self.members.insert(key, Member::default());
+        }
         self.touch(key);
         self.urgent = true;
     }
@@ -123,7 +126,7 @@ impl FetchPlan {
     pub fn remove(&mut self, key: Key) {
         self.end_delay(key);
         self.changed.remove(&key);
-        if let Some(member) = self.members.remove(&key)
+        if let Some(member) = self.members.remove(key)
             && member.in_session
         {
             self.named -= 1;
@@ -134,7 +137,7 @@ impl FetchPlan {
 
     /// The position of a partition moved: what was asked is out of date.
     pub fn touch(&mut self, key: Key) {
-        if let Some(member) = self.members.get_mut(&key) {
+        if let Some(member) = self.members.get_mut(key) {
             member.asked = None;
             if member.delayed.is_none() {
                 self.changed.insert(key);
@@ -150,7 +153,7 @@ impl FetchPlan {
     /// Does not ask for a partition until then.
     pub fn delay(&mut self, key: Key, until: Mono) {
         self.end_delay(key);
-        let Some(member) = self.members.get_mut(&key) else { return };
+        let Some(member) = self.members.get_mut(key) else { return };
         member.asked = None;
         member.delayed = Some(until);
         self.changed.remove(&key);
@@ -162,7 +165,7 @@ impl FetchPlan {
     }
 
     fn end_delay(&mut self, key: Key) {
-        if let Some(until) = self.members.get_mut(&key).and_then(|m| m.delayed.take()) {
+        if let Some(until) = self.members.get_mut(key).and_then(|m| m.delayed.take()) {
             self.delayed.remove(&(until, key));
         }
     }
@@ -210,7 +213,7 @@ impl FetchPlan {
         let number = self.last_number + 1;
         let mut wanted = Vec::with_capacity(self.changed.len());
         for key in std::mem::take(&mut self.changed) {
-            let Some(member) = self.members.get_mut(&key) else { continue };
+            let Some(member) = self.members.get_mut(key) else { continue };
             let Some(position) = position(key) else {
                 member.asked = None;
                 if std::mem::take(&mut member.in_session) {
@@ -300,7 +303,7 @@ impl FetchPlan {
     /// What question `number` asked of a partition; `None` if its answer no longer counts.
     #[must_use]
     pub fn asked(&self, key: Key, number: u64) -> Option<FetchPosition> {
-        let (position, since) = self.members.get(&key)?.asked?;
+        let (position, since) = self.members.get(key)?.asked?;
         (since <= number).then_some(position)
     }
 
@@ -312,7 +315,7 @@ impl FetchPlan {
     fn restart(&mut self, close: i32) {
         self.session = Session::None { close };
         self.void_upto = self.last_number;
-        for member in self.members.values_mut() {
+        for (_, member) in self.members.iter_mut() {
             member.asked = None;
         }
         self.unname();
@@ -322,10 +325,10 @@ impl FetchPlan {
     fn unname(&mut self) {
         self.named = 0;
         self.forgotten.clear();
-        for (key, member) in &mut self.members {
+        for (key, member) in self.members.iter_mut() {
             member.in_session = false;
             if member.delayed.is_none() {
-                self.changed.insert(*key);
+                self.changed.insert(key);
             }
         }
     }

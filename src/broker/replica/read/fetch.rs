@@ -2,7 +2,6 @@
 //! (`ReplicaManager.fetchMessages`, `DelayedFetch`). `read_driver` has it wait.
 
 use std::{
-    collections::BTreeMap,
     mem::take,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -17,7 +16,7 @@ use super::{
 use crate::{
     base::{
         ErrorCode::{self, OffsetOutOfRange, UnknownTopicId, UnknownTopicOrPartition},
-        LeaderEpoch, NodeId, Now, PartitionId, Uuid,
+        LeaderEpoch, NodeId, Now, PartitionId, Uuid, wake,
     },
     metadata::Image,
     replica::{
@@ -123,8 +122,6 @@ pub struct Fetch {
     pub context: FetchContext,
     /// In the order of their turns.
     parts: Vec<Part>,
-    /// Where they are by their ids, once one has news.
-    places: BTreeMap<u64, usize>,
     /// Whether nothing was read yet: what the request says of a follower is news.
     is_new: bool,
     /// Whether there was enough, if only all of it had been in memory.
@@ -149,9 +146,9 @@ impl Fetch {
         let mut context = shard.begin(ask.session, wanted, forgotten, now.mono, entropy)?;
         drop(shard);
         let parts = take(&mut context.looks).into_iter().map(Part::new).collect();
-        let places = BTreeMap::new();
-        let mut fetch = Self { ask, context, parts, places, is_new: true, is_due: false };
-        let seen = fetch.look(table, image, Pass::default(), now);
+        let mut fetch = Self { ask, context, parts, is_new: true, is_due: false };
+        // A follower's positions raise high watermarks, which consumers wait for.
+        let seen = wake::together(|| fetch.look(table, image, Pass::default(), now));
         Ok((fetch, seen))
     }
 
@@ -332,26 +329,21 @@ impl Fetch {
 
     /// These have news: they are read again, or for the first time.
     fn again(&mut self, table: &ReplicaTable, ids: &[u64]) {
-        if self.places.is_empty() {
-            let all = self.parts.iter().enumerate();
-            self.places = all.map(|(at, part)| (part.look.id, at)).collect();
-        }
-        for id in ids {
-            if let Some(part) = self.places.get(id).and_then(|at| self.parts.get_mut(*at)) {
-                part.done = None;
-            }
-        }
+        // Each id, and whether it has its part.
+        let mut news: Vec<_> = ids.iter().map(|id| (*id, false)).collect();
+        news.sort_unstable_by_key(|(id, _)| *id);
+        news.dedup();
+        let mut claim = |look: &Look| {
+            let found = news.binary_search_by_key(&look.id, |(id, _)| *id);
+            found.is_ok_and(|at| !std::mem::replace(&mut news[at].1, true))
+        };
+        self.parts.iter_mut().filter(|part| claim(&part.look)).for_each(|part| part.done = None);
         if self.context.session_id == NO_SESSION {
             return;
         }
         let woken = table.sessions.of(self.context.session_id).woken(&self.context, ids);
         self.parts.reserve(woken.len());
-        for look in woken {
-            if !self.places.contains_key(&look.id) {
-                self.places.insert(look.id, self.parts.len());
-                self.parts.push(Part::new(look));
-            }
-        }
+        self.parts.extend(woken.into_iter().filter(claim).map(Part::new));
     }
 
     /// Bytes of records that the response has.

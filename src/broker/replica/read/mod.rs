@@ -16,6 +16,7 @@
 //!    or under TLS through a buffer (`net/encrypted`). A blocking thread reads uncached records.
 
 pub mod fetch;
+mod members;
 pub mod read_driver;
 pub mod session;
 #[cfg(test)]

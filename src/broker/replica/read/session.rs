@@ -6,12 +6,9 @@
 //! those that told the session's wake-up, and those that had something to tell last time. A session of
 //! 100,000 idle partitions costs nothing.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use super::members::Members;
 use crate::{
     base::{ErrorCode, Mono, Offset, PartitionId, Uuid},
     replica::wake_up::WakeUp,
@@ -48,19 +45,6 @@ pub struct PartitionFetch {
     pub log_start_offset: Offset,
 }
 
-/// The partition's key in a session: the id where the request speaks of ids, else the name.
-type Key = (Uuid, Option<Arc<str>>, PartitionId);
-
-impl PartitionFetch {
-    fn key(&self, by_id: bool) -> Key {
-        if by_id {
-            (self.topic_id, None, self.partition)
-        } else {
-            (Uuid::ZERO, Some(Arc::clone(&self.topic)), self.partition)
-        }
-    }
-}
-
 /// What a response says of a partition, as far as sessions care.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Told {
@@ -86,19 +70,6 @@ pub struct Look {
 }
 
 #[derive(Debug)]
-struct Member {
-    fetch: PartitionFetch,
-    turn: u64,
-    /// The request since which it is to be looked at.
-    unsettled_since: u64,
-    /// The last request in which a follower named it. A follower's requests overlap, and it
-    /// discards what the responses to earlier ones say of the partition.
-    named_in: u64,
-    /// The high watermark and the log start offset that the client has been sent.
-    marks: Option<(Offset, Offset)>,
-}
-
-#[derive(Debug)]
 struct Session {
     by_id: bool,
     follower: Option<i64>,
@@ -107,12 +78,7 @@ struct Session {
     last_used: Mono,
     /// The number of its latest request.
     request: u64,
-    /// Gives out turns, and ids.
-    next: u64,
-    members: BTreeMap<u64, Member>,
-    places: BTreeMap<Key, u64>,
-    /// Members to look at, by turn and id.
-    unsettled: BTreeSet<(u64, u64)>,
+    members: Members,
     wake_up: Arc<WakeUp>,
 }
 
@@ -125,99 +91,33 @@ impl Session {
             created: now,
             last_used: now,
             request: 0,
-            next: 0,
-            members: BTreeMap::new(),
-            places: BTreeMap::new(),
-            unsettled: BTreeSet::new(),
+            members: Members::default(),
             wake_up: WakeUp::new(),
         }
     }
 
     fn put(&mut self, fetch: PartitionFetch) {
-        let key = fetch.key(self.by_id);
-        if let Some((id, member)) =
-            self.places.get(&key).and_then(|id| Some((*id, self.members.get_mut(id)?)))
-        {
-            (member.fetch, member.unsettled_since) = (fetch, self.request);
-            if self.follower.is_some() {
-                (member.named_in, member.marks) = (self.request, None);
-            }
-            self.unsettled.insert((member.turn, id));
-            return;
-        }
-        let id = self.next;
-        self.next += 1;
-        self.places.insert(key, id);
-        self.unsettled.insert((id, id));
-        let member =
-            Member { fetch, turn: id, unsettled_since: self.request, named_in: 0, marks: None };
-        self.members.insert(id, member);
-    }
-
-    fn forget(&mut self, key: &Key) {
-        if let Some(id) = self.places.remove(key)
-            && let Some(member) = self.members.remove(&id)
-        {
-            self.unsettled.remove(&(member.turn, id));
-        }
+        self.members.put(fetch, self.by_id, self.follower.is_some(), self.request);
     }
 
     /// Those of `ids` that are still members are to be looked at.
     fn woken(&mut self, ids: &[u64]) -> Vec<Look> {
-        let mut out = Vec::with_capacity(ids.len());
-        for id in ids {
-            if let Some(member) = self.members.get_mut(id) {
-                member.unsettled_since = self.request;
-                self.unsettled.insert((member.turn, *id));
-                out.push(Look { id: *id, fetch: member.fetch.clone() });
-            }
-        }
-        out
-    }
-
-    fn looks(&self) -> Vec<Look> {
-        let look = |(_, id): &(u64, u64)| {
-            let fetch = self.members.get(id)?.fetch.clone();
-            Some(Look { id: *id, fetch })
-        };
-        self.unsettled.iter().filter_map(look).collect()
+        let mut looks = Vec::with_capacity(ids.len());
+        looks.extend(ids.iter().filter_map(|id| self.members.unsettle(*id, self.request).cloned()));
+        looks
     }
 
     /// How the answer to `request` is to be made. A session without partitions is over.
-    fn context(&self, id: i32, incremental: bool, request: u64) -> FetchContext {
-        let looks = self.looks();
+    fn context(&mut self, id: i32, incremental: bool, request: u64) -> FetchContext {
+        let looks = self.members.looks();
         FetchContext {
             looks_at_all: looks.len() == self.members.len(),
             looks,
-            session_id: if self.members.is_empty() { NO_SESSION } else { id },
+            session_id: if self.members.len() == 0 { NO_SESSION } else { id },
             incremental,
             wake_up: Arc::clone(&self.wake_up),
             request,
         }
-    }
-
-    /// Whether the response tells of this partition; notes what it says. A `request` that was
-    /// overtaken settles only what no later one has named or found news for. If it settled nothing,
-    /// a follower that keeps adding partitions would have all of them read with each request.
-    fn note(&mut self, id: u64, told: Told, request: u64) -> bool {
-        let Some(member) = self.members.get_mut(&id) else { return true };
-        let marks = Some((told.high_watermark, told.log_start_offset));
-        let changed = member.marks != marks;
-        if request >= member.named_in {
-            member.marks = marks;
-        }
-        let was = self.unsettled.remove(&(member.turn, id));
-        if told.has_records {
-            member.turn = self.next;
-            self.next += 1;
-        }
-        if !told.settled {
-            member.unsettled_since = member.unsettled_since.max(request);
-        }
-        if !told.settled || (was && member.unsettled_since > request) {
-            self.unsettled.insert((member.turn, id));
-        }
-        changed || told.must_tell
     }
 }
 
@@ -350,17 +250,17 @@ impl FetchSessions {
             // It registered meanwhile. Partitions without news must hear of that too: in which life a
             // follower is decides whether it may be in sync (`Replica.updateFetchStateOrThrow`).
             session.follower = ask.follower;
-            session.unsettled = session.members.iter().map(|(id, m)| (m.turn, *id)).collect();
-            session.members.values_mut().for_each(|m| m.unsettled_since = request);
+            session.members.unsettle_all(request);
         }
         for fetch in wanted {
             session.put(fetch);
         }
         for fetch in forgotten {
-            session.forget(&fetch.key(ask.by_id));
+            session.members.forget(&fetch, ask.by_id);
         }
-        let woken = session.wake_up.take();
-        session.woken(&woken);
+        for id in session.wake_up.take() {
+            session.members.unsettle(id, request);
+        }
         session.epoch = if session.epoch == i32::MAX { 1 } else { session.epoch + 1 };
         session.last_used = now;
         let context = session.context(ask.id, true, request);
@@ -403,7 +303,7 @@ impl FetchSessions {
     /// for every partition that was looked at, when the response is final.
     pub fn tell(&mut self, context: &FetchContext, look: &Look, told: Told) -> bool {
         let Some(session) = self.sessions.get_mut(&context.session_id) else { return true };
-        session.note(look.id, told, context.request) || !context.incremental
+        session.members.note(look.id, told, context.request) || !context.incremental
     }
 
     /// Makes room for a newcomer of `size` partitions; `false` if no session may be pushed out.

@@ -150,17 +150,24 @@ fn respond(broker: &Broker, caller: &Caller, fetch: Fetch) -> FetchResponse {
         FetchResponse { session_id: fetch.context.session_id, ..FetchResponse::default() };
     // In the order of the request, even if that names a topic twice: the Java consumer rotates its
     // partitions by this order, so that none starves (KIP-74).
-    for (fetch, result) in fetch.done(&broker.replicas) {
+    let results = fetch.done(&broker.replicas);
+    // Most responses have one topic.
+    let mut partitions = Vec::with_capacity(results.size_hint().1.unwrap_or(0));
+    for (fetch, result) in results {
         let data = partition_data(fetch.partition, result, caller.version);
         match response.responses.last_mut() {
             Some(last) if last.topic_id == fetch.topic_id && *last.topic == *fetch.topic => {
                 last.partitions.push(data);
             }
-            _ => response.responses.push(FetchableTopicResponse {
-                topic: fetch.topic.to_string(),
-                topic_id: fetch.topic_id,
-                partitions: vec![data],
-            }),
+            _ => {
+                partitions.reserve_exact(1);
+                partitions.push(data);
+                response.responses.push(FetchableTopicResponse {
+                    topic: fetch.topic.to_string(),
+                    topic_id: fetch.topic_id,
+                    partitions: take(&mut partitions),
+                });
+            }
         }
     }
     point_to_leaders(broker, caller, &mut response);

@@ -25,6 +25,7 @@ use crate::{
         BatchIndexAndErrorMessage, PartitionProduceResponse, ProduceRequest, ProduceResponse,
         TopicProduceData, TopicProduceResponse,
     },
+    wire::records::Records,
 };
 
 /// The client id with which Kafka's admin client may write to internal topics.
@@ -143,7 +144,8 @@ impl Stage<'_> {
         let mut partition_responses = Vec::with_capacity(partition_data.len());
         for data in partition_data {
             let (index, place) = (data.index, (at, partition_responses.len()));
-            let records = data.records.bytes().cloned().unwrap_or_default();
+            let records =
+                if let Records::Bytes(bytes) = data.records { bytes } else { Bytes::new() };
             let (broker, caller) = (self.broker, self.caller);
             let done = caller.pipeline.in_order((named, index), &records, || {
                 let slot = may.and_then(|()| broker.replicas.find(named, index, &broker.image))?;
