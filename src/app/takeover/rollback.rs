@@ -15,7 +15,7 @@ use super::{
     },
     plan::{CIDR_SINCE, Findings, Weight, some},
     settings,
-    survey::corrupt_segment,
+    survey::{corrupt_segment, lost_ids},
     swap::{Ledger, Way},
 };
 use crate::{
@@ -173,6 +173,23 @@ impl StoppedNode<'_> {
                  error. Start this node and run `vltava scrub` first",
                 file.display()
             ));
+        }
+        let lost = lost_ids(&**self.fs, &self.dirs).map_err(at(self.metadata_dir()))?;
+        if !lost.replicas.is_empty() {
+            let text = format!(
+                "{} has no topic id in partition.metadata, as after a power failure, and Apache \
+                 Kafka would not load it. Start this node and stop it cleanly, which repairs that",
+                some("directory", &lost.replicas)
+            );
+            out.add(Weight::Refuses, text);
+        }
+        if !lost.leftovers.is_empty() {
+            let text = format!(
+                "{} has no topic id, and Apache Kafka would fail to start. It belongs to no live \
+                 replica: delete the file",
+                some("file", &lost.leftovers)
+            );
+            out.add(Weight::Refuses, text);
         }
         let management = found.image.management();
         let kept: Vec<_> =

@@ -10,7 +10,7 @@ use std::{
 use crate::{
     base::{
         LeaderEpoch, NodeId, TopicPartition, Uuid,
-        ports::{Fs, OpenMode},
+        ports::{DirEntry, Fs, OpenMode},
     },
     config::meta_properties::METADATA_LOG,
     log::{checkpoint, names},
@@ -106,6 +106,38 @@ pub(super) fn corrupt_segment(fs: &dyn Fs, dirs: &[PathBuf]) -> io::Result<Optio
     Ok(None)
 }
 
+/// The directories whose `partition.metadata` a power failure has lost. Apache Kafka fails to start on
+/// an empty one, and takes a replica without one for a stray.
+#[derive(Debug, Default)]
+pub(super) struct LostIds {
+    pub(super) replicas: Vec<String>,
+    /// The files themselves, in deleted, stray and future replicas, which no start repairs.
+    pub(super) leftovers: Vec<String>,
+}
+
+pub(super) fn lost_ids(fs: &dyn Fs, dirs: &[PathBuf]) -> io::Result<LostIds> {
+    let mut lost = LostIds::default();
+    for dir in dirs {
+        for entry in fs.read_dir(dir)?.iter().filter(|e| e.is_dir && e.name != METADATA_LOG) {
+            let is_leftover = names::parse_doomed_dir(&entry.name).is_some();
+            let is_log = is_leftover || TopicPartition::from_dir_name(&entry.name).is_some();
+            let path = dir.join(&entry.name);
+            if !is_log || topic_id(fs, &path)?.is_some() {
+                continue;
+            }
+            let file = path.join(names::PARTITION_METADATA);
+            let has_records = |file: &DirEntry| file.len > 0 && file.name.ends_with(names::LOG);
+            match (is_leftover, fs.stat(&file)?) {
+                (true, Some(_)) => lost.leftovers.push(file.display().to_string()),
+                (true, None) => {}
+                (false, None) if !fs.read_dir(&path)?.iter().any(has_records) => {}
+                (false, _) => lost.replicas.push(path.display().to_string()),
+            }
+        }
+    }
+    Ok(lost)
+}
+
 impl Survey {
     /// What to say of directories with another topic id, if there are any.
     pub(super) fn foreign_text(&self) -> Option<String> {
@@ -168,5 +200,30 @@ fn topic_id(fs: &dyn Fs, path: &Path) -> io::Result<Option<Uuid>> {
     match fs.read(&path.join(names::PARTITION_METADATA), EPOCHS_BYTES_MAX) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
         text => Ok(names::topic_id_in(&String::from_utf8_lossy(&text?))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::fs::SimFs;
+
+    #[test]
+    fn topic_ids_that_a_power_failure_lost_are_found() {
+        let fs = SimFs::new(1);
+        let deleted = format!("/d/old-0.{}-delete/partition.metadata", "a".repeat(32));
+        for (path, text) in [
+            ("/d/intact-0/partition.metadata", "version: 0\ntopic_id: AQEBAQEBAQEBAQEBAQEBAQ\n"),
+            ("/d/empty-0/partition.metadata", ""),
+            ("/d/missing-0/00000000000000000000.log", "records"),
+            ("/d/unused-0/00000000000000000000.log", ""),
+            (&deleted, ""),
+        ] {
+            fs.create_dir_all(Path::new(path).parent().unwrap()).unwrap();
+            fs.write_atomic(Path::new(path), text.as_bytes()).unwrap();
+        }
+        let lost = lost_ids(&fs, &["/d".into()]).unwrap();
+        assert_eq!(lost.replicas, ["/d/empty-0", "/d/missing-0"]);
+        assert_eq!(lost.leftovers, [deleted]);
     }
 }
