@@ -19,7 +19,7 @@ const ALL: [(Mutant, u64); 38] = [
     (Mutant::ShrinkWithoutController, 1),
     (Mutant::StaleLeaderServes, 1),
     (Mutant::CrcUnchecked, 10),
-    (Mutant::RetryFailedSync, 139),
+    (Mutant::RetryFailedSync, 180),
     (Mutant::DropReplicaEarly, 36),
     (Mutant::WallClockSessions, 2),
     (Mutant::RecoveryTrustsTail, 10),

@@ -274,8 +274,10 @@ impl LogDir {
         for page in (0..pages).step_by(FILL_PAGES) {
             let bytes = (pages - page).min(FILL_PAGES) * PAGE_BYTES;
             file.write_all_at(&[&empty[..bytes]], (page * PAGE_BYTES) as u64)?;
+            // Logs are being synced meanwhile, and each waits for all that the device has cached.
+            file.sync()?;
         }
-        file.sync().map(|()| file)
+        Ok(file)
     }
 
     /// Syncs the segments that depend on the journal, and removes it.
