@@ -40,6 +40,9 @@ pub(super) fn man(words: &[String]) -> ExitCode {
         return fail("usage: vltava man DIR, for example: vltava man /usr/share/man/man1");
     };
     let dir = Path::new(dir);
+    if let Err(e) = OsFs.create_dir_all(dir) {
+        return fail(&format!("{}: {e}", dir.display()));
+    }
     let pages = named_tools().chain([("vltava".to_owned(), whole())]);
     for (name, command) in pages {
         let path = dir.join(format!("{name}.1"));

@@ -23,7 +23,12 @@ use crate::{
         TopicPartition,
         ports::{Fs, OpenMode},
     },
-    config::{ServerConfig, legacy::Release, load::Origin, meta_properties::METADATA_LOG},
+    config::{
+        ServerConfig,
+        legacy::Release,
+        load::{Origin, properties},
+        meta_properties::METADATA_LOG,
+    },
     log::{Scanner, names},
     metadata::{
         Image, Record, ResourceType,
@@ -80,6 +85,35 @@ pub(crate) fn judge_file(
         {
             out.add(Weight::Edit, format!("set {key} in the file: Kafka does not read {name}"));
         }
+    }
+}
+
+/// The settings of the file at `path` that Apache Kafka reads differently, as it corrects nothing.
+pub(crate) fn judge_syntax(
+    (path, bytes): (&str, &[u8]),
+    config: &ServerConfig,
+    raw: &BTreeMap<String, String>,
+    out: &mut Findings,
+) {
+    let latin_1: String = bytes.iter().copied().map(char::from).collect();
+    let entries = properties::strict(&latin_1).unwrap_or_default();
+    let kafkas: BTreeMap<_, _> = entries.iter().map(|e| (&*e.key, &*e.value)).collect();
+    let mut differing = Vec::new();
+    for (key, setting) in config.layers.fixed.iter().filter(|(key, _)| !key.starts_with(OURS)) {
+        let Some(ours) = raw.get(key) else { continue };
+        if matches!(&setting.origin, Origin::File { path: from, .. } if **from == *path)
+            && kafkas.get(key).map(|value| value.trim_ascii()) != Some(ours.trim_ascii())
+        {
+            differing.push(key);
+        }
+    }
+    if !differing.is_empty() {
+        let text = format!(
+            "rewrite {} in {path}: Apache Kafka reads Latin-1 without a byte order mark, and takes \
+             quotes, trailing comments and the case of keys literally",
+            differing.join(", ")
+        );
+        out.add(Weight::Edit, text);
     }
 }
 
@@ -327,4 +361,32 @@ fn for_kafka(mut record: Record) -> Option<Record> {
         _ => {}
     }
     Some(record)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Sources, load};
+
+    fn edits(first_line: &str) -> String {
+        let text = format!(
+            "{first_line}\nprocess.roles=broker,controller\nnode.id=1\nlog.dirs=/d\n\
+             listeners=PLAINTEXT://a:1,CONTROLLER://a:2\ncontroller.listener.names=CONTROLLER\n\
+             controller.quorum.voters=1@a:2\n"
+        );
+        let decoded = properties::decode(text.clone().into_bytes());
+        let sources = Sources { path: "f", text: &decoded, ..Sources::default() };
+        let (config, _) = ServerConfig::load(&sources).unwrap();
+        let (raw, mut out) = (load::raw(&sources, false).unwrap(), Findings::default());
+        judge_syntax(("f", text.as_bytes()), &config, &raw, &mut out);
+        out.to_string()
+    }
+
+    #[test]
+    fn what_only_we_correct_needs_an_edit() {
+        for line in ["num.partitions=3 # x", "num.partitions=\"3\"", "\u{feff}num.partitions=3"] {
+            assert!(edits(line).contains("rewrite num.partitions in f"), "{line}");
+        }
+        assert!(!edits("num.partitions : 3 \r").contains("rewrite"));
+    }
 }

@@ -23,6 +23,8 @@ pub(super) struct Node<'a> {
     pub(super) config: ServerConfig,
     warnings: Vec<String>,
     keys: Keys,
+    /// Of its properties file.
+    path: String,
     fs: Arc<dyn Fs>,
     pub(super) state: Use,
     pub(super) zookeeper: Option<&'a Zookeeper>,
@@ -69,6 +71,7 @@ impl<'a> Node<'a> {
             config,
             warnings,
             keys,
+            path: sources.path.to_owned(),
             fs: Arc::new(OsFs),
             state,
             zookeeper,
@@ -123,6 +126,13 @@ impl<'a> Node<'a> {
         let (config, findings) = (&self.config, &mut plan.findings);
         if plan.way == Way::ToKafka {
             rollback::judge_file(config, &self.keys, findings);
+            // A container has no file, and a pipe cannot be read again.
+            let file = self.fs.stat(self.path.as_ref()).ok().flatten().filter(|f| f.len > 0);
+            if let Some(file) = file {
+                let bytes = self.fs.read(self.path.as_ref(), file.len);
+                let bytes = bytes.map_err(|e| format!("{}: {e}", self.path))?;
+                rollback::judge_syntax((&self.path, &bytes), config, &self.keys, findings);
+            }
             rollback::judge_release(&plan.metadata.image, self.kafka_version, findings);
             super::tiered::judge_rollback(&self.fs, config, &self.keys, findings);
             return Ok(plan);
