@@ -9,6 +9,8 @@ import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.clients.admin.*;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
+import org.apache.kafka.common.Metric;
+import org.apache.kafka.common.MetricName;
 import org.apache.kafka.common.acl.*;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.resource.*;
@@ -20,7 +22,8 @@ import org.apache.kafka.common.serialization.*;
  *
  * <pre>
  * open ID KEY=VALUE...        creates the topic and the clients; prints "ok"
- * run ID RATE LEAD SECONDS    prints "begin" after LEAD seconds, "end" SECONDS later, then the result
+ * run ID RATE LEAD SECONDS    prints "begin" after LEAD seconds, "end" SECONDS later, then the result;
+ *                             a RATE of 0 is a closed loop
  * close ID                    closes the clients and deletes the topic; prints "ok"
  * </pre>
  *
@@ -28,6 +31,7 @@ import org.apache.kafka.common.serialization.*;
  */
 public class Load {
     static final int VALUE_BYTES = 1024;
+    static final int PEAK_RATE_MAX = 1_000_000;
     static final long SECOND = 1_000_000_000L;
     static final List<byte[]> VALUES = values();
 
@@ -77,6 +81,7 @@ public class Load {
         final AtomicReference<Exception> failure = new AtomicReference<>();
         final Thread consumer = new Thread(this::consume);
         volatile boolean closing;
+        volatile Map<MetricName, ? extends Metric> consumerMetrics = Map.of();
         /** Latencies in ns of the records that were due from `begin` on. Guarded by this. */
         long[] latencies = new long[0];
         int count;
@@ -159,6 +164,7 @@ public class Load {
                 } else {
                     config.put("auto.offset.reset", "earliest");
                     try (var member = new KafkaConsumer<>(config, bytes, bytes)) {
+                        consumerMetrics = member.metrics();
                         member.subscribe(List.of(topic));
                         while (!closing) record(member.poll(wait));
                     }
@@ -183,7 +189,7 @@ public class Load {
                 int number = n;
                 threads.add(new Thread(() -> {
                     try {
-                        produce(number, (double) SECOND / rate, start, start + length);
+                        produce(number, rate == 0 ? 0 : (double) SECOND / rate, start, start + length);
                     } catch (Exception e) {
                         failure.compareAndSet(null, e);
                     }
@@ -203,13 +209,15 @@ public class Load {
             Random random = ThreadLocalRandom.current();
             long commitEvery = number("commit.ms") * 1_000_000L, commitAt = start + commitEvery;
             boolean keyed = number("keyed") > 0;
-            int written = number("written");
+            int written = number("written"), valueBytes = number("value.bytes");
             Callback done = (metadata, e) -> failure.compareAndSet(null, e);
             if (commitEvery > 0) producer.beginTransaction();
-            for (long n = number, due; (due = start + (long) (n * interval)) < end; n += producers.size()) {
+            for (long n = number; ; n += producers.size()) {
+                long due = interval == 0 ? System.nanoTime() : start + (long) (n * interval);
+                if (due >= end) break;
                 // Sleeping for each record would cost the cores that the broker shares.
                 while (System.nanoTime() < due) LockSupport.parkNanos(Math.max(due - System.nanoTime(), 1_000_000));
-                byte[] value = VALUES.get(random.nextInt(VALUES.size())).clone();
+                byte[] value = Arrays.copyOf(VALUES.get(random.nextInt(VALUES.size())), valueBytes);
                 ByteBuffer.wrap(value).putLong(due);
                 byte[] key = keyed ? ("user-" + random.nextInt(1_000_000)).getBytes() : null;
                 Integer partition = written > 0 ? random.nextInt(written) : null;
@@ -234,24 +242,44 @@ public class Load {
         void run(int rate, double lead, double seconds) throws Exception {
             long start = System.nanoTime(), from = start + (long) (lead * SECOND), to = from + (long) (seconds * SECOND);
             synchronized (this) {
-                latencies = new long[(int) (rate * seconds) + producers.size()];
+                latencies = new long[(int) ((rate == 0 ? PEAK_RATE_MAX : rate) * seconds) + producers.size()];
                 count = 0;
                 begin = from;
             }
             List<Thread> threads = start(rate, start, to - start);
             TimeUnit.NANOSECONDS.sleep(from - System.nanoTime());
             long before = received.get();
+            double[] first = totals();
             System.out.println("begin");
             TimeUnit.NANOSECONDS.sleep(to - System.nanoTime());
             long delivered = received.get() - before;
             System.out.println("end");
+            double[] last = totals();
             for (Thread thread : threads) thread.join();
             if (!drain(120)) throw new IllegalStateException(sent + " records sent, " + received + " received");
             synchronized (this) {
                 Arrays.sort(latencies, 0, count);
-                System.out.printf(Locale.ROOT, "{\"rate\": %.1f, \"p50\": %.3f, \"p99\": %.3f, \"p999\": %.3f}%n",
-                    delivered / seconds, millis(0.5), millis(0.99), millis(0.999));
+                System.out.printf(Locale.ROOT, "{\"rate\": %.1f, \"p50\": %.3f, \"p99\": %.3f, \"p999\": %.3f, "
+                    + "\"requests\": %.1f, \"bytes\": %.1f, \"fetches\": %.1f, \"batch_bytes\": %.1f}%n",
+                    delivered / seconds, millis(0.5), millis(0.99), millis(0.999),
+                    (last[0] - first[0]) / seconds, (last[1] - first[1]) / seconds, (last[2] - first[2]) / seconds,
+                    produced("producer-metrics", "batch-size-avg") / producers.size());
             }
+        }
+
+        /** Requests, bytes of batches, and fetches so far. */
+        double[] totals() {
+            return new double[] {produced("producer-metrics", "request-total"), produced("producer-topic-metrics", "byte-total"),
+                sum(consumerMetrics, "consumer-fetch-manager-metrics", "fetch-total")};
+        }
+
+        double produced(String group, String name) {
+            return producers.stream().mapToDouble(producer -> sum(producer.metrics(), group, name)).sum();
+        }
+
+        static double sum(Map<MetricName, ? extends Metric> metrics, String group, String name) {
+            return metrics.values().stream().filter(m -> m.metricName().group().equals(group) && m.metricName().name().equals(name))
+                .mapToDouble(m -> (Double) m.metricValue()).sum();
         }
 
         double millis(double quantile) {

@@ -23,6 +23,13 @@ class Window:
     """Milliseconds from the time when a record was due to its delivery."""
     p99: float
     p999: float
+    requests: float
+    """Of the producers, a second."""
+    bytes: float
+    """Of their batches, a second."""
+    batch_bytes: float
+    fetches: float
+    """Of the consumer, a second."""
 
 
 class Generator:

@@ -8,11 +8,11 @@ from pathlib import Path
 
 from harness.node import binary, resident_mib
 
-from . import brokers, report
+from . import brokers, floor, neighbors, report
 from .brokers import KAFKA, Broker
 from .generator import Generator, Window
-from .report import OURS, Results
-from .rows import KEYED, LOADS, LONG, ROWS, Row, Setup
+from .report import FLOOR, OURS, Results
+from .rows import DEFAULTS, KEYED, LOADS, LONG, ROWS, Row, Setup
 
 PARTS = {"workloads", "load", "long"}
 WARM_UP_SECONDS = 5
@@ -23,6 +23,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rows", default=",".join(row.name for row in ROWS), help="of the workloads")
     parser.add_argument("--also", action="append", default=[], metavar="NAME=BINARY",
                         help="another Vltava binary to run the workloads on")
+    parser.add_argument("--producers", type=int, default=DEFAULTS["producers"], help="of each workload")
     parser.add_argument("--seconds", type=float, default=10, help="of one run of a workload")
     parser.add_argument("--warm-up-max", type=float, default=180, metavar="SECONDS", help="for each workload")
     parser.add_argument("--long-minutes", type=int, default=10)
@@ -35,10 +36,10 @@ def check_arguments(parser: argparse.ArgumentParser, args: argparse.Namespace) -
         parser.error(f"--rows: no workload {name!r}; there are {', '.join(known)}")
     for given in args.also:
         name, _, path = given.partition("=")
-        if name in ("", OURS, KAFKA) or not Path(path).is_file():
+        if name in ("", OURS, KAFKA, FLOOR) or not Path(path).is_file():
             parser.error(f"--also {given}: expected a new name, '=' and the path of a binary")
-    if args.seconds < 1 or args.long_minutes < 1:
-        parser.error("--seconds and --long-minutes must be at least 1")
+    if args.seconds < 1 or args.long_minutes < 1 or args.producers < 1:
+        parser.error("--seconds, --producers and --long-minutes must be at least 1")
 
 
 def is_steady(windows: list[Window]) -> bool:
@@ -74,7 +75,7 @@ class Bench:
     def warmed(self, all_brokers: list[Broker], row: Row) -> Iterator[None]:
         # Kafka first: its long warm-up is the client's too.
         for broker in reversed(all_brokers):
-            self.generator.open(broker, row)
+            self.generator.open(broker, replace(row, settings=row.settings | {"producers": self.args.producers}))
             windows = [self.generator.run(broker, row.rate, WARM_UP_SECONDS if broker.name == KAFKA else 2, 0)]
             if broker.name != KAFKA:
                 continue
@@ -91,10 +92,15 @@ class Bench:
         windows: dict[str, list[Window]] = {broker.name: [] for broker in all_brokers}
         for _ in range(self.args.runs):
             for broker in all_brokers:
-                windows[broker.name].append(self.generator.run(broker, row.rate, seconds))
+                with neighbors.beside(row, broker):
+                    windows[broker.name].append(self.generator.run(broker, row.rate, seconds))
+            if row.has_floor and OURS in windows:
+                ours = windows[OURS][-1]
+                windows.setdefault(FLOOR, []).append(replace(ours, cpu=floor.measure(row, ours, seconds, self.root)))
         for name, found in windows.items():
-            print(f"  {row.name} at {row.rate}/s: {name}: CPU", *(f"{w.cpu:.1f}" for w in found), "%, p99",
-                  *(f"{w.p99:.1f}" for w in found), "ms", flush=True)
+            print(f"  {row.name} at {row.rate}/s: {name}: CPU", *(f"{w.cpu:.1f}" for w in found), "%", end="")
+            print("" if name == FLOOR else f", p99 {' '.join(f'{w.p99:.1f}' for w in found)} ms, "
+                  f"{found[-1].requests:.0f} requests and {found[-1].fetches:.0f} fetches a second", flush=True)
         return {name: report.median(found) for name, found in windows.items()}
 
     def load(self, all_brokers: list[Broker]) -> str:

@@ -11,7 +11,7 @@ from .brokers import KAFKA
 from .generator import Window
 from .rows import Row
 
-OURS = "vltava"
+OURS, FLOOR = "vltava", "floor"
 MATPLOTLIB = "matplotlib==3.10.7"
 Results = dict[str, Window]
 """By the name of the broker."""
@@ -22,7 +22,12 @@ def median(windows: list[Window]) -> Window:
 
 
 def is_sustained(window: Window, rate: int) -> bool:
-    return window.rate >= 0.97 * rate and window.p99 < 1000
+    return rate == 0 or (window.rate >= 0.97 * rate and window.p99 < 1000)
+
+
+def _cost(row: Row, window: Window) -> float:
+    """Peak rates differ between brokers, so their CPU is compared by the bytes produced."""
+    return window.cpu if row.rate else window.cpu * 1e7 / window.bytes
 
 
 def _line(*cells: str) -> str:
@@ -30,13 +35,14 @@ def _line(*cells: str) -> str:
 
 
 def table(results: list[tuple[Row, Results]]) -> str:
-    names = list(results[0][1])
-    head = ["workload", *(f"CPU {name}" for name in names), "Kafka / Vltava", "goal",
+    names = [name for name in results[0][1] if name != FLOOR]
+    head = ["workload", *(f"CPU {name}" for name in names), FLOOR, "Kafka / Vltava", "goal",
             *(f"p50, p99 {name}" for name in names)]
     lines = [_line(*head), _line(*["---"] * len(head))]
     for row, by in results:
-        cpu = [f"{by[n].cpu:.1f}" + ("" if is_sustained(by[n], row.rate) else ", saturated") for n in names]
-        ratio = f"{by[KAFKA].cpu / by[OURS].cpu:.1f}" if {KAFKA, OURS} <= set(by) else ""
+        cpu = [f"{_cost(row, by[n]):.1f}" + ("" if is_sustained(by[n], row.rate) else ", saturated") for n in names]
+        cpu.append(f"{_cost(row, by[FLOOR]):.1f}" if FLOOR in by else "")
+        ratio = f"{_cost(row, by[KAFKA]) / _cost(row, by[OURS]):.1f}" if {KAFKA, OURS} <= set(by) else ""
         lines.append(_line(row.title, *cpu, ratio, f"{row.goal:g}" if row.goal else "",
                            *(f"{by[n].p50:.1f}, {by[n].p99:.1f}" for n in names)))
     return "\n".join([*lines, "", "CPU: percent of a core. Latency: milliseconds, end to end."])

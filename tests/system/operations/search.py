@@ -1,8 +1,8 @@
 """A script from a seed, and a shorter script from one that fails."""
 import time
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import replace
 from contextlib import suppress
+from dataclasses import replace
 from random import Random
 
 from hypothesis import HealthCheck, Phase, find, given, seed, settings
