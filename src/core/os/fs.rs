@@ -60,8 +60,8 @@ impl File for OsFile {
         let flags = rustix::io::ReadWriteFlags::NOWAIT;
         match rustix::io::retry_on_intr(|| rustix::io::preadv2(&self.0, &mut parts, pos, flags)) {
             Ok(n) => Ok(n),
-            // A file system without the probe: an ordinary read is all there is.
-            Err(Errno::OPNOTSUPP | Errno::INVAL) => self.read_at(&mut parts[0], pos),
+            // A file system without the probe, or qemu-user: an ordinary read is all there is.
+            Err(Errno::OPNOTSUPP | Errno::INVAL | Errno::NOSYS) => self.read_at(&mut parts[0], pos),
             Err(e) => Err(e.into()),
         }
     }
