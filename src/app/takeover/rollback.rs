@@ -96,7 +96,12 @@ pub(crate) fn judge_syntax(
     out: &mut Findings,
 ) {
     let latin_1: String = bytes.iter().copied().map(char::from).collect();
-    let entries = properties::strict(&latin_1).unwrap_or_default();
+    let entries = match properties::strict(&latin_1) {
+        Ok(entries) => entries,
+        Err(bad) => {
+            return out.add(Weight::Edit, format!("rewrite {path}:{}: {}", bad.line, bad.rule));
+        }
+    };
     let kafkas: BTreeMap<_, _> = entries.iter().map(|e| (&*e.key, &*e.value)).collect();
     let mut differing = Vec::new();
     for (key, setting) in config.layers.fixed.iter().filter(|(key, _)| !key.starts_with(OURS)) {
@@ -105,6 +110,9 @@ pub(crate) fn judge_syntax(
             && kafkas.get(key).map(|value| value.trim_ascii()) != Some(ours.trim_ascii())
         {
             differing.push(key);
+        } else if ours.ends_with(',') && !setting.value.ends_with(',') {
+            let list = ours.trim_end_matches([',', ' ']);
+            out.add(Weight::Edit, format!("set {key}={list}: Kafka 4.4 rejects a trailing comma"));
         }
     }
     if !differing.is_empty() {
@@ -387,6 +395,7 @@ mod tests {
         for line in ["num.partitions=3 # x", "num.partitions=\"3\"", "\u{feff}num.partitions=3"] {
             assert!(edits(line).contains("rewrite num.partitions in f"), "{line}");
         }
+        assert!(edits("log.cleanup.policy=delete,").contains("set log.cleanup.policy=delete: "));
         assert!(!edits("num.partitions : 3 \r").contains("rewrite"));
     }
 }

@@ -55,12 +55,7 @@ pub(super) fn run(a: &Init) -> Result<String, String> {
     if a.port > u16::MAX - 2 {
         return Err(format!("--port {}: the next two ports are also required", a.port));
     }
-    for host in &a.hosts {
-        let named = parse_host_port(&format!("{host}:1")).is_ok_and(|(name, _)| name == *host);
-        if host.is_empty() || !named {
-            return Err(format!("--hosts: \"{host}\" is not a valid host name"));
-        }
-    }
+    check_hosts(&a.hosts)?;
     OsFs.create_dir_all(&a.output).map_err(told)?;
     let output = OsFs.canonical(&a.output).map_err(told)?;
     let mut random = [0; 18];
@@ -83,6 +78,23 @@ pub(super) fn run(a: &Init) -> Result<String, String> {
     let steps = cluster.steps(&output, alone);
     put(&output.join("README.txt"), &steps)?;
     Ok(steps)
+}
+
+fn check_hosts(hosts: &[String]) -> Result<(), String> {
+    for (at, host) in hosts.iter().enumerate() {
+        let named = parse_host_port(&format!("{host}:1")).is_ok_and(|(name, _)| name == *host);
+        if host.is_empty() || !named {
+            return Err(format!("--hosts: \"{host}\" is not a valid host name"));
+        }
+        // An IPv6 address has at least two.
+        if host.matches(':').count() == 1 {
+            return Err(format!("--hosts: \"{host}\" must not have a port: use --port"));
+        }
+        if hosts[..at].iter().any(|other| other.eq_ignore_ascii_case(host)) {
+            return Err(format!("--hosts: \"{host}\" is listed twice: each node needs its own"));
+        }
+    }
+    Ok(())
 }
 
 fn write(cluster: &Cluster, output: &Path, alone: bool) -> Result<(), String> {
@@ -112,4 +124,15 @@ fn put(path: &Path, text: &str) -> Result<(), String> {
     let file = OsFs.open(path, OpenMode::Truncate);
     let written = file.and_then(|file| file.write_all_at(&[text.as_bytes()], 0));
     written.map_err(|e| format!("{}: {e}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn hosts_are_distinct_and_have_no_port() {
+        let check = |hosts: [&str; 2]| super::check_hosts(&hosts.map(str::to_owned));
+        assert_eq!(check(["a", "10.0.0.1"]), Ok(()));
+        assert!(check(["a", "A"]).unwrap_err().contains("twice"));
+        assert!(check(["a", "b:9092"]).unwrap_err().contains("--port"));
+    }
 }

@@ -10,8 +10,8 @@ use crate::{
     os::{OsClock, OsFs},
     preflight::{self, Use},
     takeover::{
-        Plan, StoppedNode, TakeoverError, Weight, brokers, convert::Keys, rollback, settings,
-        swap::Way, zookeeper::Znodes,
+        Findings, Plan, StoppedNode, TakeoverError, Weight, brokers, convert::Keys, rollback,
+        settings, swap::Way, zookeeper::Znodes,
     },
 };
 
@@ -125,14 +125,7 @@ impl<'a> Node<'a> {
         let mut plan = node.plan(from).map_err(text)?;
         let (config, findings) = (&self.config, &mut plan.findings);
         if plan.way == Way::ToKafka {
-            rollback::judge_file(config, &self.keys, findings);
-            // A container has no file, and a pipe cannot be read again.
-            let file = self.fs.stat(self.path.as_ref()).ok().flatten().filter(|f| f.len > 0);
-            if let Some(file) = file {
-                let bytes = self.fs.read(self.path.as_ref(), file.len);
-                let bytes = bytes.map_err(|e| format!("{}: {e}", self.path))?;
-                rollback::judge_syntax((&self.path, &bytes), config, &self.keys, findings);
-            }
+            self.judge_edits(findings)?;
             rollback::judge_release(&plan.metadata.image, self.kafka_version, findings);
             super::tiered::judge_rollback(&self.fs, config, &self.keys, findings);
             return Ok(plan);
@@ -160,6 +153,19 @@ impl<'a> Node<'a> {
             }
         }
         Ok(plan)
+    }
+
+    /// What Apache Kafka needs changed in the node's configuration.
+    fn judge_edits(&self, findings: &mut Findings) -> Result<(), String> {
+        rollback::judge_file(&self.config, &self.keys, findings);
+        // A container has no file, and a pipe cannot be read again.
+        let file = self.fs.stat(self.path.as_ref()).ok().flatten().filter(|file| file.len > 0);
+        if let Some(file) = file {
+            let bytes = self.fs.read(self.path.as_ref(), file.len);
+            let bytes = bytes.map_err(|e| format!("{}: {e}", self.path))?;
+            rollback::judge_syntax((&self.path, &bytes), &self.config, &self.keys, findings);
+        }
+        Ok(())
     }
 
     /// Exchanges the metadata, and prints the plan if `is_told`. False if an earlier run had begun or done it.
@@ -197,6 +203,10 @@ impl<'a> Node<'a> {
                 .map_err(text)?;
             if let Some(plan) = plan.filter(|_| is_told) {
                 print(&plan.findings.to_string());
+            } else if is_told && way == Way::ToKafka {
+                let mut outstanding = Findings::default();
+                self.judge_edits(&mut outstanding)?;
+                print(&outstanding.to_string());
             }
             Ok(is_new)
         };
