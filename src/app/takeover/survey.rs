@@ -118,7 +118,10 @@ pub(super) struct LostIds {
 pub(super) fn lost_ids(fs: &dyn Fs, dirs: &[PathBuf]) -> io::Result<LostIds> {
     let mut lost = LostIds::default();
     for dir in dirs {
-        for entry in fs.read_dir(dir)?.iter().filter(|e| e.is_dir && e.name != METADATA_LOG) {
+        let entries = fs.read_dir(dir)?;
+        // Before the first start, a file can only be missing because Kafka had none.
+        let was_used = entries.iter().any(|entry| entry.name.starts_with(".vltava_"));
+        for entry in entries.iter().filter(|e| e.is_dir && e.name != METADATA_LOG) {
             let is_leftover = names::parse_doomed_dir(&entry.name).is_some();
             let is_log = is_leftover || TopicPartition::from_dir_name(&entry.name).is_some();
             let path = dir.join(&entry.name);
@@ -130,7 +133,7 @@ pub(super) fn lost_ids(fs: &dyn Fs, dirs: &[PathBuf]) -> io::Result<LostIds> {
             match (is_leftover, fs.stat(&file)?) {
                 (true, Some(_)) => lost.leftovers.push(file.display().to_string()),
                 (true, None) => {}
-                (false, None) if !fs.read_dir(&path)?.iter().any(has_records) => {}
+                (false, None) if !was_used || !fs.read_dir(&path)?.iter().any(has_records) => {}
                 (false, _) => lost.replicas.push(path.display().to_string()),
             }
         }
@@ -218,6 +221,7 @@ mod tests {
             ("/d/missing-0/00000000000000000000.log", "records"),
             ("/d/unused-0/00000000000000000000.log", ""),
             (&deleted, ""),
+            ("/d/.vltava_running", ""),
         ] {
             fs.create_dir_all(Path::new(path).parent().unwrap()).unwrap();
             fs.write_atomic(Path::new(path), text.as_bytes()).unwrap();
