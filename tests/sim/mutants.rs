@@ -24,7 +24,7 @@ const ALL: [(Mutant, u64); 38] = [
     (Mutant::WallClockSessions, 2),
     (Mutant::RecoveryTrustsTail, 18),
     (Mutant::AckBeforeSync, 21),
-    (Mutant::UncleanStaysEligible, 88),
+    (Mutant::UncleanStaysEligible, 261),
     (Mutant::CoordinatorAnswersEarly, 1),
     (Mutant::ServePastLastStable, 1),
     (Mutant::SkipVerification, 2),
@@ -33,10 +33,10 @@ const ALL: [(Mutant, u64); 38] = [
     (Mutant::CompactionDropsNewest, 1),
     (Mutant::TombstoneTooEarly, 10),
     (Mutant::CleanedUnsynced, 10),
-    (Mutant::CompactionCountsAborted, 70),
+    (Mutant::CompactionCountsAborted, 82),
     (Mutant::ShareAckBeforeWrite, 13),
     (Mutant::ShareTwoAcquirers, 6),
-    (Mutant::ShareFenceSkipped, 63),
+    (Mutant::ShareFenceSkipped, 219),
     (Mutant::ShareLostWithWrite, 135),
     (Mutant::RetentionTooEarly, 32),
     (Mutant::ServeDeleted, 1),
@@ -46,8 +46,8 @@ const ALL: [(Mutant, u64); 38] = [
     (Mutant::JournalUnsynced, 5),
     (Mutant::JournalEmptiedEarly, 2),
     (Mutant::CorruptionSkipped, BAD_DISK_SEEDS + 1),
-    (Mutant::TxnIndexTrusted, BAD_DISK_SEEDS + 1),
-    (Mutant::ShortReplicaElected, BAD_DISK_SEEDS + 10),
+    (Mutant::TxnIndexTrusted, BAD_DISK_SEEDS + 2),
+    (Mutant::ShortReplicaElected, BAD_DISK_SEEDS + 14),
 ];
 
 /// Bugs that seeds rarely meet. `tests/planted-bugs` names the test that finds each.
