@@ -96,6 +96,8 @@ pub(super) struct Run {
     /// How far a broker may be behind the controller when it answers what it knows of topics and
     /// settings, in milliseconds; 0: not at all. After a fault: until somebody found all to be well.
     pub(super) lag_ms: u64,
+    /// How long a leader that was replaced without a fault may still answer ListOffsets.
+    pub(super) handover_ms: u64,
     /// Liveness after the last fault, in milliseconds.
     pub(super) live_ms: u64,
 }
@@ -110,6 +112,7 @@ impl Default for Run {
             unclean: false,
             retention: false,
             lag_ms: 0,
+            handover_ms: 0,
             live_ms: 10_000,
         }
     }

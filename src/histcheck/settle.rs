@@ -344,10 +344,11 @@ fn behind(checker: &Checker, tp: u32, part: &Partition, sends: &[Sent]) -> Vec<F
     let mut out = Vec::new();
     for seen in part.ends.iter().filter(fresh) {
         for (what, known, is) in [("end", &ends, seen.end), ("start", &starts, seen.start)] {
-            let before = known.partition_point(|(t, _)| *t < seen.t.0);
+            let asked = seen.t.0.saturating_sub(checker.run.handover_ms.saturating_mul(1000));
+            let before = known.partition_point(|(t, _)| *t < asked);
             let Some((t, was)) = before.checked_sub(1).map(|at| known[at]) else { continue };
             if was > is {
-                let why = format!("is the {what} after it was {was}");
+                let why = format!("was the {what}, and later {is} is");
                 let mut found = Found::at(Point::RealTime, is, 0, why);
                 (found.from, found.to) = (is, was);
                 found.times = Some((t, seen.t.1));

@@ -392,3 +392,12 @@ fn what_is_no_history_is_refused() {
         Err(HistoryError::SentTwice { n: 0, .. })
     ));
 }
+
+#[test]
+fn a_former_leader_may_answer_only_within_the_handover_time() {
+    let judged = |handover_ms: u64, t: u64| {
+        let run = format!(r#"{{"run":{{"id":"r","handover_ms":{handover_ms}}}}}"#);
+        points(&[run, ends(100, 0, 5), ends(t, 0, 3)]).contains(&8)
+    };
+    assert_eq!([judged(0, 900), judged(1, 900), judged(1, 1200)], [true, false, true]);
+}

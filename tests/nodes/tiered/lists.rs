@@ -17,8 +17,11 @@ fn a_lost_list_is_rebuilt_and_a_lost_segment_is_skipped_only_on_request() {
     });
     node.await_log("Rebuilt the list of remote segments");
     assert_fails(tool(node, "bucket repair"), "offsets 90 to 179 cannot be read");
+    let broken = bucket.objects(".root").pop();
     fs::rename(second.with_extension("away"), &second).unwrap();
-    assert!(tool(node, "bucket repair").unwrap().contains("rebuilt the list of 4 segments"));
+    // The survey that follows the first repair may rebuild the list before this one does.
+    tool(node, "bucket repair").unwrap();
+    assert!(bucket.objects(".root").pop() > broken, "a newer list");
     assert_reads(&cluster, 0..400);
 
     fs::remove_file(bucket.objects(".indexes").remove(2)).unwrap();
