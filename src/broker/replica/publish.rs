@@ -80,6 +80,7 @@ impl ReplicaTable {
         let decided = |reason| (!delta.crosses_recovery()).then_some(reason);
         let metadata_offset = image.position.offset;
         let mut moved = BTreeMap::<usize, Vec<Arc<Slot>>>::new();
+        let mut renamed_in = BTreeSet::new();
         for diff in delta.changed_partitions() {
             let mine =
                 |p: Option<&PartitionRegistration>| p.is_some_and(|p| p.has_replica(self.node_id));
@@ -93,7 +94,9 @@ impl ReplicaTable {
                         }
                         // A new topic in this delta may need the name.
                         Some(slot) => {
-                            self.let_go(slot, decided(Reason::TopicDeleted { metadata_offset }))
+                            let dir = slot.dir();
+                            self.let_go(slot, decided(Reason::TopicDeleted { metadata_offset }));
+                            renamed_in.insert(dir);
                         }
                         None => {}
                     }
@@ -105,6 +108,14 @@ impl ReplicaTable {
             self.drop_from_manifest(dir, slots.iter().map(|slot| slot.id()).collect());
             let reason = decided(Reason::Reassigned { metadata_offset });
             slots.into_iter().for_each(|slot| self.let_go(slot, reason));
+            renamed_in.insert(dir);
+        }
+        // Once, as later metadata waits for this: a former leader keeps serving until then.
+        for log_dir in renamed_in.into_iter().map(|dir| &self.dirs()[dir].log_dir) {
+            let owned = Arc::clone(log_dir);
+            if let Some(Err(e)) = log_dir.run(move || owned.sync_renames()) {
+                tracing::error!("Failed to delete replicas: {e}");
+            }
         }
         if admitted {
             self.apply_leadership(image, settings, &mut published);
@@ -348,7 +359,7 @@ impl ReplicaTable {
             partition.log.close_files();
             let due = now.mono.after_ms(partition.log.config().file_delete_delay_ms);
             let done = match reason {
-                Some(reason) => slot.log_dir().delete_log(&slot.id(), reason, unique, due),
+                Some(reason) => slot.log_dir().delete_log_unsynced(&slot.id(), reason, unique, due),
                 None => slot.log_dir().keep_as_stray(&slot.id(), unique),
             };
             if let Err(e) = done {

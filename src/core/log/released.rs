@@ -58,7 +58,7 @@ impl LogDir {
         match fate {
             Fate::Delete => self.delete_log(tp, Unstated, unique, now.mono.after_ms(delay_ms)),
             Fate::Stray => self.keep_as_stray(tp, unique),
-            Fate::Future => self.rename_log(tp, fate, unique).map(drop),
+            Fate::Future => self.rename_log(tp, fate, unique).and_then(|_| self.sync_renames()),
         }
     }
 

@@ -353,6 +353,22 @@ impl LogDir {
         unique: Uuid,
         due: Mono,
     ) -> Result<(), LogError> {
+        self.delete_log_unsynced(tp, reason, unique, due)?;
+        self.sync_renames()
+    }
+
+    /// For many logs, which then share one [`LogDir::sync_renames`].
+    ///
+    /// # Errors
+    /// As [`LogDir::delete_log`].
+    #[doc(hidden)]
+    pub fn delete_log_unsynced(
+        &self,
+        tp: &TopicPartition,
+        reason: Reason,
+        unique: Uuid,
+        due: Mono,
+    ) -> Result<(), LogError> {
         if self.check().is_ok() && self.is_gone(&self.path.join(tp.to_string())) {
             return Ok(());
         }
@@ -372,10 +388,10 @@ impl LogDir {
         if let Some(name) = self.rename_log(tp, Fate::Stray, unique)? {
             self.note_stray(&name);
         }
-        Ok(())
+        self.sync_renames()
     }
 
-    /// Returns the new name; `None` if there is no such directory.
+    /// Returns the new name; `None` if there is no such directory. It is not synced yet.
     pub(super) fn rename_log(
         &self,
         tp: &TopicPartition,
@@ -389,7 +405,8 @@ impl LogDir {
             done => done.map_err(|e| self.fault("renaming", &from, e))?,
         }
         self.forget_stray(&tp.to_string());
-        self.sync_dir(&self.path).map(|()| Some(name))
+        self.removals.lock().renames += 1;
+        Ok(Some(name))
     }
 
     /// Removes a directory that an earlier run renamed, when `due` has come.

@@ -39,6 +39,9 @@ pub(super) struct Removals {
     waiting: Vec<(Removal, u64)>,
     /// Those bytes, with the ones of the removal that is being worked on.
     bytes: u64,
+    /// How many logs were renamed, and how many of those durably.
+    pub(super) renames: u64,
+    synced_renames: u64,
 }
 
 /// One call of [`LogDir::remove_some`].
@@ -59,6 +62,20 @@ impl LogDir {
     pub(in crate::log) fn schedule_dirs(&self, _: &Permit, paths: Vec<PathBuf>, due: Mono) {
         let bytes = paths.iter().map(|path| self.bytes_in(path)).sum();
         self.enqueue(Removal { paths, dirs: true, due }, bytes);
+    }
+
+    /// Makes the new names of deleted logs durable.
+    ///
+    /// # Errors
+    /// `Io`.
+    #[doc(hidden)]
+    pub fn sync_renames(&self) -> Result<(), LogError> {
+        let Removals { renames, synced_renames, .. } = *self.removals.lock();
+        if synced_renames < renames {
+            self.sync_dir(&self.path)?;
+            self.removals.lock().synced_renames = renames;
+        }
+        Ok(())
     }
 
     fn enqueue(&self, removal: Removal, bytes: u64) {
@@ -96,7 +113,8 @@ impl LogDir {
         while step.left > 0 {
             let due = self.removals.lock().waiting.extract_if(.., |(r, _)| r.due <= now).next();
             let Some((removal, bytes)) = due else { return Ok(false) };
-            let rest = self.go_on(removal, &mut step);
+            // After a crash, half a log must not be back under its old name.
+            let rest = self.sync_renames().and_then(|()| self.go_on(removal, &mut step));
             let unfreed = bytes.saturating_sub(std::mem::take(&mut step.freed));
             let done = rest.map(|rest| self.enqueue(rest, unfreed));
             self.removals.lock().bytes -= bytes;
