@@ -1,21 +1,31 @@
 //! How a waiting fetch is woken: partitions in which it found nothing tell its wake-up when there may be
 //! something. A wake-up belongs to a fetch session and outlives its requests, so that each looks only
 //! at what told it, however many partitions the session has.
+//!
+//! While records flow to a follower, high watermarks travel with the next records of their partition,
+//! or after [`POSTPONED_MAX`]. An entry of their own would double the partitions in each response.
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError, Weak,
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
         atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll},
+    time::Duration,
 };
 
-use crate::base::wake::Signal;
+use crate::base::{Mono, wake::Signal};
+
+/// Less than an idle follower waits for a high watermark (`replica.fetch.wait.max.ms`).
+const POSTPONED_MAX: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Default)]
 struct News {
     ids: Vec<u64>,
     urgent: bool,
+    /// Partitions of which only the high watermark is new.
+    raised: Vec<u64>,
+    postponed_since: Option<Mono>,
 }
 
 /// What partitions tell one fetch session, or one fetch without a session.
@@ -33,8 +43,33 @@ impl WakeUp {
         Arc::new(Self::default())
     }
 
+    fn news(&self) -> MutexGuard<'_, News> {
+        self.news.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A response with records leaves. Returns whether it may omit partitions without any, which
+    /// then go to [`WakeUp::note_raised`].
+    pub(super) fn postpone_high_watermarks(&self, now: Mono) -> bool {
+        let mut news = self.news();
+        // The response that begins a period has all that the last one postponed.
+        let was_postponing = news.postponed_since.is_some();
+        if now.since(*news.postponed_since.get_or_insert(now)) >= POSTPONED_MAX {
+            news.postponed_since = None;
+        }
+        was_postponing
+    }
+
+    /// The next [`WakeUp::take`] returns the postponed partitions too.
+    pub(super) fn release_high_watermarks(&self) {
+        self.news().postponed_since = None;
+    }
+
+    pub(super) fn note_raised(&self, id: u64) {
+        self.news().raised.push(id);
+    }
+
     fn tell(&self, id: u64, urgent: bool, noted: bool) {
-        let mut news = self.news.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut news = self.news();
         if !noted {
             news.ids.push(id);
         }
@@ -47,10 +82,14 @@ impl WakeUp {
 
     /// Takes the ids of the partitions that told it something since the last time.
     pub fn take(&self) -> Vec<u64> {
-        let mut news = self.news.lock().unwrap_or_else(PoisonError::into_inner);
-        let ids = std::mem::take(&mut *news).ids;
-        // About as many come next time, and growing to that takes several copies.
-        news.ids.reserve(ids.len());
+        let mut news = self.news();
+        news.urgent = false;
+        // A copy, so that the list keeps its capacity.
+        let mut ids = news.ids.clone();
+        news.ids.clear();
+        if news.postponed_since.is_none() {
+            ids.append(&mut news.raised);
+        }
         ids
     }
 
@@ -74,7 +113,7 @@ impl WakeUp {
             return Poll::Ready(());
         }
         self.waker.register(cx.waker());
-        let loud = self.news.lock().unwrap_or_else(PoisonError::into_inner).urgent;
+        let loud = self.news().urgent;
         if loud || self.is_superseded(request) { Poll::Ready(()) } else { Poll::Pending }
     }
 }
@@ -85,6 +124,8 @@ struct Listener {
     id: u64,
     /// It has told, but nobody has looked yet.
     noted: bool,
+    /// The same for a high watermark.
+    raised: bool,
 }
 
 /// The fetches that listen to one partition.
@@ -96,7 +137,7 @@ impl Listeners {
     pub fn add(&mut self, wake_up: &Arc<WakeUp>, id: u64) {
         let new = Arc::downgrade(wake_up);
         self.0.retain(|l| !l.wake_up.ptr_eq(&new) && l.wake_up.strong_count() > 0);
-        self.0.push(Listener { wake_up: new, id, noted: false });
+        self.0.push(Listener { wake_up: new, id, noted: false, raised: false });
     }
 
     /// There is something to read: wakes all that listen, once.
@@ -104,6 +145,16 @@ impl Listeners {
         for listener in self.0.drain(..) {
             if let Some(wake_up) = listener.wake_up.upgrade() {
                 wake_up.tell(listener.id, true, listener.noted);
+            }
+        }
+    }
+
+    /// As [`Listeners::note`], for a high watermark.
+    pub(super) fn note_raised(&mut self) {
+        for listener in self.0.iter_mut().filter(|l| !l.noted && !l.raised) {
+            listener.raised = true;
+            if let Some(wake_up) = listener.wake_up.upgrade() {
+                wake_up.note_raised(listener.id);
             }
         }
     }
@@ -156,6 +207,23 @@ mod tests {
         assert_eq!(all.0.len(), 1);
         all.note();
         assert_eq!(wake_up.take(), [7, 7], "looked at in between");
+    }
+
+    #[test]
+    fn high_watermarks_wait_for_the_end_of_a_period_but_records_do_not() {
+        let (wake_up, mut all, start) = (WakeUp::new(), Listeners::default(), Mono::default());
+        assert!(!wake_up.postpone_high_watermarks(start));
+        all.add(&wake_up, 7);
+        all.note_raised();
+        assert!(wake_up.postpone_high_watermarks(start) && wake_up.take().is_empty());
+        all.wake();
+        assert_eq!(wake_up.take(), [7]);
+        assert!(wake_up.postpone_high_watermarks(start.after(POSTPONED_MAX)));
+        assert_eq!(wake_up.take(), [7]);
+        assert!(!wake_up.postpone_high_watermarks(start.after(POSTPONED_MAX)));
+        wake_up.note_raised(8);
+        wake_up.release_high_watermarks();
+        assert_eq!(wake_up.take(), [8]);
     }
 
     #[test]

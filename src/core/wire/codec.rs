@@ -252,6 +252,10 @@ impl Writer {
     /// Places `chunk` here without a copy.
     pub(super) fn splice(&mut self, chunk: Chunk) {
         self.spliced = self.spliced.saturating_add(chunk.len());
+        if self.splices.is_empty() {
+            // A fetch response with one batch is rare, and growing takes several copies.
+            self.splices.reserve(16);
+        }
         self.splices.push((self.buf.len(), chunk));
     }
 

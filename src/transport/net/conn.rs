@@ -2,6 +2,7 @@
 //! request is read, answered and its answer written by the same task without a hop.
 
 use std::{
+    collections::VecDeque,
     io,
     pin::{Pin, pin},
     sync::Arc,
@@ -9,7 +10,6 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt as _, stream::FuturesOrdered};
 use tokio::{
     io::{AsyncRead, ReadBuf},
     net::tcp::{OwnedReadHalf, OwnedWriteHalf},
@@ -19,10 +19,11 @@ use tokio::{
 use tracing::{debug, warn};
 
 use super::{
-    memory::{Memory, Permit},
+    memory::Memory,
+    owed::{self, Slot},
     quota::IdleSince,
     reader::{Frame, FrameReader},
-    service::{ConnInfo, ConnLimits, Dispatch, Payer, PendingResponse, Response, Service},
+    service::{ConnInfo, ConnLimits, Dispatch, Payer, Response, Service},
     spin::{self, Spin},
     stream::Stream,
     tls::Session,
@@ -53,23 +54,6 @@ pub(super) type Stop = watch::Receiver<Option<Instant>>;
 pub(super) async fn stopped(stop: &mut Stop) -> Instant {
     let until = stop.wait_for(Option::is_some).await.ok().and_then(|until| *until);
     until.unwrap_or_else(Instant::now)
-}
-
-/// An answer in its place in the order.
-enum Slot {
-    Ready(Option<Response>),
-    Pending(PendingResponse, #[expect(dead_code, reason = "held for its memory")] Option<Permit>),
-}
-
-impl Future for Slot {
-    type Output = Response;
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Response> {
-        match self.get_mut() {
-            Self::Ready(response) => Poll::Ready(response.take().unwrap_or_default()),
-            Self::Pending(future, _) => future.as_mut().poll(cx),
-        }
-    }
 }
 
 /// Why a connection ended.
@@ -106,7 +90,7 @@ struct Conn<'a, S: Service> {
     writer: Writer,
     /// Whose answer was last made, until it is sent.
     payer: Option<Arc<dyn Payer>>,
-    owed: FuturesOrdered<Slot>,
+    owed: VecDeque<Slot>,
     /// No frame is dispatched any more; what is owed still goes out.
     draining: bool,
     /// When something last went in or out.
@@ -144,7 +128,7 @@ pub(super) async fn serve<S: Service>(
         reader: FrameReader::new(memory, limits.frame_bytes_max),
         writer: Writer::default(),
         payer: None,
-        owed: FuturesOrdered::new(),
+        owed: VecDeque::new(),
         draining: false,
         active_at: Instant::now(),
         frame_at: None,
@@ -220,7 +204,7 @@ impl<S: Service> Conn<'_, S> {
             let read = read_some(&mut self.reader, &mut rd, self.tls.as_deref_mut());
             tokio::select! {
                 biased;
-                Some(response) = self.owed.next(), if may_take && !self.owed.is_empty() => {
+                response = owed::next(&mut self.owed), if may_take && !self.owed.is_empty() => {
                     self.accept(response);
                 }
                 ready = wr.writable(), if !self.writer.is_empty() => {
@@ -338,7 +322,7 @@ impl<S: Service> Conn<'_, S> {
         let Frame { bytes, permit } = frame;
         match self.service.call(self.info, &mut self.session, bytes) {
             Dispatch::Ready(response) if self.owed.is_empty() => self.accept(response),
-            Dispatch::Ready(response) => self.owed.push_back(Slot::Ready(Some(response))),
+            Dispatch::Ready(response) => self.owed.push_back(Slot::Ready(response)),
             Dispatch::Pending(future) => self.owed.push_back(Slot::Pending(future, permit)),
             Dispatch::NoResponse => {}
             Dispatch::Close => return Err(End::ByService),

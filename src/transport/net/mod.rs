@@ -32,6 +32,7 @@ pub mod limits;
 pub mod listener;
 mod login;
 pub mod memory;
+mod owed;
 pub mod peer;
 pub mod quota;
 mod reader;

@@ -28,7 +28,7 @@ use super::{
     versions_driver::{self, Versions},
 };
 use crate::{
-    base::{ErrorCode, LeaderEpoch, NodeId, Offset, blocking, wake},
+    base::{ErrorCode, LeaderEpoch, NodeId, Now, Offset, blocking, wake},
     net::PeerClient,
     replica::{
         lost_driver::LostLeaders,
@@ -398,13 +398,13 @@ impl Fetcher {
 
     /// Returns the partitions to flush.
     fn hear_all(&mut self, number: u64, response: &FetchResponse) -> Vec<Arc<Slot>> {
-        let mut flushes = Vec::new();
+        let (mut flushes, now) = (Vec::new(), self.table.clock.now());
         for topic in &response.responses {
             for data in &topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
                 let Some(asked) = self.plan.asked(key, number) else { continue };
                 match self.table.by_id(key.0, key.1) {
-                    Some(slot) => self.hear_partition(key, &slot, &asked, data, &mut flushes),
+                    Some(slot) => self.hear_partition(key, &slot, &asked, data, now, &mut flushes),
                     None => self.forget(key),
                 }
             }
@@ -418,9 +418,9 @@ impl Fetcher {
         slot: &Arc<Slot>,
         asked: &FetchPosition,
         data: &PartitionData,
+        now: Now,
         flushes: &mut Vec<Arc<Slot>>,
     ) {
-        let now = self.table.clock.now();
         let Ok(mut partition) = slot.lock_for_io() else { return self.plan.touch(key) };
         if partition.asks(self.terms.from_source) != Some(self.leader) {
             return self.plan.touch(key);

@@ -333,7 +333,7 @@ impl Partition {
         if self.settings.followers_serve {
             self.followers.wake();
         } else {
-            self.followers.note();
+            self.followers.note_raised();
         }
     }
 }

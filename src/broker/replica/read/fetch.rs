@@ -171,7 +171,10 @@ impl Fetch {
         let (is_new, mut parts) = (take(&mut self.is_new), take(&mut self.parts));
         let (mut total, mut available) = (0_usize, 0_usize);
         let (mut at_once, mut cold) = (false, Vec::new());
+        // The topic that was authorized last.
+        let mut allowed = None;
         for Part { look, done, is_unknown } in &mut parts {
+            let look = &*look;
             // Records are read again, lest the answer become too long; the unknown is looked for.
             let found = done.as_ref().and_then(|done| Some(&done.result.as_ref().ok()?.found));
             if *is_unknown || found.is_some_and(|f| f.len > 0 || f.cold.is_some()) {
@@ -186,8 +189,9 @@ impl Fetch {
                     isolation: self.ask.isolation,
                     may_wait: pass.may_wait,
                 };
-                let done = self.read(table, image, look, reading, is_new, now);
-                done.unwrap_or_else(Done::from)
+                self.check_allowed(&look.fetch, &mut allowed, image)
+                    .and_then(|()| self.read(table, image, look, reading, is_new, now))
+                    .unwrap_or_else(Done::from)
             });
             match &done.result {
                 Ok(read) if !read.sends_away() => {
@@ -244,7 +248,6 @@ impl Fetch {
             true => TopicRef::Id(fetch.topic_id),
             false => TopicRef::Name(&fetch.topic),
         };
-        self.check_allowed(topic, image)?;
         let slot = table.find(topic, fetch.partition, image)?;
         let mut partition = slot.lock_for_io()?;
         let mut throttled = false;
@@ -318,13 +321,21 @@ impl Fetch {
 
     /// # Errors
     /// `TopicAuthorizationFailed`, if the topic is there or not; `UnknownTopicId`.
-    fn check_allowed(&self, topic: TopicRef<'_>, image: &ArcSwap<Image>) -> Result<(), Refusal> {
+    fn check_allowed<'a>(
+        &self,
+        fetch: &'a PartitionFetch,
+        last: &mut Option<(Uuid, &'a str)>,
+        image: &ArcSwap<Image>,
+    ) -> Result<(), Refusal> {
         let Some(Allowed(may)) = &self.ask.allowed else { return Ok(()) };
-        let checked = match topic {
-            TopicRef::Name(name) => may(Some(name)),
-            TopicRef::Id(id) => may(image.load().topics().by_id(id).map(|topic| &*topic.name)),
-        };
-        checked.map_err(Refusal::from)
+        let topic = Some((fetch.topic_id, &*fetch.topic));
+        match self.ask.session.by_id {
+            _ if *last == topic => {}
+            true => may(image.load().topics().by_id(fetch.topic_id).map(|topic| &*topic.name))?,
+            false => may(Some(&fetch.topic))?,
+        }
+        *last = topic;
+        Ok(())
     }
 
     /// These have news: they are read again, or for the first time.
@@ -353,6 +364,17 @@ impl Fetch {
         self.parts.iter().filter_map(of).sum()
     }
 
+    fn postpones_high_watermarks(&self, table: &ReplicaTable) -> bool {
+        if !matches!(self.ask.reader, Reader::Follower { prompt: false, .. }) {
+            return false;
+        }
+        if self.bytes() == 0 {
+            self.context.wake_up.release_high_watermarks();
+            return false;
+        }
+        self.context.wake_up.postpone_high_watermarks(table.clock.now().mono)
+    }
+
     /// What the response tells, of the partitions that it tells of.
     pub fn done(
         mut self,
@@ -361,6 +383,7 @@ impl Fetch {
         let (session_id, mut throttled_bytes) = (self.context.session_id, 0_usize);
         let mut sessions = (session_id != NO_SESSION).then(|| table.sessions.of(session_id));
         let is_follower = matches!(self.ask.reader, Reader::Follower { .. });
+        let postpones = self.postpones_high_watermarks(table);
         self.parts.retain(|Part { look, done, .. }| {
             let Some(Done { result, settled, throttled, traffic, .. }) = done else { return false };
             let read = result.as_ref().ok();
@@ -384,7 +407,12 @@ impl Fetch {
                 high_watermark: read.map_or(-1, |read| read.found.marks.high_watermark),
                 log_start_offset,
             };
-            sessions.as_mut().is_none_or(|sessions| sessions.tell(&self.context, look, told))
+            let Some(sessions) = &mut sessions else { return true };
+            if postpones && told.settled && !told.must_tell {
+                sessions.postpone(&self.context, look);
+                return false;
+            }
+            sessions.tell(&self.context, look, told)
         });
         drop(sessions);
         if throttled_bytes > 0 {

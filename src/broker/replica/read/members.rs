@@ -119,6 +119,12 @@ impl Members {
         Some(&member.look)
     }
 
+    pub(super) fn settle(&mut self, id: u64, request: u64) {
+        if let Some(member) = find(&mut self.all, id) {
+            member.unsettled_since.take_if(|since| *since <= request);
+        }
+    }
+
     pub(super) fn unsettle_all(&mut self, request: u64) {
         self.all.iter_mut().flatten().for_each(|member| member.unsettle(request, &mut self.ready));
     }
@@ -153,7 +159,7 @@ impl Members {
             member.turn = self.last_turn;
         }
         match told.settled {
-            true => _ = member.unsettled_since.take_if(|since| *since <= request),
+            true => self.settle(id, request),
             false => member.unsettle(request, &mut self.ready),
         }
         changed || told.must_tell

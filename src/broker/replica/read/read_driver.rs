@@ -65,6 +65,9 @@ pub async fn finish(
             Seen::Little if !is_last => {
                 let woken = poll_fn(|cx| wake_up.poll_woken(request, cx));
                 let is_over = timeout_at(deadline, woken).await.is_err();
+                if is_over {
+                    wake_up.release_high_watermarks();
+                }
                 // What has news from now on is the next request's.
                 let is_superseded = wake_up.is_superseded(request);
                 if !is_superseded {

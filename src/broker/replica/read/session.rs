@@ -306,6 +306,14 @@ impl FetchSessions {
         session.members.note(look.id, told, context.request) || !context.incremental
     }
 
+    /// Instead of [`FetchSessions::tell`], for a settled partition that a later response will have.
+    pub(super) fn postpone(&mut self, context: &FetchContext, look: &Look) {
+        if let Some(session) = self.sessions.get_mut(&context.session_id) {
+            session.members.settle(look.id, context.request);
+            session.wake_up.note_raised(look.id);
+        }
+    }
+
     /// Makes room for a newcomer of `size` partitions; `false` if no session may be pushed out.
     fn evict(&mut self, privileged: bool, size: usize, now: Mono) -> bool {
         let idle = |s: &Session| now.since(s.last_used) > EVICTION_IDLE;

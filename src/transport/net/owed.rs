@@ -1,0 +1,85 @@
+//! The responses that a connection owes, in the order of its requests.
+//!
+//! `FuturesOrdered` wakes its own task whenever it has polled all its futures, and the runtime then
+//! wakes a second thread: once for every waiting fetch. A connection has few requests in flight, so
+//! polling them all is cheaper.
+
+use std::{
+    collections::VecDeque,
+    future::poll_fn,
+    task::{Context, Poll},
+};
+
+use super::{
+    memory::Permit,
+    service::{PendingResponse, Response},
+};
+
+pub(super) enum Slot {
+    Ready(Response),
+    Pending(PendingResponse, #[expect(dead_code, reason = "held for its memory")] Option<Permit>),
+}
+
+/// The first response. Later requests make progress meanwhile.
+pub(super) async fn next(owed: &mut VecDeque<Slot>) -> Response {
+    poll_fn(|cx| poll_next(owed, cx)).await
+}
+
+fn poll_next(owed: &mut VecDeque<Slot>, cx: &mut Context<'_>) -> Poll<Response> {
+    for (index, slot) in owed.iter_mut().enumerate() {
+        if let Slot::Pending(future, _) = slot
+            && let Poll::Ready(response) = future.as_mut().poll(cx)
+        {
+            *slot = Slot::Ready(response);
+        }
+        if let (0, Slot::Ready(response)) = (index, slot) {
+            let response = std::mem::take(response);
+            owed.pop_front();
+            return Poll::Ready(response);
+        }
+    }
+    Poll::Pending
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        sync::{
+            Arc,
+            atomic::{AtomicUsize, Ordering::SeqCst},
+        },
+        task::{Wake, Waker},
+    };
+
+    use futures::channel::oneshot;
+
+    use super::*;
+
+    struct Count(AtomicUsize);
+
+    impl Wake for Count {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, SeqCst);
+        }
+    }
+
+    #[test]
+    fn waiting_wakes_nobody_and_a_later_request_can_end_the_first() {
+        let count = Arc::new(Count(AtomicUsize::new(0)));
+        let waker = Waker::from(Arc::clone(&count));
+        let poll = |owed: &mut _| {
+            poll_next(owed, &mut Context::from_waker(&waker)).map(|response| response.close_after)
+        };
+        let (sender, receiver) = oneshot::channel();
+        let first = Box::pin(async { receiver.await.unwrap() });
+        let mut owed = VecDeque::from([Slot::Pending(first, None)]);
+        assert_eq!((poll(&mut owed), count.0.load(SeqCst)), (Poll::Pending, 0));
+        let second = Box::pin(async {
+            _ = sender.send(Response::default());
+            Response { close_after: true, ..Response::default() }
+        });
+        owed.push_back(Slot::Pending(second, None));
+        assert_eq!((poll(&mut owed), count.0.load(SeqCst)), (Poll::Pending, 1));
+        assert_eq!([poll(&mut owed), poll(&mut owed)], [Poll::Ready(false), Poll::Ready(true)]);
+    }
+}
