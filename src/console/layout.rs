@@ -13,10 +13,11 @@ pub(super) const LISTED_MAX: usize = 1_000;
 pub(super) const STYLE: &str = include_str!("style.css");
 pub(super) const ICON: &str = include_str!("icon.svg");
 
-const VIEWS: [(&str, &str); 9] = [
+const VIEWS: [(&str, &str); 10] = [
     ("/", "Overview"),
     ("/brokers", "Brokers"),
     ("/topics", "Topics"),
+    ("/schemas", "Schemas"),
     ("/groups", "Groups"),
     ("/transactions", "Transactions"),
     ("/maintenance", "Maintenance"),

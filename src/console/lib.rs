@@ -22,7 +22,7 @@ mod plot;
 mod query;
 mod records;
 mod sampler_driver;
-#[doc(hidden)] // For the fuzz target.
+#[doc(hidden)]
 pub mod schemas;
 mod share_group;
 pub mod sign_in;
@@ -35,7 +35,7 @@ mod worker;
 use std::{
     collections::BTreeSet,
     fmt,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
@@ -48,7 +48,7 @@ use self::{
     history::History,
     layout::{Document, failure},
     query::Query,
-    schemas::registry::Registry,
+    schemas::registry::{Origin, Registry},
 };
 use vltava_client::{
     admin, base, config, metadata, net, notice::harmless, now_ms, os, record, security, wire,
@@ -82,6 +82,7 @@ pub struct Page {
     reasons: Box<dyn Fn(&str) -> Reasons + Send + Sync>,
     quorum_problem: Box<dyn Fn() -> Option<String> + Send + Sync>,
     registry: Option<Registry>,
+    own_registry: Option<Arc<vltava_registry::Registry>>,
     /// The brokers that did not respond when they were last queried.
     suspects: Mutex<BTreeSet<i32>>,
     scans: Semaphore,
@@ -127,6 +128,7 @@ impl Page {
             reasons: Box::new(reasons),
             quorum_problem: Box::new(|| None),
             registry: None,
+            own_registry: None,
             suspects: Mutex::default(),
             scans: Semaphore::new(SCANS_MAX),
         }
@@ -145,7 +147,19 @@ impl Page {
     /// The same, decoding records with the schemas of `registry`.
     #[must_use]
     pub fn with_schema_registry(self, registry: Option<SchemaRegistry>) -> Self {
-        Self { registry: registry.map(Registry::new), ..self }
+        Self {
+            registry: registry.map(|config| Registry::new(Origin::Remote(config.into()))),
+            ..self
+        }
+    }
+
+    /// The same, showing the built-in registry. It decodes records unless another is configured.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_own_registry(self, own_registry: Option<Arc<vltava_registry::Registry>>) -> Self {
+        let registry =
+            self.registry.or_else(|| own_registry.clone().map(Origin::Own).map(Registry::new));
+        Self { registry, own_registry, ..self }
     }
 
     /// The same, logging in where it asks.
@@ -193,6 +207,7 @@ impl Page {
             "/topics" => self.topics(cluster, viewer, query).await,
             "/topic" => self.topic(cluster, viewer, query).await,
             "/messages" => self.messages(cluster, viewer, query).await,
+            "/schemas" => Ok(self.schemas(viewer, query).await),
             "/groups" => groups::groups(cluster, viewer, query).await,
             "/group" => self.group(cluster, viewer, query).await,
             "/share-group" => self.share_group(cluster, viewer, query).await,

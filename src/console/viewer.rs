@@ -52,6 +52,14 @@ impl Viewer {
         Self { principal: Principal::anonymous(), host, acls: None, account: Account::None }
     }
 
+    /// The same user, for the schema registry.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn registry_user(&self) -> vltava_registry::User {
+        let Self { principal, host, acls, .. } = self.clone();
+        vltava_registry::User { principal, host, acls }
+    }
+
     fn asker(&self) -> Asker<'_> {
         Asker { principal: &self.principal, host: self.host.to_canonical() }
     }

@@ -10,6 +10,7 @@ pub mod output;
 pub mod progress;
 pub mod releases;
 pub mod schema;
+mod schemas;
 pub mod scrub;
 pub mod server_file;
 
@@ -233,6 +234,48 @@ pub const COMMANDS: &[Command] = &[
         script: Some("kafka-console-consumer.sh"),
         arguments: "--bootstrap-server … --topic …",
         run: data::console_consumer::run,
+    },
+    Command {
+        words: "schemas",
+        script: None,
+        arguments: "list|get|register|check|diff|delete|config|import|export …",
+        run: schemas::run,
+    },
+    Command {
+        words: "avro-console-producer",
+        script: Some("kafka-avro-console-producer.sh"),
+        arguments: "--bootstrap-server … --topic …",
+        run: |words| data::serdes::run_producer("AvroMessageReader", words),
+    },
+    Command {
+        words: "avro-console-consumer",
+        script: Some("kafka-avro-console-consumer.sh"),
+        arguments: "--bootstrap-server … --topic …",
+        run: data::serdes::run_consumer,
+    },
+    Command {
+        words: "protobuf-console-producer",
+        script: Some("kafka-protobuf-console-producer.sh"),
+        arguments: "--bootstrap-server … --topic …",
+        run: |words| data::serdes::run_producer("ProtobufMessageReader", words),
+    },
+    Command {
+        words: "protobuf-console-consumer",
+        script: Some("kafka-protobuf-console-consumer.sh"),
+        arguments: "--bootstrap-server … --topic …",
+        run: data::serdes::run_consumer,
+    },
+    Command {
+        words: "json-schema-console-producer",
+        script: Some("kafka-json-schema-console-producer.sh"),
+        arguments: "--bootstrap-server … --topic …",
+        run: |words| data::serdes::run_producer("JsonSchemaMessageReader", words),
+    },
+    Command {
+        words: "json-schema-console-consumer",
+        script: Some("kafka-json-schema-console-consumer.sh"),
+        arguments: "--bootstrap-server … --topic …",
+        run: data::serdes::run_consumer,
     },
     Command {
         words: "console-share-consumer",

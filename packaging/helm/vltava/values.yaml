@@ -127,6 +127,10 @@ minReadySeconds: 10
 podDisruptionBudget:
   enabled: true
 
+# The built-in schema registry, on port 8081 of the brokers' Service.
+schemaRegistry:
+  enabled: false
+
 serviceMonitor:
   enabled: false
   interval: 30s

@@ -2,7 +2,7 @@
 //! child process with an ordinary `server.properties`, so that it can be killed and started by hand.
 
 use std::{
-    net::TcpListener,
+    net::{TcpListener, UdpSocket},
     path::{Path, PathBuf},
     process::{Child, Command, ExitCode, Stdio},
     time::Duration,
@@ -17,7 +17,7 @@ use crate::{
         Mono,
         ports::{Clock as _, Entropy as _, Fs as _},
     },
-    config::{ServerConfig, load::properties},
+    config::{ServerConfig, load::properties, registry},
     os::{
         OsClock, OsEntropy, OsFs,
         process::{self, Signal},
@@ -29,6 +29,7 @@ use crate::{
 const HOST: &str = "127.0.0.1";
 /// Each node has one for clients, one for controllers and one for HTTP.
 const PORTS: u16 = 3;
+const REGISTRY_PORT: u16 = 8081;
 const POLL: Duration = Duration::from_millis(20);
 const SIGNAL_INTERVAL: Duration = Duration::from_secs(1);
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -254,12 +255,23 @@ async fn serve(nodes: &mut [Node], dir: &Path) -> Result<(), String> {
     let mut signals =
         kinds.into_iter().map(signal).collect::<Result<Vec<_>, _>>().map_err(failed)?;
     let program = std::env::current_exe().map_err(failed)?;
+    // The UDP port is a lock: of two clusters that start at once, one gets the TCP port.
+    let own = nodes.iter().find_map(|node| registry::address(&node.config));
+    let lock = UdpSocket::bind((HOST, REGISTRY_PORT)).ok();
+    let lock = lock.filter(|_| own.is_none() && TcpListener::bind((HOST, REGISTRY_PORT)).is_ok());
+    let mut listener =
+        lock.as_ref().map(|_| format!("{}={HOST}:{REGISTRY_PORT}", registry::LISTENER));
+    let registry = match own.or_else(|| lock.as_ref().map(|_| (HOST.to_owned(), REGISTRY_PORT))) {
+        Some((host, port)) => format!("http://{host}:{port}"),
+        None => format!("off, as port {REGISTRY_PORT} is in use"),
+    };
     for node in nodes.iter_mut() {
         let mut command = Command::new(&program);
         // In a session of its own it does not get the terminal's Ctrl-C besides ours, which would hurry it.
         command
             .args(["server", "start", super::server::DETACHED])
             .arg(&node.file)
+            .args(listener.take().into_iter().flat_map(|pair| ["--override".to_owned(), pair]))
             .stdin(Stdio::null());
         node.child = Some(command.spawn().map_err(failed)?);
     }
@@ -267,12 +279,12 @@ async fn serve(nodes: &mut [Node], dir: &Path) -> Result<(), String> {
         futures::future::select_all(signals.iter_mut().map(|signal| Box::pin(signal.recv())));
     tokio::select! {
         _ = stopped => Ok(()),
-        failure = watch(nodes, dir) => Err(failure),
+        failure = watch(nodes, dir, &registry) => Err(failure),
     }
 }
 
 /// Returns only if the cluster fails to start.
-async fn watch(nodes: &mut [Node], dir: &Path) -> String {
+async fn watch(nodes: &mut [Node], dir: &Path, registry: &str) -> String {
     let deadline = tokio::time::Instant::now() + START_TIMEOUT;
     for at in 0..nodes.len() {
         loop {
@@ -289,14 +301,14 @@ async fn watch(nodes: &mut [Node], dir: &Path) -> String {
             }
         }
     }
-    print(&welcome(nodes, dir));
+    print(&welcome(nodes, dir, registry));
     loop {
         nodes.iter_mut().filter_map(Node::ended).for_each(|why| note(&why));
         tokio::time::sleep(POLL * 10).await;
     }
 }
 
-fn welcome(nodes: &[Node], dir: &Path) -> String {
+fn welcome(nodes: &[Node], dir: &Path, registry: &str) -> String {
     let listeners = nodes.iter().filter_map(|node| node.config.advertised_listeners.first());
     let servers =
         listeners.map(|at| format!("{}:{}", at.host, at.port)).collect::<Vec<_>>().join(",");
@@ -304,6 +316,7 @@ fn welcome(nodes: &[Node], dir: &Path) -> String {
     if let Some((host, port)) = nodes.first().and_then(|node| node.config.http_listener.as_ref()) {
         out += &format!("  web console        http://{host}:{port}/\n");
     }
+    out += &format!("  schema registry    {registry}\n");
     out += &format!("  data and logs      {}\n", dir.display());
     for (node, child) in nodes.iter().filter_map(|node| Some((node, node.child.as_ref()?))) {
         out += &format!("  node {:<13} process {}\n", node.config.node_id.0, child.id());

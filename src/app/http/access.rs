@@ -1,6 +1,8 @@
-//! Authentication of console requests: by session cookie, Authorization header or client certificate.
+//! Authentication for the console and the registry: by session cookie, Authorization header or
+//! client certificate.
 
 use std::{
+    hash::{BuildHasher as _, RandomState},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -37,6 +39,9 @@ pub(super) struct Access {
     hosts: Vec<String>,
     cookie_name: String,
     sessions: Mutex<Sessions>,
+    /// The users of Authorization headers, by keyed digests of those: a password is hashed once.
+    presented: Mutex<Sessions>,
+    digest_keys: [RandomState; 2],
     /// Unlike on a SASL listener, the server hashes the password: guesses get one thread at most.
     hashing: Arc<Semaphore>,
 }
@@ -57,6 +62,8 @@ impl Access {
             // Nodes on one host share the browser's cookies.
             cookie_name: format!("{prefix}vltava-{}-{port}", settings.node_id),
             sessions: Mutex::default(),
+            presented: Mutex::default(),
+            digest_keys: Default::default(),
             hashing: Arc::new(Semaphore::new(1)),
             subject,
         }
@@ -79,7 +86,7 @@ impl Access {
         let (principal, account) = if let Some(user) = self.resume_session(headers) {
             (user.principal, Account::Session)
         } else if let Some(credential) = parse_authorization(headers).filter(|_| has_form) {
-            (self.verify(credential, peer).await?.principal, Account::Presented)
+            (self.verify_once(headers, credential, peer).await?.principal, Account::Presented)
         } else if self.methods.certificate && peer.principal != Principal::anonymous() {
             (peer.principal.clone(), Account::Presented)
         } else if anonymous == AnonymousAccess::Acls {
@@ -134,6 +141,23 @@ impl Access {
         }
         self.lock_sessions().remove(id);
         None
+    }
+
+    async fn verify_once(
+        &self,
+        headers: &HeaderMap,
+        credential: Credential,
+        peer: &Peer,
+    ) -> Option<User> {
+        let header = headers.get(header::AUTHORIZATION)?;
+        let id = format!("{:x?}", self.digest_keys.each_ref().map(|key| key.hash_one(header)));
+        let lock = || self.presented.lock().unwrap_or_else(PoisonError::into_inner);
+        let (now, image) = (self.subject.now().mono, self.subject.broker.get()?.image());
+        let known = lock().get(&id, now);
+        if let Some(user) = known.filter(|user| user.is_valid(&self.subject, &image)) {
+            return Some(user);
+        }
+        self.verify(credential, peer).await.inspect(|user| lock().insert(id, user.clone(), now))
     }
 
     async fn verify(&self, credential: Credential, peer: &Peer) -> Option<User> {

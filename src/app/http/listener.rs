@@ -1,5 +1,5 @@
-//! The socket, and the terms of its connections: one request each, small, and soon answered. There are few
-//! at a time; one more ends the one that has been there longest, so that silent ones keep nobody out.
+//! The socket, and the terms of its connections: small requests that are soon answered. Their number
+//! is limited; one more ends the one that has been there longest, so that silent ones keep nobody out.
 
 use std::{
     collections::VecDeque,
@@ -35,6 +35,8 @@ const REQUEST_TIME: Duration = Duration::from_secs(5);
 const ANSWER_TIME: Duration = Duration::from_secs(30);
 /// The longest request, in bytes.
 pub(super) const REQUEST_BYTES_MAX: usize = 16 * 1024;
+/// A kept connection ends after this, so that a revoked certificate stops working.
+const CONNECTION_TIME: Duration = Duration::from_secs(300);
 /// The pause after an accept that failed, as for want of descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -51,8 +53,15 @@ pub(super) struct Peer {
 /// # Errors
 /// `Bind` if the address cannot be had.
 pub async fn bind(host: &str, port: u16) -> Result<Bound, NetError> {
-    let listener = Listener::bind(ListenerConfig::new(KEY, host, port)).await?;
-    Ok(Bound { address: listener.address(), socket: listener.into_socket() })
+    Bound::named(KEY, host, port).await
+}
+
+/// What differs between listeners.
+#[derive(Clone, Copy)]
+pub(super) struct Terms {
+    pub(super) connections_max: usize,
+    /// How long an idle connection stays open; `None` for one request each.
+    pub(super) keep_alive: Option<Duration>,
 }
 
 /// A socket that is bound and not served yet.
@@ -77,6 +86,12 @@ impl HttpListener {
 }
 
 impl Bound {
+    /// As [`bind`], for the address that `key` configures.
+    pub(crate) async fn named(key: &str, host: &str, port: u16) -> Result<Self, NetError> {
+        let listener = Listener::bind(ListenerConfig::new(key, host, port)).await?;
+        Ok(Self { address: listener.address(), socket: listener.into_socket() })
+    }
+
     /// The address that it has.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
@@ -85,11 +100,20 @@ impl Bound {
 
     /// Answers by `routes`, in tasks of the current runtime.
     pub(super) fn serve_routes(self, routes: Router, tls: Option<Arc<Server>>) -> HttpListener {
-        HttpListener { tasks: JoinSet::new() }.beside(accept(self.socket, routes, tls))
+        self.serve_with(routes, tls, Terms { connections_max: CONNECTIONS_MAX, keep_alive: None })
+    }
+
+    pub(super) fn serve_with(
+        self,
+        routes: Router,
+        tls: Option<Arc<Server>>,
+        terms: Terms,
+    ) -> HttpListener {
+        HttpListener { tasks: JoinSet::new() }.beside(accept(self.socket, routes, tls, terms))
     }
 }
 
-async fn accept(socket: TcpListener, routes: Router, tls: Option<Arc<Server>>) {
+async fn accept(socket: TcpListener, routes: Router, tls: Option<Arc<Server>>, terms: Terms) {
     // They end with this task.
     let mut connections = JoinSet::new();
     let mut open: VecDeque<AbortHandle> = VecDeque::new();
@@ -104,16 +128,29 @@ async fn accept(socket: TcpListener, routes: Router, tls: Option<Arc<Server>>) {
         };
         while connections.try_join_next().is_some() {}
         open.retain(|connection| !connection.is_finished());
-        if open.len() >= CONNECTIONS_MAX
+        if open.len() >= terms.connections_max
             && let Some(oldest) = open.pop_front()
         {
             oldest.abort();
         }
-        open.push_back(connections.spawn(answer(stream, from.ip(), routes.clone(), tls.clone())));
+        open.push_back(connections.spawn(answer(
+            stream,
+            from.ip(),
+            routes.clone(),
+            tls.clone(),
+            terms,
+        )));
     }
 }
 
-async fn answer(socket: TcpStream, address: IpAddr, routes: Router, tls: Option<Arc<Server>>) {
+async fn answer(
+    socket: TcpStream,
+    address: IpAddr,
+    routes: Router,
+    tls: Option<Arc<Server>>,
+    terms: Terms,
+) {
+    _ = socket.set_nodelay(true);
     // This listener opens before the metadata is known, so that health checks can follow a start.
     let is_provisional = tls.as_ref().is_some_and(|tls| tls.is_provisional());
     let stream = match tls {
@@ -123,10 +160,17 @@ async fn answer(socket: TcpStream, address: IpAddr, routes: Router, tls: Option<
     let Some(stream) = stream else { return };
     let principal = if is_provisional { Principal::anonymous() } else { stream.principal() };
     let routes = routes.layer(Extension(Peer { address, principal }));
-    let mut terms = http1::Builder::new();
-    terms.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIME);
-    terms.keep_alive(false).max_buf_size(REQUEST_BYTES_MAX);
-    let connection = terms.serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(terms.keep_alive.unwrap_or(REQUEST_TIME));
+    http.keep_alive(terms.keep_alive.is_some()).max_buf_size(REQUEST_BYTES_MAX);
+    let connection = http.serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
+    let mut connection = std::pin::pin!(connection);
+    if terms.keep_alive.is_some() {
+        if tokio::time::timeout(CONNECTION_TIME, connection.as_mut()).await.is_ok() {
+            return;
+        }
+        connection.as_mut().graceful_shutdown();
+    }
     match tokio::time::timeout(ANSWER_TIME, connection).await {
         Ok(Ok(())) => {}
         Ok(Err(e)) => tracing::debug!("{KEY}: connection closed: {e}"),

@@ -5,13 +5,15 @@
 //! * `routes`: what is served under which path.
 //! * `health`: the checks, each with its cause and the next step.
 //! * `page`: the cluster in a browser.
-//! * `access`, `users`, `sessions`, `origin`: who may use it.
+//! * `registry`: the schema registry, on a listener of its own.
+//! * `access`, `users`, `sessions`, `origin`: who may use those two.
 
 mod access;
 mod health;
 mod listener;
 mod origin;
 mod page;
+mod registry;
 mod routes;
 mod sessions;
 mod users;

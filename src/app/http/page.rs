@@ -60,7 +60,11 @@ impl Window {
             let page = Page::new(bootstrap, reasons)
                 .coming_in(broker.credentials.clone())
                 .with_quorum_check(move || quorum_problem(&subject))
-                .with_schema_registry(settings.schema_registry());
+                .with_schema_registry(settings.schema_registry())
+                .with_own_registry(
+                    crate::config::registry::address(settings)
+                        .and(self.subject.registry.get().cloned()),
+                );
             Arc::new(page)
         }))
     }

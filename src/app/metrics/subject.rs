@@ -35,6 +35,7 @@ pub struct Subject {
     pub certificates: Arc<Certificates>,
     /// Where its listeners count requests.
     pub requests: Arc<Requests>,
+    pub(crate) registry: OnceLock<Arc<vltava_registry::Registry>>,
     /// The id of its cluster.
     pub cluster_id: OnceLock<String>,
     /// Its member of the quorum, if it is a controller.
@@ -70,6 +71,7 @@ impl Subject {
             settings,
             warnings,
             requests: Arc::default(),
+            registry: OnceLock::new(),
             cluster_id: OnceLock::new(),
             window: Window::default(),
             quorum: OnceLock::new(),

@@ -198,6 +198,7 @@ pub(crate) fn run_with(
         let config = Arc::new(config);
         say_durability(&config);
         let _watched = watchers::begin(&config, warnings.len(), &mut world).await?;
+        let registry = watchers::bind_registry(&config).await?;
         let reading = issuers_driver::start(&config, &world.fs, &world.clock, &world.issuers).await;
         let _reading = reading.map_err(NodeError::Keytab)?;
         let (mut node, dirs) = begin(&config, &world).await?;
@@ -212,6 +213,7 @@ pub(crate) fn run_with(
             tracing::info!("Shut down before startup completed");
             return Ok(());
         }
+        let registry = registry.and_then(|bound| watchers::serve_registry(bound, &node));
         let took = world.clock.now().mono.since(crate::base::Mono(0));
         let image = node.source().map(|source| source.image());
         // A new controller has no metadata before its quorum has a leader.
@@ -222,6 +224,7 @@ pub(crate) fn run_with(
         watchers::started(&world);
         ready();
         let ended = signals.wait(&node).await;
+        drop(registry);
         watchers::stopping(&world);
         shutdown::stop(node, &mut signals).await;
         tracing::info!("stopped");

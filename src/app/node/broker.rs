@@ -72,6 +72,7 @@ const FIRST_IMAGE_LOOK: Duration = Duration::from_millis(20);
 /// A broker that runs.
 pub(crate) struct RunningBroker {
     pub(crate) broker: Arc<Broker>,
+    pub(crate) registry: Arc<vltava_registry::Registry>,
     pub(crate) listeners: Vec<ListenerHandle>,
     pub(crate) stop: watch::Sender<bool>,
     /// Ends by itself on `stop`: then nothing is appended by replication any more.
@@ -181,6 +182,7 @@ pub(crate) async fn start(
         producer_ids: ProducerIds::default(),
         verifier: Verifier::default(),
         turns: Turns::default(),
+        schemas: Default::default(),
         client_metrics: ClientMetrics::default(),
         creations: Creations::default(),
         issuers: Arc::clone(&world.issuers),
@@ -191,8 +193,10 @@ pub(crate) async fn start(
         entropy: Arc::clone(&world.entropy),
     });
     late.is(&broker);
+    let registry = super::registry_driver::start(&broker);
     if let Some(subject) = &world.subject {
         // As with the replicas.
+        let _ = subject.registry.set(Arc::clone(&registry));
         let _ = subject.broker.set(Arc::clone(&broker));
     }
     let mut tasks = JoinSet::new();
@@ -267,7 +271,7 @@ pub(crate) async fn start(
     if witness_driver::is_enabled(config) {
         tasks.spawn(witness_driver::run(Arc::clone(&broker)));
     }
-    Ok(RunningBroker { broker, listeners, stop, following, cleaner, tasks, fatal })
+    Ok(RunningBroker { broker, registry, listeners, stop, following, cleaner, tasks, fatal })
 }
 
 /// The first image that is worth serving from: one in which the cluster has its features.

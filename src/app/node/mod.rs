@@ -14,6 +14,7 @@ mod mirror;
 mod moved;
 pub mod offsets_log;
 mod publish;
+mod registry_driver;
 mod report_driver;
 mod schema;
 mod selftest;

@@ -39,6 +39,10 @@ pub(crate) fn partition_settings(
         // The source says what is deleted: the copy begins where its log begins.
         (config.retention_ms, config.retention_bytes) = (-1, -1);
     }
+    if keys.contains_key(crate::config::registry::PROTECTION) {
+        (config.cleanup.compact, config.cleanup.delete) = (!config.remote_storage, false);
+        (config.retention_ms, config.retention_bytes) = (-1, -1);
+    }
     let batch_bytes_max = usize::try_from(config.max_message_bytes).unwrap_or(0);
     let rules = Rules {
         batch_bytes_max,

@@ -82,8 +82,7 @@ async fn stop_metadata(node: RunningNode) {
 }
 
 async fn stop_broker(running: RunningBroker, dirs: &[Arc<LogDir>], signals: &mut Signals) {
-    let RunningBroker { broker, listeners, stop, following, cleaner, mut tasks, fatal: _ } =
-        running;
+    let RunningBroker { broker, listeners, stop, following, cleaner, mut tasks, .. } = running;
     if broker.settings.cluster.controlled_shutdown {
         leave(&broker, signals).await;
     }

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use crate::{
-    config::ServerConfig,
-    http::{self, HttpListener},
+    config::{ServerConfig, registry},
+    http::{self, Bound, HttpListener},
     metrics::{self, Subject},
     node::{
         NodeError,
@@ -32,6 +32,25 @@ pub(crate) async fn begin(
     world.subject = Some(Arc::clone(&subject));
     tokio::spawn(metrics::sample(Arc::downgrade(&subject)));
     Ok(Some(bound.serve(subject)))
+}
+
+/// Takes the schema registry's address early, so that a port in use stops the start at once.
+pub(crate) async fn bind_registry(config: &ServerConfig) -> Result<Option<Bound>, NodeError> {
+    let Some((host, port)) = registry::address(config) else { return Ok(None) };
+    Ok(Some(Bound::named(registry::LISTENER, &host, port).await?))
+}
+
+pub(crate) fn serve_registry(bound: Bound, node: &RunningNode) -> Option<HttpListener> {
+    let running = node.broker.as_ref()?;
+    let broker = &running.broker;
+    let config = registry::as_http(&broker.settings)?;
+    let scheme = config.http_listener_name().to_ascii_lowercase();
+    tracing::info!("schema registry: {scheme}://{}", bound.address());
+    let (certificates, clock) = (Arc::clone(&broker.certificates), Arc::clone(&broker.clock));
+    let subject = Subject::new(Arc::new(config), 0, certificates, clock);
+    subject.broker.get_or_init(|| Arc::clone(broker));
+    running.registry.follow();
+    Some(bound.serve_registry(subject, Arc::clone(&running.registry)))
 }
 
 /// The quorum is followed from now on.

@@ -100,6 +100,8 @@ pub(crate) fn ahead(config: &ServerConfig, state: Use, dynamic: Option<&Layers>)
     let listeners =
         config.listeners.iter().map(|l| (&*l.endpoint.name, &l.endpoint.host, l.endpoint.port));
     let http = config.http_listener.iter().map(|(host, port)| ("HTTP", host, *port));
+    let registry = crate::config::registry::address(config);
+    let http = http.chain(registry.iter().map(|(host, port)| ("REGISTRY", host, *port)));
     out.extend(
         listeners.chain(http).filter_map(|(name, host, port)| listener(name, host, port, state)),
     );

@@ -86,7 +86,11 @@ fn to_kafka(kind: ResourceType, configs: &mut Configs, oldest: Release) -> Vec<S
     if kind == ResourceType::Topic && oldest >= KAFKA_4 {
         let (ours, mut theirs) =
             std::mem::take(configs).into_iter().partition(|(key, _)| key.starts_with("vltava."));
-        let changes = legacy::translate_topic(&mut theirs, false);
+        let mut changes = legacy::translate_topic(&mut theirs, false);
+        let validation = theirs.extract_if(.., |key, _| crate::config::registry::is_topic_key(key));
+        changes.extend(validation.map(|(key, value)| {
+            format!("{key}={value} is dropped: Apache Kafka has no schema validation")
+        }));
         *configs = ours;
         configs.append(&mut theirs);
         return changes;

@@ -33,6 +33,7 @@
 pub mod brokers;
 pub mod cleaner_driver;
 mod close_driver;
+mod conditional;
 pub mod cut_off_driver;
 pub mod dirs;
 pub mod fetcher;

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{Arc, OnceLock, atomic::AtomicU64},
 };
 
 use arc_swap::ArcSwap;
@@ -23,9 +23,16 @@ use crate::{
     replica::{integrity::Scrubber, lost_driver::LostLeaders, table::ReplicaTable},
     security::{quota::Quotas, tls::Certificates},
     server::{
-        api::creation::Creations, client_metrics::ClientMetrics, forward::Failure, guard::Access,
-        integrity::MetadataScrubber, issuers::Issuers, producer_ids::ProducerIds,
-        throttle::Allowance, turns::Turns, txn_verifier::Verifier,
+        api::{creation::Creations, produce_schemas::SchemaValidator},
+        client_metrics::ClientMetrics,
+        forward::Failure,
+        guard::Access,
+        integrity::MetadataScrubber,
+        issuers::Issuers,
+        producer_ids::ProducerIds,
+        throttle::Allowance,
+        turns::Turns,
+        txn_verifier::Verifier,
     },
     share::SharePartitions,
 };
@@ -152,6 +159,9 @@ pub struct Broker {
     pub verifier: Verifier,
     /// The order of requests that wait for an answer to that.
     pub turns: Turns,
+    /// Checks records for topics with schema validation.
+    #[doc(hidden)]
+    pub schemas: OnceLock<Box<dyn SchemaValidator>>,
     /// Metrics that clients send of themselves.
     pub client_metrics: ClientMetrics,
     /// Topics that clients need and that could not be made.

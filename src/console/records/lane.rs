@@ -226,7 +226,7 @@ impl Lane {
 }
 
 /// A zigzag varint, as records and Confluent's message indexes have them.
-pub(crate) fn read_varint(bytes: &mut &[u8]) -> Option<i64> {
+fn read_varint(bytes: &mut &[u8]) -> Option<i64> {
     let mut value = 0_u64;
     for shift in (0..64).step_by(7) {
         let byte = *bytes.split_off_first()?;

@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, ops::Range, time::Duration};
 use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 
-pub(super) use self::{fetch::first_timestamp, lane::read_varint};
+pub(super) use self::fetch::first_timestamp;
 use self::{
     lane::Lane,
     request::Request,

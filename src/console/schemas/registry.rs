@@ -12,6 +12,7 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::Deserialize;
 use tokio::time::{Instant, timeout};
+use vltava_registry::{Request, User};
 
 use super::{Format, Schema, Source, WEIGHT_MAX};
 use crate::{
@@ -49,8 +50,13 @@ pub(crate) enum Missing {
 
 pub(crate) type Lookup = Result<Arc<Schema>, Missing>;
 
+pub(crate) enum Origin {
+    Remote(Box<SchemaRegistry>),
+    Own(Arc<vltava_registry::Registry>),
+}
+
 pub(crate) struct Registry {
-    config: SchemaRegistry,
+    origin: Origin,
     cache: Mutex<Cache>,
     turn: tokio::sync::Mutex<()>,
     /// With its expiry.
@@ -119,9 +125,9 @@ struct Reference {
 }
 
 impl Registry {
-    pub(crate) fn new(config: SchemaRegistry) -> Self {
+    pub(crate) fn new(origin: Origin) -> Self {
         let (turn, session) = Default::default();
-        Self { config, cache: Mutex::default(), turn, session }
+        Self { origin, cache: Mutex::default(), turn, session }
     }
 
     fn lock_cache(&self) -> MutexGuard<'_, Cache> {
@@ -198,12 +204,12 @@ impl Registry {
         }
     }
 
-    async fn session(&self) -> Result<Session, Failure> {
+    async fn session(&self, config: &SchemaRegistry) -> Result<Session, Failure> {
         let mut kept = self.session.lock().await;
         if let Some((session, _)) = kept.as_ref().filter(|(_, expiry)| *expiry > Instant::now()) {
             return Ok(session.clone());
         }
-        let SchemaRegistry { url, basic, bearer, tls } = &self.config;
+        let SchemaRegistry { url, basic, bearer, tls } = config;
         let basic = basic.as_ref().map(|pair| format!("Basic {}", STANDARD.encode(pair.expose())));
         let header = basic.or_else(|| Some(format!("Bearer {}", bearer.as_ref()?.expose())));
         let fs: Arc<dyn Fs> = Arc::new(OsFs);
@@ -213,8 +219,13 @@ impl Registry {
     }
 
     async fn get(&self, path: &str) -> Result<Document, Missing> {
-        let url = format!("{}/{path}", self.config.url);
-        let body = async { self.session().await?.get(&url, 2 * SOURCE_BYTES_MAX).await }.await;
+        let config = match &self.origin {
+            Origin::Remote(config) => config,
+            Origin::Own(registry) => return get_own(registry, path).await,
+        };
+        let url = format!("{}/{path}", config.url);
+        let body =
+            async { self.session(config).await?.get(&url, 2 * SOURCE_BYTES_MAX).await }.await;
         let wrong_url = |cause: &str| unavailable(cause, &format!("Check {SCHEMA_REGISTRY}url"));
         match body {
             Ok(body) => {
@@ -243,6 +254,19 @@ impl Registry {
                 })
             }
         }
+    }
+}
+
+/// As the node: the viewer may read the record, and needs its schema for that.
+async fn get_own(
+    registry: &Arc<vltava_registry::Registry>,
+    path: &str,
+) -> Result<Document, Missing> {
+    match async { registry.handle(Request::parse("GET", path)?, User::unrestricted()).await }.await
+    {
+        Ok(body) => serde_json::from_str(&body).map_err(|e| invalid(&e.to_string())),
+        Err(e) if e.status() < 500 => Err(Missing::Unknown),
+        Err(e) => Err(Missing::Unavailable(e.message)),
     }
 }
 
@@ -286,8 +310,8 @@ mod tests {
     fn the_cache_is_bounded_by_weight() {
         let (mut cache, now) = (Cache::default(), Instant::now());
         for id in 1..10 {
-            let schema =
-                Schema { weight: WEIGHT_MAX, ..Schema::compile(Format::Json, &[]).unwrap() };
+            let mut schema = Schema::compile(Format::Json, &[]).unwrap();
+            schema.weight = WEIGHT_MAX;
             cache.put(id, &Ok(Arc::new(schema)), now);
         }
         assert_eq!(cache.entries.iter().map(|(id, ..)| *id).collect::<Vec<_>>(), [8, 9]);

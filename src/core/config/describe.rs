@@ -53,6 +53,8 @@ pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers) -> 
         .filter(|key| {
             ![UNFINISHED, CAUGHT_UP].contains(&key.name) || overrides.contains_key(key.name)
         })
+        // Tools that copy all configs to Apache Kafka would fail on these.
+        .filter(|key| !super::registry::is_topic_key(key.name) || overrides.contains_key(key.name))
         .map(|key| topic_entry(key, overrides, layers))
         .collect();
     out.sort_by(|a, b| a.name.cmp(&b.name));

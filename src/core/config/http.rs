@@ -16,7 +16,7 @@ use super::{
 
 /// The name of the HTTP listener under TLS, as in `listener.name.https.ssl.keystore.location`.
 pub const HTTPS: &str = "HTTPS";
-const LISTENER: &str = "vltava.http.listener";
+pub(super) const LISTENER: &str = "vltava.http.listener";
 const SIGN_IN_LISTENERS: &str = "vltava.http.page.sign.in.listeners";
 /// The prefix of the schema registry's keys.
 pub const SCHEMA_REGISTRY: &str = "vltava.http.page.schema.registry.";
@@ -272,25 +272,31 @@ impl ServerConfig {
     }
 }
 
-pub(super) fn check(config: &ServerConfig, out: &mut Collector<'_>) {
+/// `listener` is the key of the address.
+pub(super) fn check_tls(config: &ServerConfig, listener: &str, out: &mut Collector<'_>) {
     if let Some(https) = config.https() {
         if config.listener(HTTPS).is_some()
             || config.controller_listener_names.iter().any(|n| n == HTTPS)
         {
             out.add(
-                LISTENER,
+                listener,
                 "https:// reserves the listener name HTTPS: rename that Kafka listener",
             );
         }
         match https.tls(&config.layers) {
             Err((key, rule)) => out.add(&key, rule),
-            Ok(tls) => out.require(tls.own.is_some(), LISTENER, || {
+            Ok(tls) => out.require(tls.own.is_some(), listener, || {
                 "https:// needs a certificate: set ssl.keystore.location or \
                  listener.name.https.ssl.keystore.location"
                     .to_owned()
             }),
         }
     }
+}
+
+pub(super) fn check(config: &ServerConfig, out: &mut Collector<'_>) {
+    check_tls(config, LISTENER, out);
+    super::registry::check(config, out);
     if let Err((key, rule)) = SchemaRegistry::of(&config.layers) {
         out.add(&key, rule);
         if let Some(problem) = out.problems.last_mut() {

@@ -25,6 +25,8 @@ pub mod meta_properties;
 pub mod mirror;
 pub mod oauth;
 pub mod principals;
+#[doc(hidden)]
+pub mod registry;
 mod released;
 mod roles;
 pub mod sasl;

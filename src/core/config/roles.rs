@@ -514,12 +514,14 @@ pub(super) fn warnings(config: &ServerConfig) -> Vec<String> {
     }
     out.extend(config.host_admission_warning().map(|(risk, fix)| format!("{risk}: {fix}")));
     out.extend(http::warning(config).map(str::to_owned));
+    out.extend(super::registry::warning(config).map(str::to_owned));
+    let https = config.https().or_else(|| super::registry::as_http(config)?.https());
     for (name, setting) in fixed.iter() {
         let (listener, base) = load::split_listener_prefix(name);
         let upper = listener.map(str::to_ascii_uppercase);
         if let Some(listener) = upper
             && config.listener(&listener).is_none()
-            && (listener != http::HTTPS || config.https().is_none())
+            && (listener != http::HTTPS || https.is_none())
             && !config.controller_listener_names.contains(&listener)
         {
             let origin = &setting.origin;

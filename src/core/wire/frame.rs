@@ -157,6 +157,7 @@ apis! {
     VltavaScrub = 22092, 0..=0, Some(0);
     VltavaManage = 22093, 0..=0, Some(0);
     VltavaTier = 22094, 0..=0, Some(0);
+    VltavaSchemas = 22095, 0..=0, Some(0);
 }
 
 impl ApiKey {

@@ -26,6 +26,8 @@ pub mod metadata_log;
 pub mod records;
 #[cfg(any(test, feature = "sim"))]
 pub mod sample;
+#[doc(hidden)]
+pub mod schemas;
 pub mod scrub;
 pub mod tier;
 

@@ -96,6 +96,7 @@ pub(super) struct Show {
     /// A formatter property: print.timestamp, print.partition, print.offset, print.delivery,
     /// print.epoch, print.headers, print.key, print.value, key.separator, line.separator,
     /// headers.separator, null.literal, key.deserializer, value.deserializer, headers.deserializer.
+    /// For schemas: schema.registry.url, print.schema.ids.
     #[arg(long, value_name = "KEY=VALUE")]
     formatter_property: Vec<String>,
     /// Deprecated: use --formatter-property.
@@ -344,7 +345,7 @@ fn show(
             return Ok(());
         }
         shown.count += 1;
-        match shown.screen.add(|out| formatter.write(&message, out)) {
+        match shown.screen.add(|out| formatter.write(&part.partition.0, &message, out)) {
             Err(e) if plan.skip_errors => {
                 note(&format!("ERROR Error processing message, skipping this message: {e}"));
             }

@@ -9,12 +9,14 @@ use std::{
 
 use clap::Parser;
 use tokio::sync::oneshot;
+use vltava_schema::frame::Part;
 
 use super::{
     input::Input,
     lines::LineReader,
     process::{Signals, runtime, unless_failed},
     properties::{self, Properties, Renamed, merge, warning_is_deprecated},
+    serdes::{Encoder, format_of},
 };
 use crate::{
     args,
@@ -72,14 +74,16 @@ struct Arguments {
     /// Deprecated: use --batch-size.
     #[arg(long, value_name = "BYTES")]
     max_partition_memory_bytes: Option<u32>,
-    /// The line reader class: LineMessageReader.
+    /// The line reader class: LineMessageReader, AvroMessageReader, ProtobufMessageReader or
+    /// JsonSchemaMessageReader.
     #[arg(long, value_name = "CLASS", default_value = "LineMessageReader")]
     line_reader: String,
     /// Size of the socket's send buffer (send.buffer.bytes) [default: 102400].
     #[arg(long, value_name = "BYTES")]
     socket_buffer_size: Option<u32>,
     /// A reader property: parse.key, key.separator, parse.headers, headers.delimiter,
-    /// headers.separator, headers.key.separator, null.marker, ignore.error.
+    /// headers.separator, headers.key.separator, null.marker, ignore.error. For schemas:
+    /// schema.registry.url, value.schema, value.schema.file, value.schema.id, and the same for key.
     #[arg(long, value_name = "KEY=VALUE")]
     reader_property: Vec<String>,
     /// Deprecated: use --reader-property.
@@ -120,10 +124,18 @@ pub(crate) fn run(words: &[String]) -> ExitCode {
     }
 }
 
+#[derive(Debug)]
+struct Reader {
+    lines: LineReader,
+    key: Encoder,
+    value: Encoder,
+}
+
 /// How lines are read, and the properties of the producer.
-fn prepare(a: Arguments) -> Result<(LineReader, Properties), String> {
+fn prepare(a: Arguments) -> Result<(Reader, Properties), String> {
     let class = a.line_reader.rsplit('.').next().unwrap_or_default();
-    if class != "LineMessageReader" {
+    let format = format_of(class, "MessageReader");
+    if class != "LineMessageReader" && format.is_none() {
         return Err(format!(
             "--line-reader {}: unsupported reader; use LineMessageReader",
             a.line_reader
@@ -167,7 +179,9 @@ fn prepare(a: Arguments) -> Result<(LineReader, Properties), String> {
     merge(&mut all, "metadata.max.age.ms", a.metadata_expiry_ms, 300_000);
     merge(&mut all, "max.block.ms", a.max_block_ms, 60_000);
     let reading = properties::of_text(a.reader_config.as_deref(), &reading)?;
-    Ok((LineReader::new(&reading).map_err(|e| e.to_string())?, all))
+    let lines = LineReader::new(&reading).map_err(|e| e.to_string())?;
+    let encoder = |part| Encoder::new(&a.topic, part, format, &reading);
+    Ok((Reader { lines, key: encoder(Part::Key)?, value: encoder(Part::Value)? }, all))
 }
 
 /// What is told of a record that fails: the sizes of its key and value.
@@ -202,12 +216,7 @@ fn delivered(delivery: Delivery<'_>, records: Vec<Sent>) {
     }
 }
 
-async fn produce(
-    topic: String,
-    sync: bool,
-    reader: LineReader,
-    properties: &Properties,
-) -> ExitCode {
+async fn produce(topic: String, sync: bool, reader: Reader, properties: &Properties) -> ExitCode {
     let (mut producer, mut signals) = match (Producer::new(properties, delivered), Signals::new()) {
         (Ok(producer), Ok(signals)) => (producer, signals),
         (Err(e), _) => return fail(&e.to_string()),
@@ -230,7 +239,7 @@ async fn produce(
 async fn send_lines(
     topic: &str,
     sync: bool,
-    mut reader: LineReader,
+    mut reader: Reader,
     producer: &mut Producer<Sent>,
 ) -> Result<(), String> {
     let mut input = Input::new();
@@ -245,16 +254,19 @@ async fn send_lines(
         let Some(line) = input.line().await.map_err(|e| format!("standard input: {e}"))? else {
             return Ok(());
         };
-        let line = reader.read(&line).map_err(|e| e.to_string())?;
+        if matches!(reader.value, Encoder::Framed { .. }) && line.trim_ascii().is_empty() {
+            continue;
+        }
+        let line = reader.lines.read(&line).map_err(|e| e.to_string())?;
+        let key = line.key.map(|text| reader.key.encode(text)).transpose();
+        let key = key.map_err(|why| format!("the key in line {count}: {why}"))?;
+        let value = line.value.map(|text| reader.value.encode(text)).transpose();
+        let value = value.map_err(|why| format!("the value in line {count}: {why}"))?;
+        let (key, value) = (key.as_deref(), value.as_deref());
         let (waits, answer) = if sync { Some(oneshot::channel()).unzip() } else { (None, None) };
         let size = |part: Option<&[u8]>| part.map(<[u8]>::len);
-        let sent = Sent { key: size(line.key), value: size(line.value), waits };
-        let record = Outgoing {
-            key: line.key,
-            value: line.value,
-            headers: &line.headers,
-            ..Outgoing::default()
-        };
+        let sent = Sent { key: size(key), value: size(value), waits };
+        let record = Outgoing { key, value, headers: &line.headers, ..Outgoing::default() };
         match (producer.send(topic, record, sent).await, answer) {
             (Err((e, _)), Some(_)) => return Err(e.to_string()),
             // The next one is tried all the same, as in Kafka.

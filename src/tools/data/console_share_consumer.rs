@@ -193,14 +193,15 @@ fn show(
             return Ok(());
         }
         shown.count += 1;
-        let verdict = match shown.screen.add(|out| formatter.write(&message, out)) {
-            Ok(()) => plan.verdict,
-            Err(e) if plan.reject_errors => {
-                note(&format!("ERROR Error processing message, rejecting this message: {e}"));
-                Verdict::Reject
-            }
-            Err(e) => return Err(format!("ERROR Unknown error when running consumer: {e}")),
-        };
+        let verdict =
+            match shown.screen.add(|out| formatter.write(&acquired.partition().0, &message, out)) {
+                Ok(()) => plan.verdict,
+                Err(e) if plan.reject_errors => {
+                    note(&format!("ERROR Error processing message, rejecting this message: {e}"));
+                    Verdict::Reject
+                }
+                Err(e) => return Err(format!("ERROR Unknown error when running consumer: {e}")),
+            };
         verdicts.push((message.offset, verdict));
     }
     Ok(())

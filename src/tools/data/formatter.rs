@@ -3,7 +3,12 @@
 
 use std::{collections::BTreeMap, io::Write as _};
 
-use super::deserializer::{Deserializer, NotReadable};
+use vltava_schema::frame::Part;
+
+use super::{
+    deserializer::Deserializer,
+    serdes::{self, Decoder, format_of},
+};
 use crate::{client::fetched::Message, output::note, schema::Written};
 
 /// A formatter, by its Java class.
@@ -40,9 +45,12 @@ impl Formatter {
             return Ok(Self::Internal(topic, kinds));
         }
         match name {
-            "DefaultMessageFormatter" => Ok(Self::Default(Columns::new(properties))),
-            "LoggingMessageFormatter" => Ok(Self::Logging(Columns::new(properties))),
+            "DefaultMessageFormatter" => Ok(Self::Default(Columns::new(properties, false)?)),
+            "LoggingMessageFormatter" => Ok(Self::Logging(Columns::new(properties, false)?)),
             "NoOpMessageFormatter" => Ok(Self::NoOp),
+            _ if format_of(name, "MessageFormatter").is_some() => {
+                Ok(Self::Default(Columns::new(properties, true)?))
+            }
             _ => Err(format!(
                 "--formatter {class}: unsupported formatter; use one of DefaultMessageFormatter, \
                  LoggingMessageFormatter, NoOpMessageFormatter, {}",
@@ -57,9 +65,10 @@ impl Formatter {
     /// A deserializer cannot read its part; `out` may have the parts before it.
     pub(super) fn write(
         &self,
+        topic: &str,
         message: &Message<'_>,
         out: &mut Vec<u8>,
-    ) -> Result<(), NotReadable> {
+    ) -> Result<(), String> {
         match self {
             Self::NoOp => Ok(()),
             Self::Internal(topic, kinds) => {
@@ -71,9 +80,9 @@ impl Formatter {
                 }
                 Ok(())
             }
-            Self::Default(columns) => columns.write(message, out),
+            Self::Default(columns) => columns.write(topic, message, out),
             Self::Logging(columns) => {
-                columns.write(message, out)?;
+                columns.write(topic, message, out)?;
                 note(&logged(message));
                 Ok(())
             }
@@ -122,10 +131,21 @@ pub(super) struct Columns {
     key_deserializer: Deserializer,
     value_deserializer: Deserializer,
     headers_deserializer: Deserializer,
+    /// With the parts that it decodes: those without a plain deserializer.
+    schemas: Option<(Decoder, Vec<Part>)>,
 }
 
 impl Columns {
-    fn new(properties: &BTreeMap<String, String>) -> Self {
+    fn new(properties: &BTreeMap<String, String>, decodes: bool) -> Result<Self, String> {
+        let mut parts = vec![Part::Key, Part::Value];
+        let decodes = decodes || properties.contains_key(serdes::URL);
+        let has_schema = |class: &str| decodes && format_of(class, "Deserializer").is_some();
+        parts.retain(|part| {
+            let class = properties.get(&format!("{}.deserializer", part.name()));
+            class.map_or(decodes, |class| has_schema(class))
+        });
+        let schemas =
+            if parts.is_empty() { None } else { Some((Decoder::new(properties)?, parts)) };
         let is = |name: &str, default: bool| {
             let given = properties.get(name);
             given.map_or(default, |v| v.trim().eq_ignore_ascii_case("true"))
@@ -135,12 +155,14 @@ impl Columns {
         };
         let deserializer = |key: &str| {
             let class = properties.get(key).map_or("", String::as_str);
+            let class = if has_schema(class) { "" } else { class };
             Deserializer::of(class).unwrap_or_else(|| {
                 note(&format!("{key}={class}: unsupported deserializer; printing raw bytes"));
                 Deserializer::Bytes
             })
         };
-        Self {
+        Ok(Self {
+            schemas,
             timestamp: is("print.timestamp", false),
             partition: is("print.partition", false),
             offset: is("print.offset", false),
@@ -156,16 +178,18 @@ impl Columns {
             key_deserializer: deserializer("key.deserializer"),
             value_deserializer: deserializer("value.deserializer"),
             headers_deserializer: deserializer("headers.deserializer"),
-        }
+        })
     }
 
-    fn write(&self, message: &Message<'_>, out: &mut Vec<u8>) -> Result<(), NotReadable> {
+    fn write(&self, topic: &str, message: &Message<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let field = |deserializer: Deserializer, bytes: Option<&[u8]>, out: &mut Vec<u8>| {
             match bytes {
                 None => out.extend_from_slice(self.null_literal.as_bytes()),
-                Some(bytes) => out.extend_from_slice(&deserializer.read(bytes)?),
+                Some(bytes) => {
+                    out.extend_from_slice(&deserializer.read(bytes).map_err(|e| e.to_string())?)
+                }
             }
-            Ok(())
+            Ok::<_, String>(())
         };
         // A column ends with the separator of columns while others follow.
         let mut left = [
@@ -224,12 +248,16 @@ impl Columns {
             }
             end(out);
         }
-        if self.key {
-            field(self.key_deserializer, message.record.key, out)?;
-            end(out);
-        }
-        if self.value {
-            field(self.value_deserializer, message.record.value, out)?;
+        let parts = [
+            (self.key, Part::Key, self.key_deserializer, message.record.key),
+            (self.value, Part::Value, self.value_deserializer, message.record.value),
+        ];
+        for (_, part, deserializer, bytes) in parts.into_iter().filter(|(is_shown, ..)| *is_shown) {
+            let json = match self.schemas.as_ref().filter(|(_, parts)| parts.contains(&part)) {
+                Some((decoder, _)) => decoder.decode(topic, part, &message.record)?,
+                None => None,
+            };
+            field(deserializer, json.as_deref().map(str::as_bytes).or(bytes), out)?;
             end(out);
         }
         Ok(())
@@ -260,12 +288,12 @@ mod tests {
         part(&[(Some(b"k"), Some(b"v"), &[(b"h", Some(b"1")), (b"i", None)])])
     }
 
-    fn shown(properties: &str, part: &Part) -> Result<String, NotReadable> {
+    fn shown(properties: &str, part: &Part) -> Result<String, String> {
         let pairs = properties.split_whitespace().map(|p| p.split_once('=').unwrap());
         let properties = pairs.map(|(k, v)| (k.to_owned(), v.to_owned())).collect();
         let formatter = Formatter::new("DefaultMessageFormatter", &properties).unwrap();
         let mut out = Vec::new();
-        formatter.write(&part.messages().next().unwrap().unwrap(), &mut out)?;
+        formatter.write("t", &part.messages().next().unwrap().unwrap(), &mut out)?;
         Ok(String::from_utf8(out).unwrap())
     }
 
@@ -305,7 +333,7 @@ mod tests {
         let line = |class: &str, key: &[u8]| {
             let formatter = Formatter::new(class, &BTreeMap::new()).unwrap();
             let (mut out, part) = (Vec::new(), part(&[(Some(key), None, &[])]));
-            formatter.write(&part.messages().next().unwrap().unwrap(), &mut out).unwrap();
+            formatter.write("t", &part.messages().next().unwrap().unwrap(), &mut out).unwrap();
             String::from_utf8(out).unwrap()
         };
         let shown = "{\"key\":{\"type\":2,\"data\":{\"group\":\"g\"}},\"value\":null}\n";

@@ -26,6 +26,7 @@ mod producer_stats;
 mod properties;
 mod screen;
 mod separator;
+pub(crate) mod serdes;
 pub(super) mod share_consumer_perf;
 mod throttle;
 pub(super) mod verifiable_consumer;

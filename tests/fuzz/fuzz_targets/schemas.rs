@@ -1,21 +1,34 @@
-//! Any text as an Avro or Protobuf schema, and any bytes as its record: the web console neither panics
-//! nor exhausts its memory or stack. The input is the schema, a zero byte, then the record.
+//! Any text as a schema of each format, and any bytes as its record: nothing panics or exhausts its
+//! memory, and printed text parses again. The input is the schema, a zero byte, then the record.
 //!
 //! `scripts/fuzz/run schemas`
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use vltava_console::schemas::{Format, Schema, Source};
+use vltava_schema::{Budget, Form, Format, Schema, Source, diff};
+
+fn compile(format: Format, text: &str) -> Result<Schema, String> {
+    Schema::compile(format, &[Source { name: "a".into(), text: text.into() }])
+}
 
 fuzz_target!(|input: &[u8]| {
     let mut parts = input.splitn(2, |byte| *byte == 0);
-    let text = String::from_utf8_lossy(parts.next().unwrap_or_default()).into_owned();
-    let (sources, record) = ([Source { name: "a".into(), text }], parts.next().unwrap_or_default());
-    for format in [Format::Avro, Format::Protobuf] {
-        let decoded = Schema::compile(format, &sources).and_then(|schema| schema.decode(record));
-        if let Ok(json) = decoded {
-            let again = Schema::compile(Format::Json, &[]).unwrap().decode(json.as_bytes());
-            assert!(!again.is_err_and(|why| why.starts_with("invalid JSON")), "{json}");
+    let text = String::from_utf8_lossy(parts.next().unwrap_or_default());
+    let record = parts.next().unwrap_or_default();
+    for format in [Format::Avro, Format::Protobuf, Format::Json] {
+        let Ok(schema) = compile(format, &text) else { continue };
+        for form in [Form::Canonical, Form::Normalized, Form::Serialized] {
+            let printed = schema.print(form);
+            _ = diff::lines(&text, &diff::pretty(&printed));
+            match compile(format, &printed) {
+                Ok(again) => _ = again.problems_reading(&schema, false, &mut Budget::default()),
+                Err(why) => assert!(schema.check_strictly().is_err(), "{printed}: {why}"),
+            }
+        }
+        _ = (schema.check(record), schema.encode(record, None));
+        for json in [schema.decode(record), schema.to_json(record)].into_iter().flatten() {
+            let again = compile(Format::Json, "true").unwrap().check(json.as_bytes());
+            assert!(!again.is_err_and(|why| why.contains("expected")), "{json}");
         }
     }
 });

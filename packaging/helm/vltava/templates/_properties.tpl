@@ -43,6 +43,9 @@
 {{- $_ := set $keys "inter.broker.listener.name" "INTERNAL" -}}
 {{- $_ := set $keys "listener.security.protocol.map" $protocols -}}
 {{- $_ := set $keys "vltava.http.listener" (ternary "https://:9644" ":9644" .Values.tls.enabled) -}}
+{{- if (.Values.schemaRegistry).enabled -}}
+  {{- $_ := set $keys "vltava.registry.listener" (ternary "https://:8081" ":8081" .Values.tls.enabled) -}}
+{{- end -}}
 {{- /* A subdirectory, because the root of a volume may hold lost+found. */ -}}
 {{- $_ := set $keys "log.dirs" "/var/lib/kafka/data/kafka" -}}
 

@@ -11,6 +11,9 @@ spec:
     app.kubernetes.io/component: broker
   ports:
     - {name: tcp-client, port: 9092, targetPort: tcp-client}
+    {{- if (.Values.schemaRegistry).enabled }}
+    - {name: registry, port: 8081}
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service

@@ -14,6 +14,8 @@ pub(crate) mod offsets;
 pub(crate) mod partitions;
 mod preprocess;
 pub(crate) mod produce;
+#[doc(hidden)]
+pub mod produce_schemas;
 mod produce_txn;
 pub(crate) mod quorum;
 mod sasl;
@@ -248,6 +250,7 @@ pub(crate) static ROWS: &[Row] = rows! {
     VltavaScrub: audited, Never, in_time!(super::integrity::scrub);
     VltavaManage: audited, Never, in_time!(Admin, super::manage::manage);
     VltavaTier: audited, Never, in_time!(super::tier::tier);
+    VltavaSchemas: unaudited, Never, in_time!(super::schemas::schemas);
 };
 
 /// Topics that brokers keep for themselves (`Topic.java`).

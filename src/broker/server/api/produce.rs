@@ -16,7 +16,7 @@ use crate::{
         table::{Acks, Slot, TopicRef},
     },
     server::{
-        api::{is_internal, leaders::Leaders, produce_txn},
+        api::{is_internal, leaders::Leaders, produce_schemas, produce_txn},
         context::{Broker, Caller},
         dispatch::Outcome,
         txn_verifier::Admission,
@@ -34,8 +34,8 @@ const ADMIN_CLIENT_ID: &str = "__admin_client";
 /// at most.
 const SHOWN_WITHIN: Duration = Duration::from_millis(500);
 
-/// Partitions whose batch would begin a transaction, by their places in the request, and whether it
-/// may.
+/// Partitions whose batch would begin a transaction or has failed schema validation, by their places in
+/// the request, and whether it may be appended.
 pub(super) type Admitted = BTreeMap<(usize, usize), Admission>;
 
 /// An answer that waits for its partition: topic and partition in the response, and the signal.
@@ -77,11 +77,13 @@ pub(crate) fn produce(broker: &Arc<Broker>, caller: Caller, request: ProduceRequ
     let Some(acks) = Acks::from_wire(request.acks) else {
         return refuse_all(&caller, &request, ErrorCode::InvalidRequiredAcks);
     };
-    let batches = request.topic_data.iter().flat_map(|t| &t.partition_data);
-    if batches.filter_map(|p| p.records.bytes()).any(|b| claims_transaction(b)) {
-        return produce_txn::produce(broker, caller, acks, request);
-    }
-    append(broker, caller, acks, request, Admitted::new())
+    produce_schemas::screen(broker, caller, request, move |broker, caller, request, rejected| {
+        let batches = request.topic_data.iter().flat_map(|t| &t.partition_data);
+        if batches.filter_map(|p| p.records.bytes()).any(|b| claims_transaction(b)) {
+            return produce_txn::produce(broker, caller, acks, request, rejected);
+        }
+        append(broker, caller, acks, request, rejected)
+    })
 }
 
 /// Stage one, with what begins a transaction admitted or refused before.

@@ -34,6 +34,7 @@ pub(super) fn produce(
     caller: Caller,
     acks: Acks,
     request: ProduceRequest,
+    rejected: Admitted,
 ) -> Outcome {
     let Some(transactional_id) = request.transactional_id.clone() else {
         let code = ErrorCode::TransactionalIdAuthorizationFailed;
@@ -47,7 +48,7 @@ pub(super) fn produce(
     let producer = match look(broker, &caller, &request, &mut batches) {
         Ok(Some(producer)) => producer,
         // No batch that can be read has a producer: all are refused where they are appended.
-        Ok(None) => return append(broker, caller, acks, request, Admitted::new()),
+        Ok(None) => return append(broker, caller, acks, request, rejected),
         Err(code) => return refuse_all(&caller, &request, code),
     };
     let operation = Operation::of_produce(caller.version);
@@ -55,7 +56,7 @@ pub(super) fn produce(
     if !broker.turns.is_taken(producer) {
         let found = writer.begin(broker, &batches.wanted);
         if !found.iter().any(|f| matches!(f, Ok(Some(_)))) {
-            let admitted = admitted(&writer, &batches, found);
+            let admitted = admitted(&writer, &batches, found, rejected);
             return append(broker, caller, acks, request, admitted);
         }
     }
@@ -64,7 +65,7 @@ pub(super) fn produce(
     Outcome::InTurn(Box::pin(async move {
         place.reached().await;
         let found = verify(&broker, &writer, &batches.wanted).await;
-        let admitted = admitted(&writer, &batches, found);
+        let admitted = admitted(&writer, &batches, found, rejected);
         append(&broker, caller, acks, request, admitted)
     }))
 }
@@ -127,9 +128,16 @@ async fn verify(broker: &Broker, writer: &Writer, wanted: &[Wanted]) -> Vec<Admi
 }
 
 /// What was found out, as producers are told.
-fn admitted(writer: &Writer, batches: &Batches, found: Vec<Admission>) -> Admitted {
+fn admitted(
+    writer: &Writer,
+    batches: &Batches,
+    found: Vec<Admission>,
+    rejected: Admitted,
+) -> Admitted {
     let found = found.into_iter().map(|f| f.map_err(|refusal| told(refusal, writer.operation)));
-    batches.places.iter().copied().zip(found).collect()
+    let mut all: Admitted = batches.places.iter().copied().zip(found).collect();
+    all.extend(rejected);
+    all
 }
 
 /// Older clients try the right thing again on NOT_ENOUGH_REPLICAS, and ask for no metadata.

@@ -51,6 +51,7 @@ pub(crate) fn api_versions(
             .filter(|r| r.is_served_by(node.role()) && is_on(r.key, node, &image))
             .filter(|r| match r.key {
                 ApiKey::VltavaScrub => request.client_software_name == scrub::SOFTWARE,
+                ApiKey::VltavaSchemas => false,
                 ApiKey::VltavaManage | ApiKey::VltavaTier => {
                     request.client_software_name == manage::SOFTWARE
                 }

@@ -56,6 +56,7 @@ use crate::{
         versions::{ApiVersionsRequest, ApiVersionsResponse},
     },
     wire::manage::{self, ManageRequest, ManageResponse},
+    wire::schemas::{SchemasRequest, SchemasResponse},
     wire::scrub::{ScrubRange, ScrubRequest, ScrubResponse, action},
     wire::tier::{self, TierRequest, TierResponse},
 };
@@ -281,6 +282,19 @@ impl Guarded for TierRequest {
             error_message,
             ..Default::default()
         })
+    }
+}
+
+/// The broker that sends it has authorized and audited the registry's client.
+impl Guarded for SchemasRequest {
+    fn guard(&mut self, access: &Arc<Access>) -> Verdict<SchemasResponse> {
+        match access.cluster(Operation::ClusterAction) {
+            true => Verdict::Pass,
+            false => Verdict::Refused(SchemasResponse {
+                error_code: ClusterAuthorizationFailed,
+                ..Default::default()
+            }),
+        }
     }
 }
 

@@ -19,7 +19,8 @@ keys! {
     /// node with SASL, client certificates or an authorizer, and `all` otherwise.
     "vltava.http.page.anonymous": string("auto").one_of(&["auto", "deny", "acls", "all"])
         => page_anonymous: String;
-    /// Broker listeners whose users can sign in to the web console. When empty: those that
+    /// Broker listeners whose users can use the web console and the schema registry. When empty:
+    /// those that
     /// authenticate clients, the inter-broker listener only if no other does.
     "vltava.http.page.sign.in.listeners": list("") => sign_in_listeners: Vec<String>;
     /// URL of a Confluent-compatible schema registry, such as `http://schema-registry:8081`. The web
@@ -52,4 +53,12 @@ keys! {
     /// The most detail that a scrape gets, whatever it requests. With `node`, no metric names a
     /// topic, a group or a client. `/healthz` still names unhealthy partitions.
     "vltava.http.metrics.detail.max": string("partition").one_of(&["node", "topic", "partition"]);
+    /// Address of the built-in schema registry on a broker, as `host:port` or `https://host:port`.
+    /// It is disabled when not set. It uses the TLS keys of `vltava.http.listener`.
+    "vltava.registry.listener": string();
+    /// What the schema registry allows without credentials; the values are those of
+    /// `vltava.http.page.anonymous`, but `all` includes changes.
+    "vltava.registry.anonymous": string("auto").one_of(&["auto", "deny", "acls", "all"]);
+    /// The topic of the schema registry. It must be the same on all brokers.
+    "vltava.registry.topic": string("_schemas");
 }

@@ -128,6 +128,23 @@ keys! {
     /// Set by `vltava mirror` on a compacted mirror topic: when it last had all records of its
     /// source, or `stale` if it may have missed tombstones.
     "vltava.mirror.caught.up": string();
+    /// Whether each key must have a schema id that is registered under its subject.
+    "confluent.key.schema.validation": boolean(false);
+    /// Whether each value must have a schema id that is registered under its subject.
+    "confluent.value.schema.validation": boolean(false);
+    /// How schema validation names the subject of a key.
+    "confluent.key.subject.name.strategy":
+        string("io.confluent.kafka.serializers.subject.TopicNameStrategy")
+        .one_of(crate::config::registry::STRATEGIES);
+    /// How schema validation names the subject of a value.
+    "confluent.value.subject.name.strategy":
+        string("io.confluent.kafka.serializers.subject.TopicNameStrategy")
+        .one_of(crate::config::registry::STRATEGIES);
+    /// Whether a validated key or value must also match its schema.
+    "vltava.schema.validation.payload": boolean(false);
+    /// Set by the schema registry on its topic, which is then only compacted and cannot be deleted.
+    /// With `exclusive`, clients cannot produce to it.
+    "vltava.registry.protection": string().one_of(&["shared", "exclusive"]);
     /// Size, in bytes, at which a segment is rolled, without a lower bound; for tests.
     "internal.segment.bytes": int().internal() => internal_segment_bytes: Option<i32>;
 }

@@ -135,6 +135,10 @@ impl Settings {
         self.1.resolve(value, files)
     }
 
+    pub(super) fn insert(&mut self, name: String, setting: Setting) {
+        self.0.insert(name, setting);
+    }
+
     /// The setting of `name`, if it was given.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Setting> {

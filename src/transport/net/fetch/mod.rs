@@ -22,6 +22,8 @@ use crate::{
     },
 };
 
+#[doc(hidden)]
+pub mod api;
 mod environment;
 #[doc(hidden)]
 pub mod introspection;
@@ -208,14 +210,22 @@ async fn exchange(
     request: Request<'_>,
     bytes_max: usize,
 ) -> Result<Vec<u8>, Failure> {
-    let mut builder = match request.form {
+    let builder = match request.form {
         None => client.get(url),
         Some(form) => client
             .post(url)
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
             .body(form.to_owned()),
     };
-    if let Some(authorization) = request.authorization {
+    receive(builder, request.authorization, bytes_max).await
+}
+
+async fn receive(
+    mut builder: reqwest::RequestBuilder,
+    authorization: Option<&str>,
+    bytes_max: usize,
+) -> Result<Vec<u8>, Failure> {
+    if let Some(authorization) = authorization {
         let mut value = HeaderValue::from_str(authorization)
             .map_err(|_| "the credential has characters that HTTP does not allow".to_owned())?;
         value.set_sensitive(true);

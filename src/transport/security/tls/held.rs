@@ -18,6 +18,7 @@ use crate::{
         Layers, SecurityProtocol, ServerConfig,
         endpoint::listener_prefix,
         http::{HTTPS, Https, SchemaRegistry},
+        registry,
         tls::{ClientAuth, CrlFile, Place, Tls},
     },
 };
@@ -85,13 +86,15 @@ impl Certificates {
                 Held::open(name, config.controller_protocol, (false, true), tls, crl(name), &*fs)?;
             held.insert(name.clone(), theirs);
         }
-        if let Some(https) = config.https() {
+        let of_registry = registry::as_http(config).and_then(|own| own.https());
+        for (name, https) in [(HTTPS, config.https()), (registry::TLS_NAME, of_registry)] {
+            let Some(https) = https else { continue };
             let tls =
                 https.tls(&config.layers).map_err(|(key, why)| TlsError::Settings { key, why })?;
             let crl = crl(https.trusts_like());
             let own = Held::open(HTTPS, SecurityProtocol::Ssl, (true, false), &tls, crl, &*fs)?;
             own.server.iter().for_each(|server| server.set_provisional(config.roles.broker));
-            held.insert(HTTPS.to_owned(), Held { https: Some(https), ..own });
+            held.insert(name.to_owned(), Held { https: Some(https), ..own });
         }
         if let Some(SchemaRegistry { tls, .. }) = config.schema_registry()
             && (tls.trusted.is_some() || tls.own.is_some())

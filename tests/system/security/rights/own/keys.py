@@ -17,6 +17,8 @@ SET, DELETE = 0, 1
 ALL_BROKERS, ORDERS = (4, ""), (2, "orders")
 ORIGIN, AN_ORIGIN = "vltava.mirror.origin", "BwcHBwcHBwcHBwcHBwcHBw/0/0"
 UNFINISHED, CAUGHT_UP = "vltava.mirror.unfinished", "vltava.mirror.caught.up"
+#: Ordinary topic configs, each with a valid value.
+OF_TOPICS = {"vltava.registry.protection": "shared", "vltava.schema.validation.payload": "true"}
 #: Without ACLs; with AlterConfigs and Create; with every ACL, so ClusterAction too; a super user.
 COLUMNS = ["nobody", "configurer", "all", "root"]
 SCRUB, MANAGE, TIER = 22092, 22093, 22094
@@ -49,7 +51,7 @@ def list_requests(mirror: dict[str, str]) -> list[tuple[str, int, dict, list[int
     switch = {f"vltava.mirror.{name}": brokers_too for name in ["report", "watch.until.ms", "late"]}
     switch["vltava.mirror.promote"] = super_only
     static = sorted({*documented, "vltava.jaas.config", "vltava.oauth.overrides"}
-                    - {*mirror, *switch, *DYNAMIC, ORIGIN, UNFINISHED, CAUGHT_UP})
+                    - {*mirror, *switch, *DYNAMIC, *OF_TOPICS, ORIGIN, UNFINISHED, CAUGHT_UP})
     # AlterConfigs replaces all keys, and is rejected if it would remove this one.
     rows, kept = [], {"min.insync.replicas": "1"}
     for api in [ALTER, INCREMENTAL]:
@@ -62,6 +64,8 @@ def list_requests(mirror: dict[str, str]) -> list[tuple[str, int, dict, list[int
                  for key, value in DYNAMIC.items()]
         rows += [(f"set {key}", api, alter(ORDERS, {key: value}), [TOPIC_DENIED, CLUSTER_DENIED, OK, OK])
                  for key, value in [(UNFINISHED, AN_ORIGIN), (CAUGHT_UP, "stale")]]
+        rows += [(f"set {key}", api, alter(ORDERS, {key: value}), [TOPIC_DENIED, OK, OK, OK])
+                 for key, value in OF_TOPICS.items()]
         rows.append((f"set {ORIGIN}", api, alter(ORDERS, {ORIGIN: AN_ORIGIN}), [TOPIC_DENIED] + [INVALID_CONFIG] * 3))
     rows += [(f"delete {key}", INCREMENTAL, alter(ALL_BROKERS, {key: None}),
               super_only if key.endswith(".topics") else brokers_too) for key in mirror]

@@ -11,20 +11,38 @@ const BYTES_MAX: usize = 2 << 20;
 
 pub(super) type Written = Result<(), String>;
 
-#[derive(Default)]
-pub(super) struct Json(pub(super) String);
+pub(super) struct Json {
+    pub(super) text: String,
+    /// `None` if the text is discarded.
+    bytes_max: Option<usize>,
+}
+
+impl Default for Json {
+    fn default() -> Self {
+        Self { text: String::new(), bytes_max: Some(BYTES_MAX) }
+    }
+}
 
 impl Json {
+    pub(super) const fn large() -> Self {
+        Self { text: String::new(), bytes_max: Some(64 * BYTES_MAX) }
+    }
+
+    pub(super) const fn discarded() -> Self {
+        Self { text: String::new(), bytes_max: None }
+    }
+
     pub(super) fn raw(&mut self, text: impl Display) -> Written {
-        self.0.push_str(&text.to_string());
-        match self.0.len() {
-            ..=BYTES_MAX => Ok(()),
-            _ => Err(format!("it is larger than {} MiB as JSON", BYTES_MAX >> 20)),
+        let Some(max) = self.bytes_max else { return Ok(()) };
+        self.text.push_str(&text.to_string());
+        match self.text.len() <= max {
+            true => Ok(()),
+            false => Err(format!("it is larger than {} MiB as JSON", max >> 20)),
         }
     }
 
     pub(super) fn string(&mut self, text: &str) -> Written {
-        self.raw(serde_json::Value::from(text))
+        self.bytes_max.map_or(Ok(()), |_| self.raw(serde_json::Value::from(text)))
     }
 
     pub(super) fn bytes(&mut self, bytes: &[u8]) -> Written {

@@ -1,13 +1,11 @@
 //! Tests of the decoders, on valid records and on those past a limit.
 
-use super::*;
+use crate::{frame::split_frame, print_test::try_compile, *};
 
-async fn decode(format: Format, texts: &[&str], payload: &[u8]) -> Result<String, String> {
-    let source =
-        |(n, text): (usize, &&str)| Source { name: format!("{n}.proto"), text: (*text).to_owned() };
-    let (sources, payload) =
-        (texts.iter().enumerate().map(source).collect::<Vec<_>>(), payload.to_vec());
-    crate::worker::run(move || Schema::compile(format, &sources)?.decode(&payload)).await?
+fn decode(format: Format, texts: &[&str], payload: &[u8]) -> Result<String, String> {
+    let work = || try_compile(format, texts)?.decode(payload);
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+    std::thread::scope(|scope| thread.spawn_scoped(scope, work).unwrap().join().unwrap())
 }
 
 #[test]
@@ -18,63 +16,59 @@ fn integers_and_text_are_not_frames() {
     }
 }
 
-#[tokio::test]
-async fn avro_follows_references_and_logical_types() {
+#[test]
+fn avro_follows_references_and_logical_types() {
     let price = r#"{"type":"fixed","name":"a.Price","size":2,"logicalType":"decimal",
         "precision":4,"scale":3}"#;
     let root = r#"{"type":"record","name":"R","namespace":"a","fields":[
         {"name":"p","type":["null","Price"],"default":"invalid"},
         {"name":"t","type":{"type":"long","logicalType":"timestamp-millis"}}]}"#;
     assert_eq!(
-        decode(Format::Avro, &[price, root], b"\x02\xff\xfb\x01").await.unwrap(),
+        decode(Format::Avro, &[price, root], b"\x02\xff\xfb\x01").unwrap(),
         r#"{"p":-0.005,"t":"1969-12-31T23:59:59.999Z"}"#
     );
-    let error = decode(Format::Avro, &["\"int\""], b"\x02\x02").await.unwrap_err();
+    let error = decode(Format::Avro, &["\"int\""], b"\x02\x02").unwrap_err();
     assert_eq!(error, "1 bytes are left after the value");
 }
 
-#[tokio::test]
-async fn avro_names_need_not_follow_the_specification() {
+#[test]
+fn avro_names_need_not_follow_the_specification() {
     let schema = r#"{"type":"record","name":"Value","namespace":"my-server.1","fields":[
         {"name":"a \"b","type":{"type":"enum","name":"E-1","symbols":["x-y"]}},
         {"name":"c","type":"my-server.1.E-1"}]}"#;
-    let decoded = decode(Format::Avro, &[schema], b"\0\0").await.unwrap();
+    let decoded = decode(Format::Avro, &[schema], b"\0\0").unwrap();
     assert_eq!(decoded, r#"{"a \"b":"x-y","c":"x-y"}"#);
     for name in ["", ".", "..", "a.", ".a", "é.", ".é", "é..é"] {
         for namespace in ["", ".", "é"] {
             let schema =
                 format!(r#"{{"type":"fixed","size":1,"name":"{name}","namespace":"{namespace}"}}"#);
-            assert_eq!(
-                decode(Format::Avro, &[&schema], b"a").await.unwrap(),
-                "\"YQ==\"",
-                "{schema}"
-            );
+            assert_eq!(decode(Format::Avro, &[&schema], b"a").unwrap(), "\"YQ==\"", "{schema}");
         }
     }
 }
 
-#[tokio::test]
-async fn avro_is_bounded() {
+#[test]
+fn avro_is_bounded() {
     let huge = b"\xfe\xff\xff\xff\x07\0";
     let endless = r#"{"type":"record","name":"R","fields":[{"name":"r","type":"R"}]}"#;
     let long_name = format!(r#"{{"type":"enum","name":"{}","symbols":["A"]}}"#, "n".repeat(300));
-    let wide = format!("[{}\"int\"]", "\"a\",".repeat(100_000));
+    let wide = format!("[{}\"int\"]", "\"a\",".repeat(700_000));
     for (schema, payload, why) in [
-        (r#"{"type":"array","items":"null"}"#, &huge[..], "allocate"),
-        ("\"bytes\"", huge, "allocate"),
-        (r#"{"type":"fixed","name":"F","size":99999999999}"#, b"", "allocate"),
-        (endless, b"", "recursion"),
-        (&"[".repeat(100_000), b"", "recursion"),
+        (r#"{"type":"array","items":"null"}"#, &huge[..], "too many steps"),
+        ("\"string\"", huge, "ends in the middle"),
+        (r#"{"type":"fixed","name":"F","size":99999999999}"#, b"", "size"),
+        (endless, b"", "nesting"),
+        (&"[".repeat(100_000), b"", "nesting"),
         (&long_name, b"\0", "a name of more than"),
         (&wide, b"\0", "too many types"),
     ] {
-        let error = decode(Format::Avro, &[schema], payload).await.unwrap_err();
+        let error = decode(Format::Avro, &[schema], payload).unwrap_err();
         assert!(error.contains(why), "{why}: {error}");
     }
 }
 
-#[tokio::test]
-async fn protobuf_follows_imports_and_message_indexes() {
+#[test]
+fn protobuf_follows_imports_and_message_indexes() {
     let common = "syntax = 'proto3'; package c; enum E { option allow_alias = true; A = 0; B = 1; \
                   C = 0; }";
     let root = r#"syntax = "proto3"; import "0.proto"; import "confluent/meta.proto"; // }
@@ -90,31 +84,31 @@ async fn protobuf_follows_imports_and_message_indexes() {
             r#"{"e":"B","t":"1970-01-01T00:00:01.000000000Z"}"#,
         ),
     ] {
-        assert_eq!(decode(Format::Protobuf, &[common, root], payload).await.unwrap(), json);
+        assert_eq!(decode(Format::Protobuf, &[common, root], payload).unwrap(), json);
     }
 }
 
-#[tokio::test]
-async fn protobuf_is_bounded() {
+#[test]
+fn protobuf_is_bounded() {
     let plain = "syntax = 'proto3'; message M { M m = 1; }";
     let groups = [&[0][..], &[0x13; 100_000]].concat();
     for (schema, payload, why) in [
         (plain, &groups[..], "recursion"),
         (plain, b"\xfe\xff\xff\xff\x07", "message indexes"),
         (plain, b"\x02\x02", "message indexes"),
-        (plain, &vec![0; PAYLOAD_BYTES_MAX + 1], "larger than"),
+        (plain, &vec![0; SHOWN_BYTES_MAX + 1], "larger than"),
         (&"message M { /* } */ ".repeat(1_000), b"\0", "levels of nesting"),
         (&"message M { option a = '}'; ".repeat(1_000), b"\0", "levels of nesting"),
         ("syntax = 'proto3'; message M { map<float, int32> m = 1; }", b"\0\x0a\0", "key"),
     ] {
-        let error = decode(Format::Protobuf, &[schema], payload).await.unwrap_err();
+        let error = decode(Format::Protobuf, &[schema], payload).unwrap_err();
         assert!(error.contains(why), "{why}: {error}");
     }
     let forged = "syntax = 'proto3'; message M { repeated E e = 1; } \
                   message E { option map_entry = true; }";
-    assert_eq!(decode(Format::Protobuf, &[forged], b"\0\x0a\0").await.unwrap(), r#"{"e":[{}]}"#);
+    assert_eq!(decode(Format::Protobuf, &[forged], b"\0\x0a\0").unwrap(), r#"{"e":[{}]}"#);
     let name = "n".repeat(250);
     let verbose = format!("syntax = 'proto3'; message M {{ repeated M {name} = 1; }}");
     let payload = [&[0][..], &b"\x0a\0".repeat(20_000)].concat();
-    assert!(decode(Format::Protobuf, &[&verbose], &payload).await.unwrap_err().contains("as JSON"));
+    assert!(decode(Format::Protobuf, &[&verbose], &payload).unwrap_err().contains("as JSON"));
 }

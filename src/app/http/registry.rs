@@ -1,0 +1,91 @@
+//! The schema registry's listener: authentication, bodies and headers. `vltava_registry` has the routes.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    Extension, Router,
+    body::to_bytes,
+    extract::Request,
+    http::{HeaderMap, StatusCode, header},
+    response::{IntoResponse as _, Response},
+};
+use vltava_registry::{BODY_BYTES_MAX, Error, Registry};
+
+use super::{
+    access::Access,
+    listener::{Bound, HttpListener, Peer, Terms},
+    origin,
+};
+use crate::{config::registry::TLS_NAME, metrics::Subject};
+
+const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Every serializer keeps a connection.
+const TERMS: Terms = Terms { connections_max: 1024, keep_alive: Some(Duration::from_secs(60)) };
+
+impl Bound {
+    /// `subject` has the settings of `config::registry::as_http`.
+    pub(crate) fn serve_registry(self, subject: Subject, registry: Arc<Registry>) -> HttpListener {
+        let tls = subject.certificates.server(TLS_NAME);
+        let served = Arc::new((Access::new(Arc::new(subject)), registry));
+        let handler = async move |Extension(peer): Extension<Peer>, request: Request| {
+            respond(handle(&served.0, &served.1, &peer, request).await)
+        };
+        self.serve_with(Router::new().fallback(handler), tls, TERMS)
+    }
+}
+
+async fn handle(
+    access: &Access,
+    registry: &Arc<Registry>,
+    peer: &Peer,
+    request: Request,
+) -> Result<String, Error> {
+    let (head, body) = request.into_parts();
+    // Before any 401 or 403: serializers probe routes that we lack, and go on only after a 404.
+    let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
+    let mut request = vltava_registry::Request::parse(head.method.as_str(), target)?;
+    if is_from_other_site(access, &head.headers) {
+        let why = "Requests from other web sites are not allowed. If a browser reaches this node \
+             under another name, add that to vltava.http.allowed.hosts.";
+        return Err(Error::new(403, why));
+    }
+    let Some(viewer) = access.identify(&head.headers, peer).await else {
+        return Err(Error::new(
+            401,
+            "Unauthorized: send the credentials of a user of this cluster.",
+        ));
+    };
+    request.body = match tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await {
+        Ok(Ok(bytes)) => bytes,
+        Ok(Err(_)) => {
+            let why =
+                format!("The request body is incomplete or over {} MiB.", BODY_BYTES_MAX >> 20);
+            return Err(Error::new(Error::TOO_LARGE, why));
+        }
+        Err(_) => return Err(Error::new(408, "The request body did not arrive in time.")),
+    };
+    registry.handle(request, viewer.registry_user()).await
+}
+
+/// Clients may use any host name, so only a browser's is checked against DNS rebinding. Browsers send
+/// `Origin` with every write, and a language with every request; Node.js sends `*` for that.
+fn is_from_other_site(access: &Access, headers: &HeaderMap) -> bool {
+    let has_origin = headers.contains_key(header::ORIGIN);
+    let is_browser = has_origin || headers.get(header::ACCEPT_LANGUAGE).is_some_and(|l| l != "*");
+    (is_browser && !origin::host_name(headers).is_some_and(|host| access.allows_host(&host)))
+        || (has_origin && !origin::is_same_origin(headers))
+}
+
+fn respond(done: Result<String, Error>) -> Response {
+    let (status, body) = match done {
+        Ok(body) => (if body.is_empty() { 204 } else { 200 }, body),
+        Err(e) => (e.status(), e.to_json()),
+    };
+    let challenge =
+        (status == 401).then_some([(header::WWW_AUTHENTICATE, "Basic realm=\"Vltava\"")]);
+    let headers =
+        [(header::CONTENT_TYPE, CONTENT_TYPE), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
+    let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    (status, challenge, headers, body).into_response()
+}

@@ -1,0 +1,100 @@
+//! Produce to topics with schema validation, and to the registry's own. A batch whose schemas are not
+//! in memory waits for the registry, and with it all that its connection produces later.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+use super::produce::{Admitted, may_write, named};
+use crate::{
+    base::ErrorCode,
+    config::registry::{EXCLUSIVE, PROTECTION, Validation},
+    metadata::ConfigResource,
+    replica::{partition::Refusal, table::TopicRef},
+    server::{
+        context::{Broker, Caller},
+        dispatch::Outcome,
+    },
+    wire::api::produce::ProduceRequest,
+};
+
+/// Checks records against the schema registry.
+pub trait SchemaValidator: std::fmt::Debug + Send + Sync {
+    /// `None` if `batch` is known to be valid; otherwise the verdict, which takes time.
+    fn check(&self, topic: &Arc<str>, rules: Validation, batch: &Bytes) -> Option<Verdict>;
+}
+
+/// Whether a batch may be appended.
+pub type Verdict = BoxFuture<'static, Result<(), Refusal>>;
+
+/// Calls `next` with the batches that are rejected.
+pub(super) fn screen(
+    broker: &Arc<Broker>,
+    caller: Caller,
+    request: ProduceRequest,
+    next: impl FnOnce(&Arc<Broker>, Caller, ProduceRequest, Admitted) -> Outcome + Send + 'static,
+) -> Outcome {
+    let pending = verdicts(broker, &caller, &request);
+    // No producer has this epoch.
+    let line = (caller.conn.cast_signed(), i16::MIN);
+    if pending.is_empty() && !broker.turns.is_taken(line) {
+        return next(broker, caller, request, Admitted::new());
+    }
+    let (mut turn, broker) = (broker.turns.take(line), Arc::clone(broker));
+    Outcome::InTurn(Box::pin(async move {
+        let (places, verdicts): (Vec<_>, Vec<_>) = pending.into_iter().unzip();
+        let verdicts = places.into_iter().zip(futures::future::join_all(verdicts).await);
+        let rejected = verdicts.filter_map(|(place, verdict)| Some((place, Err(verdict.err()?))));
+        turn.reached().await;
+        next(&broker, caller, request, rejected.collect())
+    }))
+}
+
+/// By the positions of topic and partition in the request.
+fn verdicts(
+    broker: &Broker,
+    caller: &Caller,
+    request: &ProduceRequest,
+) -> Vec<((usize, usize), Verdict)> {
+    let (image, mut pending) = (broker.image.load(), Vec::new());
+    let reject = |code: ErrorCode, message: Option<&str>| -> Option<Verdict> {
+        let refusal = Refusal { message: message.map(Into::into), ..code.into() };
+        Some(Box::pin(std::future::ready(Err(refusal))))
+    };
+    for (at, data) in request.topic_data.iter().enumerate() {
+        let named = named(data, caller.version);
+        let topic = match named {
+            TopicRef::Id(id) => image.topics().by_id(id),
+            TopicRef::Name(name) => image.topics().by_name(name),
+        };
+        let configs =
+            topic.and_then(|t| image.configs().get(&ConfigResource::topic(Arc::clone(&t.name))));
+        let get = |key: &str| configs?.get(key).map(String::as_str);
+        let (rules, is_closed) = (Validation::of(get), get(PROTECTION) == Some(EXCLUSIVE));
+        if (topic.is_some() && rules.is_none() && !is_closed)
+            || may_write(broker, caller, named).is_err()
+        {
+            continue;
+        }
+        for (n, partition) in data.partition_data.iter().enumerate() {
+            let Some(batch) = partition.records.bytes() else { continue };
+            let verdict = match (topic, rules, broker.schemas.get()) {
+                _ if is_closed => reject(
+                    ErrorCode::PolicyViolation,
+                    Some(
+                        "Only the built-in schema registry writes to this topic: use its REST API.",
+                    ),
+                ),
+                (Some(topic), Some(rules), Some(schemas)) => {
+                    schemas.check(&topic.name, rules, batch)
+                }
+                _ if broker.replicas.find(named, partition.index, &broker.image).is_err() => None,
+                // A new replica leads a moment before its topic's configs are published.
+                _ => reject(ErrorCode::NotLeaderOrFollower, None),
+            };
+            pending.extend(verdict.map(|verdict| ((at, n), verdict)));
+        }
+    }
+    pending
+}

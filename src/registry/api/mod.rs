@@ -1,0 +1,140 @@
+//! The REST API as a function: a store and a request in, a response and records out.
+
+mod delete;
+mod read;
+mod register;
+mod settings;
+
+use serde_json::{Value, json};
+
+use crate::{
+    access::{CONFIGURE, DELETE, LIST, READ, READ_SETTINGS, User, WRITE},
+    error::{Error, NO_SUBJECT, NO_VERSION, fail},
+    records::{Counter, Key, Record, Setting},
+    request::{Number, Request, Route},
+    store::{Store, Version},
+    subject,
+};
+
+/// The ids that a copy of the log skips: more than a mirror or a backup can have missed.
+const SKIPPED_IDS: i32 = 10_000;
+
+/// A response, which may be sent once its records are committed.
+#[derive(Debug, Default)]
+pub(crate) struct Outcome {
+    pub(crate) body: String,
+    pub(crate) records: Vec<Record>,
+    /// For the audit log.
+    pub(crate) detail: String,
+}
+
+impl From<String> for Outcome {
+    fn from(body: String) -> Self {
+        Self { body, ..Self::default() }
+    }
+}
+
+impl From<Value> for Outcome {
+    fn from(body: Value) -> Self {
+        body.to_string().into()
+    }
+}
+
+pub(crate) type Decided = Result<Outcome, Error>;
+
+/// One request on one state of the registry.
+pub(crate) struct Call<'a> {
+    pub(crate) store: &'a Store,
+    pub(crate) request: &'a Request,
+    pub(crate) user: &'a User,
+    pub(crate) cluster_id: &'a str,
+    /// Whether the time for comparing schemas is over.
+    pub(crate) is_late: &'a dyn Fn() -> bool,
+}
+
+impl<'a> Call<'a> {
+    pub(crate) fn decide(&self) -> Decided {
+        let named = &self.request.subject;
+        let own = |right| self.user.require(right, named).map(|()| named.as_str());
+        // An alias gives no rights to its target.
+        let target = |right| match self.store.alias(own(right)?) {
+            Some(target) => self.user.require(right, &target).map(|()| target),
+            None => Ok(named.clone()),
+        };
+        match self.request.route {
+            Route::Root => Ok(json!({}).into()),
+            Route::Types => Ok(json!(["JSON", "PROTOBUF", "AVRO"]).into()),
+            // These four show only what the user may see.
+            Route::Contexts => self.contexts(),
+            Route::Subjects => self.subjects(),
+            Route::Schemas => self.schemas(),
+            Route::ById(id, view) => self.by_id(id, view),
+            Route::Versions => self.numbers(&target(LIST)?),
+            Route::Version(number, view) => self.show_version(&target(READ)?, number, view),
+            Route::ByMetadata => self.by_metadata(&target(READ)?),
+            Route::Lookup => self.lookup(&target(READ)?),
+            Route::Check(against) => self.check(&target(READ)?, against),
+            Route::Register => self.register(&target(WRITE)?),
+            Route::DeleteSubject => self.delete_subject(own(DELETE)?),
+            Route::DeleteVersion(number) => self.delete_version(own(DELETE)?, number),
+            Route::DeleteContext => self.delete_context(own(CONFIGURE)?),
+            // They apply to everybody's subjects.
+            Route::Get(kind) if subject::split(named).1.is_empty() => self.setting(kind, named),
+            Route::Get(kind) => self.setting(kind, own(READ_SETTINGS)?),
+            Route::Put(Setting::Config) => self.put_config(own(CONFIGURE)?),
+            Route::Put(Setting::Mode) => self.put_mode(own(CONFIGURE)?),
+            Route::Delete(kind) => self.delete_setting(kind, own(CONFIGURE)?),
+        }
+    }
+
+    /// The newest first; never empty.
+    fn versions(
+        &self,
+        subject: &str,
+        with_deleted: bool,
+    ) -> Result<impl Iterator<Item = &'a Version> + use<'a>, Error> {
+        let all = self.store.versions_of(subject).rev();
+        let mut all = all.filter(move |v| with_deleted || !v.is_deleted()).peekable();
+        match all.peek() {
+            Some(_) => Ok(all),
+            None => fail(NO_SUBJECT, format!("Subject '{subject}' not found.")),
+        }
+    }
+
+    fn version(
+        &self,
+        subject: &str,
+        number: Number,
+        with_deleted: bool,
+    ) -> Result<&'a Version, Error> {
+        let latest = self.versions(subject, with_deleted)?.next();
+        let found = number.map_or(latest, |number| self.store.version(subject, number));
+        let missing =
+            || Error::new(NO_VERSION, format!("Version {} not found.", number.unwrap_or(-1)));
+        found.filter(|version| with_deleted || !version.is_deleted()).ok_or_else(missing)
+    }
+
+    fn check_writable(&self, subject: &str) -> Result<(), Error> {
+        match self.store.effective(Setting::Mode, subject)["mode"].as_str() {
+            Some("READWRITE" | "IMPORT") => Ok(()),
+            _ => fail(
+                Error::NOT_PERMITTED,
+                format!("Subject {subject} is in read-only mode: set the mode to READWRITE."),
+            ),
+        }
+    }
+
+    /// The highest id that may be in use in the context of `subject`.
+    fn last_id(&self, subject: &str) -> i32 {
+        let Counter { id, cluster } = self.store.counter(subject::split(subject).0);
+        let is_copy = cluster.is_some_and(|cluster| cluster != self.cluster_id);
+        id.saturating_add(if is_copy { SKIPPED_IDS } else { 0 })
+    }
+
+    /// The counter of the context of `subject`, after `id` was given.
+    fn counter(&self, subject: &str, id: i32) -> Record {
+        let (id, cluster) = (id.max(self.last_id(subject)), Some(self.cluster_id.to_owned()));
+        let key = Key::Counter(subject::split(subject).0.to_owned());
+        (key.to_bytes(), Some(json!(Counter { id, cluster }).to_string()))
+    }
+}

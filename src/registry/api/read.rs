@@ -1,0 +1,193 @@
+//! The routes that only read.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, json};
+
+use super::{Call, Decided};
+use crate::{
+    access::{LIST, READ, Right},
+    document::Document,
+    error::{Error, FORBIDDEN, INVALID_SCHEMA, NO_SCHEMA, fail},
+    request::{Number, View},
+    schema::{Form, Format, frame::SchemaId},
+    store::Version,
+    subject::{self, ALL_CONTEXTS},
+};
+
+fn context_name(version: &Version) -> &str {
+    Some(subject::split(&version.subject).0.trim_matches(':'))
+        .filter(|c| !c.is_empty())
+        .unwrap_or(".")
+}
+
+impl<'a> Call<'a> {
+    /// A version as responses have it, in the requested `format`.
+    pub(super) fn shown(&self, version: &Version) -> Result<Document, Error> {
+        let mut document = version.document.clone();
+        let form = match (self.request.value("format"), version.format()) {
+            ("serialized", Ok(Format::Protobuf)) => Some(Form::Serialized),
+            ("resolved", Ok(Format::Avro)) => Some(Form::Resolved),
+            _ => None,
+        };
+        if let Some(form) = form {
+            let invalid = |why| Error::new(INVALID_SCHEMA, format!("Invalid stored schema: {why}"));
+            document.schema = self.store.compile(version).map_err(invalid)?.print(form);
+        }
+        let (guid, deleted) =
+            (Some(version.guid.to_string()), version.is_deleted().then_some(true));
+        Ok(Document { guid, deleted, other: Map::new(), ..document })
+    }
+
+    /// By `deleted` and `deletedOnly`.
+    fn is_listed(&self, is_deleted: bool) -> bool {
+        if self.request.is("deletedOnly") {
+            is_deleted
+        } else {
+            !is_deleted || self.request.is("deleted")
+        }
+    }
+
+    /// The versions of each subject under `subjectPrefix`.
+    fn listed(&self, default: &str, right: Right) -> Vec<Vec<&'a Version>> {
+        let default = if self.request.subject.is_empty() { default } else { "" };
+        let given = self.request.values("subjectPrefix").next().unwrap_or(default);
+        let name = |version: &'a Version| subject::split(&version.subject);
+        let all: Vec<_> = match given.strip_prefix(ALL_CONTEXTS) {
+            Some(prefix) => {
+                self.store.with_prefix("").filter(|v| name(v).1.starts_with(prefix)).collect()
+            }
+            None => {
+                let prefix = subject::qualify(given, &self.request.subject);
+                let all = self.store.with_prefix(&prefix);
+                all.filter(|v| name(v).0 == subject::split(&prefix).0).collect()
+            }
+        };
+        let subjects = all.chunk_by(|a, b| a.subject == b.subject);
+        subjects.filter(|all| self.user.may(right, &all[0].subject)).map(<[_]>::to_vec).collect()
+    }
+
+    pub(super) fn contexts(&self) -> Decided {
+        let used = self.listed(ALL_CONTEXTS, LIST).into_iter().map(|all| context_name(all[0]));
+        Ok(json!(self.request.page(used.chain(["."]).collect::<BTreeSet<_>>())?).into())
+    }
+
+    pub(super) fn subjects(&self) -> Decided {
+        let mut subjects = self.listed(ALL_CONTEXTS, LIST);
+        subjects.retain(|all| self.is_listed(all.iter().all(|version| version.is_deleted())));
+        Ok(json!(self.request.page(subjects.iter().map(|all| &all[0].subject))?).into())
+    }
+
+    pub(super) fn schemas(&self) -> Decided {
+        let versions = self.listed("", READ).into_iter().flat_map(|mut all| {
+            all.retain(|version| self.is_listed(version.is_deleted()));
+            all.split_off(if self.request.is("latestOnly") {
+                all.len().saturating_sub(1)
+            } else {
+                0
+            })
+        });
+        let mut body = String::from("[");
+        for version in self.request.page(versions)? {
+            self.check_time()?;
+            body += if body.len() > 1 { "," } else { "" };
+            body += &self.shown(version)?.to_json();
+        }
+        Ok((body + "]").into())
+    }
+
+    pub(super) fn numbers(&self, subject: &str) -> Decided {
+        let all = self.versions(subject, self.is_listed(true))?;
+        let numbers: BTreeSet<_> =
+            all.filter(|v| self.is_listed(v.is_deleted())).map(|v| v.version).collect();
+        Ok(json!(self.request.page(numbers)?).into())
+    }
+
+    pub(super) fn show_version(&self, subject: &str, number: Number, view: View) -> Decided {
+        let with_deleted =
+            self.request.is("deleted") || (view == View::ReferencedBy && number.is_some());
+        let version = self.version(subject, number, with_deleted)?;
+        Ok(match view {
+            View::Text => self.shown(version)?.schema.into(),
+            View::ReferencedBy => {
+                let live = self.referrers(&[version]).filter(|other| !other.is_deleted());
+                json!(self.request.page(live.map(|v| v.id).collect::<BTreeSet<_>>())?).into()
+            }
+            _ => self.shown(version)?.to_json().into(),
+        })
+    }
+
+    /// The other versions that refer to one of `versions`.
+    pub(super) fn referrers(
+        &self,
+        versions: &[&Version],
+    ) -> impl Iterator<Item = &'a Version> + use<'a> {
+        let places: BTreeSet<_> = versions.iter().map(|v| (v.subject.clone(), v.version)).collect();
+        self.store.with_prefix("").filter(move |other| {
+            other.targets().any(|target| places.contains(&target))
+                && !places.contains(&(other.subject.clone(), other.version))
+        })
+    }
+
+    pub(super) fn by_metadata(&self, subject: &str) -> Decided {
+        let matches = |version: &&Version| {
+            let mut wanted = self.request.values("key").zip(self.request.values("value"));
+            let metadata = version.metadata.as_ref();
+            metadata.is_some_and(|all| wanted.all(|(key, value)| all["properties"][key] == value))
+        };
+        match self.versions(subject, self.request.is("deleted"))?.find(matches) {
+            Some(version) => Ok(self.shown(version)?.to_json().into()),
+            None => fail(NO_SCHEMA, "Schema not found"),
+        }
+    }
+
+    pub(super) fn by_id(&self, id: SchemaId, view: View) -> Decided {
+        let hint = subject::qualify(self.request.value("subject"), &self.request.subject);
+        // Another registry may have given the id twice. The subject then tells which is meant.
+        let own = self.store.with_id(id, &hint).next().filter(|version| version.subject == hint);
+        // A deserializer names no context, so its subject finds one.
+        let is_namesake = |version: &&Version| subject::split(&version.subject).1 == hint;
+        let in_contexts = self.store.with_id(id, ":.").take_while(|v| v.subject.starts_with(":."));
+        let own = own.into_iter().chain(in_contexts.filter(is_namesake)).next();
+        let context = subject::split(own.map_or(&hint, |version| &version.subject)).0;
+        let all = || {
+            let is_guid = matches!(id, SchemaId::Guid(_));
+            let all = self.store.with_id(id, "");
+            all.filter(move |version| is_guid || subject::split(&version.subject).0 == context)
+        };
+        let may_read = |version: &&Version| self.user.may(READ, &version.subject);
+        let Some(version) = own.into_iter().chain(all()).find(may_read) else {
+            let Some(hidden) = all().next() else {
+                return fail(NO_SCHEMA, format!("Schema {id} not found"));
+            };
+            // It is logged with the topic, which the response must not name.
+            _ = self.user.require(READ, &hidden.subject);
+            let fix = "needs Read or Write on the topic of a subject with schema";
+            return fail(FORBIDDEN, format!("{} {fix} {id}.", self.user.principal));
+        };
+        let entry = |v: &Version| match view {
+            View::Subjects => json!(v.subject),
+            View::Ids => json!({"context": context_name(v), "id": v.id}),
+            _ => json!({"subject": v.subject, "version": v.version}),
+        };
+        Ok(match view {
+            View::Text => self.shown(version)?.schema.into(),
+            View::Whole => {
+                let (subject, deleted) = (String::new(), None);
+                let mut shown =
+                    Document { subject, version: 0, id: 0, deleted, ..self.shown(version)? };
+                if self.request.is("fetchMaxId") {
+                    shown.other.insert("maxId".to_owned(), self.store.counter(context).id.into());
+                }
+                shown.to_json().into()
+            }
+            _ => {
+                let listed = all().filter(|v| view == View::Ids || self.is_listed(v.is_deleted()));
+                let mut seen = BTreeSet::new();
+                let entries =
+                    listed.filter(may_read).map(entry).filter(|e| seen.insert(e.to_string()));
+                json!(self.request.page(entries)?).into()
+            }
+        })
+    }
+}

@@ -1,0 +1,176 @@
+//! Tests of the API on a store, with the log in memory. Rows are a request, its body, and a part of the
+//! response; `'` stands for `"`.
+
+use std::collections::BTreeMap;
+
+use serde_json::json;
+
+use crate::{Request, User, api::Call, records::Record, store::Store};
+
+#[derive(Default)]
+struct Log {
+    store: Store,
+    records: Vec<Record>,
+    cluster_id: &'static str,
+}
+
+impl Log {
+    fn of(records: &[(&str, &str)]) -> Self {
+        let mut log = Self::default();
+        let json = |text: &str| text.replace('\'', "\"");
+        records.iter().for_each(|(key, value)| log.push((json(key).into(), Some(json(value)))));
+        log
+    }
+
+    fn push(&mut self, (key, value): Record) {
+        _ = self.store.apply(self.records.len() as i64, &key, value.as_deref().map(str::as_bytes));
+        self.records.push((key, value));
+    }
+
+    /// As a node finds it after compaction has removed the tombstones, too.
+    fn compacted(&self) -> Self {
+        let last: BTreeMap<_, _> = self.records.iter().map(|(key, _)| key).zip(0..).collect();
+        let mut log = Self::default();
+        for (offset, (key, value)) in self.records.iter().enumerate() {
+            let is_kept = last[key] == offset && value.is_some();
+            log.push(if is_kept { (key.clone(), value.clone()) } else { Record::default() });
+        }
+        log
+    }
+
+    #[track_caller]
+    fn expect(&mut self, rows: &[(&str, &str, &str)]) {
+        for (line, body, part) in rows {
+            let (method, target) = line.split_once(' ').unwrap();
+            let done = Request::parse(method, target).and_then(|mut request| {
+                request.body = body.replace('\'', "\"").into();
+                let (store, user, cluster_id) =
+                    (&self.store, &User::unrestricted(), self.cluster_id);
+                Call { store, request: &request, user, cluster_id, is_late: &|| false }.decide()
+            });
+            let response = done.map_or_else(
+                |e| e.to_json(),
+                |outcome| {
+                    outcome.records.into_iter().for_each(|record| self.push(record));
+                    outcome.body
+                },
+            );
+            assert!(response.contains(&part.replace('\'', "\"")), "{line} {body}: {response}");
+        }
+    }
+}
+
+const INT: &str = r"{'schema':'\'int\''}";
+const LONG: &str = r"{'schema':'\'long\''}";
+
+#[test]
+fn versions_are_registered_deleted_and_never_share_an_id() {
+    let mut log = Log::default();
+    log.expect(&[
+        (
+            "GET /associations/resources/-/t",
+            "",
+            "{'error_code':404,'message':'HTTP 404 Not Found'}",
+        ),
+        ("GET /config/s", "", "40408"),
+        ("POST /subjects/s/", INT, "40401"),
+        ("POST /subjects/s/versions?normalize=False", INT, "'version':1,'id':1"),
+        ("POST /subjects/s", LONG, "40403"),
+        ("GET /subjects/s/versions/2", "", "40402"),
+        ("GET /subjects/s/versions/0", "", "42202"),
+        ("POST /subjects/s/versions", LONG, "'version':2,'id':2"),
+        ("POST /subjects/s/versions", INT, "'version':1,'id':1"),
+        ("GET /subjects/s/versions/-1", "", "'version':2"),
+        ("DELETE /subjects/s/versions/1?permanent=true", "", "40407"),
+        ("DELETE /subjects/s/versions/1", "", "1"),
+        ("DELETE /subjects/s/versions/1", "", "40406"),
+        ("POST /subjects/s/versions", INT, "long cannot be read as int"),
+        ("DELETE /subjects/s", "", "[2]"),
+        ("GET /schemas/ids/2", "", "long"),
+        ("GET /subjects?deletedOnly=True", "", "['s']"),
+        ("POST /subjects/s/versions", INT, "'version':3,'id':1"),
+        ("DELETE /subjects/s/versions/2?permanent=true", "", "2"),
+    ]);
+    log.compacted().expect(&[
+        ("GET /subjects/s/versions", "", "[3]"),
+        ("GET /schemas/ids/2", "", "40403"),
+        ("POST /subjects/s/versions", LONG, "'version':4,'id':3"),
+    ]);
+    let mut copy = Log { cluster_id: "another", ..log.compacted() };
+    copy.expect(&[("POST /subjects/s/versions", LONG, "'id':10003")]);
+}
+
+#[test]
+fn the_guid_is_confluents() {
+    let string = r"{'schema':'{\'type\':\'string\'}','metadata':null,'ruleSet':{'domainRules':[]}}";
+    Log::default().expect(&[
+        ("POST /subjects/s/versions", string, "'id':1"),
+        ("GET /schemas/guids/095d71cf-1255-6b9d-5e33-0ad575b3df5d/schema", "", "'string'"),
+    ]);
+}
+
+#[test]
+fn references_hold_their_targets_and_match_when_inlined() {
+    let fixed = r#"{"type":"fixed","name":"F","size":1}"#;
+    let references = json!([{"name": "F", "subject": "a/b", "version": -1}]);
+    let referring = json!({"schema": "[\"F\"]", "references": references}).to_string();
+    Log::default().expect(&[
+        ("POST /subjects/s/versions", &referring, "42201"),
+        ("POST /subjects/a%2Fb/versions", &json!({"schema": fixed}).to_string(), "'id':1"),
+        ("POST /subjects/s/versions", &referring, "'subject':'a/b','version':1}"),
+        ("POST /subjects/s", &json!({"schema": format!("[{fixed}]")}).to_string(), "'id':2"),
+        ("GET /subjects/a%2Fb/versions/1/referencedby", "", "[2]"),
+        ("DELETE /subjects/a%2Fb", "", "42206"),
+        ("DELETE /subjects/s", "", "[1]"),
+        ("DELETE /subjects/a%2Fb", "", "[1]"),
+        ("DELETE /subjects/a%2Fb?permanent=true", "", "42206"),
+    ]);
+}
+
+#[test]
+fn modes_and_contexts() {
+    let imported = r"{'schema':' \'int\'','id':7,'version':3}";
+    let proto = "{'schemaType':'PROTOBUF','schema':'message M {}'}";
+    Log::default().expect(&[
+        ("POST /subjects/s/versions", imported, "42205"),
+        ("PUT /mode", "{'mode':'import'}", "IMPORT"),
+        ("POST /subjects/s/versions", imported, "'version':3,'id':7"),
+        ("POST /subjects/s/versions", imported, "'schema':' "),
+        ("POST /subjects/t/versions", &imported.replace("int", "long"), "42205"),
+        ("PUT /mode", "{'mode':'READONLY'}", "READONLY"),
+        ("POST /subjects/s/versions", INT, "'id':7"),
+        ("POST /subjects/s/versions", LONG, "42205"),
+        ("POST /contexts/.c/subjects/s/versions", proto, "'subject':':.c:s','version':1,'id':1"),
+        ("GET /schemas/ids/1", "", "40403"),
+        ("GET /schemas/ids/1?subject=s&format=serialized", "", "'PROTOBUF','schema':'Cgdk"),
+        ("GET /contexts", "", "['.','.c']"),
+        ("DELETE /contexts/.c", "", "42211"),
+    ]);
+}
+
+#[test]
+fn the_records_of_other_registries_are_served_and_deleted_for_good() {
+    let value =
+        |id| format!(r"{{'id':{id},'schema':'{{\'type\':\'int\'}}','deleted':false,'x':1}}");
+    let mut log = Log::of(&[
+        ("{'subject':'k','version':1,'magic':0,'keytype':'SCHEMA'}", &value(5)),
+        ("{'keytype':'SCHEMA','subject':'r','version':1,'magic':1,'seq':1,'node':0}", &value(6)),
+        ("{'keytype':'SCHEMA','subject':'lost','version':1,'magic':1,'seq':1,'node':1}", &value(6)),
+        ("{'keytype':'SCHEMA','subject':'bad','version':1,'magic':1}", "{'id':9,'schema':'?'}"),
+        ("{'keytype':'CONFIG','subject':null,'magic':0}", "{'compatibilityLevel':'FULL'}"),
+        ("{'keytype':'FUTURE'}", "{}"),
+    ]);
+    log.expect(&[
+        ("GET /subjects", "", "['bad','k','r']"),
+        ("GET /config/k?defaultToGlobal=true", "", "FULL"),
+        ("POST /subjects/k/versions", INT, "'id':5"),
+        ("DELETE /subjects/k/versions/1", "", "1"),
+        ("DELETE /subjects/k?permanent=true", "", "[1]"),
+        ("DELETE /subjects/r", "", "[1]"),
+        ("DELETE /subjects/r?permanent=true", "", "[1]"),
+    ]);
+    log.compacted().expect(&[
+        ("GET /subjects?deleted=true", "", "['bad']"),
+        ("POST /subjects/k/versions", INT, "'id':10"),
+    ]);
+}

@@ -1,0 +1,485 @@
+//! Follows the log, and carries requests out on it.
+
+use std::{
+    cell::RefCell,
+    sync::{
+        Arc, Once,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use tokio::{
+    sync::{Mutex, Semaphore},
+    task::spawn_blocking,
+    time::{Instant, sleep, timeout, timeout_at},
+};
+
+use crate::{
+    access::User,
+    api::{Call, Decided, Outcome},
+    base::{LeaderEpoch, Offset, Uuid},
+    config::registry::Validation,
+    error::{Error, fail},
+    record::{
+        BatchBuilder, Compression, Records, Scratch,
+        batch::{batches, check_crc},
+        records::section,
+    },
+    request::{Request, Route, View},
+    security::audit::sanitize,
+    store::Store,
+    telemetry,
+    validation::{Cache, Checker, Rejection},
+    worker_driver,
+};
+
+/// How long a request waits for a leader, or for its commit.
+const TIMEOUT: Duration = Duration::from_secs(15);
+/// The same for a request that the last state can serve.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
+/// For parsing and comparing schemas.
+const WORK_MAX: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// A node that was away for so long reads the log again: compaction may have removed tombstones.
+const AWAY_MAX: Duration = Duration::from_secs(600);
+const INFLATED_BYTES_MAX: usize = 64 << 20;
+/// Marks the records of this registry.
+const OWN_HEADER: &[u8] = b"vltava";
+
+/// Two each, so that one slow job holds nobody up.
+static REQUEST_CORES: Semaphore = Semaphore::const_new(2);
+static VALIDATION_CORES: Semaphore = Semaphore::const_new(2);
+
+thread_local! {
+    static SCRATCH: RefCell<Scratch> = RefCell::default();
+}
+
+/// How far a node has read the log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Position {
+    /// Zero while there is no topic.
+    pub topic_id: Uuid,
+    /// Of the leader that it has read from last.
+    pub leader_epoch: LeaderEpoch,
+    /// The next offset.
+    pub offset: Offset,
+    /// Of the last batch.
+    pub last_epoch: LeaderEpoch,
+}
+
+/// A part of the log.
+#[derive(Debug, Default)]
+pub struct Chunk {
+    /// As in [`Position`].
+    pub topic_id: Uuid,
+    /// As in [`Position`].
+    pub leader_epoch: LeaderEpoch,
+    /// Whether the log is not the one that was read before. The records are then its first.
+    pub restarts: bool,
+    /// Whole batches, of which the last may be uncommitted.
+    pub records: Bytes,
+    /// The end of the committed records.
+    pub high_watermark: Offset,
+    /// Whether an earlier leader may have committed more than that.
+    pub is_lagging: bool,
+}
+
+/// The outcome of an append.
+#[derive(Debug)]
+pub enum Appended {
+    /// All in-sync replicas have it.
+    Committed,
+    /// The log has grown, and nothing was written.
+    Overtaken,
+    /// Nothing was written, for this transient reason.
+    Failed(String),
+    /// It may be committed later.
+    Unknown(String),
+}
+
+/// The partition that holds the registry.
+pub trait SchemaLog: Send + Sync {
+    /// Reads from its leader.
+    fn read(&self, from: Position) -> BoxFuture<'_, Result<Chunk, String>>;
+    /// Waits for records after `from`, or for some seconds.
+    fn wait(&self, from: Position) -> BoxFuture<'_, ()>;
+    /// Waits until this node knows the current leader, and whether the topic exists.
+    fn confirm_leader(&self) -> BoxFuture<'_, Result<(), String>>;
+    /// Creates the topic, or closes it to other writers, the last of whom wrote at `foreign_ms`.
+    fn claim(&self, foreign_ms: Option<i64>) -> BoxFuture<'_, Result<(), Error>>;
+    /// Has the leader append `batch`, if its log ends `at`.
+    fn append(&self, at: Position, batch: Bytes) -> BoxFuture<'_, Result<Appended, Error>>;
+    /// Milliseconds since the Unix epoch.
+    fn now_ms(&self) -> i64;
+}
+
+#[derive(Debug, Clone, Default)]
+struct State {
+    store: Store,
+    position: Position,
+    /// The timestamp of the last record that another program wrote.
+    foreign_ms: Option<i64>,
+}
+
+impl State {
+    fn with(mut self, chunk: &Chunk) -> Result<Self, String> {
+        if chunk.restarts {
+            self = Self { store: self.store.emptied(), ..Self::default() };
+        }
+        let (at, scratch) = (&mut self.position, &mut Scratch::default());
+        let from = at.offset;
+        (at.topic_id, at.leader_epoch) = (chunk.topic_id, chunk.leader_epoch);
+        for batch in batches(&chunk.records) {
+            let (header, bytes) = batch.map_err(|e| e.to_string())?;
+            if header.next_offset() > chunk.high_watermark {
+                break;
+            }
+            check_crc(&header, bytes).map_err(|e| e.to_string())?;
+            let bytes =
+                section(&header, bytes, INFLATED_BYTES_MAX, scratch).map_err(|e| e.to_string())?;
+            for record in
+                Records::new(&bytes, header.records_count).filter(|_| !header.is_control())
+            {
+                let record = record.map_err(|e| e.to_string())?;
+                let offset = header.base_offset + Offset::from(record.offset_delta);
+                if let Err(e) =
+                    self.store.apply(offset, record.key.unwrap_or_default(), record.value)
+                {
+                    tracing::warn!(offset, "The schema registry skips a malformed record: {e}");
+                }
+                if !record.headers().any(|(key, _)| key == OWN_HEADER) {
+                    self.foreign_ms = Some(header.max_timestamp);
+                }
+            }
+            (at.offset, at.last_epoch) = (header.next_offset(), header.partition_leader_epoch);
+        }
+        if at.offset == from {
+            // Compaction has left nothing in between.
+            at.offset = from.max(chunk.high_watermark);
+        }
+        Ok(self)
+    }
+}
+
+/// The state that is being read, which requests see once it has reached the high watermark.
+#[derive(Default)]
+struct Reader {
+    state: State,
+    /// When the last successful catch-up began. It serves all who asked before.
+    caught_up: Option<Instant>,
+}
+
+/// The registry of one broker. It reads nothing before its first use.
+pub struct Registry {
+    log: Box<dyn SchemaLog>,
+    cluster_id: Arc<str>,
+    state: ArcSwap<State>,
+    reader: Mutex<Reader>,
+    /// As `Reader::caught_up`, for the controller.
+    confirmed: Mutex<Option<Instant>>,
+    /// One node's writes would only overtake each other.
+    writing: Mutex<()>,
+    is_failing: AtomicBool,
+    following: Once,
+    cache: Cache,
+}
+
+impl std::fmt::Debug for Registry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Registry").field(&self.state.load().position).finish()
+    }
+}
+
+fn unavailable(why: &str) -> Error {
+    Error::new(Error::STORE, format!("The schema registry's topic is unavailable: {why}."))
+}
+
+impl Registry {
+    /// The registry in `log`, of the cluster with this id.
+    pub fn new(log: impl SchemaLog + 'static, cluster_id: Arc<str>) -> Arc<Self> {
+        let (state, reader, confirmed, writing, is_failing, cache) = Default::default();
+        let (log, following) = (Box::new(log), Once::new());
+        Arc::new(Self {
+            log,
+            cluster_id,
+            state,
+            reader,
+            confirmed,
+            writing,
+            is_failing,
+            following,
+            cache,
+        })
+    }
+
+    /// Keeps up with the log from now on.
+    pub fn follow(self: &Arc<Self>) {
+        self.following.call_once(|| {
+            let registry = Arc::downgrade(self);
+            tokio::spawn(async move {
+                while let Some(registry) = registry.upgrade() {
+                    match registry.read_to_end().await {
+                        Ok(state) => registry.log.wait(state.position).await,
+                        Err(_) => sleep(2 * RETRY_PAUSE).await,
+                    }
+                }
+            });
+        });
+    }
+
+    /// A state with all that was committed before this call.
+    async fn read_to_end(&self) -> Result<Arc<State>, String> {
+        let asked = Instant::now();
+        let mut reader = self.reader.lock().await;
+        if reader.caught_up.take_if(|at| at.elapsed() > AWAY_MAX).is_some() {
+            reader.state = State { store: reader.state.store.emptied(), ..State::default() };
+        }
+        while reader.caught_up.is_none_or(|at| at < asked) {
+            let began = Instant::now();
+            let chunk = self.log.read(reader.state.position).await;
+            self.is_failing.store(!chunk.as_ref().is_ok_and(|c| !c.is_lagging), Ordering::Relaxed);
+            let (chunk, state) = (chunk?, reader.state.clone());
+            let Chunk { high_watermark, is_lagging, .. } = chunk;
+            reader.state = match chunk.records.len() {
+                ..16_384 => state.with(&chunk)?,
+                _ => spawn_blocking(move || state.with(&chunk))
+                    .await
+                    .map_err(|e| e.to_string())??,
+            };
+            if reader.state.position.offset >= high_watermark {
+                self.state.store(Arc::new(reader.state.clone()));
+                if is_lagging {
+                    return Err("its new leader waits for in-sync replicas".to_owned());
+                }
+                reader.caught_up = Some(began);
+            }
+        }
+        Ok(self.state.load_full())
+    }
+
+    /// Retries until `deadline`. If it `confirms`, a replaced leader cannot mislead it.
+    async fn catch_up(&self, confirms: bool, deadline: Instant) -> Result<Arc<State>, Error> {
+        let (asked, mut reason) = (Instant::now(), "no response in time".to_owned());
+        let attempt = || async {
+            if confirms {
+                let (mut confirmed, began) = (self.confirmed.lock().await, Instant::now());
+                if confirmed.is_none_or(|at| at < asked) {
+                    self.log.confirm_leader().await?;
+                    *confirmed = Some(began);
+                }
+            }
+            self.read_to_end().await
+        };
+        while Instant::now() < deadline {
+            match timeout_at(deadline, attempt()).await {
+                Ok(Ok(state)) => return Ok(state),
+                Ok(Err(why)) => reason = why,
+                Err(_) => break,
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        Err(unavailable(&reason))
+    }
+
+    async fn decide(&self, state: &Arc<State>, call: &Arc<(Request, User)>) -> Decided {
+        let is_quick = match call.0.route {
+            Route::ById(_, view) | Route::Version(_, view) => {
+                matches!(view, View::Whole | View::Text) && call.0.value("format").is_empty()
+            }
+            route => matches!(route, Route::Root | Route::Types | Route::Get(_)),
+        };
+        let (state, call, id) = (Arc::clone(state), Arc::clone(call), Arc::clone(&self.cluster_id));
+        let work = move || {
+            let (began, (request, user)) = (Instant::now(), &*call);
+            let is_late = &|| began.elapsed() > WORK_MAX;
+            Call { store: &state.store, request, user, cluster_id: &id, is_late }.decide()
+        };
+        if is_quick {
+            return work();
+        }
+        worker_driver::run(&REQUEST_CORES, work)
+            .await
+            .map_err(|why| Error::new(Error::STORE, why))?
+    }
+
+    /// The body of the response; empty for 204.
+    ///
+    /// # Errors
+    /// Any other response.
+    pub async fn handle(self: &Arc<Self>, request: Request, user: User) -> Result<String, Error> {
+        let (route, call) = (request.route, Arc::new((request, user)));
+        if let Route::Root | Route::Types | Route::ById(_, View::Whole | View::Text) = route
+            && let Ok(outcome) = self.decide(&self.state.load_full(), &call).await
+        {
+            return Ok(outcome.body);
+        }
+        let registry = Arc::clone(self);
+        // A client must not keep a change out of the audit log by disconnecting.
+        let task = tokio::spawn(async move {
+            let done = registry.carry_out(&call).await;
+            audit(&call.0, &call.1, &done);
+            done.map(|outcome| outcome.body)
+        });
+        task.await.unwrap_or_else(|_| Err(unavailable("the node is shutting down")))
+    }
+
+    async fn carry_out(&self, call: &Arc<(Request, User)>) -> Decided {
+        let deadline = Instant::now() + TIMEOUT;
+        let mut decided = None;
+        if let Route::Lookup | Route::Register | Route::ByMetadata | Route::Version(..) =
+            call.0.route
+        {
+            if !self.is_failing.load(Ordering::Relaxed) {
+                _ = timeout(SHORT_TIMEOUT, self.read_to_end()).await;
+            }
+            let state = self.state.load_full();
+            match self.decide(&state, call).await {
+                Ok(outcome) if outcome.records.is_empty() => return Ok(outcome),
+                Ok(outcome) => return self.write(call, state, outcome, deadline).await,
+                Err(e) => decided = Some((state.position, e)),
+            }
+        }
+        let state = self.catch_up(true, deadline).await?;
+        if let Some((_, e)) = decided.filter(|(position, _)| *position == state.position) {
+            return Err(e);
+        }
+        let outcome = self.decide(&state, call).await?;
+        if outcome.records.is_empty() {
+            Ok(outcome)
+        } else {
+            self.write(call, state, outcome, deadline).await
+        }
+    }
+
+    /// Commits `outcome`, or what the request comes to on a later state.
+    async fn write(
+        &self,
+        call: &Arc<(Request, User)>,
+        mut state: Arc<State>,
+        mut outcome: Outcome,
+        deadline: Instant,
+    ) -> Decided {
+        let mut failure = unavailable("other writes took all the time; retry");
+        let Ok(_turn) = timeout_at(deadline, self.writing.lock()).await else {
+            return Err(failure);
+        };
+        while Instant::now() < deadline {
+            let is_unknown = failure.code == Error::TIMEOUT;
+            let current = match self.catch_up(false, deadline).await {
+                Err(_) if is_unknown => break,
+                current => current?,
+            };
+            if current.position != state.position {
+                let again = self.decide(&current, call).await?;
+                if again.records.is_empty() {
+                    // It may be the earlier attempt that it finds, which is then audited.
+                    return Ok(if is_unknown {
+                        Outcome { body: again.body, ..outcome }
+                    } else {
+                        again
+                    });
+                }
+                (state, outcome) = (current, again);
+            }
+            self.log.claim(state.foreign_ms).await?;
+            match self.log.append(state.position, self.batch(&outcome)?).await? {
+                Appended::Committed => {
+                    // So that this node does not serve by its id what was just deleted.
+                    _ = timeout(SHORT_TIMEOUT, self.read_to_end()).await;
+                    return Ok(outcome);
+                }
+                Appended::Overtaken => continue,
+                Appended::Failed(_) if is_unknown => {}
+                Appended::Failed(why) => failure = unavailable(&why),
+                Appended::Unknown(why) => {
+                    let text = format!("It is unknown whether the change was stored: {why}.");
+                    failure = Error::new(Error::TIMEOUT, text);
+                    // A second deletion of `latest` would take another version.
+                    if !matches!(call.0.route, Route::Register | Route::Put(_)) {
+                        break;
+                    }
+                }
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        Err(failure)
+    }
+
+    /// One batch, so that a change is never half applied.
+    fn batch(&self, outcome: &Outcome) -> Result<Bytes, Error> {
+        let (mut batch, now_ms) = (BatchBuilder::new(Compression::None), self.log.now_ms());
+        for (key, value) in &outcome.records {
+            let value = value.as_deref().map(str::as_bytes);
+            if let Err(e) = batch.append(now_ms, Some(key), value, &[(OWN_HEADER, None)]) {
+                return fail(Error::TOO_LARGE, e.to_string());
+            }
+        }
+        Ok(batch.finish())
+    }
+
+    /// Whether `batch` passes by what is in memory. If not, [`Registry::validate`] decides.
+    pub fn is_known_valid(&self, topic: &str, rules: Validation, batch: &[u8]) -> bool {
+        let (store, cache) = (&self.state.load().store, &self.cache);
+        let checker = Checker { store, cache, topic, rules, is_inline: true };
+        SCRATCH.with_borrow_mut(|scratch| checker.issues(batch, scratch)).is_empty()
+    }
+
+    /// # Errors
+    /// Why `batch` may not be appended to `topic`.
+    pub async fn validate(
+        self: Arc<Self>,
+        topic: Arc<str>,
+        rules: Validation,
+        batch: Bytes,
+    ) -> Result<(), Rejection> {
+        self.follow();
+        let issues = |state: Arc<State>| {
+            let (registry, topic, batch) = (Arc::clone(&self), Arc::clone(&topic), batch.clone());
+            worker_driver::run(&VALIDATION_CORES, move || {
+                let (store, cache) = (&state.store, &registry.cache);
+                let checker = Checker { store, cache, topic: &topic, rules, is_inline: false };
+                checker.issues(&batch, &mut Scratch::default())
+            })
+        };
+        let known = self.state.load_full();
+        let mut found = issues(Arc::clone(&known)).await.map_err(Rejection::Unavailable)?;
+        if !found.is_empty() {
+            let state = self.catch_up(true, Instant::now() + TIMEOUT / 3).await;
+            let state = state.map_err(|e| Rejection::Unavailable(e.message))?;
+            if state.position != known.position {
+                found = issues(state).await.map_err(Rejection::Unavailable)?;
+            }
+        }
+        if found.is_empty() { Ok(()) } else { Err(Rejection::Invalid(found)) }
+    }
+}
+
+fn audit(request: &Request, user: &User, done: &Decided) {
+    let Some(operation) = request.route.operation() else { return };
+    macro_rules! emit {
+        ($target:expr, $outcome:expr, $detail:expr) => {
+            tracing::info!(
+                target: $target,
+                operation,
+                resource = sanitize(&format!("Subject:{}", request.subject)),
+                outcome = $outcome,
+                principal = sanitize(&user.principal.to_string()),
+                address = user.host.to_canonical().to_string(),
+                detail = sanitize($detail),
+                "Audit"
+            )
+        };
+    }
+    match done {
+        Ok(outcome) if outcome.records.is_empty() => {}
+        Ok(outcome) => emit!(telemetry::AUDIT_CHANGES, "SUCCESS", &outcome.detail),
+        Err(e) if e.code == Error::TIMEOUT => {
+            emit!(telemetry::AUDIT_CHANGES, "UNKNOWN", &e.message)
+        }
+        Err(e) => emit!(telemetry::AUDIT_REJECTED, e.code.to_string(), &e.message),
+    }
+}

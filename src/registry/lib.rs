@@ -1,0 +1,48 @@
+//! The schema registry: Confluent's REST API over the log `_schemas`, in Confluent's record format.
+//!
+//! # One writer
+//! An id that is given to two schemas makes records unreadable. Other registries elect a primary
+//! beside the log, and a primary that does not know that it was replaced still writes. Here the log
+//! decides. Each node builds a `store` from the committed records. `api` turns a request and a store
+//! into a response and records, without I/O. `driver` forwards the records to the partition's leader,
+//! which appends them only if its epoch and its log end are still those of that store. Otherwise the
+//! node catches up and decides again. So:
+//! - Every write was decided on all records before it, whichever node decided it.
+//! - A response follows the commit, so an acknowledged id is on all in-sync replicas.
+//! - The leader keeps no state of the registry: a failover loads nothing, and the leader need not
+//!   serve the registry at all.
+//!
+//! # Reads
+//! A schema never changes, so a known id is served from memory. All else first catches up with the
+//! leader; a 404 also with the controller, in case that leader was replaced. What serializers need
+//! is served from the last state while there is no leader.
+//!
+//! # Ids
+//! Compaction can erase the highest id, so a counter is stored, in a `NOOP` record that other
+//! registries ignore. It names its cluster: a mirror or a backup may lack the last ids, which records
+//! of other topics already have, so a copy skips ahead.
+
+#![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
+
+mod access;
+mod api;
+#[cfg(test)]
+mod api_test;
+mod contract;
+pub mod document;
+mod driver;
+mod error;
+mod records;
+mod request;
+mod store;
+pub mod subject;
+mod validation;
+pub mod worker_driver;
+
+pub use access::User;
+pub use driver::{Appended, Chunk, Position, Registry, SchemaLog};
+pub use error::Error;
+pub use request::{BODY_BYTES_MAX, Request};
+pub use validation::Rejection;
+use vltava_schema as schema;
+use vltava_transport::{base, config, metadata, record, security, telemetry};

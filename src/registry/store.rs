@@ -1,0 +1,212 @@
+//! The registry at one offset of its log. A clone is cheap, so readers need no lock. Nothing is parsed
+//! before it is needed: a log loads at the speed of its JSON.
+
+use std::sync::{Arc, OnceLock};
+
+use imbl::OrdMap;
+use serde_json::{Map, Value};
+
+use crate::{
+    base::Offset,
+    document::Document,
+    records::{Counter, Key, Record, Setting},
+    schema::{
+        Schema,
+        frame::{Guid, SchemaId},
+    },
+    subject::{self, GLOBAL},
+};
+
+/// One version of a subject.
+#[derive(Debug, Clone)]
+pub(crate) struct Version {
+    pub(crate) document: Document,
+    pub(crate) guid: Guid,
+    /// Digests of `Schema::identity`, plain and normalized; `None` if it does not compile.
+    pub(crate) identities: OnceLock<Option<[[u8; 16]; 2]>>,
+}
+
+impl std::ops::Deref for Version {
+    type Target = Document;
+
+    fn deref(&self) -> &Document {
+        &self.document
+    }
+}
+
+/// A subject and a version.
+type Place = (Arc<str>, i32);
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Store {
+    versions: OrdMap<Place, Arc<Version>>,
+    by_id: OrdMap<(SchemaId, Place), Arc<Version>>,
+    settings: OrdMap<(Setting, String), Map<String, Value>>,
+    counters: OrdMap<String, Counter>,
+    /// Other registries' bytes for a key. Each needs its own tombstone, or compaction revives it.
+    spellings: OrdMap<Key, Vec<Vec<u8>>>,
+}
+
+impl Store {
+    /// For reading a log that has lost records. The ids in those must not be given again.
+    pub(crate) fn emptied(&self) -> Self {
+        Self { counters: self.counters.clone(), ..Self::default() }
+    }
+
+    /// # Errors
+    /// The record is malformed, and has no effect.
+    pub(crate) fn apply(
+        &mut self,
+        offset: Offset,
+        spelling: &[u8],
+        value: Option<&[u8]>,
+    ) -> serde_json::Result<()> {
+        // Karapace has written empty tombstones.
+        let value = value.filter(|value| !value.is_empty());
+        let Some(key) = Key::parse(spelling, value.map(|_| offset))? else { return Ok(()) };
+        if value.is_some() && key.to_bytes() != spelling {
+            let known = self.spellings.entry(key.clone()).or_insert_with(|| Vec::with_capacity(1));
+            known.retain(|other| other != spelling);
+            known.push(spelling.to_vec());
+        }
+        match (key, value) {
+            (Key::Schema(subject, version), Some(value)) => {
+                let mut document = Document { subject, version, ..serde_json::from_slice(value)? };
+                let guid = document.guid.take().and_then(|guid| guid.parse().ok());
+                let guid = guid.unwrap_or_else(|| document.digest());
+                // Confluent's server derives these; kept, they would double a version's memory.
+                document.other.retain(|key, _| !["md5", "offset", "ts"].contains(&key.as_str()));
+                document.other = document.other.into_iter().collect();
+                self.insert(Version { document, guid, identities: OnceLock::new() });
+            }
+            (Key::Schema(subject, version), None) => self.remove(&(subject.into(), version)),
+            (Key::Setting(kind, subject), Some(value)) => {
+                let mut all: Map<_, _> = serde_json::from_slice(value)?;
+                all.retain(|key, v| !v.is_null() && !["subject", "offset", "ts"].contains(&&**key));
+                self.settings.insert((kind, subject), all);
+            }
+            (Key::Setting(kind, subject), None) => _ = self.settings.remove(&(kind, subject)),
+            (Key::DeleteSubject(subject), Some(value)) => {
+                let last = serde_json::from_slice::<Document>(value)?.version;
+                let live = self.versions_of(&subject).filter(|v| v.version <= last);
+                for mut version in live.cloned().collect::<Vec<_>>() {
+                    version.document.deleted = Some(true);
+                    self.insert(version);
+                }
+            }
+            (Key::ClearSubject(scope), Some(_)) => {
+                let deleted = self.within(&scope).filter(|v| v.is_deleted());
+                let places: Vec<_> = deleted.map(|v| (v.subject[..].into(), v.version)).collect();
+                places.iter().for_each(|place| self.remove(place));
+            }
+            (Key::Counter(context), Some(value)) => {
+                let new: Counter = serde_json::from_slice(value)?;
+                let id = new.id.max(self.counter(&context).id);
+                self.counters.insert(context, Counter { id, ..new });
+            }
+            (_, None) => {}
+        }
+        Ok(())
+    }
+
+    fn insert(&mut self, version: Version) {
+        let counter = self.counters.entry(subject::split(&version.subject).0.into()).or_default();
+        counter.id = counter.id.max(version.id);
+        let place: Place = (version.subject[..].into(), version.version);
+        let version = Arc::new(version);
+        if let Some(old) = self.versions.insert(place.clone(), Arc::clone(&version)) {
+            self.remove_ids(&old, &place);
+        }
+        for id in [SchemaId::Number(version.id), SchemaId::Guid(version.guid)] {
+            self.by_id.insert((id, place.clone()), Arc::clone(&version));
+        }
+    }
+
+    fn remove(&mut self, place: &Place) {
+        if let Some(old) = self.versions.remove(place) {
+            self.remove_ids(&old, place);
+        }
+    }
+
+    fn remove_ids(&mut self, old: &Version, place: &Place) {
+        for id in [SchemaId::Number(old.id), SchemaId::Guid(old.guid)] {
+            self.by_id.remove(&(id, place.clone()));
+        }
+    }
+
+    pub(crate) fn tombstones(&self, key: &Key) -> Vec<Record> {
+        let others = self.spellings.get(key).into_iter().flatten().cloned();
+        others.chain([key.to_bytes()]).map(|bytes| (bytes, None)).collect()
+    }
+
+    pub(crate) fn counter(&self, context: &str) -> Counter {
+        self.counters.get(context).cloned().unwrap_or_default()
+    }
+
+    /// By subject and version. Like the other lists, it has the soft-deleted versions too.
+    pub(crate) fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = &Version> + use<'_> {
+        let prefix = Arc::<str>::from(prefix);
+        let rest = self.versions.range((Arc::clone(&prefix), i32::MIN)..).map(|(_, v)| &**v);
+        rest.take_while(move |version| version.subject.starts_with(&*prefix))
+    }
+
+    /// The versions of a subject, or of a context.
+    pub(crate) fn within<'a>(&'a self, scope: &'a str) -> impl Iterator<Item = &'a Version> {
+        let is_inside = move |name: &str| name == scope || subject::split(name).0 == scope;
+        self.with_prefix(scope).filter(move |version| is_inside(&version.subject))
+    }
+
+    pub(crate) fn versions_of(
+        &self,
+        subject: &str,
+    ) -> impl DoubleEndedIterator<Item = &Version> + use<'_> {
+        let name = Arc::<str>::from(subject);
+        self.versions.range((Arc::clone(&name), i32::MIN)..=(name, i32::MAX)).map(|(_, v)| &**v)
+    }
+
+    pub(crate) fn version(&self, subject: &str, number: i32) -> Option<&Version> {
+        self.versions.get(&(subject.into(), number)).map(|version| &**version)
+    }
+
+    /// The versions with `id` in all contexts, from the subject `first` on.
+    pub(crate) fn with_id(
+        &self,
+        id: SchemaId,
+        first: &str,
+    ) -> impl Iterator<Item = &Version> + use<'_> {
+        let rest = self.by_id.range((id, (first.into(), i32::MIN))..);
+        rest.take_while(move |((other, _), _)| *other == id).map(|(_, version)| &**version)
+    }
+
+    pub(crate) fn setting(&self, kind: Setting, subject: &str) -> Option<&Map<String, Value>> {
+        self.settings.get(&(kind, subject.to_owned()))
+    }
+
+    /// Each key from the subject, its context, the global context or the default.
+    pub(crate) fn effective(&self, kind: Setting, subject: &str) -> Value {
+        let (key, default) = match kind {
+            Setting::Config => ("compatibilityLevel", "BACKWARD"),
+            Setting::Mode => ("mode", "READWRITE"),
+        };
+        let mut all = Map::from_iter([(key.to_owned(), default.into())]);
+        for scope in [GLOBAL, subject::split(subject).0, subject] {
+            if all[key] != "READONLY_OVERRIDE" {
+                all.extend(self.setting(kind, scope).cloned().unwrap_or_default());
+            }
+        }
+        all.into()
+    }
+
+    /// The subject that `subject` stands for.
+    pub(crate) fn alias(&self, subject: &str) -> Option<String> {
+        let alias = self.setting(Setting::Config, subject)?.get("alias")?.as_str()?;
+        (!alias.is_empty()).then(|| subject::qualify(alias, subject))
+    }
+
+    pub(crate) fn compile(&self, document: &Document) -> Result<Schema, String> {
+        document.compile(|subject, number| match self.version(subject, number) {
+            Some(version) => Ok(version.document.clone()),
+            None => Err(format!("the referenced subject '{subject}' has no version {number}")),
+        })
+    }
+}

@@ -1,0 +1,147 @@
+//! Protobuf records as JSON and back, by `prost-reflect`. Decoding stops at 100 levels of nesting.
+
+use std::collections::BTreeMap;
+
+use prost_reflect::{
+    DynamicMessage, Kind, MapKey, MessageDescriptor, ReflectMessage as _, SerializeOptions, Value,
+    prost::Message as _,
+};
+
+use super::{Schema, text::NESTING_MAX};
+use crate::{
+    frame::{read_zigzag, write_zigzag},
+    output::{Json, Written},
+};
+
+/// A registry's text has `map<…>` in place of the entry types, so Java does not count them.
+fn children(message: &MessageDescriptor) -> impl Iterator<Item = MessageDescriptor> {
+    message.child_messages().filter(|child| !child.is_map_entry())
+}
+
+impl Schema {
+    fn read(&self, mut payload: &[u8]) -> Result<DynamicMessage, String> {
+        let of = self.select(&mut payload)?;
+        DynamicMessage::decode(of, payload).map_err(|e| e.to_string())
+    }
+
+    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, String> {
+        let mut out = Json::default();
+        write_message(&mut out, &self.read(payload)?)?;
+        Ok(out.text)
+    }
+
+    pub(crate) fn to_json(&self, payload: &[u8]) -> Result<String, String> {
+        let mut out = serde_json::Serializer::new(Vec::new());
+        let options = SerializeOptions::new().skip_default_fields(false);
+        self.read(payload)?
+            .serialize_with_options(&mut out, &options)
+            .map_err(|e| e.to_string())?;
+        String::from_utf8(out.into_inner()).map_err(|e| e.to_string())
+    }
+
+    pub(crate) fn encode(&self, json: &[u8], name: Option<&str>) -> Result<Vec<u8>, String> {
+        let of = match name {
+            Some(name) => self.file.parent_pool().get_message_by_name(name),
+            None => self.file.messages().next(),
+        };
+        let missing = || format!("the schema has no message {}", name.unwrap_or_default());
+        let of = of.ok_or_else(missing)?;
+        let index = |message: MessageDescriptor| match message.parent_message() {
+            Some(parent) => children(&parent).position(|child| child == message),
+            None => self.file.messages().position(|child| child == message),
+        };
+        let path = std::iter::successors(Some(of.clone()), MessageDescriptor::parent_message);
+        let mut path: Vec<_> = path.map(index).collect::<Option<_>>().ok_or_else(missing)?;
+        if path != [0] {
+            path.push(path.len());
+        }
+        let (mut out, mut input) = (Vec::new(), serde_json::Deserializer::from_slice(json));
+        path.iter().rev().for_each(|n| write_zigzag(&mut out, *n as i64));
+        let message = DynamicMessage::deserialize(of, &mut input);
+        let message = message.and_then(|message| input.end().map(|()| message));
+        out.extend(message.map_err(|e| e.to_string())?.encode_to_vec());
+        self.check(&out).map(|()| out)
+    }
+
+    /// Reads the path to a nested message: a count, then indexes. No indexes mean the first message.
+    pub(crate) fn select(&self, payload: &mut &[u8]) -> Result<MessageDescriptor, String> {
+        let mut next = || usize::try_from(read_zigzag(payload).ok()?).ok();
+        let mut find = || {
+            let count = next().filter(|count| *count <= NESTING_MAX)?;
+            let first = self.file.messages().nth(if count == 0 { 0 } else { next()? })?;
+            (1..count).try_fold(first, |parent, _| {
+                let index = next()?;
+                // Clients that work on descriptors do count the entry types.
+                children(&parent).nth(index).or_else(|| parent.child_messages().nth(index))
+            })
+        };
+        Ok(find().ok_or("its message indexes name no message of the schema")?)
+    }
+}
+
+/// Fields have their names in the schema. A scalar that proto3 omits is shown with its default.
+fn write_message(out: &mut Json, message: &DynamicMessage) -> Written {
+    let descriptor = message.descriptor();
+    let field = |name| message.get_field_by_name(name);
+    match descriptor.full_name() {
+        "google.protobuf.Timestamp" => {
+            let seconds = field("seconds").and_then(|value| value.as_i64());
+            if let Some((seconds, nanos)) = seconds.zip(field("nanos").and_then(|v| v.as_i32())) {
+                return out.time(i128::from(seconds) * 1_000_000_000 + i128::from(nanos), 9, "Z");
+            }
+        }
+        "confluent.type.Decimal" => {
+            let scale = field("scale").and_then(|value| usize::try_from(value.as_i32()?).ok());
+            if let Some((Value::Bytes(bytes), scale)) = field("value").as_deref().zip(scale) {
+                return out.decimal(bytes, scale);
+            }
+        }
+        _ => {}
+    }
+    let shown = descriptor.fields().filter(|f| !f.supports_presence() || message.has_field(f));
+    let known = shown.map(|field| (field.name().to_owned(), Some(field)));
+    let unknown: Vec<_> = message.unknown_fields().map(|field| field.number()).collect();
+    let rest = (!unknown.is_empty()).then(|| ("(unknown fields)".to_owned(), None));
+    out.object(known.chain(rest), |out, field| match field {
+        Some(field) => write(out, &message.get_field(&field), &field.kind()),
+        None => out.array(&unknown, |out, number| out.raw(number)),
+    })
+}
+
+fn write(out: &mut Json, value: &Value, kind: &Kind) -> Written {
+    match value {
+        Value::Bool(value) => out.raw(value),
+        Value::I32(value) => out.raw(value),
+        Value::I64(value) => out.raw(value),
+        Value::U32(value) => out.raw(value),
+        Value::U64(value) => out.raw(value),
+        Value::F32(value) => out.float(*value),
+        Value::F64(value) => out.float(*value),
+        Value::String(text) => out.string(text),
+        Value::Bytes(bytes) => out.bytes(bytes),
+        Value::EnumNumber(number) => match kind.as_enum().and_then(|e| e.get_value(*number)) {
+            Some(value) => out.string(value.name()),
+            None => out.raw(number),
+        },
+        Value::Message(message) => write_message(out, message),
+        Value::List(items) => out.array(items, |out, item| write(out, item, kind)),
+        Value::Map(entries) => {
+            let of_values = kind.as_message().and_then(|entry| entry.get_field(2));
+            let kind = of_values.map_or_else(|| kind.clone(), |field| field.kind());
+            let sorted: BTreeMap<_, _> = entries.iter().collect();
+            let named = sorted.into_iter().map(|(key, value)| (key_text(key), value));
+            out.object(named, |out, value| write(out, value, &kind))
+        }
+    }
+}
+
+fn key_text(key: &MapKey) -> String {
+    match key {
+        MapKey::Bool(key) => key.to_string(),
+        MapKey::I32(key) => key.to_string(),
+        MapKey::I64(key) => key.to_string(),
+        MapKey::U32(key) => key.to_string(),
+        MapKey::U64(key) => key.to_string(),
+        MapKey::String(key) => key.clone(),
+    }
+}

@@ -1,0 +1,214 @@
+//! Protobuf schemas, by `protox` (parser) and `prost-reflect` (resolution, options and decoder).
+//!
+//! A descriptor from a client is printed and parsed again, so that the libraries only ever see what
+//! the parser can produce.
+
+mod built_in;
+mod check;
+mod compare;
+mod data;
+mod descriptor;
+mod options;
+mod print;
+mod text;
+
+use std::collections::BTreeSet;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+pub(crate) use compare::compare;
+use prost_reflect::{
+    DescriptorPool, FileDescriptor,
+    prost_types::{
+        DescriptorProto, EnumDescriptorProto, EnumOptions, FileDescriptorProto, MessageOptions,
+        field_descriptor_proto::{Label, Type},
+    },
+};
+
+use crate::{
+    Form, Source,
+    limits::{Weight, check_name},
+    output::Written,
+};
+
+const DESCRIPTOR: &str = "google/protobuf/descriptor.proto";
+/// Ways to reach a file by `import public`, each of which the library follows.
+const PUBLIC_PATHS_MAX: usize = 1_000;
+
+#[derive(Debug)]
+pub(crate) struct Schema {
+    /// As they were parsed, each after its imports.
+    imports: Vec<FileDescriptorProto>,
+    root: Box<FileDescriptorProto>,
+    /// The root with only what records need, and its names resolved.
+    file: FileDescriptor,
+}
+
+impl Schema {
+    pub(crate) fn parse(sources: &[Source], weight: &mut Weight) -> Result<Self, String> {
+        let mut files = Files { parsed: Vec::new(), pool: DescriptorPool::new(), weight };
+        for Source { name, text } in sources {
+            check_name(name)?;
+            // The libraries rely on the definitions in these.
+            let fixed = name.starts_with("google/protobuf/").then(|| built_in::open(name));
+            let file = match (fixed.flatten(), STANDARD.decode(text.trim())) {
+                (Some(file), _) => file,
+                (None, Ok(bytes)) if !bytes.is_empty() => descriptor::parse(name, &bytes, &files)?,
+                (None, _) => text::parse(name, text)?,
+            };
+            files.add(file)?;
+        }
+        let root = Box::new(files.parsed.pop().ok_or("the schema is empty")?);
+        let file = sources.last().filter(|source| source.name == root.name());
+        let file = file.and_then(|_| files.pool.get_file_by_name(root.name()));
+        Ok(Self { file: file.ok_or("it imports itself")?, imports: files.parsed, root })
+    }
+
+    /// As in Confluent's registry, a custom option need not be defined.
+    pub(crate) fn check_strictly(&self) -> Written {
+        let is_missing = |name: &&String| self.file.parent_pool().get_file_by_name(name).is_none();
+        if let Some(name) = self.root.dependency.iter().find(is_missing) {
+            return Err(format!("the import {name} needs a reference with that name"));
+        }
+        if self.root.package() == "google.protobuf" { Ok(()) } else { self.link(false).map(drop) }
+    }
+
+    fn link(&self, has_custom_options: bool) -> Result<FileDescriptor, String> {
+        link(self.imports.iter(), &self.root, has_custom_options)
+    }
+
+    pub(crate) fn print(&self, form: Form) -> String {
+        if form != Form::Serialized {
+            let pool = (form == Form::Normalized).then(|| self.file.parent_pool());
+            return print::file(&self.root, pool);
+        }
+        let linked = self.link(true).or_else(|_| self.link(false));
+        STANDARD.encode(linked.as_ref().unwrap_or(&self.file).encode_to_vec())
+    }
+}
+
+/// Resolves all of `root`, and interprets its options.
+fn link<'a>(
+    imports: impl Iterator<Item = &'a FileDescriptorProto>,
+    root: &'a FileDescriptorProto,
+    has_custom_options: bool,
+) -> Result<FileDescriptor, String> {
+    let (mut pool, mut paths) = (DescriptorPool::global(), std::collections::BTreeMap::new());
+    for file in imports.chain([root]) {
+        let public = file.public_dependency.iter().filter_map(|n| file.dependency.get(*n as usize));
+        let count = 1 + public.filter_map(|name| paths.get(name.as_str())).sum::<usize>();
+        if count > PUBLIC_PATHS_MAX {
+            return Err(format!("it has more than {PUBLIC_PATHS_MAX} paths of public imports"));
+        }
+        paths.insert(file.name(), count);
+        if pool.get_file_by_name(file.name()).is_none() {
+            let mut copy = file.clone();
+            options::reduce(&mut copy, has_custom_options && std::ptr::eq(file, root));
+            pool.add_file_descriptor_proto(copy).map_err(|e| e.to_string())?;
+        }
+    }
+    pool.get_file_by_name(root.name()).ok_or_else(|| format!("{DESCRIPTOR} is missing"))
+}
+
+struct Files<'a> {
+    parsed: Vec<FileDescriptorProto>,
+    pool: DescriptorPool,
+    weight: &'a mut Weight,
+}
+
+impl Files<'_> {
+    /// The pool gets no options, defaults, extensions, ranges or services. An unknown import is then no
+    /// error unless a field has its type.
+    fn add(&mut self, mut parsed: FileDescriptorProto) -> Written {
+        if self.pool.get_file_by_name(parsed.name()).is_some() {
+            return Ok(());
+        }
+        for import in &parsed.dependency {
+            if self.pool.get_file_by_name(import).is_none()
+                && let Some(import) = built_in::open(import)
+            {
+                self.add(import)?;
+            }
+        }
+        parsed.message_type.iter_mut().for_each(mark_map_entries);
+        let mut file = parsed.clone();
+        // Every earlier file is visible, because the resolution of `import public` can be exponential.
+        file.dependency = self.pool.files().map(|earlier| earlier.name().to_owned()).collect();
+        (file.public_dependency, file.weak_dependency) = Default::default();
+        (file.options, file.service, file.extension) = Default::default();
+        let scope = check_name(file.package())?;
+        let methods = parsed.service.iter().map(|service| service.method.len()).sum::<usize>();
+        self.weight.add(2048 * (methods + parsed.extension.len()))?;
+        file.enum_type.iter_mut().try_for_each(|e| reduce_enum(e, scope, self.weight))?;
+        file.message_type.iter_mut().try_for_each(|m| reduce_message(m, scope, self.weight))?;
+        self.parsed.push(parsed);
+        self.pool.add_file_descriptor_proto(file).map_err(|e| e.to_string())
+    }
+}
+
+/// Older Java clients spell a map as its entry type with `option map_entry = true`. The libraries
+/// panic on an entry of another shape.
+fn mark_map_entries(message: &mut DescriptorProto) {
+    message.nested_type.iter_mut().for_each(mark_map_entries);
+    let Some(all) = &mut message.options else { return };
+    let given: Vec<_> =
+        all.uninterpreted_option.extract_if(.., |o| options::name(o) == "map_entry").collect();
+    if let [key, value] = &message.field[..]
+        && given.iter().any(|option| option.identifier_value() == "true")
+        && [(key.name(), key.number()), (value.name(), value.number())]
+            == [("key", 1), ("value", 2)]
+        && [key, value].iter().all(|f| f.label() == Label::Optional && f.oneof_index.is_none())
+        && key.type_name.is_none()
+        && ![Type::Double, Type::Float, Type::Bytes].contains(&key.r#type())
+        && message.nested_type.is_empty()
+        && message.enum_type.is_empty()
+    {
+        all.map_entry = Some(true);
+    }
+}
+
+fn is_map_entry(message: &DescriptorProto) -> bool {
+    message.options.as_ref().is_some_and(MessageOptions::map_entry)
+}
+
+/// The pool stores the qualified name of each definition several times.
+fn weigh(name: &str, scope: usize, weight: &mut Weight) -> Result<usize, String> {
+    let length = scope + 1 + check_name(name)?;
+    weight.add(1024 + 3 * length).map(|()| length)
+}
+
+fn reduce_message(
+    message: &mut DescriptorProto,
+    scope: usize,
+    weight: &mut Weight,
+) -> Result<(), String> {
+    let scope = weigh(message.name(), scope, weight)?;
+    let map_entry = message.options.take().and_then(|options| options.map_entry);
+    message.options = map_entry.map(|_| MessageOptions { map_entry, ..Default::default() });
+    let ranges = message.reserved_range.len() + message.extension_range.len();
+    weight.add(message.extension.len() * (1024 + 3 * scope) + ranges * 4096)?;
+    (message.extension, message.extension_range) = Default::default();
+    (message.reserved_name, message.reserved_range) = Default::default();
+    for field in &mut message.field {
+        weigh(field.name(), scope + check_name(field.type_name())?, weight)?;
+        (field.options, field.default_value) = Default::default();
+    }
+    for oneof in &mut message.oneof_decl {
+        weigh(oneof.name(), scope, weight)?;
+        oneof.options = None;
+    }
+    message.enum_type.iter_mut().try_for_each(|e| reduce_enum(e, scope, weight))?;
+    message.nested_type.iter_mut().try_for_each(|m| reduce_message(m, scope, weight))
+}
+
+fn reduce_enum(e: &mut EnumDescriptorProto, scope: usize, weight: &mut Weight) -> Written {
+    let scope = weigh(e.name(), scope, weight)?;
+    let numbers: BTreeSet<_> = e.value.iter().map(|value| value.number()).collect();
+    let aliases = EnumOptions { allow_alias: Some(true), ..Default::default() };
+    e.options = (numbers.len() < e.value.len()).then_some(aliases);
+    (e.reserved_name, e.reserved_range) = Default::default();
+    for value in &mut e.value {
+        weigh(value.name(), scope, weight)?;
+        value.options = None;
+    }
+    Ok(())
+}

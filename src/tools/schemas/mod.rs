@@ -1,0 +1,321 @@
+//! `vltava schemas`: the subjects of a schema registry, ours or any that has Confluent's API.
+
+mod copy;
+pub(crate) mod remote;
+
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use clap::{Args, Parser, Subcommand};
+use serde_json::{Value, json};
+use vltava_registry::{
+    Error,
+    document::{Document, Reference},
+    subject::escape,
+};
+use vltava_schema::{Form, Format, SOURCE_BYTES_MAX, diff};
+
+use self::{
+    copy::Snapshot,
+    remote::{Remote, is_url, local},
+};
+use crate::{
+    args,
+    client::files::{read_properties, read_text},
+    table::pretty,
+};
+
+/// Manage the schemas of a schema registry.
+#[derive(Debug, Parser)]
+#[command(name = "vltava schemas")]
+struct Arguments {
+    /// The registry's URL [default: schema.registry.url, or http://localhost:8081].
+    #[arg(long, global = true)]
+    url: Option<String>,
+    /// A properties file with basic.auth.user.info, bearer.auth.token or schema.registry.ssl.* keys.
+    #[arg(long, global = true, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// List the subjects, or the versions of one.
+    List {
+        subject: Option<String>,
+        /// Include what is soft-deleted.
+        #[arg(long)]
+        deleted: bool,
+    },
+    /// Print a schema.
+    Get {
+        #[arg(required_unless_present = "id")]
+        subject: Option<String>,
+        #[arg(value_name = "VERSION", default_value = "latest")]
+        number: String,
+        /// Find it by its id.
+        #[arg(long)]
+        id: Option<i32>,
+    },
+    /// Register a schema.
+    Register(Given),
+    /// Exit with 1 unless a schema is valid and compatible. Nothing is changed.
+    Check(Given),
+    /// Compare two versions, or a version and a file.
+    Diff {
+        subject: String,
+        /// A version number, latest, or a file.
+        old: String,
+        /// The same.
+        #[arg(default_value = "latest")]
+        new: String,
+    },
+    /// Soft-delete a subject or a version. Its records stay readable.
+    Delete {
+        subject: String,
+        #[arg(value_name = "VERSION")]
+        number: Option<String>,
+        /// Remove what is soft-deleted. Its records can become unreadable.
+        #[arg(long)]
+        permanent: bool,
+    },
+    /// Show or change the settings of a subject, or the defaults.
+    Config {
+        subject: Option<String>,
+        /// NONE, or BACKWARD, FORWARD or FULL, each also with _TRANSITIVE.
+        #[arg(long, value_name = "LEVEL")]
+        compatibility: Option<String>,
+        /// STRICT, or LENIENT, which lets open JSON objects gain properties.
+        #[arg(long)]
+        policy: Option<String>,
+        /// READWRITE, READONLY or IMPORT.
+        #[arg(long, conflicts_with_all = ["compatibility", "policy"])]
+        mode: Option<String>,
+    },
+    /// Copy all schemas, with their ids, from another registry or a directory.
+    Import(Other),
+    /// Copy all schemas, with their ids, to another registry or a directory.
+    Export(Other),
+}
+
+#[derive(Debug, Args)]
+struct Given {
+    subject: String,
+    file: PathBuf,
+    /// AVRO, PROTOBUF or JSON [default: by the extension .avsc, .proto or .json].
+    #[arg(long = "type", value_name = "TYPE", value_parser = Format::parse)]
+    format: Option<Format>,
+    /// A type or an import that another subject has.
+    #[arg(long, value_name = "NAME=SUBJECT[@VERSION]", value_parser = parse_reference)]
+    reference: Vec<Reference>,
+    /// Ignore the order of properties and options.
+    #[arg(long)]
+    normalize: bool,
+}
+
+#[derive(Debug, Args)]
+struct Other {
+    #[arg(value_name = "URL|DIRECTORY")]
+    place: String,
+    /// As --command-config, for the other registry.
+    #[arg(long, value_name = "FILE")]
+    other_config: Option<PathBuf>,
+    /// Look for conflicts, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+fn parse_reference(text: &str) -> Result<Reference, String> {
+    let (name, target) = text.split_once('=').ok_or("expected NAME=SUBJECT[@VERSION]")?;
+    let numbered =
+        target.rsplit_once('@').and_then(|(subject, n)| Some((subject, n.parse().ok()?)));
+    let (subject, version) = numbered.unwrap_or((target, -1));
+    Ok(Reference { name: name.to_owned(), subject: subject.to_owned(), version })
+}
+
+fn open(url: Option<&str>, config: Option<&Path>) -> Result<Remote, Error> {
+    let properties = config.map(read_properties).transpose().map_err(local)?;
+    Remote::open(url, &properties.unwrap_or_default()).map_err(local)
+}
+
+pub(crate) fn read_schema(file: &Path) -> Result<String, Error> {
+    read_text(file, SOURCE_BYTES_MAX as u64).map_err(local)
+}
+
+/// Runs the tool.
+pub(crate) fn run(words: &[String]) -> ExitCode {
+    args::run(words, |a: &Arguments| {
+        let remote = open(a.url.as_deref(), a.command_config.as_deref());
+        remote.and_then(|remote| carry_out(&remote, &a.action)).map_err(|e| e.message)
+    })
+}
+
+fn carry_out(remote: &Remote, action: &Action) -> Result<String, Error> {
+    Ok(match action {
+        Action::List { subject: None, deleted } => {
+            let names: Vec<String> = remote.get(&format!("/subjects?deleted={deleted}"))?;
+            names.into_iter().map(|name| name + "\n").collect()
+        }
+        Action::List { subject: Some(subject), deleted } => versions(remote, subject, *deleted)?,
+        Action::Get { subject, number, id } => {
+            let subject = subject.as_deref().unwrap_or_default();
+            let found: Document = match id {
+                Some(id) => {
+                    remote.get(&format!("/schemas/ids/{id}?subject={}", escape(subject)))?
+                }
+                None => remote.version(subject, number)?,
+            };
+            diff::pretty(&found.schema) + "\n"
+        }
+        Action::Register(given) => {
+            let done = given.post(remote, "")?;
+            let version =
+                done.get("version").map(|n| format!(" as version {n}")).unwrap_or_default();
+            format!("Schema {} is registered under {}{version}.\n", done["id"], given.subject)
+        }
+        Action::Check(given) => check(remote, given)?,
+        Action::Diff { subject, old, new } => {
+            let (old, new) = (side(remote, subject, old)?, side(remote, subject, new)?);
+            diff::lines(&old, &new).iter().map(|(mark, line)| format!("{mark} {line}\n")).collect()
+        }
+        Action::Delete { subject, number, permanent } => {
+            let version =
+                number.as_ref().map(|n| format!("/versions/{}", escape(n))).unwrap_or_default();
+            let path = format!("/subjects/{}{version}?permanent={permanent}", escape(subject));
+            let verb = if *permanent { "Permanently deleted" } else { "Soft-deleted" };
+            format!(
+                "{verb} version(s) {} of {subject}.\n",
+                remote.send::<Value>("DELETE", &path, "")?
+            )
+        }
+        Action::Config { subject, compatibility, policy, mode } => {
+            let scope =
+                subject.as_ref().map(|name| format!("/{}", escape(name))).unwrap_or_default();
+            let levels = [("compatibility", compatibility), ("compatibilityPolicy", policy)];
+            configure(remote, &format!("/config{scope}"), &levels)?
+                + &configure(remote, &format!("/mode{scope}"), &[("mode", mode)])?
+        }
+        Action::Import(other) => match other.remote()? {
+            Some(source) => other.copy(&Snapshot::of_registry(&source)?, Some(remote))?,
+            None => other.copy(&Snapshot::of_directory(Path::new(&other.place))?, Some(remote))?,
+        },
+        Action::Export(other) => {
+            other.copy(&Snapshot::of_registry(remote)?, other.remote()?.as_ref())?
+        }
+    })
+}
+
+fn versions(remote: &Remote, subject: &str, deleted: bool) -> Result<String, Error> {
+    let numbers: Vec<i32> =
+        remote.get(&format!("/subjects/{}/versions?deleted={deleted}", escape(subject)))?;
+    let row = |number: &i32| {
+        let found = remote.version(subject, &number.to_string())?;
+        let format = found.format().map_or(&found.schema_type[..], |format| format.name());
+        Ok([
+            number.to_string(),
+            found.id.to_string(),
+            format.into(),
+            found.is_deleted().to_string(),
+        ])
+    };
+    let rows: Vec<_> = numbers.iter().map(row).collect::<Result<_, Error>>()?;
+    Ok(pretty(["VERSION", "ID", "TYPE", "DELETED"], &rows))
+}
+
+fn check(remote: &Remote, given: &Given) -> Result<String, Error> {
+    let (verdict, file, subject) =
+        (given.post(remote, "/compatibility")?, given.file.display(), &given.subject);
+    if verdict["is_compatible"] != true {
+        let reasons =
+            verdict["messages"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let reasons: String = reasons.map(|reason| format!("\n  {reason}")).collect();
+        return Err(local(format!("{file} is not compatible with {subject}:{reasons}")));
+    }
+    Ok(match remote.find::<Value>(&format!("/subjects/{}/versions", escape(subject)))? {
+        Some(_) => format!("{file} is compatible with {subject}.\n"),
+        None => format!("{file} is valid. The subject {subject} has no version to compare with.\n"),
+    })
+}
+
+/// A file is printed as the registry would store it, with the references of the latest version.
+fn side(remote: &Remote, subject: &str, name: &str) -> Result<String, Error> {
+    if name == "latest" || name.parse::<i32>().is_ok() {
+        return Ok(remote.version(subject, name)?.to_lines());
+    }
+    let file =
+        Document { schema: read_schema(Path::new(name))?, ..remote.version(subject, "latest")? };
+    Ok(Document { schema: remote.compile(&file)?.print(Form::Canonical), ..file }.to_lines())
+}
+
+/// Returns the effective settings at `path`, after `changes`.
+fn configure(
+    remote: &Remote,
+    path: &str,
+    changes: &[(&str, &Option<String>)],
+) -> Result<String, Error> {
+    let body: Value =
+        changes.iter().filter_map(|(key, value)| Some((*key, value.as_deref()?))).collect();
+    if body != json!({}) {
+        remote.send::<Value>("PUT", path, &body.to_string())?;
+    }
+    let all: serde_json::Map<String, Value> =
+        remote.get(&format!("{path}?defaultToGlobal=true"))?;
+    Ok(all
+        .iter()
+        .map(|(key, value)| format!("{key}={}\n", value.to_string().trim_matches('"')))
+        .collect())
+}
+
+impl Given {
+    fn post(&self, remote: &Remote, prefix: &str) -> Result<Value, Error> {
+        let schema = read_schema(&self.file)?;
+        let is_avro =
+            || serde_json::from_str::<Value>(&schema).is_ok_and(|all| all["type"] == "record");
+        let extension = self.file.extension().unwrap_or_default().to_string_lossy().to_lowercase();
+        let format = match (self.format, extension.as_str()) {
+            (Some(format), _) => format,
+            (None, "proto") => Format::Protobuf,
+            (None, "json") if !is_avro() => Format::Json,
+            (None, "json" | "avsc" | "avro") => Format::Avro,
+            _ => return Err(local(format!("{}: name its type with --type", self.file.display()))),
+        };
+        let (schema_type, references) = (format.name().to_owned(), self.reference.clone());
+        let body = Document { schema, schema_type, references, ..Document::default() };
+        let query = format!("verbose=true&normalize={}", self.normalize);
+        remote.send(
+            "POST",
+            &format!("{prefix}/subjects/{}/versions?{query}", escape(&self.subject)),
+            &body.to_json(),
+        )
+    }
+}
+
+impl Other {
+    fn remote(&self) -> Result<Option<Remote>, Error> {
+        // `host:8081` is no directory that anybody means.
+        let has_port =
+            self.place.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+        let is_remote = is_url(&self.place) || has_port || self.place.contains("://");
+        is_remote.then(|| open(Some(&self.place), self.other_config.as_deref())).transpose()
+    }
+
+    fn copy(&self, all: &Snapshot, target: Option<&Remote>) -> Result<String, Error> {
+        let (verb, summary) = (if self.dry_run { "Would copy" } else { "Copied" }, all.summary());
+        let scope = "The source lists only the subjects that its user may see.";
+        Ok(match target {
+            Some(remote) => {
+                let count = all.write_to_registry(remote, self.dry_run)?;
+                format!("{verb} the {count} that were missing of {summary}. {scope}\n")
+            }
+            None => {
+                if !self.dry_run {
+                    all.write_to_directory(Path::new(&self.place))?;
+                }
+                format!("{verb} {summary} to {}. {scope}\n", self.place)
+            }
+        })
+    }
+}
