@@ -18,6 +18,8 @@ from .script import STEPS, TOPICS, Call, Layout, Script, Value
 # Not in the working directory.
 set_hypothesis_home_dir(CACHE / "hypothesis")
 SETTINGS = settings(database=None, deadline=None, suppress_health_check=list(HealthCheck))
+#: Only `--feature` enables these, so that the known seeds keep their scripts.
+ON_REQUEST = {"registry"}
 
 
 def features() -> list[str]:
@@ -36,7 +38,8 @@ def layouts(draw: st.DrawFn, enabled: Collection[str | None]) -> Layout:
 def scripts(draw: st.DrawFn, required: Collection[str], length: int) -> Script:
     """Swarm testing: a few features in each script, so that their steps meet often. For the same reason each argument
     has a favorite value, which all steps with that argument share."""
-    enabled = {None, *required, *(draw(st.sampled_from(features())) for _ in range(draw(st.integers(3, 5))))}
+    usual = [feature for feature in features() if feature not in ON_REQUEST]
+    enabled = {None, *required, *(draw(st.sampled_from(usual)) for _ in range(draw(st.integers(3, 5))))}
     names = [name for name, step in sorted(STEPS.items()) if step.feature in enabled for _ in range(step.weight)]
     favorites: dict[str, Value] = {"topic": TOPICS[0]}
 

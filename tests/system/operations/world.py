@@ -166,7 +166,7 @@ class World:
         def compare() -> None:
             wanted = {topic.name: topic.id for topic in self.model.live()}
             for node in self.sound_brokers():
-                found = {name: topic.id for name, topic in self.client.metadata(node.address).topics.items() if name[:2] != "__"}
+                found = {name: topic.id for name, topic in self.client.metadata(node.address).topics.items() if name[0] != "_"}
                 if found != wanted:
                     raise Pending("topics-differ", f"broker {node.id} has {found}, not {wanted}")
         self.insist("metadata", compare)

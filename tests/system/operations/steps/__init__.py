@@ -16,16 +16,19 @@ from . import (
     producers,
     recovery,
     restores,
+    schemas,
     topics,
 )
 
 #: Importing a module registers its steps.
-MODULES = [bucket, consumers, disks, forks, mirror, nodes, placement, producers, recovery, restores, topics]
+MODULES = [bucket, consumers, disks, forks, mirror, nodes, placement, producers, recovery, restores, schemas, topics]
 
 
 def begin(world: World, features: Collection[str | None]) -> None:
     if "bucket" in features:
         world.part(bucket.Bucket)
+    if "registry" in features:
+        schemas.enable(world)
     for node in world.deployment.nodes.values():
         world.deployment.format(node)
     world.start(world.deployment.nodes.values())
@@ -44,6 +47,7 @@ def end(world: World) -> None:
             topics.undelete(world, name)
     world.await_replicas()
     checks.data(world)
+    schemas.check(world)
     checks.replication(world)
     mirror.finish(world)
     for topic in world.model.live():

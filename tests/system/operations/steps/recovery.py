@@ -94,7 +94,7 @@ def run_recovery(world: World) -> None:
 
 def adopt_topics(world: World, metadata: Metadata) -> None:
     """Topics may be renamed, lose what was never written, or be back after their deletion."""
-    names = {topic.id: name for name, topic in metadata.topics.items() if not name.startswith("__")}
+    names = {topic.id: name for name, topic in metadata.topics.items() if not name.startswith("_")}
     for topic in world.model.live():
         name = names.pop(topic.id, None)
         count = len(metadata.topics[name].partitions) if name else 0
