@@ -160,7 +160,10 @@ fn number(text: &str) -> Result<Number, Error> {
         _ if text == "-1" || text.eq_ignore_ascii_case("latest") => Ok(None),
         _ => fail(
             INVALID_VERSION,
-            format!("The version '{text:.40}' is not valid: use 1 to {}, or latest.", i32::MAX),
+            format!(
+                "The specified version '{text:.40}' is not a valid version id: use a \
+                 positive integer, or latest."
+            ),
         ),
     }
 }

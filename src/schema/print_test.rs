@@ -21,7 +21,8 @@ fn avro_has_one_spelling_of_names_and_primitives() {
         {"type":{"type":"fixed","name":"F","namespace":"a","size":1},"name":"f"},
         {"name":"g","type":"a.F"}]}"#;
     let canonical = r#"{"type":"record","name":"R","namespace":"a","fields":[
-        {"name":"f","type":{"type":"fixed","name":"F","size":1}},{"name":"g","type":"F"}],"z":1.0E7}"#;
+        {"name":"f","type":{"type":"fixed","name":"F","size":1}},
+        {"name":"g","type":"F"}],"z":1.0E7}"#;
     assert_eq!(print(given), canonical.replace(['\n', ' '], ""));
 }
 

@@ -80,7 +80,7 @@ impl Access {
     pub(super) async fn identify(&self, headers: &HeaderMap, peer: &Peer) -> Option<Viewer> {
         let anonymous = self.subject.settings.anonymous_access();
         if anonymous == AnonymousAccess::All {
-            return Some(Viewer::unrestricted());
+            return Some(Viewer { host: peer.address, ..Viewer::unrestricted() });
         }
         let has_form = self.methods.password || self.methods.token;
         let (principal, account) = if let Some(user) = self.resume_session(headers) {

@@ -1,6 +1,6 @@
 //! Avro schemas as Java's `Schema.toString` prints them.
 
-use super::{Field, Id, Kind, Schema, split};
+use super::{Field, Id, Kind, Schema, Type, split};
 use crate::node::{Node, Object};
 
 /// A simple name that is one of these would be read as that type.
@@ -40,6 +40,29 @@ fn relative<'a>(name: &'a str, space: &str) -> &'a str {
     if own == space && !is_ambiguous { simple } else { name }
 }
 
+/// The properties of a valid logical type, which come first in normalized text.
+fn logical_keys(of: &Type) -> &'static [&'static str] {
+    let number = |key: &str| of.properties.get(key).map_or(Some(0), Node::number::<u32>);
+    let digits = match of.kind {
+        Kind::Fixed(size) => (std::f64::consts::LOG10_2 * (8.0 * size as f64 - 1.0)) as u32,
+        _ => u32::MAX,
+    };
+    let name = of.properties.get("logicalType").and_then(Node::as_str).unwrap_or_default();
+    let count = match (&of.kind, name, number("precision").zip(number("scale"))) {
+        (Kind::Int, "date" | "time-millis", _)
+        | (Kind::Long, "time-micros" | "timestamp-millis" | "timestamp-micros", _)
+        | (Kind::Long, "local-timestamp-millis" | "local-timestamp-micros", _)
+        | (Kind::String, "uuid", _) => 1,
+        (Kind::Bytes | Kind::Fixed(_), "decimal", Some((precision, scale)))
+            if (scale.max(1)..=digits).contains(&precision) =>
+        {
+            2 + usize::from(scale > 0)
+        }
+        _ => 0,
+    };
+    &["logicalType", "precision", "scale"][..count]
+}
+
 fn put(object: &mut Object, key: &str, value: Option<impl Into<Node>>) {
     object.extend(value.map(|value| (key.to_owned(), value.into())));
 }
@@ -64,7 +87,8 @@ impl Printer<'_> {
             space = split(&named.name).0;
             put(&mut out, "name", Some(split(&named.name).1));
             put(&mut out, "namespace", (space != outer).then_some(space));
-            put(&mut out, "doc", named.doc.as_deref());
+            let doc = named.doc.as_deref().filter(|doc| !self.is_normalized || !doc.is_empty());
+            put(&mut out, "doc", doc);
         }
         match &of.kind {
             Kind::Union(all) => {
@@ -84,6 +108,9 @@ impl Printer<'_> {
             Kind::Map(values) => put(&mut out, "values", Some(self.node(*values, space))),
             _ if of.properties.is_empty() => return of.kind.name().into(),
             _ => {}
+        }
+        for key in logical_keys(of).iter().filter(|_| self.is_normalized) {
+            put(&mut out, key, of.properties.get(*key).cloned());
         }
         out.extend(self.properties(&of.properties));
         put(&mut out, "aliases", self.aliases(of.named.iter().flat_map(|n| &n.aliases), space));
@@ -111,7 +138,9 @@ impl Printer<'_> {
         let number = match (&self.schema.types[id].kind, &mut *value) {
             (Kind::Double, value) => value.number(),
             (Kind::Float, value) => value.number::<f32>().and_then(|n| n.to_string().parse().ok()),
-            (Kind::Union(all), _) if !all.is_empty() => return self.normalize_numbers(all[0], value),
+            (Kind::Union(all), _) if !all.is_empty() => {
+                return self.normalize_numbers(all[0], value);
+            }
             (Kind::Array(id), Node::Array(all)) => {
                 return all.iter_mut().for_each(|item| self.normalize_numbers(*id, item));
             }

@@ -115,7 +115,10 @@ impl<'a> Comparison<'a> {
     fn by_cases(&mut self, id: Id, data: &Data) -> Compared {
         let written: Vec<&'a Rules> = data.ids.iter().map(|id| &self.writer.rules[*id]).collect();
         let mut all = Vec::new();
-        if let Some(values) = written.iter().find_map(|rules| rules.values.as_ref()) {
+        if let Some(values) = written.iter().find_map(|rules| rules.values.as_ref())
+            // Validation ignores `unevaluated*`.
+            && (!self.reader.has_unevaluated || values.values().all(|v| type_of(v) < ARRAY))
+        {
             for (text, value) in values.iter().filter(|(_, v)| type_of(v) & data.types != 0) {
                 let mut why = self.reader.violation(id, value, self.budget, 0)?;
                 for own in &data.ids {
@@ -274,19 +277,35 @@ impl<'a> Comparison<'a> {
         Ok(all)
     }
 
+    /// Whether `rules` and its parts evaluate all that `written` and its parts do.
+    fn evaluates_all(&mut self, rules: &Rules, written: &Rules) -> Result<bool, String> {
+        let (mut open, mut seen) = (vec![(rules, written)], BTreeSet::new());
+        while let Some((r, w)) = open.pop() {
+            self.budget.spend(1 + w.properties.len() + w.parts().count())?;
+            let keeps_all = w.properties.keys().all(|name| r.properties.contains_key(name))
+                && w.pattern_properties.keys().eq(r.pattern_properties.keys())
+                && w.prefix_items.len() <= r.prefix_items.len()
+                && w.evaluates_rest == r.evaluates_rest
+                && w.parts().count() == r.parts().count();
+            if !keeps_all {
+                return Ok(false);
+            }
+            for (r, w) in r.parts().zip(w.parts()).filter(|pair| seen.insert(*pair)) {
+                // A branch that fails evaluates nothing.
+                if !self.covers(r, Data::of([w]))?.is_empty() {
+                    return Ok(false);
+                }
+                open.push((&self.reader.rules[r], &self.writer.rules[w]));
+            }
+        }
+        Ok(true)
+    }
+
     fn has_same_special(&mut self, rules: &Rules, written: &[&Rules]) -> Result<bool, String> {
-        // `unevaluatedProperties` closes an object as `additionalProperties` does.
-        let is_closed = rules.special.keys().any(|keyword| keyword.starts_with("unevaluated"));
-        let keeps_all = |other: &Rules| {
-            other.properties.keys().all(|name| rules.properties.contains_key(name))
-                && other.pattern_properties.keys().eq(rules.pattern_properties.keys())
-                && other.prefix_items.len() <= rules.prefix_items.len()
-                && other.all_of.len() == rules.all_of.len()
-        };
         for other in written {
             let mut is_same = rules.special.keys().eq(other.special.keys())
                 && (rules.special.is_empty() || rules.contained == other.contained)
-                && (!is_closed || keeps_all(other));
+                && (!rules.has_unevaluated() || self.evaluates_all(rules, other)?);
             for (ours, theirs) in rules.special.values().zip(other.special.values()) {
                 for (reading, writing) in [(*ours, *theirs), (*theirs, *ours)] {
                     is_same = is_same && self.covers(reading, Data::of([writing]))?.is_empty();
@@ -318,8 +337,12 @@ fn tighter_keywords(rules: &Rules, types: Types, written: &[&Rules]) -> Vec<&'st
     let step = |other: &Rules| other.multiple_of.or_else(|| (types & FRACTION == 0).then_some(1.0));
     let is_coarser =
         |of| lacks(INTEGER | FRACTION, &|w| step(w).is_some_and(|n| is_multiple(n, of)));
+    let lists_no_more = |other: &&Rules| {
+        let both = other.values.as_ref().zip(rules.values.as_ref());
+        both.is_some_and(|(theirs, ours)| theirs.keys().all(|value| ours.contains_key(value)))
+    };
     let others = [
-        ("enum or const", rules.values.is_some()),
+        ("enum or const", rules.values.is_some() && lacks(ALL, &lists_no_more)),
         ("multipleOf", rules.multiple_of.is_some_and(is_coarser)),
         ("pattern", rules.pattern.is_some() && lacks(STRING, &|w| w.pattern == rules.pattern)),
         ("uniqueItems", rules.has_unique_items && lacks(ARRAY, &|w| w.has_unique_items)),

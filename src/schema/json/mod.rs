@@ -47,6 +47,7 @@ pub(crate) struct Schema {
     root: Id,
     /// By their text; `None` for one that this engine lacks the syntax of.
     patterns: BTreeMap<String, Option<Regex>>,
+    has_unevaluated: bool,
     /// The first invalid keyword, which is ignored.
     defect: Option<String>,
 }
@@ -71,6 +72,8 @@ struct Rules {
     /// What an object with that property must satisfy.
     dependencies: Vec<(String, Id)>,
     has_default: bool,
+    /// Whether `additionalProperties` and `items` are stated, which leaves nothing unevaluated.
+    evaluates_rest: [bool; 2],
     all_of: Vec<Id>,
     /// The branches of `anyOf`, and with `true` of `oneOf`.
     choices: Vec<(Vec<Id>, bool)>,
@@ -78,6 +81,19 @@ struct Rules {
     special: BTreeMap<&'static str, Id>,
     /// `minContains` and `maxContains`.
     contained: [Option<usize>; 2],
+}
+
+impl Rules {
+    fn has_unevaluated(&self) -> bool {
+        self.special.keys().any(|keyword| keyword.starts_with("unevaluated"))
+    }
+
+    /// The other rules that may apply to the same value.
+    fn parts(&self) -> impl Iterator<Item = Id> {
+        let branches = self.choices.iter().flat_map(|(branches, _)| branches);
+        let dependent = self.dependencies.iter().map(|(_, id)| id);
+        self.all_of.iter().chain(branches).chain(dependent).chain(self.special.values()).copied()
+    }
 }
 
 /// On a number, or on the size of a string, an array or an object.

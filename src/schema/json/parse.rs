@@ -62,7 +62,8 @@ impl Schema {
             }
         }
         let document = documents.pop().unwrap_or(Node::Bool(true));
-        Ok(Self { document, rules, root, patterns, defect })
+        let has_unevaluated = rules.iter().any(Rules::has_unevaluated);
+        Ok(Self { document, rules, root, patterns, has_unevaluated, defect })
     }
 }
 
@@ -231,10 +232,14 @@ impl<'a> Parser<'a> {
                 out.prefix_items = self.list(value)?
             }
             ("additionalItems", _) if node.get("items").and_then(Node::as_array).is_none() => {}
-            ("items" | "additionalItems", _) => out.items = self.id(value)?,
+            ("items" | "additionalItems", _) => {
+                (out.items, out.evaluates_rest[1]) = (self.id(value)?, true)
+            }
             ("properties", _) => out.properties = self.map(value)?,
             ("patternProperties", _) => out.pattern_properties = self.map(value)?,
-            ("additionalProperties", _) => out.additional_properties = self.id(value)?,
+            ("additionalProperties", _) => {
+                (out.additional_properties, out.evaluates_rest[0]) = (self.id(value)?, true)
+            }
             ("propertyNames", _) => out.property_names = self.id(value)?,
             ("required", _) => out.required = names(value)?,
             ("dependencies" | "dependentRequired" | "dependentSchemas", _) => {

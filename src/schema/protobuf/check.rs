@@ -27,6 +27,16 @@ impl Schema {
     }
 }
 
+/// How many of the fields in `payload` the message knows; `None` if it does not match.
+pub(super) fn fit(of: &MessageDescriptor, mut payload: &[u8]) -> Option<usize> {
+    message(Some(of), &mut &*payload, None, 0).ok()?;
+    let numbers = std::iter::from_fn(|| {
+        let tag = read_unsigned(&mut payload).ok()?;
+        value(&mut payload, tag & 7).ok().and_then(|_| u32::try_from(tag >> 3).ok())
+    });
+    Some(numbers.filter(|number| of.get_field(*number).is_some()).count())
+}
+
 /// Reads to the end of `rest`, or of the `group`. Unknown fields are allowed: clients pass them on.
 fn message(
     of: Option<&MessageDescriptor>,

@@ -7,7 +7,7 @@ use prost_reflect::{
     prost::Message as _,
 };
 
-use super::{Schema, text::NESTING_MAX};
+use super::{Schema, check::fit, text::NESTING_MAX};
 use crate::{
     frame::{read_zigzag, write_zigzag},
     output::{Json, Written},
@@ -65,17 +65,19 @@ impl Schema {
 
     /// Reads the path to a nested message: a count, then indexes. No indexes mean the first message.
     pub(crate) fn select(&self, payload: &mut &[u8]) -> Result<MessageDescriptor, String> {
+        const NO_MESSAGE: &str = "its message indexes name no message of the schema";
         let mut next = || usize::try_from(read_zigzag(payload).ok()?).ok();
-        let mut find = || {
-            let count = next().filter(|count| *count <= NESTING_MAX)?;
-            let first = self.file.messages().nth(if count == 0 { 0 } else { next()? })?;
-            (1..count).try_fold(first, |parent, _| {
-                let index = next()?;
-                // Clients that work on descriptors do count the entry types.
-                children(&parent).nth(index).or_else(|| parent.child_messages().nth(index))
-            })
-        };
-        Ok(find().ok_or("its message indexes name no message of the schema")?)
+        let count = next().filter(|count| *count <= NESTING_MAX).ok_or(NO_MESSAGE)?;
+        let path: Vec<_> = (0..count).map(|_| next()).collect::<Option<_>>().ok_or(NO_MESSAGE)?;
+        let (first, rest) = path.split_first().unwrap_or((&0, &[]));
+        let root = self.file.messages().nth(*first).ok_or(NO_MESSAGE)?;
+        let of_java = rest.iter().try_fold(root.clone(), |parent, n| children(&parent).nth(*n));
+        // Clients that work on descriptors do count the entry types. Only the payload tells them apart.
+        let of_others = rest.iter().try_fold(root, |parent, n| parent.child_messages().nth(*n));
+        match (of_java, of_others.filter(|message| !message.is_map_entry())) {
+            (Some(a), Some(b)) if a != b && fit(&b, payload) > fit(&a, payload) => Ok(b),
+            (a, b) => Ok(a.or(b).ok_or(NO_MESSAGE)?),
+        }
     }
 }
 

@@ -188,6 +188,10 @@ impl Printer<'_> {
                 continue;
             };
             let Some(members) = members.remove(&oneof_of(field)) else { continue };
+            let group = members.iter().find_map(|field| scope.by_field.get(field.name()));
+            if let (None, Some(&index)) = (self.pool, group) {
+                self.messages(scope, index);
+            }
             self.has_gap = true;
             self.block(&format!("oneof {}", oneof.name()), |this| {
                 this.options(of!(oneof));

@@ -20,7 +20,10 @@ pub(super) fn parse(name: &str, text: &str) -> Result<FileDescriptorProto, Strin
         return Err("the schema is empty".to_owned());
     }
     // Only the debug form has the line and the column.
-    let file = File::from_source(name, &text).map_err(|e| format!("{e:?}"))?;
+    let file = File::from_source(name, &text).map_err(|e| {
+        // The library has the same message for both.
+        format!("{e:?}").replace("invalid group name", "invalid import path or group name")
+    })?;
     Ok(FileDescriptorProto { source_code_info: None, ..file.into() })
 }
 

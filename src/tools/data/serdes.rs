@@ -35,19 +35,27 @@ pub(super) fn format_of(class: &str, suffix: &str) -> Option<Format> {
     Format::parse(name.trim_start_matches("Kafka").trim_end_matches("Schema")).ok()
 }
 
-/// As Confluent's scripts: the ordinary tool with another default class.
-fn with_default(option: &str, class: &str, words: &[String]) -> Vec<String> {
+/// As Confluent's scripts: the ordinary tool with another default `class` for `option`. Their guides
+/// use the deprecated options, whose notices would spoil the JSON on standard output.
+fn rewritten(option: &str, class: &str, property: &str, words: &[String]) -> Vec<String> {
     let is_given = words.iter().any(|word| word.split('=').next() == Some(option));
-    (!is_given).then(|| format!("{option}={class}")).into_iter().chain(words.to_vec()).collect()
+    let renamed = words.iter().map(|word| match word.as_str() {
+        "--property" => property.to_owned(),
+        "--producer.config" | "--consumer.config" => "--command-config".to_owned(),
+        "--producer-property" | "--consumer-property" => "--command-property".to_owned(),
+        _ => word.clone(),
+    });
+    (!is_given).then(|| format!("{option}={class}")).into_iter().chain(renamed).collect()
 }
 
 pub(crate) fn run_producer(class: &str, words: &[String]) -> ExitCode {
-    console_producer::run(&with_default("--line-reader", class, words))
+    console_producer::run(&rewritten("--line-reader", class, "--reader-property", words))
 }
 
 /// One formatter reads all three formats.
 pub(crate) fn run_consumer(words: &[String]) -> ExitCode {
-    console_consumer::run(&with_default("--formatter", "AvroMessageFormatter", words))
+    let class = "AvroMessageFormatter";
+    console_consumer::run(&rewritten("--formatter", class, "--formatter-property", words))
 }
 
 fn is(properties: &Properties, keys: &[&str], default: bool) -> bool {

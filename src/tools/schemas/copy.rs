@@ -206,7 +206,8 @@ impl Snapshot {
         done?;
         if remote.find::<Value>("/mode")?.is_some_and(|mode| mode["mode"] == "IMPORT") {
             note(
-                "The registry stays in IMPORT mode: end that with vltava schemas config --mode READWRITE",
+                "The registry stays in IMPORT mode: end that with \
+                 vltava schemas config --mode READWRITE",
             );
         }
         match self.missing_in(&Self::of_registry(remote)?).map_err(local)?.first() {

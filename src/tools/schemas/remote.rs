@@ -1,7 +1,7 @@
 //! A blocking client of any Confluent-compatible registry. It has a thread of its own, because the
 //! console tools call it from within their runtime.
 
-use std::{collections::BTreeMap, sync::mpsc};
+use std::{cell::Cell, collections::BTreeMap, sync::mpsc};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::de::DeserializeOwned;
@@ -27,6 +27,8 @@ type Request = (&'static str, String, String);
 pub(crate) struct Remote {
     /// Without credentials.
     urls: Vec<String>,
+    /// The index of the one that was used last.
+    current: Cell<usize>,
     requests: mpsc::Sender<Request>,
     responses: mpsc::Receiver<Result<Vec<u8>, Failure>>,
 }
@@ -81,7 +83,7 @@ impl Remote {
             }
         };
         std::thread::Builder::new().spawn(serve).map_err(|e| e.to_string())?;
-        Ok(Self { urls, requests, responses })
+        Ok(Self { urls, current: Cell::new(0), requests, responses })
     }
 
     pub(crate) fn send<T: DeserializeOwned>(
@@ -93,7 +95,13 @@ impl Remote {
         let mut failure = String::new();
         // Twice, as the registry may have closed an idle connection. A deletion is not repeated.
         let attempts = if method == "DELETE" { 1 } else { 2 * self.urls.len() };
-        for url in self.urls.iter().cycle().take(attempts) {
+        if method == "DELETE" {
+            // So it goes to a URL that has just responded.
+            _ = self.get::<Value>("/schemas/types");
+        }
+        let urls = self.urls.iter().enumerate().cycle().skip(self.current.get());
+        for (index, url) in urls.take(attempts) {
+            self.current.set(index);
             _ = self.requests.send((method, format!("{url}{path}"), body.to_owned()));
             match self.responses.recv().map_err(|e| local(e.to_string()))? {
                 Ok(body) => {
