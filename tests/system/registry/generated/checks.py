@@ -28,6 +28,8 @@ class Checks:
                 self.connection.close()
                 return False
         until(is_ready, 30, "the registry", pause=0.02)
+        # The node would close it as idle while a large sample is generated. The next call opens it again.
+        self.connection.close()
 
     def expect(self, what: str, holds: bool, *details: object) -> bool:
         if holds:
