@@ -525,9 +525,11 @@ fn a_leader_that_hands_over_knows_what_became_of_its_proposals() {
 fn committed_metadata_outlives_every_storm() {
     match std::env::var("TURMOIL_SEED").ok().and_then(|s| s.parse().ok()) {
         Some(seed) => one_seed(seed),
-        None => (1..=SEEDS).for_each(|seed| {
-            println!("seed {seed}");
-            one_seed(seed);
-        }),
+        None => {
+            (1..=std::env::var("STORMS").map_or(SEEDS, |n| n.parse().unwrap())).for_each(|seed| {
+                println!("seed {seed}");
+                one_seed(seed);
+            })
+        }
     }
 }

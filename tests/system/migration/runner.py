@@ -36,7 +36,8 @@ def everything(count: int) -> Cases:
 def sample(seed: int) -> Cases:
     rng = random.Random(seed)
     single = [name for name in guide.CASES if "three" not in name]
-    trips = [rng.choice([name for name in single if kind in name]) for kind in ["zookeeper", "kraft"]]
+    # The rounds and reports below start from ZooKeeper.
+    trips = [rng.choice([name for name in single if "kraft" in name])]
     return {**{name: guide.CASES[name] for name in trips}, **seeded_rounds(4, [ZOOKEEPER], 1),
             **{name: reports.CASES[name] for name in reports.CHEAP}, **containers.QUICK}
 
