@@ -39,6 +39,6 @@ public class AvroOracle {
         return schema == null ? Map.of() : Map.of(
             "canonical", schema.canonicalString(),
             "normalized", normalize(schema),
-            "reads", other != null && schema.isBackwardCompatible(other).isEmpty());
+            "problems", other == null ? List.of() : schema.isBackwardCompatible(other));
     }
 }

@@ -148,8 +148,13 @@ def check_pairs(checks: Checks, seeds: range) -> None:
                 checks.seen[form] += 1
                 got, reader = checks.text(subject), java[1 - own]
                 checks.expect(f"the {form} text is Java's", got == java[own][form], got, java[own][form])
-                checks.expect("the verdict is Java's", checks.verdict(texts[1 - own], subject) == reader["reads"],
-                              f"Java: {reader['reads']}", f"reader: {reader['canonical']}", f"writer: {got}")
+                # Java throws if a field's aliases match two fields, even in an unrelated branch of a union.
+                if any(problem.startswith("Unexpected exception") for problem in reader["problems"]):
+                    checks.seen["without a verdict in Java"] += 1
+                    continue
+                agrees = checks.verdict(texts[1 - own], subject) != bool(reader["problems"])
+                checks.expect("the verdict is Java's", agrees, f"Java: {reader['problems']}",
+                              f"reader: {reader['canonical']}", f"writer: {got}")
 
 
 def damaged(r: Random) -> str:
