@@ -11,7 +11,7 @@ use crate::{Request, User, api::Call, records::Record, store::Store};
 struct Log {
     store: Store,
     records: Vec<Record>,
-    cluster_id: &'static str,
+    lineage: &'static str,
 }
 
 impl Log {
@@ -44,9 +44,9 @@ impl Log {
             let (method, target) = line.split_once(' ').unwrap();
             let done = Request::parse(method, target).and_then(|mut request| {
                 request.body = body.replace('\'', "\"").into();
-                let (store, user, cluster_id) =
-                    (&self.store, &User::unrestricted(), self.cluster_id);
-                Call { store, request: &request, user, cluster_id, is_late: &|| false }.decide()
+                let (store, user, lineage) =
+                    (&self.store, &User::unrestricted(), self.lineage);
+                Call { store, request: &request, user, lineage, is_late: &|| false }.decide()
             });
             let response = done.map_or_else(
                 |e| e.to_json(),
@@ -96,7 +96,7 @@ fn versions_are_registered_deleted_and_never_share_an_id() {
         ("GET /schemas/ids/2", "", "40403"),
         ("POST /subjects/s/versions", LONG, "'version':4,'id':3"),
     ]);
-    let mut copy = Log { cluster_id: "another", ..log.compacted() };
+    let mut copy = Log { lineage: "another", ..log.compacted() };
     copy.expect(&[("POST /subjects/s/versions", LONG, "'id':10003")]);
 }
 
@@ -171,6 +171,6 @@ fn the_records_of_other_registries_are_served_and_deleted_for_good() {
     ]);
     log.compacted().expect(&[
         ("GET /subjects?deleted=true", "", "['bad']"),
-        ("POST /subjects/k/versions", INT, "'id':10"),
+        ("POST /subjects/k/versions", INT, "'id':10010"),
     ]);
 }

@@ -113,6 +113,8 @@ pub trait SchemaLog: Send + Sync {
     fn claim(&self, foreign_ms: Option<i64>) -> BoxFuture<'_, Result<(), Error>>;
     /// Has the leader append `batch`, if its log ends `at`.
     fn append(&self, at: Position, batch: Bytes) -> BoxFuture<'_, Result<Appended, Error>>;
+    /// Changes with every event after which the log may lack committed records.
+    fn lineage(&self) -> String;
     /// Milliseconds since the Unix epoch.
     fn now_ms(&self) -> i64;
 }
@@ -176,7 +178,6 @@ struct Reader {
 /// The registry of one broker. It reads nothing before its first use.
 pub struct Registry {
     log: Box<dyn SchemaLog>,
-    cluster_id: Arc<str>,
     state: ArcSwap<State>,
     reader: Mutex<Reader>,
     /// As `Reader::caught_up`, for the controller.
@@ -199,13 +200,12 @@ fn unavailable(why: &str) -> Error {
 }
 
 impl Registry {
-    /// The registry in `log`, of the cluster with this id.
-    pub fn new(log: impl SchemaLog + 'static, cluster_id: Arc<str>) -> Arc<Self> {
+    /// The registry in `log`.
+    pub fn new(log: impl SchemaLog + 'static) -> Arc<Self> {
         let (state, reader, confirmed, writing, is_failing, cache) = Default::default();
         let (log, following) = (Box::new(log), Once::new());
         Arc::new(Self {
             log,
-            cluster_id,
             state,
             reader,
             confirmed,
@@ -292,11 +292,12 @@ impl Registry {
             }
             route => matches!(route, Route::Root | Route::Types | Route::Get(_)),
         };
-        let (state, call, id) = (Arc::clone(state), Arc::clone(call), Arc::clone(&self.cluster_id));
+        let lineage = if is_quick { String::new() } else { self.log.lineage() };
+        let (state, call) = (Arc::clone(state), Arc::clone(call));
         let work = move || {
             let (began, (request, user)) = (Instant::now(), &*call);
             let is_late = &|| began.elapsed() > WORK_MAX;
-            Call { store: &state.store, request, user, cluster_id: &id, is_late }.decide()
+            Call { store: &state.store, request, user, lineage: &lineage, is_late }.decide()
         };
         if is_quick {
             return work();

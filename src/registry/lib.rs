@@ -19,8 +19,9 @@
 //!
 //! # Ids
 //! Compaction can erase the highest id, so a counter is stored, in a `NOOP` record that other
-//! registries ignore. It names its cluster: a mirror or a backup may lack the last ids, which records
-//! of other topics already have, so a copy skips ahead.
+//! registries ignore. A mirror, a backup or a recovered log may lack the last ids, which records of
+//! other topics already have. So the counter names the log's lineage, and ids skip ahead when that has
+//! changed, or when another registry has left no counter.
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 

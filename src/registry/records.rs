@@ -27,11 +27,11 @@ pub(crate) enum Setting {
     Mode,
 }
 
-/// The highest id that a context has given, and the cluster that gave it.
+/// The highest id that a context has given, and the lineage of the log at that time.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Counter {
     pub(crate) id: i32,
-    pub(crate) cluster: Option<String>,
+    pub(crate) lineage: Option<String>,
 }
 
 #[derive(Deserialize)]

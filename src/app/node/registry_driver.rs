@@ -17,7 +17,7 @@ use crate::{
         mirror::{Mirror, ORIGIN},
         registry::{self, EXCLUSIVE, PROTECTION, SHARED, Validation},
     },
-    metadata::ConfigResource,
+    metadata::{ConfigResource, History},
     net::{PeerClient, PeerConfig},
     pb::controller::{self as pb, submit_reply::Reply, submit_request::Command},
     replica::partition::Refusal,
@@ -38,13 +38,15 @@ const QUIET_MS: u64 = 30_000;
 const IDLE_PAUSE: Duration = Duration::from_secs(10);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const CONNECTIONS_MAX: usize = 4;
+/// A restore raises leader epochs by at least so much.
+const RESTORED_EPOCHS: i32 = 100_000;
 const TOPIC_RESOURCE: i32 = 2;
 
 /// It costs nothing until it is served, or a topic is validated.
 pub(super) fn start(broker: &Arc<Broker>) -> Arc<Registry> {
     let topic = registry::topic(&broker.settings).to_owned();
     let log = Log { broker: Arc::downgrade(broker), topic, idle: Mutex::default() };
-    let registry = Registry::new(log, Arc::clone(&broker.cluster_id));
+    let registry = Registry::new(log);
     broker.schemas.get_or_init(|| Box::new(Validator(Arc::clone(&registry))));
     registry
 }
@@ -370,6 +372,16 @@ impl SchemaLog for Log {
                 (_, Err(why)) => Appended::Failed(why),
             })
         })
+    }
+
+    fn lineage(&self) -> String {
+        let Ok(broker) = self.broker() else { return String::new() };
+        let image = broker.image();
+        let partition = image.topics().by_name(&self.topic).and_then(|topic| topic.partition(0));
+        let recoveries = History::of(&image).map_or(0, |history| history.generation);
+        let restores = partition.map_or(0, |p| p.leader_epoch / RESTORED_EPOCHS);
+        let unclean = partition.and_then(|p| p.unclean_epoch()).unwrap_or(0);
+        format!("{}/{recoveries}/{restores}/{unclean}", broker.cluster_id)
     }
 
     fn now_ms(&self) -> i64 {

@@ -47,7 +47,8 @@ pub(crate) struct Call<'a> {
     pub(crate) store: &'a Store,
     pub(crate) request: &'a Request,
     pub(crate) user: &'a User,
-    pub(crate) cluster_id: &'a str,
+    /// See [`crate::SchemaLog::lineage`].
+    pub(crate) lineage: &'a str,
     /// Whether the time for comparing schemas is over.
     pub(crate) is_late: &'a dyn Fn() -> bool,
 }
@@ -126,15 +127,15 @@ impl<'a> Call<'a> {
 
     /// The highest id that may be in use in the context of `subject`.
     fn last_id(&self, subject: &str) -> i32 {
-        let Counter { id, cluster } = self.store.counter(subject::split(subject).0);
-        let is_copy = cluster.is_some_and(|cluster| cluster != self.cluster_id);
+        let Counter { id, lineage } = self.store.counter(subject::split(subject).0);
+        let is_copy = id > 0 && lineage.as_deref() != Some(self.lineage);
         id.saturating_add(if is_copy { SKIPPED_IDS } else { 0 })
     }
 
     /// The counter of the context of `subject`, after `id` was given.
     fn counter(&self, subject: &str, id: i32) -> Record {
-        let (id, cluster) = (id.max(self.last_id(subject)), Some(self.cluster_id.to_owned()));
+        let (id, lineage) = (id.max(self.last_id(subject)), Some(self.lineage.to_owned()));
         let key = Key::Counter(subject::split(subject).0.to_owned());
-        (key.to_bytes(), Some(json!(Counter { id, cluster }).to_string()))
+        (key.to_bytes(), Some(json!(Counter { id, lineage }).to_string()))
     }
 }

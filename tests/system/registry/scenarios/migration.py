@@ -72,7 +72,7 @@ def serves(lab: Lab, records: list[Record], *more: Record) -> None:
     lab.equal("producers keep their ids", [api.register("orders-value", text) for text in [avro("a"), SPACED, avro("a", "b")]],
               [11, 12, 12])
     new = api.post("orders-value", avro("d")).json
-    lab.equal("the next id and version", (new["id"], new["version"]), (51, 4))
+    lab.equal("the next id and version", (new["id"], new["version"]), (51 + SKIPPED_IDS, 4))
     lab.check("the first write shuts others out", wire.produce(node.address, TOPIC, ["{}"], keys=["{}"]).error, "no error")
     for query in ["", "?permanent=true"]:
         lab.responds("a subject is deleted", api.send("DELETE", f"/subjects/items-value{query}"), 200)
@@ -129,7 +129,7 @@ def beside_another_registry(lab: Lab) -> None:
     write(node, HISTORY[1:2])
     lab.responds("the other's write is served at once", api.get("/schemas/ids/12"), 200)
     lab.equal("the other leaves", member.leave(), 0)
-    lab.equal("then ours writes", api.register("orders-value", avro("z")), 13)
+    lab.equal("then ours writes", api.register("orders-value", avro("z")), 13 + SKIPPED_IDS)
 
 
 def after_a_recent_write(lab: Lab) -> None:
