@@ -148,13 +148,14 @@ def check_pairs(checks: Checks, seeds: range) -> None:
                 checks.seen[form] += 1
                 got, reader = checks.text(subject), java[1 - own]
                 checks.expect(f"the {form} text is Java's", got == java[own][form], got, java[own][form])
-                # Java throws if a field's aliases match two fields, even in an unrelated branch of a union.
-                if any(problem.startswith("Unexpected exception") for problem in reader["problems"]):
-                    checks.seen["without a verdict in Java"] += 1
-                    continue
                 agrees = checks.verdict(texts[1 - own], subject) != bool(reader["problems"])
+                # Java throws if a field's aliases match two fields, even in an unrelated branch of a union.
+                if not agrees and any(problem.startswith("Unexpected exception") for problem in reader["problems"]):
+                    checks.seen["passed where Java throws"] += 1
+                    continue
                 checks.expect("the verdict is Java's", agrees, f"Java: {reader['problems']}",
                               f"reader: {reader['canonical']}", f"writer: {got}")
+    checks.expect("few pairs pass where Java throws", checks.seen["passed where Java throws"] <= 4 + len(seeds) / 500)
 
 
 def damaged(r: Random) -> str:
