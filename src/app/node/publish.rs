@@ -207,7 +207,14 @@ impl Publisher {
         let mut topics: BTreeSet<Arc<str>> = BTreeSet::new();
         for resource in delta.changed_configs() {
             match resource.kind {
-                ResourceType::Topic => _ = topics.insert(Arc::clone(&resource.name)),
+                ResourceType::Topic => {
+                    let is_synced =
+                        |image: &Image| schema::is_synced(&image.configs().topic(&resource.name));
+                    if is_synced(delta.base()) != is_synced(image) {
+                        topics.insert(TRANSACTIONS_TOPIC.into());
+                    }
+                    topics.insert(Arc::clone(&resource.name));
+                }
                 // Defaults of all topics may hang on it.
                 ResourceType::Broker => {
                     topics.extend(image.topics().iter().map(|t| Arc::clone(&t.name)));

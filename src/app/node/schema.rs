@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use super::offsets_log::TRANSACTIONS_TOPIC;
 use crate::{
     config::{
         CompressionType, Layers, ServerConfig, TimestampType, TopicConfig, client_metrics,
@@ -24,6 +25,14 @@ use crate::{
     server::context::owned,
 };
 
+const FLUSH: &str = "flush.messages";
+
+/// Whether clients can write to a topic with these configs, and it is synced.
+pub(super) fn is_synced(keys: &Properties) -> bool {
+    keys.get(FLUSH).is_some_and(|value| value.trim() == "1")
+        && !keys.contains_key(crate::config::registry::PROTECTION)
+}
+
 /// The settings of the replicas of `topic`.
 pub(crate) fn partition_settings(
     layers: &Layers,
@@ -39,9 +48,12 @@ pub(crate) fn partition_settings(
         // The source says what is deleted: the copy begins where its log begins.
         (config.retention_ms, config.retention_bytes) = (-1, -1);
     }
-    if keys.contains_key(crate::config::registry::PROTECTION) {
-        (config.cleanup.compact, config.cleanup.delete) = (!config.remote_storage, false);
-        (config.retention_ms, config.retention_bytes) = (-1, -1);
+    // If the coordinator forgot a transaction whose records have survived, that would hang.
+    if topic == TRANSACTIONS_TOPIC && !keys.contains_key(FLUSH) {
+        let mut all = image.configs().of_kind(ResourceType::Topic);
+        if all.any(|(_, keys)| is_synced(keys)) {
+            config.flush_messages = 1;
+        }
     }
     let batch_bytes_max = usize::try_from(config.max_message_bytes).unwrap_or(0);
     let rules = Rules {
@@ -174,5 +186,29 @@ impl ConfigSchema for Schema {
                 sensitive: e.sensitive,
             })
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        config::Sources,
+        metadata::{Delta, Record},
+    };
+
+    #[test]
+    fn transaction_state_is_synced_while_any_topic_is() {
+        let text = "process.roles=broker\nnode.id=1\ncontroller.listener.names=C\n\
+             controller.quorum.voters=2@127.0.0.1:9093\n";
+        let (server, _) = ServerConfig::load(&Sources { text, ..Sources::default() }).unwrap();
+        for (value, is_durable) in [("1", true), ("100", false)] {
+            let (mut delta, resource) = (Delta::new(&Image::default()), ConfigResource::topic("t"));
+            let (key, value) = (FLUSH.to_owned(), Some(value.to_owned()));
+            delta.replay(&Record::Config { resource, key, value }, 0).unwrap();
+            let image = delta.apply();
+            let settings = partition_settings(&server.layers, &image, TRANSACTIONS_TOPIC, &server);
+            assert_eq!(settings.durable(), is_durable);
+        }
     }
 }

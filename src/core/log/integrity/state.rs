@@ -204,6 +204,10 @@ impl Log {
             Err(LogError::Full(_)) => {}
             Err(e) => return Err(e),
         }
+        // On a synced topic, an acknowledged DeleteRecords survives a power failure too.
+        if self.config.flush_messages == 1 && old.is_some_and(|(_, before)| before < new.1) {
+            self.dir.sync_dir(&self.folder())?;
+        }
         Ok(())
     }
 

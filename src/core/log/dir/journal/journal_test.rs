@@ -9,7 +9,7 @@ use crate::{
         ports::{Fs, OpenMode},
     },
     log::{
-        FlushDriver, Log, LogConfig, Recovery,
+        FlushDriver, Log, LogConfig, LogDir, Recovery,
         fixture::{append, at, dir, new_log, open, read_all, sim},
         gate::Reason,
     },
@@ -223,6 +223,29 @@ fn a_replay_survives_a_corrupt_header_and_a_full_disk() {
     fs.fail_next(Op::Write, ".log", ErrorKind::StorageFull);
     assert!(batches(&mut recover(&fs)) == expected);
     assert!(fs.take_trace().contains(&"cut /data/.vltava_journal.1".to_owned()));
+}
+
+#[test]
+fn a_corrupt_journal_is_kept_until_an_operator_gives_its_records_up() {
+    let fs = sim(1);
+    let all = batches(&mut journaled(&fs));
+    let file = |path: &str| fs.open(Path::new(path), OpenMode::ReadWrite).unwrap();
+    file(SEGMENT).set_len((all[0].1.len() + all[1].1.len()) as u64).unwrap();
+    file("/data/.vltava_journal.0").write_all_at(&[b"x"], 3 * PAGE_BYTES as u64 + 20).unwrap();
+    for _ in 0..2 {
+        let opened = LogDir::complete_segments(&(Arc::new(fs.clone()) as _), Path::new("/data"));
+        assert!(opened.unwrap_err().to_string().contains("known gaps: [t-0]"));
+    }
+    FILES.iter().for_each(|name| fs.remove_file(&Path::new("/data").join(name)).unwrap());
+    assert!(batches(&mut recover(&fs)) == all[..3]);
+}
+
+#[test]
+fn deleted_records_stay_deleted() {
+    let fs = sim(1);
+    let mut log = journaled(&fs);
+    log.advance_log_start(4, at(0)).unwrap();
+    (0..10).for_each(|_| assert_eq!(recover(&fs.crash()).log_start_offset(), 4));
 }
 
 #[test]

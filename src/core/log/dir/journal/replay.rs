@@ -5,7 +5,12 @@
 //! written behind the batch that it followed, never over another intact one, and never if a later
 //! segment has its offsets.
 
-use std::{collections::BTreeMap, io, path::Path, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::Path,
+    sync::Arc,
+};
 
 use super::{
     FILE_BYTES, FILES,
@@ -27,6 +32,14 @@ use crate::{
         batch::{BATCH_BODY_AT, check_crc},
     },
 };
+
+#[derive(Default)]
+struct Replayed<'a> {
+    /// Batches that were missing.
+    restored: usize,
+    /// Partitions with a batch whose predecessor is missing.
+    incomplete: BTreeSet<&'a str>,
+}
 
 impl LogDir {
     /// Replays the journal at `path`, if there is one. For tools that use the segments of a stopped
@@ -62,20 +75,12 @@ impl LogDir {
         }
         files.sort_by_key(|(_, contents)| contents.generation);
         let mut by_segment: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (path, contents) in &files {
-            if contents.is_corrupt {
-                tracing::error!(
-                    "{} is corrupt. If the machine failed, this broker may have lost records of \
-                     topics with flush.messages=1 that only other replicas still have. Check the \
-                     disk",
-                    path.display()
-                );
-            }
+        for (_, contents) in &files {
             for entry in contents.commits.iter().flat_map(|commit| format::entries(commit)) {
                 by_segment.entry((entry.partition, entry.anchor.segment)).or_default().push(entry);
             }
         }
-        let restored = match self.restore_all(&by_segment) {
+        let Replayed { restored, incomplete } = match self.restore_all(&by_segment) {
             Err(LogError::Full(_)) => {
                 files.iter().for_each(|(path, contents)| self.trim_journal(path, contents));
                 self.restore_all(&by_segment)
@@ -84,6 +89,20 @@ impl LogDir {
         }?;
         if restored > 0 {
             tracing::info!(%dir, batches = restored, "Restored record batches from the journal");
+        }
+        // The files of a copy were read while they changed.
+        if let Some((path, _)) = files.iter().find(|(_, c)| c.is_corrupt && !self.is_copy()) {
+            // If no batch was missing, the segments have survived, and need no journal.
+            if restored > 0 || !incomplete.is_empty() {
+                let known = incomplete.iter().take(20).copied().collect::<Vec<_>>().join(", ");
+                let why = format!(
+                    "it is corrupt, so acknowledged records of synced topics may be missing \
+                     (known gaps: [{known}]). Check the disk. To start without them, move both \
+                     .vltava_journal files away; other replicas then restore what they have"
+                );
+                return Err(self.fault("replaying", path, io::Error::other(why)));
+            }
+            tracing::error!("{} is corrupt: check the disk", path.display());
         }
         self.remove_journal()
     }
@@ -94,12 +113,11 @@ impl LogDir {
         _ = file.and_then(|file| file.set_len(contents.used_bytes as u64));
     }
 
-    /// Returns how many batches were missing.
-    fn restore_all(
+    fn restore_all<'a>(
         &self,
-        by_segment: &BTreeMap<(&str, Offset), Vec<Entry<'_>>>,
-    ) -> Result<usize, LogError> {
-        let (mut restored, mut segments) = (0, Vec::new());
+        by_segment: &BTreeMap<(&'a str, Offset), Vec<Entry<'_>>>,
+    ) -> Result<Replayed<'a>, LogError> {
+        let (mut out, mut segments) = (Replayed::default(), Vec::new());
         for (&(partition, base), entries) in by_segment {
             let tp = TopicPartition::from_dir_name(partition);
             let Some(tp) = tp.filter(|_| !partition.contains(['/', '\0'])) else { continue };
@@ -113,16 +131,19 @@ impl LogDir {
             let fault = |e| self.fault("replaying the journal into", &path, e);
             let file = self.fs.open(&path, OpenMode::ReadWrite).map_err(fault)?;
             for entry in entries.iter().filter(|e| next.is_none_or(|n| e.header.base_offset < n)) {
-                restored += usize::from(restore(&*file, entry).map_err(fault)?);
+                match restore(&*file, entry).map_err(fault)? {
+                    Some(was_missing) => out.restored += usize::from(was_missing),
+                    None => _ = out.incomplete.insert(partition),
+                }
             }
             segments.push(Unsynced::at(path));
         }
-        self.sync_segments(&segments).map(|()| restored)
+        self.sync_segments(&segments).map(|()| out)
     }
 }
 
-/// Returns whether the batch was missing.
-fn restore(file: &dyn File, entry: &Entry<'_>) -> io::Result<bool> {
+/// Returns whether the batch was missing; `None` if its predecessor is.
+fn restore(file: &dyn File, entry: &Entry<'_>) -> io::Result<Option<bool>> {
     let (anchor, size) = (entry.anchor, file.len()?);
     let read = |position: u64, len: usize| {
         let mut bytes = vec![0; if position + len as u64 <= size { len } else { 0 }];
@@ -131,7 +152,7 @@ fn restore(file: &dyn File, entry: &Entry<'_>) -> io::Result<bool> {
     let header_at = |at| read(at, BATCH_BODY_AT).map(|bytes| BatchHeader::read(&bytes).ok());
     let is_anchor = |header| Anchor::new(anchor.segment, anchor.position, &header) == anchor;
     if anchor.end() > size || !header_at(anchor.position)?.is_some_and(is_anchor) {
-        return Ok(false);
+        return Ok(None);
     }
     let mut is_present = false;
     if let Some(header) = header_at(anchor.end())? {
@@ -141,12 +162,12 @@ fn restore(file: &dyn File, entry: &Entry<'_>) -> io::Result<bool> {
         let is_same = header.crc == entry.header.crc
             && header.partition_leader_epoch <= entry.header.partition_leader_epoch;
         if !is_same && !found.is_empty() && check_crc(&header, &found).is_ok() {
-            return Ok(false);
+            return Ok(Some(false));
         }
     }
     // Also if it is present: after a failed sync, the page cache has bytes that the disk lacks.
     match file.write_all_at(&[entry.batch], anchor.end()) {
-        Err(e) if is_present && is_full(&e) => Ok(false),
-        written => written.map(|()| !is_present),
+        Err(e) if is_present && is_full(&e) => Ok(Some(false)),
+        written => written.map(|()| Some(!is_present)),
     }
 }
