@@ -44,8 +44,7 @@ impl Log {
             let (method, target) = line.split_once(' ').unwrap();
             let done = Request::parse(method, target).and_then(|mut request| {
                 request.body = body.replace('\'', "\"").into();
-                let (store, user, lineage) =
-                    (&self.store, &User::unrestricted(), self.lineage);
+                let (store, user, lineage) = (&self.store, &User::unrestricted(), self.lineage);
                 Call { store, request: &request, user, lineage, is_late: &|| false }.decide()
             });
             let response = done.map_or_else(
@@ -97,7 +96,11 @@ fn versions_are_registered_deleted_and_never_share_an_id() {
         ("POST /subjects/s/versions", LONG, "'version':4,'id':3"),
     ]);
     let mut copy = Log { lineage: "another", ..log.compacted() };
-    copy.expect(&[("POST /subjects/s/versions", LONG, "'id':10003")]);
+    copy.expect(&[
+        ("POST /subjects/s/versions", LONG, "'id':10003"),
+        ("POST /subjects/:.lost:s/versions", INT, "'id':10001"),
+        ("POST /subjects/:.lost:s/versions", LONG, "'id':10002"),
+    ]);
 }
 
 #[test]

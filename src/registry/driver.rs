@@ -113,6 +113,8 @@ pub trait SchemaLog: Send + Sync {
     fn claim(&self, foreign_ms: Option<i64>) -> BoxFuture<'_, Result<(), Error>>;
     /// Has the leader append `batch`, if its log ends `at`.
     fn append(&self, at: Position, batch: Bytes) -> BoxFuture<'_, Result<Appended, Error>>;
+    /// Whether [`SchemaLog::claim`] has succeeded, on any node.
+    fn is_claimed(&self) -> bool;
     /// Changes with every event after which the log may lack committed records.
     fn lineage(&self) -> String;
     /// Milliseconds since the Unix epoch.
@@ -204,16 +206,7 @@ impl Registry {
     pub fn new(log: impl SchemaLog + 'static) -> Arc<Self> {
         let (state, reader, confirmed, writing, is_failing, cache) = Default::default();
         let (log, following) = (Box::new(log), Once::new());
-        Arc::new(Self {
-            log,
-            state,
-            reader,
-            confirmed,
-            writing,
-            is_failing,
-            following,
-            cache,
-        })
+        Arc::new(Self { log, state, reader, confirmed, writing, is_failing, following, cache })
     }
 
     /// Keeps up with the log from now on.
@@ -223,12 +216,26 @@ impl Registry {
             tokio::spawn(async move {
                 while let Some(registry) = registry.upgrade() {
                     match registry.read_to_end().await {
-                        Ok(state) => registry.log.wait(state.position).await,
+                        Ok(state) => {
+                            registry.skip_ids(&state).await;
+                            registry.log.wait(state.position).await;
+                        }
                         Err(_) => sleep(2 * RETRY_PAUSE).await,
                     }
                 }
             });
         });
+    }
+
+    /// Stores a skip at once: the lineage may change back, or the log be copied again.
+    async fn skip_ids(&self, state: &State) {
+        if self.log.is_claimed() && state.store.is_copy(&self.log.lineage()) {
+            let call = Arc::new((Request::internal(Route::SkipIds), User::unrestricted()));
+            // It is tried again with the next read, and any registration does it too.
+            if self.carry_out(&call).await.is_ok_and(|outcome| !outcome.records.is_empty()) {
+                tracing::info!("New schema ids skip ahead, as the registry may have lost some");
+            }
+        }
     }
 
     /// A state with all that was committed before this call.

@@ -27,11 +27,14 @@ pub(crate) enum Setting {
     Mode,
 }
 
-/// The highest id that a context has given, and the lineage of the log at that time.
+/// The highest id that a context has given.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Counter {
     pub(crate) id: i32,
+    /// Of the log at that time.
     pub(crate) lineage: Option<String>,
+    /// How often the lineage had changed by then.
+    pub(crate) skips: i32,
 }
 
 #[derive(Deserialize)]

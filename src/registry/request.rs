@@ -21,6 +21,8 @@ pub(crate) type Number = Option<i32>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Route {
+    /// The node's own request: it has no path.
+    SkipIds,
     Root,
     Types,
     Contexts,
@@ -60,7 +62,8 @@ impl Route {
             Self::Register => "RegisterSchema",
             Self::DeleteSubject | Self::DeleteVersion(_) | Self::DeleteContext => "DeleteSchemas",
             Self::Put(_) | Self::Delete(_) => "AlterSchemaConfigs",
-            Self::Root
+            Self::SkipIds
+            | Self::Root
             | Self::Types
             | Self::Contexts
             | Self::Subjects
@@ -115,6 +118,10 @@ impl Request {
         };
         let query = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
         Ok(Self { route, subject: subject::qualify(name, &context), query, body: Bytes::new() })
+    }
+
+    pub(crate) const fn internal(route: Route) -> Self {
+        Self { route, subject: String::new(), query: Vec::new(), body: Bytes::new() }
     }
 
     pub(crate) fn values(&self, name: &'static str) -> impl Iterator<Item = &str> {

@@ -43,6 +43,8 @@ pub(crate) struct Store {
     by_id: OrdMap<(SchemaId, Place), Arc<Version>>,
     settings: OrdMap<(Setting, String), Map<String, Value>>,
     counters: OrdMap<String, Counter>,
+    /// The one that was written last.
+    newest: Counter,
     /// Other registries' bytes for a key. Each needs its own tombstone, or compaction revives it.
     spellings: OrdMap<Key, Vec<Vec<u8>>>,
 }
@@ -50,7 +52,7 @@ pub(crate) struct Store {
 impl Store {
     /// For reading a log that has lost records. The ids in those must not be given again.
     pub(crate) fn emptied(&self) -> Self {
-        Self { counters: self.counters.clone(), ..Self::default() }
+        Self { counters: self.counters.clone(), newest: self.newest.clone(), ..Self::default() }
     }
 
     /// # Errors
@@ -101,6 +103,7 @@ impl Store {
             }
             (Key::Counter(context), Some(value)) => {
                 let new: Counter = serde_json::from_slice(value)?;
+                self.newest = new.clone();
                 let id = new.id.max(self.counter(&context).id);
                 self.counters.insert(context, Counter { id, ..new });
             }
@@ -137,6 +140,16 @@ impl Store {
     pub(crate) fn tombstones(&self, key: &Key) -> Vec<Record> {
         let others = self.spellings.get(key).into_iter().flatten().cloned();
         others.chain([key.to_bytes()]).map(|bytes| (bytes, None)).collect()
+    }
+
+    /// Whether the log had another `lineage` when it gave its last id.
+    pub(crate) fn is_copy(&self, lineage: &str) -> bool {
+        !self.counters.is_empty() && self.newest.lineage.as_deref() != Some(lineage)
+    }
+
+    /// How often the log may have lost ids, in any context.
+    pub(crate) fn skips(&self, lineage: &str) -> i32 {
+        self.newest.skips.saturating_add(self.is_copy(lineage).into())
     }
 
     pub(crate) fn counter(&self, context: &str) -> Counter {

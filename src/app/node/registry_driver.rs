@@ -15,7 +15,7 @@ use crate::{
     base::{ErrorCode, NodeId, Uuid, blocking::Mutex},
     config::{
         mirror::{Mirror, ORIGIN},
-        registry::{self, EXCLUSIVE, PROTECTION, SHARED, Validation},
+        registry::{self, EXCLUSIVE, OFF, PROTECTION, SHARED, Validation},
     },
     metadata::{ConfigResource, History},
     net::{PeerClient, PeerConfig},
@@ -220,7 +220,7 @@ impl Log {
         };
         let resource =
             pb::ConfigResource { resource_type: TOPIC_RESOURCE, resource_name: self.topic.clone() };
-        let ops = configs.iter().map(set).collect();
+        let ops = configs.iter().chain(&[("cleanup.policy", "compact")]).map(set).collect();
         let resources = vec![pb::IncrementalAlterConfigsResource { resource: Some(resource), ops }];
         let command = pb::IncrementalAlterConfigs { resources, ..Default::default() };
         Self::submit(broker, Command::IncrementalAlterConfigs(command)).await?;
@@ -245,8 +245,12 @@ impl Log {
         if !exists {
             return self.create(&broker).await.map(|()| None);
         }
-        if configs.get(PROTECTION).is_some_and(|value| value == EXCLUSIVE) {
-            return Ok(None);
+        match configs.get(PROTECTION).map(|value| value.trim()) {
+            Some(EXCLUSIVE) => return Ok(None),
+            Some(OFF) => {
+                return Ok(Some(format!("{topic} has {PROTECTION}={OFF}. Delete that config")));
+            }
+            _ => {}
         }
         let listing = &request(action::GROUPS, Position::default());
         let list = async |node| succeeded(self.call(&broker, node, listing).await?);
@@ -372,6 +376,11 @@ impl SchemaLog for Log {
                 (_, Err(why)) => Appended::Failed(why),
             })
         })
+    }
+
+    fn is_claimed(&self) -> bool {
+        let configs = self.broker().map(|broker| broker.image().configs().topic(&self.topic));
+        configs.is_ok_and(|all| all.get(PROTECTION).is_some_and(|value| value.trim() == EXCLUSIVE))
     }
 
     fn lineage(&self) -> String {

@@ -188,6 +188,7 @@ impl Turn<'_> {
             }
         })?;
         if resource.kind == ResourceType::Topic {
+            super::topics::protected::check_configs(&new, &old)?;
             self.check_tiering(&new, &old)?;
         } else if resource.kind == ResourceType::Broker {
             self.check_backup(&new, &old)?;

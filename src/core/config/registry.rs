@@ -19,6 +19,8 @@ pub const PROTECTION: &str = "vltava.registry.protection";
 pub const SHARED: &str = "shared";
 /// Its value from the first write on.
 pub const EXCLUSIVE: &str = "exclusive";
+/// Its value when an operator has taken the topic from the registry.
+pub const OFF: &str = "off";
 /// The prefix of Confluent's topic configs.
 pub const CONFLUENT: &str = "confluent.";
 const ANONYMOUS: &str = "vltava.registry.anonymous";

@@ -63,6 +63,10 @@ impl<'a> Call<'a> {
             None => Ok(named.clone()),
         };
         match self.request.route {
+            Route::SkipIds => {
+                let counter = self.store.is_copy(self.lineage).then(|| self.counter("", 0));
+                Ok(Outcome { records: counter.into_iter().collect(), ..Outcome::default() })
+            }
             Route::Root => Ok(json!({}).into()),
             Route::Types => Ok(json!(["JSON", "PROTOBUF", "AVRO"]).into()),
             // These four show only what the user may see.
@@ -127,15 +131,16 @@ impl<'a> Call<'a> {
 
     /// The highest id that may be in use in the context of `subject`.
     fn last_id(&self, subject: &str) -> i32 {
-        let Counter { id, lineage } = self.store.counter(subject::split(subject).0);
-        let is_copy = id > 0 && lineage.as_deref() != Some(self.lineage);
-        id.saturating_add(if is_copy { SKIPPED_IDS } else { 0 })
+        let Counter { id, skips, .. } = self.store.counter(subject::split(subject).0);
+        let due = self.store.skips(self.lineage).saturating_sub(skips).max(0);
+        id.saturating_add(due.saturating_mul(SKIPPED_IDS))
     }
 
     /// The counter of the context of `subject`, after `id` was given.
     fn counter(&self, subject: &str, id: i32) -> Record {
         let (id, lineage) = (id.max(self.last_id(subject)), Some(self.lineage.to_owned()));
+        let skips = self.store.skips(self.lineage);
         let key = Key::Counter(subject::split(subject).0.to_owned());
-        (key.to_bytes(), Some(json!(Counter { id, lineage }).to_string()))
+        (key.to_bytes(), Some(json!(Counter { id, lineage, skips }).to_string()))
     }
 }

@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::{Call, Decided, Outcome};
 use crate::{
-    access::CONFIGURE,
+    access::{CONFIGURE, WRITE},
     contract,
     error::{Error, INVALID_CONFIG, INVALID_MODE, NO_CONFIG, NO_MODE, NO_SUBJECT, fail},
     records::{Key, Setting},
@@ -87,6 +87,10 @@ impl Call<'_> {
                 echo.insert(key.replace("Level", ""), value.clone());
                 config.insert(key.to_owned(), value);
             }
+        }
+        // Others' registrations under this subject would go there.
+        if let Some(alias) = echo.get("alias").and_then(Value::as_str).filter(|a| !a.is_empty()) {
+            self.user.require(WRITE, &subject::qualify(alias, subject))?;
         }
         if echo.is_empty() {
             return fail(INVALID_CONFIG, "The config has no known key, such as \"compatibility\".");

@@ -173,6 +173,8 @@ pub(super) async fn loss(here: &mut Admin) -> String {
     };
     let known = tokio::time::timeout(PAUSE * 2, asked).await.ok().and_then(Result::ok);
     let (left_out, behind) = known.unzip();
+    // Before the first topic is created here, nothing is known.
+    let behind = behind.filter(|all| !all.is_empty());
     let records = match behind.and_then(|all| all.into_values().sum::<Option<i64>>()) {
         _ if let Some(lines) = left_out.flatten() => format!(
             "whole topics are missing here ({}), and perhaps records of others",

@@ -70,7 +70,7 @@ fn verdicts(
         };
         let configs =
             topic.and_then(|t| image.configs().get(&ConfigResource::topic(Arc::clone(&t.name))));
-        let get = |key: &str| configs?.get(key).map(String::as_str);
+        let get = |key: &str| configs?.get(key).map(|value| value.trim());
         let (rules, is_closed) = (Validation::of(get), get(PROTECTION) == Some(EXCLUSIVE));
         if (topic.is_some() && rules.is_none() && !is_closed)
             || may_write(broker, caller, named).is_err()

@@ -58,10 +58,7 @@ impl Turn<'_> {
         let Some(topic) = self.image().topics().by_name(&t.name) else {
             return Err(Refusal::bare(ErrorCode::UnknownTopicOrPartition));
         };
-        if self.image().configs().topic(&t.name).contains_key(crate::config::registry::PROTECTION) {
-            let text = "The topic holds the schema registry, which needs exactly one partition.";
-            return Err(Refusal::new(ErrorCode::PolicyViolation, text));
-        }
+        super::protected::forbid(&self.image().configs().topic(&t.name), "add partitions")?;
         let (id, old) = (topic.id, topic.partition_count());
         let factor = topic.partitions.head().map_or(0, |p| p.replicas.len());
         let more = additional(&t.name, old, t.count)?;

@@ -5,6 +5,7 @@ mod changes;
 mod kept_markers;
 pub(super) mod mirrored;
 pub(super) mod names;
+pub(super) mod protected;
 mod reclaim;
 mod tiered;
 mod undelete;
@@ -118,6 +119,7 @@ impl Turn<'_> {
             .schema
             .validate(&resource, &configs, &Properties::new())
             .map_err(|text| Refusal::new(ErrorCode::InvalidConfig, text))?;
+        protected::check_configs(&configs, &Properties::new())?;
         self.check_tiering(&configs, &Properties::new())?;
         let placed = if t.assignments.is_empty() { self.placed(t) } else { self.assigned(t) }?;
         self.check_partition_limit(&t.name, placed.len(), *validated)?;

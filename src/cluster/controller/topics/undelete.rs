@@ -32,12 +32,7 @@ impl Turn<'_> {
     pub(super) fn delete(&mut self, topic: &Topic) -> Result<(), Refusal> {
         let (id, keep_ms) = (topic.id, self.policy().undelete_ms);
         let configs = self.image().configs().topic(&topic.name);
-        if configs.contains_key(crate::config::registry::PROTECTION) {
-            let text = "The topic holds the schema registry. To delete it, first unset \
-                 vltava.registry.listener on all brokers, and delete the topic config \
-                 vltava.registry.protection.";
-            return Err(Refusal::new(ErrorCode::PolicyViolation, text));
-        }
+        super::protected::forbid(&configs, "delete it")?;
         // A mirror creates its topics again, under the same ids.
         if keep_ms == 0 || INTERNAL_TOPICS.contains(&&*topic.name) || configs.contains_key(ORIGIN) {
             self.draft.push(Record::RemoveTopic { id });

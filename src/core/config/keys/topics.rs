@@ -143,8 +143,9 @@ keys! {
     /// Whether a validated key or value must also match its schema.
     "vltava.schema.validation.payload": boolean(false);
     /// Set by the schema registry on its topic, which is then only compacted and cannot be deleted.
-    /// With `exclusive`, clients cannot produce to it.
-    "vltava.registry.protection": string().one_of(&["shared", "exclusive"]);
+    /// With `exclusive`, clients cannot produce to it. `off` ends this, and makes the registry
+    /// read-only.
+    "vltava.registry.protection": string().one_of(&["shared", "exclusive", "off"]);
     /// Size, in bytes, at which a segment is rolled, without a lower bound; for tests.
     "internal.segment.bytes": int().internal() => internal_segment_bytes: Option<i32>;
 }

@@ -17,7 +17,10 @@ def topic(lab: Lab) -> None:
     api.register("kept-value", avro("a"))
     for key, value in [(PROTECTION, "exclusive"), ("cleanup.policy", "compact"), ("flush.messages", "1")]:
         lab.equal(key, wire.describe(at, wire.TOPIC, TOPIC, key)[0], value)
-    lab.equal("its configs can change", wire.alter(at, wire.TOPIC, TOPIC, **EXPIRING)[0], 0)
+    lab.check("it stays compacted", wire.alter(at, wire.TOPIC, TOPIC, **EXPIRING)[0], "no error")
+    for key in [PROTECTION, "cleanup.policy"]:
+        lab.check(f"it keeps {key}", admin.alter(at, TOPIC, key, None, 10), "no error")
+    lab.equal("other configs can change", wire.alter(at, wire.TOPIC, TOPIC, **EXPIRING | {"cleanup_policy": "compact"})[0], 0)
     end = node.end(TOPIC)
     errors = {"DeleteTopics": admin.delete(at, TOPIC, 10), "DeleteRecords": wire.delete_records(at, TOPIC, end)[0],
               "CreatePartitions": wire.grow(at, TOPIC, 2)[0], "Produce": wire.produce(at, TOPIC, ["{}"], keys=["{}"]).error,
@@ -53,7 +56,7 @@ def topic(lab: Lab) -> None:
     del node.changes[LISTENER]
     node.restart()
     lab.check("the protection outlasts the listener", admin.delete(at, TOPIC, 10), "no error")
-    lab.equal("the way back to another registry", admin.alter(at, TOPIC, PROTECTION, None, 10), 0)
+    lab.equal("the way back to another registry", admin.alter(at, TOPIC, PROTECTION, "off", 10), 0)
     eventually("a client's write", lambda: wire.produce(at, TOPIC, ["{}"], keys=["{}"]).error == 0)
     lab.equal("then the topic can be deleted", admin.delete(at, TOPIC, 10), 0)
 

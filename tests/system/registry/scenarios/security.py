@@ -152,6 +152,7 @@ def authorization(lab: Lab, secured: Secured) -> None:
     lab.responds("IMPORT needs the cluster", stranger.send("PUT", "/mode/own-key", {"mode": "IMPORT"}), 403)
     lab.responds("IMPORT by a super user", secured.admin.send("PUT", "/mode/own-key", {"mode": "IMPORT"}), 200)
     lab.responds("an explicit id needs the cluster", stranger.post("own-key", '"int"', id=500, version=1), 403)
+    lab.responds("an alias needs its target", stranger.send("PUT", "/config/own-value", {"alias": "orders-value"}), 403)
     lab.responds("an alias is set", secured.admin.send("PUT", "/config/own-value", {"alias": "orders-value"}), 200)
     lab.responds("and followed", secured.admin.get("/subjects/own-value/versions/1"), 200, "orders-value")
     lab.responds("an alias grants no read", stranger.get("/subjects/own-value/versions/1"), 403)

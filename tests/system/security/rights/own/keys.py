@@ -18,7 +18,7 @@ ALL_BROKERS, ORDERS = (4, ""), (2, "orders")
 ORIGIN, AN_ORIGIN = "vltava.mirror.origin", "BwcHBwcHBwcHBwcHBwcHBw/0/0"
 UNFINISHED, CAUGHT_UP = "vltava.mirror.unfinished", "vltava.mirror.caught.up"
 #: Ordinary topic configs, each with a valid value.
-OF_TOPICS = {"vltava.registry.protection": "shared", "vltava.schema.validation.payload": "true"}
+OF_TOPICS = {"vltava.registry.protection": "off", "vltava.schema.validation.payload": "true"}
 #: Without ACLs; with AlterConfigs and Create; with every ACL, so ClusterAction too; a super user.
 COLUMNS = ["nobody", "configurer", "all", "root"]
 SCRUB, MANAGE, TIER = 22092, 22093, 22094
