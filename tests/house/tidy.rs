@@ -287,7 +287,8 @@ fn check_room(
         };
         // In a crate that is one module, `crate::quorum` may be a part of that crate.
         let root = Path::new("src").join(name);
-        if root.join("lib.rs").exists() && root.join(to).is_dir() {
+        let is_part = root.join(to).is_dir() || root.join(to).with_extension("rs").exists();
+        if root.join("lib.rs").exists() && is_part {
             continue;
         }
         if rooms.contains_key(to) && to != name && !room.uses.contains(to) {
