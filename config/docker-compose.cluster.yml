@@ -1,6 +1,7 @@
 # Three nodes, each broker and controller: docker compose -f config/docker-compose.cluster.yml up -d
 # Programs on this machine find them at localhost:9092, 9192 and 9292, other containers of this file at
 # kafka-1:19092 and so on. Any one node may fail.
+# For the schema registry, set VLTAVA_REGISTRY_LISTENER: ":8081" and publish that port.
 services:
   kafka-1:
     image: vltava

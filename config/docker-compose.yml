@@ -1,6 +1,7 @@
 # One node: docker compose -f config/docker-compose.yml up -d
 # Programs on this machine find it at localhost:9092, other containers of this file at kafka:19092.
 # The variables are those of Apache's image; docs/container.md has the others.
+# For the schema registry, set VLTAVA_REGISTRY_LISTENER: ":8081" and publish that port.
 services:
   kafka:
     image: vltava

@@ -49,6 +49,18 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         ],
     ),
     (
+        "Schemas",
+        &[
+            ("schemas", "List, register, check, compare and copy schemas"),
+            ("avro-console-producer", "Produce lines of JSON as Avro"),
+            ("avro-console-consumer", "Print Avro records as JSON"),
+            ("protobuf-console-producer", "Produce lines of JSON as Protobuf"),
+            ("protobuf-console-consumer", "Print Protobuf records as JSON"),
+            ("json-schema-console-producer", "Produce lines of JSON as JSON Schema"),
+            ("json-schema-console-consumer", "Print JSON Schema records as JSON"),
+        ],
+    ),
+    (
         "Groups",
         &[
             ("groups", "List groups of all types"),
@@ -112,7 +124,7 @@ pub(super) fn text() -> String {
     for (group, commands) in GROUPS {
         let _ = writeln!(out, "\n{group}:");
         for (words, summary) in *commands {
-            let _ = writeln!(out, "  {words:27}{summary}");
+            let _ = writeln!(out, "  {words:30}{summary}");
         }
     }
     out + "\nvltava COMMAND --help describes a command; vltava --version prints the version.\n"

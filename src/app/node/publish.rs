@@ -211,7 +211,7 @@ impl Publisher {
                     let is_synced =
                         |image: &Image| schema::is_synced(&image.configs().topic(&resource.name));
                     if is_synced(delta.base()) != is_synced(image) {
-                        topics.insert(TRANSACTIONS_TOPIC.into());
+                        topics.extend(schema::SYNCED_ALONG.map(Arc::from));
                     }
                     topics.insert(Arc::clone(&resource.name));
                 }

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use super::offsets_log::TRANSACTIONS_TOPIC;
+use super::offsets_log::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use crate::{
     config::{
         CompressionType, Layers, ServerConfig, TimestampType, TopicConfig, client_metrics,
@@ -26,6 +26,9 @@ use crate::{
 };
 
 const FLUSH: &str = "flush.messages";
+/// These are synced while any topic is. If they lost their part of a transaction whose records have
+/// survived, it would hang, or its input would be processed twice.
+pub(super) const SYNCED_ALONG: [&str; 2] = [TRANSACTIONS_TOPIC, OFFSETS_TOPIC];
 
 /// Whether clients can write to a topic with these configs, and it is synced.
 pub(super) fn is_synced(keys: &Properties) -> bool {
@@ -48,8 +51,7 @@ pub(crate) fn partition_settings(
         // The source says what is deleted: the copy begins where its log begins.
         (config.retention_ms, config.retention_bytes) = (-1, -1);
     }
-    // If the coordinator forgot a transaction whose records have survived, that would hang.
-    if topic == TRANSACTIONS_TOPIC && !keys.contains_key(FLUSH) {
+    if SYNCED_ALONG.contains(&topic) && !keys.contains_key(FLUSH) {
         let mut all = image.configs().of_kind(ResourceType::Topic);
         if all.any(|(_, keys)| is_synced(keys)) {
             config.flush_messages = 1;

@@ -198,7 +198,7 @@ async fn a_share_partition_moves_with_its_leader() {
     let next = super::leader(&mut b.raw, "orders", Some(leader)).await;
     let mut c = Member::of(&nodes[next], "c").await;
     let (start, mut seen) = (Instant::now(), Vec::new());
-    while seen.iter().map(|(from, to, _)| to - from + 1).sum::<i64>() < 10 {
+    while seen.iter().map(|(from, to, _): &(i64, i64, _)| to - from + 1).sum::<i64>() < 10 {
         let request = ShareFetchRequest { max_wait_ms: 500, ..c.request(topic, &[]) };
         let answer = c.raw.ask(&request, 2).await;
         assert_eq!(answer.error_code, ErrorCode::None);
