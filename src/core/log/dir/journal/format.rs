@@ -150,11 +150,14 @@ impl Contents {
     pub(super) fn parse(file: &[u8]) -> Self {
         let mut pages = file.chunks_exact(PAGE_BYTES).map(Page::parse).zip(1_usize..);
         let headers = pages.by_ref().take(HEADER_PAGES).filter_map(|(page, _)| page);
-        let Some(generation) = headers.map(|page| page.generation).max() else {
-            let is_corrupt = pages.any(|(page, _)| page.is_some_and(|p| !p.payload.is_empty()));
-            return Self { is_corrupt, ..Self::default() };
+        let named = headers.map(|page| page.generation).max();
+        // Without its header, the newest commits must still be compared with the segments.
+        let written = pages.clone().filter_map(|(page, _)| page.filter(|p| !p.payload.is_empty()));
+        let Some(generation) = named.or_else(|| written.map(|page| page.generation).max()) else {
+            return Self::default();
         };
-        let (mut out, mut used) = (Self { generation, ..Self::default() }, HEADER_PAGES);
+        let (mut out, mut used) =
+            (Self { generation, is_corrupt: named.is_none(), ..Self::default() }, HEADER_PAGES);
         for (page, count) in pages {
             let is_current = |p: &Page<'_>| p.generation == generation && !p.payload.is_empty();
             let Some(page) = page.filter(is_current) else { continue };

@@ -241,6 +241,18 @@ fn a_corrupt_journal_is_kept_until_an_operator_gives_its_records_up() {
 }
 
 #[test]
+fn a_journal_without_its_headers_is_not_taken_for_empty() {
+    let fs = sim(1);
+    let all = batches(&mut journaled(&fs));
+    let file = |path: &str| fs.open(Path::new(path), OpenMode::ReadWrite).unwrap();
+    file(SEGMENT).set_len((all[0].1.len() + all[1].1.len()) as u64).unwrap();
+    file("/data/.vltava_journal.0").write_all_at(&[&[0; 2 * PAGE_BYTES]], 0).unwrap();
+    let opened = LogDir::complete_segments(&(Arc::new(fs.clone()) as _), Path::new("/data"));
+    assert!(opened.unwrap_err().to_string().contains("it is corrupt"));
+    assert!(batches(&mut recover(&fs)) == all);
+}
+
+#[test]
 fn deleted_records_stay_deleted() {
     let fs = sim(1);
     let mut log = journaled(&fs);

@@ -122,8 +122,15 @@ impl LogDir {
             let tp = TopicPartition::from_dir_name(partition);
             let Some(tp) = tp.filter(|_| !partition.contains(['/', '\0'])) else { continue };
             let bases: Vec<_> = self.segment_sizes(&tp)?.into_iter().map(|(b, _)| b).collect();
-            // Recovery reports a segment that somebody has deleted.
             if !bases.contains(&base) {
+                let last = entries.iter().map(|entry| entry.header.last_offset()).max();
+                tracing::error!(
+                    partition,
+                    base,
+                    last,
+                    "Cannot replay the journal: a segment is missing"
+                );
+                out.incomplete.insert(partition);
                 continue;
             }
             let next = bases.into_iter().filter(|other| *other > base).min();
