@@ -59,6 +59,7 @@ fn json() {
         ("'enum':[1.0,2]", "'const':1", ""),
         ("'enum':[1]", "'enum':[1,2]", "2 is rejected"),
         ("'exclusiveMaximum':3", "'maximum':3", "exclusiveMaximum"),
+        ("'maximum':9007199254740992", "'maximum':9007199254740993", "maximum"),
         ("'exclusiveMaximum':3", "'maximum':3,'exclusiveMaximum':true", ""),
         ("'not':{'type':'number'}", "'not':{'type':'integer'}", "not may not"),
         ("'dependencies':{'a':['b']}", "", "dependency"),

@@ -139,6 +139,15 @@ fn json_goes_through_each_format_and_back() {
 }
 
 #[test]
+fn numbers_are_not_changed_where_the_schema_can_hold_them() {
+    let schema = compile(Format::Avro, &[r#"["float","double","long"]"#]);
+    let stored = |text: &str| schema.to_json(&schema.encode(text.as_bytes(), None)?);
+    assert_eq!(stored("9007199254740993").unwrap(), r#"{"long":9007199254740993}"#);
+    assert_eq!(stored("0.1").unwrap(), r#"{"double":0.1}"#);
+    assert!(stored(r#"{"float":1e300}"#).is_err());
+}
+
+#[test]
 fn a_diff_marks_only_what_has_changed() {
     let marked = diff::lines("a\nb\nc\nd", "a\nc\nx\nd,\ne");
     assert_eq!(marked, [(' ', "a"), ('-', "b"), (' ', "c"), ('+', "x"), (' ', "d,"), ('+', "e")]);

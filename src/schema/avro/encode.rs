@@ -96,9 +96,14 @@ impl Encoder<'_> {
             (Kind::Int, _) => write_zigzag(&mut self.out, value.number::<i32>()?.into()),
             (Kind::Long, _) => write_zigzag(&mut self.out, value.number()?),
             (Kind::Float, _) => {
-                self.out.extend((value.number().or_else(special)? as f32).to_le_bytes());
+                let fits = |n: &f64| self.is_check || (*n as f32).is_finite();
+                let number = value.number().filter(fits).or_else(special)?;
+                self.out.extend((number as f32).to_le_bytes());
             }
-            (Kind::Double, _) => self.out.extend(value.number().or_else(special)?.to_le_bytes()),
+            (Kind::Double, _) => {
+                let number = value.number().filter(|n: &f64| self.is_check || n.is_finite());
+                self.out.extend(number.or_else(special)?.to_le_bytes());
+            }
             (Kind::String, Node::String(text)) => self.sized(text.as_bytes()),
             (Kind::Bytes, Node::String(text)) => self.sized(&latin1(text)?),
             (Kind::Fixed(size), Node::String(text)) => {
@@ -118,7 +123,15 @@ impl Encoder<'_> {
         let named = |(index, id): (usize, &Id)| Some((index, only?.get(types[*id].name())?));
         let named = branches.iter().enumerate().find_map(named);
         let mut reason = None;
-        for (index, value) in named.into_iter().chain((0..branches.len()).map(|at| (at, value))) {
+        // A number goes to the branch that rounds it least.
+        let rounding = |at: &usize| match types[branches[*at]].kind {
+            Kind::Float => 2,
+            Kind::Double => 1,
+            _ => 0,
+        };
+        let order =
+            (0..3).flat_map(|rank| (0..branches.len()).filter(move |at| rounding(at) == rank));
+        for (index, value) in named.into_iter().chain(order.map(|at| (at, value))) {
             self.budget.spend(1)?;
             self.size(index);
             let Err(why) = self.value(branches[index], value, depth) else { return Ok(()) };

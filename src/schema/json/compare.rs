@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    ALL, ANY, ARRAY, Bound, FRACTION, INTEGER, Id, OBJECT, Rules, STRING, Schema, Types,
+    ALL, ANY, ARRAY, Bound, FRACTION, INTEGER, Id, Number, OBJECT, Rules, STRING, Schema, Types,
     is_multiple, type_name, type_of,
 };
 use crate::limits::{Budget, COMPARED_DEPTH_MAX, PROBLEMS_MAX, descend};
@@ -329,7 +329,7 @@ fn tighter_keywords(rules: &Rules, types: Types, written: &[&Rules]) -> Vec<&'st
                 && (bound.allows(other.value) || (other.value == bound.value && other.is_exclusive))
         };
         bound.of & types == 0
-            || (bound.of & INTEGER == 0 && !bound.is_upper && bound.allows(0.0))
+            || (bound.of & INTEGER == 0 && !bound.is_upper && bound.allows(Number::default()))
             || written.iter().flat_map(|other| &other.bounds).any(implies)
     };
     let lacks =

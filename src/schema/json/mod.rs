@@ -101,13 +101,32 @@ impl Rules {
 struct Bound {
     keyword: &'static str,
     of: Types,
-    value: f64,
+    value: Number,
     is_upper: bool,
     is_exclusive: bool,
 }
 
+/// The nearest `f64`, and for an integer how far that is off: bounds of 64-bit integers are exact.
+#[derive(Debug, Clone, Copy, Default, PartialEq, PartialOrd)]
+struct Number(f64, i128);
+
+impl std::str::FromStr for Number {
+    type Err = std::num::ParseFloatError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let nearest: f64 = text.parse()?;
+        Ok(Self(nearest, text.parse().map_or(0, |exact: i128| exact - nearest as i128)))
+    }
+}
+
+impl std::fmt::Display for Number {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if self.1 == 0 { self.0.fmt(f) } else { (self.0 as i128 + self.1).fmt(f) }
+    }
+}
+
 impl Bound {
-    fn allows(&self, value: f64) -> bool {
+    fn allows(&self, value: Number) -> bool {
         if value == self.value { !self.is_exclusive } else { (value < self.value) == self.is_upper }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{ALL, ANY, Id, Rules, Schema, is_multiple, type_name, type_of};
+use super::{ALL, ANY, Id, Number, Rules, Schema, is_multiple, type_name, type_of};
 use crate::{
     limits::{Budget, DEPTH_MAX, descend},
     node::{Node, Object},
@@ -82,10 +82,10 @@ impl Schema {
         for bound in rules.bounds.iter().filter(|bound| bound.of & of != 0) {
             budget.spend(value.as_str().map_or(0, |text| text.len() / 64))?;
             let size = match value {
-                Node::String(text) => text.chars().count() as f64,
-                Node::Array(items) => items.len() as f64,
-                Node::Object(object) => object.len() as f64,
-                _ => value.number().unwrap_or(0.0),
+                Node::String(text) => Number(text.chars().count() as f64, 0),
+                Node::Array(items) => Number(items.len() as f64, 0),
+                Node::Object(object) => Number(object.len() as f64, 0),
+                _ => value.number().unwrap_or_default(),
             };
             if !bound.allows(size) {
                 return Ok(Some(format!("it violates {} {}", bound.keyword, bound.value)));
