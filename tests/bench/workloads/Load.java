@@ -11,6 +11,7 @@ import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.Metric;
 import org.apache.kafka.common.MetricName;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.acl.*;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.resource.*;
@@ -148,6 +149,10 @@ public class Load {
             admin.createAcls(acls).all().get();
             // Both brokers apply ACLs and group configs a moment after they have answered.
             Thread.sleep(500);
+            // A batch that arrives before its leader is ready can be overtaken by the next (KAFKA-15591).
+            Map<TopicPartition, OffsetSpec> ends = new HashMap<>();
+            for (int n = 0; n < number("partitions"); n++) ends.put(new TopicPartition(topic, n), OffsetSpec.latest());
+            admin.listOffsets(ends).all().get();
         }
 
         void consume() {
