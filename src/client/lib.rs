@@ -26,6 +26,7 @@ pub mod bootstrap;
 pub mod cluster;
 mod connection;
 pub mod consumer;
+pub mod coordinator_records;
 pub mod fetched;
 mod fetcher;
 pub mod files;

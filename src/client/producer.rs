@@ -59,8 +59,23 @@ impl<T: Send + 'static> Producer<T> {
         properties: &Properties,
         listener: impl Fn(Delivery<'_>, Vec<T>) + Send + Sync + 'static,
     ) -> Result<Self, ClientError> {
-        let read = Reader(properties);
-        let cluster = Cluster::new(Common::new(properties, "producer")?)?;
+        Self::with_credentials(properties, None, listener)
+    }
+
+    /// The same, with `credentials` in place of those that the properties name.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn with_credentials(
+        properties: &Properties,
+        credentials: Option<crate::net::Credentials>,
+        listener: impl Fn(Delivery<'_>, Vec<T>) + Send + Sync + 'static,
+    ) -> Result<Self, ClientError> {
+        let (read, common) = (Reader(properties), Common::new(properties, "producer")?);
+        let cluster = Cluster::new(Common {
+            credentials: credentials.unwrap_or(common.credentials),
+            ..common
+        })?;
         let (terms, sending) = (gathering(read)?, sending(read)?);
         let limits = Limits {
             block_max: read.ms("max.block.ms", 60_000)?,
@@ -181,7 +196,6 @@ impl<T: Send + 'static> Producer<T> {
     /// Flushes, and ends.
     pub async fn close(self) {
         self.flush().await;
-        self.sender.abort();
     }
 
     /// Fences earlier producers of the same transactional id. To be done first, and once.
@@ -218,6 +232,12 @@ impl<T: Send + 'static> Producer<T> {
         }
         let identity = transaction.identity.ok_or_else(no_transactions)?;
         transaction.coordinator.commit(identity).await
+    }
+}
+
+impl<T> Drop for Producer<T> {
+    fn drop(&mut self) {
+        self.sender.abort();
     }
 }
 

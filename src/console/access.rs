@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 
 use super::{
-    Shown, Viewer,
+    Page, Shown, Viewer,
     cluster::Cluster,
     layout::{
         Column::{Number, Text},
@@ -40,11 +40,16 @@ pub(super) async fn acls(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query) 
     let all =
         rules.iter().flat_map(|(resource, entries)| entries.iter().map(move |e| (resource, e)));
     let mut found: Vec<_> =
-        all.filter(|(r, e)| r.name.contains(find) || e.principal.contains(find)).collect();
+        all.filter(|(r, e)| query.finds(&r.name) || query.finds(&e.principal)).collect();
     found.sort_by_key(|(_, entry)| &entry.principal);
-    let rows = found.iter().take(LISTED_MAX).map(|(resource, entry)| acl_row(resource, entry));
-    let columns = ["Principal", "Permission", "Operation", "Type", "Resource", "Pattern", "Host"];
+    let rows = found
+        .iter()
+        .take(LISTED_MAX)
+        .map(|(resource, entry)| acl_row(cluster.page, viewer, resource, entry));
+    let columns =
+        ["Principal", "Permission", "Operation", "Type", "Resource", "Pattern", "Host", ""];
     let content = html! {
+        p.actions { (cluster.page.offer(viewer, &[("add-acl", "Add an ACL")], &[])) }
         (finder("/acls", find, "Filter by principal or resource"))
         (table(columns.map(Text), rows))
         (more(found.len()))
@@ -52,9 +57,18 @@ pub(super) async fn acls(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query) 
     Ok(document("/acls", "ACLs", None, &content))
 }
 
-fn acl_row(resource: &Resource, entry: &Entry) -> Markup {
+fn acl_row(page: &Page, viewer: &Viewer, resource: &Resource, entry: &Entry) -> Markup {
     let permission = Permission::from_code(entry.permission.into());
     let operation = Operation::from_code(entry.operation.into());
+    let values = [
+        ("principal", &*entry.principal),
+        ("permission", permission.map_or("", Permission::name)),
+        ("operation", operation.map_or("", Operation::name)),
+        ("type", resource.kind_name()),
+        ("resource", &resource.name),
+        ("pattern", pattern_name(resource.pattern)),
+        ("host", &entry.host),
+    ];
     html! {
         tr {
             td { (entry.principal) }
@@ -68,6 +82,7 @@ fn acl_row(resource: &Resource, entry: &Entry) -> Markup {
             td { (resource.name) }
             td { (pattern_name(resource.pattern)) }
             td { (entry.host) }
+        td.links { (page.offer(viewer, &[("delete-acl", "Delete")], &values)) }
         }
     }
 }
@@ -76,7 +91,8 @@ pub(super) async fn users(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query)
     viewer.require(Operation::Describe, ResourceKind::Cluster, CLUSTER)?;
     let find = query.get("find");
     let mut users = scram::find(&mut cluster.local()?, &[]).await?;
-    users.retain(|user| user.user.contains(find));
+    users.retain(|user| query.finds(&user.user));
+    let actions = [("set-user", "Password"), ("delete-user", "Delete")];
     let rows = users.iter().take(LISTED_MAX).map(|user| {
         html! {
             tr {
@@ -89,11 +105,13 @@ pub(super) async fn users(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query)
                 td.links {
                     a href=(link("/acls", &[("find", &format!("User:{}", user.user))])) { "ACLs" }
                     a href=(link("/quotas", &[("find", &user.user)])) { "Quotas" }
+                (cluster.page.offer(viewer, &actions, &[("user", &user.user)]))
                 }
             }
         }
     });
     let content = html! {
+        p.actions { (cluster.page.offer(viewer, &[("set-user", "Add a user")], &[])) }
         (finder("/users", find, "Filter by name"))
         (table(["User", "Credentials", ""].map(Text), rows))
         (more(users.len()))
@@ -114,10 +132,18 @@ pub(super) async fn quotas(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query
     let names = |entry: &QuotaEntry| entry.entity.iter().map(|e| e.entity_name.clone()).collect();
     entries.sort_by_cached_key::<Vec<_>, _>(names);
     entries.retain(|entry| {
-        entry.entity.iter().any(|e| e.entity_name.as_deref().unwrap_or_default().contains(find))
+        entry.entity.iter().any(|e| query.finds(e.entity_name.as_deref().unwrap_or_default()))
     });
     let all: Vec<_> = entries.iter().flat_map(|e| e.values.iter().map(move |v| (e, v))).collect();
     let rows = all.iter().take(LISTED_MAX).map(|(entry, quota)| {
+        let (names, limit) = (
+            entry
+                .entity
+                .iter()
+                .map(|e| (&*e.entity_type, e.entity_name.as_deref().unwrap_or("<default>"))),
+            quota.value.to_string(),
+        );
+        let values: Vec<_> = names.chain([("quota", &*quota.key), ("limit", &limit)]).collect();
         html! {
             tr {
                 @for kind in ["user", "client-id", "ip"] {
@@ -136,11 +162,14 @@ pub(super) async fn quotas(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query
                     @else if quota.key == "request_percentage" { (quota.value) "\u{a0}%" }
                     @else { (quota.value) "/s" }
                 }
+            td.links { (cluster.page.offer(viewer, &[("set-quota", "Change")], &values)) }
             }
         }
     });
-    let columns = [Text("User"), Text("Client id"), Text("IP"), Text("Quota"), Number("Limit")];
+    let columns =
+        [Text("User"), Text("Client id"), Text("IP"), Text("Quota"), Number("Limit"), Text("")];
     let content = html! {
+        p.actions { (cluster.page.offer(viewer, &[("set-quota", "Set a quota")], &[])) }
         (finder("/quotas", find, "Filter by user, client id or IP"))
         (table(columns, rows))
         (more(all.len()))

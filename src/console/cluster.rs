@@ -42,7 +42,7 @@ pub(super) type Leaders = BTreeMap<TopicPartition, (i32, Uuid)>;
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
 pub(super) struct Cluster<'a> {
-    page: &'a Page,
+    pub(super) page: &'a Page,
     pub(super) id: String,
     /// Including the fenced ones.
     pub(super) brokers: Vec<DescribeClusterBroker>,

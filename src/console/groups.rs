@@ -18,6 +18,8 @@ use super::{
 };
 use crate::{
     admin::{AdminError, groups::Member},
+    assignments::streams_group,
+    base::ErrorCode,
     metadata::acls::{Operation, ResourceKind},
     now_ms,
 };
@@ -25,7 +27,7 @@ use crate::{
 pub(super) async fn groups(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query) -> Shown {
     let find = query.get("find");
     let mut groups = list_groups(cluster).await?;
-    groups.retain(|g| g.id.contains(find) && (viewer.sees_cluster() || viewer.sees_group(&g.id)));
+    groups.retain(|g| query.finds(&g.id) && (viewer.sees_cluster() || viewer.sees_group(&g.id)));
     let total = groups.len();
     groups.truncate(GROUPS_MAX);
     add_positions(cluster, &mut groups).await;
@@ -54,7 +56,11 @@ impl Page {
         measure(cluster, &mut groups).await?;
         let ([group], now) = (groups, now_ms());
         if !group.is_complete {
-            cluster.warn("The coordinator did not return all offsets of this group.".to_owned());
+            cluster.warn(
+                "Partitions may be missing: the group is rebalancing, or its coordinator did not \
+                 return all offsets."
+                    .to_owned(),
+            );
         }
         let mut history = self.with_history(|h| h.lag(viewer, &group.id));
         history.push((now, group.lag()));
@@ -70,7 +76,12 @@ impl Page {
         let id = query.get("id");
         viewer.require(Operation::Describe, ResourceKind::Group, id)?;
         let (coordinator, mut admin) = cluster.group_coordinator(id).await?;
-        let group = admin.describe_group(id).await?;
+        let group = match admin.describe_group(id).await {
+            Err(e) if e.code() == Some(ErrorCode::GroupIdNotFound) => {
+                streams_group(cluster, coordinator, id).await.ok_or(e)?
+            }
+            other => other?,
+        };
         if group.epochs.is_some() {
             let assigned = group.members.iter().flat_map(|m| m.assignment.iter().chain(&m.target));
             viewer.require_group_topics(assigned.map(|tp| &tp.topic))?;
@@ -80,12 +91,15 @@ impl Page {
         let of: BTreeMap<_, _> =
             group.members.iter().flat_map(|m| m.assignment.iter().map(move |tp| (tp, m))).collect();
         let rows = lags.positions.iter().map(|(tp, position)| {
-            let (partition, next) = (tp.partition.to_string(), position.committed.to_string());
+            let (partition, next) =
+                (tp.partition.to_string(), position.committed.max(0).to_string());
             let place = [("topic", &*tp.topic), ("partition", &partition), ("offset", &next)];
             html! {
                 tr {
                     td { a href=(link("/topic", &[("name", &tp.topic)])) { (tp) } }
-                    td.n { a href=(link("/messages", &place)) { (number(position.committed)) } }
+                    td.n { a href=(link("/messages", &place)) {
+                    @if position.committed < 0 { "none" } @else { (number(position.committed)) }
+                } }
                     td.n { (Total::from(position.end).show(number)) }
                     td.n { (Total::from(position.lag).show(number)) }
                     td.n { (Total::from(position.seconds).show(seconds)) }
@@ -106,7 +120,9 @@ impl Page {
             Number("Time lag"),
             Text("Client"),
         ];
+        let reset = self.offer(viewer, &[("reset-offsets", "Reset offsets")], &[("group", id)]);
         let content = html! {
+            p.actions { (reset) }
             (figures([
                 ("State", html! { (group.state) }),
                 ("Members", html! { (group.members.len()) }),

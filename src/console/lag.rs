@@ -45,7 +45,7 @@ const PARALLEL_FETCHES: usize = 4;
 /// Where a group is in a partition.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Position {
-    /// For a share group, its start offset.
+    /// For a share group, its start offset. -1 if there is none.
     pub(super) committed: i64,
     pub(super) end: Option<i64>,
     pub(super) lag: Option<i64>,
@@ -178,6 +178,7 @@ pub(super) async fn add_positions(cluster: &Cluster<'_>, groups: &mut [Group]) {
         });
         add(&group.group_id, group.error_code, rows.collect());
     }
+    Box::pin(crate::assignments::add_uncommitted(cluster, groups)).await;
 }
 
 /// Adds the end offsets and the lag in records. Returns the leaders of the groups' partitions.
@@ -191,14 +192,25 @@ pub(super) async fn add_lags(
         return Ok(Leaders::new());
     }
     let leaders = leaders(&cluster.topics(Some(&names)).await?);
+    let uncommitted =
+        groups.iter().flat_map(|group| &group.positions).filter(|(_, at)| at.committed < 0);
+    let uncommitted: Leaders =
+        uncommitted.filter_map(|(tp, _)| Some((tp.clone(), *leaders.get(tp)?))).collect();
+    let starts = cluster.offsets(&uncommitted, EARLIEST).await;
     let ends = cluster.offsets(&leaders, LATEST).await;
     for group in groups {
         let is_share = group.is_share();
+        group.positions.retain(|tp, at| at.committed >= 0 || leaders.contains_key(tp));
         for (tp, position) in &mut group.positions {
             position.end = ends.get(tp).copied();
             if !is_share {
+                let next = if position.committed < 0 {
+                    starts.get(tp).copied()
+                } else {
+                    Some(position.committed)
+                };
                 position.lag =
-                    position.end.map(|end| end.saturating_sub(position.committed).max(0));
+                    position.end.zip(next).map(|(end, next)| end.saturating_sub(next).max(0));
             }
         }
     }

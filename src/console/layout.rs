@@ -151,22 +151,18 @@ pub(super) fn table<const N: usize>(
     columns: [Column; N],
     rows: impl IntoIterator<Item = Markup>,
 ) -> Markup {
-    let rows: Vec<_> = rows.into_iter().collect();
+    let mut rows: Vec<_> = rows.into_iter().collect();
+    let columns = columns.map(|column| match column {
+        Column::Text(name) => (name, false),
+        Column::Number(name) => (name, true),
+    });
+    let heads = crate::sort::arrange(&columns, &mut rows);
     html! {
         @if rows.is_empty() { p.quiet { "None." } } @else {
             div.wide {
                 table {
-                    thead {
-                        tr {
-                            @for column in columns {
-                                @match column {
-                                    Column::Text(name) => th { (name) },
-                                    Column::Number(name) => th.n { (name) },
-                                }
-                            }
-                        }
-                    }
-                    tbody { @for row in &rows { (row) } }
+                    thead { tr { (heads) } }
+                tbody { @for row in &rows { (row) } }
                 }
             }
         }
@@ -187,7 +183,9 @@ pub(super) fn finder(path: &str, find: &str, hint: &str) -> Markup {
 /// Says how many of `total` rows were left out.
 pub(super) fn more(total: usize) -> Markup {
     let rest = total.saturating_sub(LISTED_MAX);
-    html! { @if rest > 0 { p.quiet { "and " (rest) " more: use the filter" } } }
+    html! { @if rest > 0 {
+        p.quiet { "and " (rest) " more: use the filter. Sorting covers only the listed rows." }
+    } }
 }
 
 /// A number with a noun that has a regular plural.

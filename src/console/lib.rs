@@ -1,17 +1,22 @@
-//! The page: the cluster in a browser, for reading only. It asks as any client does, logged in as the
+//! The page: the cluster in a browser. It asks as any client does, logged in as the
 //! broker, so that every node can show all of the cluster; [`Viewer`] limits that to a user's ACLs.
 //!
 //! * [`layout`]: frame, style, what all views share; [`total`]: sums with unknown parts.
 //! * [`cluster`]: requests to brokers that may be down; [`lag`]: how far groups are behind.
 //! * [`records`]: browsing, search and tail; [`schemas`]: decoding; [`worker`]: their thread.
 //! * [`history`]: what the plots are made of, [`sampler_driver`] fills it, [`plot`] draws.
-//! * One file a view.
+//! * One file a view; [`actions`]: the forms that write.
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 
 mod access;
+#[doc(hidden)]
+pub mod actions;
+mod assignments;
 mod brokers;
 mod cluster;
+#[doc(hidden)]
+pub mod filter;
 mod groups;
 mod history;
 mod lag;
@@ -26,6 +31,7 @@ mod sampler_driver;
 pub mod schemas;
 mod share_group;
 pub mod sign_in;
+mod sort;
 mod topics;
 mod total;
 mod transactions;
@@ -86,6 +92,7 @@ pub struct Page {
     /// The brokers that did not respond when they were last queried.
     suspects: Mutex<BTreeSet<i32>>,
     scans: Semaphore,
+    writers: actions::Writers,
 }
 
 impl fmt::Debug for Page {
@@ -131,6 +138,7 @@ impl Page {
             own_registry: None,
             suspects: Mutex::default(),
             scans: Semaphore::new(SCANS_MAX),
+            writers: actions::Writers::Nobody,
         }
     }
 
@@ -179,7 +187,10 @@ impl Page {
             return file;
         }
         let query = Query::parse(query);
-        let loaded = timeout(PAGE_TIMEOUT, Box::pin(self.load(viewer, path, &query))).await;
+        let view = timeout(PAGE_TIMEOUT, Box::pin(self.load(viewer, path, &query)));
+        // Records have their own order, over all pages.
+        let loaded =
+            if path == "/messages" { view.await } else { sort::within(&query, view).await };
         let mut document = loaded.unwrap_or_else(|_| {
             let seconds = PAGE_TIMEOUT.as_secs();
             explain(&unavailable(format!("The brokers did not respond within {seconds} s.")))
@@ -196,6 +207,9 @@ impl Page {
     }
 
     async fn load(&self, viewer: &Viewer, path: &str, query: &Query) -> Document {
+        if let Some(name) = path.strip_prefix("/do/") {
+            return self.form(viewer, name, query);
+        }
         let cluster = &match Cluster::open(self).await {
             Ok(cluster) => cluster,
             Err(e) => return explain(&e),

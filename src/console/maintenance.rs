@@ -40,7 +40,7 @@ pub(super) async fn maintenance(cluster: &Cluster<'_>, viewer: &Viewer) -> Shown
         h2 { "Disk space" } (directories(&status))
         h2 { "Moves" } (moves(&status, viewer))
         h2 { "Decommissions" } (removals(&status))
-        h2 { "Deleted topics that can be restored" } (deleted(&status, viewer))
+        h2 { "Deleted topics that can be restored" } (deleted(cluster.page, &status, viewer))
         (tiered(&states, viewer))
     };
     Ok(document("/maintenance", "Maintenance", Some(REFRESH_S), &content))
@@ -129,9 +129,14 @@ fn removals(status: &ManageResponse) -> Markup {
     table([Text("Node"), Text("State"), Number("Replicas left")], rows)
 }
 
-fn deleted(status: &ManageResponse, viewer: &Viewer) -> Markup {
+fn deleted(page: &super::Page, status: &ManageResponse, viewer: &Viewer) -> Markup {
     let now = now_ms();
     let rows = status.deleted.iter().filter(|t| viewer.sees_topic(&t.name)).map(|t| {
+        let restore = page.offer(
+            viewer,
+            &[("undelete-topic", "Restore")],
+            &[("topic", &t.topic_id.to_string()), ("as", &t.name)],
+        );
         html! {
             tr {
                 td { (t.name) }
@@ -140,11 +145,12 @@ fn deleted(status: &ManageResponse, viewer: &Viewer) -> Markup {
                 td.n { (bytes(t.bytes)) }
                 td.n { (ago(now, t.deleted_ms)) " ago" }
                 td.n { "in " (ago(t.expires_ms, now)) }
+            td.links { (restore) }
             }
         }
     });
     let [partitions, size, at, until] = ["Partitions", "Size", "Deleted", "Expires"].map(Number);
-    table([Text("Topic"), Text("Id"), partitions, size, at, until], rows)
+    table([Text("Topic"), Text("Id"), partitions, size, at, until, Text("")], rows)
 }
 
 /// Nothing if no broker has a bucket.

@@ -16,6 +16,19 @@ impl Query {
         self.0.get(name).map(String::as_str).unwrap_or_default()
     }
 
+    pub(super) fn set(&mut self, name: &str, value: &str) {
+        self.0.insert(name.to_owned(), value.to_owned());
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (&**name, &**value))
+    }
+
+    /// Whether `name` passes the filter of a list, which ignores case.
+    pub(super) fn finds(&self, name: &str) -> bool {
+        name.to_lowercase().contains(&self.get("find").trim().to_lowercase())
+    }
+
     /// The value as a number or the like; `None` if there is none, or it is none.
     pub(super) fn parsed<T: FromStr>(&self, name: &str) -> Option<T> {
         self.get(name).trim().parse().ok()

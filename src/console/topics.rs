@@ -80,7 +80,7 @@ impl Page {
     ) -> Shown {
         let find = query.get("find");
         let mut topics = viewer.list_topics(cluster).await?;
-        topics.retain(|t| topic_name(t).contains(find));
+        topics.retain(|t| query.finds(topic_name(t)));
         topics.sort_by(|a, b| (a.is_internal, &a.name).cmp(&(b.is_internal, &b.name)));
         cluster.probe(|_| true).await;
         let leaders = leaders(topics.iter().take(LISTED_MAX));
@@ -125,6 +125,7 @@ impl Page {
             Text(""),
         ];
         let content = html! {
+            p.actions { (self.offer(viewer, &[("create-topic", "Create a topic")], &[])) }
             (finder("/topics", find, "Filter by name"))
             (table(columns, rows))
             (more(topics.len()))
@@ -193,12 +194,19 @@ impl Page {
         let (offline, lacking) = cluster.count_problems(&topic);
         let records = leaders.keys().map(|tp| Some((ends.get(tp)? - starts.get(tp)?).max(0)));
         let hidden = || html! { small.quiet { "needs Describe on the cluster" } };
+        let actions = [
+            ("produce", "Produce"),
+            ("configure-topic", "Configure"),
+            ("empty-topic", "Empty"),
+            ("delete-topic", "Delete"),
+        ];
         let content = html! {
-            @if may(Operation::Read) {
-                p.actions {
+            p.actions {
+                @if may(Operation::Read) {
                     a href=(link("/messages", &[("topic", name)])) { "Browse and search messages" }
                     a href=(link("/messages", &[("topic", name), ("tail", "1")])) { "Live tail" }
                 }
+                @if !topic.is_internal { (self.offer(viewer, &actions, &[("topic", name)])) }
             }
             (figures([
                 ("Partitions", html! { (topic.partitions.len()) }),

@@ -39,7 +39,7 @@ pub(super) async fn transactions(cluster: &Cluster<'_>, viewer: &Viewer, query: 
     }
     listed.retain(|(_, t)| {
         let id = &t.transactional_id;
-        id.contains(find) && viewer.may(Operation::Describe, ResourceKind::TransactionalId, id)
+        query.finds(id) && viewer.may(Operation::Describe, ResourceKind::TransactionalId, id)
     });
     listed
         .sort_by_cached_key(|(_, t)| (!is_open(&t.transaction_state), t.transactional_id.clone()));

@@ -72,6 +72,8 @@ fn versions_are_registered_deleted_and_never_share_an_id() {
             "{'error_code':404,'message':'HTTP 404 Not Found'}",
         ),
         ("GET /config/s", "", "40408"),
+        ("PUT /config/other", "{'alias':'s'}", "alias"),
+        ("GET /subjects?configured=true", "", "['other']"),
         ("POST /subjects/s/", INT, "40401"),
         ("POST /subjects/s/versions?normalize=False", INT, "'version':1,'id':1"),
         ("POST /subjects/s", LONG, "40403"),

@@ -23,6 +23,19 @@ pub struct Reference {
     pub version: i32,
 }
 
+impl std::str::FromStr for Reference {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (name, target) =
+            text.split_once('=').ok_or("expected a reference as NAME=SUBJECT[@VERSION]")?;
+        let numbered =
+            target.rsplit_once('@').and_then(|(subject, n)| Some((subject, n.parse().ok()?)));
+        let (subject, version) = numbered.unwrap_or((target, -1));
+        Ok(Self { name: name.to_owned(), subject: subject.to_owned(), version })
+    }
+}
+
 /// What is absent or null is empty or 0.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]

@@ -41,6 +41,7 @@ mod validation;
 pub mod worker_driver;
 
 pub use access::User;
+pub use api::settings::LEVELS;
 pub use driver::{Appended, Chunk, Position, Registry, SchemaLog};
 pub use error::Error;
 pub use request::{BODY_BYTES_MAX, Request};

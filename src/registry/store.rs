@@ -195,6 +195,11 @@ impl Store {
         self.settings.get(&(kind, subject.to_owned()))
     }
 
+    /// The subjects and contexts that have a config.
+    pub(crate) fn configured(&self) -> impl Iterator<Item = &str> {
+        self.settings.keys().filter(|(kind, _)| *kind == Setting::Config).map(|(_, name)| &**name)
+    }
+
     /// Each key from the subject, its context, the global context or the default.
     pub(crate) fn effective(&self, kind: Setting, subject: &str) -> Value {
         let (key, default) = match kind {

@@ -32,10 +32,11 @@ pub enum Rejection {
 }
 
 type Compiled = Result<Arc<Schema>, String>;
+type ById = BTreeMap<(i32, Guid), Compiled>;
 
 /// The compiled schemas that validation has used.
 #[derive(Debug, Default)]
-pub(crate) struct Cache(RwLock<(BTreeMap<(i32, Guid), Compiled>, usize)>);
+pub(crate) struct Cache(RwLock<(ById, usize)>);
 
 pub(crate) struct Checker<'a> {
     pub(crate) store: &'a Store,

@@ -1,6 +1,7 @@
 //! Arguments in the manner of Kafka's tools: `@file` stands for the lines of a file, mistakes print
 //! the reason and the usage on standard error and give 1, `--help` gives 0.
 
+mod defaults;
 mod spelling;
 
 use std::{
@@ -62,14 +63,15 @@ pub fn options(run: fn(&[String]) -> ExitCode) -> Option<clap::Command> {
 /// The exit code, after help or the mistake was printed.
 pub fn parse<T: Parser>(args: &[String]) -> Result<T, ExitCode> {
     if IS_ASKED.get() {
-        OPTIONS.set(Some(T::command()));
+        OPTIONS.set(Some(defaults::extend(T::command())));
         return Err(ExitCode::SUCCESS);
     }
     vltava_client::notice::set_handler(super::output::note);
-    let command = spelling::lenient(as_kafkas(T::command()));
+    let command = spelling::lenient(as_kafkas(defaults::extend(T::command())));
     let words = expand(&command, args).map_err(|e| super::output::fail(&e))?;
-    let spelling::Rewritten { words, warnings } = spelling::rewrite(&command, words);
+    let spelling::Rewritten { mut words, warnings } = spelling::rewrite(&command, words);
     warnings.iter().for_each(|warning| super::output::note(warning));
+    defaults::fill_in(&command, &mut words).map_err(|e| super::output::fail(&e))?;
     let name = command.get_name().to_owned();
     let matches = command.try_get_matches_from(std::iter::once(name).chain(words));
     let read = matches.and_then(|mut m| {

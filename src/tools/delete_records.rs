@@ -1,27 +1,20 @@
 //! `kafka-delete-records`: deletes the oldest records of partitions (`DeleteRecordsCommand`).
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-    process::ExitCode,
-};
+use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
 
 use clap::Parser;
 use serde::Deserialize;
 
 use super::{
     admin::{
-        self, Admin, AdminError,
-        partitions::{Answers, TopicPartition, by_topic},
+        self, AdminError,
+        partitions::{Answers, TopicPartition, delete_records},
     },
     args,
     output::record_failure,
     table::{Cell, Table, Width, json},
 };
 use crate::bootstrap::Servers;
-use crate::wire::api::offsets::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
-
-const TIMEOUT_MS: i32 = 30_000;
 
 /// This tool helps to delete records of the given partitions down to the specified offset.
 #[derive(Debug, Parser)]
@@ -61,7 +54,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
 fn carry_out(a: &Arguments) -> Result<Answers<i64>, AdminError> {
     let starts = starts(args::read_json(&a.offset_json_file).map_err(AdminError::Usage)?)?;
     let mut admin = a.servers.admin(None)?;
-    admin::run(delete(&mut admin, &starts))
+    admin::run(delete_records(&mut admin, &starts))
 }
 
 /// The new start of each partition.
@@ -79,37 +72,6 @@ fn starts(file: File) -> Result<BTreeMap<TopicPartition, i64>, AdminError> {
         }
     }
     Ok(starts)
-}
-
-async fn delete(
-    admin: &mut Admin,
-    starts: &BTreeMap<TopicPartition, i64>,
-) -> Result<Answers<i64>, AdminError> {
-    let request = |asked: &BTreeSet<TopicPartition>| {
-        let asked = starts.iter().filter(|(tp, _)| asked.contains(tp));
-        let partition = |(partition_index, offset): (i32, &i64)| DeleteRecordsPartition {
-            partition_index,
-            offset: *offset,
-        };
-        let topics = by_topic(asked).into_iter().map(|(name, list)| DeleteRecordsTopic {
-            name: name.to_owned(),
-            partitions: list.into_iter().map(partition).collect(),
-        });
-        DeleteRecordsRequest { topics: topics.collect(), timeout_ms: TIMEOUT_MS }
-    };
-    let partitions = starts.keys().cloned().collect();
-    admin
-        .ask_leaders(&partitions, request, |answer| {
-            let of = answer.topics.into_iter().flat_map(|t| {
-                let name = t.name;
-                t.partitions.into_iter().map(move |p| {
-                    let tp = TopicPartition::new(name.clone(), p.partition_index);
-                    (tp, p.error_code, p.low_watermark)
-                })
-            });
-            of.collect()
-        })
-        .await
 }
 
 fn told(answers: Answers<i64>, as_json: bool) -> String {

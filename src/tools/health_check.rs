@@ -1,7 +1,14 @@
 //! Asks a node on this machine whether it is well, as its own configuration says where it listens,
 //! and creates its initial topics the same way.
 
-use std::time::Duration;
+use std::{
+    io,
+    os::{
+        linux::net::SocketAddrExt as _,
+        unix::net::{SocketAddr, UnixDatagram},
+    },
+    time::Duration,
+};
 
 use super::{
     admin::{self, Admin, AdminError, Bootstrap},
@@ -21,7 +28,49 @@ const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// # Errors
 /// One line: it does not answer, or its cluster does not count on it.
 pub fn ask(config: &ServerConfig) -> Result<(), String> {
-    connect(config).map(drop)
+    connect(config)?;
+    if Unapplied::exists(config) { Err(Unapplied::NOTICE.to_owned()) } else { Ok(()) }
+}
+
+/// Held by a broker until its `vltava.apply.dir` is applied. It is an abstract socket, which the health
+/// check's process can see, needs no writable directory, and does not outlive a killed node.
+#[derive(Debug)]
+pub struct Unapplied {
+    _socket: UnixDatagram,
+}
+
+impl Unapplied {
+    /// What the probes say meanwhile.
+    pub const NOTICE: &str = "vltava.apply.dir is not applied yet; the node's log has any error";
+
+    fn address(config: &ServerConfig) -> io::Result<SocketAddr> {
+        let first = config
+            .listeners
+            .first()
+            .map(|l| format!("{}-{:.60}", l.endpoint.port, l.endpoint.host));
+        SocketAddr::from_abstract_name(format!("vltava-apply-{}", first.unwrap_or_default()))
+    }
+
+    /// The directory that this node applies.
+    #[must_use]
+    pub fn dir(config: &ServerConfig) -> Option<String> {
+        Some(config.layers.get::<String>("vltava.apply.dir"))
+            .filter(|dir| config.roles.broker && !dir.is_empty())
+    }
+
+    /// # Errors
+    /// Another node has the same listener.
+    pub fn hold(config: &ServerConfig) -> io::Result<Self> {
+        Ok(Self { _socket: UnixDatagram::bind_addr(&Self::address(config)?)? })
+    }
+
+    /// Whether the node of `config` holds it.
+    #[must_use]
+    pub fn exists(config: &ServerConfig) -> bool {
+        let connect = || UnixDatagram::unbound()?.connect_addr(&Self::address(config)?);
+        Self::dir(config).is_some()
+            && !connect().is_err_and(|e| e.kind() == io::ErrorKind::ConnectionRefused)
+    }
 }
 
 /// Creates `topic` with the node's own credentials, unless it exists. False if too few brokers are

@@ -3,13 +3,13 @@
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 
+pub mod apply;
 pub mod args;
 pub mod command;
 pub mod health_check;
 pub mod output;
 pub mod progress;
 pub mod releases;
-pub mod schema;
 mod schemas;
 pub mod scrub;
 pub mod server_file;
@@ -36,6 +36,7 @@ mod log_dirs;
 mod manage;
 pub mod mirror;
 mod new_offsets;
+mod profile;
 mod quorum;
 mod reassign;
 mod safe_to_stop;
@@ -48,6 +49,7 @@ mod transactions;
 mod when;
 
 use command::Command;
+pub use vltava_client::coordinator_records as schema;
 use vltava_client::{
     self as client, admin, base, config, metadata, net, os, record, security, wire,
 };
@@ -167,6 +169,24 @@ pub const COMMANDS: &[Command] = &[
         script: None,
         arguments: "PRINCIPAL OPERATION RESOURCE --bootstrap-server …",
         run: acls::explain::run,
+    },
+    Command {
+        words: "apply",
+        script: None,
+        arguments: "-f FILE|DIR [--dry-run|--check] [--prune KIND=REGEX] …",
+        run: apply::run,
+    },
+    Command {
+        words: "export",
+        script: None,
+        arguments: "[--dir DIR] --bootstrap-server …",
+        run: apply::export::run,
+    },
+    Command {
+        words: "profile",
+        script: None,
+        arguments: "set|use|list|delete …",
+        run: profile::run,
     },
     Command { words: "acl learn", script: None, arguments: "[LOG]", run: acls::learn::run },
     Command {

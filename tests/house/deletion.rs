@@ -72,6 +72,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("src/app/takeover/tiered.rs:save_tiered_epochs", "a start marker"),
     ("src/app/takeover/tiered.rs:replace_kafka_lists", "Kafka's list of remote segments, rebuilt"),
     ("src/app/cli/init/mod.rs:put", "a new config file"),
+    ("src/tools/profile.rs:run", "a client profile"),
     ("src/app/cli/dev.rs:run", "the temporary directory of `vltava dev`"),
 ];
 

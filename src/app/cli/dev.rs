@@ -50,6 +50,9 @@ struct Arguments {
     /// By default 9092, or the one that --dir has.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_000))]
     port: Option<u16>,
+    /// A YAML file or directory to apply before the cluster is ready, as `vltava apply` does.
+    #[arg(long, value_name = "FILE|DIR")]
+    apply: Option<PathBuf>,
 }
 
 /// One node of the cluster.
@@ -70,9 +73,9 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     let mut is_in_use = false;
     let done = prepare(&arguments, &dir).and_then(|mut nodes| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let served = runtime
-            .map_err(|e| e.to_string())
-            .and_then(|runtime| runtime.block_on(serve(&mut nodes, &dir)));
+        let served = runtime.map_err(|e| e.to_string()).and_then(|runtime| {
+            runtime.block_on(serve(&mut nodes, &dir, arguments.apply.as_deref()))
+        });
         stop(&mut nodes);
         is_in_use = nodes.iter().any(|node| Use::of(&node.config) != Use::Stopped);
         served
@@ -108,6 +111,7 @@ fn text(dir: &Path, id: u16, count: u16, first_port: u16) -> String {
         "node.id={id}\nprocess.roles={roles}\ncontroller.quorum.voters={}\n\
          controller.listener.names=CONTROLLER\nlisteners=PLAINTEXT://{HOST}:{}{quorum}\n\
          vltava.http.listener={HOST}:{}\nvltava.http.page=true\n{}\n{}\n\
+         vltava.http.page.writes=true\n\
          default.replication.factor={replicas}\nmin.insync.replicas={min_isr}\n\
          group.initial.rebalance.delay.ms=0\noffsets.topic.replication.factor={replicas}\n",
         voters.join(","),
@@ -249,7 +253,7 @@ impl Node {
 }
 
 /// Starts the nodes, and waits for a signal.
-async fn serve(nodes: &mut [Node], dir: &Path) -> Result<(), String> {
+async fn serve(nodes: &mut [Node], dir: &Path, files: Option<&Path>) -> Result<(), String> {
     let failed = |e: std::io::Error| format!("cannot start the nodes: {e}");
     let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
     let mut signals =
@@ -279,12 +283,12 @@ async fn serve(nodes: &mut [Node], dir: &Path) -> Result<(), String> {
         futures::future::select_all(signals.iter_mut().map(|signal| Box::pin(signal.recv())));
     tokio::select! {
         _ = stopped => Ok(()),
-        failure = watch(nodes, dir, &registry) => Err(failure),
+        failure = watch(nodes, dir, &registry, files) => Err(failure),
     }
 }
 
 /// Returns only if the cluster fails to start.
-async fn watch(nodes: &mut [Node], dir: &Path, registry: &str) -> String {
+async fn watch(nodes: &mut [Node], dir: &Path, registry: &str, files: Option<&Path>) -> String {
     let deadline = tokio::time::Instant::now() + START_TIMEOUT;
     for at in 0..nodes.len() {
         loop {
@@ -301,10 +305,34 @@ async fn watch(nodes: &mut [Node], dir: &Path, registry: &str) -> String {
             }
         }
     }
+    if let Some(files) = files
+        && let Err(why) = apply(nodes, registry, files).await
+    {
+        return format!("--apply {}: {why}", files.display());
+    }
     print(&welcome(nodes, dir, registry));
     loop {
         nodes.iter_mut().filter_map(Node::ended).for_each(|why| note(&why));
         tokio::time::sleep(POLL * 10).await;
+    }
+}
+
+/// In a process of its own, which prints the changes and any error.
+async fn apply(nodes: &[Node], registry: &str, files: &Path) -> Result<(), String> {
+    let mut command = Command::new(std::env::current_exe().map_err(|e| e.to_string())?);
+    let first = nodes.iter().find_map(|node| node.config.advertised_listeners.first());
+    command
+        .args(["apply", "--file"])
+        .arg(files)
+        .args(first.map(|at| format!("--bootstrap-server={}:{}", at.host, at.port)));
+    command.args(registry.starts_with("http").then(|| format!("--registry-url={registry}")));
+    let mut child = command.spawn().map_err(|e| e.to_string())?;
+    loop {
+        match child.try_wait().map_err(|e| e.to_string())? {
+            Some(status) if status.success() => return Ok(()),
+            Some(_) => return Err("failed, so the cluster is stopped".to_owned()),
+            None => tokio::time::sleep(POLL).await,
+        }
     }
 }
 

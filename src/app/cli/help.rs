@@ -39,6 +39,8 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         &[
             ("topics", "Create, describe, alter and delete topics"),
             ("undelete", "Restore a deleted topic"),
+            ("apply", "Make topics, users, ACLs and schemas match YAML files"),
+            ("export", "Write a cluster as such files"),
             ("configs", "Describe and alter configs, quotas and SCRAM users"),
             ("console-producer", "Produce lines from standard input"),
             ("console-consumer", "Print the records of a topic"),
@@ -74,6 +76,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
         "Cluster",
         &[
+            ("profile", "Store the addresses and credentials of clusters"),
             ("cluster", "Show the cluster id and brokers, or unregister one"),
             ("metadata-quorum", "Describe the quorum, and add or remove controllers"),
             ("balance", "Even out replicas, bytes and leaders"),

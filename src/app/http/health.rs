@@ -94,6 +94,12 @@ pub(super) fn readiness(subject: &Subject) -> Vec<Check> {
     }
     if is_broker {
         checks.extend([recovery(subject), broker(subject)]);
+        checks.extend(
+            subject
+                .unapplied
+                .borrow()
+                .map(|why| Check::bad("apply", why, "wait, or correct the files")),
+        );
     }
     checks
 }

@@ -13,7 +13,9 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use vltava_console::{
-    Answer, CONTENT_SECURITY_POLICY, Page, Reasons, asset,
+    Answer, CONTENT_SECURITY_POLICY, Page, Reasons, Viewer,
+    actions::{Attempt, Writers},
+    asset,
     sign_in::{parse_form, render_form},
 };
 
@@ -22,8 +24,10 @@ use super::{
     listener::{Peer, REQUEST_BYTES_MAX},
     origin,
 };
-use crate::metrics::Subject;
+use crate::{base::ErrorCode, metrics::Subject, security::audit::sanitize, telemetry};
 
+/// A record or a schema of 1 MiB, with every byte escaped.
+const FORM_BYTES_MAX: usize = 4 << 20;
 /// How long until a node that starts is looked at again.
 const START_PAUSE: Duration = Duration::from_secs(1);
 
@@ -47,23 +51,24 @@ impl Window {
             return Some(page);
         }
         let settings = &self.subject.settings;
-        let image = broker.image();
-        let at = image.brokers().get(settings.node_id)?;
-        let at = at.endpoint(&settings.inter_broker_listener)?;
-        let (host, port) = (&at.host, at.port);
-        let is_ipv6 = host.contains(':');
-        let bootstrap = if is_ipv6 { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        let bootstrap = broker.own_address()?;
         let subject = Arc::clone(&self.subject);
         let reasons = move |group: &str| reasons(&subject, group);
         let subject = Arc::clone(&self.subject);
         Some(self.page.get_or_init(|| {
+            let writers = match settings.layers.get("vltava.http.page.writes") {
+                false => Writers::Nobody,
+                true if settings.is_secured() => Writers::Identified,
+                true => Writers::Anybody,
+            };
             let page = Page::new(bootstrap, reasons)
+                .with_writers(writers)
                 .coming_in(broker.credentials.clone())
                 .with_quorum_check(move || quorum_problem(&subject))
                 .with_schema_registry(settings.schema_registry())
                 .with_own_registry(
                     crate::config::registry::address(settings)
-                        .and(self.subject.registry.get().cloned()),
+                        .and_then(|_| self.subject.registry.get().cloned()),
                 );
             Arc::new(page)
         }))
@@ -98,15 +103,13 @@ impl Window {
             return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
         };
         match (request.method, uri.path()) {
-            (Method::POST, "/sign-in" | "/sign-out") if !origin::is_same_origin(headers) => {
+            (Method::POST, _) if !origin::is_same_origin(headers) => {
                 (StatusCode::FORBIDDEN, "the form was submitted from another site\n")
                     .into_response()
             }
             (Method::POST, "/sign-in") => {
                 let Ok(form) = to_bytes(body, REQUEST_BYTES_MAX).await else {
-                    let text =
-                        format!("the form is incomplete or over {REQUEST_BYTES_MAX} bytes\n");
-                    return (StatusCode::PAYLOAD_TOO_LARGE, text).into_response();
+                    return too_large(REQUEST_BYTES_MAX);
                 };
                 let (credential, next) = parse_form(&String::from_utf8_lossy(&form));
                 let Some(cookie) = self.access.sign_in(credential, peer).await else {
@@ -115,6 +118,27 @@ impl Window {
                 // The new session replaces the one that this browser had.
                 self.access.sign_out(headers);
                 redirect(&next, &cookie)
+            }
+            (Method::POST, path) if path.starts_with("/do/") => {
+                let Some(viewer) = self.access.identify(headers, peer).await else {
+                    return respond(render_form(
+                        methods,
+                        path,
+                        headers.contains_key(header::AUTHORIZATION),
+                    ));
+                };
+                let Ok(form) = to_bytes(body, FORM_BYTES_MAX).await else {
+                    return too_large(FORM_BYTES_MAX);
+                };
+                let (page, name) = (Arc::clone(page), path["/do/".len()..].to_owned());
+                // A browser must not cut a change short, or hide it, by disconnecting.
+                let task = tokio::spawn(async move {
+                    let (answer, attempt) =
+                        page.submit(&viewer, &name, &String::from_utf8_lossy(&form)).await;
+                    attempt.into_iter().for_each(|attempt| audit(&viewer, attempt));
+                    answer
+                });
+                task.await.map_or_else(|_| StatusCode::SERVICE_UNAVAILABLE.into_response(), respond)
             }
             (Method::POST, "/sign-out") => redirect("/", &self.access.sign_out(headers)),
             (Method::GET | Method::HEAD, "/sign-in") if methods.password || methods.token => {
@@ -146,6 +170,32 @@ impl Window {
                 None => tokio::time::sleep(START_PAUSE).await,
             }
         }
+    }
+}
+
+fn too_large(max: usize) -> Response {
+    (StatusCode::PAYLOAD_TOO_LARGE, format!("the form is incomplete or over {max} bytes\n"))
+        .into_response()
+}
+
+fn audit(viewer: &Viewer, Attempt { action, resource, result }: Attempt) {
+    macro_rules! emit {
+        ($target:expr) => {
+            tracing::info!(
+                target: $target,
+                operation = format!("Console:{action}"),
+                resource = sanitize(&resource),
+                outcome = result.as_ref().map_or_else(|code| code.name(), |_| "SUCCESS"),
+                principal = sanitize(&viewer.principal.to_string()),
+                address = viewer.host.to_canonical().to_string(),
+                detail = result.as_deref().ok().map(sanitize),
+                "Audit"
+            )
+        };
+    }
+    match result {
+        Ok(_) | Err(ErrorCode::RequestTimedOut) => emit!(telemetry::AUDIT_CHANGES),
+        Err(_) => emit!(telemetry::AUDIT_REJECTED),
     }
 }
 

@@ -40,7 +40,8 @@ pub(super) struct Group {
 struct Lag {
     topic: Arc<str>,
     partition: PartitionId,
-    committed: Offset,
+    /// `None` before the first commit.
+    committed: Option<Offset>,
     /// `None` if the leader did not say.
     records: Option<i64>,
     /// `None` if the leader did not say, or the next record has no timestamp.
@@ -58,7 +59,18 @@ pub(super) async fn standing(broker: &Broker, groups: Vec<GroupStanding>) -> Vec
         let all = group.committed().filter(|(topic, partition, _)| known(topic, *partition));
         all.map(|(topic, partition, at)| ((Arc::clone(topic), partition), at)).collect()
     };
-    let groups: Vec<_> = groups.into_iter().map(|g| (committed(&g), g)).collect();
+    // Without a commit, all of a partition counts as unread.
+    let uncommitted: Vec<_> = groups.iter().map(|g| g.uncommitted(&image)).collect();
+    let names: BTreeSet<Name> = uncommitted.iter().flatten().cloned().collect();
+    let starts = end_offsets::earliest(broker, names.into_iter().collect(), PATIENCE).await;
+    let start = |name: &Name| Some((name.clone(), (*starts.get(name)?).ok()?));
+    let groups: Vec<(Vec<_>, _)> = groups
+        .into_iter()
+        .zip(&uncommitted)
+        .map(|(g, more)| {
+            (committed(&g).into_iter().chain(more.iter().filter_map(start)).collect(), g)
+        })
+        .collect();
     let names: BTreeSet<Name> =
         groups.iter().flat_map(|(read, _)| read).map(|(name, _)| name.clone()).collect();
     let ends = end_offsets::latest(broker, names.into_iter().collect(), PATIENCE).await;
@@ -66,10 +78,26 @@ pub(super) async fn standing(broker: &Broker, groups: Vec<GroupStanding>) -> Vec
     let behind = groups.iter().flat_map(|(read, _)| read).filter(behind).cloned().collect();
     let unread = end_offsets::unread(broker, behind, PATIENCE).await;
     let now_ms = broker.clock.now().wall_ms;
-    let groups = groups.into_iter().map(|(read, standing)| Group {
-        name: printable(&standing.group).into_owned(),
-        lags: read.into_iter().map(|read| lag(read, &ends, &unread, now_ms)).collect(),
-        standing,
+    let groups = groups.into_iter().zip(uncommitted).map(|((read, standing), uncommitted)| {
+        let mut lags: BTreeMap<_, _> = read
+            .into_iter()
+            .map(|read| (read.0.clone(), lag(read, &ends, &unread, now_ms)))
+            .collect();
+        for name in uncommitted {
+            let unknown = Lag {
+                topic: Arc::clone(&name.0),
+                partition: name.1,
+                committed: None,
+                records: None,
+                seconds: None,
+            };
+            lags.entry(name).or_insert(unknown).committed = None;
+        }
+        Group {
+            name: printable(&standing.group).into_owned(),
+            lags: lags.into_values().collect(),
+            standing,
+        }
     });
     groups.collect()
 }
@@ -91,7 +119,7 @@ fn lag(
         _ => (None, None),
     };
     let ((topic, partition), committed) = read;
-    Lag { topic, partition, committed, records, seconds }
+    Lag { topic, partition, committed: Some(committed), records, seconds }
 }
 
 pub(super) fn write(groups: &[Group], detail: Detail, page: &mut Page<'_>) -> fmt::Result {
@@ -116,7 +144,7 @@ pub(super) fn write(groups: &[Group], detail: Detail, page: &mut Page<'_>) -> fm
         (topic, [("partition", lag.partition)])
     };
     let lags = || groups.iter().flat_map(|g| g.lags.iter().map(move |lag| (g, lag)));
-    page.each(&t::COMMITTED, lags().map(|(g, lag)| (labels(g, lag), lag.committed)))?;
+    page.each(&t::COMMITTED, lags().filter_map(|(g, lag)| Some((labels(g, lag), lag.committed?))))?;
     page.each(&t::LAG, lags().filter_map(|(g, lag)| Some((labels(g, lag), lag.records?))))?;
     page.each(&t::LAG_SECONDS, lags().filter_map(|(g, lag)| Some((labels(g, lag), lag.seconds?))))
 }

@@ -50,6 +50,8 @@ pub struct Subject {
     pub replicas: OnceLock<Arc<ReplicaTable>>,
     /// The broker; it may not serve yet.
     pub broker: OnceLock<Arc<Broker>>,
+    /// Why a broker that serves is not ready yet.
+    pub(crate) unapplied: tokio::sync::watch::Sender<Option<&'static str>>,
     pub(super) window: Window,
     clock: Arc<dyn Clock>,
     began: Now,
@@ -73,6 +75,7 @@ impl Subject {
             requests: Arc::default(),
             registry: OnceLock::new(),
             cluster_id: OnceLock::new(),
+            unapplied: Default::default(),
             window: Window::default(),
             quorum: OnceLock::new(),
             metadata: OnceLock::new(),

@@ -270,7 +270,8 @@ metrics! {
             ["consumergroup", "topic", "partition"]
             for "kafka_exporter";
         /// Lag of the group on a partition, in records, up to the last stable offset. Records
-        /// withheld by an open transaction are not counted.
+        /// withheld by an open transaction are not counted. An assigned partition without a commit
+        /// counts from its log start offset.
         LAG: Gauge "kafka_consumergroup_lag" ["consumergroup", "topic", "partition"]
             for "kafka_exporter";
         /// Age of the group's next unconsumed record, by its timestamp, in seconds; 0 without lag.

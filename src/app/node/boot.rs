@@ -199,6 +199,7 @@ pub(crate) fn run_with(
         say_durability(&config);
         let _watched = watchers::begin(&config, warnings.len(), &mut world).await?;
         let registry = watchers::bind_registry(&config).await?;
+        let unapplied = super::apply_driver::hold(&config, &world)?;
         let reading = issuers_driver::start(&config, &world.fs, &world.clock, &world.issuers).await;
         let _reading = reading.map_err(NodeError::Keytab)?;
         let (mut node, dirs) = begin(&config, &world).await?;
@@ -222,8 +223,17 @@ pub(crate) fn run_with(
         }
         tracing::info!(node = %config.node_id, ms = took.as_millis(), "started");
         watchers::started(&world);
-        ready();
-        let ended = signals.wait(&node).await;
+        let applying = async {
+            super::apply_driver::run(&node, &world, unapplied).await;
+            watchers::ready();
+            ready();
+            std::future::pending().await
+        };
+        let ended = tokio::select! {
+            biased;
+            never = applying => never,
+            ended = signals.wait(&node) => ended,
+        };
         drop(registry);
         watchers::stopping(&world);
         shutdown::stop(node, &mut signals).await;

@@ -147,6 +147,20 @@ const ELSEWHERE: &[(&str, &str, &[&str])] = &[
         &["vltava.deletion.hold"],
     ),
     (
+        "tests/nodes/daily/policies.rs",
+        "policies_judge_the_resulting_state_on_every_path",
+        &[
+            "vltava.policy.mode",
+            "vltava.policy.topic.name",
+            "vltava.policy.topic.partitions",
+            "vltava.policy.topic.replicas",
+            "vltava.policy.topic.configs",
+            "vltava.policy.topic.fixed",
+            "vltava.policy.topic.protected",
+            "vltava.policy.topic.exempt",
+        ],
+    ),
+    (
         "tests/nodes/replicas/directories.rs",
         "cordoned_directories_take_no_new_replicas",
         &["cordoned.log.dirs"],

@@ -1,6 +1,7 @@
 //! A node from start to stop: identity, log directories, quorum, broker, listeners, signals, and
 //! the order in which metadata is published.
 
+mod apply_driver;
 mod boot;
 mod broker;
 mod certificates;

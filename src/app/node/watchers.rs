@@ -84,6 +84,10 @@ pub(crate) fn started(world: &World) {
     if let Some(subject) = &world.subject {
         subject.has_started();
     }
+}
+
+/// Also what the node applies at its start is there.
+pub(crate) fn ready() {
     tell("READY=1\nSTATUS=Running");
 }
 

@@ -181,6 +181,17 @@ pub struct Broker {
 }
 
 impl Broker {
+    /// `host:port` of its inter-broker listener, which can be reached wherever the cluster works.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn own_address(&self) -> Option<String> {
+        let image = self.image();
+        let at =
+            image.brokers().get(self.node_id)?.endpoint(&self.settings.inter_broker_listener)?;
+        let (host, port) = (&at.host, at.port);
+        Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
+    }
+
     /// The image that requests are answered from.
     #[must_use]
     pub fn image(&self) -> Arc<Image> {

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::{
-    base::Principal,
+    base::{ErrorCode, Principal},
     net::{ConnInfo, Dispatch, Listener, ListenerHandle, Payer, Response, Service, Shared},
     security::{authorizer::Authorizer, quota::Limited},
     server::{
@@ -21,6 +21,7 @@ use crate::{
         pipeline::Pipeline,
         requests::Requests,
         throttle::Allowance,
+        users::Acting,
     },
     telemetry,
     wire::{
@@ -28,6 +29,7 @@ use crate::{
         codec::{Chunk, DecodeError, Reader},
         frame::{self, ApiKey, RequestHeader},
         message::Message,
+        users::{ActAsRequest, ActAsResponse},
     },
 };
 
@@ -121,6 +123,8 @@ pub struct Session {
     pub(super) by_token: bool,
     /// On listeners where clients log in.
     login: Option<Login>,
+    /// Apart from `principal`, which a re-authentication sets again.
+    acting: Option<Box<Acting>>,
     client_id: Arc<str>,
     software: Arc<Software>,
     /// Of the request at hand.
@@ -191,6 +195,7 @@ impl Service for Clients {
             principal: conn.principal.clone(),
             by_token: false,
             login: Login::at(&*self.admin, conn),
+            acting: None,
             client_id: "".into(),
             software: Arc::default(),
             pipeline: Arc::default(),
@@ -330,9 +335,19 @@ impl Clients {
         let mut r = Reader::new(request);
         let header = frame::decode_request_header(&mut r)?;
         let mut caller = session.caller(conn, &header);
+        let mut host = conn.peer.ip();
+        if let Some(acting) = &session.acting {
+            acting.apply(&mut caller);
+            host = acting.host;
+        }
         let row = header.api().and_then(Row::of);
         let Some(row) = row.filter(|row| row.is_served_by(self.admin.role())) else {
-            return Err(Unserved::Api(header.api_key));
+            return match (header.api(), header.version, &self.broker) {
+                (Some(ApiKey::VltavaActAs), 0, Some(broker)) => {
+                    Ok(self.act_as(broker, session, &caller, &ActAsRequest::decode(&mut r, 0)?))
+                }
+                _ => Err(Unserved::Api(header.api_key)),
+            };
         };
         if !row.key.supports(header.version) {
             if row.key == ApiKey::ApiVersions {
@@ -347,7 +362,6 @@ impl Clients {
         }
         if let Some(authorizer) = &self.authorizer {
             let (image, role) = (self.admin.image(), self.admin.role());
-            let host = conn.peer.ip();
             let access = Access::new(authorizer, (image, role), &caller, host, row.key);
             caller.access = Some(access);
         }
@@ -373,21 +387,38 @@ impl Clients {
             "request"
         );
         let Some(pending) = row.audit.and_then(|begin| begin(&*self.admin, &caller, &r)) else {
-            return self.run(row, conn, caller, request, r);
+            return self.run(row, host, caller, request, r);
         };
-        self.run(row, conn, caller, request, r).map(|outcome| pending.watch(outcome))
+        self.run(row, host, caller, request, r).map(|outcome| pending.watch(outcome))
+    }
+
+    /// It has no row, because it changes the session, as authentication does.
+    fn act_as(
+        &self,
+        broker: &Broker,
+        session: &mut Session,
+        caller: &Caller,
+        request: &ActAsRequest,
+    ) -> Outcome {
+        let Some(acting) = Acting::admit(broker, self.authorizer.as_deref(), caller, request)
+        else {
+            return caller
+                .ready(&ActAsResponse { error_code: ErrorCode::ClusterAuthorizationFailed });
+        };
+        session.acting = Some(Box::new(acting));
+        caller.ready(&ActAsResponse::default())
     }
 
     fn run(
         &self,
         row: &Row,
-        conn: &ConnInfo,
+        host: std::net::IpAddr,
         caller: Caller,
         request: &Bytes,
         mut r: Reader<'_>,
     ) -> Result<Outcome, Unserved> {
         if let (Run::Admin(run), Some(broker)) = (&row.run, &self.broker)
-            && let Some(handed_on) = broker.hand_on(row, &caller, conn.peer.ip(), request)
+            && let Some(handed_on) = broker.hand_on(row, &caller, host, request)
         {
             let (admin, frame, run) = (Arc::clone(&self.admin), request.clone(), *run);
             return Ok(Outcome::InTurn(Box::pin(async move {

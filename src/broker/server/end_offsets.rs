@@ -31,6 +31,7 @@ use crate::{
 const VERSION: i16 = 9;
 /// ListOffsets: the high watermark.
 const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
 /// A leader that has not answered by then is taken for dead.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 
@@ -104,6 +105,24 @@ pub async fn latest(
     partitions: Vec<Name>,
     patience: Duration,
 ) -> BTreeMap<Name, Ends> {
+    listed(broker, partitions, LATEST, patience).await
+}
+
+/// The same for their log start offsets.
+pub async fn earliest(
+    broker: &Broker,
+    partitions: Vec<Name>,
+    patience: Duration,
+) -> BTreeMap<Name, Ends> {
+    listed(broker, partitions, EARLIEST, patience).await
+}
+
+async fn listed(
+    broker: &Broker,
+    partitions: Vec<Name>,
+    timestamp: i64,
+    patience: Duration,
+) -> BTreeMap<Name, Ends> {
     let image = broker.image();
     let mut ends: BTreeMap<Name, Ends> = BTreeMap::new();
     let mut by_leader: BTreeMap<NodeId, Vec<Name>> = BTreeMap::new();
@@ -112,7 +131,7 @@ pub async fn latest(
         match known.map(|p| p.leader) {
             None => _ = ends.insert((topic, partition), Err(ErrorCode::UnknownTopicOrPartition)),
             Some(None) => _ = ends.insert((topic, partition), Err(ErrorCode::LeaderNotAvailable)),
-            Some(Some(leader)) if leader == broker.node_id => {
+            Some(Some(leader)) if leader == broker.node_id && timestamp == LATEST => {
                 let end = offsets::latest(broker, &topic, partition);
                 ends.insert((topic, partition), end);
             }
@@ -120,7 +139,7 @@ pub async fn latest(
         }
     }
     let asked = by_leader.into_iter().map(|(leader, names)| async move {
-        let asked = [names.into_iter().map(|name| (name, LATEST)).collect::<Questions>()];
+        let asked = [names.into_iter().map(|name| (name, timestamp)).collect::<Questions>()];
         let found = ask(broker, leader, &asked, patience).await;
         let [names] = asked;
         (leader, names, found)

@@ -31,6 +31,7 @@ pub mod throttle;
 mod tier;
 pub mod turns;
 pub mod txn_verifier;
+mod users;
 
 pub use api::groups::TopicNames;
 pub use context::Broker;

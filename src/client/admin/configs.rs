@@ -181,3 +181,13 @@ pub fn topic_defaults(
     let topic = describe_topic(&BTreeMap::new(), &layers);
     Ok(topic.into_iter().filter_map(|e| Some((e.name, e.value?))).collect())
 }
+
+/// The values among `entries` that are set for the resource itself. A hidden one is left out.
+#[must_use]
+pub fn own_values(
+    kind: Kind,
+    entries: Vec<DescribeConfigsResourceResult>,
+) -> BTreeMap<String, String> {
+    let own = entries.into_iter().filter(|entry| Some(entry.config_source) == own_source(kind, ""));
+    own.filter_map(|entry| Some((entry.name, entry.value?))).collect()
+}

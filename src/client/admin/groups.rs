@@ -357,7 +357,7 @@ fn classic_group(group: DescribedGroup) -> Group {
 
 /// What a member of a classic group has (`ConsumerProtocolAssignment`); `None` for bytes that say
 /// nothing of the kind.
-fn classic_assignment(bytes: &[u8]) -> Option<Vec<TopicPartition>> {
+pub fn classic_assignment(bytes: &[u8]) -> Option<Vec<TopicPartition>> {
     fn take<'a, const N: usize>(rest: &mut &'a [u8]) -> Option<&'a [u8; N]> {
         let (head, tail) = rest.split_first_chunk()?;
         *rest = tail;

@@ -1,9 +1,20 @@
 //! VltavaManage: the balancer, decommissions and undelete.
 
-use super::{Admin, AdminError, partitions::address};
+use super::{Admin, AdminError, ClientProperties, partitions::address};
 use crate::wire::manage::{self, ManageRequest, ManageResponse};
 
 impl Admin {
+    /// What it was created with.
+    pub const fn properties(&self) -> &ClientProperties {
+        &self.properties
+    }
+
+    /// A client of the same nodes with other properties.
+    #[must_use]
+    pub fn with_properties(&self, properties: ClientProperties) -> Self {
+        Self { properties, ..self.manager() }
+    }
+
     /// A client of the same nodes for [`Admin::manage`].
     #[must_use]
     pub fn manager(&self) -> Self {

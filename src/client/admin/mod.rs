@@ -7,6 +7,7 @@
 //! * [`partitions`], [`groups`], [`configs`]: questions that several tools ask.
 
 pub mod acls;
+pub mod changes;
 pub mod configs;
 pub mod coordinators;
 pub mod credentials;
@@ -151,6 +152,11 @@ impl Admin {
     /// The same, which tells nobody what it waits for.
     pub fn silent(self) -> Self {
         Self { is_watched: false, ..self }
+    }
+
+    /// Whether the node that responded last has this API.
+    pub fn serves(&self, key: ApiKey) -> bool {
+        self.open.as_ref().is_some_and(|open| common_version(key, &open.versions).is_some())
     }
 
     /// Whether controllers are spoken to, not brokers.

@@ -17,7 +17,10 @@ use crate::{
                 DescribeClusterBroker, DescribeClusterResponse, MetadataRequest,
                 MetadataRequestTopic, MetadataResponse, MetadataResponseTopic,
             },
-            offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic},
+            offsets::{
+                DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+                ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+            },
         },
     },
 };
@@ -293,4 +296,39 @@ pub type Offsets = BTreeMap<TopicPartition, i64>;
 /// What the first partition was refused.
 pub fn found(answers: Answers<i64>) -> Result<Offsets, AdminError> {
     answers.into_iter().map(|(tp, offset)| Ok((tp, offset?))).collect()
+}
+
+/// Deletes the records before `starts`, and returns the low watermarks.
+///
+/// # Errors
+/// See [`AdminError`]. The errors of single partitions are in the answers.
+pub async fn delete_records(
+    admin: &mut Admin,
+    starts: &BTreeMap<TopicPartition, i64>,
+) -> Result<Answers<i64>, AdminError> {
+    let request = |asked: &BTreeSet<TopicPartition>| {
+        let asked = starts.iter().filter(|(tp, _)| asked.contains(tp));
+        let partition = |(partition_index, offset): (i32, &i64)| DeleteRecordsPartition {
+            partition_index,
+            offset: *offset,
+        };
+        let topics = by_topic(asked).into_iter().map(|(name, list)| DeleteRecordsTopic {
+            name: name.to_owned(),
+            partitions: list.into_iter().map(partition).collect(),
+        });
+        DeleteRecordsRequest { topics: topics.collect(), timeout_ms: 30_000 }
+    };
+    let partitions = starts.keys().cloned().collect();
+    admin
+        .ask_leaders(&partitions, request, |answer| {
+            let of = answer.topics.into_iter().flat_map(|t| {
+                let name = t.name;
+                t.partitions.into_iter().map(move |p| {
+                    let tp = TopicPartition::new(name.clone(), p.partition_index);
+                    (tp, p.error_code, p.low_watermark)
+                })
+            });
+            of.collect()
+        })
+        .await
 }

@@ -204,3 +204,18 @@ pub fn removal(resource: &Resource, entry: Option<&Entry>) -> DeleteAclsFilter {
         permission_type: entry.map_or(ANY, |e| e.permission),
     }
 }
+
+/// Checks the host of a new ACL. Kafka would store a host name too, and never match it.
+///
+/// # Errors
+/// The value and the rule.
+pub fn check_host(host: &str) -> Result<(), String> {
+    let (address, bits) = host.split_once('/').unwrap_or((host, "0"));
+    let range = address.parse::<std::net::IpAddr>().ok().zip(bits.parse::<u8>().ok());
+    if host == "*"
+        || range.is_some_and(|(address, bits)| bits <= if address.is_ipv4() { 32 } else { 128 })
+    {
+        return Ok(());
+    }
+    Err(format!("{host} must be *, an IP address or a CIDR range"))
+}

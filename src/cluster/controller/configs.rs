@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     command::{Outcome, Refusal, SubmitBody, error_fields},
-    topics::names,
+    topics::{names, policies::state},
     turn::Turn,
 };
 use crate::{
@@ -192,8 +192,12 @@ impl Turn<'_> {
             self.check_tiering(&new, &old)?;
         } else if resource.kind == ResourceType::Broker {
             self.check_backup(&new, &old)?;
+            self.check_broker_policies(resource, &old, &new)?;
         }
         self.check_exists(resource)?;
+        if resource.kind == ResourceType::Topic {
+            self.check_policies(Some(state(&resource.name, &old)), state(&resource.name, &new))?;
+        }
         if validate_only {
             return Ok(());
         }

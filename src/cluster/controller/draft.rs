@@ -7,7 +7,7 @@ use crate::base::limits::METADATA_BATCH_BYTES_MAX;
 use crate::base::{ErrorCode, Offset};
 use crate::metadata::{Delta, Image, Record, record};
 
-use super::command::Refusal;
+use super::{command::Refusal, topics::policies::Compiled};
 
 /// Records in the making. Later commands of the same round see what earlier ones wrote.
 #[derive(Debug)]
@@ -17,13 +17,20 @@ pub struct Draft {
     /// How many records each group has; a group is committed as a whole.
     groups: Vec<usize>,
     bytes: usize,
+    pub(super) policies: Option<Arc<Compiled>>,
 }
 
 impl Draft {
     /// Nothing yet on top of `image`.
     #[must_use]
     pub fn new(image: &Arc<Image>) -> Self {
-        Self { delta: Delta::new(image), records: Vec::new(), groups: Vec::new(), bytes: 0 }
+        Self {
+            delta: Delta::new(image),
+            records: Vec::new(),
+            groups: Vec::new(),
+            bytes: 0,
+            policies: None,
+        }
     }
 
     /// The image with all that was written.

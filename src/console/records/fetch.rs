@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::lane::{Fetched, Lane};
+use super::lane::{Fetched, Lane, Outcome};
 use crate::{
     admin::{
         AdminError,
@@ -10,6 +10,7 @@ use crate::{
     },
     base::Uuid,
     cluster::{Cluster, Leaders},
+    record::Record,
     wire::api::{
         fetch::{FetchPartition, FetchRequest, FetchTopic},
         offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic},
@@ -121,4 +122,26 @@ pub(crate) async fn first_timestamp(
         (None, None) if !lane.unread.is_empty() => Err("no record was found".to_owned()),
         (first, None) => Ok(first.map(|entry| entry.timestamp)),
     }
+}
+
+/// What `read` makes of the record at `offset`, if `read_committed` consumers get it.
+pub(crate) async fn with_record<T>(
+    cluster: &Cluster<'_>,
+    leaders: &Leaders,
+    tp: &TopicPartition,
+    offset: i64,
+    read: impl FnOnce(&Record<'_>) -> T,
+) -> Result<T, String> {
+    let fetched = fetch(cluster, leaders, tp, (offset, true), 1).await?;
+    let mut lane = Lane::new(tp.partition, offset..offset.saturating_add(1), i64::MAX, false);
+    let entry = worker::run(move || {
+        lane.accept(&fetched, 1);
+        lane.queue.pop_front()
+    })
+    .await?;
+    let record = entry
+        .as_ref()
+        .filter(|entry| entry.outcome == Outcome::Final)
+        .and_then(|entry| entry.record());
+    Ok(read(&record.ok_or("there is no committed record")?))
 }

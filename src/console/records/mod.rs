@@ -3,6 +3,8 @@
 //! A request does a bounded amount of work and keeps no state: links carry the position in each
 //! partition. A tail is a page that reloads itself, because the console runs no scripts.
 
+mod binary;
+pub(crate) mod dead_letters;
 mod fetch;
 mod lane;
 mod request;
@@ -15,7 +17,11 @@ use std::{collections::BTreeMap, ops::Range, time::Duration};
 use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 
-pub(super) use self::fetch::first_timestamp;
+pub(super) use self::{
+    fetch::{first_timestamp, with_record},
+    request::{parse_positions, parse_time},
+    text::parse_hex,
+};
 use self::{
     lane::Lane,
     request::Request,
@@ -58,7 +64,13 @@ impl Page {
         viewer.require(Operation::Describe, ResourceKind::Topic, name)?;
         let topic = cluster.topic(name).await?;
         let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
-        let view = View { query, partitions: count };
+        let view = View {
+            query,
+            partitions: count,
+            offers_copy: self.write_denial(viewer).is_none()
+                && !topic.is_internal
+                && query.get("tail").is_empty(),
+        };
         let partitions = Some(query.get("partition").trim()).filter(|text| !text.is_empty());
         if let Err(why) = request::parse_partitions(partitions, count, name) {
             return Ok(view.rejection(&why).with_status(404));
@@ -77,14 +89,23 @@ impl Page {
             wanted: request.wanted.clone(),
             form: Form::named(query.get("as")),
             is_backward: request.is_backward,
-            decodes: self.registry.is_some(),
+            decodes: self.registry.is_some() && !topic.is_internal,
+            internal: binary::internal_table(name),
             records_max: if request.is_single { 1 } else { SHOWN },
             shown_bytes: if request.is_single { 1 << 20 } else { 4 << 10 },
             work_max: if request.is_tail && is_search { 16 << 20 } else { 64 << 20 },
             time_max: Duration::from_secs(if request.is_tail { 2 } else { 4 }),
         };
-        let scan = self.scan(cluster, &leaders, name, Scan::new(terms, lanes)).await;
+        let scan = self.scan(cluster, viewer, &leaders, name, Scan::new(terms, lanes)).await;
         let scan = scan.map_err(unavailable)?;
+        if is_search
+            && scan.found.is_empty()
+            && scan.terms.form == Form::Text
+            && query.get("find").contains(['<', '>', '=', '~'])
+        {
+            cluster
+                .warn("This was a search for text. To compare fields, search as json.".to_owned());
+        }
         view::warnings(&ranges, &scan).into_iter().for_each(|text| cluster.warn(text));
         Ok(view.results(&request, &ranges, &scan))
     }
@@ -93,6 +114,7 @@ impl Page {
     async fn scan(
         &self,
         cluster: &Cluster<'_>,
+        viewer: &Viewer,
         leaders: &Leaders,
         topic: &str,
         mut scan: Scan,
@@ -116,15 +138,19 @@ impl Page {
                     }
                     scan.fetched = join_all(calls).await;
                 }
-                (Need::Schema { id, may_query }, Some(registry)) => match registry.cached(id) {
-                    None if may_query && lookup_time < LOOKUP_TIME => {
-                        let began = Instant::now();
-                        scan.add_schema(id, Some(registry.lookup(id).await), true);
-                        lookup_time += began.elapsed();
-                        scan.deadline += began.elapsed();
+                (Need::Schema { id, may_query }, Some(registry)) => {
+                    let (began, mut found) = (Instant::now(), registry.cached(id));
+                    let queries = found.is_none() && may_query && lookup_time < LOOKUP_TIME;
+                    if queries {
+                        found = Some(registry.lookup(id).await);
                     }
-                    cached => scan.add_schema(id, cached, false),
-                },
+                    if let Some(shared) = found {
+                        found = Some(registry.authorized(id, shared, viewer.registry_user()).await);
+                    }
+                    scan.add_schema(id, found, queries);
+                    lookup_time += began.elapsed();
+                    scan.deadline += began.elapsed();
+                }
                 _ => return Ok(scan),
             }
         }

@@ -6,6 +6,8 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 
 use super::{
+    binary,
+    dead_letters::{self, Origin},
     lane::{Entry, Fetched, Lane, Outcome},
     text::{Form, Wanted},
 };
@@ -35,6 +37,8 @@ pub(super) struct Terms {
     pub(super) is_backward: bool,
     /// Whether there is a schema registry.
     pub(super) decodes: bool,
+    /// See [`binary::internal_table`].
+    pub(super) internal: Option<&'static str>,
     pub(super) records_max: usize,
     /// Of a key or a value.
     pub(super) shown_bytes: usize,
@@ -61,6 +65,7 @@ pub(super) struct Message {
     pub(super) value: Option<Field>,
     pub(super) headers: Vec<(String, Option<String>)>,
     pub(super) hidden_headers: usize,
+    pub(super) origin: Option<Origin>,
 }
 
 pub(super) enum Need {
@@ -85,6 +90,8 @@ pub(super) struct Scan {
     pub(super) times: Option<(i64, i64)>,
     /// Examined records that look framed and were not decoded, or were too large for a JSON search.
     pub(super) opaque: usize,
+    /// The fields of the query that no examined record has.
+    pub(super) unseen: Vec<String>,
     pub(super) registry_problem: Option<String>,
     schemas: BTreeMap<i32, Lookup>,
     /// For keys and for values.
@@ -96,12 +103,17 @@ pub(super) struct Scan {
 }
 
 /// A key or a value, decoded if possible: the JSON and the schema's label, or why there is none.
-type Decoded = Option<Result<(String, String), String>>;
+pub(super) type Decoded = Option<Result<(String, String), String>>;
 
 impl Scan {
     pub(super) fn new(terms: Terms, lanes: Vec<Lane>) -> Self {
         Self {
             deadline: Instant::now() + terms.time_max,
+            unseen: if let Wanted::Field(filter) = &terms.wanted {
+                filter.paths()
+            } else {
+                Vec::new()
+            },
             terms,
             lanes,
             fetched: Vec::new(),
@@ -205,7 +217,8 @@ impl Scan {
     }
 
     fn decode(&self, bytes: Option<&[u8]>) -> Decoded {
-        let (id, payload) = self.frame(bytes)?;
+        let guess = || binary::guess(bytes?);
+        let Some((id, payload)) = self.frame(bytes) else { return guess().map(Ok) };
         Some(match self.schemas.get(&id) {
             Some(Ok(schema)) => {
                 let label = format!("{}, schema {id}", schema.format_name());
@@ -214,8 +227,12 @@ impl Scan {
                     Err(why) => Err(format!("Not decoded ({label}): {why}")),
                 }
             }
-            Some(Err(Missing::Unknown)) => Err(format!("The registry has no schema {id}")),
-            Some(Err(Missing::Invalid(why))) => Err(format!("Not decoded (schema {id}): {why}")),
+            Some(Err(Missing::Unknown)) => {
+                guess().ok_or_else(|| format!("The registry has no schema {id}"))
+            }
+            Some(Err(Missing::Invalid(why))) => {
+                guess().ok_or_else(|| format!("Not decoded (schema {id}): {why}"))
+            }
             Some(Err(Missing::Unavailable(_))) | None => Err(format!("Not decoded (schema {id})")),
         })
     }
@@ -227,17 +244,33 @@ impl Scan {
             let (first, last) = self.times.unwrap_or((timestamp, timestamp));
             self.times = Some((first.min(timestamp), last.max(timestamp)));
         }
-        let decoded = [self.decode(record.key), self.decode(record.value)];
+        let decoded = match self.terms.internal {
+            _ if self.terms.form == Form::Hex => [None, None],
+            Some(table) => binary::internal(table, record),
+            None => [self.decode(record.key), self.decode(record.value)],
+        };
         let Terms { wanted, form, shown_bytes, .. } = &self.terms;
         let [key, value] = [(record.key, &decoded[0]), (record.value, &decoded[1])];
         let readable = [key, value].map(|(raw, decoded)| match decoded {
             Some(Ok((json, _))) => Some(json.as_bytes()),
             _ => raw,
         });
-        let headers = record.headers().flat_map(|(name, value)| [Some(name), value]);
-        if *wanted != Wanted::All
-            && !readable.into_iter().chain(headers).flatten().any(|bytes| wanted.is_in(bytes))
-        {
+
+        let number = |name, value: Option<&[u8]>| {
+            let value = value.filter(|_| *form != Form::Hex)?;
+            dead_letters::decode(name, value).or_else(|| binary::guess(value).map(|(text, _)| text))
+        };
+        let numbers: Vec<_> =
+            record.headers().take(HEADERS_SHOWN).map(|(name, value)| number(name, value)).collect();
+        // A guess may be wrong, so its bytes are searched too.
+        let guessed = [record.key, record.value].map(|raw| raw.filter(|raw| raw.len() <= 16));
+        let parts = readable
+            .into_iter()
+            .chain(guessed)
+            .chain(record.headers().flat_map(|(name, value)| [Some(name), value]))
+            .flatten()
+            .chain(numbers.iter().flatten().map(String::as_bytes));
+        if !wanted.is_in(parts, &mut self.unseen) {
             let is_skipped = readable.into_iter().flatten().any(|bytes| wanted.skips(bytes));
             self.opaque += usize::from(is_skipped || decoded.iter().flatten().any(Result::is_err));
             return;
@@ -253,13 +286,25 @@ impl Scan {
             Some(Field { text, schema })
         });
         let header_bytes = HEADER_BYTES_SHOWN.max(shown_bytes / 16);
-        let headers = record.headers().take(HEADERS_SHOWN).map(|(name, value)| {
-            (Form::Text.show(name, header_bytes), value.map(|v| form.show(v, header_bytes)))
+        let headers = record.headers().zip(numbers).map(|((name, value), number)| {
+            (
+                Form::Text.show(name, header_bytes),
+                number.or_else(|| value.map(|v| form.show(v, header_bytes))),
+            )
         });
         let count = usize::try_from(record.headers_count).unwrap_or_default();
         let (headers, hidden_headers) = (headers.collect(), count.saturating_sub(HEADERS_SHOWN));
-        let message =
-            Message { partition, offset, timestamp, outcome, key, value, headers, hidden_headers };
+        let message = Message {
+            partition,
+            offset,
+            timestamp,
+            outcome,
+            key,
+            value,
+            headers,
+            hidden_headers,
+            origin: dead_letters::origin(record),
+        };
         self.found.push(message);
     }
 }

@@ -4,7 +4,9 @@
 use std::fmt::Write as _;
 
 use memchr::memmem;
-use serde_json::{Number, Value};
+use serde_json::Value;
+
+use crate::filter::{Filter, resolve};
 
 /// The largest JSON that is parsed. As a tree it can take 32 times as much memory.
 const JSON_BYTES_MAX: usize = 2 << 20;
@@ -127,41 +129,23 @@ pub(super) enum Wanted {
     Text(Vec<u8>),
     /// Exactly these bytes.
     Bytes(Vec<u8>),
-    /// A field of a JSON value, as `order.items.0.id`, and its value, if one is wanted.
-    Field(Vec<String>, Option<String>),
+    /// Fields of JSON.
+    Field(Filter),
 }
 
 impl Wanted {
     /// What `text` looks for in this form.
     ///
     /// # Errors
-    /// One line: it is no hexadecimal.
+    /// One line: it is no hexadecimal, or no query.
     pub(super) fn parse(form: Form, text: &str) -> Result<Self, String> {
         if text.is_empty() {
             return Ok(Self::All);
         }
         match form {
             Form::Text => Ok(Self::Text(text.as_bytes().to_ascii_lowercase())),
-            Form::Hex => {
-                let digits: String = text.chars().filter(|c| !c.is_whitespace()).collect();
-                let digits = digits.strip_prefix("0x").unwrap_or(&digits);
-                let byte = |at: usize| {
-                    let two =
-                        digits.get(at..at + 2).filter(|d| d.chars().all(|c| c.is_ascii_hexdigit()));
-                    two.and_then(|two| u8::from_str_radix(two, 16).ok())
-                };
-                let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
-                bytes.map(Self::Bytes).ok_or_else(|| {
-                    format!("{text} is not valid hexadecimal: use two digits per byte, as in 0a ff")
-                })
-            }
-            Form::Json => {
-                let (path, value) = match text.split_once('=') {
-                    Some((path, value)) => (path, Some(value.trim().to_owned())),
-                    None => (text, None),
-                };
-                Ok(Self::Field(path.trim().split('.').map(str::to_owned).collect(), value))
-            }
+            Form::Hex => parse_hex(text).map(Self::Bytes),
+            Form::Json => Filter::parse(text).map(Self::Field),
         }
     }
 
@@ -170,36 +154,43 @@ impl Wanted {
         matches!(self, Self::Field(..)) && bytes.len() > JSON_BYTES_MAX
     }
 
-    /// Whether `bytes` have it.
-    pub(super) fn is_in(&self, bytes: &[u8]) -> bool {
+    /// Whether the `parts` of a record have it. The paths that they have are removed from `unseen`.
+    pub(super) fn is_in<'a>(
+        &self,
+        mut parts: impl Iterator<Item = &'a [u8]>,
+        unseen: &mut Vec<String>,
+    ) -> bool {
         match self {
             Self::All => true,
-            Self::Text(text) => memmem::find(&bytes.to_ascii_lowercase(), text).is_some(),
-            Self::Bytes(wanted) => memmem::find(bytes, wanted).is_some(),
-            Self::Field(..) if self.skips(bytes) => false,
-            Self::Field(path, value) => {
-                let Ok(json) = serde_json::from_slice::<Value>(bytes) else { return false };
-                let found = path.iter().try_fold(&json, |at, name| match at {
-                    Value::Array(list) => list.get(name.parse::<usize>().ok()?),
-                    other => other.get(name),
+            Self::Text(text) => {
+                parts.any(|bytes| memmem::find(&bytes.to_ascii_lowercase(), text).is_some())
+            }
+            Self::Bytes(wanted) => parts.any(|bytes| memmem::find(bytes, wanted).is_some()),
+            Self::Field(filter) => {
+                let mut room = 2 * JSON_BYTES_MAX;
+                let parsed = parts.filter(|bytes| !self.skips(bytes)).filter_map(|bytes| {
+                    room = room.checked_sub(bytes.len())?;
+                    serde_json::from_slice(bytes).ok()
                 });
-                found.is_some_and(|found| match (value, found) {
-                    (None, _) => true,
-                    (Some(value), Value::String(text)) => text == value.trim_matches('"'),
-                    // The same number has several spellings: 1.5, 1.50, 15e-1.
-                    (Some(value), Value::Number(number)) => serde_json::from_str::<Number>(value)
-                        .is_ok_and(|wanted| match wanted.is_f64() || number.is_f64() {
-                            true => wanted.as_f64() == number.as_f64(),
-                            false => wanted == *number,
-                        }),
-                    (Some(value), other) => {
-                        let other = other.to_string();
-                        *value == other
-                    }
-                })
+                let documents: Vec<Value> = parsed.collect();
+                unseen.retain(|path| documents.iter().all(|json| resolve(json, path).is_none()));
+                filter.matches(&documents)
             }
         }
     }
+}
+
+pub(crate) fn parse_hex(text: &str) -> Result<Vec<u8>, String> {
+    let digits: String = text.chars().filter(|c| !c.is_whitespace()).collect();
+    let digits = digits.strip_prefix("0x").unwrap_or(&digits);
+    let byte = |at: usize| {
+        let two = digits.get(at..at + 2).filter(|d| d.chars().all(|c| c.is_ascii_hexdigit()));
+        two.and_then(|two| u8::from_str_radix(two, 16).ok())
+    };
+    let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
+    bytes.ok_or_else(|| {
+        format!("{text} is not valid hexadecimal: use two digits per byte, as in 0a ff")
+    })
 }
 
 #[cfg(test)]
@@ -244,8 +235,9 @@ mod tests {
 
     #[test]
     fn what_is_wanted_is_found_in_each_form() {
-        let found =
-            |form, text: &str, bytes: &[u8]| Wanted::parse(form, text).unwrap().is_in(bytes);
+        let found = |form, text: &str, bytes: &[u8]| {
+            Wanted::parse(form, text).unwrap().is_in([bytes].into_iter(), &mut Vec::new())
+        };
         assert!(found(Form::Text, "VLTA", b"the Vltava"));
         assert!(!found(Form::Text, "vltava!", b"vltava"));
         assert!(found(Form::Hex, "0x00 fF", &[1, 0, 255]));

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 
 use super::{
     Ranges,
+    dead_letters::Origin,
     lane::Outcome,
     request::{PARTITIONS_MAX, Request, format_positions},
     scan::{Field, Message, Scan},
@@ -26,6 +27,7 @@ pub(super) struct View<'a> {
     pub(super) query: &'a Query,
     /// How many the topic has.
     pub(super) partitions: i32,
+    pub(super) offers_copy: bool,
 }
 
 impl View<'_> {
@@ -201,7 +203,7 @@ impl View<'_> {
                 label {
                     "Find"
                     input type="search" name="find" value=(get("find"))
-                        placeholder="text, a.b=1 or 0a ff";
+                        placeholder="text, a.b > 1 and c = x, or 0a ff";
                 }
                 label {
                     "As"
@@ -252,7 +254,13 @@ impl View<'_> {
                 [("partition", &*partition), ("offset", &offset), ("single", "1"), ("find", "")];
             html! {
                 tr.aborted[m.outcome == Outcome::Aborted] {
-                    td.n data-label="Partition" { (partition) }
+                    td.n data-label="Partition" {
+                    @if self.offers_copy && m.outcome == Outcome::Final {
+                        input type="checkbox" form="copy" name={ (partition) "-" (offset) }
+                            aria-label={ "Select offset " (offset) };
+                    }
+                    (partition)
+                }
                     td.n data-label="Offset" { a href=(self.link(&single)) { (offset) } }
                     td.time {
                         @if m.timestamp >= 0 { (Civil::from_unix_ms(m.timestamp)) }
@@ -266,6 +274,7 @@ impl View<'_> {
                     td.key { (field(m.key.as_ref())) }
                     td.value {
                         (field(m.value.as_ref()))
+                    @if let Some(origin) = &m.origin { (original(origin)) }
                         @for (name, value) in &m.headers {
                             div.header {
                                 (name)
@@ -286,8 +295,26 @@ impl View<'_> {
             Text("Key"),
             Text("Value and headers"),
         ];
-        html! { div.messages { (table(columns, messages.iter().map(row))) } }
+        html! {
+            div.messages { (table(columns, messages.iter().map(row))) }
+            @if self.offers_copy {
+                form #copy action="/do/copy" {
+                    input type="hidden" name="topic" value=(self.query.get("topic"));
+                    button.plain { "Copy or replay the selected records" }
+                }
+            }
+        }
     }
+}
+
+fn original(Origin { topic, partition, offset }: &Origin) -> Markup {
+    let [partition, offset] =
+        [partition.map(i64::from), *offset].map(|n| n.map(|n| n.to_string()).unwrap_or_default());
+    let place =
+        [("topic", &**topic), ("partition", &partition), ("offset", &offset), ("single", "1")];
+    html! { div.header { a href=(link("/messages", &place)) {
+        "Dead letter of " (topic) "-" (partition) ", offset " (offset)
+    } } }
 }
 
 fn field(field: Option<&Field>) -> Markup {
@@ -354,5 +381,7 @@ pub(super) fn warnings(ranges: &Ranges, scan: &Scan) -> Vec<String> {
         let records = count(scan.opaque, "record");
         format!("The search could not decode {records}, and may have missed matches in them.")
     });
-    failures.chain(scan.registry_problem.clone()).chain(opaque).collect()
+    let unseen = (scan.examined > 0 && !scan.unseen.is_empty())
+        .then(|| format!("None of these records has the field {}.", scan.unseen.join(" or ")));
+    failures.chain(scan.registry_problem.clone()).chain(opaque).chain(unseen).collect()
 }

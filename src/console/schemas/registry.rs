@@ -134,6 +134,18 @@ impl Registry {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// `found`, unless the built-in registry denies this id to `user`: all users share the cache.
+    pub(crate) async fn authorized(&self, id: i32, found: Lookup, user: User) -> Lookup {
+        if let (Origin::Own(registry), Ok(_) | Err(Missing::Invalid(_))) = (&self.origin, &found)
+            && user.acls.is_some()
+        {
+            let path = format!("schemas/ids/{id}");
+            let allowed = async { registry.handle(Request::parse("GET", &path)?, user).await };
+            allowed.await.map_err(|e| Missing::Invalid(e.message))?;
+        }
+        found
+    }
+
     /// The result, if it needs no request.
     pub(crate) fn cached(&self, id: i32) -> Option<Lookup> {
         self.lock_cache().get(id, Instant::now())
@@ -257,7 +269,7 @@ impl Registry {
     }
 }
 
-/// As the node: the viewer may read the record, and needs its schema for that.
+/// As the node, for the cache.
 async fn get_own(
     registry: &Arc<vltava_registry::Registry>,
     path: &str,

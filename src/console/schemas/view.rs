@@ -31,6 +31,16 @@ impl Page {
         viewer: &Viewer,
         target: &str,
     ) -> Result<T, Error> {
+        self.call_registry(viewer, "GET", target, String::new()).await
+    }
+
+    pub(crate) async fn call_registry<T: DeserializeOwned>(
+        &self,
+        viewer: &Viewer,
+        method: &str,
+        target: &str,
+        body: String,
+    ) -> Result<T, Error> {
         let off = || {
             Error::new(
                 200,
@@ -38,7 +48,9 @@ impl Page {
             )
         };
         let registry = self.own_registry.as_ref().ok_or_else(off)?;
-        let body = registry.handle(Request::parse("GET", target)?, viewer.registry_user()).await?;
+        let mut request = Request::parse(method, target)?;
+        request.body = body.into();
+        let body = registry.handle(request, viewer.registry_user()).await?;
         serde_json::from_str(&body).map_err(|e| Error::new(Error::STORE, e.to_string()))
     }
 
@@ -71,9 +83,8 @@ impl Page {
         }
         let columns = [Text("Subject"), Text("Type"), Number("Latest version"), Number("Id")];
         let content = html! {
-            (finder("/schemas", find, "Subject"))
-            (table(columns, rows))
-            (more(names.len()))
+            p.actions { (self.offer(viewer, &[("register-schema", "Register a schema")], &[])) }
+            (finder("/schemas", find, "Subject")) (table(columns, rows)) (more(names.len()))
         };
         Ok(document("/schemas", "Schemas", None, &content))
     }
@@ -111,7 +122,14 @@ impl Page {
             ("Type", html! { (type_of(&shown)) }),
             ("Compatibility", html! { (level) }),
         ];
+        let actions = [
+            ("register-schema", "New version"),
+            ("configure-subject", "Compatibility"),
+            ("delete-schema", "Delete"),
+        ];
+        let values = [("subject", name), ("type", type_of(&shown)), ("level", level)];
         let content = html! {
+            p.actions { (self.offer(viewer, &actions, &values)) }
             (figures(facts))
             p {
                 "Versions:"

@@ -199,7 +199,9 @@ impl ServerConfig {
         SchemaRegistry::of(&self.layers).ok()?.filter(|_| self.http.page && self.roles.broker)
     }
 
-    fn is_secured(&self) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_secured(&self) -> bool {
         !self.security.authorizer_class.is_empty()
             || self.listeners.iter().any(authenticates)
             || self.controller_protocol.has_sasl()
@@ -297,6 +299,7 @@ pub(super) fn check_tls(config: &ServerConfig, listener: &str, out: &mut Collect
 pub(super) fn check(config: &ServerConfig, out: &mut Collector<'_>) {
     check_tls(config, LISTENER, out);
     super::registry::check(config, out);
+    super::policy::check(config, out);
     if let Err((key, rule)) = SchemaRegistry::of(&config.layers) {
         out.add(&key, rule);
         if let Some(problem) = out.problems.last_mut() {

@@ -24,6 +24,7 @@ mod logins;
 pub mod meta_properties;
 pub mod mirror;
 pub mod oauth;
+pub mod policy;
 pub mod principals;
 #[doc(hidden)]
 pub mod registry;

@@ -25,6 +25,11 @@ pub mod action {
     pub const UNDELETE: i8 = 6;
     /// Removes the data of the deleted topic `topic_id`.
     pub const PURGE: i8 = 7;
+    /// Starts the next moves that give the topics in `name`, separated by commas, the replication
+    /// factor in `node`. `moves_left` counts the partitions that do not have it yet.
+    pub const SET_FACTOR: i8 = 8;
+    /// Changes nothing, and fails if [`SET_FACTOR`] would.
+    pub const CHECK_FACTOR: i8 = 9;
 }
 
 messages! {

@@ -30,6 +30,7 @@ pub mod sample;
 pub mod schemas;
 pub mod scrub;
 pub mod tier;
+pub mod users;
 
 pub use codec::{Chunk, DecodeError, EncodeError, Reader, Ver, Writer};
 pub use frame::{ApiKey, RequestHeader};

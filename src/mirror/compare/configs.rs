@@ -86,6 +86,11 @@ impl Comparison {
                 not_compared(format!("{}, whose value the source hides", entry.name));
             }
             let mut note = |note| notes.entry(note).or_default().push(name.clone());
+            for entry in first.iter().filter(|e| {
+                e.name.ends_with(".schema.validation") && e.value.as_deref() == Some("true")
+            }) {
+                note(format!("{} is not copied: set it again after the switch", entry.name));
+            }
             Wanted::new(first, &BTreeMap::new()).notes.into_iter().for_each(&mut note);
             let (ours, unset) = (by_value(own), BTreeMap::from([("unset".to_owned(), Vec::new())]));
             for (key, theirs) in by_value(there) {

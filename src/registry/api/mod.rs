@@ -3,7 +3,7 @@
 mod delete;
 mod read;
 mod register;
-mod settings;
+pub(crate) mod settings;
 
 use serde_json::{Value, json};
 

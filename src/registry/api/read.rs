@@ -73,6 +73,11 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn subjects(&self) -> Decided {
+        // Confluent's API cannot list an alias, or any subject that has only a config.
+        if self.request.is("configured") {
+            let all = self.store.configured().filter(|name| self.user.may(LIST, name));
+            return Ok(json!(self.request.page(all)?).into());
+        }
         let mut subjects = self.listed(ALL_CONTEXTS, LIST);
         subjects.retain(|all| self.is_listed(all.iter().all(|version| version.is_deleted())));
         Ok(json!(self.request.page(subjects.iter().map(|all| &all[0].subject))?).into())

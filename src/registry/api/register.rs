@@ -156,7 +156,7 @@ impl<'a> Call<'a> {
         };
         let own = group(&new.stored);
         let all = self.store.versions_of(&new.stored.subject).rev().filter(|v| {
-            only.map_or(!v.is_deleted(), |only| only.version == v.version)
+            only.map_or_else(|| !v.is_deleted(), |only| only.version == v.version)
                 && (own.is_none() || group(v) == own)
         });
         let count =

@@ -11,14 +11,15 @@ use crate::{
     subject,
 };
 
-const LEVELS: [&str; 7] = [
-    "NONE",
+/// The compatibility levels, the default first.
+pub const LEVELS: [&str; 7] = [
     "BACKWARD",
     "BACKWARD_TRANSITIVE",
     "FORWARD",
     "FORWARD_TRANSITIVE",
     "FULL",
     "FULL_TRANSITIVE",
+    "NONE",
 ];
 const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
 

@@ -40,7 +40,7 @@ pub(super) fn of(a: &Arguments) -> Result<Vec<Change>, String> {
 fn pairs(text: &str) -> Result<Vec<(String, String)>, String> {
     let pair = |part: &str| match split_outside_brackets(part, '=').as_slice() {
         [key, value] => {
-            Ok((key.trim().to_owned(), value.replace(['[', ']'], "").trim().to_owned()))
+            Ok((key.trim().to_owned(), unbracketed(key, value.trim()).trim().to_owned()))
         }
         _ => {
             Err("Invalid entity config: all configs to be added must be in the format \"key=val\" \
@@ -86,6 +86,15 @@ pub(super) async fn check_loggers(
     Err(AdminError::usage(format!("Invalid broker logger(s): {}", odd.join(","))))
 }
 
+/// Kafka's tool removes every bracket. Policies have patterns, so they lose only an enclosing pair.
+fn unbracketed(key: &str, value: &str) -> String {
+    if !key.trim().starts_with(crate::config::policy::PREFIX) {
+        return value.replace(['[', ']'], "");
+    }
+    let inner = value.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    inner.filter(|inner| inner.find('[') <= inner.find(']')).unwrap_or(value).to_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -99,5 +108,14 @@ mod tests {
         assert_eq!(read("a=[k=v]").unwrap(), ["a:k=v"]);
         assert!(read("a").is_err() && read("a=b=c").is_err() && read("a=1,").is_err());
         assert!(read("").is_err());
+    }
+
+    #[test]
+    fn a_pattern_keeps_its_brackets() {
+        for (given, kept) in
+            [("[a-z]+", "[a-z]+"), ("[a]-[b]", "[a]-[b]"), ("[[a]{1,2}]", "[a]{1,2}")]
+        {
+            assert_eq!(unbracketed("vltava.policy.topic.name", given), kept);
+        }
     }
 }

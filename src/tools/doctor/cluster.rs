@@ -41,6 +41,7 @@ pub(super) fn examine(
     doors: &[Door],
     file: Option<&Path>,
     out: &mut Vec<Finding>,
+    bundle: Option<&mut super::bundle::Bundle>,
 ) -> Result<(), String> {
     let given = ClientProperties::read(file)?;
     let asked = admin::run(async {
@@ -50,7 +51,12 @@ pub(super) fn examine(
             sessions.extend(session.filter(|_| door.is_for_clients()));
         }
         match sessions.iter_mut().min_by_key(|session| session.is_restricted) {
-            Some(session) => ask(&mut session.client, out).await,
+            Some(session) => {
+                if let Some(bundle) = bundle {
+                    Box::pin(bundle.add_cluster(&session.client)).await;
+                }
+                ask(&mut session.client, out).await
+            }
             None if out.is_empty() && doors.iter().any(Door::is_for_clients) => {
                 Err(AdminError::usage("the cluster was not checked: no listener accepted a client"))
             }
@@ -93,6 +99,7 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
     if client.holds_deletion().await? {
         out.push(Finding::new(hold::NOTICE, hold::FIX));
     }
+    out.extend(Box::pin(super::policies::examine(client)).await?);
     let found = topics::matching(client, None, false).await?;
     let names: Vec<String> = found.keys().cloned().collect();
     if let Some(broker) = live.first() {

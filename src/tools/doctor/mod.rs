@@ -2,9 +2,11 @@
 //! asks, and changes nothing.
 
 mod balance;
+mod bundle;
 mod cluster;
 mod listeners;
 mod node;
+mod policies;
 mod space;
 mod tier;
 
@@ -34,6 +36,11 @@ struct Arguments {
     /// not apply to are checked with the node's own credentials.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
+    /// Also write a tar archive for a bug report. It has names and addresses, but no secrets, records
+    /// or logs.
+    #[arg(long, value_name = "FILE.tar", num_args = 0..=1)]
+    #[arg(default_missing_value = "vltava-bundle.tar")]
+    bundle: Option<PathBuf>,
 }
 
 /// Something that is wrong.
@@ -62,6 +69,7 @@ pub fn run(words: &[String], preflight: fn(&ServerConfig) -> Vec<String>) -> Exi
         Err(code) => return code,
     };
     let (mut findings, mut doors) = (Vec::new(), Vec::new());
+    let mut bundle = arguments.bundle.as_ref().map(|_| bundle::Bundle::default());
     if let Some(file) = &arguments.file {
         let config = match server_file::load(file, Vec::new()) {
             Ok((config, _)) => config,
@@ -70,10 +78,25 @@ pub fn run(words: &[String], preflight: fn(&ServerConfig) -> Vec<String>) -> Exi
         let cure = "fix this before the node is restarted";
         findings.extend(preflight(&config).into_iter().map(|what| Finding::new(what, cure)));
         findings.extend(node::examine(&config));
+        bundle.iter_mut().for_each(|bundle| bundle.add_node(&config));
         doors.extend(listeners::Door::all_of(&config));
     }
     doors.extend(arguments.bootstrap_server.map(listeners::Door::clients));
-    let asked = cluster::examine(&doors, arguments.command_config.as_deref(), &mut findings);
+    let asked = cluster::examine(
+        &doors,
+        arguments.command_config.as_deref(),
+        &mut findings,
+        bundle.as_mut(),
+    );
+    if let Some((mut bundle, path)) = bundle.zip(arguments.bundle) {
+        let lines = findings.iter().map(|finding| &finding.what).chain(asked.as_ref().err());
+        bundle.add("findings", lines.map(|line| format!("{line}\n")).collect());
+        bundle.add("version", format!("vltava {}\n", env!("CARGO_PKG_VERSION")));
+        if let Err(e) = bundle.write(&path) {
+            return fail(&format!("--bundle {}: {e}", path.display()));
+        }
+        print(&format!("note: wrote {}\n", path.display()));
+    }
     // Also when the cluster denies a request: the findings about this node still hold.
     for note in findings.extract_if(.., |finding| finding.cure.is_empty()) {
         print(&format!("note: {}\n", note.what));

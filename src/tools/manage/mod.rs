@@ -60,7 +60,7 @@ fn rate(text: &str) -> Result<i64, String> {
 }
 
 /// Sends a request that needs a plan, which needs a report from every broker.
-async fn when_reported(
+pub(crate) async fn when_reported(
     client: &mut Admin,
     request: &ManageRequest,
 ) -> Result<ManageResponse, AdminError> {

@@ -3,6 +3,7 @@
 use std::{process::ExitCode, time::Duration};
 
 use clap::Parser;
+use serde_json::json;
 
 use super::{
     report::{duration, size, text_table},
@@ -40,6 +41,9 @@ struct Arguments {
     /// Seconds to wait until the restored topic can be read and written.
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     timeout: u64,
+    /// Print the list as JSON.
+    #[arg(long, conflicts_with = "topic")]
+    json: bool,
 }
 
 /// Runs the tool.
@@ -103,6 +107,15 @@ fn conclude(name: &str, partitions: i32, verdict: Verdict) -> ExitCode {
 async fn undelete(a: &Arguments, mut client: Admin) -> Result<ExitCode, AdminError> {
     let mut all = client.manage(&ManageRequest::default()).await?.deleted;
     all.sort_by_key(|topic| topic.deleted_ms);
+    if a.json {
+        let object = |t: &RestorableTopic| {
+            json!({
+                "topic": t.name, "id": t.topic_id.to_string(), "partitions": t.partitions,
+                "bytes": t.bytes, "deletedMs": t.deleted_ms, "expiresMs": t.expires_ms,
+            })
+        };
+        return Ok(print(&crate::table::json(all.iter().map(object).collect::<Vec<_>>())));
+    }
     let Some(wanted) = &a.topic else { return Ok(print(&list(&all))) };
     let topic = choose(&all, wanted).map_err(AdminError::Usage)?;
     let name = a.name.as_ref().unwrap_or(&topic.name);

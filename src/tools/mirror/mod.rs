@@ -50,7 +50,13 @@ enum Action {
     /// Start mirroring a cluster: topics, records, configs, ACLs, quotas and group offsets.
     Create(Create),
     /// Show the lag of each topic in records.
-    Status(Servers),
+    Status {
+        #[command(flatten)]
+        servers: Servers,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Planned switchover: allow writes here once the mirror has caught up and the clusters match.
     Promote(Promote),
     /// Immediate switchover without the source: allow writes to the data mirrored so far.
@@ -119,7 +125,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
 fn carry_out(action: &Action) -> Result<String, AdminError> {
     let servers = match action {
         Action::Create(Create { servers, .. })
-        | Action::Status(servers)
+        | Action::Status { servers, .. }
         | Action::Promote(Promote { servers, .. })
         | Action::Failover(servers)
         | Action::Delete(Delete { servers, .. }) => servers,
@@ -128,7 +134,7 @@ fn carry_out(action: &Action) -> Result<String, AdminError> {
     admin::run(async move {
         match action {
             Action::Create(a) => create(&mut here, a).await,
-            Action::Status(_) => describe(&mut here).await,
+            Action::Status { json, .. } => describe(&mut here, *json).await,
             Action::Promote(a) => promote(&mut here, a).await,
             Action::Failover(_) => {
                 // Its own connections: the question may be abandoned halfway.

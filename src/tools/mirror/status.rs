@@ -72,7 +72,7 @@ async fn behind(here: &mut Admin, known: &MetadataResponse) -> Result<Behind, Ad
 }
 
 /// What `status` prints.
-pub(super) async fn describe(here: &mut Admin) -> Result<String, AdminError> {
+pub(super) async fn describe(here: &mut Admin, as_json: bool) -> Result<String, AdminError> {
     let set = settings(here).await?;
     let Some(mirror) = Mirror::of(&set) else {
         let Some(former) = Mirror::watched(&set).filter(|m| !m.source.is_empty()) else {
@@ -98,6 +98,7 @@ pub(super) async fn describe(here: &mut Admin) -> Result<String, AdminError> {
     if !behind.is_empty() {
         out += &format!("\n{}\n", table(&behind).lines().join("\n"));
     }
+    let notes_at = out.len();
     if let Some(left_out) = set.get(LATE) {
         out += &format!("\n{left_out}\n");
     }
@@ -112,6 +113,13 @@ pub(super) async fn describe(here: &mut Admin) -> Result<String, AdminError> {
     if mirror.stage != Stage::Ending && behind.values().any(Option::is_none) {
         out += "\nBEHIND is - if a broker has no response from the source or the topic was deleted \
              there: see the broker's log\n";
+    }
+    if as_json {
+        let notes: Vec<_> = out[notes_at..].lines().filter(|line| !line.is_empty()).collect();
+        return Ok(crate::table::json(serde_json::json!({
+            "source": mirror.source, "stage": mirror.stage.text(),
+            "topics": table(&behind).objects(), "notes": notes,
+        })));
     }
     Ok(out)
 }
@@ -187,7 +195,8 @@ pub(super) async fn loss(here: &mut Admin) -> String {
         "{records}. Groups resume from the offsets last copied; a group that was not copied yet \
          has none. Records were not compared: a source that went back to older disks can have \
          other records at the same offsets, and one that compacted under a temporary config while \
-         the mirror was stopped has deleted keys that the copy keeps"
+         the mirror was stopped has deleted keys that the copy keeps. \
+         Schema validation is not copied: set it again on the topics that had it"
     )
 }
 

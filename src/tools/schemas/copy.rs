@@ -71,6 +71,7 @@ impl Snapshot {
                 });
             }
         }
+        subjects.extend(remote.get::<Vec<String>>("/subjects?configured=true")?);
         let contexts =
             subjects.iter().map(|name| subject::split(name).0).chain(["", subject::GLOBAL]);
         for scope in subjects.iter().map(String::as_str).chain(contexts).collect::<BTreeSet<_>>() {

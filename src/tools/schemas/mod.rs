@@ -49,6 +49,9 @@ enum Action {
         /// Include what is soft-deleted.
         #[arg(long)]
         deleted: bool,
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Print a schema.
     Get {
@@ -109,7 +112,7 @@ struct Given {
     #[arg(long = "type", value_name = "TYPE", value_parser = Format::parse)]
     format: Option<Format>,
     /// A type or an import that another subject has.
-    #[arg(long, value_name = "NAME=SUBJECT[@VERSION]", value_parser = parse_reference)]
+    #[arg(long, value_name = "NAME=SUBJECT[@VERSION]")]
     reference: Vec<Reference>,
     /// Ignore the order of properties and options.
     #[arg(long)]
@@ -126,14 +129,6 @@ struct Other {
     /// Look for conflicts, and change nothing.
     #[arg(long)]
     dry_run: bool,
-}
-
-fn parse_reference(text: &str) -> Result<Reference, String> {
-    let (name, target) = text.split_once('=').ok_or("expected NAME=SUBJECT[@VERSION]")?;
-    let numbered =
-        target.rsplit_once('@').and_then(|(subject, n)| Some((subject, n.parse().ok()?)));
-    let (subject, version) = numbered.unwrap_or((target, -1));
-    Ok(Reference { name: name.to_owned(), subject: subject.to_owned(), version })
 }
 
 fn open(url: Option<&str>, config: Option<&Path>) -> Result<Remote, Error> {
@@ -155,11 +150,17 @@ pub(crate) fn run(words: &[String]) -> ExitCode {
 
 fn carry_out(remote: &Remote, action: &Action) -> Result<String, Error> {
     Ok(match action {
-        Action::List { subject: None, deleted } => {
+        Action::List { subject: None, deleted, json } => {
             let names: Vec<String> = remote.get(&format!("/subjects?deleted={deleted}"))?;
-            names.into_iter().map(|name| name + "\n").collect()
+            if *json {
+                crate::table::json(names)
+            } else {
+                names.into_iter().map(|name| name + "\n").collect()
+            }
         }
-        Action::List { subject: Some(subject), deleted } => versions(remote, subject, *deleted)?,
+        Action::List { subject: Some(subject), deleted, json } => {
+            versions(remote, subject, *deleted, *json)?
+        }
         Action::Get { subject, number, id } => {
             let subject = subject.as_deref().unwrap_or_default();
             let found: Document = match id {
@@ -208,9 +209,14 @@ fn carry_out(remote: &Remote, action: &Action) -> Result<String, Error> {
     })
 }
 
-fn versions(remote: &Remote, subject: &str, deleted: bool) -> Result<String, Error> {
+fn versions(remote: &Remote, subject: &str, deleted: bool, as_json: bool) -> Result<String, Error> {
     let numbers: Vec<i32> =
         remote.get(&format!("/subjects/{}/versions?deleted={deleted}", escape(subject)))?;
+    if as_json {
+        let all =
+            numbers.iter().map(|number| Ok(json!(remote.version(subject, &number.to_string())?)));
+        return all.collect::<Result<Value, Error>>().map(crate::table::json);
+    }
     let row = |number: &i32| {
         let found = remote.version(subject, &number.to_string())?;
         let format = found.format().map_or(&found.schema_type[..], |format| format.name());
@@ -304,7 +310,8 @@ impl Other {
 
     fn copy(&self, all: &Snapshot, target: Option<&Remote>) -> Result<String, Error> {
         let (verb, summary) = (if self.dry_run { "Would copy" } else { "Copied" }, all.summary());
-        let scope = "The source lists only the subjects that its user may see.";
+        let scope = "The source lists only the subjects that its user may see, and unless it is \
+                     Vltava, no aliases or other subjects without versions.";
         Ok(match target {
             Some(remote) => {
                 let count = all.write_to_registry(remote, self.dry_run)?;

@@ -1,12 +1,17 @@
 //! A blocking client of any Confluent-compatible registry. It has a thread of its own, because the
 //! console tools call it from within their runtime.
 
-use std::{cell::Cell, collections::BTreeMap, sync::mpsc};
+use std::{
+    cell::Cell,
+    collections::BTreeMap,
+    sync::{Arc, mpsc},
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use vltava_registry::{Error, document::Document, subject::escape};
+use tokio::runtime::Handle;
+use vltava_registry::{Error, Registry, User, document::Document, subject::escape};
 use vltava_schema::Schema;
 
 use crate::{
@@ -25,6 +30,8 @@ type Request = (&'static str, String, String);
 
 #[derive(Debug)]
 pub(crate) struct Remote {
+    /// The registry of this process, which replaces all else.
+    own: Option<(Arc<Registry>, Handle)>,
     /// Without credentials.
     urls: Vec<String>,
     /// The index of the one that was used last.
@@ -38,6 +45,17 @@ pub(crate) fn local(why: impl Into<String>) -> Error {
 }
 
 impl Remote {
+    /// For a node: its requests are not authorized.
+    pub(crate) fn own(registry: Arc<Registry>, runtime: Handle) -> Self {
+        Self {
+            own: Some((registry, runtime)),
+            urls: Vec::new(),
+            current: Cell::new(0),
+            requests: mpsc::channel().0,
+            responses: mpsc::channel().1,
+        }
+    }
+
     /// `properties` has Confluent's keys, with or without the prefix `schema.registry.`.
     pub(crate) fn open(
         url: Option<&str>,
@@ -83,7 +101,7 @@ impl Remote {
             }
         };
         std::thread::Builder::new().spawn(serve).map_err(|e| e.to_string())?;
-        Ok(Self { urls, current: Cell::new(0), requests, responses })
+        Ok(Self { own: None, urls, current: Cell::new(0), requests, responses })
     }
 
     pub(crate) fn send<T: DeserializeOwned>(
@@ -92,6 +110,16 @@ impl Remote {
         path: &str,
         body: &str,
     ) -> Result<T, Error> {
+        if let Some((registry, runtime)) = self.own.clone() {
+            let (mut request, (sender, receiver)) =
+                (vltava_registry::Request::parse(method, path)?, mpsc::channel());
+            request.body = body.to_owned().into();
+            runtime.spawn(async move {
+                sender.send(registry.handle(request, User::unrestricted()).await)
+            });
+            let body = receiver.recv().map_err(|_| local("the node is shutting down"))??;
+            return serde_json::from_str(&body).map_err(|e| local(e.to_string()));
+        }
         let mut failure = String::new();
         // Twice, as the registry may have closed an idle connection. A deletion is not repeated.
         let attempts = if method == "DELETE" { 1 } else { 2 * self.urls.len() };

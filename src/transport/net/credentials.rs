@@ -1,10 +1,10 @@
 //! How to come in at a listener: under TLS, by a login, by both or by neither. Uses `security`.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use super::{Tickets, Tokens};
 use crate::{
-    base::ports::Fs,
+    base::{Principal, ports::Fs},
     config::{sasl::Login, tls::Tls},
     security::tls::{Client, TlsError},
 };
@@ -20,6 +20,9 @@ pub struct Credentials {
     pub tickets: Option<Arc<Tickets>>,
     /// Whose certificates count, and what this side shows; `None` where TLS is not spoken.
     pub tls: Option<Arc<Client>>,
+    /// The user of the web console whose identity each connection takes, and their address.
+    #[doc(hidden)]
+    pub acts_as: Option<Arc<(Principal, IpAddr)>>,
 }
 
 impl Credentials {
@@ -28,7 +31,7 @@ impl Credentials {
     pub fn of(login: Option<Arc<Login>>, fs: &Arc<dyn Fs>) -> Self {
         let tokens = login.as_ref().and_then(|login| Tokens::of(login, fs));
         let tickets = login.as_ref().and_then(|login| Tickets::of(login, fs));
-        Self { login, tokens, tickets, tls: None }
+        Self { login, tokens, tickets, tls: None, acts_as: None }
     }
 
     /// Under TLS as `tls` says, with the certificates that it names.

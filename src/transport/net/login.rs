@@ -13,6 +13,7 @@ use crate::{
         Request,
         api::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest},
         frame::{decode_response, encode_request},
+        users::ActAsRequest,
     },
 };
 
@@ -86,6 +87,17 @@ impl PeerClient {
         let lasts = u64::try_from(lasts_ms).ok().filter(|ms| *ms > 0);
         self.login_due = lasts.map(|ms| Instant::now() + Duration::from_millis(ms) * 4 / 5);
         Ok(())
+    }
+
+    /// Takes the identity in [`super::Credentials::acts_as`], if there is one.
+    pub(super) async fn act_as(&mut self) -> Result<(), NetError> {
+        let Some((principal, host)) = self.credentials.acts_as.as_deref() else { return Ok(()) };
+        let request = ActAsRequest { principal: principal.to_string(), host: host.to_string() };
+        if self.ask(&request, 0).await?.error_code == ErrorCode::None {
+            return Ok(());
+        }
+        let why = "the console can act for users only if its broker is in super.users".to_owned();
+        Err(NetError::Login { address: self.address().to_owned(), user: request.principal, why })
     }
 
     async fn ask<R: Request>(

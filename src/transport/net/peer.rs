@@ -112,6 +112,7 @@ impl PeerClient {
             login_due: None,
         };
         peer.log_in().await?;
+        Box::pin(peer.act_as()).await?;
         Ok(peer)
     }
 

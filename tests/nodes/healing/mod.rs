@@ -38,7 +38,12 @@ fn value(n: usize) -> String {
 }
 
 /// Writes the records `numbers`, of 1 KiB, to one partition after the other.
-fn write(cluster: &Cluster, topic: &str, partitions: usize, numbers: std::ops::Range<usize>) {
+pub(crate) fn write(
+    cluster: &Cluster,
+    topic: &str,
+    partitions: usize,
+    numbers: std::ops::Range<usize>,
+) {
     let producer: BaseProducer =
         cluster.client().set("enable.idempotence", "true").create().unwrap();
     for n in numbers {
@@ -51,7 +56,7 @@ fn write(cluster: &Cluster, topic: &str, partitions: usize, numbers: std::ops::R
 }
 
 #[track_caller]
-fn assert_has(cluster: &Cluster, topic: &str, partitions: i32, count: usize) {
+pub(crate) fn assert_has(cluster: &Cluster, topic: &str, partitions: i32, count: usize) {
     let records = read(cluster.client(), topic, partitions, count);
     let mut found: Vec<_> = records.iter().map(|r| r.payload().unwrap()).collect();
     found.sort_unstable();

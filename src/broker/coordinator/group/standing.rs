@@ -1,14 +1,30 @@
 //! How the groups of a shard stand, for who watches them: nothing is asked of anybody, and what was
 //! committed is not copied. Synchronous.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{
-    classic::group::ClassicGroup,
+    classic::{group::ClassicGroup, protocol::Assignment},
+    consumer::member::ConsumerMember,
     offsets::{commits::GroupOffsets, deleted::is_kept},
     shard::Shard,
+    streams::{member::StreamsMember, topology::Topology},
 };
-use crate::base::{Offset, PartitionId};
+use crate::{
+    base::{Offset, PartitionId},
+    metadata::{Image, Topic},
+};
+
+/// A member's assignment, which is read after the shard's lock is released.
+#[derive(Debug, Clone)]
+enum Assigned {
+    Classic(bytes::Bytes),
+    Consumer(Arc<ConsumerMember>),
+    Streams(Arc<StreamsMember>, Option<Arc<Topology>>),
+}
 
 /// A group.
 #[derive(Debug, Clone)]
@@ -24,9 +40,54 @@ pub struct GroupStanding {
     /// Rebalances since this broker coordinates it, by reason. A reason is a metric label: keep it.
     pub rebalances: BTreeMap<&'static str, u64>,
     committed: GroupOffsets,
+    assigned: Vec<Assigned>,
 }
 
 impl GroupStanding {
+    /// The partitions that members have, and for which nothing is committed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn uncommitted(&self, image: &Image) -> BTreeSet<(Arc<str>, PartitionId)> {
+        let mut all = BTreeSet::new();
+        let mut add = |topic: Option<&Topic>,
+                       partitions: &mut dyn Iterator<Item = &PartitionId>| {
+            let Some(topic) = topic else { return };
+            let existing = partitions.filter(|p| topic.partition(**p).is_some());
+            all.extend(
+                existing
+                    .map(|p| (Arc::clone(&topic.name), *p))
+                    .filter(|key| !self.committed.contains_key(key)),
+            );
+        };
+        for assigned in &self.assigned {
+            match assigned {
+                Assigned::Classic(bytes) => {
+                    for (id, partitions) in
+                        Assignment::decode(bytes).iter().flat_map(|a| a.partitions(image))
+                    {
+                        add(image.topics().by_id(id), &mut partitions.iter());
+                    }
+                }
+                Assigned::Consumer(member) => {
+                    for (id, partitions) in &member.assigned {
+                        add(image.topics().by_id(*id), &mut partitions.keys());
+                    }
+                }
+                Assigned::Streams(member, topology) => {
+                    for part in topology.iter().flat_map(|t| &t.subtopologies) {
+                        let Some(tasks) = member.assigned.active.get(&part.id) else { continue };
+                        for name in
+                            part.sources.iter().chain(part.repartitions.iter().map(|t| &t.name))
+                        {
+                            add(image.topics().by_name(name), &mut tasks.keys());
+                        }
+                    }
+                }
+            }
+        }
+        all
+    }
+
     /// Committed offsets by topic and partition, as readers see them.
     pub fn committed(&self) -> impl Iterator<Item = (&Arc<str>, PartitionId, Offset)> {
         let live = self.committed.iter().filter(|((topic, _), _)| !is_kept(topic));
@@ -44,6 +105,12 @@ impl Shard {
             group: group.id.clone(),
             state: group.state.name(),
             group_type: "classic",
+            assigned: group
+                .members
+                .values()
+                .filter(|_| group.protocol_type.as_deref() == Some("consumer"))
+                .map(|m| Assigned::Classic(m.assignment.clone()))
+                .collect(),
             members: group.members.len(),
             rebalances: group.rebalances.clone(),
             committed: committed(&group.id),
@@ -52,6 +119,7 @@ impl Shard {
             group: group.id.clone(),
             state: group.state(),
             group_type: "consumer",
+            assigned: group.members.values().cloned().map(Assigned::Consumer).collect(),
             members: group.members.len(),
             rebalances: self.consumers.rebalance_counts(&group.id),
             committed: committed(&group.id),
@@ -60,6 +128,7 @@ impl Shard {
             group: group.id.clone(),
             state: group.list().state,
             group_type: "share",
+            assigned: Vec::new(),
             members: group.members.len(),
             rebalances: self.consumers.rebalance_counts(&group.id),
             committed: GroupOffsets::default(),
@@ -68,6 +137,11 @@ impl Shard {
             group: group.id.clone(),
             state: group.state(),
             group_type: "streams",
+            assigned: group
+                .members
+                .values()
+                .map(|m| Assigned::Streams(Arc::clone(m), group.topology.clone()))
+                .collect(),
             members: group.members.len(),
             rebalances: self.consumers.rebalance_counts(&group.id),
             committed: committed(&group.id),

@@ -251,6 +251,7 @@ pub(crate) static ROWS: &[Row] = rows! {
     VltavaManage: audited, Never, in_time!(Admin, super::manage::manage);
     VltavaTier: audited, Never, in_time!(super::tier::tier);
     VltavaSchemas: unaudited, Never, in_time!(super::schemas::schemas);
+    VltavaPasswords: unaudited, Never, at_once!(super::users::passwords);
 };
 
 /// Topics that brokers keep for themselves (`Topic.java`).

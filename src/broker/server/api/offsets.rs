@@ -7,7 +7,9 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use crate::{
     base::{ErrorCode, Offset, PartitionId},
+    config::policy::Policies,
     log::ProducerEntry,
+    metadata::ConfigResource,
     metadata::acls::{Operation, ResourceKind},
     replica::{
         partition::{AWAITS_BUCKET, Committed, Isolation, Refusal, TimedOffset},
@@ -257,12 +259,16 @@ pub(crate) fn delete_records(
 ) -> Outcome {
     let mut waits = Vec::new();
     let mut response = DeleteRecordsResponse::default();
+    let policies =
+        Policies::parse(&broker.image().configs().keys_of(&ConfigResource::all_brokers()));
     for (at, topic) in request.topics.into_iter().enumerate() {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         let may = caller.may(Operation::Delete, ResourceKind::Topic, &topic.name);
+        let is_protected = may && is_protected(broker, &policies, &topic.name);
         for p in &topic.partitions {
             let place = (at, partitions.len());
             let done = match may {
+                true if is_protected => Err(ErrorCode::PolicyViolation.into()),
                 true => delete_one(broker, &topic.name, p.partition_index, p.offset),
                 false => Err(ErrorCode::TopicAuthorizationFailed.into()),
             };
@@ -291,6 +297,16 @@ pub(crate) fn delete_records(
         await_deletions(&broker, &mut response, waits, limit).await;
         caller.chunks(&response)
     }))
+}
+
+/// The response has no message, so the log names the rule.
+fn is_protected(broker: &Broker, policies: &Result<Policies, String>, topic: &str) -> bool {
+    let why = policies.as_ref().map_or_else(|why| Some(why.clone()), |all| all.protection(topic));
+    let Some(why) = why.filter(|_| broker.image().topics().id_of(topic).is_some()) else {
+        return false;
+    };
+    tracing::warn!("Deleting records of topic '{topic}' violates a policy: {why}");
+    !policies.as_ref().is_ok_and(|all| all.only_logs)
 }
 
 /// The low watermark, and what to wait for if it has not come far enough.

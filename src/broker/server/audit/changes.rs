@@ -272,7 +272,10 @@ impl Audited for AlterPartitionReassignmentsRequest {
 
 impl Audited for ManageRequest {
     fn is_change(&self) -> bool {
-        !matches!(self.action, manage::action::STATUS | manage::action::PLAN)
+        !matches!(
+            self.action,
+            manage::action::STATUS | manage::action::PLAN | manage::action::CHECK_FACTOR
+        )
     }
 
     fn log(&self, response: Option<&Self::Response>, context: &Context) {
@@ -287,6 +290,7 @@ impl Audited for ManageRequest {
                 return topic(format!("UNDELETE id={topic_id}, as={}", quote(&self.name)));
             }
             a::PURGE => return topic(format!("PURGE id={topic_id}")),
+            a::SET_FACTOR => format!("REPLICAS factor={node}, topics={}", quote(&self.name)),
             a::RUN => format!("BALANCE throttle={throttle}"),
             a::CANCEL => "CANCEL_BALANCE".to_owned(),
             a::DECOMMISSION => format!("DECOMMISSION node={node}, throttle={throttle}"),

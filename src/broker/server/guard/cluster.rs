@@ -59,6 +59,7 @@ use crate::{
     wire::schemas::{SchemasRequest, SchemasResponse},
     wire::scrub::{ScrubRange, ScrubRequest, ScrubResponse, action},
     wire::tier::{self, TierRequest, TierResponse},
+    wire::users::{PasswordsRequest, PasswordsResponse},
 };
 
 /// Requests that are refused as a whole, with one error.
@@ -78,6 +79,7 @@ macro_rules! of_cluster {
 
 of_cluster! {
     UpdateFeaturesRequest => UpdateFeaturesResponse: Alter;
+    PasswordsRequest => PasswordsResponse: Alter;
     UnregisterBrokerRequest => UnregisterBrokerResponse: Alter;
     UnregisterControllerRequest => UnregisterControllerResponse: Alter;
     ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse: Describe;

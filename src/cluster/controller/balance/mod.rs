@@ -19,6 +19,7 @@
 mod blockers;
 mod capacity;
 mod decommission;
+mod factor;
 mod model;
 mod moves;
 mod placement;

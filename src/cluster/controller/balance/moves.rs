@@ -141,8 +141,10 @@ impl Turn<'_> {
                 }
                 None => !is_reassigning(&p),
             };
+            let raises_factor = m.directory.is_none() && p.removing().is_empty();
             let is_wanted = !receivers(&m, &p).iter().any(is_lost)
-                && (p.removing().iter().any(|id| state_of(states, *id) == State::Leaving)
+                && (raises_factor
+                    || p.removing().iter().any(|id| state_of(states, *id) == State::Leaving)
                     || (balances
                         && (m.goal != Goal::Evacuate || p.removing().iter().any(is_lost))));
             if is_complete {
@@ -275,7 +277,7 @@ impl Turn<'_> {
         self.begin(Task::Prefer, reordered);
     }
 
-    fn start_moves(&mut self, mut spent: Spent, mut capacity: Capacity) {
+    pub(super) fn start_moves(&mut self, mut spent: Spent, mut capacity: Capacity) {
         let (mut waiting, mut reordered) = (VecDeque::new(), Vec::new());
         for _ in 0..LOOKAHEAD {
             let Some(step) = self.balancer.queue.pop_front() else { break };

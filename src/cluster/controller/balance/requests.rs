@@ -58,6 +58,8 @@ impl Turn<'_> {
         let action = Action::try_from(r.action);
         match action.map_err(|_| invalid(format!("Unknown action {}.", r.action)))? {
             Action::Status => {}
+            Action::SetFactor => return self.change_factor(&r.name, r.node, false),
+            Action::CheckFactor => return self.change_factor(&r.name, r.node, true),
             Action::Plan => return self.preview(throttle(r.throttle)?),
             Action::Run => return self.begin_run(throttle(r.throttle)?),
             Action::Cancel => {

@@ -97,8 +97,11 @@ impl Turn<'_> {
             None => self.take_back(topic, number, p),
             Some(target) => self.move_to(topic, number, p, &target.nodes, allow_factor_change),
         }?;
+        let (key, factor) = ((topic.id, number), factor_of(p));
+        if let Some(target) = &wanted.replicas {
+            self.check_factor_policy(name, factor, target.nodes.len())?;
+        }
         // From now on it is the operator's: the balancer neither throttles nor reverts it.
-        let key = (topic.id, number);
         if self.image().management().moves().contains_key(&key) {
             self.draft.push(ManagementRecord::Move(key, None).into());
         }

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::mirrored;
+use super::{mirrored, policies::state};
 use crate::{
     base::{ErrorCode, PartitionId, limits::PARTITIONS_PER_CREATE_MAX},
+    config::policy::TopicState,
     controller::{
         command::{Outcome, Refusal, SubmitBody, error_fields},
         turn::{Turn, uuid_of},
@@ -68,6 +69,12 @@ impl Turn<'_> {
             return Err(Refusal::new(ErrorCode::PolicyViolation, text));
         }
         self.check_partition_limit(&t.name, more, *validated)?;
+        let configs = self.image().configs().topic(&t.name);
+        let before = state(&t.name, &configs);
+        self.check_policies(
+            Some(before),
+            TopicState { partitions: t.count.try_into().ok(), ..before },
+        )?;
         let placed = if t.has_assignments {
             if t.assignments.len() != more {
                 let text = format!(
@@ -85,7 +92,7 @@ impl Turn<'_> {
             self.place(more, factor)?
         };
         if !validate_only {
-            let origin = mirrored::origin(&self.image().configs().topic(&t.name))?;
+            let origin = mirrored::origin(&configs)?;
             let records = self.partition_records(id, old, &placed, origin.as_ref());
             self.draft.push_group(records)?;
         } else {

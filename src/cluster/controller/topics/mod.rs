@@ -5,6 +5,7 @@ mod changes;
 mod kept_markers;
 pub(super) mod mirrored;
 pub(super) mod names;
+pub(super) mod policies;
 pub(super) mod protected;
 mod reclaim;
 mod tiered;
@@ -24,7 +25,7 @@ use crate::{
     base::{
         ErrorCode, Mutant, NodeId, PartitionId, Uuid, limits::PARTITIONS_PER_CREATE_MAX, mutant,
     },
-    config::mirror::Origin,
+    config::{mirror::Origin, policy::TopicState},
     metadata::{
         BrokerRegistration, ConfigResource, PartitionRegistration, Record, configs::Properties,
         record::Partition,
@@ -86,7 +87,7 @@ impl Turn<'_> {
             *counts.entry(&t.name).or_default() += 1;
         }
         let describable: BTreeSet<&str> = c.describable.iter().map(String::as_str).collect();
-        let (mut seen, mut taken, mut validated) = (BTreeSet::new(), BTreeSet::new(), 0);
+        let (mut seen, mut taken, mut validated) = (BTreeSet::new(), BTreeMap::new(), 0);
         let mut topics = Vec::with_capacity(c.topics.len());
         for t in c.topics.iter().filter(|t| seen.insert(t.name.as_str())) {
             let result = if too_many {
@@ -108,7 +109,7 @@ impl Turn<'_> {
         t: &pb::CreatableTopic,
         validate_only: bool,
         may_show: bool,
-        taken: &mut BTreeSet<String>,
+        taken: &mut BTreeMap<String, String>,
         validated: &mut usize,
     ) -> Result<pb::CreatableTopicResult, Refusal> {
         self.check_name(&t.name, taken)?;
@@ -136,6 +137,11 @@ impl Turn<'_> {
         }
         let count = PartitionId::try_from(placed.len()).unwrap_or(PartitionId::MAX);
         let factor = placed.first().map_or(0, |(replicas, _)| replicas.len());
+        let (partitions, replicas) = (Some(placed.len()), Some(factor));
+        self.check_policies(
+            None,
+            TopicState { partitions, replicas, ..policies::state(&t.name, &configs) },
+        )?;
         if !validate_only {
             let mut records = vec![Record::Topic { name: t.name.as_str().into(), id }];
             records.extend(configs.iter().map(|(key, value)| Record::Config {
@@ -149,7 +155,7 @@ impl Turn<'_> {
         } else {
             *validated += placed.len();
         }
-        taken.insert(names::unified(&t.name));
+        taken.insert(names::unified(&t.name), t.name.clone());
         let mut result = pb::CreatableTopicResult {
             name: t.name.clone(),
             topic_id: Bytes::copy_from_slice(&id.0),
@@ -190,7 +196,7 @@ impl Turn<'_> {
         Err(Refusal::new(ErrorCode::PolicyViolation, text))
     }
 
-    fn check_name(&self, name: &str, taken: &BTreeSet<String>) -> Result<(), Refusal> {
+    fn check_name(&self, name: &str, taken: &BTreeMap<String, String>) -> Result<(), Refusal> {
         if name == names::CLUSTER_METADATA {
             let text = format!("Creation of internal topic {name} is prohibited.");
             return Err(Refusal::new(ErrorCode::InvalidRequest, text));

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use super::INTERNAL_TOPICS;
 use crate::{
     base::{ErrorCode, LeaderEpoch, NodeId, Uuid},
-    config::mirror::ORIGIN,
+    config::{mirror::ORIGIN, policy::TopicState},
     controller::{backlog::Task, command::Refusal, turn::Turn},
     metadata::{
         ConfigResource, PartitionRegistration, Record, Topic,
@@ -33,6 +33,7 @@ impl Turn<'_> {
         let (id, keep_ms) = (topic.id, self.policy().undelete_ms);
         let configs = self.image().configs().topic(&topic.name);
         super::protected::forbid(&configs, "delete it")?;
+        self.check_deletion_policy(&topic.name)?;
         // A mirror creates its topics again, under the same ids.
         if keep_ms == 0 || INTERNAL_TOPICS.contains(&&*topic.name) || configs.contains_key(ORIGIN) {
             self.draft.push(Record::RemoveTopic { id });
@@ -69,6 +70,13 @@ impl Turn<'_> {
         }
         self.check_name(name, &Default::default())?;
         self.check_partition_limit(name, kept.partitions.len(), 0)?;
+        let old = TopicState {
+            name: Some(&kept.topic.name),
+            partitions: Some(kept.partitions.len()),
+            replicas: kept.partitions.iter().map(|p| p.replicas.len()).min(),
+            configs: &kept.topic.configs,
+        };
+        self.check_policies(Some(old), TopicState { name: Some(name), ..old })?;
         let mut records = vec![Record::Topic { name: name.into(), id }];
         records.extend(kept.topic.configs.iter().map(|(key, value)| Record::Config {
             resource: ConfigResource::topic(name),

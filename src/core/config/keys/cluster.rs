@@ -3,7 +3,8 @@
 use super::row::keys;
 
 /// Why policies are `refused`.
-const JAVA: &str = "Java classes are not loaded, so this policy would not be enforced";
+const JAVA: &str = "Java classes are not loaded, so this policy would not be enforced (the \
+                    vltava.policy.* keys replace it)";
 
 keys! {
     /// The broker's life with the controller, and the controller's decisions.
@@ -57,6 +58,11 @@ keys! {
     /// offsets, and the balancer's `auto` mode. `vltava recover run` sets it and `vltava recover
     /// confirm` lifts it. It applies only as a cluster-wide dynamic config, not in a file.
     "vltava.deletion.hold": boolean(false).cluster_wide();
+    /// A directory of YAML files that the broker applies at each start, as `vltava apply` does. It
+    /// reports ready only after that.
+    "vltava.apply.dir": string().path().broker();
+    /// A directory with the passwords for those files, as `SECRET/KEY`.
+    "vltava.apply.secrets.dir": string().path().broker();
     /// Whether a metadata request for an unknown topic may create it.
     "auto.create.topics.enable": boolean(true).broker() => auto_create_topics: bool;
     /// Whether topics may be deleted.

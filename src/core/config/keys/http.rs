@@ -11,9 +11,12 @@ keys! {
     /// disabled when not set. HTTPS uses the `ssl.*` keys, which `listener.name.https.ssl.*`
     /// override.
     "vltava.http.listener": string();
-    /// Serve the read-only web console at `/`: brokers, topics, messages, groups, transactions,
+    /// Serve the web console at `/`: brokers, topics, messages, groups, transactions,
     /// ACLs, users and quotas. On a secured cluster users sign in, and their ACLs apply.
     "vltava.http.page": boolean(false) => page: bool;
+    /// Let the users of the web console produce records, and change topics, offsets, users, ACLs,
+    /// quotas and schemas, as far as their ACLs allow.
+    "vltava.http.page.writes": boolean(false);
     /// What the web console shows without a sign-in: nothing (`deny`), what the ACLs allow
     /// `User:ANONYMOUS` (`acls`), or everything, including all records (`all`). `auto` is `deny` on a
     /// node with SASL, client certificates or an authorizer, and `all` otherwise.

@@ -31,6 +31,7 @@ pub mod logging;
 pub mod logs;
 pub mod network;
 pub mod node;
+pub mod policy;
 pub mod quorum;
 pub mod replication;
 mod row;
@@ -50,6 +51,7 @@ pub(super) const SERVER: &[(&str, &[Key])] = &[
     ("Connections and requests", network::KEYS),
     ("Quorum and metadata log", quorum::KEYS),
     ("Brokers, topics and elections", cluster::KEYS),
+    ("Topic policies", policy::KEYS),
     ("Logs", logs::KEYS),
     ("Tiered storage", tier::KEYS),
     ("Replication, fetches and quotas", replication::KEYS),
@@ -86,7 +88,8 @@ pub fn server_key(name: &str) -> Option<&'static Key> {
 }
 
 /// The server key of this name, or the ignored key that Kafka updates dynamically.
-pub(super) fn described_key(name: &str) -> Option<&'static Key> {
+#[must_use]
+pub fn described_key(name: &str) -> Option<&'static Key> {
     server_key(name).or_else(|| inert::KEYS.iter().find(|k| k.name == name))
 }
 

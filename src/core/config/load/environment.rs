@@ -53,7 +53,7 @@ pub(super) fn is_kubernetes(rest: &str) -> bool {
 
 /// The variable of a real key that `rest` looks like; `None` for what others set for themselves.
 pub(super) fn near_miss(rest: &str) -> Option<String> {
-    if is_kubernetes(rest) || rest == "TAKEOVER" {
+    if is_kubernetes(rest) || ["TAKEOVER", "PROFILE", "BOOTSTRAP_SERVER"].contains(&rest) {
         return None;
     }
     let dotted = rest.to_ascii_lowercase().replace('_', ".");

@@ -1,0 +1,188 @@
+//! Changes in the built-in registry, which authorizes and audits them as the user's.
+
+use std::collections::BTreeMap;
+
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use vltava_registry::{
+    document::{Document, Reference},
+    subject::escape,
+};
+use vltava_schema::{SOURCES_MAX, frame};
+
+use super::{
+    Action, Call, Outcome,
+    form::{
+        Field,
+        Input::{Choice, Line, Lines},
+        optional, quote, required,
+    },
+};
+use crate::{
+    admin::AdminError,
+    base::ErrorCode,
+    query::{Query, link},
+    worker,
+};
+
+const SUBJECT: Field = required("subject", "Subject", Line("orders-value"));
+
+pub(super) const ACTIONS: &[Action] = &[
+    Action {
+        name: "register-schema",
+        title: "Register a schema",
+        section: "/schemas",
+        fields: &[
+            SUBJECT,
+            required("type", "Type", Choice(&["AVRO", "PROTOBUF", "JSON"])),
+            required("schema", "Schema", Lines("")),
+            optional("references", "References, one per line", Lines("NAME=SUBJECT@VERSION")),
+        ],
+        danger: None,
+        has_preview: false,
+        command: register_command,
+        run: |call| Box::pin(register(call)),
+    },
+    Action {
+        name: "configure-subject",
+        title: "Set the compatibility",
+        section: "/schemas",
+        fields: &[SUBJECT, required("level", "Level", Choice(&vltava_registry::LEVELS))],
+        danger: None,
+        has_preview: false,
+        command: |q| {
+            format!(
+                "vltava schemas config {} --compatibility {}",
+                q.word("subject"),
+                q.get("level")
+            )
+        },
+        run: |call| Box::pin(configure(call)),
+    },
+    Action {
+        name: "delete-schema",
+        title: "Delete schemas",
+        section: "/schemas",
+        fields: &[SUBJECT, optional("version", "Version", Line("all"))],
+        danger: Some("Producers can no longer look them up. Records stay readable."),
+        has_preview: false,
+        command: |q| {
+            format!("vltava schemas delete {}{}", q.word("subject"), q.option("", "version"))
+        },
+        run: |call| Box::pin(delete(call)),
+    },
+];
+
+impl Call<'_> {
+    async fn registry<T: DeserializeOwned>(
+        &self,
+        method: &str,
+        path: String,
+        body: String,
+    ) -> Result<T, AdminError> {
+        self.page.call_registry(self.viewer, method, &path, body).await.map_err(|e| {
+            let code = match e.status() {
+                403 => ErrorCode::TopicAuthorizationFailed,
+                500.. => ErrorCode::RequestTimedOut,
+                _ => ErrorCode::InvalidRequest,
+            };
+            AdminError::Refused { code, message: Some(e.message) }
+        })
+    }
+
+    async fn version(&self, subject: &str, number: i32) -> Result<Document, AdminError> {
+        self.registry(
+            "GET",
+            format!("/subjects/{}/versions/{number}", escape(subject)),
+            String::new(),
+        )
+        .await
+    }
+
+    /// `json` in the latest schema of `subject`, after that schema's id.
+    pub(super) async fn encode(&self, subject: &str, json: String) -> Result<Vec<u8>, AdminError> {
+        let (root, mut known) = (self.version(subject, -1).await?, BTreeMap::new());
+        let mut left: Vec<_> = root.targets().collect();
+        while let Some(target) = left.pop().filter(|_| known.len() <= SOURCES_MAX) {
+            let found = self.version(&target.0, target.1).await?;
+            left.extend(found.targets().filter(|next| !known.contains_key(next)));
+            known.insert(target, found);
+        }
+        let encoded = worker::run(move || {
+            let find = |subject: &str, number| {
+                known
+                    .get(&(subject.to_owned(), number))
+                    .cloned()
+                    .ok_or_else(|| "it has too many references".to_owned())
+            };
+            Ok(frame::join(root.id, &root.compile(find)?.encode(json.as_bytes(), None)?))
+        });
+        encoded.await.flatten().map_err(|why| {
+            AdminError::Usage(format!("The record does not match {subject}: {why}."))
+        })
+    }
+}
+
+fn register_command(q: &Query) -> String {
+    let references: String = q
+        .get("references")
+        .split_whitespace()
+        .map(|line| format!(" --reference {}", quote(line)))
+        .collect();
+    format!(
+        "vltava schemas register {} FILE --type {}{references}",
+        q.word("subject"),
+        q.get("type")
+    )
+}
+
+async fn register(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
+    let (q, subject) = (call.input, call.input.get("subject").trim());
+    let references = q
+        .get("references")
+        .split_whitespace()
+        .map(str::parse::<Reference>)
+        .collect::<Result<_, _>>()
+        .map_err(AdminError::Usage)?;
+    let body = Document {
+        schema: q.get("schema").to_owned(),
+        schema_type: q.get("type").to_owned(),
+        references,
+        ..Document::default()
+    };
+    let done: Document = call
+        .registry("POST", format!("/subjects/{}/versions", escape(subject)), body.to_json())
+        .await?;
+    Ok(Outcome::Done(
+        format!("Schema {} is registered under {subject}.", done.id),
+        link("/schemas", &[("subject", subject)]),
+    ))
+}
+
+async fn configure(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
+    let (subject, level) = (call.input.get("subject"), call.input.get("level"));
+    call.registry::<Value>(
+        "PUT",
+        format!("/config/{}", escape(subject)),
+        json!({ "compatibility": level }).to_string(),
+    )
+    .await?;
+    Ok(Outcome::Done(
+        format!("The compatibility of {subject} is {level}."),
+        link("/schemas", &[("subject", subject)]),
+    ))
+}
+
+async fn delete(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
+    let (subject, version) = (call.input.get("subject"), call.input.number::<i32>("version")?);
+    let path = format!(
+        "/subjects/{}{}",
+        escape(subject),
+        version.map(|n| format!("/versions/{n}")).unwrap_or_default()
+    );
+    let gone: Value = call.registry("DELETE", path, String::new()).await?;
+    Ok(Outcome::Done(
+        format!("Soft-deleted version(s) {gone} of {subject}."),
+        "/schemas".to_owned(),
+    ))
+}

@@ -1,0 +1,45 @@
+//! VltavaActAs and VltavaPasswords, two APIs that Kafka does not have.
+
+use bytes::Bytes;
+
+use crate::base::ErrorCode;
+
+messages! {
+    /// Gives the connection the identity of a user of the web console, for good. Key 22096.
+    request ActAsRequest(VltavaActAs) => ActAsResponse {
+        principal: String;
+        /// The browser's IP address.
+        host: String;
+    }
+
+    /// After an error the connection keeps its identity.
+    response ActAsResponse(VltavaActAs) {
+        error_code: ErrorCode;
+    }
+
+    /// Lets `vltava apply` compare SCRAM passwords without sending them. Key 22097.
+    request PasswordsRequest(VltavaPasswords) => PasswordsResponse {
+        guesses: Vec<PasswordGuess>;
+    }
+
+    /// One credential.
+    part PasswordGuess {
+        user: String;
+        mechanism: i8;
+        /// Empty in the first request, which asks for the salt.
+        stored_key: Bytes;
+    }
+
+    /// In the order of the request.
+    response PasswordsResponse(VltavaPasswords) {
+        error_code: ErrorCode;
+        results: Vec<PasswordMatch>;
+    }
+
+    /// All defaults if there is no such credential.
+    part PasswordMatch {
+        salt: Bytes;
+        iterations: i32;
+        matches: bool;
+    }
+}

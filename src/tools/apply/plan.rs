@@ -1,0 +1,583 @@
+//! The difference between the files and a cluster, as steps in a safe order. No I/O.
+
+use std::{collections::BTreeMap, fmt::Display};
+
+use super::{
+    Options,
+    files::{self, Passwords},
+    manifest::{self, Acl, At, DEFAULT_ENTITY, Declared, Manifest, is_state},
+    prune::Prunable,
+    state::{Configs, State, Topic},
+    subjects::SchemaChange,
+    yaml::Place,
+};
+use crate::{
+    admin::{
+        changes::{Change, Entity},
+        configs::Kind,
+        rules::pattern_name,
+    },
+    args::joined,
+    config::{
+        keys,
+        mirror::ORIGIN,
+        policy::{self, Policies, TopicState},
+        registry::PROTECTION,
+    },
+    metadata::acls::{Operation, Permission},
+    security::scram::ITERATIONS_MIN,
+};
+
+const MIN_ISR: &str = "min.insync.replicas";
+
+/// The order of steps. No state in between has too few replicas for `min.insync.replicas`, or
+/// grants what neither the old nor the new ACLs do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    /// Only the policies that the cluster has now apply to them.
+    OlderTopics,
+    Policies,
+    MoreReplicas,
+    /// Before the defaults, from which they may exempt a topic.
+    TopicConfigs,
+    ClusterConfigs,
+    InheritedConfigs,
+    NewTopics,
+    Partitions,
+    Denials,
+    Grants,
+    Quotas,
+    Passwords,
+    Schemas,
+    FewerReplicas,
+    Deletions,
+    OldGrants,
+    OldDenials,
+}
+
+pub(super) enum Action {
+    Admin(Change),
+    Replicas { topic: String, factor: i16 },
+    Schema(SchemaChange),
+}
+
+pub(super) struct Step {
+    pub(super) stage: Stage,
+    pub(super) action: Action,
+    /// Its line of the diff.
+    pub(super) text: String,
+    /// Each with the word by which an error of the cluster names it. The last fits any error.
+    places: Vec<(String, Place)>,
+}
+
+impl Step {
+    pub(super) fn error(&self, why: impl Display) -> String {
+        let why = why.to_string();
+        let named = self
+            .places
+            .iter()
+            .filter(|(word, _)| why.contains(word))
+            .max_by_key(|(word, _)| word.len());
+        match named.or_else(|| self.places.last()) {
+            Some((_, place)) => format!("{place}: {why}"),
+            None => format!("{}: {why}", self.text),
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) steps: Vec<Step>,
+    /// What declared topics and users have beyond the files, and keep.
+    pub(super) extras: Vec<String>,
+    /// What could not be compared.
+    pub(super) unknown: Vec<String>,
+    pub(super) errors: Vec<String>,
+}
+
+impl Plan {
+    pub(super) fn add(
+        &mut self,
+        stage: Stage,
+        action: Action,
+        text: String,
+        place: Option<&Place>,
+    ) {
+        let places = place.map(|place| (String::new(), place.clone())).into_iter().collect();
+        self.steps.push(Step { stage, action, text, places });
+    }
+
+    /// More places of the last step.
+    fn locate<'a>(&mut self, places: impl Iterator<Item = (&'a str, &'a Place)>) {
+        if let Some(step) = self.steps.last_mut() {
+            step.places.extend(places.map(|(word, place)| (word.to_owned(), place.clone())));
+        }
+    }
+}
+
+/// Whether a command or a reassignment has set this topic config for its own time.
+pub(super) fn is_transient(key: &str) -> bool {
+    is_state(key) || key.ends_with(".throttled.replicas")
+}
+
+pub(super) fn values(declared: &Declared<String, String>) -> Configs {
+    declared.iter().map(|(key, at)| (key.clone(), at.value.clone())).collect()
+}
+
+fn places(declared: &Declared<String, String>) -> impl Iterator<Item = (&str, &Place)> {
+    declared.iter().map(|(key, at)| (&**key, &at.place))
+}
+
+type Changes<T> = Vec<(String, Option<T>)>;
+
+fn differing<T: PartialEq + Clone>(
+    old: &BTreeMap<String, T>,
+    new: &BTreeMap<String, T>,
+) -> Changes<T> {
+    let set = new
+        .iter()
+        .filter(|(key, value)| old.get(*key) != Some(value))
+        .map(|(key, value)| (key.clone(), Some(value.clone())));
+    set.chain(old.keys().filter(|key| !new.contains_key(*key)).map(|key| (key.clone(), None)))
+        .collect()
+}
+
+fn describe<T: Display>(old: &BTreeMap<String, T>, changes: &Changes<T>) -> String {
+    let shown = |value: Option<&T>| value.map_or_else(|| "(default)".to_owned(), T::to_string);
+    changes
+        .iter()
+        .map(|(key, new)| format!("{key} {} -> {}", shown(old.get(key)), shown(new.as_ref())))
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+fn describe_acl((entry, resource): &Acl) -> String {
+    let permission =
+        Permission::from_code(entry.permission.into()).map_or("UNKNOWN", Permission::name);
+    let operation = Operation::from_code(entry.operation.into()).map_or("UNKNOWN", Operation::name);
+    format!(
+        "ACL {} {permission} {operation} on {} {} {} from {}",
+        entry.principal,
+        pattern_name(resource.pattern),
+        resource.kind_name(),
+        resource.name,
+        entry.host
+    )
+}
+
+/// The user, if the quota is for nothing else.
+pub(super) fn user_of(entity: &Entity) -> Option<&str> {
+    entity.get("user").filter(|_| entity.len() == 1)?.as_deref()
+}
+
+struct Planner<'a> {
+    files: &'a Manifest,
+    cluster: &'a State,
+    options: &'a Options,
+    /// As they will be.
+    policies: Policies,
+    plan: Plan,
+}
+
+/// The steps are not sorted yet.
+pub(super) fn plan(
+    files: &Manifest,
+    passwords: &Passwords,
+    cluster: &State,
+    options: &Options,
+) -> Plan {
+    let mut planner =
+        Planner { files, cluster, options, policies: Policies::default(), plan: Plan::default() };
+    planner.cluster_configs();
+    for (name, topic) in &files.topics {
+        match cluster.topics.get(name) {
+            None => planner.new_topic(name, topic),
+            Some(old) => planner.topic(name, old, topic),
+        }
+    }
+    planner.old_topics();
+    planner.acls();
+    planner.quotas();
+    planner.passwords(passwords);
+    let mut plan = planner.plan;
+    // The cluster cannot validate these.
+    let alters = |step: &&Step| {
+        matches!(
+            step.action,
+            Action::Admin(Change::AddAcl(..) | Change::RemoveAcl(..) | Change::Password { .. })
+        )
+    };
+    let denied = plan.steps.iter().find(alters).filter(|_| !cluster.may_alter && !options.check);
+    plan.errors.extend(
+        denied.map(|step| step.error("changing ACLs and passwords needs Alter on the cluster")),
+    );
+    plan
+}
+
+impl Planner<'_> {
+    fn add(&mut self, stage: Stage, change: Change, text: String, place: Option<&Place>) {
+        self.plan.add(stage, Action::Admin(change), text, place);
+    }
+
+    /// Whether `what`, which the files lack, is to go.
+    fn prunes(&mut self, kind: Prunable, name: &str, is_declared: bool, what: &str) -> bool {
+        let prunes = kind.covers(&self.options.prune, name);
+        self.plan.extras.extend((is_declared && !prunes).then(|| {
+            format!("! {what} is not in the files; --prune {}=REGEX removes it", kind.name())
+        }));
+        prunes
+    }
+
+    fn prunes_of_user(&mut self, kind: Prunable, user: &str, what: &str) -> bool {
+        let is_declared = self.files.users.contains_key(user);
+        let is_own = self.cluster.user.as_deref() == Some(user);
+        // Pruning would lock this client out halfway.
+        if self.files.paused_users.contains(user) || (is_own && !is_declared) {
+            return false;
+        }
+        Prunable::Users.covers(&self.options.prune, user)
+            || self.prunes(kind, user, is_declared, what)
+    }
+
+    fn configs(
+        &mut self,
+        stage: Stage,
+        topic: &str,
+        old: &Configs,
+        changes: Changes<String>,
+        declared: &Declared<String, String>,
+    ) {
+        let Some((first, _)) = changes.first() else { return };
+        let (kind, subject) = if topic.is_empty() {
+            (Kind::Broker, "cluster".to_owned())
+        } else {
+            (Kind::Topic, format!("topic {topic}"))
+        };
+        let (text, place) = (
+            format!("~ {subject}: {}", describe(old, &changes)),
+            declared.get(first).map(|at| &at.place),
+        );
+        self.add(stage, Change::Configs { kind, name: topic.to_owned(), changes }, text, place);
+        self.plan.locate(places(declared));
+    }
+
+    fn cluster_configs(&mut self) {
+        let (old, declared) = (&self.cluster.configs, &self.files.configs);
+        let mut new = old.clone();
+        new.retain(|key, _| {
+            is_state(key)
+                || key == MIN_ISR
+                || !Prunable::ClusterConfigs.covers(&self.options.prune, key)
+        });
+        for (key, At { value, place }) in declared {
+            if key.starts_with("vltava.") && !self.cluster.is_vltava {
+                self.plan.errors.push(format!("{place}: this needs Vltava 0.4 or later"));
+            } else if keys::described_key(key).is_none()
+                && !key.starts_with("listener.name.")
+                && !old.contains_key(key)
+            {
+                let near = keys::topic_key(key)
+                    .and_then(|key| key.broker_key)
+                    .or_else(|| keys::nearest(key));
+                self.plan.errors.push(format!(
+                    "{place}: unknown broker config{}",
+                    near.map(|near| format!("; did you mean {near}?")).unwrap_or_default()
+                ));
+            }
+            new.insert(key.clone(), value.clone());
+        }
+        match Policies::parse(&new) {
+            Ok(policies) if !policies.only_logs => self.policies = policies,
+            other => self.plan.errors.extend(other.err()),
+        }
+        let (policies, others) =
+            differing(old, &new).into_iter().partition(|(key, _)| key.starts_with(policy::PREFIX));
+        self.configs(Stage::Policies, "", old, policies, declared);
+        self.configs(Stage::ClusterConfigs, "", old, others, declared);
+    }
+
+    /// Judges the last step. The cluster would do that by the policies that it has now.
+    fn judge(&mut self, old: Option<TopicState<'_>>, new: TopicState<'_>) {
+        let Some(step) = self.plan.steps.last().filter(|step| step.stage != Stage::OlderTopics)
+        else {
+            return;
+        };
+        let found = self.policies.added(old, new, &self.cluster.defaults);
+        self.plan
+            .errors
+            .extend(found.iter().map(|why| step.error(format!("violates a policy: {why}"))));
+    }
+
+    fn new_topic(&mut self, name: &str, At { value: topic, place }: &At<manifest::Topic>) {
+        let (partitions, replicas) = (
+            topic.partitions.as_ref().map_or(-1, |n| n.value),
+            topic.replicas.as_ref().map_or(-1, |n| n.value),
+        );
+        let configs = values(&topic.configs);
+        let counts = [("partitions", partitions), ("replicas", replicas.into())]
+            .into_iter()
+            .filter(|(_, n)| *n > 0);
+        let facts = counts
+            .map(|(what, n)| format!(", {what} {n}"))
+            .chain(configs.iter().map(|(key, value)| format!(", {key} {value}")));
+        let text = format!("+ topic {name}{}", facts.collect::<String>().replacen(',', ":", 1));
+        self.add(
+            if topic.predates_policies { Stage::OlderTopics } else { Stage::NewTopics },
+            Change::CreateTopic {
+                name: name.to_owned(),
+                partitions,
+                replicas,
+                configs: configs.clone(),
+            },
+            text,
+            Some(place),
+        );
+        self.plan.locate(
+            places(&topic.configs)
+                .chain(topic.partitions.iter().map(|n| ("partitions", &n.place)))
+                .chain(topic.replicas.iter().map(|n| ("replica", &n.place))),
+        );
+        self.judge(
+            None,
+            TopicState {
+                name: Some(name),
+                partitions: partitions.try_into().ok(),
+                replicas: replicas.try_into().ok(),
+                configs: &configs,
+            },
+        );
+    }
+
+    fn topic(&mut self, name: &str, old: &Topic, At { value: topic, .. }: &At<manifest::Topic>) {
+        let before = TopicState {
+            name: Some(name),
+            partitions: None,
+            replicas: None,
+            configs: &old.configs,
+        };
+        let (mut configs, first_step) = (old.configs.clone(), self.plan.steps.len());
+        configs.retain(|key, value| {
+            topic.configs.contains_key(key)
+                || is_transient(key)
+                || !self.prunes(
+                    Prunable::TopicConfigs,
+                    name,
+                    true,
+                    &format!("topic {name}: {key} {value}"),
+                )
+        });
+        configs.extend(values(&topic.configs));
+        let (mut early, mut late) = (differing(&old.configs, &configs), Vec::new());
+        // A key that goes must not fall back to a default that is about to change.
+        if self.plan.steps.iter().take(2).any(|step| step.stage == Stage::ClusterConfigs) {
+            late.extend(early.extract_if(.., |(_, value)| value.is_none()));
+        }
+        self.configs(Stage::InheritedConfigs, name, &old.configs, late, &topic.configs);
+        self.configs(Stage::TopicConfigs, name, &old.configs, early, &topic.configs);
+        self.judge(Some(before), TopicState { configs: &configs, ..before });
+        if let Some(At { value: count, place }) = &topic.partitions {
+            let (has, wanted) = (old.partitions, count.unsigned_abs() as usize);
+            if wanted < has && self.options.is_at_start {
+                // Nothing can undo that, so an error would stall every rolling restart.
+                self.plan.extras.push(format!("! topic {name} has {has} partitions, not {count}"));
+            } else if wanted < has {
+                self.plan.errors.push(format!(
+                    "{place}: {count} is fewer than the {has} of {name}, \
+                     and partitions cannot be removed"
+                ));
+            } else if wanted > has {
+                self.add(
+                    Stage::Partitions,
+                    Change::AddPartitions { name: name.to_owned(), count: *count },
+                    format!("~ topic {name}: partitions {has} -> {count}"),
+                    Some(place),
+                );
+                self.judge(Some(before), TopicState { partitions: Some(wanted), ..before });
+            }
+        }
+        if old.configs.contains_key(ORIGIN) {
+            let why = format!("{name} is mirrored: change it at the source, or promote it first");
+            self.plan.errors.extend(self.plan.steps[first_step..].iter().map(|s| s.error(&why)));
+        }
+        let Some(At { value: factor, place }) = &topic.replicas else { return };
+        let wanted = usize::from(factor.unsigned_abs());
+        if old.factors.iter().all(|has| *has == wanted) {
+            return;
+        }
+        let shrinks = old.factors.iter().any(|has| *has > wanted);
+        let min_isr = configs
+            .get(MIN_ISR)
+            .or_else(|| self.files.configs.get(MIN_ISR).map(|at| &at.value))
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(old.min_isr);
+        if !self.cluster.is_vltava {
+            self.plan.errors.push(format!(
+                "{place}: {name} has {}, \
+                 and without Vltava's balancer that needs reassign-partitions",
+                joined(&old.factors)
+            ));
+            return;
+        } else if shrinks && wanted < min_isr {
+            self.plan
+                .errors
+                .push(format!("{place}: {factor} is below {MIN_ISR}={min_isr}: lower that too"));
+        }
+        let (stage, text) = (
+            if shrinks { Stage::FewerReplicas } else { Stage::MoreReplicas },
+            format!("~ topic {name}: replicas {} -> {factor}", joined(&old.factors)),
+        );
+        self.plan.add(
+            stage,
+            Action::Replicas { topic: name.to_owned(), factor: *factor },
+            text,
+            Some(place),
+        );
+        self.judge(Some(before), TopicState { replicas: Some(wanted), ..before });
+    }
+
+    fn old_topics(&mut self) {
+        // A run that lifts a protection does not also delete the topic.
+        let current = Policies::parse(&self.cluster.configs)
+            .ok()
+            .filter(|all| !all.only_logs)
+            .unwrap_or_default();
+        for (name, topic) in &self.cluster.topics {
+            let is_kept = self.files.topics.contains_key(name)
+                || self.files.paused_topics.contains(name)
+                || [ORIGIN, PROTECTION].iter().any(|key| topic.configs.contains_key(*key));
+            if is_kept || !Prunable::Topics.covers(&self.options.prune, name) {
+                continue;
+            }
+            let denial = (!topic.may_delete && !self.options.check)
+                .then(|| "that needs Delete on it".to_owned());
+            let obstacle =
+                self.policies.protection(name).or_else(|| current.protection(name)).or(denial);
+            self.plan
+                .errors
+                .extend(obstacle.map(|why| format!("cannot prune topic {name}: {why}")));
+            self.add(
+                Stage::Deletions,
+                Change::DeleteTopic { name: name.clone(), id: topic.id },
+                format!("- topic {name}, with all its records"),
+                None,
+            );
+        }
+    }
+
+    fn acls(&mut self) {
+        let Some(old) = &self.cluster.acls else {
+            let why = "the cluster would not enforce ACLs: set authorizer.class.name";
+            return self
+                .plan
+                .errors
+                .extend(self.files.acls.values().next().map(|place| format!("{place}: {why}")));
+        };
+        let denies = |acl: &Acl| acl.0.permission == Permission::Deny.code();
+        for (acl, place) in self.files.acls.iter().filter(|(acl, _)| !old.contains(acl)) {
+            let stage = if denies(acl) { Stage::Denials } else { Stage::Grants };
+            self.add(
+                stage,
+                Change::AddAcl(acl.1.clone(), acl.0.clone()),
+                format!("+ {}", describe_acl(acl)),
+                Some(place),
+            );
+        }
+        for acl in old.iter().filter(|acl| !self.files.acls.contains_key(acl)) {
+            let (text, stage) =
+                (describe_acl(acl), if denies(acl) { Stage::OldDenials } else { Stage::OldGrants });
+            let goes = match acl.0.principal.strip_prefix("User:") {
+                Some(user) => self.prunes_of_user(Prunable::Acls, user, &text),
+                None => self.prunes(Prunable::Acls, &acl.0.principal, false, &text),
+            };
+            if goes {
+                self.add(
+                    stage,
+                    Change::RemoveAcl(acl.1.clone(), acl.0.clone()),
+                    format!("- {text}"),
+                    None,
+                );
+            }
+        }
+    }
+
+    fn quotas(&mut self) {
+        let (files, cluster) = (&self.files.quotas, &self.cluster.quotas);
+        for entity in
+            files.keys().chain(cluster.keys().filter(|entity| !files.contains_key(*entity)))
+        {
+            let name = joined(entity.iter().rev().map(|(kind, name)| {
+                format!("{kind}={}", name.as_deref().unwrap_or(DEFAULT_ENTITY))
+            }));
+            let (old, declared) =
+                (cluster.get(entity).cloned().unwrap_or_default(), files.get(entity));
+            let mut limits =
+                differing(&old, &declared.map(|at| at.value.clone()).unwrap_or_default());
+            limits.retain(|(key, limit)| {
+                let what = format!("quota {name}: {key}");
+                limit.is_some()
+                    || match user_of(entity) {
+                        Some(user) => self.prunes_of_user(Prunable::Quotas, user, &what),
+                        None => self.prunes(Prunable::Quotas, &name, declared.is_some(), &what),
+                    }
+            });
+            if !limits.is_empty() {
+                let text = format!("~ quota {name}: {}", describe(&old, &limits));
+                self.add(
+                    Stage::Quotas,
+                    Change::Quotas { entity: entity.clone(), limits },
+                    text,
+                    declared.map(|at| &at.place),
+                );
+            }
+        }
+    }
+
+    fn passwords(&mut self, passwords: &Passwords) {
+        for (key @ (user, mechanism), At { value: source, place }) in &self.files.credentials {
+            let what = format!("user {user}: {} password", mechanism.name());
+            let (mark, password, iterations) =
+                match (passwords.get(key), self.cluster.credentials.get(key)) {
+                    (Some(password), None) => ('+', password, ITERATIONS_MIN),
+                    (Some(password), Some(old))
+                        if old.matches.map_or(self.options.set_passwords, |matches| !matches) =>
+                    {
+                        ('~', password, old.iterations)
+                    }
+                    (Some(_), Some(old)) => {
+                        self.plan.unknown.extend(old.matches.is_none().then(|| {
+                            format!("? {what} cannot be compared here; --set-passwords sets it")
+                        }));
+                        continue;
+                    }
+                    (None, old) => {
+                        self.plan.errors.extend(
+                            old.is_none()
+                                .then(|| format!("{place}: {}", files::missing(&source.secret))),
+                        );
+                        continue;
+                    }
+                };
+            let change = Change::Password {
+                user: user.clone(),
+                mechanism: *mechanism,
+                password: Some((password.clone(), iterations)),
+            };
+            self.add(Stage::Passwords, change, format!("{mark} {what}"), Some(place));
+        }
+        for (user, mechanism) in
+            self.cluster.credentials.keys().filter(|key| !self.files.credentials.contains_key(key))
+        {
+            let what = format!("user {user}: {} password", mechanism.name());
+            if self.cluster.user.as_ref() != Some(user)
+                && self.prunes_of_user(Prunable::Users, user, &what)
+            {
+                self.add(
+                    Stage::Deletions,
+                    Change::Password { user: user.clone(), mechanism: *mechanism, password: None },
+                    format!("- {what}"),
+                    None,
+                );
+            }
+        }
+    }
+}

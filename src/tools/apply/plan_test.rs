@@ -1,0 +1,145 @@
+//! Tests from the text of files to the lines of a plan.
+
+use std::collections::BTreeSet;
+
+use super::{
+    Options, errors_in, export,
+    files::Passwords,
+    manifest::Manifest,
+    plan::plan,
+    prune::Scope,
+    state::{State, Topic},
+};
+use crate::{
+    admin::rules::{Entry, Resource},
+    config::load::text,
+};
+
+const HEAD: &str = "apiVersion: kafka.strimzi.io/v1beta2\nkind: KafkaTopic\nmetadata: {name: t}\n";
+
+fn diff(yaml: &str, state: &State, prune: &[&str]) -> Vec<String> {
+    let mut files = Manifest::default();
+    assert_eq!(files.read("f", &text::decode(yaml.into()), None), [""; 0], "{yaml}");
+    let options = Options {
+        prune: prune.iter().map(|text| Scope::parse(text).unwrap()).collect(),
+        ..Options::default()
+    };
+    let mut plan = plan(&files, &Passwords::new(), state, &options);
+    plan.steps.sort_by_key(|step| step.stage);
+    plan.steps.into_iter().map(|step| step.text).chain(plan.extras).chain(plan.errors).collect()
+}
+
+fn with_topics(names: &[&str]) -> State {
+    let topic = || Topic {
+        partitions: 1,
+        factors: [1].into(),
+        configs: [("retention.ms".into(), "-1".into())].into(),
+        may_delete: true,
+        ..Topic::default()
+    };
+    State {
+        topics: names.iter().map(|name| (name.to_string(), topic())).collect(),
+        is_vltava: true,
+        ..State::default()
+    }
+}
+
+#[test]
+fn files_as_people_save_them_mean_the_same() {
+    let clean = format!("{HEAD}spec:\n  partitions: 3\n  config:\n    retention.ms: 604800000\n");
+    for yaml in [
+        format!("\u{feff}{}", clean.replace('\n', "\r\n")),
+        format!("---\n# none\n---\napiVersion: v1\nkind: Service\n---\n\u{feff}{clean}...\n"),
+        clean.replace('3', "\"3\"").replace("604800000", "6.048e+08"),
+        clean.replace("spec:\n  partitions: 3", "x-usual: &u {partitions: 3}\nspec:\n  <<: *u"),
+    ] {
+        assert_eq!(
+            diff(&yaml, &State::default(), &[]),
+            ["+ topic t: partitions 3, retention.ms 604800000"]
+        );
+    }
+}
+
+#[test]
+fn an_error_names_line_field_and_rule() {
+    let bomb: String = (1..40).map(|n| format!("a{n}: &a{n} [*a{0}, *a{0}]\n", n - 1)).collect();
+    for (rest, error) in [
+        ("spec:\n  partitions: many", ":5: spec.partitions: many must be a positive number"),
+        ("spec:\n  partition: 1", ":5: spec.partition: unknown field"),
+        ("spec:\n  config:\n    retention.ms:", ":6: spec.config.retention.ms: needs a value"),
+        ("spec: {{ .Values.spec }}", "render it first"),
+        ("spec: [", "invalid YAML"),
+        ("\0spec: 1", ":4: invalid YAML"),
+        (HEAD, "is a --- missing?"),
+        (&format!("---\n{HEAD}"), ":7: metadata.name: is also declared at :3"),
+        (&format!("---\n{}", HEAD.replace("Topic", "Topik")), "KafkaTopik of"),
+        (&format!("a0: &a0 x\n{bomb}"), "with its aliases expanded"),
+    ] {
+        let errors = errors_in(&format!("{HEAD}{rest}"));
+        assert!(errors.len() == 1 && errors[0].contains(error), "{rest}: {errors:?}");
+    }
+}
+
+#[test]
+fn only_the_stated_scope_is_pruned() {
+    let state = with_topics(&["t", "old", "older", "_connect"]);
+    let kept =
+        "! topic t: retention.ms -1 is not in the files; --prune topic-configs=REGEX removes it";
+    assert_eq!(diff(HEAD, &state, &[]), [kept]);
+    assert_eq!(
+        diff(HEAD, &state, &["topics=old|.*connect"]),
+        ["- topic old, with all its records", kept]
+    );
+    assert_eq!(
+        diff(HEAD, &state, &["topic-configs=.*"]),
+        ["~ topic t: retention.ms -1 -> (default)"]
+    );
+    let paused = HEAD.replace("t}", "t, annotations: {strimzi.io/managed: 'false'}}");
+    assert_eq!(diff(&paused, &state, &["topics=t"]), [""; 0]);
+}
+
+#[test]
+fn replicas_are_added_before_the_minimum_rises() {
+    let yaml = format!("{HEAD}spec: {{replicas: 3, config: {{min.insync.replicas: 2}}}}");
+    assert_eq!(diff(&yaml, &with_topics(&["t"]), &[])[0], "~ topic t: replicas 1 -> 3");
+}
+
+#[test]
+fn an_export_reads_back_whatever_the_names() {
+    let mut state = with_topics(&["null", "007", "A_b", "-", "a..b"]);
+    let names = ["no", "CN=a,O=b", "a: b # c", "\"\\\n\u{85}\u{2028}", " é ", "*a", "~"];
+    state.acls = Some(BTreeSet::from(names.map(|name| {
+        (
+            Entry {
+                principal: format!("User:{name}"),
+                host: "::1".into(),
+                operation: 10,
+                permission: 2,
+            },
+            Resource { kind: 3, name: name.into(), pattern: 4 },
+        )
+    })));
+    let yaml = export::topics(&state) + &export::users(&state).unwrap();
+    assert_eq!(diff(&yaml, &state, &["topics=.*", "users=(?s).*"]), [""; 0]);
+}
+
+#[test]
+fn a_mirrored_topic_is_left_to_its_source() {
+    let mut state = with_topics(&["t"]);
+    state.topics.get_mut("t").unwrap().configs =
+        [(crate::config::mirror::ORIGIN.into(), "x".into())].into();
+    for spec in ["{partitions: 2}", "{config: {retention.ms: 5}}"] {
+        let lines = diff(&format!("{HEAD}spec: {spec}"), &state, &[]);
+        assert!(lines.last().unwrap().contains("t is mirrored"), "{lines:?}");
+    }
+    assert_eq!(diff(&format!("{HEAD}spec: {{partitions: 1}}"), &state, &[]), [""; 0]);
+}
+
+#[test]
+fn an_exported_topic_that_is_older_than_a_policy_is_created_before_it() {
+    let mut state = with_topics(&["old"]);
+    state.configs.insert("vltava.policy.topic.name".into(), "new".into());
+    let yaml = export::cluster(&state, "").unwrap() + &export::topics(&state);
+    let lines = diff(&yaml, &with_topics(&[]), &[]);
+    assert!(lines.len() == 2 && lines[0].starts_with("+ topic old"), "{lines:?}");
+}

@@ -1,0 +1,336 @@
+//! Reads what a cluster has. Each part is read only if it is needed, so a tenant can apply topics
+//! without any permission on the cluster.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use super::{
+    files::Passwords,
+    manifest::{Acl, Credential, canonical},
+};
+use crate::{
+    admin::{
+        self, Admin, AdminError,
+        changes::{Entity, entity},
+        configs::{Kind, own_values, topic_defaults},
+        rules::Rules,
+    },
+    base::{ErrorCode, Uuid},
+    config::{
+        jaas::Secret,
+        keys,
+        policy::{Policies, TopicState},
+        sasl::{Login, Mechanism},
+    },
+    metadata::{acls::Operation, credentials::ScramMechanism},
+    net::Credentials,
+    security::scram,
+    wire::{
+        api::{
+            metadata::{DescribeClusterRequest, MetadataRequest},
+            partitions::ListPartitionReassignmentsRequest,
+            quotas::DescribeClientQuotasRequest,
+        },
+        frame::ApiKey,
+        users::{PasswordGuess, PasswordsRequest},
+    },
+};
+
+const CHUNK: usize = 500;
+
+pub(crate) type Configs = BTreeMap<String, String>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Topic {
+    pub(super) id: Uuid,
+    pub(crate) partitions: usize,
+    /// Several if its partitions differ, or are changing their factor.
+    pub(crate) factors: BTreeSet<usize>,
+    /// Its own.
+    pub(crate) configs: Configs,
+    pub(super) min_isr: usize,
+    pub(super) may_delete: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Password {
+    pub(super) iterations: u32,
+    /// Whether it is the declared one, if that could be found out.
+    pub(super) matches: Option<bool>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct State {
+    pub(super) id: String,
+    pub(super) is_vltava: bool,
+    /// The SASL user of this client.
+    pub(super) user: Option<String>,
+    pub(super) may_alter: bool,
+    pub(crate) topics: BTreeMap<String, Topic>,
+    /// The cluster-wide dynamic configs, and those of them whose values are secret.
+    pub(crate) configs: Configs,
+    pub(super) hidden_configs: BTreeSet<String>,
+    /// What topics inherit; read only if there are policies.
+    pub(crate) defaults: Configs,
+    /// `None` without an authorizer.
+    pub(super) acls: Option<BTreeSet<Acl>>,
+    pub(super) quotas: BTreeMap<Entity, BTreeMap<String, f64>>,
+    pub(super) credentials: BTreeMap<Credential, Password>,
+}
+
+/// Whether the cluster manages this topic itself.
+pub(super) fn is_internal(topic: &str) -> bool {
+    crate::config::tier::is_never_tiered(topic)
+}
+
+/// A broker that does not report operations is taken to allow all.
+const fn allows(operations: i32, operation: Operation) -> bool {
+    operations == i32::MIN || operations & (1 << operation.code()) != 0
+}
+
+pub(super) fn is_denied(error: &AdminError) -> bool {
+    error.code() == Some(ErrorCode::ClusterAuthorizationFailed)
+}
+
+/// Adds the missing permission to a denial.
+fn needs(what: &'static str) -> impl Fn(AdminError) -> AdminError {
+    move |error| match error.code() {
+        Some(
+            code @ (ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed),
+        ) => AdminError::Refused {
+            code,
+            message: Some(format!("Authorization failed: reading {what}.")),
+        },
+        _ => error,
+    }
+}
+
+impl State {
+    /// Those of the topic's worst partition.
+    pub(crate) fn violations(&self, policies: &Policies, name: &str, topic: &Topic) -> Vec<String> {
+        let with = |factor: &usize| TopicState {
+            name: Some(name),
+            partitions: Some(topic.partitions),
+            replicas: Some(*factor),
+            configs: &topic.configs,
+        };
+        let all =
+            topic.factors.iter().map(|factor| policies.violations(with(factor), &self.defaults));
+        all.max_by_key(Vec::len).unwrap_or_default()
+    }
+
+    pub(super) async fn of(admin: &mut Admin) -> Result<Self, AdminError> {
+        let request = DescribeClusterRequest {
+            include_cluster_authorized_operations: true,
+            ..Default::default()
+        };
+        let cluster = admin.ask(&request, |r| r.error_code).await?;
+        AdminError::check(cluster.error_code, cluster.error_message)?;
+        Ok(Self {
+            id: cluster.cluster_id,
+            is_vltava: admin.serves(ApiKey::VltavaPasswords),
+            user: admin.properties().credentials().login.as_ref().map(|login| login.user.clone()),
+            may_alter: allows(cluster.cluster_authorized_operations, Operation::Alter),
+            ..Self::default()
+        })
+    }
+
+    pub(crate) async fn read_topics(
+        &mut self,
+        admin: &mut Admin,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<(), AdminError> {
+        let request = MetadataRequest {
+            topics: None,
+            include_topic_authorized_operations: true,
+            ..Default::default()
+        };
+        let all = admin.ask(&request, |r| r.error_code).await?;
+        AdminError::check(all.error_code, None)?;
+        let moves =
+            admin.ask(&ListPartitionReassignmentsRequest::default(), |r| r.error_code).await?;
+        AdminError::check(moves.error_code, moves.error_message)
+            .or_else(|e| if is_denied(&e) { Ok(()) } else { Err(e) })?;
+        let moves: BTreeMap<_, _> = moves
+            .topics
+            .iter()
+            .flat_map(|t| t.partitions.iter().map(|p| ((&*t.name, p.partition_index), p)))
+            .collect();
+        for topic in all.topics {
+            let Some(name) = topic.name.filter(|name| is_wanted(name) && !is_internal(name)) else {
+                continue;
+            };
+            AdminError::check(topic.error_code, None)?;
+            let factors = topic.partitions.iter().flat_map(|p| {
+                match moves.get(&(&*name, p.partition_index)) {
+                    Some(m) => [&m.adding_replicas, &m.removing_replicas]
+                        .map(|other| m.replicas.len().saturating_sub(other.len())),
+                    None => [p.replica_nodes.len(); 2],
+                }
+            });
+            let found = Topic {
+                id: topic.topic_id,
+                partitions: topic.partitions.len(),
+                factors: factors.collect(),
+                may_delete: allows(topic.topic_authorized_operations, Operation::Delete),
+                ..Topic::default()
+            };
+            self.topics.insert(name, found);
+        }
+        for names in self.topics.keys().cloned().collect::<Vec<_>>().chunks(CHUNK) {
+            for (name, entries) in admin::topics::configs(admin, names)
+                .await
+                .map_err(needs("a topic needs DescribeConfigs on it"))?
+            {
+                let Some(topic) = self.topics.get_mut(&name) else { continue };
+                topic.min_isr = crate::topics_describe::min_isr(&entries);
+                topic.configs = own_values(Kind::Topic, entries);
+                topic
+                    .configs
+                    .iter_mut()
+                    .for_each(|(key, value)| *value = canonical(keys::topic_key(key), value));
+            }
+        }
+        Ok(())
+    }
+
+    /// The defaults are those that will hold once `changes` are made.
+    pub(crate) async fn read_configs(
+        &mut self,
+        admin: &mut Admin,
+        changes: &Configs,
+    ) -> Result<(), AdminError> {
+        let entries = admin
+            .configs(Kind::Broker, "", false)
+            .await
+            .map_err(needs("cluster configs needs DescribeConfigs on the cluster"))?;
+        self.hidden_configs =
+            entries.iter().filter(|e| e.is_sensitive).map(|e| e.name.clone()).collect();
+        self.configs = own_values(Kind::Broker, entries);
+        self.configs
+            .iter_mut()
+            .for_each(|(key, value)| *value = canonical(keys::server_key(key), value));
+        if Policies::are_set(&self.configs) || Policies::are_set(changes) {
+            let id = admin.describe_cluster(false).await?.controller_id;
+            let mut entries = admin.configs(Kind::Broker, &id.to_string(), false).await?;
+            for entry in entries.iter_mut().filter(|entry| changes.contains_key(&entry.name)) {
+                (entry.value, entry.config_source) = (changes.get(&entry.name).cloned(), 0);
+            }
+            self.defaults = topic_defaults(&entries)?;
+        }
+        Ok(())
+    }
+
+    /// ACLs, quotas and SCRAM users.
+    pub(super) async fn read_access(&mut self, admin: &mut Admin) -> Result<(), AdminError> {
+        let (mut rules, denied) =
+            (Rules::new(), needs("users needs Describe and DescribeConfigs on the cluster"));
+        match admin::acls::describe(admin, None, &mut rules).await {
+            Ok(()) => {
+                self.acls = Some(
+                    rules
+                        .iter()
+                        .flat_map(|(resource, all)| {
+                            all.iter().map(|entry| (entry.clone(), resource.clone()))
+                        })
+                        .collect(),
+                )
+            }
+            Err(e) if e.code() == Some(ErrorCode::SecurityDisabled) => {}
+            Err(e) => return Err(denied(e)),
+        }
+        let quotas = admin.ask(&DescribeClientQuotasRequest::default(), |r| r.error_code).await?;
+        AdminError::check(quotas.error_code, quotas.error_message).map_err(&denied)?;
+        for entry in quotas.entries.into_iter().flatten() {
+            self.quotas.insert(
+                entity(entry.entity),
+                entry.values.into_iter().map(|limit| (limit.key, limit.value)).collect(),
+            );
+        }
+        for user in admin::scram::find(admin, &[]).await.map_err(denied)? {
+            for info in user.credential_infos {
+                let password =
+                    Password { iterations: info.iterations.unsigned_abs(), matches: None };
+                self.credentials.extend(
+                    ScramMechanism::from_code(info.mechanism.into())
+                        .map(|mechanism| ((user.user.clone(), mechanism), password)),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn compare_passwords(
+        &mut self,
+        admin: &mut Admin,
+        passwords: &Passwords,
+    ) -> Result<(), AdminError> {
+        let mut all: Vec<_> = self
+            .credentials
+            .iter_mut()
+            .filter_map(|(key, stored)| Some((key, passwords.get(key)?, stored)))
+            .collect();
+        if !self.is_vltava || !self.may_alter {
+            for (key, password, stored) in all {
+                stored.matches = authenticates(admin, key, password).await;
+            }
+            return Ok(());
+        }
+        for chunk in all.chunks_mut(CHUNK) {
+            let guesses = chunk.iter().map(|((user, mechanism), ..)| PasswordGuess {
+                user: user.clone(),
+                mechanism: mechanism.code(),
+                ..Default::default()
+            });
+            let mut request = PasswordsRequest { guesses: guesses.collect() };
+            let salts = admin.ask(&request, |r| r.error_code).await?.results;
+            for ((guess, known), ((_, mechanism), password, stored)) in
+                request.guesses.iter_mut().zip(salts).zip(&*chunk)
+            {
+                let salted = scram::salted(
+                    *mechanism,
+                    password,
+                    &known.salt,
+                    known.iterations.unsigned_abs(),
+                );
+                guess.stored_key =
+                    scram::credential(*mechanism, &salted, &known.salt, stored.iterations)
+                        .stored_key
+                        .into();
+            }
+            let response = admin.ask(&request, |r| r.error_code).await?;
+            AdminError::check(response.error_code, None)?;
+            chunk
+                .iter_mut()
+                .zip(response.results)
+                .for_each(|((.., stored), result)| stored.matches = Some(result.matches));
+        }
+        Ok(())
+    }
+}
+
+/// Apache Kafka tells only by an authentication, and only if this listener has the mechanism.
+async fn authenticates(
+    admin: &Admin,
+    (user, mechanism): &Credential,
+    password: &Secret,
+) -> Option<bool> {
+    let own = Some(admin.properties().credentials()).filter(|own| own.login.is_some())?;
+    let login = Login {
+        mechanism: Mechanism::from_name(mechanism.name())?,
+        ..Login::plain(user, password.expose())
+    };
+    let credentials = Credentials {
+        login: Some(Arc::new(login)),
+        tls: own.tls.clone(),
+        ..Credentials::default()
+    };
+    match admin.with_properties(admin.properties().clone().coming_in(credentials)).versions().await
+    {
+        Ok(_) => Some(true),
+        Err(AdminError::NotLetIn { why, .. }) if why.contains("invalid credentials") => Some(false),
+        Err(_) => None,
+    }
+}

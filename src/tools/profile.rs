@@ -1,0 +1,211 @@
+//! `vltava profile`: named clusters. A profile is a client's properties file with `bootstrap.servers`.
+
+use std::{
+    collections::BTreeMap,
+    fs::{DirBuilder, OpenOptions},
+    io::{self, Write as _},
+    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use clap::{Parser, Subcommand};
+use serde_json::json;
+
+use crate::{
+    admin::ClientProperties, args, base::ports::Fs as _, client::files::FILE_BYTES_MAX,
+    config::load::properties, os::OsFs, table,
+};
+
+const SERVERS: &str = "bootstrap.servers";
+const REGISTRY: &str = "schema.registry.url";
+const CURRENT: &str = "current";
+const EXTENSION: &str = ".properties";
+
+/// Store the addresses and credentials of clusters, for the other commands.
+#[derive(Debug, Parser)]
+#[command(name = "vltava profile")]
+struct Arguments {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Create a profile, or replace all of it.
+    Set {
+        name: String,
+        /// Its brokers.
+        #[arg(long, value_name = "HOST:PORT")]
+        bootstrap_server: String,
+        /// Client properties, which are copied into the profile.
+        #[arg(long, value_name = "FILE")]
+        command_config: Option<PathBuf>,
+        /// Its schema registry.
+        #[arg(long, value_name = "URL")]
+        registry_url: Option<String>,
+    },
+    /// Make a profile the default.
+    Use {
+        #[arg(required_unless_present = "none")]
+        name: Option<String>,
+        /// Have no default.
+        #[arg(long, conflicts_with = "name")]
+        none: bool,
+    },
+    /// List the profiles, without their credentials.
+    List {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Remove a profile.
+    Delete { name: String },
+}
+
+pub(crate) struct Profile {
+    pub(crate) file: PathBuf,
+    pub(crate) servers: String,
+    pub(crate) registry: Option<String>,
+}
+
+pub(crate) fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+fn directory() -> Result<PathBuf, String> {
+    let base = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")? + "/.config"));
+    Ok(Path::new(&base.ok_or("profiles need HOME or XDG_CONFIG_HOME")?).join("vltava/profiles"))
+}
+
+fn file_of(name: &str) -> Result<PathBuf, String> {
+    if !name.starts_with(char::is_alphanumeric)
+        || name.contains(|c: char| !c.is_alphanumeric() && !"._-".contains(c))
+    {
+        return Err(format!(
+            "invalid profile name \"{name}\": use letters, digits, '.', '_' and '-'"
+        ));
+    }
+    Ok(directory()?.join(format!("{name}{EXTENSION}")))
+}
+
+fn existing(name: &str) -> Result<PathBuf, String> {
+    Some(file_of(name)?)
+        .filter(|file| file.exists())
+        .ok_or_else(|| format!("there is no profile {name}: see vltava profile list"))
+}
+
+/// With the placeholders of config providers, so that their secrets are not copied.
+fn unresolved(file: &Path) -> Result<BTreeMap<String, String>, String> {
+    let entries = properties::strict(&args::read_text(file, FILE_BYTES_MAX)?);
+    let entries = entries.map_err(|e| format!("{}:{}: {}", file.display(), e.line, e.rule))?;
+    Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
+}
+
+/// Whether a client's file says itself which cluster it is for.
+pub(crate) fn names_a_cluster(file: &Path) -> bool {
+    // A pipe can be read only once.
+    file.is_file() && unresolved(file).is_ok_and(|all| all.contains_key(SERVERS))
+}
+
+impl Profile {
+    pub(crate) fn load(name: &str) -> Result<Self, String> {
+        let file = existing(name)?;
+        let mut all = unresolved(&file)?;
+        let servers =
+            all.remove(SERVERS).ok_or_else(|| format!("{} has no {SERVERS}", file.display()))?;
+        Ok(Self { file, servers, registry: all.remove(REGISTRY) })
+    }
+
+    /// The name that `vltava profile use` has stored.
+    pub(crate) fn current() -> Option<String> {
+        let name = args::read_text(&directory().ok()?.join(CURRENT), FILE_BYTES_MAX).ok()?;
+        Some(name.trim().to_owned()).filter(|name| !name.is_empty())
+    }
+}
+
+/// Only its owner can ever read it.
+fn store(file: &Path, text: &str) -> Result<(), String> {
+    let (dir, new) = (directory()?, file.with_extension(std::process::id().to_string()));
+    let write = || -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+        let mut out = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
+        out.write_all(text.as_bytes())?;
+        out.sync_all()?;
+        OsFs.rename(&new, file)
+    };
+    write().map_err(|e| format!("{}: {e}", file.display()))
+}
+
+/// Runs the tool.
+pub(crate) fn run(words: &[String]) -> ExitCode {
+    args::run(words, |a: &Arguments| match &a.action {
+        Action::Set { name, bootstrap_server, command_config, registry_url } => {
+            let file = file_of(name)?;
+            crate::client::bootstrap::parse(SERVERS, bootstrap_server)?;
+            ClientProperties::read(command_config.as_deref().filter(|file| file.is_file()))?;
+            let mut all =
+                command_config.as_deref().map(unresolved).transpose()?.unwrap_or_default();
+            // The profile is used from any directory.
+            for (_, path) in all.iter_mut().filter(|(key, _)| key.ends_with(".location")) {
+                if let Some(whole) =
+                    std::path::absolute(path.trim()).ok().filter(|whole| whole.exists())
+                {
+                    *path = whole.display().to_string();
+                }
+            }
+            all.insert(SERVERS.to_owned(), bootstrap_server.clone());
+            if let Some(url) = registry_url {
+                crate::schemas::remote::Remote::open(Some(url), &BTreeMap::new())?;
+                all.insert(REGISTRY.to_owned(), url.clone());
+            }
+            store(
+                &file,
+                &all.iter()
+                    .map(|(key, value)| properties::line(key, value) + "\n")
+                    .collect::<String>(),
+            )?;
+            Ok(format!("Stored profile {name} in {}.\n", file.display()))
+        }
+        Action::Use { name, .. } => {
+            let profile = name.as_deref().map(Profile::load).transpose()?;
+            store(&directory()?.join(CURRENT), name.as_deref().unwrap_or_default())?;
+            Ok(format!(
+                "The default cluster is {}.\n",
+                profile.map_or_else(|| "not set".to_owned(), |p| p.servers)
+            ))
+        }
+        Action::List { json } => list(*json),
+        Action::Delete { name } => {
+            let file = existing(name)?;
+            if Profile::current().as_ref() == Some(name) {
+                store(&directory()?.join(CURRENT), "")?;
+            }
+            OsFs.remove_file(&file).map_err(|e| format!("{}: {e}", file.display()))?;
+            Ok(format!("Deleted profile {name}.\n"))
+        }
+    })
+}
+
+fn list(as_json: bool) -> Result<String, String> {
+    let (dir, current, mut rows, mut objects) =
+        (directory()?, Profile::current(), Vec::new(), Vec::new());
+    let entries = if dir.exists() {
+        OsFs.read_dir(&dir).map_err(|e| format!("{}: {e}", dir.display()))?
+    } else {
+        Vec::new()
+    };
+    for name in entries.iter().filter_map(|entry| entry.name.strip_suffix(EXTENSION)) {
+        let (Profile { servers, registry, .. }, is_default) =
+            (Profile::load(name)?, current.as_deref() == Some(name));
+        objects.push(json!({
+            "name": name, "servers": servers, "registry": registry, "default": is_default,
+        }));
+        rows.push([name.to_owned(), servers, registry.unwrap_or_default(), is_default.to_string()]);
+    }
+    Ok(if as_json {
+        table::json(objects)
+    } else {
+        table::pretty(["NAME", "SERVERS", "REGISTRY", "DEFAULT"], &rows)
+    })
+}

@@ -1,0 +1,132 @@
+use std::fs;
+
+use super::{AUTHORIZER, apply, assert_says, cluster_config, topic, vltava_with};
+use crate::{
+    harness::{Cluster, Node, eventually},
+    healing::{assert_fails, assert_has, placement, tool, write},
+};
+
+#[test]
+fn the_manuals_files_apply_once_and_survive_an_export() {
+    let settings = format!(
+        "{AUTHORIZER}super.users=User:ANONYMOUS\nvltava.registry.anonymous=all\n\
+         vltava.registry.listener=127.0.0.1:HTTP\n"
+    );
+    let [first, second] = [(); 2].map(|()| Node::alone(&settings));
+    let run = |node: &Node, password, line: &str| {
+        let line = format!(
+            "{line} --bootstrap-server {} --registry-url http://127.0.0.1:{}",
+            node.address(),
+            node.http
+        );
+        vltava_with(
+            &[("SECRET_SHOP_PASSWORD", password)],
+            &line.replace("DIR", first.dir.to_str().unwrap()),
+        )
+    };
+    let manual = include_str!("../../../docs/apply.md")
+        .split("```")
+        .find_map(|part| part.strip_prefix("yaml"))
+        .unwrap();
+    let referring = "---\napiVersion: vltava/v1\nkind: Schema\nmetadata: {name: a}\nspec:\n  \
+        schema: '[\"null\", \"Order\"]'\n  references: [{name: Order, subject: orders-value}]\n";
+    fs::write(first.dir.join("a.yaml"), [manual, referring].concat()).unwrap();
+    assert_says(run(&first, "s3cret", "apply -f DIR/a.yaml --dry-run"), "Would make 12 change");
+    assert_fails(run(&first, "s3cret", "apply -f DIR/a.yaml --check"), "in 12 place");
+    assert!(!run(&first, "s3cret", "apply -f DIR/a.yaml").unwrap().contains("s3cret"));
+    assert_says(run(&first, "s3cret", "apply -f DIR/a.yaml --check"), "matches the files");
+    assert_says(run(&first, "other", "apply -f DIR/a.yaml"), "~ user shop: SCRAM-SHA-512 password");
+
+    run(&first, "", "export --dir DIR/out").unwrap();
+    assert_says(run(&first, "other", "apply -f DIR/out"), "matches the files");
+    run(&second, "other", "apply -f DIR/out").unwrap();
+    assert_eq!(run(&first, "", "export").unwrap(), run(&second, "", "export").unwrap());
+
+    fs::write(
+        first.dir.join("a.yaml"),
+        manual.replace("\"long\"", "\"int\"").replace("partitions: 6", "partitions: 7"),
+    )
+    .unwrap();
+    assert_fails(
+        run(&first, "other", "apply -f DIR/a.yaml"),
+        "spec.schema: is not BACKWARD compatible",
+    );
+    assert_eq!(placement(&first, "orders").len(), 6);
+    fs::write(first.dir.join("a.yaml"), topic("t", "")).unwrap();
+    run(&first, "", "apply -f DIR/a.yaml --prune topics=.* --prune users=shop --prune schemas=.*")
+        .unwrap();
+    let left = run(&first, "", "export").unwrap();
+    assert!(
+        !left.contains("orders") && !left.contains("shop") && left.contains("User:*"),
+        "{left}"
+    );
+}
+
+#[test]
+fn nothing_changes_unless_everything_is_valid() {
+    let node = Node::alone("");
+    node.create("old", 2);
+    for (bad, options, error) in [
+        (
+            topic("b", "config: {retention.ms: soon}"),
+            "",
+            "all.yaml:10: spec.config.retention.ms: Invalid value soon",
+        ),
+        (topic("b", "replicas: 2"), "", "all.yaml:10: spec.replicas: Unable to replicate"),
+        (topic("old", "replicas: 2"), "", "spec.replicas: Cannot give old-0 2 replicas"),
+        (topic("old", "partitions: 1"), "", "partitions cannot be removed"),
+        (cluster_config("retention.ms: 1"), "", "did you mean log.retention.ms?"),
+        (cluster_config("vltava.policy.topic.name: x"), "", "vltava.policy.topic.name allows x"),
+        (
+            cluster_config("vltava.policy.topic.protected: old"),
+            "--prune topics=.*",
+            "cannot prune topic old",
+        ),
+        (String::new(), "--prune topics", "expected KIND=REGEX"),
+    ] {
+        assert_fails(apply(&node, &(topic("a", "") + &bad), options), error);
+    }
+    assert_fails(apply(&node, "# empty", "--prune topics=.*"), "no KafkaTopic");
+    assert_eq!(tool(&node, "topics --list").unwrap(), "old\n");
+}
+
+#[test]
+fn the_balancer_changes_the_replication_factor() {
+    let cluster = Cluster::of(3, "");
+    let node = cluster.node(1);
+    apply(node, &topic("t", "partitions: 6, replicas: 1"), "").unwrap();
+    write(&cluster, "t", 6, 0..600);
+    let with =
+        |factor| topic("t", &format!("replicas: {factor}, config: {{min.insync.replicas: 2}}"));
+    for factor in [3, 2] {
+        apply(node, &with(factor), "").unwrap();
+        assert!(placement(node, "t").iter().all(|(_, replicas)| replicas.len() == factor));
+        assert_has(&cluster, "t", 6, 600);
+    }
+    assert_fails(apply(node, &with(1), ""), "below min.insync.replicas=2");
+    apply(node, &cluster_config("vltava.policy.topic.replicas: 2"), "").unwrap();
+    let plan = node.dir.join("plan.json");
+    fs::write(&plan, r#"{"partitions":[{"topic":"t","partition":0,"replicas":[1]}]}"#).unwrap();
+    assert_fails(
+        tool(
+            node,
+            &format!("reassign-partitions --execute --reassignment-json-file {}", plan.display()),
+        ),
+        "replicas allows 2",
+    );
+}
+
+#[test]
+fn a_broker_is_ready_only_when_its_files_are_applied() {
+    let node = Node::alone("vltava.apply.dir=DIR/files\nvltava.http.listener=127.0.0.1:HTTP\n");
+    node.await_log("Failed to apply vltava.apply.dir");
+    let (status, text) = node.get("/readyz", "*/*").unwrap();
+    assert!(status == 503 && text.contains("[+] broker:") && text.contains("[-] apply:"), "{text}");
+    let config =
+        vltava_app::tools::server_file::load(node.config().as_ref(), Vec::new()).unwrap().0;
+    assert!(vltava_app::tools::health_check::ask(&config).unwrap_err().contains("not applied"));
+    fs::create_dir(node.dir.join("files")).unwrap();
+    fs::write(node.dir.join("files/t.yml"), topic("t", "partitions: 3")).unwrap();
+    eventually("it is healthy", || vltava_app::tools::health_check::ask(&config).is_ok());
+    assert_eq!((node.get("/readyz", "*/*").unwrap().0, placement(&node, "t").len()), (200, 3));
+}

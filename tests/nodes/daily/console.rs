@@ -1,0 +1,103 @@
+//! What needs no browser. `tests/system/clients/console/actions.py` has every form.
+
+use std::{
+    io::{Read as _, Write as _},
+    net::TcpStream,
+    time::Duration,
+};
+
+use rdkafka::consumer::{BaseConsumer, Consumer as _};
+use vltava_app::{
+    base::ErrorCode,
+    wire::users::{ActAsRequest, PasswordsRequest},
+};
+
+use super::AUTHORIZER;
+use crate::{
+    harness::{Cluster, Node, Raw, eventually},
+    healing::{commit, tool, write},
+};
+
+const CONSOLE: &str = "vltava.http.listener=127.0.0.1:HTTP\nvltava.http.page=true\n";
+
+fn create(node: &Node, header: &str) -> String {
+    eventually("the console is there", || {
+        node.get("/", "*/*").is_some_and(|(status, _)| status == 200)
+    });
+    let (mut stream, mut response) =
+        (TcpStream::connect(("127.0.0.1", node.http)).unwrap(), String::new());
+    let head = format!("POST /do/create-topic HTTP/1.1\r\nHost: localhost\r\n{header}\r\n");
+    stream.write_all((head + "Content-Length: 16\r\n\r\ntopic=t&step=run").as_bytes()).unwrap();
+    stream.read_to_string(&mut response).unwrap();
+    response
+}
+
+#[test]
+fn writes_need_the_switch_the_same_site_and_an_identity() {
+    let (writes, own) =
+        (format!("{CONSOLE}vltava.http.page.writes=true\n"), "Origin: http://localhost");
+    assert!(create(&Node::alone(CONSOLE), own).contains("The console is read-only"));
+    let open =
+        format!("{writes}{AUTHORIZER}super.users=User:ANONYMOUS\nvltava.http.page.anonymous=all\n");
+    assert!(create(&Node::alone(&open), own).contains("changes need a sign-in"));
+    let node = Node::alone(&writes);
+    for header in ["Origin: http://localhost:81", "Origin: null", "Sec-Fetch-Site: same-site"] {
+        assert!(create(&node, header).contains("from another site"), "{header}");
+    }
+    node.get("/do/create-topic?topic=t&step=run", "*/*").unwrap();
+    assert!(create(&node, own).contains("Created topic t."));
+}
+
+#[tokio::test]
+async fn acting_for_a_user_gains_nothing() {
+    let act_as = |name| ActAsRequest { principal: format!("User:{name}"), host: "::1".into() };
+    let denied = ErrorCode::ClusterAuthorizationFailed;
+    let node = Node::alone(&format!(
+        "{AUTHORIZER}allow.everyone.if.no.acl.found=true\nsuper.users=User:root\n"
+    ));
+    assert_eq!(node.ask(&act_as("root"), 0).error_code, denied);
+
+    let node = Node::alone(&format!("{AUTHORIZER}super.users=User:ANONYMOUS\n"));
+    let mut probe = Raw::connect(&node).await;
+    assert_eq!(probe.ask(&PasswordsRequest::default(), 0).await.error_code, ErrorCode::None);
+    assert_eq!(probe.ask(&act_as("alice"), 0).await.error_code, ErrorCode::None);
+    assert_eq!(probe.ask(&act_as("ANONYMOUS"), 0).await.error_code, denied);
+    assert_eq!(probe.ask(&PasswordsRequest::default(), 0).await.error_code, denied);
+}
+
+#[test]
+fn an_assigned_partition_without_a_commit_has_a_lag() {
+    let cluster = Cluster::of(1, CONSOLE);
+    let node = cluster.node(1);
+    node.create("t", 3);
+    write(&cluster, "t", 3, 0..300);
+    commit(&cluster, "t", 60);
+    let file = node.dir.join("records.json");
+    std::fs::write(&file, r#"{"partitions":[{"topic":"t","partition":2,"offset":7}]}"#).unwrap();
+    tool(node, &format!("delete-records --offset-json-file {}", file.display())).unwrap();
+    let get = |path: &str| node.get(path, "*/*").unwrap().1;
+    for (group, protocol, lag) in [("g", "classic", 233), ("h", "consumer", 293)] {
+        let member: BaseConsumer = cluster
+            .client()
+            .set("group.id", group)
+            .set("group.protocol", protocol)
+            .set("enable.auto.commit", "false")
+            .create()
+            .unwrap();
+        member.subscribe(&["t"]).unwrap();
+        eventually("it has all partitions", || {
+            member.poll(Duration::from_millis(20));
+            member.assignment().unwrap().count() == 3
+        });
+        let metrics = get("/metrics");
+        assert!(
+            metrics.contains(&format!("lag_sum{{consumergroup=\"{group}\",topic=\"t\"}} {lag}\n")),
+            "{metrics}"
+        );
+        assert_eq!(metrics.matches("kafka_consumergroup_current_offset{").count(), 1);
+        for path in ["/groups", &format!("/group?id={group}"), "/topic?name=t"] {
+            assert!(get(path).contains(&format!(">{lag}<")), "{path}: {}", get(path));
+        }
+    }
+    assert!(get("/messages?topic=__consumer_offsets&as=json&find=offset%3D60").contains("1 found"));
+}

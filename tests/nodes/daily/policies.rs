@@ -1,0 +1,63 @@
+use vltava_app::wire::api::metadata::{MetadataRequest, MetadataRequestTopic};
+
+use super::{apply, cluster_config};
+use crate::{
+    harness::Node,
+    healing::{assert_fails, tool},
+};
+
+const POLICIES: &str = "P.name: 'ok-.*', P.partitions: 1..4, P.replicas: 1, P.exempt: free, \
+    P.configs: 'retention.ms:..1000', P.fixed: [segment.ms], P.protected: ok-1";
+
+#[test]
+fn policies_judge_the_resulting_state_on_every_path() {
+    let node = Node::alone("vltava.topic.undelete.ms=600000\n");
+    node.create("older", 9);
+    apply(&node, &cluster_config(&POLICIES.replace("P.", "vltava.policy.topic.")), "").unwrap();
+    for allowed in [
+        "topics --create --topic ok-1 --config retention.ms=1000",
+        "topics --create --topic free --partitions 9",
+        "topics --delete --topic free",
+        "configs --alter --topic older --add-config flush.ms=5",
+    ] {
+        tool(&node, allowed).unwrap();
+    }
+    let file = node.dir.join("records.json");
+    std::fs::write(&file, r#"{"partitions":[{"topic":"ok-1","partition":0,"offset":-1}]}"#)
+        .unwrap();
+    for (line, rule) in [
+        ("topics --create --topic no", "topic.name allows ok-.*"),
+        ("topics --create --topic ok-2", "retention.ms is 604800000, but"),
+        ("topics --create --topic ok-2 --replica-assignment 1,1,1,1,1", "allows 1..4"),
+        ("topics --alter --topic ok-1 --partitions 5", "allows 1..4"),
+        ("configs --alter --topic ok-1 --delete-config retention.ms", "allows ..1000"),
+        ("configs --alter --topic ok-1 --add-config segment.ms=5", "only the default"),
+        ("configs --alter --broker-defaults --add-config log.retention.ms=-1", "(unlimited)"),
+        ("configs --alter --broker 1 --add-config log.retention.ms=5000", "allows ..1000"),
+        ("configs --alter --broker 1 --add-config vltava.policy.mode=log", "--entity-default"),
+        (
+            "configs --alter --broker-defaults --add-config vltava.policy.topic.name=(",
+            "invalid pattern",
+        ),
+        ("undelete free --as ok-2", "allows 1..4"),
+        ("topics --delete --topic ok-1", "topic.protected=ok-1"),
+        (&format!("delete-records --offset-json-file {}", file.display()), "PolicyViolation"),
+        ("doctor", "topic older violates a policy"),
+    ] {
+        assert_fails(tool(&node, line), rule);
+    }
+    let topics =
+        Some(vec![MetadataRequestTopic { name: Some("auto".into()), ..Default::default() }]);
+    let response = node.ask(
+        &MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() },
+        12,
+    );
+    assert!(response.topics[0].partitions.is_empty());
+    node.await_log("Topic 'auto' violates a policy");
+
+    apply(&node, &cluster_config("vltava.policy.mode: log"), "").unwrap();
+    tool(&node, "topics --create --topic no").unwrap();
+    node.await_log("Allowed by vltava.policy.mode=log: Topic 'no'");
+    let in_file = format!("config check {} --override vltava.policy.topic.name=x", node.config());
+    assert_fails(crate::healing::vltava(&in_file), "cluster-wide dynamic config");
+}
