@@ -127,6 +127,13 @@ minReadySeconds: 10
 podDisruptionBudget:
   enabled: true
 
+# Topics, users and schemas that the first broker applies before it is ready.
+apply:
+  # A ConfigMap with files for `vltava apply`.
+  configMap: ""
+  # The Secrets with the users' passwords.
+  secrets: []
+
 # The built-in schema registry, on port 8081 of the brokers' Service.
 schemaRegistry:
   enabled: false

@@ -14,6 +14,19 @@ from .rendering import SCRAM, SECURE, SINGLE, TLS, render
 
 #: Breaks careless quoting in a shell, in properties, in JAAS and in --add-config.
 AWKWARD = "a b\"c'd\\e,f=[g];$(h)${i}%s&#é "
+DECLARED = """
+apiVersion: v1
+kind: List
+items:
+  - {apiVersion: kafka.strimzi.io/v1, kind: KafkaTopic, metadata: {name: probe}, spec: {replicas: 3}}
+  - {apiVersion: vltava/v1, kind: Schema, metadata: {name: probe-value}, spec: {schema: '"string"'}}
+  - apiVersion: kafka.strimzi.io/v1
+    kind: KafkaUser
+    metadata: {name: shop}
+    spec:
+      authentication: {type: scram-sha-512}
+      authorization: {acls: [{resource: {type: topic, name: probe}, operations: [Write]}]}
+"""
 
 
 def restart_all(release: Release, changes: dict[str, object]) -> None:
@@ -32,7 +45,10 @@ def secure(release: Release) -> Iterator[str]:
     release.issue_certificate()
     release.set_secret("nodes", {"password": AWKWARD})
     release.set_secret("users", {"admin": AWKWARD, "alice": "first\r\n", "bob": "bob"})
+    release.set_secret("shop", {"password": "declared"})
+    release.kubectl("create", "configmap", "declared", f"--from-literal=all.yaml={DECLARED}")
     release.apply({**SECURE, "rack": {"enabled": True}, "external": {"type": "LoadBalancer"},
+                   "apply": {"configMap": "declared", "secrets": ["shop"]}, "schemaRegistry": {"enabled": True},
                    "config": {"log.retention.bytes": 10_000_000_000}})
     release.wait_ready()
     endpoints = release.admin("cluster list-endpoints")
@@ -42,7 +58,10 @@ def secure(release: Release) -> Iterator[str]:
     yield "three nodes form a cluster, each in the rack of its Kubernetes node"
 
     release.create_topic()
-    release.admin("topics --create --topic probe")
+    assert release.client(scram=("shop", "declared")).rejection() == ""
+    assert "+ schema probe-value" in release.pod(0).log
+    yield "a topic, a user and a schema of the ConfigMap exist when the pods are ready"
+
     release.admin("acls --add --allow-principal User:alice --producer --topic probe")
     admin = release.client(scram=("admin", AWKWARD))
     assert admin.rejection() == "" and release.client(scram=("alice", "first")).rejection() == ""

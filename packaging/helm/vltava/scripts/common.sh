@@ -15,12 +15,18 @@ node_id() {
   if [[ $CHART_ROLE == controller ]]; then echo $((1000 + ordinal)); else echo "$ordinal"; fi
 }
 
-# Succeeds if the node serves clients, and prints what it waits for.
-is_serving() {
+# Prints what the node waits for.
+is_ready() {
   local scheme=http
   [[ $CHART_NODE_PROTOCOL != *SSL ]] || scheme=https
   # The certificate does not name the loopback address.
   curl -sS --fail-with-body --insecure --noproxy '*' --max-time 5 "$scheme://127.0.0.1:9644/readyz"
+}
+
+# A broker also serves clients while its files are not applied.
+is_serving() {
+  local checks
+  checks=$(is_ready) || [[ $checks == *'[+] broker:'* ]]
 }
 
 # api PATH: sets $status to the HTTP status, or 000, and $body to indented JSON or the error.

@@ -4,7 +4,7 @@
 # shellcheck source=packaging/helm/vltava/scripts/common.sh
 source /chart/common.sh
 
-is_serving || exit
+is_ready || exit
 # Only once: later lag must not take brokers out of the bootstrap Service.
 [[ ! -e $generated/caught-up ]] || exit 0
 

@@ -77,4 +77,7 @@ fi
 
 if [[ $CHART_NODE_PROTOCOL == *SSL ]]; then /chart/follow-secret.sh certificate & fi
 if [[ -d /mnt/users && $id == 0 ]]; then /chart/follow-secret.sh users & fi
+# Only one broker: a mistake in the files must not take all of them out of the Service.
+if [[ -d /mnt/apply && $id == 0 ]]; then export VLTAVA_APPLY_DIR=/mnt/apply; fi
+if [[ -d /mnt/apply-secrets ]]; then export VLTAVA_APPLY_SECRETS_DIR=/mnt/apply-secrets; fi
 exec vltava container

@@ -13,6 +13,7 @@
 {{- $external := ternary .Values.external.type "none" $isBroker }}
 {{- $hasUsers := and $isBroker .Values.auth.usersSecret }}
 {{- $tier := ternary (.Values.tieredStorage | default dict) dict $isBroker }}
+{{- $apply := ternary (.Values.apply | default dict) dict $isBroker }}
 {{- $hasKeyFile := and $tier.credentialsSecret (hasPrefix "gs:" $tier.url) }}
 {{- $pods := set (include "vltava.selector" . | fromYaml) "app.kubernetes.io/component" $role }}
 {{- /* In the selector, so that the API server rejects a change of either. */}}
@@ -222,6 +223,12 @@ spec:
             {{- if $hasKeyFile }}
             - {name: bucket-credentials, mountPath: /mnt/bucket, readOnly: true}
             {{- end }}
+            {{- if $apply.configMap }}
+            - {name: apply, mountPath: /mnt/apply, readOnly: true}
+            {{- end }}
+            {{- range $index, $secret := $apply.secrets }}
+            - {name: apply-secret-{{ $index }}, mountPath: {{ print "/mnt/apply-secrets/" $secret | quote }}, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -266,6 +273,14 @@ spec:
         {{- if $hasKeyFile }}
         - name: bucket-credentials
           secret: {secretName: {{ quote $tier.credentialsSecret }}, defaultMode: 288}
+        {{- end }}
+        {{- with $apply.configMap }}
+        - name: apply
+          configMap: {name: {{ quote . }}}
+        {{- end }}
+        {{- range $index, $secret := $apply.secrets }}
+        - name: apply-secret-{{ $index }}
+          secret: {secretName: {{ quote $secret }}, defaultMode: 288}
         {{- end }}
         {{- if not $pool.persistence.enabled }}
         - name: data
