@@ -176,7 +176,7 @@ def check_decoding(visit: Any, registry: Registry) -> None:
     reasons = cells(visit, ".value .tag")
     visit.check("records and schemas beyond the limits are named, and the others shown",
                 len(reasons) == 4 and "the last record" in cells(visit, ".value pre")
-                and all(part in why for part, why in zip(["allocate", "recursion", "recursion", "nesting"], reasons,
+                and all(part in why for part, why in zip(["steps", "200 levels", "recursion", "nesting"], reasons,
                                                          strict=True)), reasons)
 
 

@@ -8,6 +8,7 @@ from ..world import World
 from . import (
     bucket,
     consumers,
+    declared,
     disks,
     forks,
     mirror,
@@ -21,7 +22,7 @@ from . import (
 )
 
 #: Importing a module registers its steps.
-MODULES = [bucket, consumers, disks, forks, mirror, nodes, placement, producers, recovery, restores, schemas, topics]
+MODULES = [bucket, consumers, declared, disks, forks, mirror, nodes, placement, producers, recovery, restores, schemas, topics]
 
 
 def begin(world: World, features: Collection[str | None]) -> None:
