@@ -39,7 +39,7 @@ VIEWS = {
                 "*": "200"},
     "/group?id=g": {FULL: "200 topic hidden-topic group", "describer": "200 topic group", "*": "403"},
     # The members of these two are assigned the hidden topic.
-    "/group?id=c": {FULL: "200", "*": "403"},
+    "/group?id=c": {FULL: "200 topic hidden-topic", "*": "403"},
     "/share-group?id=s": {FULL: "200 topic hidden-topic", "*": "403"},
     "/transactions": {FULL: "200 txn hidden-txn", "describer": "200 txn", "*": "200"},
     # ACLs name their resources.

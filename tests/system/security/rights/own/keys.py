@@ -26,7 +26,9 @@ SCRUB, MANAGE, TIER = 22092, 22093, 22094
 DYNAMIC = {"vltava.balancer.mode": "off", "vltava.balancer.throttle.bytes.per.second": "102400",
            "vltava.balancer.dead.broker.ms": "1000", "vltava.topic.undelete.ms": "1",
            "vltava.remote.storage.max.age.ms": "1", "vltava.remote.storage.backup.age.ms": "-1",
-           "vltava.remote.storage.delete.grace.ms": "1", "vltava.deletion.hold": "false"}
+           "vltava.remote.storage.delete.grace.ms": "1", "vltava.deletion.hold": "false",
+           "vltava.policy.mode": "log", "vltava.policy.topic.configs": "retention.ms:1..", "vltava.policy.topic.fixed": "segment.ms",
+           **{f"vltava.policy.topic.{rule}": "1" for rule in ["name", "partitions", "replicas", "protected", "exempt"]}}
 
 
 def ask(node: SecuredNode, door: str, user: str, key: int, body: dict) -> dict:
@@ -126,7 +128,7 @@ def scrub_cases(node: SecuredNode) -> Results:
 def manage_cases(node: SecuredNode) -> Results:
     """No request names a node or a topic that exists, so none changes anything."""
     may_alter = ["root", "all", "denied", "alterer", "deleter"]
-    for action in range(9):
+    for action in range(11):
         frame = struct.pack(">hhihx", MANAGE, 0, 7, -1) + struct.pack(">bi16sBq?x", action, 999, b"", 1, 0, False)
         for user in USERS:
             with node.enter(Asker(user, BROKER, user)) as line:
