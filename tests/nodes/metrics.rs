@@ -144,7 +144,8 @@ fn lag_is_of_records_that_are_there_and_of_groups_that_read() {
         idle.assignment().unwrap().count() > 0
             && node.series("kafka_consumergroup_members{consumergroup=\"idle\"}") == Some(1.0)
     });
-    assert!(!node.metrics().contains("consumergroup=\"idle\",topic="), "absent is absent");
+    assert!(!node.metrics().contains("current_offset{consumergroup=\"idle\""), "no commit");
+    assert!(node.metrics().contains("kafka_consumergroup_lag{consumergroup=\"idle\""));
 
     let waits = |topic: &str| {
         let labels = format!("{{consumergroup=\"g\",topic=\"{topic}\",partition=\"0\"}}");

@@ -80,6 +80,8 @@ enum Outcome {
 
 /// One submitted form.
 struct Call<'a> {
+    /// With the broker's own permissions: only for reading what a refusal depends on.
+    node: &'a Page,
     /// The cluster as the user.
     page: Page,
     admin: Admin,
@@ -225,7 +227,7 @@ impl Page {
                 .coming_in(credentials)
                 .with_own_registry(self.own_registry.clone());
             let admin = page.admin_at(self.bootstrap.clone(), RETRY_MS)?.manager();
-            (action.run)(&mut Call { page, admin, viewer, input, plan }).await
+            (action.run)(&mut Call { node: self, page, admin, viewer, input, plan }).await
         };
         let late = |_| Err(unavailable("The brokers did not respond in time.".to_owned()));
         let (document, result) =

@@ -73,7 +73,7 @@ async fn reset(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     let group = call.input.get("group");
     let old = call.admin.committed(group).await?;
     let Some(plan) = call.plan else { return preview(call, &old).await };
-    let planned: Vec<(String, i32, i64)> =
+    let (planned, ids): (Vec<(String, i32, i64)>, Vec<String>) =
         serde_json::from_str(plan).map_err(|_| AdminError::usage("Preview the reset again."))?;
     let new: BTreeMap<_, _> = planned
         .into_iter()
@@ -84,6 +84,11 @@ async fn reset(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     // A broker would commit the topics that it allows.
     for tp in new.keys() {
         call.viewer.require(Operation::Read, ResourceKind::Topic, &tp.topic)?;
+    }
+    if topic_ids(call, &new.keys().cloned().collect()).await? != ids {
+        return Err(AdminError::usage(
+            "Nothing was changed: a topic was deleted since the preview. Preview the reset again.",
+        ));
     }
     call.admin.commit(group, &new).await.map_err(|e| match e.code() {
         Some(ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress) => {
@@ -106,6 +111,18 @@ async fn reset(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
         format!("Reset {} of {group}.", count(new.len(), "offset")),
         link("/group", &[("id", group)]),
     ))
+}
+
+/// Offsets mean nothing in another topic of the same name.
+async fn topic_ids(
+    call: &mut Call<'_>,
+    all: &BTreeSet<TopicPartition>,
+) -> Result<Vec<String>, AdminError> {
+    let names: BTreeSet<_> = all.iter().map(|tp| tp.topic.as_str()).collect();
+    let topics = call.admin.metadata(Some(&names)).await?.topics;
+    let ids: BTreeMap<_, _> =
+        topics.into_iter().map(|t| (t.name, t.topic_id.to_string())).collect();
+    Ok(ids.into_values().collect())
 }
 
 async fn partitions(
@@ -149,6 +166,7 @@ async fn preview(
     let given = given.map_err(|rule| {
         AdminError::Usage(format!("Invalid value \"{value}\" for {to}: {rule}."))
     })?;
+    let ids = topic_ids(call, &all).await?;
     let (starts, ends) = (
         found(call.admin.offsets(&all, EARLIEST).await?)?,
         found(call.admin.offsets(&all, LATEST).await?)?,
@@ -181,5 +199,5 @@ async fn preview(
         [Text("Partition"), Number("Committed"), Number("New offset"), Number("New lag")],
         rows,
     );
-    Ok(Outcome::Preview(shown, serde_json::json!(plan).to_string()))
+    Ok(Outcome::Preview(shown, serde_json::json!([plan, ids]).to_string()))
 }

@@ -16,10 +16,11 @@ use crate::{
     admin::{
         AdminError,
         changes::Change,
-        configs::Kind,
+        configs::{Kind, own_values},
         partitions::{TopicPartition, delete_records},
     },
     base::ErrorCode,
+    config::mirror::ORIGIN,
     query::{Query, link},
     wire::{
         api::metadata::MetadataResponseTopic,
@@ -180,9 +181,21 @@ fn configure_command(q: &Query) -> String {
     lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
 
+/// A mirror would revert the change, or differ from its source from then on.
+async fn require_unmirrored(call: &Call<'_>, name: &str) -> Result<(), AdminError> {
+    let configs = call.node.admin()?.configs(Kind::Topic, name, false).await?;
+    if own_values(Kind::Topic, configs).contains_key(ORIGIN) {
+        return Err(AdminError::Usage(format!(
+            "Nothing was changed: {name} is mirrored. Change it at the source, or promote it first."
+        )));
+    }
+    Ok(())
+}
+
 async fn configure(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     let (q, name) = (call.input, call.input.get("topic"));
     call.topic(name).await?;
+    require_unmirrored(call, name).await?;
     let mut changes: Vec<_> =
         q.configs("configs")?.into_iter().map(|(key, value)| (key, Some(value))).collect();
     for key in q.get("reset").split(',').map(str::trim).filter(|key| !key.is_empty()) {
@@ -225,6 +238,7 @@ fn empty_command(q: &Query) -> String {
 async fn empty(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     let name = call.input.get("topic");
     let partitions = call.topic(name).await?.partitions;
+    require_unmirrored(call, name).await?;
     if let Some(offline) = partitions.iter().find(|p| p.leader_id < 0) {
         return Err(AdminError::Usage(format!(
             "Nothing was deleted: partition {} has no leader.",

@@ -80,6 +80,9 @@ fn export(a: &Arguments) -> Result<String, String> {
     left_out.extend(remote.is_none().then_some("schemas (pass --registry-url)"));
     left_out
         .extend(state.hidden_configs.iter().map(String::as_str).filter(|key| !is_mirror_key(key)));
+    for (name, _) in state.topics.iter().filter(|(_, t)| t.configs.contains_key(PROTECTION)) {
+        note(&format!("not exported: topic {name}, which has {PROTECTION}"));
+    }
     let registry = remote
         .filter(|_| a.topics.is_none())
         .map(|remote| Ok::<_, Error>((settings(&remote, "")?, schemas(&remote)?)));

@@ -444,8 +444,12 @@ impl Planner<'_> {
         for (name, topic) in &self.cluster.topics {
             let is_kept = self.files.topics.contains_key(name)
                 || self.files.paused_topics.contains(name)
-                || [ORIGIN, PROTECTION].iter().any(|key| topic.configs.contains_key(*key));
+                || topic.configs.contains_key(ORIGIN);
             if is_kept || !Prunable::Topics.covers(&self.options.prune, name) {
+                continue;
+            }
+            if topic.configs.contains_key(PROTECTION) {
+                self.plan.extras.push(format!("! topic {name} is not pruned: it has {PROTECTION}"));
                 continue;
             }
             let denial = (!topic.may_delete && !self.options.check)

@@ -6,7 +6,7 @@ import uuid
 from pathlib import Path
 from typing import Any
 
-from harness.node import Vltava, free_ports
+from harness.node import Vltava, free_ports, until
 
 from .records import SCRIPT, install
 
@@ -39,7 +39,7 @@ def start(node: Vltava) -> None:
 class Session:
     def __init__(self, visit: Any, node: Vltava) -> None:
         self.visit, self.browser, self.node = visit, visit.browser, node
-        self.home = f"http://{node.changes['vltava.http.listener']}/"
+        self.home = f"http://{node.changes.get('vltava.http.listener')}/"
         self.cookies: dict[str, Any] = {}
 
     def tool(self, line: str) -> str:
@@ -164,6 +164,31 @@ def access(s: Session) -> None:
     s.shows("no-subject", "None.")
 
 
+def refusals(s: Session) -> None:
+    def submit(form: str, name: str, why: str) -> None:
+        s.fill({"confirm": name})
+        s.browser.follow("button[value=run]")
+        s.visit.sees(f"{form}-refused", why)
+
+    s.browser.open(s.home + "do/reset-offsets?group=billing&topic=own&to=latest")
+    s.browser.follow("button[value=preview]")
+    s.tool("topics --delete --topic own")
+    s.tool("topics --create --topic own")
+    submit("reset-offsets", "billing", "a topic was deleted since the preview")
+
+    source = Vltava(s.node.folder / "source")
+    try:
+        source.format().start()
+        Session(s.visit, source).tool("topics --create --topic copied")
+        s.tool(f"mirror create --source {source.bootstrap} --topics copied")
+        until(lambda: "copied" in s.tool("topics --list"), 30, "the mirror creates the topic", pause=0.2)
+        for form in ["empty-topic", "configure-topic"]:
+            s.browser.open(f"{s.home}do/{form}?topic=copied&partitions=2")
+            submit(form, "copied", "copied is mirrored")
+    finally:
+        source.kill()
+
+
 def check(visit: Any, folder: Path) -> None:
     node = Vltava(folder, vltava_http_listener=f"127.0.0.1:{free_ports(1)[0]}")
     try:
@@ -173,7 +198,7 @@ def check(visit: Any, folder: Path) -> None:
         session.tool("acls --add --allow-principal User:tenant --operation Read --topic dead")
         for user in ["tenant", "admin"]:
             session.become(user)
-        for part in [records, topics, access]:
+        for part in [records, topics, access, refusals]:
             part(session)
     finally:
         node.kill()
