@@ -112,3 +112,13 @@ fn protobuf_is_bounded() {
     let payload = [&[0][..], &b"\x0a\0".repeat(20_000)].concat();
     assert!(decode(Format::Protobuf, &[&verbose], &payload).unwrap_err().contains("as JSON"));
 }
+
+#[test]
+fn a_duplicate_json_key_is_shown_but_not_valid() {
+    let text = r#"{"properties":{"n":{"type":"integer"}}}"#.into();
+    let schema = Schema::compile(Format::Json, &[Source { name: "a".into(), text }]).unwrap();
+    let record = br#"{"n":"text","\u006e":1}"#;
+    assert!(schema.check(record).unwrap_err().ends_with(r#"the key "n" occurs twice"#));
+    assert_eq!(schema.decode(record).unwrap().as_bytes(), record);
+    assert_eq!(schema.check(br#"{"n":1,"inner":{"n":2}}"#), Ok(()));
+}

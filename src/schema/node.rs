@@ -22,12 +22,17 @@ pub(crate) enum Node {
 impl Node {
     /// A schema, which may have a byte order mark and, as for Avro in Java, comments.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        Parser::run(text.trim_start_matches('\u{feff}'), true)
+        Parser::run(text.trim_start_matches('\u{feff}'), Dialect::Schema)
     }
 
     /// A record.
     pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, String> {
-        Parser::run(str::from_utf8(bytes).map_err(|e| format!("invalid JSON: {e}"))?, false)
+        Parser::run(utf8(bytes)?, Dialect::Record)
+    }
+
+    /// A record to validate. Readers differ in which of two equal keys they take.
+    pub(crate) fn with_unique_keys(bytes: &[u8]) -> Result<Self, String> {
+        Parser::run(utf8(bytes)?, Dialect::UniqueKeys)
     }
 
     pub(crate) fn as_object(&self) -> Option<&Object> {
@@ -146,14 +151,25 @@ fn quote(text: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     f.write_char('"')
 }
 
+fn utf8(bytes: &[u8]) -> Result<&str, String> {
+    str::from_utf8(bytes).map_err(|e| format!("invalid JSON: {e}"))
+}
+
+#[derive(PartialEq, Eq)]
+enum Dialect {
+    Schema,
+    Record,
+    UniqueKeys,
+}
+
 struct Parser<'a> {
     rest: &'a str,
-    allows_comments: bool,
+    dialect: Dialect,
 }
 
 impl<'a> Parser<'a> {
-    fn run(text: &'a str, allows_comments: bool) -> Result<Node, String> {
-        let mut parser = Self { rest: text, allows_comments };
+    fn run(text: &'a str, dialect: Dialect) -> Result<Node, String> {
+        let mut parser = Self { rest: text, dialect };
         let parsed = parser.value(0).and_then(|node| {
             parser.skip_space();
             if parser.rest.is_empty() { Ok(node) } else { Err("text follows the value".into()) }
@@ -168,7 +184,7 @@ impl<'a> Parser<'a> {
     fn skip_space(&mut self) {
         loop {
             self.rest = self.rest.trim_start_matches([' ', '\t', '\r', '\n']);
-            let end = match self.rest.get(..2).filter(|_| self.allows_comments) {
+            let end = match self.rest.get(..2).filter(|_| self.dialect == Dialect::Schema) {
                 Some("//") => "\n",
                 Some("/*") => "*/",
                 _ => return,
@@ -203,6 +219,9 @@ impl<'a> Parser<'a> {
             let mut object = Box::<Object>::default();
             while self.has_next("}", object.is_empty())? {
                 let key = self.string()?;
+                if self.dialect == Dialect::UniqueKeys && object.contains_key(&key) {
+                    return Err(format!("the key \"{key:.100}\" occurs twice"));
+                }
                 if !self.eat(":") {
                     return Err("expected :".into());
                 }

@@ -171,7 +171,7 @@ impl Schema {
 
     pub(crate) fn check(&self, payload: &[u8]) -> Written {
         let budget = &mut Budget::for_record(payload.len());
-        self.violation(self.root, &Node::from_bytes(payload)?, budget, 0)?.map_or(Ok(()), Err)
+        self.violation(self.root, &Node::with_unique_keys(payload)?, budget, 0)?.map_or(Ok(()), Err)
     }
 
     fn matches(&self, pattern: &str, text: &str, budget: &mut Budget) -> Result<bool, String> {
