@@ -8,6 +8,9 @@
 //! - The tail cache is 4 MiB of rings per log directory, filled by a leader's appends of up to 20
 //!   KiB. For such a batch a copy is cheaper than the three system calls of a `sendfile`. Scrubs
 //!   and recovery never read it.
+//! - Segments go through the page cache, and stay there. Dropping consumed pages saves only what a
+//!   hypervisor takes to map unused memory, which ends once the cache is full. Like direct I/O, it
+//!   would send every consumer that falls behind to the disk.
 //! - Partition logs on disk are byte-for-byte Kafka's. Integrity data is in files that Kafka
 //!   ignores.
 //! - Old batches are verified before `sendfile`. It costs catch-up reads a copy and a CRC, but

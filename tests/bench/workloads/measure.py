@@ -1,5 +1,6 @@
 """Runs the workloads: all brokers stay up and take turns, so that drift of the machine hits them alike."""
 import argparse
+import mmap
 import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -51,6 +52,12 @@ def is_steady(windows: list[Window]) -> bool:
     return not falls and sum(w.compiling for w in last) < 0.15 * sum(w.cpu for w in last)
 
 
+def touch_memory(gigabytes: float) -> None:
+    """A hypervisor maps free memory at its first use, which would count as the broker's CPU."""
+    if gigabytes > 0:
+        mmap.mmap(-1, int(gigabytes * 1e9), mmap.MAP_PRIVATE | mmap.MAP_POPULATE).close()
+
+
 class Bench:
     def __init__(self, args: argparse.Namespace, root: Path, generator: Generator) -> None:
         self.args, self.root, self.generator = args, root, generator
@@ -92,10 +99,12 @@ class Bench:
         windows: dict[str, list[Window]] = {broker.name: [] for broker in all_brokers}
         for _ in range(self.args.runs):
             for broker in all_brokers:
+                touch_memory(self.args.touch_gb)
                 with neighbors.beside(row, broker):
                     windows[broker.name].append(self.generator.run(broker, row.rate, seconds))
             if row.has_floor and OURS in windows:
                 ours = windows[OURS][-1]
+                touch_memory(self.args.touch_gb)
                 windows.setdefault(FLOOR, []).append(replace(ours, cpu=floor.measure(row, ours, seconds, self.root)))
         for name, found in windows.items():
             print(f"  {row.name} at {row.rate}/s: {name}: CPU", *(f"{w.cpu:.1f}" for w in found), "%", end="")
