@@ -41,7 +41,7 @@ pub(crate) struct Args {
     /// Stop after so many seconds, or when standard input ends, whichever is first.
     #[arg(long, default_value_t = 3600.0)]
     seconds: f64,
-    /// How long an unanswered record is tried again, in milliseconds.
+    /// How long unacknowledged records are retried after the load ends, in milliseconds.
     #[arg(long, default_value_t = 60_000)]
     patience_ms: u64,
     #[arg(long)]
@@ -134,7 +134,8 @@ fn produce(args: &Args, run: u64, id: u32, log: Log, stop: &AtomicBool) -> anyho
         .set("acks", "all")
         .set("linger.ms", "2")
         .set("batch.num.messages", "500")
-        .set("message.timeout.ms", args.patience_ms.to_string())
+        // Once a record has timed out, librdkafka can duplicate others, against Apache Kafka too.
+        .set("message.timeout.ms", "0")
         .set("request.timeout.ms", "3000")
         .set("socket.timeout.ms", "5000")
         .set("reconnect.backoff.ms", "20")
@@ -167,7 +168,9 @@ fn produce(args: &Args, run: u64, id: u32, log: Log, stop: &AtomicBool) -> anyho
         }
         producer.poll(Duration::ZERO);
     }
-    let _ = producer.flush(Duration::from_millis(args.patience_ms + 5000));
+    let _ = producer.flush(Duration::from_millis(args.patience_ms));
+    // This reports the remaining records as unknown.
+    drop(producer);
     let mut log = log.lock().map_err(|_| anyhow::anyhow!("poisoned"))?;
     writeln!(log, "{{\"sent\":[{id},{seq}]}}")?;
     Ok(seq)
