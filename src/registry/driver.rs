@@ -432,7 +432,7 @@ impl Registry {
     /// Whether `batch` passes by what is in memory. If not, [`Registry::validate`] decides.
     pub fn is_known_valid(&self, topic: &str, rules: Validation, batch: &[u8]) -> bool {
         let (store, cache) = (&self.state.load().store, &self.cache);
-        let checker = Checker { store, cache, topic, rules, is_inline: true };
+        let checker = Checker { store, cache, topic, rules, is_inline: true, producer: None };
         SCRATCH.with_borrow_mut(|scratch| checker.issues(batch, scratch)).is_empty()
     }
 
@@ -443,13 +443,16 @@ impl Registry {
         topic: Arc<str>,
         rules: Validation,
         batch: Bytes,
+        producer: User,
     ) -> Result<(), Rejection> {
         self.follow();
         let issues = |state: Arc<State>| {
             let (registry, topic, batch) = (Arc::clone(&self), Arc::clone(&topic), batch.clone());
+            let producer = producer.clone();
             worker_driver::run(&VALIDATION_CORES, move || {
-                let (store, cache) = (&state.store, &registry.cache);
-                let checker = Checker { store, cache, topic: &topic, rules, is_inline: false };
+                let (store, cache, producer) = (&state.store, &registry.cache, Some(&producer));
+                let checker =
+                    Checker { store, cache, topic: &topic, rules, is_inline: false, producer };
                 checker.issues(&batch, &mut Scratch::default())
             })
         };

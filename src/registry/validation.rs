@@ -6,6 +6,7 @@ use std::{
 };
 
 use crate::{
+    access::{READ, User},
     config::registry::{Strategy, Validation},
     record::{BatchHeader, Record, RecordIssue, Records, Scratch, records::section},
     schema::{
@@ -45,6 +46,8 @@ pub(crate) struct Checker<'a> {
     pub(crate) rules: Validation,
     /// On a thread that serves requests: what takes long there counts as an issue.
     pub(crate) is_inline: bool,
+    /// Who gets the reasons, if anybody does.
+    pub(crate) producer: Option<&'a User>,
 }
 
 impl Checker<'_> {
@@ -101,22 +104,39 @@ impl Checker<'_> {
         if *last == Some(id) {
             return Ok(());
         }
-        let subject = match strategy {
+        let record_name = || self.record_name(id, &payload).map_err(|why| self.redact(id, why));
+        let named = match strategy {
             Strategy::Topic => [self.topic, part.name()].join("-"),
-            Strategy::Record => self.record_name(id, &payload)?,
-            Strategy::TopicRecord => [self.topic, &self.record_name(id, &payload)?].join("-"),
+            Strategy::Record => record_name()?,
+            Strategy::TopicRecord => [self.topic, &record_name()?].join("-"),
         };
-        let subject = self.store.alias(&subject).unwrap_or(subject);
-        let mut versions = self.store.with_id(id, &subject).take_while(|v| v.subject == subject);
+        let alias = self.store.alias(&named);
+        let subject = alias.as_deref().unwrap_or(&named);
+        let mut versions = self.store.with_id(id, subject).take_while(|v| v.subject == subject);
         let Some(version) = versions.find(|version| !version.is_deleted()) else {
-            return Err(format!("schema {id} is not registered under the subject {subject}"));
+            let why = format!("schema {id} is not registered under the subject {named}");
+            return Err(if strategy == Strategy::Topic { why } else { self.redact(id, why) });
         };
         if self.rules.decodes {
-            let checked = self.compiled(version)?.check(&payload);
-            return checked.map_err(|why| format!("it does not match schema {id}: {why}"));
+            let mismatch = |why| format!("it does not match schema {id}: {why}");
+            let checked = self.compiled(version).and_then(|s| s.check(&payload).map_err(mismatch));
+            return checked.map_err(|why| self.redact(id, why));
         }
         *last = (strategy == Strategy::Topic).then_some(id);
         Ok(())
+    }
+
+    /// A producer can name any id, and must not learn the names in a schema that it may not read.
+    fn redact(&self, id: SchemaId, why: String) -> String {
+        let Some(user) = self.producer.filter(|user| user.acls.is_some()) else { return why };
+        let mut holders = self.store.with_id(id, "");
+        if holders.any(|v| subject::split(&v.subject).0.is_empty() && user.may(READ, &v.subject)) {
+            return why;
+        }
+        format!(
+            "schema {id} is not registered under its subject, or does not match it; \
+             the details need Read or Write on a subject that has this schema"
+        )
     }
 
     fn record_name(&self, id: SchemaId, payload: &[u8]) -> Result<String, String> {

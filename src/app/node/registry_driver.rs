@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 use tokio::time::sleep;
-use vltava_registry::{Appended, Chunk, Error, Position, Registry, Rejection, SchemaLog};
+use vltava_registry::{Appended, Chunk, Error, Position, Registry, Rejection, SchemaLog, User};
 
 use crate::{
     base::{ErrorCode, NodeId, Uuid, blocking::Mutex},
@@ -23,7 +23,7 @@ use crate::{
     replica::partition::Refusal,
     server::{
         Broker,
-        api::produce_schemas::{SchemaValidator, Verdict},
+        api::produce_schemas::{Identity, SchemaValidator, Verdict},
         context::Admin,
     },
     wire::{
@@ -55,11 +55,22 @@ pub(super) fn start(broker: &Arc<Broker>) -> Arc<Registry> {
 struct Validator(Arc<Registry>);
 
 impl SchemaValidator for Validator {
-    fn check(&self, topic: &Arc<str>, rules: Validation, batch: &Bytes) -> Option<Verdict> {
+    fn check(
+        &self,
+        topic: &Arc<str>,
+        rules: Validation,
+        batch: &Bytes,
+        producer: &dyn Fn() -> Option<Identity>,
+    ) -> Option<Verdict> {
         if self.0.is_known_valid(topic, rules, batch) {
             return None;
         }
-        let verdict = Arc::clone(&self.0).validate(Arc::clone(topic), rules, batch.clone());
+        let user = producer().map_or_else(User::unrestricted, |who| User {
+            principal: who.principal,
+            host: who.host,
+            acls: Some((who.authorizer, who.acls)),
+        });
+        let verdict = Arc::clone(&self.0).validate(Arc::clone(topic), rules, batch.clone(), user);
         let refuse = |rejection| match rejection {
             Rejection::Invalid(issues) => {
                 let message = issues.first().map(|issue| issue.message.clone());

@@ -129,6 +129,7 @@ pub struct Session {
     software: Arc<Software>,
     /// Of the request at hand.
     allowance: Option<Arc<Allowance>>,
+    has_fetched: bool,
     pipeline: Arc<Pipeline>,
     conn: u64,
     broker: Option<Arc<Broker>>,
@@ -200,6 +201,7 @@ impl Service for Clients {
             software: Arc::default(),
             pipeline: Arc::default(),
             allowance: None,
+            has_fetched: false,
             conn: conn.id,
             broker: self.broker.clone(),
         }
@@ -367,7 +369,10 @@ impl Clients {
         }
         if let Some(broker) = self.broker.as_ref().filter(|_| !is_exempt(row.key)) {
             let now = broker.clock.now().mono;
-            caller.allowance = Allowance::of(&broker.quotas, broker.image(), &caller, now);
+            let is_first_fetch = matches!(row.key, ApiKey::Fetch | ApiKey::ShareFetch)
+                && !std::mem::replace(&mut session.has_fetched, true);
+            caller.allowance =
+                Allowance::of(&broker.quotas, broker.image(), &caller, is_first_fetch, now);
             if let Some(allowance) = &caller.allowance {
                 if row.key == ApiKey::Produce {
                     allowance.spend(Limited::Produce, request.len());

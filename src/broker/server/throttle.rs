@@ -39,6 +39,8 @@ pub struct Allowance {
     client: Arc<str>,
     /// When the request came, by both clocks.
     came: (Mono, Instant),
+    /// Whether the request is the first Fetch or ShareFetch of its connection.
+    is_first_fetch: bool,
     used: Mutex<Used>,
 }
 
@@ -48,6 +50,7 @@ impl Allowance {
         quotas: &Arc<Quotas>,
         image: Arc<Image>,
         caller: &Caller,
+        is_first_fetch: bool,
         now: Mono,
     ) -> Option<Arc<Self>> {
         if image.quotas().is_empty() {
@@ -61,6 +64,7 @@ impl Allowance {
             user: Arc::clone(&caller.principal.name),
             client: Arc::clone(&caller.client_id),
             came,
+            is_first_fetch,
             used: Mutex::new(used),
         }))
     }
@@ -83,6 +87,17 @@ impl Allowance {
         let pause = self.record(what, bytes as f64);
         let mut used = self.used();
         used.pause = used.pause.max(pause);
+    }
+
+    /// Whether this fetch gets a pause instead of records. A pause holds only the connection that
+    /// was told of it, so a new one must first wait for what its client has already read. Older ones
+    /// have paused, and are always served: consumers that share a quota cannot starve each other.
+    pub(crate) fn withholds_records(&self) -> bool {
+        if self.is_first_fetch {
+            self.spend(Limited::Consume, 0);
+        }
+        // Clients take an empty response for a pause only if it has a throttle time.
+        self.is_first_fetch && self.told().as_millis() > 0
     }
 
     /// The most bytes that may be sent at once; `None` where they are not limited.

@@ -281,6 +281,8 @@ pub struct Acls {
     /// The part of `sorted` for each resource, copied at its first use: a change must not cost as
     /// much as the resource has rules.
     by_resource: OrdMap<ResourcePattern, Arc<OnceLock<Box<[Rule]>>>>,
+    /// The XOR of all ids, which are random.
+    digest: u128,
 }
 
 impl PartialEq for Acls {
@@ -302,6 +304,13 @@ impl Acls {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
+    }
+
+    /// Changes whenever a rule is added or removed.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn digest(&self) -> u128 {
+        self.digest
     }
 
     /// All rules, by resource.
@@ -417,6 +426,7 @@ impl Acls {
             return false;
         }
         self.by_id.insert(id, Arc::clone(acl));
+        self.digest ^= u128::from_be_bytes(id.0);
         self.sorted.insert((Arc::clone(acl), id));
         self.by_resource.insert(acl.resource.clone(), Arc::default());
         true
@@ -425,6 +435,7 @@ impl Acls {
     pub(super) fn remove(&mut self, id: Uuid) -> bool {
         let Some(acl) = self.by_id.remove(&id) else { return false };
         self.sorted.remove(&(Arc::clone(&acl), id));
+        self.digest ^= u128::from_be_bytes(id.0);
         if self.sorted_on(&acl.resource).next().is_none() {
             self.by_resource.remove(&acl.resource);
         } else {

@@ -4,6 +4,7 @@ mod audit;
 mod console;
 mod controller;
 mod credentials;
+mod fetches;
 mod hold;
 mod introspection;
 mod mirror;

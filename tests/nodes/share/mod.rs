@@ -63,7 +63,7 @@ async fn leader(raw: &mut Raw, topic: &str, not: Option<usize>) -> usize {
     }
 }
 
-async fn append(raw: &mut Raw, topic: &str, batch: Batch) {
+pub(crate) async fn append(raw: &mut Raw, topic: &str, batch: Batch) {
     append_as(raw, topic, batch, None).await;
 }
 

@@ -44,4 +44,8 @@ async fn a_share_fetch_is_capped_and_throttled() {
     let bytes = answer.responses[0].partitions[0].records.len();
     assert!((50_000..100_000).contains(&bytes), "one batch, not {bytes} bytes");
     assert!(answer.throttle_time_ms >= 30_000, "{}", answer.throttle_time_ms);
+
+    let other = ShareFetchRequest { member_id: Some("n".to_owned()), ..request };
+    let answer = Raw::connect(&node).await.ask(&other, 2).await;
+    assert!(answer.responses.is_empty() && answer.throttle_time_ms > 0, "{answer:?}");
 }

@@ -11,7 +11,10 @@ use arc_swap::ArcSwap;
 
 use super::{
     read_driver::{Pass, Seen},
-    session::{FetchContext, Look, NO_SESSION, PartitionFetch, SessionAsk, Told},
+    session::{
+        FINAL_EPOCH, FetchContext, INITIAL_EPOCH, Look, NO_SESSION, PartitionFetch, SessionAsk,
+        Terms, Told,
+    },
 };
 use crate::{
     base::{
@@ -57,17 +60,32 @@ pub struct FetchAsk {
     pub allowed: Option<Allowed>,
 }
 
+impl FetchAsk {
+    fn terms(&self) -> Terms {
+        let access = self.allowed.as_ref().map(|allowed| allowed.digest);
+        Terms { access, is_committed: self.isolation == Isolation::ReadCommitted }
+    }
+}
+
 type MayRead = dyn Fn(Option<&str>) -> Result<(), ErrorCode> + Send + Sync;
 
 /// Whether topics may be read, by their names; `None`: a topic by an id that is not known yet.
-pub struct Allowed(Box<MayRead>);
+pub struct Allowed {
+    may: Box<MayRead>,
+    digest: u64,
+}
 
 impl Allowed {
     /// As `may` says.
     pub fn new(
         may: impl Fn(Option<&str>) -> Result<(), ErrorCode> + Send + Sync + 'static,
     ) -> Self {
-        Self(Box::new(may))
+        Self { may: Box::new(may), digest: 0 }
+    }
+
+    /// Another digest than in a session's last request has its idle partitions authorized again.
+    pub(crate) fn with_digest(self, digest: u64) -> Self {
+        Self { digest, ..self }
     }
 }
 
@@ -143,13 +161,30 @@ impl Fetch {
     ) -> Result<(Self, Seen), ErrorCode> {
         let (now, entropy) = (table.clock.now(), table.entropy.u64());
         let mut shard = table.sessions.route(ask.session, entropy);
-        let mut context = shard.begin(ask.session, wanted, forgotten, now.mono, entropy)?;
+        let mut context =
+            shard.begin_under(ask.terms(), ask.session, wanted, forgotten, now.mono, entropy)?;
         drop(shard);
         let parts = take(&mut context.looks).into_iter().map(Part::new).collect();
         let mut fetch = Self { ask, context, parts, is_new: true, is_due: false };
         // A follower's positions raise high watermarks, which consumers wait for.
         let seen = wake::together(|| fetch.look(table, image, Pass::default(), now));
         Ok((fetch, seen))
+    }
+
+    /// Notes a request in its session without reading anything, and returns the session's id. A full
+    /// request gets no session, as from a throttling Kafka: the client would take it for complete.
+    pub(crate) fn skip(
+        table: &ReplicaTable,
+        ask: &FetchAsk,
+        wanted: Vec<PartitionFetch>,
+        forgotten: Vec<PartitionFetch>,
+    ) -> Result<i32, ErrorCode> {
+        let mut session = ask.session;
+        if session.epoch == INITIAL_EPOCH {
+            session.epoch = FINAL_EPOCH;
+        }
+        let (now, mut shard) = (table.clock.now().mono, table.sessions.route(session, 0));
+        Ok(shard.begin_under(ask.terms(), session, wanted, forgotten, now, 0)?.session_id)
     }
 
     /// Reads what is to be read. The answer need not wait for enough bytes, an error, or another
@@ -327,7 +362,7 @@ impl Fetch {
         last: &mut Option<(Uuid, &'a str)>,
         image: &ArcSwap<Image>,
     ) -> Result<(), Refusal> {
-        let Some(Allowed(may)) = &self.ask.allowed else { return Ok(()) };
+        let Some(Allowed { may, .. }) = &self.ask.allowed else { return Ok(()) };
         let topic = Some((fetch.topic_id, &*fetch.topic));
         match self.ask.session.by_id {
             _ if *last == topic => {}

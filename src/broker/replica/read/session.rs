@@ -69,8 +69,19 @@ pub struct Look {
     pub fetch: PartitionFetch,
 }
 
+/// What a partition's response depends on, besides the partition. Idle partitions are read again when
+/// it changes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Terms {
+    /// A digest of the reader and the ACLs; `None` if it may read everything.
+    pub(super) access: Option<u64>,
+    /// Whether the isolation level is `read_committed`.
+    pub(super) is_committed: bool,
+}
+
 #[derive(Debug)]
 struct Session {
+    terms: Terms,
     by_id: bool,
     follower: Option<i64>,
     epoch: i32,
@@ -83,8 +94,9 @@ struct Session {
 }
 
 impl Session {
-    fn new(ask: SessionAsk, now: Mono) -> Self {
+    fn new(terms: Terms, ask: SessionAsk, now: Mono) -> Self {
         Self {
+            terms,
             by_id: ask.by_id,
             follower: ask.follower,
             epoch: 1,
@@ -207,15 +219,27 @@ impl FetchSessions {
         now: Mono,
         entropy: u64,
     ) -> Result<FetchContext, ErrorCode> {
+        self.begin_under(Terms::default(), ask, wanted, forgotten, now, entropy)
+    }
+
+    pub(super) fn begin_under(
+        &mut self,
+        terms: Terms,
+        ask: SessionAsk,
+        wanted: Vec<PartitionFetch>,
+        forgotten: Vec<PartitionFetch>,
+        now: Mono,
+        entropy: u64,
+    ) -> Result<FetchContext, ErrorCode> {
         if ask.epoch != INITIAL_EPOCH && ask.epoch != FINAL_EPOCH {
-            return self.resume(ask, wanted, forgotten, now);
+            return self.resume(terms, ask, wanted, forgotten, now);
         }
         self.close(ask.id);
         let wants = ask.epoch == INITIAL_EPOCH && !wanted.is_empty();
         let has_room =
             wants && (self.has_room() || self.evict(ask.follower.is_some(), wanted.len(), now));
         if has_room {
-            return Ok(self.open(ask, wanted, now, entropy));
+            return Ok(self.open(terms, ask, wanted, now, entropy));
         }
         let looks = (0..).zip(wanted).map(|(id, fetch)| Look { id, fetch });
         let looks: Vec<_> = looks.collect();
@@ -232,6 +256,7 @@ impl FetchSessions {
 
     fn resume(
         &mut self,
+        terms: Terms,
         ask: SessionAsk,
         wanted: Vec<PartitionFetch>,
         forgotten: Vec<PartitionFetch>,
@@ -246,10 +271,10 @@ impl FetchSessions {
         }
         let request = session.wake_up.begin_request();
         session.request = request;
-        if session.follower != ask.follower {
-            // It registered meanwhile. Partitions without news must hear of that too: in which life a
-            // follower is decides whether it may be in sync (`Replica.updateFetchStateOrThrow`).
-            session.follower = ask.follower;
+        // A follower may have registered meanwhile. Partitions without news must hear of that too: its
+        // broker epoch decides whether it may be in sync (`Replica.updateFetchStateOrThrow`).
+        if (session.follower, session.terms) != (ask.follower, terms) {
+            (session.follower, session.terms) = (ask.follower, terms);
             session.members.unsettle_all(request);
         }
         for fetch in wanted {
@@ -272,6 +297,7 @@ impl FetchSessions {
 
     fn open(
         &mut self,
+        terms: Terms,
         ask: SessionAsk,
         wanted: Vec<PartitionFetch>,
         now: Mono,
@@ -282,7 +308,7 @@ impl FetchSessions {
         while id.unsigned_abs() as usize % shards != number || self.sessions.contains_key(&id) {
             id = if id == i32::MAX { 1 } else { id + 1 };
         }
-        let mut session = Session::new(ask, now);
+        let mut session = Session::new(terms, ask, now);
         session.request = session.wake_up.begin_request();
         for fetch in wanted {
             session.put(fetch);

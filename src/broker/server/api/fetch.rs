@@ -48,6 +48,12 @@ pub(crate) fn fetch(
     if matches!(ask.reader, Reader::Follower { .. }) {
         caller.allowance = None;
     }
+    if caller.allowance.as_ref().is_some_and(|allowance| allowance.withholds_records()) {
+        return caller.ready(&match Fetch::skip(&broker.replicas, &ask, wanted, forgotten) {
+            Ok(session_id) => FetchResponse { session_id, ..Default::default() },
+            Err(error_code) => FetchResponse { error_code, ..Default::default() },
+        });
+    }
     let begun = Fetch::begin(&broker.replicas, &broker.image, ask, wanted, forgotten);
     let (mut fetch, seen) = match begun {
         Ok(begun) => begun,
@@ -112,13 +118,16 @@ fn allowed(caller: &Caller, is_follower: bool) -> Option<Allowed> {
     let access = Arc::clone(caller.access.as_ref()?);
     if is_follower {
         let all = access.may(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER);
-        return (!all).then(|| Allowed::new(|_| Err(ErrorCode::TopicAuthorizationFailed)));
+        let deny = |_: Option<&str>| Err(ErrorCode::TopicAuthorizationFailed);
+        return (!all).then(|| Allowed::new(deny).with_digest(access.digest()));
     }
-    Some(Allowed::new(move |name| match name {
+    let digest = access.digest();
+    let allowed = Allowed::new(move |name| match name {
         None => Err(ErrorCode::UnknownTopicId),
         Some(name) if access.may(Operation::Read, ResourceKind::Topic, name) => Ok(()),
         Some(_) => Err(ErrorCode::TopicAuthorizationFailed),
-    }))
+    });
+    Some(allowed.with_digest(digest))
 }
 
 /// The partitions of one topic.

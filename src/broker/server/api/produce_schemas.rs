@@ -1,17 +1,18 @@
 //! Produce to topics with schema validation, and to the registry's own. A batch whose schemas are not
 //! in memory waits for the registry, and with it all that its connection produces later.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
 use super::produce::{Admitted, may_write, named};
 use crate::{
-    base::ErrorCode,
+    base::{ErrorCode, Principal},
     config::registry::{EXCLUSIVE, PROTECTION, Validation},
-    metadata::ConfigResource,
+    metadata::{ConfigResource, acls::Acls},
     replica::{partition::Refusal, table::TopicRef},
+    security::authorizer::Authorizer,
     server::{
         context::{Broker, Caller},
         dispatch::Outcome,
@@ -22,7 +23,27 @@ use crate::{
 /// Checks records against the schema registry.
 pub trait SchemaValidator: std::fmt::Debug + Send + Sync {
     /// `None` if `batch` is known to be valid; otherwise the verdict, which takes time.
-    fn check(&self, topic: &Arc<str>, rules: Validation, batch: &Bytes) -> Option<Verdict>;
+    /// `producer` is `None` without an authorizer.
+    fn check(
+        &self,
+        topic: &Arc<str>,
+        rules: Validation,
+        batch: &Bytes,
+        producer: &dyn Fn() -> Option<Identity>,
+    ) -> Option<Verdict>;
+}
+
+/// A producer, and what decides which schemas a rejection may describe to it.
+#[derive(Debug)]
+pub struct Identity {
+    /// The authenticated principal.
+    pub principal: Principal,
+    /// The client's address.
+    pub host: IpAddr,
+    /// The broker's authorizer.
+    pub authorizer: Arc<Authorizer>,
+    /// The ACLs when the request arrived.
+    pub acls: Acls,
 }
 
 /// Whether a batch may be appended.
@@ -87,7 +108,8 @@ fn verdicts(
                     ),
                 ),
                 (Some(topic), Some(rules), Some(schemas)) => {
-                    schemas.check(&topic.name, rules, batch)
+                    let producer = || caller.access.as_ref().map(|access| access.identity());
+                    schemas.check(&topic.name, rules, batch, &producer)
                 }
                 _ if broker.replicas.find(named, partition.index, &broker.image).is_err() => None,
                 // A new replica leads a moment before its topic's configs are published.

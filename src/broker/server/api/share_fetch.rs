@@ -99,8 +99,9 @@ pub(crate) fn share_fetch(
     };
     let (known, wrong) = sort_out(&caller, &image, partitions);
     let renews = caller.version >= RENEWS_FROM && request.is_renew_ack;
-    let ask =
-        ask(broker, &caller, &request, session.clone(), mode, if renews { vec![] } else { known });
+    let is_withheld = caller.allowance.as_ref().is_some_and(|a| a.withholds_records());
+    let known = if renews || is_withheld { Vec::new() } else { known };
+    let ask = ask(broker, &caller, &request, session.clone(), mode, known);
     let wrong = if renews { BTreeMap::new() } else { wrong };
     let (mut fetch, seen) = broker.share.fetch(ask);
     let answer = Answer { session, epoch, wrong };

@@ -13,7 +13,12 @@ mod share;
 mod topics;
 mod transactions;
 
-use std::{mem::take, net::IpAddr, sync::Arc};
+use std::{
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+    mem::take,
+    net::IpAddr,
+    sync::Arc,
+};
 
 use crate::{
     base::Principal,
@@ -26,7 +31,7 @@ use crate::{
         authorizer::{Asker, Authorizer, Decision},
     },
     server::{
-        api::allowed,
+        api::{allowed, produce_schemas::Identity},
         context::{Caller, Role},
     },
     wire::{Request, frame::ApiKey},
@@ -122,6 +127,22 @@ impl Access {
 
     fn decide(&self, operation: Operation, kind: ResourceKind, name: &str) -> Decision {
         self.authorizer.decide(self.image.acls(), self.asker(), operation, kind, name)
+    }
+
+    /// Changes with anything that a decision depends on.
+    pub(crate) fn digest(&self) -> u64 {
+        let (Principal { kind, name }, acls) = (&self.principal, self.image.acls().digest());
+        BuildHasherDefault::<DefaultHasher>::new().hash_one((kind, name, self.host, acls))
+    }
+
+    /// What another service of this node needs to decide as the broker does.
+    pub(crate) fn identity(&self) -> Identity {
+        Identity {
+            principal: self.principal.clone(),
+            host: self.host,
+            authorizer: Arc::clone(&self.authorizer),
+            acls: self.image.acls().clone(),
+        }
     }
 
     /// Whether they may. A refusal goes to the audit log, with the rule that decided.
