@@ -68,6 +68,26 @@ fn json() {
 }
 
 #[test]
+fn json_keywords_apply_only_in_their_drafts() {
+    let old = |rest: &str| format!("'$schema':'http://json-schema.org/draft-07/schema#',{rest}");
+    let new =
+        |rest: &str| format!("'$schema':'https://json-schema.org/draft/2020-12/schema',{rest}");
+    let (needs, tuple) = ("'dependentRequired':{'a':['b']}", "'prefixItems':[{'type':'integer'}]");
+    let (closed, mixed) =
+        ("'unevaluatedProperties':false", format!("{tuple},'items':{{'type':'string'}}"));
+    let rows = [
+        (&*new(needs), &*old(needs), "dependency"),
+        (&old(needs), &new(needs), ""),
+        (&new(tuple), &old(tuple), "TYPE_NARROWED"),
+        (&new(closed), &old(closed), "unevaluatedProperties may not"),
+        (&old(&mixed), &new(&mixed), "TYPE_NARROWED"),
+        (&new("'dependencies':{'a':['b']}"), "", ""),
+        (needs, "", "dependency"),
+    ];
+    assert_rows(Format::Json, |keywords| format!("{{{keywords}}}"), &rows);
+}
+
+#[test]
 fn an_exponential_json_schema_is_refused() {
     let choices = [r#"{"anyOf":[{"minimum":1},{"maximum":2}]}"#; 60].join(",");
     let schema = compile(Format::Json, &[&format!(r#"{{"allOf":[{choices}]}}"#)]);

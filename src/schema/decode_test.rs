@@ -122,3 +122,76 @@ fn a_duplicate_json_key_is_shown_but_not_valid() {
     assert_eq!(schema.decode(record).unwrap().as_bytes(), record);
     assert_eq!(schema.check(br#"{"n":1,"inner":{"n":2}}"#), Ok(()));
 }
+
+#[test]
+fn protobuf_numbers_are_exact_or_refused() {
+    let text = "syntax = 'proto3'; import 'google/protobuf/wrappers.proto'; \
+        message M { int64 s = 1; double d = 2; map<string, uint64> m = 3; \
+        repeated google.protobuf.Int64Value w = 4; }";
+    let schema = try_compile(Format::Protobuf, &[text]).unwrap();
+    let again = |json: &str| schema.decode(&schema.encode(json.as_bytes(), None)?);
+    for (json, part) in [
+        (r#"{"s":9007199254740993}"#, "9007199254740993"),
+        (r#"{"s":1e3}"#, "1000"),
+        (r#"{"d":0.9611757480989835}"#, "0.9611757480989835"),
+        (r#"{"d":51.248178375505404}"#, "51.248178375505404"),
+    ] {
+        assert!(again(json).unwrap().contains(part), "{json}");
+    }
+    for json in [
+        r#"{"s":9007199254740993.0}"#,
+        r#"{"s":-9223372036854775809}"#,
+        r#"{"m":{"a":18446744073709551616}}"#,
+        r#"{"w":[1234567890123456789e0]}"#,
+    ] {
+        assert!(again(json).unwrap_err().contains("must be a 64-bit integer"), "{json}");
+    }
+}
+
+#[test]
+fn avro_reads_what_it_shows() {
+    let decimal = r#""logicalType":"decimal","precision":6,"scale":2"#;
+    let (bytes, fixed) =
+        (format!(r#""bytes",{decimal}"#), format!(r#""fixed","name":"F","size":20,{decimal}"#));
+    for (kind, good, bad) in [
+        (
+            &*bytes,
+            &["12.34", "-1.28", "1.28", "0.00", "-9999.99"][..],
+            &["1.234", "10000", "1e2", r#""a""#][..],
+        ),
+        (&fixed, &["-0.01", "2.55"], &["10000"]),
+        (r#""bytes""#, &[r#""aGk=""#], &[r#""hi!""#]),
+        (r#""int","logicalType":"date""#, &[r#""1969-12-31""#], &[r#""2026-02-30""#]),
+        (
+            r#""long","logicalType":"timestamp-millis""#,
+            &[r#""1969-12-31T23:59:59.999Z""#, r#""2026-01-31T14:30:00.250Z""#],
+            &[
+                r#""2026-01-31T14:30:00.2501Z""#,
+                r#""2026-01-31T14:30:00""#,
+                r#""2026-01-31T24:00:00Z""#,
+            ],
+        ),
+        (
+            r#""long","logicalType":"local-timestamp-micros""#,
+            &[r#""2026-01-31T14:30:05.000001""#],
+            &[],
+        ),
+    ] {
+        let text = format!(
+            r#"{{"type":"record","name":"R","fields":[
+            {{"name":"v","type":["null",{{"type":{kind}}}]}},
+            {{"name":"d","type":"bytes","default":"hi"}}]}}"#
+        );
+        let schema = try_compile(Format::Avro, &[&text]).unwrap();
+        let encode = |value: &str| schema.encode_shown(format!(r#"{{"v":{value}}}"#).as_bytes());
+        for value in good {
+            assert_eq!(
+                schema.decode(&encode(value).unwrap()).unwrap(),
+                format!(r#"{{"v":{value},"d":"aGk="}}"#)
+            );
+        }
+        for value in bad {
+            assert!(encode(value).unwrap_err().contains("is no valid"), "{value}");
+        }
+    }
+}

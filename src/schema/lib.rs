@@ -245,13 +245,24 @@ impl Schema {
         checked.map_err(shorten)
     }
 
+    /// As [`Schema::encode`], for JSON as [`Schema::decode`] writes it.
+    ///
+    /// # Errors
+    /// Why it does not match the schema.
+    pub fn encode_shown(&self, json: &[u8]) -> Result<Vec<u8>, String> {
+        match &self.parsed {
+            Parsed::Avro(schema) => schema.encode(&Node::from_bytes(json)?, true).map_err(shorten),
+            Parsed::Protobuf(_) | Parsed::Json(_) => self.encode(json, None),
+        }
+    }
+
     /// The payload for `json`. A Protobuf `message` is the first one unless it is named.
     ///
     /// # Errors
     /// Why it does not match the schema.
     pub fn encode(&self, json: &[u8], message: Option<&str>) -> Result<Vec<u8>, String> {
         let encoded = match &self.parsed {
-            Parsed::Avro(schema) => schema.encode(&Node::from_bytes(json)?),
+            Parsed::Avro(schema) => schema.encode(&Node::from_bytes(json)?, false),
             Parsed::Protobuf(schema) => schema.encode(json, message),
             Parsed::Json(schema) => schema.check(json).map(|()| json.trim_ascii().to_vec()),
         };

@@ -115,7 +115,7 @@ impl Call<'_> {
                     .cloned()
                     .ok_or_else(|| "it has too many references".to_owned())
             };
-            Ok(frame::join(root.id, &root.compile(find)?.encode(json.as_bytes(), None)?))
+            Ok(frame::join(root.id, &root.compile(find)?.encode_shown(json.as_bytes())?))
         });
         encoded.await.flatten().map_err(|why| {
             AdminError::Usage(format!("The record does not match {subject}: {why}."))

@@ -1,7 +1,7 @@
 //! JSON as Avro's binary encoding. Besides Avro's JSON encoding it takes what people type: a union's
 //! value without the name of its branch, and a record without the fields that have defaults.
 
-use super::{Field, Id, Kind, Schema};
+use super::{Field, Id, Kind, Schema, shown};
 use crate::{
     frame::{read_zigzag, write_zigzag},
     limits::{Budget, DEPTH_MAX, descend},
@@ -10,9 +10,10 @@ use crate::{
 };
 
 impl Schema {
-    pub(crate) fn encode(&self, value: &Node) -> Result<Vec<u8>, String> {
+    pub(crate) fn encode(&self, value: &Node, is_for_people: bool) -> Result<Vec<u8>, String> {
         let budget = &mut Budget::default();
-        let mut encoder = Encoder { schema: self, out: Vec::new(), budget, is_check: false };
+        let mut encoder =
+            Encoder { schema: self, out: Vec::new(), budget, is_check: false, is_for_people };
         encoder.value(self.root, value, 0)?;
         let mut payload = &encoder.out[..];
         // Confluent's serializers write these without a length.
@@ -23,7 +24,8 @@ impl Schema {
     }
 
     pub(super) fn check_default(&self, field: &Field, budget: &mut Budget) -> Written {
-        let mut encoder = Encoder { schema: self, out: Vec::new(), budget, is_check: true };
+        let mut encoder =
+            Encoder { schema: self, out: Vec::new(), budget, is_check: true, is_for_people: false };
         field.default.iter().try_for_each(|default| encoder.value(field.of, default, 0))
     }
 }
@@ -34,6 +36,8 @@ struct Encoder<'a> {
     budget: &'a mut Budget,
     /// Of a default. Java takes any string for bytes, fixed and enums there, and ignores unknown fields.
     is_check: bool,
+    /// Whether values are in the notation of [`shown`]. Defaults never are.
+    is_for_people: bool,
 }
 
 impl Encoder<'_> {
@@ -75,11 +79,18 @@ impl Encoder<'_> {
                 for (name, field) in fields {
                     let value = given.get(name).or(field.default.as_ref());
                     let value = value.ok_or_else(|| format!("the field {name} is missing"))?;
+                    let outer = self.is_for_people;
+                    self.is_for_people &= given.contains_key(name);
                     let done = self.value(field.of, value, depth);
+                    self.is_for_people = outer;
                     done.map_err(|why| format!("field {name}: {why}"))?;
                 }
             }
-            (kind, _) => self.scalar(kind, value).ok_or_else(|| mismatch(value, of.name()))?,
+            (kind, _) => {
+                let encoded = if self.is_for_people { shown::as_encoded(of, value)? } else { None };
+                let done = self.scalar(kind, encoded.as_ref().unwrap_or(value));
+                done.ok_or_else(|| mismatch(value, of.name()))?;
+            }
         }
         Ok(())
     }
@@ -144,7 +155,7 @@ impl Encoder<'_> {
     }
 }
 
-fn mismatch(value: &Node, expected: &str) -> String {
+pub(super) fn mismatch(value: &Node, expected: &str) -> String {
     match value {
         Node::Array(_) => format!("an array is no valid {expected}"),
         Node::Object(_) => format!("an object is no valid {expected}"),

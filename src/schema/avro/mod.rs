@@ -4,6 +4,7 @@ mod compare;
 mod decode;
 mod encode;
 mod print;
+mod shown;
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! Turns the documents of a JSON schema into its graph of rules.
 
-use std::{collections::BTreeMap, rc::Rc};
+use std::{collections::BTreeMap, ops::RangeInclusive, rc::Rc};
 
 use fancy_regex::RegexBuilder;
 use percent_encoding::percent_decode_str;
@@ -24,6 +24,25 @@ const BOUNDS: [(&str, Types); 10] = [
 ];
 const SPECIAL: [&str; 7] =
     ["not", "if", "then", "else", "contains", "unevaluatedProperties", "unevaluatedItems"];
+/// The keywords that only some drafts have. In the others they are annotations.
+const DRAFTS_OF: [(&[&str], RangeInclusive<u16>); 6] = [
+    (&["const", "contains", "propertyNames"], 6..=2020),
+    (&["if", "then", "else"], 7..=2020),
+    (&["dependencies"], 4..=7),
+    (&["$recursiveRef"], 2019..=2019),
+    (
+        &[
+            "dependentRequired",
+            "dependentSchemas",
+            "minContains",
+            "maxContains",
+            "unevaluatedItems",
+            "unevaluatedProperties",
+        ],
+        2019..=2020,
+    ),
+    (&["prefixItems", "$dynamicRef"], 2020..=2020),
+];
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 const URL_BYTES_MAX: usize = 2_000;
 
@@ -39,12 +58,10 @@ impl Schema {
         }
         let mut parser = Parser { rules: vec![Rules::default()], ..Parser::default() };
         for (source, node) in sources.iter().zip(&documents) {
-            let dialect = node.text("$schema").unwrap_or_default();
-            // Confluent's default is draft 7.
-            let is_modern = dialect.contains("/2019-") || dialect.contains("/2020-");
+            let draft = Draft::of(node);
             let url = join("", &source.name);
             parser.targets.insert(url.clone(), node);
-            parser.index(node, &Rc::new(Base { url, is_modern }), weight)?;
+            parser.index(node, &Rc::new(Base { url, draft }), weight)?;
         }
         let root = documents.last().map_or(Some(super::ANY), |node| parser.id(node));
         let root = root.ok_or("a JSON schema must be an object or a boolean")?;
@@ -95,8 +112,36 @@ fn join(base: &str, link: &str) -> String {
 
 struct Base {
     url: String,
-    /// From draft 2019-09 on, the keywords beside a `$ref` apply.
-    is_modern: bool,
+    draft: Draft,
+}
+
+/// The number or year of the draft that `$schema` names.
+#[derive(Clone, Copy, Default)]
+struct Draft(Option<u16>);
+
+impl Draft {
+    fn of(document: &Node) -> Self {
+        let url = document.text("$schema").unwrap_or_default();
+        let all = [
+            ("/draft-04/", 4),
+            ("/draft-06/", 6),
+            ("/draft-07/", 7),
+            ("/2019-", 2019),
+            ("/2020-", 2020),
+        ];
+        Self(all.into_iter().find(|(part, _)| url.contains(part)).map(|(_, number)| number))
+    }
+
+    /// Clients differ in their default draft, so without one the keywords of all apply.
+    fn has(self, keyword: &str) -> bool {
+        let drafts = DRAFTS_OF.iter().find(|(keywords, _)| keywords.contains(&keyword));
+        self.0.zip(drafts).is_none_or(|(number, (_, drafts))| drafts.contains(&number))
+    }
+
+    /// Whether the keywords beside a `$ref` apply. Confluent's default is draft 7, where they do not.
+    fn extends_references(self) -> bool {
+        self.0 >= Some(2019)
+    }
 }
 
 #[derive(Default)]
@@ -185,10 +230,11 @@ impl<'a> Parser<'a> {
         let Node::Object(keywords) = node else {
             return Rules { excluded: ALL, ..Rules::default() };
         };
-        let is_modern = self.bases.get(&std::ptr::from_ref(node)).is_some_and(|b| b.is_modern);
-        let is_only_ref = !is_modern && keywords.contains_key("$ref");
+        let draft = self.bases.get(&std::ptr::from_ref(node)).map(|b| b.draft).unwrap_or_default();
+        let is_only_ref = !draft.extends_references() && keywords.contains_key("$ref");
+        let applies = |key: &str| if is_only_ref { key == "$ref" } else { draft.has(key) };
         let mut rules = Rules { has_default: keywords.contains_key("default"), ..Rules::default() };
-        for (key, value) in keywords.iter().filter(|(key, _)| !is_only_ref || *key == "$ref") {
+        for (key, value) in keywords.iter().filter(|(key, _)| applies(key)) {
             if self.keyword(&mut rules, node, key, value).is_none() {
                 self.defect.get_or_insert_with(|| match key.as_str() {
                     "$ref" => format!(

@@ -10,12 +10,58 @@ use prost_reflect::{
 use super::{Schema, check::fit, text::NESTING_MAX};
 use crate::{
     frame::{read_zigzag, write_zigzag},
+    node::Node,
     output::{Json, Written},
 };
 
 /// A registry's text has `map<…>` in place of the entry types, so Java does not count them.
 fn children(message: &MessageDescriptor) -> impl Iterator<Item = MessageDescriptor> {
     message.child_messages().filter(|child| !child.is_map_entry())
+}
+
+/// `serde_json` reads a number with a fraction or an exponent as an `f64`, and not always as the nearest.
+/// In a string, `prost-reflect` parses it exactly.
+fn keep_exact(value: &mut Node, kind: &Kind) -> Written {
+    const EXACT_MAX: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
+    match (&mut *value, kind) {
+        (_, Kind::Message(of)) if of.package_name() == "google.protobuf" => {
+            // Of these, only the wrappers have typed numbers.
+            if let Some(field) =
+                of.get_field_by_name("value").filter(|_| value.as_array().is_none())
+            {
+                return keep_exact(value, &field.kind());
+            }
+            let items = if let Node::Array(items) = value { &mut items[..] } else { &mut [] };
+            items.iter_mut().try_for_each(|item| keep_exact(item, kind))?;
+        }
+        (Node::Array(items), _) => items.iter_mut().try_for_each(|item| keep_exact(item, kind))?,
+        (Node::Object(members), Kind::Message(of)) => {
+            for (name, member) in members.iter_mut() {
+                let named =
+                    || of.get_field_by_json_name(name).or_else(|| of.get_field_by_name(name));
+                if let Some(field) = if of.is_map_entry() { of.get_field(2) } else { named() } {
+                    keep_exact(member, &field.kind())
+                        .map_err(|why| format!("field {name:.100}: {why}"))?;
+                }
+            }
+        }
+        (Node::Number(text), Kind::Double) if text.parse().is_ok_and(f64::is_finite) => {
+            *value = Node::String(std::mem::take(text));
+        }
+        (
+            Node::Number(text),
+            Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 | Kind::Uint64 | Kind::Fixed64,
+        ) if text.parse().is_ok_and(|n: f64| n.abs() >= EXACT_MAX)
+            && text.parse::<i64>().is_err()
+            && text.parse::<u64>().is_err() =>
+        {
+            return Err(format!(
+                "{text:.40} must be a 64-bit integer without a fraction or an exponent"
+            ));
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 impl Schema {
@@ -55,7 +101,10 @@ impl Schema {
         if path != [0] {
             path.push(path.len());
         }
-        let (mut out, mut input) = (Vec::new(), serde_json::Deserializer::from_slice(json));
+        let mut value = Node::with_unique_keys(json)?;
+        keep_exact(&mut value, &Kind::Message(of.clone()))?;
+        let text = value.to_string();
+        let (mut out, mut input) = (Vec::new(), serde_json::Deserializer::from_str(&text));
         path.iter().rev().for_each(|n| write_zigzag(&mut out, *n as i64));
         let message = DynamicMessage::deserialize(of, &mut input);
         let message = message.and_then(|message| input.end().map(|()| message));
