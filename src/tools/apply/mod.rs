@@ -7,6 +7,7 @@
 //! - Nothing changes until every file and every step has passed.
 //! - What the files lack stays unless `--prune` names it. That includes a config: without its
 //!   `retention.ms` a topic can lose its records as surely as by a deletion.
+//! - No state on the way deletes records that both the old and the new configs keep (`order`).
 //! - The steps are those that were printed. A topic is deleted by its id.
 //! - Success is a second plan without steps.
 //!
@@ -17,6 +18,7 @@ mod execute;
 pub(crate) mod export;
 mod files;
 mod manifest;
+mod order;
 mod plan;
 #[cfg(test)]
 mod plan_test;
@@ -213,6 +215,7 @@ impl Run<'_> {
             cluster.compare_passwords(admin, &self.passwords).await?;
         }
         let mut plan = plan::plan(files, &self.passwords, &cluster, self.options);
+        plan.unknown.extend(state::hidden_from_prune(admin, scopes).await?);
         if let Some(subjects) = &mut self.subjects {
             subjects.plan(scopes, &mut plan).map_err(|e| AdminError::Usage(e.message))?;
         }

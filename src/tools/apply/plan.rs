@@ -6,6 +6,7 @@ use super::{
     Options,
     files::{self, Passwords},
     manifest::{self, Acl, At, DEFAULT_ENTITY, Declared, Manifest, is_state},
+    order::{self, Transition},
     prune::Prunable,
     state::{Configs, State, Topic},
     subjects::SchemaChange,
@@ -176,6 +177,8 @@ struct Planner<'a> {
     options: &'a Options,
     /// As they will be.
     policies: Policies,
+    /// The cluster-wide configs, as they will be.
+    defaults: Configs,
     plan: Plan,
 }
 
@@ -186,8 +189,8 @@ pub(super) fn plan(
     cluster: &State,
     options: &Options,
 ) -> Plan {
-    let mut planner =
-        Planner { files, cluster, options, policies: Policies::default(), plan: Plan::default() };
+    let (policies, defaults, plan) = Default::default();
+    let mut planner = Planner { files, cluster, options, policies, defaults, plan };
     planner.cluster_configs();
     for (name, topic) in &files.topics {
         match cluster.topics.get(name) {
@@ -253,12 +256,13 @@ impl Planner<'_> {
         } else {
             (Kind::Topic, format!("topic {topic}"))
         };
-        let (text, place) = (
-            format!("~ {subject}: {}", describe(old, &changes)),
-            declared.get(first).map(|at| &at.place),
-        );
+        let text = format!("~ {subject}: {}", describe(old, &changes));
+        let place = declared.get(first).map(|at| &at.place);
+        // An error about a pruned key belongs to no line.
+        let is_located = changes.iter().all(|(key, _)| declared.contains_key(key));
+        let place = place.filter(|_| is_located);
         self.add(stage, Change::Configs { kind, name: topic.to_owned(), changes }, text, place);
-        self.plan.locate(places(declared));
+        self.plan.locate(places(declared).filter(|_| is_located));
     }
 
     fn cluster_configs(&mut self) {
@@ -294,6 +298,7 @@ impl Planner<'_> {
             differing(old, &new).into_iter().partition(|(key, _)| key.starts_with(policy::PREFIX));
         self.configs(Stage::Policies, "", old, policies, declared);
         self.configs(Stage::ClusterConfigs, "", old, others, declared);
+        self.defaults = new;
     }
 
     /// Judges the last step. The cluster would do that by the policies that it has now.
@@ -348,7 +353,7 @@ impl Planner<'_> {
         );
     }
 
-    fn topic(&mut self, name: &str, old: &Topic, At { value: topic, .. }: &At<manifest::Topic>) {
+    fn topic(&mut self, name: &str, old: &Topic, At { value: topic, place }: &At<manifest::Topic>) {
         let before = TopicState {
             name: Some(name),
             partitions: None,
@@ -367,11 +372,16 @@ impl Planner<'_> {
                 )
         });
         configs.extend(values(&topic.configs));
-        let (mut early, mut late) = (differing(&old.configs, &configs), Vec::new());
-        // A key that goes must not fall back to a default that is about to change.
-        if self.plan.steps.iter().take(2).any(|step| step.stage == Stage::ClusterConfigs) {
-            late.extend(early.extract_if(.., |(_, value)| value.is_none()));
-        }
+        let defaults = Transition { old: &self.cluster.configs, new: &self.defaults };
+        let Some(between) =
+            order::meanwhile(Transition { old: &old.configs, new: &configs }, defaults)
+        else {
+            return self.plan.errors.push(format!(
+                "{place}: {name} could lose records while the cluster's defaults change too: \
+                 declare its cleanup.policy and the limits of that in its own config"
+            ));
+        };
+        let (early, late) = (differing(&old.configs, &between), differing(&between, &configs));
         self.configs(Stage::InheritedConfigs, name, &old.configs, late, &topic.configs);
         self.configs(Stage::TopicConfigs, name, &old.configs, early, &topic.configs);
         self.judge(Some(before), TopicState { configs: &configs, ..before });

@@ -143,3 +143,51 @@ fn an_exported_topic_that_is_older_than_a_policy_is_created_before_it() {
     let lines = diff(&yaml, &with_topics(&[]), &[]);
     assert!(lines.len() == 2 && lines[0].starts_with("+ topic old"), "{lines:?}");
 }
+
+#[test]
+fn no_state_between_the_steps_deletes_what_both_ends_keep() {
+    let steps = |own: &[(&str, &str)], defaults: &[(&str, &str)], config: &str, cluster: &str| {
+        let map = |all: &[(&str, &str)]| {
+            all.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect()
+        };
+        let mut state = State { configs: map(defaults), ..with_topics(&["t"]) };
+        state.topics.get_mut("t").unwrap().configs = map(own);
+        let yaml = format!(
+            "{HEAD}spec: {{config: {{{config}}}}}\n---\n\
+             apiVersion: vltava/v1\nkind: ClusterConfig\nspec: {{config: {{{cluster}}}}}"
+        );
+        let lines = diff(&yaml, &state, &["topic-configs=t"]);
+        lines.iter().map(|line| line.split(':').next().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+    let (topic_first, topic_last) = (["~ topic t", "~ cluster"], ["~ cluster", "~ topic t"]);
+    let (compact, short) = (("cleanup.policy", "compact"), ("log.retention.ms", "1000"));
+    assert_eq!(
+        steps(&[compact], &[short], "cleanup.policy: delete", "log.retention.ms: -1"),
+        topic_last
+    );
+    assert_eq!(steps(&[compact], &[short], "", "log.retention.ms: -1"), topic_last);
+    assert_eq!(steps(&[], &[], "retention.ms: -1", "log.retention.ms: 1000"), topic_first);
+    assert_eq!(steps(&[], &[], "cleanup.policy: compact", "log.retention.ms: 1000"), topic_first);
+    let forever = ("retention.ms", "-1");
+    assert_eq!(
+        steps(&[forever], &[], "retention.ms: 1000", "log.cleanup.policy: compact"),
+        topic_last
+    );
+    assert_eq!(steps(&[forever], &[short], "", "log.retention.ms: -1"), topic_last);
+    // Either order would combine a mode with limits that it never has.
+    let own = [compact, ("retention.ms", "1000"), ("min.compaction.lag.ms", "5")];
+    let defaults = [("log.retention.bytes", "1"), ("log.cleaner.delete.retention.ms", "9")];
+    let changed = "log.retention.bytes: -1, log.cleaner.delete.retention.ms: 1";
+    assert_eq!(steps(&own, &defaults, "cleanup.policy: delete", changed), ["~ cluster", "f"]);
+}
+
+#[test]
+fn a_scope_is_sampled_by_its_literal_prefixes() {
+    for (scope, names) in [
+        (r"topics=^shop\..*|hr$|(a|b)-1", &["shop..any-topic", "hr", ".any-topic"][..]),
+        ("topics=abc?-.*", &["ab.any-topic"]),
+        ("users=.*", &[]),
+    ] {
+        assert_eq!(Scope::parse(scope).unwrap().sample_topics(), names);
+    }
+}

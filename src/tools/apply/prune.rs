@@ -47,11 +47,38 @@ impl Prunable {
 #[derive(Debug, Clone)]
 pub(super) struct Scope {
     kind: Prunable,
+    pub(super) text: String,
     pattern: TopicPattern,
     has_private: bool,
 }
 
 impl Scope {
+    /// For a scope of topics, a name for each alternative of its pattern: a user who may not describe
+    /// that name may miss topics of the scope. A prefixed ACL covers it if it covers the alternative.
+    pub(super) fn sample_topics(&self) -> Vec<String> {
+        let sample = |part: &str| {
+            let part = part.trim_start_matches('^').trim_end_matches('$');
+            let (mut name, mut rest) = (String::new(), part.chars().peekable());
+            while let Some(next) = rest.next() {
+                let is_escaped = next == '\\' && rest.peek().is_some_and(|c| ".-_".contains(*c));
+                let next = if is_escaped { rest.next().unwrap_or(next) } else { next };
+                let is_literal = is_escaped || next.is_ascii_alphanumeric() || "-_".contains(next);
+                if !is_literal || rest.peek().is_some_and(|c| "?*{".contains(*c)) {
+                    return name + ".any-topic";
+                }
+                name.push(next);
+            }
+            name
+        };
+        let mut depth = 0;
+        let alternatives = self.text.split(|next| {
+            depth += i32::from("([".contains(next)) - i32::from(")]".contains(next));
+            next == '|' && depth == 0
+        });
+        let names = alternatives.map(sample).filter(|name| !name.is_empty());
+        names.filter(|_| self.kind == Prunable::Topics).collect()
+    }
+
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let (name, pattern) =
             text.split_once('=').filter(|(_, pattern)| !pattern.is_empty()).unwrap_or_default();
@@ -63,6 +90,7 @@ impl Scope {
         })?;
         Ok(Self {
             kind,
+            text: pattern.to_owned(),
             pattern: TopicPattern::parse(pattern)?,
             has_private: pattern.starts_with('_'),
         })

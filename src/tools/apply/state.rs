@@ -9,6 +9,7 @@ use std::{
 use super::{
     files::Passwords,
     manifest::{Acl, Credential, canonical},
+    prune::Scope,
 };
 use crate::{
     admin::{
@@ -105,6 +106,31 @@ fn needs(what: &'static str) -> impl Fn(AdminError) -> AdminError {
         },
         _ => error,
     }
+}
+
+/// Lines for the scopes that this user cannot see whole: ACLs filter the list of topics silently.
+pub(super) async fn hidden_from_prune(
+    admin: &mut Admin,
+    scopes: &[Scope],
+) -> Result<Vec<String>, AdminError> {
+    let mut lines = Vec::new();
+    for scope in scopes {
+        let names = scope.sample_topics();
+        if names.is_empty() {
+            continue;
+        }
+        let found = admin.metadata(Some(&names.iter().map(String::as_str).collect())).await?;
+        let is_denied =
+            found.topics.iter().any(|t| t.error_code == ErrorCode::TopicAuthorizationFailed);
+        lines.extend(is_denied.then(|| {
+            format!(
+                "? --prune topics={} may cover topics that this user cannot see: \
+                 that needs Describe on all of them",
+                scope.text
+            )
+        }));
+    }
+    Ok(lines)
 }
 
 impl State {

@@ -248,7 +248,11 @@ impl Field {
         let text = self.text()?;
         let number = text.trim().parse().ok().filter(|number| *number > T::default());
         number.ok_or_else(|| {
-            self.error(format!("{text} must be a positive number ({})", std::any::type_name::<T>()))
+            let kind = match std::any::type_name::<T>() {
+                "f64" => String::new(),
+                _ => format!(": a whole one of {} bits", 8 * size_of::<T>()),
+            };
+            self.error(format!("{text} must be a positive number{kind}"))
         })
     }
 

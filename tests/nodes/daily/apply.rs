@@ -130,3 +130,18 @@ fn a_broker_is_ready_only_when_its_files_are_applied() {
     eventually("it is healthy", || vltava_app::tools::health_check::ask(&config).is_ok());
     assert_eq!((node.get("/readyz", "*/*").unwrap().0, placement(&node, "t").len()), (200, 3));
 }
+
+#[test]
+fn a_scope_with_hidden_topics_is_not_a_match() {
+    let node = Node::alone(&format!("{AUTHORIZER}allow.everyone.if.no.acl.found=true\n"));
+    for name in ["shop-a", "hr-a"] {
+        node.create(name, 1);
+    }
+    let acl = "acls --add --allow-principal User:hr --topic hr- --resource-pattern-type prefixed";
+    tool(&node, acl).unwrap();
+    eventually("it is hidden", || tool(&node, "topics --list").unwrap() == "shop-a\n");
+    let check =
+        |scope| apply(&node, &topic("shop-a", ""), &format!("--check --prune topics={scope}"));
+    assert_says(check("shop-.*"), "matches the files");
+    assert_fails(check("shop-.*|hr-.*"), "topics that this user cannot see");
+}
