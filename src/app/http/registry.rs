@@ -69,10 +69,14 @@ async fn handle(
 }
 
 /// Clients may use any host name, so only a browser's is checked against DNS rebinding. Browsers send
-/// `Origin` with every write, and a language with every request; Node.js sends `*` for that.
+/// `Origin` with every write. For a read, any of three other headers must do, because a script can
+/// replace some of them. Node.js sends the language `*`.
 fn is_from_other_site(access: &Access, headers: &HeaderMap) -> bool {
     let has_origin = headers.contains_key(header::ORIGIN);
-    let is_browser = has_origin || headers.get(header::ACCEPT_LANGUAGE).is_some_and(|l| l != "*");
+    let is_browser = has_origin
+        || headers.contains_key("sec-fetch-site")
+        || headers.get(header::ACCEPT_LANGUAGE).is_some_and(|l| l != "*")
+        || headers.get(header::USER_AGENT).is_some_and(|a| a.as_bytes().starts_with(b"Mozilla/"));
     (is_browser && !origin::host_name(headers).is_some_and(|host| access.allows_host(&host)))
         || (has_origin && !origin::is_same_origin(headers))
 }

@@ -52,6 +52,7 @@ pub use observe::{
     relay::Relay,
     source::{MetadataSource, Subscription},
 };
+pub(crate) use rpc::network::said;
 pub use rpc::{
     dial::{Connection, Dial, TcpDial, TlsDial},
     listener::{ControllerListener, KafkaConnections, serve},

@@ -122,6 +122,14 @@ impl<'a> Call<'a> {
     fn check_writable(&self, subject: &str) -> Result<(), Error> {
         match self.store.effective(Setting::Mode, subject)["mode"].as_str() {
             Some("READWRITE" | "IMPORT") => Ok(()),
+            Some("READONLY_OVERRIDE") => fail(
+                Error::NOT_PERMITTED,
+                format!(
+                    "Subject {subject} is in read-only mode: end READONLY_OVERRIDE where it is \
+                     set, on the subject, its context or {}.",
+                    subject::GLOBAL
+                ),
+            ),
             _ => fail(
                 Error::NOT_PERMITTED,
                 format!("Subject {subject} is in read-only mode: set the mode to READWRITE."),

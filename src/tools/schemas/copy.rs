@@ -42,6 +42,16 @@ fn setting(kind: &str, scope: &str) -> String {
     format!("/{kind}/{}", escape(scope)).trim_end_matches('/').to_owned()
 }
 
+fn note_import_mode(context: &str) {
+    let (name, word) = match context {
+        "" => ("The registry".to_owned(), String::new()),
+        _ => (format!("The context {context}"), format!("{context} ")),
+    };
+    note(&format!(
+        "{name} stays in IMPORT mode: end that with vltava schemas config {word}--mode READWRITE"
+    ));
+}
+
 impl Snapshot {
     pub(super) fn of_registry(remote: &Remote) -> Result<Self, Error> {
         // Registries without contexts take the wildcard for a prefix.
@@ -100,7 +110,35 @@ impl Snapshot {
         format!("{} versions of {} subjects", self.versions.len(), subjects.len())
     }
 
-    pub(super) fn write_to_directory(&self, dir: &Path) -> Result<(), Error> {
+    /// An earlier export may be the only copy of its schemas, so it is replaced only by one that has them.
+    fn check_replaces(&self, dir: &Path) -> Result<(), Error> {
+        let file = dir.join(FILE);
+        if matches!(file.try_exists(), Ok(false)) {
+            return Ok(());
+        }
+        let refuse = |why: String| {
+            local(format!(
+                "Nothing was copied: {why}. Remove that file, or choose another directory."
+            ))
+        };
+        let (old, ours) =
+            (Self::of_directory(dir).map_err(|e| refuse(e.message))?, self.by_place());
+        let is_kept = |v: &Document| {
+            ours.get(&place(v)).is_some_and(|new| new.id == v.id && new.has_content_of(v))
+        };
+        old.versions.iter().find(|version| !is_kept(version)).map_or(Ok(()), |lost| {
+            let (file, Document { subject, version, .. }) = (file.display(), lost);
+            Err(refuse(format!(
+                "{file} has version {version} of {subject}, which this export lacks"
+            )))
+        })
+    }
+
+    pub(super) fn write_to_directory(&self, dir: &Path, is_dry: bool) -> Result<(), Error> {
+        self.check_replaces(dir)?;
+        if is_dry {
+            return Ok(());
+        }
         let text = serde_json::to_string_pretty(self).map_err(|e| local(e.to_string()))? + "\n";
         let written = OsFs
             .create_dir_all(dir)
@@ -186,11 +224,11 @@ impl Snapshot {
             let path = setting("mode", context);
             let old: Option<Value> = remote.find(&path)?;
             remote.send::<Value>("PUT", &format!("{path}?force=true"), r#"{"mode":"IMPORT"}"#)?;
-            modes.push((path, old));
+            modes.push((context, path, old));
             Ok(())
         });
         done = done.and_then(|()| self.write(remote, &missing, &before));
-        for (path, old) in modes {
+        for (context, path, old) in modes {
             let restored = match old {
                 Some(old) => {
                     remote.send::<Value>("PUT", &format!("{path}?force=true"), &old.to_string())
@@ -198,18 +236,20 @@ impl Snapshot {
                 None => remote.send("DELETE", &path, ""),
             };
             if let Err(e) = restored {
-                note(&format!(
-                    "{path} is still IMPORT: end that with vltava schemas config --mode READWRITE"
-                ));
+                note_import_mode(context);
                 done = done.and(Err(e));
             }
         }
         done?;
-        if remote.find::<Value>("/mode")?.is_some_and(|mode| mode["mode"] == "IMPORT") {
-            note(
-                "The registry stays in IMPORT mode: end that with \
-                 vltava schemas config --mode READWRITE",
-            );
+        // An interrupted run may have left any of these, also one that it had completed.
+        let all: BTreeSet<_> = self.versions.iter().map(|v| id_of(v).0).chain([""]).collect();
+        for context in all {
+            if remote
+                .find::<Value>(&setting("mode", context))?
+                .is_some_and(|m| m["mode"] == "IMPORT")
+            {
+                note_import_mode(context);
+            }
         }
         match self.missing_in(&Self::of_registry(remote)?).map_err(local)?.first() {
             Some(lost) => {

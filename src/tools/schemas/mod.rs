@@ -85,8 +85,9 @@ enum Action {
         #[arg(long)]
         permanent: bool,
     },
-    /// Show or change the settings of a subject, or the defaults.
+    /// Show or change the settings of a subject, or the defaults of a context.
     Config {
+        /// A subject, a context such as :.test:, or :.__GLOBAL: for all contexts [default: the default context].
         subject: Option<String>,
         /// NONE, or BACKWARD, FORWARD or FULL, each also with _TRANSITIVE.
         #[arg(long, value_name = "LEVEL")]
@@ -195,6 +196,9 @@ fn carry_out(remote: &Remote, action: &Action) -> Result<String, Error> {
         Action::Config { subject, compatibility, policy, mode } => {
             let scope =
                 subject.as_ref().map(|name| format!("/{}", escape(name))).unwrap_or_default();
+            if subject.is_none() && [compatibility, policy, mode].iter().any(|new| new.is_some()) {
+                note_other_contexts(remote);
+            }
             let levels = [("compatibility", compatibility), ("compatibilityPolicy", policy)];
             configure(remote, &format!("/config{scope}"), &levels)?
                 + &configure(remote, &format!("/mode{scope}"), &[("mode", mode)])?
@@ -207,6 +211,17 @@ fn carry_out(remote: &Remote, action: &Action) -> Result<String, Error> {
             other.copy(&Snapshot::of_registry(remote)?, other.remote()?.as_ref())?
         }
     })
+}
+
+/// Older registries lack the route, and contexts too.
+fn note_other_contexts(remote: &Remote) {
+    let all: Vec<String> = remote.get("/contexts").unwrap_or_default();
+    if let Some(other) = all.iter().find(|name| ![".", ".__GLOBAL"].contains(&name.as_str())) {
+        crate::output::note(&format!(
+            "note: this does not apply to other contexts, such as :{other}:. Name one, or \
+             :.__GLOBAL: for all."
+        ));
+    }
 }
 
 fn versions(remote: &Remote, subject: &str, deleted: bool, as_json: bool) -> Result<String, Error> {
@@ -318,9 +333,7 @@ impl Other {
                 format!("{verb} the {count} that were missing of {summary}. {scope}\n")
             }
             None => {
-                if !self.dry_run {
-                    all.write_to_directory(Path::new(&self.place))?;
-                }
+                all.write_to_directory(Path::new(&self.place), self.dry_run)?;
                 format!("{verb} {summary} to {}. {scope}\n", self.place)
             }
         })

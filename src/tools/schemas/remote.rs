@@ -144,6 +144,9 @@ impl Remote {
                         (_, 401) => format!(
                             "{url}: {status}: check basic.auth.user.info or bearer.auth.token"
                         ),
+                        (_, 404) if code.is_none_or(|code: u32| code == 404) => {
+                            format!("{url}: {method} {path}: {status}: check the registry's URL")
+                        }
                         (Some(message), _) => message.to_owned(),
                         (None, _) => format!("{url}: {method} {path}: {status}"),
                     };

@@ -254,6 +254,6 @@ fn retry(status: &Status) -> Result<String, ClientError> {
         Code::Unimplemented | Code::InvalidArgument | Code::OutOfRange => {
             Err(ClientError::Incompatible(status.to_string()))
         }
-        _ => Ok(status.to_string()),
+        _ => Ok(crate::quorum::said(status)),
     }
 }

@@ -121,7 +121,8 @@ impl Manifest {
         };
         let Some(manifest) = Self::parse(&text, dir.fs().cache_id(dir.path()).as_deref()) else {
             tracing::warn!(
-                "Ignoring the corrupt file {}: this start cannot detect missing log files",
+                "Ignoring the corrupt file {}, as a power failure can leave it. It will be \
+                 rebuilt, but this start cannot detect missing log files",
                 path.display()
             );
             return Ok(Self::default());

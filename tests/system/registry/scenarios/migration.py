@@ -215,6 +215,15 @@ def import_and_export(lab: Lab) -> None:
         lab.equal("the next id", copy.register("orders-value", avro("new")), highest + 1)
 
     taken.register("mine-value", '"string"')
+    saved = (lab.folder / "export/schemas.json").read_text()
+    lab.contains("an export of other schemas", lab.tool("schemas", "--url", taken.url, "export", lab.folder / "export", code=1),
+                 "which this export lacks")
+    lab.equal("leaves the earlier one", (lab.folder / "export/schemas.json").read_text(), saved)
+    lab.tool("schemas", "--url", source.url, "export", lab.folder / "export")
+    lab.responds("the mode after an interruption", indirect.send("PUT", "/mode/:.test:?force=true", {"mode": "IMPORT"}), 200)
+    lab.contains("is named", lab.tool("schemas", "--url", indirect.url, "import", lab.folder / "export"),
+                 "config :.test: --mode READWRITE")
+    lab.contains("the defaults of one context", lab.tool("schemas", "--url", indirect.url, "config", "--mode", "READONLY"), ":.test:")
     lab.contains("a taken id", lab.tool("schemas", "--url", taken.url, "import", source.url, code=1), "id 1", "mine-value")
     lab.equal("a conflict changes nothing", (list(taken.versions(deleted=True)), taken.get("/mode").json),
               ([("mine-value", 1)], {"mode": "READWRITE"}))

@@ -23,6 +23,7 @@ from .lab import (
     avro,
     compact,
     eventually,
+    framed,
 )
 from .migration import BASKET, REFERENCES, schema_record
 
@@ -163,6 +164,27 @@ def authorization(lab: Lab, secured: Secured) -> None:
                                                for user in ["reader", "stranger"]], [200, 403])
 
 
+def validation(lab: Lab, secured: Secured) -> None:
+    node, schema = secured.node, compact({"type": "record", "name": "Salary", "fields": [{"name": "bonus", "type": "string"}]})
+    strategy = "io.confluent.kafka.serializers.subject.RecordNameStrategy"
+    node.create("own", confluent_value_schema_validation="true", vltava_schema_validation_payload="true",
+                confluent_value_subject_name_strategy=strategy)
+    ids = [secured.admin.register("Salary", schema), secured.admin.register("staff-value", schema.replace("Salary", "Layoffs"))]
+
+    def reason(user: str, number: int) -> bytes:
+        with socket.create_connection(("127.0.0.1", secured.sasl_port), PATIENCE_SECONDS) as peer:
+            connection = Connection(peer)
+            connection.checked(SASL_HANDSHAKE, probe.string("PLAIN"))
+            connection.send(f"\0{user}\0{user}-secret")
+            partition = struct.pack(">i", 0) + wire.sized(wire.batch([framed(number, b"\x7e")]))
+            topic = probe.string("own") + wire.array([partition])
+            return connection.request(0, 8, struct.pack(">hhi", -1, -1, 10_000) + wire.array([topic]))
+
+    for number, name in zip(ids, [b"bonus", b"Layoffs"], strict=True):
+        lab.equal(f"who learns {name!r}", [name in reason(user, number) for user in ["admin", "stranger"]], [True, False])
+        lab.check("the others learn what they lack", b"need Read or Write" in reason("stranger", number), number)
+
+
 def internal_api(lab: Lab, secured: Secured) -> None:
     node = secured.node
     key, value = schema_record("forged-value", 1, 900, '"int"')
@@ -206,7 +228,7 @@ def secured_node(lab: Lab) -> None:
     # This creates the topic, so the node has then applied the earlier ACLs too.
     for subject in ["orders-value", "hidden-value"]:
         secured.admin.register(subject, avro("a"))
-    for part in [authentication, authorization, internal_api, audit]:
+    for part in [authentication, authorization, validation, internal_api, audit]:
         part(lab, secured)
     secured.node.changes["vltava.registry.anonymous"] = "acls"
     secured.node.restart()
@@ -220,6 +242,8 @@ def open_node(lab: Lab) -> None:
     for headers, code in [({"Origin": "http://other.example"}, 403), ({"Origin": "null"}, 403),
                           ({"Origin": "http://other.example", "Host": "other.example"}, 403),
                           ({"Accept-Language": "en", "Host": "other.example"}, 403), ({"Origin": api.url}, 200),
+                          ({"Accept-Language": "*", "User-Agent": "Mozilla/5.0", "Host": "other.example"}, 403),
+                          ({"Sec-Fetch-Site": "same-origin", "Host": "other.example"}, 403),
                           ({"Host": "registry.example"}, 200), ({"Accept-Language": "*", "Host": "registry.example"}, 200)]:
         lab.responds(str(headers), replace(api, headers=headers).post(f"s{code}", '"int"'), code)
     lab.equal("a refused request changes nothing", api.get("/subjects").json, ["s200"])
