@@ -178,7 +178,7 @@ fn too_large(max: usize) -> Response {
         .into_response()
 }
 
-fn audit(viewer: &Viewer, Attempt { action, resource, result }: Attempt) {
+fn audit(viewer: &Viewer, Attempt { action, resource, result, partial }: Attempt) {
     macro_rules! emit {
         ($target:expr) => {
             tracing::info!(
@@ -188,13 +188,14 @@ fn audit(viewer: &Viewer, Attempt { action, resource, result }: Attempt) {
                 outcome = result.as_ref().map_or_else(|code| code.name(), |_| "SUCCESS"),
                 principal = sanitize(&viewer.principal.to_string()),
                 address = viewer.host.to_canonical().to_string(),
-                detail = result.as_deref().ok().map(sanitize),
+                detail = result.as_deref().ok().or(partial.as_deref()).map(sanitize),
                 "Audit"
             )
         };
     }
     match result {
         Ok(_) | Err(ErrorCode::RequestTimedOut) => emit!(telemetry::AUDIT_CHANGES),
+        Err(_) if partial.is_some() => emit!(telemetry::AUDIT_CHANGES),
         Err(_) => emit!(telemetry::AUDIT_REJECTED),
     }
 }

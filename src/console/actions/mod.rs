@@ -52,6 +52,8 @@ pub struct Attempt {
     pub resource: String,
     /// What was done, or the error.
     pub result: Result<String, ErrorCode>,
+    /// What was done before the error.
+    pub partial: Option<String>,
 }
 
 type Run = for<'a> fn(&'a mut Call<'_>) -> BoxFuture<'a, Result<Outcome, AdminError>>;
@@ -89,6 +91,8 @@ struct Call<'a> {
     input: &'a Query,
     /// `None` asks for a preview.
     plan: Option<&'a str>,
+    /// What an action of several requests has changed so far.
+    partial: &'a mut Option<String>,
 }
 
 fn find(name: &str) -> Option<&'static Action> {
@@ -218,6 +222,7 @@ impl Page {
         if let Err(why) = form::check(action, input, plan.is_some()) {
             return (rejected(400, &why), None);
         }
+        let mut partial = None;
         let run = async {
             let credentials = Credentials {
                 acts_as: Some(Arc::new((viewer.principal.clone(), viewer.host))),
@@ -227,7 +232,8 @@ impl Page {
                 .coming_in(credentials)
                 .with_own_registry(self.own_registry.clone());
             let admin = page.admin_at(self.bootstrap.clone(), RETRY_MS)?.manager();
-            (action.run)(&mut Call { node: self, page, admin, viewer, input, plan }).await
+            let partial = &mut partial;
+            (action.run)(&mut Call { node: self, page, admin, viewer, input, plan, partial }).await
         };
         let late = |_| Err(unavailable("The brokers did not respond in time.".to_owned()));
         let (document, result) =
@@ -253,6 +259,7 @@ impl Page {
             plan.map(|_| Attempt {
                 action: action.name,
                 resource: input.get(action.fields[0].name).to_owned(),
+                partial: partial.filter(|_| result.is_err()),
                 result,
             }),
         )

@@ -195,7 +195,7 @@ async fn produce(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
 }
 
 /// One after the other, so that a failure leaves a known number of them. Returns the last one's place.
-async fn send(call: &Call<'_>, records: &[NewRecord]) -> Result<(i32, i64), AdminError> {
+async fn send(call: &mut Call<'_>, records: &[NewRecord]) -> Result<(i32, i64), AdminError> {
     let limit = (2 * COPY_BYTES_MAX).to_string();
     let properties = [
         ("bootstrap.servers", &*call.page.bootstrap),
@@ -241,10 +241,13 @@ async fn send(call: &Call<'_>, records: &[NewRecord]) -> Result<(i32, i64), Admi
                 _ => ErrorCode::RequestTimedOut,
             },
             message: Some(format!(
-                "{e}. The first {sent} of {} were produced.",
+                "{}. Produced {sent} of {}.",
+                e.to_string().trim_end_matches('.'),
                 count(records.len(), "record")
             )),
         })?;
+        let so_far = count(sent + 1, "record");
+        *call.partial = Some(format!("Produced {so_far}, the last one to {}.", record.topic));
     }
     Ok(last)
 }

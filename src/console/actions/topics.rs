@@ -249,6 +249,7 @@ async fn empty(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
         partitions.iter().map(|p| (TopicPartition::new(name, p.partition_index), -1)).collect();
     let answers = delete_records(&mut call.admin, &ends).await?;
     let (emptied, all) = (answers.values().flatten().count(), ends.len());
+    *call.partial = (emptied > 0).then(|| format!("Emptied {emptied} of {all} partitions."));
     if let Some(e) = answers.into_values().find_map(Result::err) {
         let code = e.code().unwrap_or(ErrorCode::RequestTimedOut);
         let hint = if code == ErrorCode::PolicyViolation {

@@ -31,6 +31,11 @@ pub(super) struct View<'a> {
 }
 
 impl View<'_> {
+    fn is_query_as_text(&self, request: &Request) -> bool {
+        matches!(request.wanted, Wanted::Text(_))
+            && self.query.get("find").contains(['=', '<', '>', '~'])
+    }
+
     /// This view with the same topic, partitions, search and form, and with `more`, which overrides.
     fn link(&self, more: &[(&str, &str)]) -> String {
         let kept = ["topic", "partition", "find", "as"].map(|name| (name, self.query.get(name)));
@@ -103,6 +108,11 @@ impl View<'_> {
                     }
                     @else if is_whole && is_search { "The search is complete." }
                     @else if is_whole && scan.examined == 0 { "The selection has no messages." }
+                }
+                @if scan.found.is_empty() && self.is_query_as_text(request) {
+                    a href=(self.link(&[("as", "json")])) {
+                        "This was a text search. Compare JSON fields instead"
+                    }
                 }
                 (more)
                 @if let Some(offset) = request.offset.filter(|_| !is_search && first == last) {

@@ -100,4 +100,5 @@ fn an_assigned_partition_without_a_commit_has_a_lag() {
         }
     }
     assert!(get("/messages?topic=__consumer_offsets&as=json&find=offset%3D60").contains("1 found"));
+    assert!(get("/messages?topic=t&find=offset%3E60").contains("This was a text search"));
 }

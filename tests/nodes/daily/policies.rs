@@ -34,6 +34,7 @@ fn policies_judge_the_resulting_state_on_every_path() {
         ("configs --alter --topic ok-1 --add-config segment.ms=5", "only the default"),
         ("configs --alter --broker-defaults --add-config log.retention.ms=-1", "(unlimited)"),
         ("configs --alter --broker 1 --add-config log.retention.ms=5000", "allows ..1000"),
+        ("configs --alter --broker 1 --add-config log.roll.ms=5", "only the default"),
         ("configs --alter --broker 1 --add-config vltava.policy.mode=log", "--entity-default"),
         (
             "configs --alter --broker-defaults --add-config vltava.policy.topic.name=(",

@@ -114,14 +114,13 @@ impl Turn<'_> {
             return Ok(());
         }
         let policies = Policies::parse(&new).map_err(invalid)?;
-        let any = TopicState {
-            name: None,
-            partitions: None,
-            replicas: None,
-            configs: &Properties::new(),
-        };
-        let [before, mut after] =
-            [old, new].map(|all| policies.violations(any, &self.topic_defaults(&all)));
+        // One broker's default overrides the cluster's, as a topic's config does.
+        let shared = (!resource.name.is_empty()).then(|| self.topic_defaults(&base));
+        let [before, mut after] = [old, new].map(|all| {
+            let configs = &self.topic_defaults(&all);
+            let any = TopicState { name: None, partitions: None, replicas: None, configs };
+            policies.violations(any, shared.as_ref().unwrap_or(configs))
+        });
         after.retain(|found| !before.contains(found));
         decide(&policies, "The default for topics", &after)
     }
