@@ -238,7 +238,11 @@ fn start(
 ) -> Result<ExitCode, String> {
     container_user::ensure_writable(&config)?;
     let config = match container_controller::secured(sources, &config) {
-        Some(secured) => load(&secured)?.0,
+        Some(secured) => {
+            let outdated = config.host_admission_warning();
+            warnings.retain(|text| outdated.is_none_or(|(risk, _)| !text.starts_with(risk)));
+            load(&secured)?.0
+        }
         None => config,
     };
     start_check::check_files(&config)?;

@@ -74,7 +74,9 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
         out.push(Finding::new(what, cure));
     }
     let live: Vec<_> = all.iter().filter(|b| !b.is_fenced).collect();
+    let mut responding = Vec::new();
     for (id, state) in describe_all(client, &all).await {
+        responding.extend(state.is_ok().then_some(id));
         match state {
             Ok(state) => out.extend(of_storage(id, &state)),
             Err(why) => out.push(Finding::new(
@@ -89,7 +91,7 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
     match client.manager().manage(&ManageRequest::default()).await {
         Ok(status) => {
             out.extend(super::space::examine(&status));
-            out.extend(of_rollback(status.format_level));
+            out.extend(super::rollback::oldest_version(status.format_level));
         }
         Err(AdminError::Unsupported(_)) => {}
         Err(e) if e.code() == Some(ErrorCode::UnsupportedVersion) => {}
@@ -110,10 +112,10 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
             |key: &str| factors.iter().find(|e| e.name == key)?.value.as_deref()?.parse().ok();
         out.extend(not_to_be_made(&names, live.len(), factor));
     }
-    if names.is_empty() {
-        return Ok(());
+    let mut configs = admin::topics::Configs::new();
+    if !names.is_empty() {
+        configs = topics_describe::configs(client, &names).await?;
     }
-    let configs = topics_describe::configs(client, &names).await?;
     for (name, topic) in &found {
         let min_isr = topics_describe::min_isr(configs.get(name).map_or(&[], Vec::as_slice));
         let copies = topic.partitions.iter().map(|p| p.replica_nodes.len()).min().unwrap_or(0);
@@ -138,17 +140,8 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
         let running: Vec<_> = live.iter().map(|broker| broker.broker_id).collect();
         out.extend(of_replication(name, &topic.partitions, &running));
     }
+    out.extend(Box::pin(super::rollback::examine(client, &responding, &configs)).await?);
     Ok(())
-}
-
-/// Each release, with the newest data format that it reads.
-const RELEASES: [(&str, i8); 4] = [("0.1.0", 1), ("0.2.0", 3), ("0.3.0", 6), ("0.4.0", 7)];
-
-/// How far the cluster can be rolled back. Nothing for a broker that does not report its level, or
-/// is newer than this tool.
-fn of_rollback(level: i8) -> Option<Finding> {
-    let (release, _) = RELEASES.iter().find(|(_, format)| (1..=*format).contains(&level))?;
-    Some(Finding::note(format!("the oldest version that can run this cluster is {release}")))
 }
 
 /// The under-replicated partitions of a topic, and the brokers that are the likely cause.
@@ -261,14 +254,6 @@ fn of_quorum(state: &QuorumPartition, now_ms: i64) -> Vec<Finding> {
 mod tests {
     use super::*;
     use crate::wire::api::quorum::QuorumReplica;
-
-    #[test]
-    fn a_format_level_names_the_oldest_release_that_reads_it() {
-        for (level, release) in [(1, "0.1.0"), (2, "0.2.0"), (4, "0.3.0"), (7, "0.4.0")] {
-            assert!(of_rollback(level).unwrap().what.ends_with(release), "{level}");
-        }
-        assert_eq!((of_rollback(0), of_rollback(i8::MAX)), (None, None));
-    }
 
     #[test]
     fn internal_topics_need_as_many_brokers_as_copies() {

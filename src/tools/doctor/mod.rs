@@ -7,6 +7,7 @@ mod cluster;
 mod listeners;
 mod node;
 mod policies;
+mod rollback;
 mod space;
 mod tier;
 

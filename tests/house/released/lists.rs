@@ -138,7 +138,7 @@ fn every_version_is_that_of_the_workspace() {
         ("CHANGELOG.md", format!("\n## {version}")),
         ("README.md", format!("-t vltava:{version} ")),
         ("docs/upgrade.md", format!("| {version} |")),
-        ("src/tools/doctor/cluster.rs", format!("(\"{version}\", ")),
+        ("src/tools/doctor/rollback.rs", format!("(\"{version}\", ")),
     ] {
         assert!(fs::read_to_string(path).unwrap().contains(&expected), "{path} lacks {expected}");
     }

@@ -44,6 +44,7 @@ fn policies_judge_the_resulting_state_on_every_path() {
         ("topics --delete --topic ok-1", "topic.protected=ok-1"),
         (&format!("delete-records --offset-json-file {}", file.display()), "PolicyViolation"),
         ("doctor", "topic older violates a policy"),
+        ("doctor", "a node before 0.4.0 would not: enforce topic policies"),
     ] {
         assert_fails(tool(&node, line), rule);
     }

@@ -61,6 +61,14 @@ pub(super) fn near_miss(rest: &str) -> Option<String> {
     Some(format!("{PREFIX}{}", variable(near)))
 }
 
+/// Whether a node without this variable would admit or expose more. As in a file, a misspelling of
+/// one of our own keys then stops the start.
+pub(super) fn is_protection(variable: &str) -> bool {
+    let key = variable.strip_prefix(PREFIX).and_then(key_of_variable).unwrap_or_default();
+    let parts = [".ssl.", ".anonymous", ".kms.", ".encryption", ".read.only"];
+    key.starts_with("vltava.") && parts.iter().any(|part| key.contains(part))
+}
+
 /// Variables of Kafka's start scripts, with what there is to say of them.
 const SCRIPTS: &[(&[&str], &str)] = &[
     (

@@ -118,6 +118,11 @@ impl Reader {
                 let origin = Origin::Environment(variable.clone());
                 given.push(Given { name, value: value.clone(), origin });
             } else if let Some(near) = environment::near_miss(rest) {
+                if environment::is_protection(&near) {
+                    let rule = format!("no such configuration key; did you mean {near}?");
+                    self.problems.push(Problem::of_all(format!("environment {variable}: {rule}")));
+                    continue;
+                }
                 self.warnings.push(format!(
                     "environment {variable} is ignored: no such configuration key; did you mean \
                      {near}?"

@@ -508,6 +508,9 @@ mod tests {
             ["environment VLTAVA_NUM_IO_TREADS is ignored: no such configuration key; did you \
               mean VLTAVA_NUM_IO_THREADS?"]
         );
+        let environment = vec![("VLTAVA_SSL_CRL_LOCATON".to_owned(), "crl.pem".to_owned())];
+        let error = load(&Sources { environment, ..Sources::default() }).unwrap_err();
+        assert!(error.to_string().contains("did you mean VLTAVA_SSL_CRL_LOCATION?"), "{error}");
     }
 
     #[test]
