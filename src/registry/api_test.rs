@@ -133,6 +133,40 @@ fn references_hold_their_targets_and_match_when_inlined() {
 }
 
 #[test]
+fn a_guid_has_one_meaning_in_all_contexts() {
+    let fixed = |size| {
+        json!({"schema": json!({"type": "fixed", "name": "F", "size": size}).to_string()})
+            .to_string()
+    };
+    let references = json!([{"name": "F", "subject": "f", "version": 1}]);
+    let referring = json!({"schema": "[\"F\"]", "references": references}).to_string();
+    let mut log = Log::default();
+    for (context, size) in [("", 1), (":.same:", 1), (":.other:", 2)] {
+        log.expect(&[
+            (&format!("POST /subjects/{context}f/versions"), &fixed(size), "'id':1"),
+            (&format!("POST /subjects/{context}s/versions"), &referring, "'id':2"),
+            (&format!("POST /subjects/{context}t/versions"), &referring, "'id':2"),
+        ]);
+    }
+    let store = log.compacted().store;
+    let guid = |subject| store.version(subject, 1).unwrap().guid;
+    assert!(guid("s") == guid(":.same:s") && guid("s") != guid(":.other:s"));
+    assert!(guid(":.other:s") == guid(":.other:t"));
+}
+
+#[test]
+fn a_rule_that_transforms_records_is_not_skipped() {
+    let with = |rule| crate::document::Document {
+        rule_set: Some(json!({"domainRules": [rule]})),
+        ..Default::default()
+    };
+    let encrypt =
+        json!({"name": "pii", "kind": "TRANSFORM", "type": "ENCRYPT", "mode": "WRITEREAD"});
+    assert!(with(encrypt).check_no_transform().unwrap_err().contains("ENCRYPT"));
+    assert_eq!(with(json!({"kind": "CONDITION", "mode": "WRITE"})).check_no_transform(), Ok(()));
+}
+
+#[test]
 fn modes_and_contexts() {
     let imported = r"{'schema':' \'int\'','id':7,'version':3}";
     let proto = "{'schemaType':'PROTOBUF','schema':'message M {}'}";

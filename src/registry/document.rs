@@ -128,6 +128,24 @@ impl Document {
             == (&other.schema, other.format(), &other.references, other.contract())
     }
 
+    /// For writers that run no rules: skipping one that encrypts would publish the plaintext.
+    ///
+    /// # Errors
+    /// The rule that would change a record when it is written.
+    pub fn check_no_transform(&self) -> Result<(), String> {
+        let lists =
+            ["domainRules", "encodingRules"].map(|key| self.rule_set.as_ref()?[key].as_array());
+        let transforms = |rule: &&Value| {
+            rule["kind"] == "TRANSFORM" && rule["mode"] != "READ" && rule["disabled"] != true
+        };
+        lists.into_iter().flatten().flatten().find(transforms).map_or(Ok(()), |rule| {
+            Err(format!(
+                "schema {} has the rule {} of type {}, which only a client's serializer can run",
+                self.id, rule["name"], rule["type"]
+            ))
+        })
+    }
+
     /// The metadata and the rule set, for comparing.
     pub(crate) fn contract(&self) -> [Option<Value>; 2] {
         [&self.metadata, &self.rule_set].map(|part| part.as_ref().and_then(contract::pruned))

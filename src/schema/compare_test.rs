@@ -42,6 +42,9 @@ fn protobuf() {
     ];
     let wrap = |body: &str| format!("syntax='proto3'; package p; message A {{ {body} }}");
     assert_rows(Format::Protobuf, wrap, &rows);
+    let rows = [("X = 0;", "X = 0; Y = 1;", "its enum lacks"), ("X = 0; Y = 1;", "X = 0;", "")];
+    let wrap = |values: &str| format!("message A {{ required E a = 1; enum E {{ {values} }} }}");
+    assert_rows(Format::Protobuf, wrap, &rows);
 }
 
 #[test]

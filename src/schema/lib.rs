@@ -251,7 +251,9 @@ impl Schema {
     /// Why it does not match the schema.
     pub fn encode_shown(&self, json: &[u8]) -> Result<Vec<u8>, String> {
         match &self.parsed {
-            Parsed::Avro(schema) => schema.encode(&Node::from_bytes(json)?, true).map_err(shorten),
+            Parsed::Avro(schema) => {
+                schema.encode(&Node::with_unique_keys(json)?, true).map_err(shorten)
+            }
             Parsed::Protobuf(_) | Parsed::Json(_) => self.encode(json, None),
         }
     }
@@ -262,7 +264,7 @@ impl Schema {
     /// Why it does not match the schema.
     pub fn encode(&self, json: &[u8], message: Option<&str>) -> Result<Vec<u8>, String> {
         let encoded = match &self.parsed {
-            Parsed::Avro(schema) => schema.encode(&Node::from_bytes(json)?, false),
+            Parsed::Avro(schema) => schema.encode(&Node::with_unique_keys(json)?, false),
             Parsed::Protobuf(schema) => schema.encode(json, message),
             Parsed::Json(schema) => schema.check(json).map(|()| json.trim_ascii().to_vec()),
         };

@@ -102,6 +102,8 @@ impl Call<'_> {
     /// `json` in the latest schema of `subject`, after that schema's id.
     pub(super) async fn encode(&self, subject: &str, json: String) -> Result<Vec<u8>, AdminError> {
         let (root, mut known) = (self.version(subject, -1).await?, BTreeMap::new());
+        root.check_no_transform()
+            .map_err(|why| AdminError::Usage(format!("Nothing was produced: {why}.")))?;
         let mut left: Vec<_> = root.targets().collect();
         while let Some(target) = left.pop().filter(|_| known.len() <= SOURCES_MAX) {
             let found = self.version(&target.0, target.1).await?;

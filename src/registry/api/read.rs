@@ -161,7 +161,9 @@ impl<'a> Call<'a> {
             all.filter(move |version| is_guid || subject::split(&version.subject).0 == context)
         };
         let may_read = |version: &&Version| self.user.may(READ, &version.subject);
-        let Some(version) = own.into_iter().chain(all()).find(may_read) else {
+        // Another registry may have given one GUID two meanings.
+        let near = all().filter(|version| subject::split(&version.subject).0 == context);
+        let Some(version) = own.into_iter().chain(near).chain(all()).find(may_read) else {
             let Some(hidden) = all().next() else {
                 return fail(NO_SCHEMA, format!("Schema {id} not found"));
             };

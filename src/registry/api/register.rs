@@ -13,7 +13,10 @@ use crate::{
     error::{Error, INCOMPATIBLE, INVALID_SCHEMA, NO_SCHEMA, fail},
     records::{Key, Setting},
     request::Number,
-    schema::{Budget, Form, Format, SOURCES_MAX, Schema, frame::SchemaId},
+    schema::{
+        Budget, Form, Format, SOURCES_MAX, Schema,
+        frame::{Guid, SchemaId},
+    },
     store::Version,
     subject,
 };
@@ -279,14 +282,52 @@ impl<'a> Call<'a> {
             );
         }
         let is_same = |version: &Version| version.has_content_of(&new.stored);
-        let twin = self.holders(SchemaId::Guid(new.stored.digest()), subject).find(|v| is_same(v));
+        let own_guid = self.own_guid(&new)?;
+        let guid = own_guid.unwrap_or_else(|| new.stored.digest());
+        let twin = self.holders(SchemaId::Guid(guid), subject).find(|v| is_same(v));
         let twin =
             twin.filter(|twin| self.holders(SchemaId::Number(twin.id), subject).all(is_same));
         let Some(id) = twin.map(|twin| twin.id).or_else(|| self.last_id(subject).checked_add(1))
         else {
             return fail(Error::NOT_PERMITTED, "No id is left in this context: use another.");
         };
-        self.write(Document { id, version: next, ..new.stored })
+        let guid = own_guid.map(|guid| guid.to_string());
+        self.write(Document { id, version: next, guid, ..new.stored })
+    }
+
+    /// A GUID other than the digest, if that has another meaning already. The digest covers the names
+    /// of references, but in each context they name other schemas, and a record has only the GUID.
+    fn own_guid(&self, new: &Candidate) -> Result<Option<Guid>, Error> {
+        let (digest, context) = (new.stored.digest(), subject::split(&new.stored.subject).0);
+        if new.stored.references.is_empty() {
+            return Ok(None);
+        }
+        let (meaning, mut seen) = (self.meaning(&new.stored), BTreeSet::new());
+        let holders = self.store.with_id(SchemaId::Guid(digest), "");
+        for other in holders.filter(|other| seen.insert(subject::split(&other.subject).0)) {
+            self.check_time()?;
+            if self.meaning(other) != meaning {
+                let salted =
+                    Md5::new_with_prefix(digest.0).chain_update(context).chain_update(meaning);
+                return Ok(Some(Guid(salted.finalize().into())));
+            }
+        }
+        Ok(None)
+    }
+
+    /// A digest of all that `document` refers to, at any depth.
+    fn meaning(&self, document: &Document) -> [u8; 16] {
+        let (mut md5, mut seen) = (Md5::new(), BTreeSet::new());
+        let mut left: Vec<_> = document.targets().collect();
+        while let Some(target) = left.pop() {
+            if let Some(version) =
+                self.store.version(&target.0, target.1).filter(|_| seen.insert(target))
+            {
+                md5.update(version.digest().0);
+                left.extend(version.targets());
+            }
+        }
+        md5.finalize().into()
     }
 
     /// The text stays byte for byte, because the GUIDs in records are digests of it.

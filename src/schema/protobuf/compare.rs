@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor};
+use prost_reflect::{
+    Cardinality, EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor, Syntax,
+};
 
 use super::Schema;
 
@@ -48,6 +50,21 @@ fn family(kind: &Kind) -> &Kind {
         Kind::Sfixed32 => &Kind::Fixed32,
         Kind::Sfixed64 => &Kind::Fixed64,
         other => other,
+    }
+}
+
+/// In proto2 an unknown value of an enum leaves its field unset.
+fn is_closed_and_required(field: &FieldDescriptor) -> bool {
+    let is_closed = |of: &EnumDescriptor| of.parent_file().syntax() == Syntax::Proto2;
+    field.cardinality() == Cardinality::Required && field.kind().as_enum().is_some_and(is_closed)
+}
+
+fn has_values(reader: &Kind, writer: &Kind) -> bool {
+    let has = |number| reader.as_enum().is_some_and(|of| of.get_value(number).is_some());
+    match writer {
+        Kind::Enum(of) => of.values().all(|value| has(value.number())),
+        Kind::Bool => has(0) && has(1),
+        _ => false,
     }
 }
 
@@ -108,6 +125,10 @@ impl Comparison {
             _ if family(&ours) != family(&theirs) => "FIELD_SCALAR_KIND_CHANGED",
             _ if field.is_list() != written.is_list() && *family(&ours) != Kind::String => {
                 let why = "a number is repeated on one side only (FIELD_NUMERIC_LABEL_CHANGED)";
+                return self.note(field, why);
+            }
+            (_, written) if is_closed_and_required(field) && !has_values(&ours, written) => {
+                let why = "it is required, and its enum lacks a value that the data may have";
                 return self.note(field, why);
             }
             _ => return,

@@ -153,13 +153,12 @@ impl Encoder {
                 let route = if registers { "/versions" } else { "" };
                 let normalize = is(all, &["normalize.schemas"], false);
                 let path = format!("/subjects/{}{route}?normalize={normalize}", escape(&subject));
-                Document {
-                    id: remote.send::<Document>("POST", &path, &given.to_json())?.id,
-                    ..given
-                }
+                let Document { id, rule_set, .. } = remote.send("POST", &path, &given.to_json())?;
+                Document { id, rule_set, ..given }
             }
             (None, _) => remote.version(&subject, "latest")?,
         };
+        document.check_no_transform().map_err(local)?;
         Ok(Self::Framed { id: document.id, schema: Box::new(remote.compile(&document)?), message })
     }
 

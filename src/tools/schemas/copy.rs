@@ -174,8 +174,12 @@ impl Snapshot {
             if !holder.has_content_of(version)
                 && !reprinted(holder).has_content_of(&reprinted(version))
             {
+                let fix = match theirs.contains_key(&place(holder)) {
+                    true => "in the target: import into an empty registry or context",
+                    false => "in the source itself: hard-delete one of the two there",
+                };
                 return Err(format!(
-                    "id {id} of {subject} belongs to another schema, of {}",
+                    "id {id} of {subject} belongs to another schema, of {}, {fix}",
                     holder.subject
                 ));
             }
