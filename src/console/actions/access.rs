@@ -71,7 +71,8 @@ pub(super) const ACTIONS: &[Action] = &[
         danger: Some("If the user exists, clients with the old password can no longer connect."),
         has_preview: false,
         command: |q| {
-            user_command(q, &format!("--add-config '{}=[password=PASSWORD]'", q.get("mechanism")))
+            let set = format!("--add-config '{}=[password=PASSWORD]'", q.get("mechanism"));
+            format!("# also for the other mechanism, if the user has it\n{}", user_command(q, &set))
         },
         run: |call| Box::pin(set_user(call)),
     },

@@ -56,7 +56,7 @@ fn command(q: &Query) -> String {
     let target = match q.get("to") {
         "time" => {
             let time = parse_time(q.get("value").trim(), now_ms())
-                .map(|ms| Civil::from_unix_ms(ms).to_string().replace(' ', "T"));
+                .map(|ms| Civil::from_unix_ms(ms).to_string().replace(' ', "T").replace(',', "."));
             format!("--to-datetime {}", quote(time.as_deref().unwrap_or("TIME")))
         }
         "offset" => format!("--to-offset {}", q.word("value")),

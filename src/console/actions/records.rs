@@ -141,8 +141,14 @@ fn produce_command(q: &Query) -> String {
         || q.get("value").contains('\n')
         || ["key-format", "value-format"].iter().any(|name| q.get(name) == "hex");
     let limit = if is_inexact { "# the tool takes no partition, hex or line break\n" } else { "" };
+    let uses_schema = ["key-format", "value-format"].iter().any(|name| q.get(name) == "schema");
+    let notation = if uses_schema {
+        "# the tool takes Avro's own JSON for bytes, decimals and times\n"
+    } else {
+        ""
+    };
     format!(
-        "{limit}printf '{}\\n' {} |\n  vltava console-producer --topic {}{properties}",
+        "{limit}{notation}printf '{}\\n' {} |\n  vltava console-producer --topic {}{properties}",
         vec!["%s"; parts.len()].join("\\t"),
         parts.join(" "),
         q.word("topic")

@@ -2,20 +2,23 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     plan::{Action, Stage, Step},
     subjects::Subjects,
 };
 use crate::{
-    admin::{Admin, AdminError, changes::Change},
+    admin::{Admin, AdminError, changes::Change, partitions::address},
     base::ErrorCode,
     config::policy,
     manage::when_reported,
     output::note,
     progress::Progress,
-    wire::manage::{ManageRequest, action},
+    wire::{
+        api::metadata::MetadataRequest,
+        manage::{ManageRequest, action},
+    },
 };
 
 const POLL: Duration = Duration::from_millis(200);
@@ -23,6 +26,9 @@ const POLL: Duration = Duration::from_millis(200);
 const REPEAT: Duration = Duration::from_secs(10);
 /// Their names fit into one string.
 const TOPICS_PER_REQUEST: usize = 100;
+/// For a broker to respond, and for one that does not to be fenced.
+const RESPONSE_WITHIN: Duration = Duration::from_secs(3);
+const FENCED_WITHIN: Duration = Duration::from_secs(60);
 const BAR_WIDTH: usize = 30;
 
 fn admin_batch(steps: &[Step]) -> Vec<&Change> {
@@ -139,13 +145,10 @@ pub(super) async fn make(
             Action::Admin(_) => within_quota(admin, &admin_batch(&steps[done..])).await,
             Action::Replicas { factor, .. } => {
                 let topics = factor_batch(&steps[done..], *factor);
-                replicate(
-                    admin,
-                    &factor_request(action::SET_FACTOR, &topics, *factor),
-                    &mut progress,
-                )
-                .await
-                .map(|()| vec![Ok(()); topics.len()])
+                let request = factor_request(action::SET_FACTOR, &topics, *factor);
+                let shrinks = step.stage == Stage::FewerReplicas;
+                let done = replicate(admin, &request, shrinks, &mut progress).await;
+                done.map(|()| vec![Ok(()); topics.len()])
             }
             Action::Schema(change) => Ok(vec![
                 subjects
@@ -174,6 +177,16 @@ pub(super) async fn make(
     Ok(())
 }
 
+/// Whether the change was probably made by an attempt whose response was lost. The second plan decides.
+fn is_repeated(change: &Change, error: &AdminError) -> bool {
+    matches!(
+        (change, error.code()),
+        (Change::CreateTopic { .. }, Some(ErrorCode::TopicAlreadyExists))
+            | (Change::AddPartitions { .. }, Some(ErrorCode::InvalidPartitions))
+            | (Change::DeleteTopic { .. }, Some(ErrorCode::UnknownTopicId))
+    )
+}
+
 /// Sends again what a controller mutation quota has held back.
 async fn within_quota(
     admin: &mut Admin,
@@ -185,17 +198,49 @@ async fn within_quota(
             sleep(POLL).await;
             *result = admin.change(change).await;
         }
+        if result.as_ref().is_err_and(|e| is_repeated(change, e)) {
+            *result = Ok(());
+        }
     }
     Ok(results)
+}
+
+/// Waits until every broker responds or is fenced. Until it is fenced, one that has just failed counts
+/// as a leader, whose replica is the one to keep.
+async fn await_settled_brokers(admin: &mut Admin) -> Result<(), AdminError> {
+    let deadline = Instant::now() + FENCED_WITHIN;
+    'all: loop {
+        for broker in admin.describe_cluster(false).await?.brokers {
+            let mut probe = admin.manager();
+            let address = address(&broker)?;
+            let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+            if let Ok(Ok(_)) = timeout(RESPONSE_WITHIN, probe.ask_node(&address, &request)).await {
+                continue;
+            }
+            if Instant::now() >= deadline {
+                return Err(AdminError::Usage(format!(
+                    "Broker {} does not respond, so no replica is removed: check {}:{}.",
+                    broker.broker_id, address.0, address.1
+                )));
+            }
+            sleep(POLL).await;
+            continue 'all;
+        }
+        return Ok(());
+    }
 }
 
 async fn replicate(
     admin: &mut Admin,
     request: &ManageRequest,
+    shrinks: bool,
     progress: &mut Progress,
 ) -> Result<(), AdminError> {
     let mut told = BTreeSet::new();
     loop {
+        if shrinks {
+            await_settled_brokers(admin).await?;
+        }
         let started = when_reported(admin, request).await?;
         if started.moves_left == 0 {
             return Ok(());

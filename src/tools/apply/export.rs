@@ -8,7 +8,7 @@ use std::{
 
 use clap::Parser;
 use serde_json::Value;
-use vltava_registry::{Error, document::Document};
+use vltava_registry::{Error, document::Document, subject};
 
 use super::{
     Target,
@@ -331,5 +331,16 @@ fn schemas(remote: &Remote) -> Result<String, Error> {
                 + &section("versions", &versions.iter().map(version).collect::<String>())),
         ))
     };
-    all.iter().map(subject).collect()
+    let exported: String = all.iter().map(subject).collect::<Result<_, Error>>()?;
+    // Contexts, and subjects without versions, which only Vltava lists.
+    let mut scopes: BTreeSet<String> = remote.get("/subjects?configured=true")?;
+    let contexts = all.keys().map(|name| subject::split(name).0).chain([subject::GLOBAL]);
+    scopes.extend(contexts.map(str::to_owned));
+    scopes.retain(|scope| !scope.is_empty() && !all.contains_key(scope));
+    scopes.iter().try_fold(exported, |text, scope| {
+        Ok(match settings(remote, scope)? {
+            own if own.is_empty() => text,
+            own => text + &document(OURS, "Schema", scope, &(own + "versions: []\n")),
+        })
+    })
 }

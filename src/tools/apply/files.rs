@@ -66,6 +66,14 @@ pub(super) fn load(options: &Options) -> Result<(Manifest, Passwords), Vec<Strin
             Err(e) => errors.push(format!("{}: {e}", version.place)),
         }
     }
+    // A misspelt name would skip what is declared, and so prune it.
+    let labels = &manifest.clusters;
+    if let Some(name) = options.cluster.as_ref().filter(|name| !labels.contains(*name))
+        && !labels.is_empty()
+    {
+        let found = crate::args::joined(labels);
+        errors.push(format!("--cluster {name}: the label strimzi.io/cluster is only {found}"));
+    }
     // An empty checkout or a volume that is not mounted must not prune a cluster.
     if errors.is_empty() && manifest.resources == 0 {
         let paths = crate::args::joined(options.files.iter().map(|path| path.display()));

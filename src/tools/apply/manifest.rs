@@ -109,7 +109,8 @@ pub(super) struct Manifest {
     pub(super) paused_users: BTreeSet<String>,
     pub(super) notes: Vec<String>,
     pub(super) resources: usize,
-    cluster: Option<String>,
+    /// The values of the label `strimzi.io/cluster`.
+    pub(super) clusters: BTreeSet<String>,
 }
 
 /// Whether a command of ours keeps its state in this config.
@@ -221,12 +222,13 @@ impl Manifest {
             }
         };
         if let Some(label) = metadata.get("labels").get("strimzi.io/cluster").given() {
-            let (name, first) = (label.text()?, self.cluster.get_or_insert(label.text()?));
-            match wanted {
-                Some(wanted) if wanted != name => return Ok(()),
-                None if *first != name => {
+            let name = label.text()?;
+            self.clusters.insert(name.clone());
+            match (wanted, self.clusters.iter().find(|other| **other != name)) {
+                (Some(wanted), _) if wanted != name => return Ok(()),
+                (None, Some(other)) => {
                     return Err(label.error(format!(
-                        "the files are for the clusters {first} and {name}: choose with --cluster"
+                        "the files are for the clusters {other} and {name}: choose with --cluster"
                     )));
                 }
                 _ => {}

@@ -30,6 +30,7 @@ use crate::{
     security::scram,
     wire::{
         api::{
+            configs::DescribeConfigsResourceResult,
             metadata::{DescribeClusterRequest, MetadataRequest},
             partitions::ListPartitionReassignmentsRequest,
             quotas::DescribeClientQuotasRequest,
@@ -106,6 +107,13 @@ fn needs(what: &'static str) -> impl Fn(AdminError) -> AdminError {
         },
         _ => error,
     }
+}
+
+async fn configs_of_any_broker(
+    admin: &mut Admin,
+) -> Result<Vec<DescribeConfigsResourceResult>, AdminError> {
+    let id = admin.describe_cluster(false).await?.controller_id;
+    admin.configs(Kind::Broker, &id.to_string(), false).await
 }
 
 /// Lines for the scopes that this user cannot see whole: ACLs filter the list of topics silently.
@@ -189,6 +197,11 @@ impl State {
                 continue;
             };
             AdminError::check(topic.error_code, None)?;
+            if !allows(topic.topic_authorized_operations, Operation::DescribeConfigs) {
+                let why =
+                    format!("Authorization failed: reading {name} needs DescribeConfigs on it.");
+                AdminError::check(ErrorCode::TopicAuthorizationFailed, Some(why))?;
+            }
             let factors = topic.partitions.iter().flat_map(|p| {
                 match moves.get(&(&*name, p.partition_index)) {
                     Some(m) => [&m.adding_replicas, &m.removing_replicas]
@@ -239,8 +252,13 @@ impl State {
             .iter_mut()
             .for_each(|(key, value)| *value = canonical(keys::server_key(key), value));
         if Policies::are_set(&self.configs) || Policies::are_set(changes) {
-            let id = admin.describe_cluster(false).await?.controller_id;
-            let mut entries = admin.configs(Kind::Broker, &id.to_string(), false).await?;
+            let mut entries = match configs_of_any_broker(admin).await {
+                // That broker has just gone, and another has rejected the request for it.
+                Err(e) if e.code() == Some(ErrorCode::InvalidRequest) => {
+                    configs_of_any_broker(admin).await
+                }
+                other => other,
+            }?;
             for entry in entries.iter_mut().filter(|entry| changes.contains_key(&entry.name)) {
                 (entry.value, entry.config_source) = (changes.get(&entry.name).cloned(), 0);
             }

@@ -220,20 +220,20 @@ impl<'a> Subjects<'a> {
         subject: &str,
         (field, stored, _): (&str, &str, &[&str]),
     ) -> Result<String, Error> {
+        let declared = |scope: &str| self.declared.get(scope)?.value.settings.get(field);
         for scope in [subject, subject::split(subject).0] {
-            if let Some(value) =
-                self.declared.get(scope).and_then(|own| own.value.settings.get(field))
-            {
+            if let Some(value) = declared(scope) {
                 return Ok((*value).to_owned());
             }
-            let path = format!("{}?defaultToGlobal={}", config_path(scope), scope != subject);
+            let inherits = scope != subject && declared(subject::GLOBAL).is_none();
+            let path = format!("{}?defaultToGlobal={inherits}", config_path(scope));
             if let Some(value) =
                 self.remote.find::<Value>(&path)?.unwrap_or_default()[stored].as_str()
             {
                 return Ok(value.to_owned());
             }
         }
-        Ok(String::new())
+        Ok(declared(subject::GLOBAL).copied().unwrap_or_default().to_owned())
     }
 
     fn check_new(&self, key @ (subject, at): &Key) -> Result<(), Error> {

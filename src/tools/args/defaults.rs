@@ -132,6 +132,11 @@ impl Line<'_> {
                 (named, chosen, _) => (named.or(chosen).or_else(Profile::current), None),
             };
         let (long, address) = match name.as_deref().map(Profile::load).transpose()? {
+            None if tool == SCHEMAS && server.is_some() => {
+                return Err(
+                    "VLTAVA_BOOTSTRAP_SERVER names no schema registry: pass --url".to_owned()
+                );
+            }
             None => (SERVER, server),
             Some(Profile { file, servers, registry }) => {
                 let file = file.to_string_lossy();

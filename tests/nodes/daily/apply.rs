@@ -37,6 +37,11 @@ fn the_manuals_files_apply_once_and_survive_an_export() {
     assert_says(run(&first, "s3cret", "apply -f DIR/a.yaml --check"), "matches the files");
     assert_says(run(&first, "other", "apply -f DIR/a.yaml"), "~ user shop: SCRAM-SHA-512 password");
 
+    for scope in [":.__GLOBAL:", ":.c:", "unborn"] {
+        let url = format!("--url http://127.0.0.1:{}", first.http);
+        vltava_with(&[], &format!("schemas {url} config {scope} --compatibility FULL")).unwrap();
+    }
+    assert_eq!(run(&first, "", "export").unwrap().matches("versions: []").count(), 3);
     run(&first, "", "export --dir DIR/out").unwrap();
     assert_says(run(&first, "other", "apply -f DIR/out"), "matches the files");
     run(&second, "other", "apply -f DIR/out").unwrap();
@@ -144,4 +149,33 @@ fn a_scope_with_hidden_topics_is_not_a_match() {
         |scope| apply(&node, &topic("shop-a", ""), &format!("--check --prune topics={scope}"));
     assert_says(check("shop-.*"), "matches the files");
     assert_fails(check("shop-.*|hr-.*"), "topics that this user cannot see");
+}
+
+#[test]
+fn a_misspelt_cluster_prunes_nothing_and_a_former_principal_is_drift() {
+    let node = Node::alone(&format!("{AUTHORIZER}super.users=User:ANONYMOUS\n"));
+    let labeled = topic("t, labels: {strimzi.io/cluster: prod}", "") + &cluster_config("");
+    apply(&node, &labeled, "--cluster prod").unwrap();
+    assert_fails(apply(&node, &labeled, "--cluster prdo --prune topics=t"), "is only prod");
+    assert_eq!(tool(&node, "topics --list").unwrap(), "t\n");
+
+    tool(&node, "configs --alter --user carl --add-config SCRAM-SHA-512=[password=old]").unwrap();
+    let carl = "apiVersion: kafka.strimzi.io/v1\nkind: KafkaUser\nmetadata: {name: carl}\n\
+        spec: {authentication: {type: tls}}";
+    assert_says(apply(&node, carl, ""), "! user carl: SCRAM-SHA-512 password");
+}
+
+#[test]
+fn a_broker_that_has_just_frozen_does_not_keep_the_only_replica() {
+    let cluster = Cluster::of(3, "");
+    let node = cluster.node(1);
+    tool(node, "topics --create --topic t --replica-assignment 3:1:2,1:2:3").unwrap();
+    write(&cluster, "t", 2, 0..100);
+    let one = topic("t", "replicas: 1, config: {min.insync.replicas: 1}");
+    apply(node, &one, "--dry-run").unwrap();
+    cluster.node(3).freeze();
+    apply(node, &one, "").unwrap();
+    assert!(
+        placement(node, "t").iter().all(|(_, replicas)| replicas.len() == 1 && replicas[0] != 3)
+    );
 }

@@ -51,6 +51,8 @@ fn a_flag_wins_over_a_variable_and_that_over_the_profile() {
         serde_json::from_str::<serde_json::Value>(text.lines().next().unwrap()).expect(line);
     }
     assert_says(run("topics --delete --topic t"), &format!("Cluster: {server} (profile open)"));
+    let elsewhere = [("VLTAVA_BOOTSTRAP_SERVER", &*server)];
+    assert_fails(vltava_with(&elsewhere, "schemas list"), "names no schema registry");
 }
 
 #[test]

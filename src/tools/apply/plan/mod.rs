@@ -1,11 +1,13 @@
 //! The difference between the files and a cluster, as steps in a safe order. No I/O.
 
+mod access;
+
 use std::{collections::BTreeMap, fmt::Display};
 
 use super::{
     Options,
-    files::{self, Passwords},
-    manifest::{self, Acl, At, DEFAULT_ENTITY, Declared, Manifest, is_state},
+    files::Passwords,
+    manifest::{self, At, Declared, Manifest, is_state},
     order::{self, Transition},
     prune::Prunable,
     state::{Configs, State, Topic},
@@ -16,7 +18,6 @@ use crate::{
     admin::{
         changes::{Change, Entity},
         configs::Kind,
-        rules::pattern_name,
     },
     args::joined,
     config::{
@@ -25,8 +26,6 @@ use crate::{
         policy::{self, Policies, TopicState},
         registry::PROTECTION,
     },
-    metadata::acls::{Operation, Permission},
-    security::scram::ITERATIONS_MIN,
 };
 
 const MIN_ISR: &str = "min.insync.replicas";
@@ -152,20 +151,6 @@ fn describe<T: Display>(old: &BTreeMap<String, T>, changes: &Changes<T>) -> Stri
         .join(", ")
 }
 
-fn describe_acl((entry, resource): &Acl) -> String {
-    let permission =
-        Permission::from_code(entry.permission.into()).map_or("UNKNOWN", Permission::name);
-    let operation = Operation::from_code(entry.operation.into()).map_or("UNKNOWN", Operation::name);
-    format!(
-        "ACL {} {permission} {operation} on {} {} {} from {}",
-        entry.principal,
-        pattern_name(resource.pattern),
-        resource.kind_name(),
-        resource.name,
-        entry.host
-    )
-}
-
 /// The user, if the quota is for nothing else.
 pub(super) fn user_of(entity: &Entity) -> Option<&str> {
     entity.get("user").filter(|_| entity.len() == 1)?.as_deref()
@@ -229,17 +214,6 @@ impl Planner<'_> {
             format!("! {what} is not in the files; --prune {}=REGEX removes it", kind.name())
         }));
         prunes
-    }
-
-    fn prunes_of_user(&mut self, kind: Prunable, user: &str, what: &str) -> bool {
-        let is_declared = self.files.users.contains_key(user);
-        let is_own = self.cluster.user.as_deref() == Some(user);
-        // Pruning would lock this client out halfway.
-        if self.files.paused_users.contains(user) || (is_own && !is_declared) {
-            return false;
-        }
-        Prunable::Users.covers(&self.options.prune, user)
-            || self.prunes(kind, user, is_declared, what)
     }
 
     fn configs(
@@ -475,123 +449,6 @@ impl Planner<'_> {
                 format!("- topic {name}, with all its records"),
                 None,
             );
-        }
-    }
-
-    fn acls(&mut self) {
-        let Some(old) = &self.cluster.acls else {
-            let why = "the cluster would not enforce ACLs: set authorizer.class.name";
-            return self
-                .plan
-                .errors
-                .extend(self.files.acls.values().next().map(|place| format!("{place}: {why}")));
-        };
-        let denies = |acl: &Acl| acl.0.permission == Permission::Deny.code();
-        for (acl, place) in self.files.acls.iter().filter(|(acl, _)| !old.contains(acl)) {
-            let stage = if denies(acl) { Stage::Denials } else { Stage::Grants };
-            self.add(
-                stage,
-                Change::AddAcl(acl.1.clone(), acl.0.clone()),
-                format!("+ {}", describe_acl(acl)),
-                Some(place),
-            );
-        }
-        for acl in old.iter().filter(|acl| !self.files.acls.contains_key(acl)) {
-            let (text, stage) =
-                (describe_acl(acl), if denies(acl) { Stage::OldDenials } else { Stage::OldGrants });
-            let goes = match acl.0.principal.strip_prefix("User:") {
-                Some(user) => self.prunes_of_user(Prunable::Acls, user, &text),
-                None => self.prunes(Prunable::Acls, &acl.0.principal, false, &text),
-            };
-            if goes {
-                self.add(
-                    stage,
-                    Change::RemoveAcl(acl.1.clone(), acl.0.clone()),
-                    format!("- {text}"),
-                    None,
-                );
-            }
-        }
-    }
-
-    fn quotas(&mut self) {
-        let (files, cluster) = (&self.files.quotas, &self.cluster.quotas);
-        for entity in
-            files.keys().chain(cluster.keys().filter(|entity| !files.contains_key(*entity)))
-        {
-            let name = joined(entity.iter().rev().map(|(kind, name)| {
-                format!("{kind}={}", name.as_deref().unwrap_or(DEFAULT_ENTITY))
-            }));
-            let (old, declared) =
-                (cluster.get(entity).cloned().unwrap_or_default(), files.get(entity));
-            let mut limits =
-                differing(&old, &declared.map(|at| at.value.clone()).unwrap_or_default());
-            limits.retain(|(key, limit)| {
-                let what = format!("quota {name}: {key}");
-                limit.is_some()
-                    || match user_of(entity) {
-                        Some(user) => self.prunes_of_user(Prunable::Quotas, user, &what),
-                        None => self.prunes(Prunable::Quotas, &name, declared.is_some(), &what),
-                    }
-            });
-            if !limits.is_empty() {
-                let text = format!("~ quota {name}: {}", describe(&old, &limits));
-                self.add(
-                    Stage::Quotas,
-                    Change::Quotas { entity: entity.clone(), limits },
-                    text,
-                    declared.map(|at| &at.place),
-                );
-            }
-        }
-    }
-
-    fn passwords(&mut self, passwords: &Passwords) {
-        for (key @ (user, mechanism), At { value: source, place }) in &self.files.credentials {
-            let what = format!("user {user}: {} password", mechanism.name());
-            let (mark, password, iterations) =
-                match (passwords.get(key), self.cluster.credentials.get(key)) {
-                    (Some(password), None) => ('+', password, ITERATIONS_MIN),
-                    (Some(password), Some(old))
-                        if old.matches.map_or(self.options.set_passwords, |matches| !matches) =>
-                    {
-                        ('~', password, old.iterations)
-                    }
-                    (Some(_), Some(old)) => {
-                        self.plan.unknown.extend(old.matches.is_none().then(|| {
-                            format!("? {what} cannot be compared here; --set-passwords sets it")
-                        }));
-                        continue;
-                    }
-                    (None, old) => {
-                        self.plan.errors.extend(
-                            old.is_none()
-                                .then(|| format!("{place}: {}", files::missing(&source.secret))),
-                        );
-                        continue;
-                    }
-                };
-            let change = Change::Password {
-                user: user.clone(),
-                mechanism: *mechanism,
-                password: Some((password.clone(), iterations)),
-            };
-            self.add(Stage::Passwords, change, format!("{mark} {what}"), Some(place));
-        }
-        for (user, mechanism) in
-            self.cluster.credentials.keys().filter(|key| !self.files.credentials.contains_key(key))
-        {
-            let what = format!("user {user}: {} password", mechanism.name());
-            if self.cluster.user.as_ref() != Some(user)
-                && self.prunes_of_user(Prunable::Users, user, &what)
-            {
-                self.add(
-                    Stage::Deletions,
-                    Change::Password { user: user.clone(), mechanism: *mechanism, password: None },
-                    format!("- {what}"),
-                    None,
-                );
-            }
         }
     }
 }
