@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use super::offsets_log::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use super::offsets_log::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use crate::{
     config::{
         CompressionType, Layers, ServerConfig, TimestampType, TopicConfig, client_metrics,
@@ -27,8 +27,9 @@ use crate::{
 
 const FLUSH: &str = "flush.messages";
 /// These are synced while any topic is. If they lost their part of a transaction whose records have
-/// survived, it would hang, or its input would be processed twice.
-pub(super) const SYNCED_ALONG: [&str; 2] = [TRANSACTIONS_TOPIC, OFFSETS_TOPIC];
+/// survived, it would hang, or its input would be processed twice. A share group whose state is lost,
+/// while its coordinator remembers it as initialized, could not fetch at all.
+pub(super) const SYNCED_ALONG: [&str; 3] = [TRANSACTIONS_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC];
 
 /// Whether clients can write to a topic with these configs, and it is synced.
 pub(super) fn is_synced(keys: &Properties) -> bool {
@@ -200,7 +201,7 @@ mod tests {
     };
 
     #[test]
-    fn transaction_state_is_synced_while_any_topic_is() {
+    fn coordinator_state_is_synced_while_any_topic_is() {
         let text = "process.roles=broker\nnode.id=1\ncontroller.listener.names=C\n\
              controller.quorum.voters=2@127.0.0.1:9093\n";
         let (server, _) = ServerConfig::load(&Sources { text, ..Sources::default() }).unwrap();
@@ -209,8 +210,10 @@ mod tests {
             let (key, value) = (FLUSH.to_owned(), Some(value.to_owned()));
             delta.replay(&Record::Config { resource, key, value }, 0).unwrap();
             let image = delta.apply();
-            let settings = partition_settings(&server.layers, &image, TRANSACTIONS_TOPIC, &server);
-            assert_eq!(settings.durable(), is_durable);
+            for topic in [TRANSACTIONS_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC] {
+                let settings = partition_settings(&server.layers, &image, topic, &server);
+                assert_eq!(settings.durable(), is_durable, "{topic}");
+            }
         }
     }
 }

@@ -376,13 +376,18 @@ impl ReplicaTable {
             // The end of a copy begins a leader epoch, which writes.
             let ends_copy =
                 |p: &Partition| ![Writers::Clients, after].contains(&p.settings().writers);
+            // Records from before the change must not wait for the next tick.
+            let is_durable = settings.durable();
+            let begins_sync = |p: &Partition| is_durable && !p.settings().durable();
             let configure = move |partition: &mut Partition| {
                 // A future replica's disk may be stalled. It gets the settings with its next step.
                 let future = partition.future.take();
                 partition.configure(settings);
                 partition.future = future;
             };
-            if slot.try_lock().is_ok_and(|p| !ends_copy(&p)) && !slot.is_stalled() {
+            if slot.try_lock().is_ok_and(|p| !ends_copy(&p) && !begins_sync(&p))
+                && !slot.is_stalled()
+            {
                 slot.update(configure);
             } else {
                 self.write_isolated(&slot, configure);
