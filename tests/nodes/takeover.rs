@@ -120,6 +120,12 @@ fn new_files_get_the_owner_and_mode_of_the_old_ones() {
     let node = kafka();
     let meta = node.data.join("meta.properties");
     fs::set_permissions(&meta, fs::Permissions::from_mode(0o640)).unwrap();
+    // As Kafka leaves them.
+    let files = fs::read_dir(node.data.join("__cluster_metadata-0")).unwrap();
+    let paths = files.map(|file| file.unwrap().path());
+    let snapshots = paths.filter(|path| path.extension().is_some_and(|end| end == "checkpoint"));
+    let protect = |path| fs::set_permissions(path, fs::Permissions::from_mode(0o400)).unwrap();
+    assert!(snapshots.map(protect).count() > 0);
     if fs::metadata(&meta).unwrap().uid() == 0 {
         let home = node.data.parent().unwrap();
         for dir in home.ancestors().take_while(|dir| *dir != std::env::temp_dir()).take(2) {

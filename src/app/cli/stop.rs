@@ -104,6 +104,8 @@ fn start_words(p: &Process) -> Option<&[String]> {
     }
     match rest {
         [server, start, words @ ..] if server == "server" && start == "start" => Some(words),
+        // Its settings are in its environment, so only a call without options finds it.
+        [container] if container == "container" => Some(&[]),
         _ => None,
     }
 }
@@ -143,6 +145,8 @@ mod tests {
         assert!(chosen(&running("bin/kafka-server-start.sh f"), &any));
         assert!(chosen(&running("/x/vltava server start --detached f"), &any));
         assert!(!chosen(&running("/x/vltava server stop"), &any));
+        assert!(chosen(&running("vltava container"), &any));
+        assert!(!chosen(&running("vltava container --check"), &any));
         assert!(!chosen(&running("vltava storage info"), &any));
         let vim = Process { program: "vim".to_owned(), ..running("kafka-server-start.sh") };
         assert!(!chosen(&vim, &any));

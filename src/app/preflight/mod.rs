@@ -149,7 +149,9 @@ fn directory(dir: &Path) -> Option<String> {
     let inside = |path: PathBuf| {
         // If it cannot be listed, the check of the directory itself says why.
         let files = OsFs.read_dir(&path).unwrap_or_default();
-        let files: Vec<_> = files.iter().map(|file| path.join(&file.name)).collect();
+        // Kafka makes its metadata snapshots read-only, and a takeover only reads them.
+        let files = files.iter().filter(|file| !file.name.ends_with(".checkpoint"));
+        let files: Vec<_> = files.map(|file| path.join(&file.name)).collect();
         std::iter::once(path).chain(files)
     };
     let logs =
@@ -162,8 +164,8 @@ fn directory(dir: &Path) -> Option<String> {
             access::check_writable(&path).err().filter(|e| e.kind() != io::ErrorKind::NotFound)?;
         let user = access::user();
         Some(format!(
-            "user {user} cannot read and write {}: {error}. Run as the user of the node, or fix \
-             owner and mode: chown -R {user} {}",
+            "user {user} cannot read and write {0}: {error}. Run as the user of the node, or fix \
+             owner and mode: chown -R {user} {1} && chmod -R u+rwX {1}",
             path.display(),
             dir.display()
         ))

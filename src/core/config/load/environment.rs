@@ -56,6 +56,10 @@ pub(super) fn near_miss(rest: &str) -> Option<String> {
     if is_kubernetes(rest) || ["TAKEOVER", "PROFILE", "BOOTSTRAP_SERVER"].contains(&rest) {
         return None;
     }
+    // Other programs call it CRL_FILE or CRL_PATH, which is too far for a spelling check.
+    if rest.split('_').any(|word| word == "CRL") {
+        return Some(format!("{PREFIX}SSL_CRL_LOCATION"));
+    }
     let dotted = rest.to_ascii_lowercase().replace('_', ".");
     let near = keys::nearest(&dotted).or_else(|| keys::nearest(&format!("vltava.{dotted}")))?;
     Some(format!("{PREFIX}{}", variable(near)))
@@ -65,7 +69,7 @@ pub(super) fn near_miss(rest: &str) -> Option<String> {
 /// one of our own keys then stops the start.
 pub(super) fn is_protection(variable: &str) -> bool {
     let key = variable.strip_prefix(PREFIX).and_then(key_of_variable).unwrap_or_default();
-    let parts = [".ssl.", ".anonymous", ".kms.", ".encryption", ".read.only"];
+    let parts = [".ssl.", ".jaas", ".anonymous", ".kms.", ".encryption", ".read.only"];
     key.starts_with("vltava.") && parts.iter().any(|part| key.contains(part))
 }
 
@@ -241,6 +245,7 @@ mod tests {
             assert_eq!(near_miss(rest), None, "{rest}");
         }
         assert_eq!(near_miss("NUM_IO_TREADS").as_deref(), Some("VLTAVA_NUM_IO_THREADS"));
+        assert!(near_miss("SSL_CRL_FILE").is_some_and(|near| is_protection(&near)));
         assert_eq!(near_miss("LOG_LEVL").as_deref(), Some("VLTAVA_LOG_LEVEL"));
     }
 
