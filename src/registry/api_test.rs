@@ -126,6 +126,7 @@ fn references_hold_their_targets_and_match_when_inlined() {
         ("POST /subjects/s", &json!({"schema": format!("[{fixed}]")}).to_string(), "'id':2"),
         ("GET /subjects/a%2Fb/versions/1/referencedby", "", "[2]"),
         ("DELETE /subjects/a%2Fb", "", "42206"),
+        ("PUT /config/a%2Fb", "{'alias':'s'}", "would hide the versions"),
         ("DELETE /subjects/s", "", "[1]"),
         ("DELETE /subjects/a%2Fb", "", "[1]"),
         ("DELETE /subjects/a%2Fb?permanent=true", "", "42206"),
@@ -164,6 +165,18 @@ fn a_rule_that_transforms_records_is_not_skipped() {
         json!({"name": "pii", "kind": "TRANSFORM", "type": "ENCRYPT", "mode": "WRITEREAD"});
     assert!(with(encrypt).check_no_transform().unwrap_err().contains("ENCRYPT"));
     assert_eq!(with(json!({"kind": "CONDITION", "mode": "WRITE"})).check_no_transform(), Ok(()));
+}
+
+#[test]
+fn an_id_that_another_registry_gave_twice_is_reported() {
+    let mut store = Store::default();
+    let mut add = |subject: &str, schema: &str| {
+        let key = json!({"keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 1});
+        let value = json!({"id": 5, "schema": schema}).to_string();
+        store.apply(0, key.to_string().as_bytes(), Some(value.as_bytes())).unwrap()
+    };
+    assert_eq!([add("a", "1"), add("b", "1"), add(":.c:a", "2")], [None, None, None]);
+    assert!(add("c", "2").unwrap().contains("id 5 names two schemas, of a and of c"));
 }
 
 #[test]

@@ -150,10 +150,12 @@ impl State {
             {
                 let record = record.map_err(|e| e.to_string())?;
                 let offset = header.base_offset + Offset::from(record.offset_delta);
-                if let Err(e) =
-                    self.store.apply(offset, record.key.unwrap_or_default(), record.value)
-                {
-                    tracing::warn!(offset, "The schema registry skips a malformed record: {e}");
+                match self.store.apply(offset, record.key.unwrap_or_default(), record.value) {
+                    Ok(None) => {}
+                    Ok(Some(warning)) => tracing::warn!(offset, "{warning}"),
+                    Err(e) => {
+                        tracing::warn!(offset, "The schema registry skips a malformed record: {e}")
+                    }
                 }
                 if !record.headers().any(|(key, _)| key == OWN_HEADER) {
                     self.foreign_ms = Some(header.max_timestamp);

@@ -55,6 +55,8 @@ impl Store {
         Self { counters: self.counters.clone(), newest: self.newest.clone(), ..Self::default() }
     }
 
+    /// Returns a warning if the record gives an id to a second schema, as other registries have done.
+    ///
     /// # Errors
     /// The record is malformed, and has no effect.
     pub(crate) fn apply(
@@ -62,10 +64,10 @@ impl Store {
         offset: Offset,
         spelling: &[u8],
         value: Option<&[u8]>,
-    ) -> serde_json::Result<()> {
+    ) -> serde_json::Result<Option<String>> {
         // Karapace has written empty tombstones.
         let value = value.filter(|value| !value.is_empty());
-        let Some(key) = Key::parse(spelling, value.map(|_| offset))? else { return Ok(()) };
+        let Some(key) = Key::parse(spelling, value.map(|_| offset))? else { return Ok(None) };
         if value.is_some() && key.to_bytes() != spelling {
             let known = self.spellings.entry(key.clone()).or_insert_with(|| Vec::with_capacity(1));
             known.retain(|other| other != spelling);
@@ -79,7 +81,16 @@ impl Store {
                 // Confluent's server derives these; kept, they would double a version's memory.
                 document.other.retain(|key, _| !["md5", "offset", "ts"].contains(&key.as_str()));
                 document.other = document.other.into_iter().collect();
+                let warning = self.rival(&document).map(|other| {
+                    let Document { id, subject, .. } = &document;
+                    format!(
+                        "The id {id} names two schemas, of {} and of {subject}. A client that \
+                         names no subject can misread its records: hard-delete the unused version",
+                        other.subject
+                    )
+                });
                 self.insert(Version { document, guid, identities: OnceLock::new() });
+                return Ok(warning);
             }
             (Key::Schema(subject, version), None) => self.remove(&(subject.into(), version)),
             (Key::Setting(kind, subject), Some(value)) => {
@@ -109,7 +120,17 @@ impl Store {
             }
             (_, None) => {}
         }
-        Ok(())
+        Ok(None)
+    }
+
+    /// Another schema with the same id. Only a few holders are compared, so that loading stays linear.
+    fn rival(&self, new: &Document) -> Option<&Version> {
+        let context = subject::split(&new.subject).0;
+        self.with_id(SchemaId::Number(new.id), context).take(8).find(|old| {
+            subject::split(&old.subject).0 == context
+                && (&old.subject, old.version) != (&new.subject, new.version)
+                && !old.has_content_of(new)
+        })
     }
 
     fn insert(&mut self, version: Version) {

@@ -219,8 +219,10 @@ impl Log {
         };
         let command =
             Command::CreateTopics(pb::CreateTopics { topics: vec![topic], ..Default::default() });
-        let hint = "Its replicas follow offsets.topic.replication.factor";
-        Self::submit(broker, command).await.map_err(|why| format!("{why} {hint}"))
+        Self::submit(broker, command).await.map_err(|why| match why.contains(PROTECTION) {
+            true => format!("{why}. All nodes must run Vltava 0.4 or later"),
+            false => format!("{why} Its replicas follow offsets.topic.replication.factor"),
+        })
     }
 
     async fn configure(&self, broker: &Broker, configs: &[(&str, &str)]) -> Result<(), String> {

@@ -92,6 +92,14 @@ impl Call<'_> {
         // Others' registrations under this subject would go there.
         if let Some(alias) = echo.get("alias").and_then(Value::as_str).filter(|a| !a.is_empty()) {
             self.user.require(WRITE, &subject::qualify(alias, subject))?;
+            // Clients fetch references by subject, so it would change what existing ids mean.
+            if self.store.versions_of(subject).next().is_some() {
+                let why = format!(
+                    "An alias would hide the versions of {subject}: delete them permanently, or \
+                     give the alias another name."
+                );
+                return fail(Error::NOT_PERMITTED, why);
+            }
         }
         if echo.is_empty() {
             return fail(INVALID_CONFIG, "The config has no known key, such as \"compatibility\".");

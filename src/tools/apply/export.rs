@@ -26,7 +26,7 @@ use crate::{
     metadata::acls::{Operation, PatternKind, Permission},
     os::OsFs,
     output::note,
-    schemas::remote::Remote,
+    schemas::remote::{Remote, local},
 };
 
 const STRIMZI: &str = "kafka.strimzi.io/v1";
@@ -293,6 +293,11 @@ fn schemas(remote: &Remote) -> Result<String, Error> {
         .into_iter()
         .map(|name| Ok((name.clone(), live_versions(remote, &name)?)))
         .collect::<Result<_, Error>>()?;
+    // Another registry may have allowed that.
+    if let Some((name, _)) = all.iter().find(|(name, all)| all.iter().any(|v| v.subject != **name))
+    {
+        return Err(local(format!("the versions of {name} are hidden by its alias: remove that")));
+    }
     // Versions are numbered without the gaps of deleted ones, as a new registry would.
     let number = |subject: &str, version: i32| {
         all.get(subject)

@@ -316,6 +316,11 @@ impl<'a> Subjects<'a> {
         self.numbers.clear();
         for (subject, declared) in self.declared {
             let old: Value = self.remote.find(&config_path(subject))?.unwrap_or_default();
+            if let Some(target) = old["alias"].as_str().filter(|target| !target.is_empty()) {
+                let place = &declared.place;
+                plan.errors
+                    .push(format!("{place}: {subject} is an alias: declare {target} instead"));
+            }
             for (field, stored, _) in SETTINGS {
                 let Some(new) =
                     declared.value.settings.get(field).filter(|new| old[stored] != **new)
