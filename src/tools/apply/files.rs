@@ -7,7 +7,7 @@ use std::{
 
 use super::{
     Options,
-    manifest::{At, Credential, Manifest, SecretKey},
+    manifest::{At, Credential, Manifest, PasswordSource, SecretKey},
 };
 use crate::{args::read_text, base::ports::Fs as _, config::jaas::Secret, os::OsFs};
 
@@ -32,9 +32,18 @@ fn find(path: &Path, seen: &mut BTreeSet<PathBuf>, files: &mut Vec<PathBuf>) -> 
         // Other JSON files are schemas.
         let is_resource = || {
             read_text(&path, FILE_BYTES_MAX).map_or(true, |text| {
-                text.contains("\"kafka.strimzi.io/") || text.contains("\"vltava/v")
+                text.trim().is_empty()
+                    || text.contains("\"kafka.strimzi.io/")
+                    || text.contains("\"vltava/v")
             })
         };
+        // It may have led to a directory, whose topics would now be pruned.
+        if !name.starts_with('.') && path.is_symlink() && !path.exists() {
+            return Err(format!(
+                "{}: the symbolic link is broken: mend or remove it",
+                path.display()
+            ));
+        }
         if !name.starts_with('.')
             && (entry.is_dir || is_yaml || (name.ends_with(".json") && is_resource()))
         {
@@ -51,6 +60,13 @@ pub(super) fn load(options: &Options) -> Result<(Manifest, Passwords), Vec<Strin
         options.files.iter().filter_map(|path| find(path, &mut seen, &mut files).err()).collect();
     for file in files {
         match read_text(&file, FILE_BYTES_MAX) {
+            // A renderer that fails leaves such a file.
+            Ok(text) if text.trim().is_empty() && !options.prune.is_empty() => {
+                errors.push(format!(
+                    "{}: with --prune, no file may be empty: remove it, or put a comment in it",
+                    file.display()
+                ))
+            }
             Ok(text) => errors.extend(manifest.read(
                 &file.to_string_lossy(),
                 &text,
@@ -82,7 +98,7 @@ pub(super) fn load(options: &Options) -> Result<(Manifest, Passwords), Vec<Strin
     }
     let (mut passwords, mut variables) = (Passwords::new(), BTreeMap::new());
     for (credential, At { value: source, place }) in &manifest.credentials {
-        match password(&manifest, options.secrets.as_deref(), &source.secret, &mut variables) {
+        match password(&manifest, options.secrets.as_deref(), source, &mut variables) {
             Ok(Some(text)) if text.is_empty() || text.contains(['\r', '\n']) => {
                 errors.push(format!("{place}: the password must be one line that is not empty"))
             }
@@ -112,7 +128,7 @@ pub(super) fn missing(secret @ (name, key): &SecretKey) -> String {
 fn password(
     manifest: &Manifest,
     dir: Option<&Path>,
-    secret: &SecretKey,
+    source @ PasswordSource { secret, .. }: &PasswordSource,
     variables: &mut BTreeMap<String, SecretKey>,
 ) -> Result<Option<String>, String> {
     let (variable, stays_inside) = (
@@ -133,7 +149,7 @@ fn password(
         }
         Some(text.into_string().map_err(|_| format!("{variable} is not UTF-8"))?)
     } else {
-        manifest.secret_value(secret)?
+        manifest.secret_value(source)?
     };
     Ok(text.map(|text| text.trim_end_matches(['\r', '\n']).to_owned()))
 }

@@ -89,6 +89,15 @@ pub(super) struct PasswordSource {
     pub(super) secret: SecretKey,
     /// Otherwise it is the Secret that Strimzi would generate, and an existing user can do without.
     pub(super) is_named: bool,
+    /// The user's.
+    namespace: Option<String>,
+}
+
+/// One value of a Secret in the files.
+struct SecretValue {
+    field: Field,
+    is_encoded: bool,
+    namespace: Option<String>,
 }
 
 #[derive(Default)]
@@ -102,8 +111,8 @@ pub(super) struct Manifest {
     pub(super) configs: Declared<String, String>,
     /// The empty name has the registry's defaults.
     pub(super) subjects: Declared<String, Subject>,
-    /// Read only if a user needs them: the others may be binary. Each with whether it is in base64.
-    secrets: BTreeMap<SecretKey, Vec<(Field, bool)>>,
+    /// Read only if a user needs them: the others may be binary.
+    secrets: BTreeMap<SecretKey, Vec<SecretValue>>,
     /// Paused or unmanaged: neither changed nor pruned.
     pub(super) paused_topics: BTreeSet<String>,
     pub(super) paused_users: BTreeSet<String>,
@@ -177,7 +186,7 @@ impl Manifest {
     pub(super) fn read(&mut self, file: &str, text: &str, cluster: Option<&str>) -> Vec<String> {
         let listed = |document: Field| match document.get("kind").text() {
             Ok(kind) if kind.ends_with("List") => document.get("items").items(),
-            _ => vec![document],
+            _ => document.items(),
         };
         match yaml::documents(file, text) {
             Ok(all) => all
@@ -325,7 +334,11 @@ impl Manifest {
                 &mut self.credentials,
                 (name.clone(), mechanism),
                 &authentication,
-                PasswordSource { secret, is_named: named.is_some() },
+                PasswordSource {
+                    secret,
+                    is_named: named.is_some(),
+                    namespace: metadata.optional("namespace", Field::text)?,
+                },
             )?;
         }
         let authorization = spec.get("authorization").only(&["type", "acls"])?;
@@ -422,17 +435,22 @@ impl Manifest {
             return Err(sops.error("the Secret is encrypted: decrypt it first"));
         }
         let name = document.get("metadata").get("name").text()?;
+        let namespace = document.get("metadata").optional("namespace", Field::text)?;
         for (part, is_encoded) in [("data", true), ("stringData", false)] {
             for (key, field) in document.get(part).entries()? {
-                self.secrets.entry((name.clone(), key)).or_default().push((field, is_encoded));
+                let value = SecretValue { field, is_encoded, namespace: namespace.clone() };
+                self.secrets.entry((name.clone(), key)).or_default().push(value);
             }
         }
         Ok(())
     }
 
-    /// The value of a Secret in the files.
-    pub(super) fn secret_value(&self, key: &SecretKey) -> Result<Option<String>, String> {
-        match self.secrets.get(key).map_or(&[][..], Vec::as_slice) {
+    /// The value of a Secret in the files. As in Kubernetes, one of another namespace does not count.
+    pub(super) fn secret_value(&self, source: &PasswordSource) -> Result<Option<String>, String> {
+        let all = self.secrets.get(&source.secret).into_iter().flatten().filter(|value| {
+            value.namespace.as_ref().zip(source.namespace.as_ref()).is_none_or(|(a, b)| a == b)
+        });
+        match all.map(|value| (&value.field, value.is_encoded)).collect::<Vec<_>>()[..] {
             [] => Ok(None),
             [(field, false)] => match field.text()? {
                 text if text.ends_with('}')

@@ -18,7 +18,10 @@ use vltava_mirror::{
 
 use self::status::{Timeout, await_end, describe};
 use super::{
-    admin::{self, Admin, AdminError, Bootstrap, ClientProperties},
+    admin::{
+        self, Admin, AdminError, Bootstrap, ClientProperties,
+        configs::{Kind, own_values},
+    },
     args,
     output::note,
     topics::remove,
@@ -27,6 +30,7 @@ use crate::bootstrap::Servers;
 use crate::{
     base::ports::Clock as _,
     config::mirror::{CLIENT, LATE, Mirror, PROMOTE, REPORT, SOURCE, STAGE, Stage, TOPICS, WATCH},
+    config::policy::Policies,
     os::OsClock,
     wire::frame::ApiKey,
 };
@@ -305,6 +309,16 @@ async fn delete(here: &mut Admin, execute: bool) -> Result<String, AdminError> {
         return Err(none());
     }
     let names: Vec<String> = copies.into_iter().collect();
+    // Once the mirror has ended, a topic that cannot be deleted would stay read-only.
+    let cluster = own_values(Kind::Broker, here.configs(Kind::Broker, "", false).await?);
+    let policies = Policies::parse(&cluster).map_err(AdminError::Usage)?;
+    let protected = names.iter().find_map(|name| Some((name, policies.protection(name)?)));
+    if let Some((name, why)) = protected.filter(|_| !policies.only_logs) {
+        return Err(AdminError::Usage(format!(
+            "Nothing was changed. The topic {name} cannot be deleted: {why}, or keep the topics \
+             with vltava mirror failover"
+        )));
+    }
     if !execute {
         return Ok(format!(
             "{} topics would be deleted here: {}. Add --execute to delete them, or keep them with \
@@ -319,7 +333,12 @@ async fn delete(here: &mut Admin, execute: bool) -> Result<String, AdminError> {
     let known = here.metadata(None).await?;
     let names: Vec<String> = copier::copies(here, &known).await?.into_iter().collect();
     if !names.is_empty() {
-        remove(here, names.clone()).await?;
+        remove(here, names.clone()).await.map_err(|e| {
+            AdminError::Usage(format!(
+                "{e}\nThe mirror has ended, and some of its topics may be deleted. The others stay \
+                 read-only until this command succeeds."
+            ))
+        })?;
     }
     Ok(format!("Deleted the mirror and {} topics\n", names.len()))
 }

@@ -179,3 +179,26 @@ fn a_broker_that_has_just_frozen_does_not_keep_the_only_replica() {
         placement(node, "t").iter().all(|(_, replicas)| replicas.len() == 1 && replicas[0] != 3)
     );
 }
+
+#[test]
+fn files_that_went_missing_prune_nothing() {
+    let node = Node::alone("");
+    node.create("old", 1);
+    let dir = node.dir.join("files");
+    fs::create_dir(&dir).unwrap();
+    fs::write(dir.join("a.yaml"), topic("a", "")).unwrap();
+    let prune = || tool(&node, &format!("apply -f {} --prune topics=old", dir.display()));
+    std::os::unix::fs::symlink("../gone", dir.join("team")).unwrap();
+    assert_fails(prune(), "team: the symbolic link is broken");
+    fs::remove_file(dir.join("team")).unwrap();
+    fs::write(dir.join("rendered.json"), "").unwrap();
+    assert_fails(prune(), "no file may be empty");
+    assert_eq!(tool(&node, "topics --list").unwrap(), "old\n");
+
+    let user = "apiVersion: kafka.strimzi.io/v1\nkind: KafkaUser\n\
+        metadata: {name: u, namespace: prod}\nspec: {authentication: {type: scram-sha-512}}\n---\n\
+        apiVersion: v1\nkind: Secret\nmetadata: {name: u, namespace: test}\n\
+        stringData: {password: p}";
+    assert_fails(apply(&node, user, ""), "the password is missing");
+    assert_says(apply(&node, &user.replace("test", "prod"), ""), "+ user u");
+}

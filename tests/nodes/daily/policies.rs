@@ -2,7 +2,7 @@ use vltava_app::wire::api::metadata::{MetadataRequest, MetadataRequestTopic};
 
 use super::{apply, cluster_config};
 use crate::{
-    harness::Node,
+    harness::{Node, eventually},
     healing::{assert_fails, tool},
 };
 
@@ -62,4 +62,18 @@ fn policies_judge_the_resulting_state_on_every_path() {
     node.await_log("Allowed by vltava.policy.mode=log: Topic 'no'");
     let in_file = format!("config check {} --override vltava.policy.topic.name=x", node.config());
     assert_fails(crate::healing::vltava(&in_file), "cluster-wide dynamic config");
+}
+
+#[test]
+fn a_protected_topic_keeps_its_mirror() {
+    let [source, target] = [(); 2].map(|()| Node::alone(""));
+    for name in ["ledger", "orders"] {
+        source.create(name, 1);
+    }
+    tool(&target, &format!("mirror create --source {}", source.address())).unwrap();
+    eventually("both are copied", || tool(&target, "topics --list").unwrap().contains("orders"));
+    apply(&target, &cluster_config("vltava.policy.topic.protected: ledger"), "").unwrap();
+    eventually("it is refused", || tool(&target, "mirror delete").is_err());
+    assert_fails(tool(&target, "mirror delete --execute"), "Nothing was changed");
+    assert!(tool(&target, "topics --list").unwrap().contains("orders"));
 }
