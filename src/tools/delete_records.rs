@@ -1,6 +1,10 @@
 //! `kafka-delete-records`: deletes the oldest records of partitions (`DeleteRecordsCommand`).
 
-use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    process::ExitCode,
+};
 
 use clap::Parser;
 use serde::Deserialize;
@@ -11,7 +15,8 @@ use super::{
         partitions::{Answers, TopicPartition, delete_records},
     },
     args,
-    output::record_failure,
+    base::ErrorCode,
+    output::{note, record_failure},
     table::{Cell, Table, Width, json},
 };
 use crate::bootstrap::Servers;
@@ -54,7 +59,18 @@ pub(super) fn run(words: &[String]) -> ExitCode {
 fn carry_out(a: &Arguments) -> Result<Answers<i64>, AdminError> {
     let starts = starts(args::read_json(&a.offset_json_file).map_err(AdminError::Usage)?)?;
     let mut admin = a.servers.admin(None)?;
-    admin::run(delete_records(&mut admin, &starts))
+    admin::run(async {
+        let answers = delete_records(&mut admin, &starts).await?;
+        let is_violation = |e: &AdminError| e.code() == Some(ErrorCode::PolicyViolation);
+        let refused = answers.iter().filter(|(_, answer)| answer.as_ref().is_err_and(is_violation));
+        for topic in refused.map(|(tp, _)| &*tp.topic).collect::<BTreeSet<&str>>() {
+            note(&format!(
+                "Cannot delete records of {topic}: {}",
+                admin.deletion_rule(topic).await
+            ));
+        }
+        Ok(answers)
+    })
 }
 
 /// The new start of each partition.

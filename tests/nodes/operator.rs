@@ -241,3 +241,15 @@ fn a_quota_keeps_nothing_out_of_what_a_cluster_has() {
         vltava(&["takeover", "verify", "--against", earlier.to_str().unwrap(), "-c", &file]);
     assert!(code == Some(0) && text.ends_with(" are the same\n"), "{text}");
 }
+
+#[test]
+fn a_daemon_without_a_place_for_its_output_names_the_variable() {
+    let node = Node::alone("");
+    let ran = Command::new(env!("CARGO_BIN_EXE_vltava"))
+        .args(["server", "start", "-daemon", &node.config()])
+        .env("LOG_DIR", format!("{}/below-a-file", node.config()))
+        .output()
+        .unwrap();
+    let said = String::from_utf8(ran.stderr).unwrap();
+    assert!(!ran.status.success() && said.contains("Set LOG_DIR"), "{said}");
+}

@@ -7,6 +7,7 @@ use std::{
     io::{self, Write as _},
     path::{Path, PathBuf},
     process::{Command, ExitCode, Stdio},
+    time::Duration,
 };
 
 use super::{container, container_node, fail, print, start_check, version};
@@ -19,6 +20,8 @@ use crate::{
     tools::server_file,
 };
 
+/// A locked or unwritable directory, or a port in use, ends a daemon in this time.
+const EARLY_EXIT_WITHIN: Duration = Duration::from_secs(1);
 const USAGE: &str =
     "USAGE: kafka-server-start.sh [-daemon] server.properties [--override property=value]*";
 
@@ -152,9 +155,11 @@ fn daemon(args: &Arguments, config: &ServerConfig) -> io::Result<()> {
         || exe.parent().and_then(Path::parent).unwrap_or_else(|| Path::new(".")).join("logs"),
         PathBuf::from,
     );
-    OsFs.create_dir_all(&dir)?;
-    let mut options = fs::OpenOptions::new();
-    let printed = options.create(true).append(true).open(dir.join("kafkaServer.out"))?;
+    let output = dir.join("kafkaServer.out");
+    let open = |()| fs::OpenOptions::new().create(true).append(true).open(&output);
+    let printed = OsFs.create_dir_all(&dir).and_then(open).map_err(|e| {
+        io::Error::other(format!("{}: {e}. Set LOG_DIR to a writable directory", output.display()))
+    })?;
     let mut command = Command::new(exe);
     command.args(["server", "start", DETACHED]).arg(&args.file);
     for pair in &args.overrides {
@@ -165,8 +170,17 @@ fn daemon(args: &Arguments, config: &ServerConfig) -> io::Result<()> {
         command.arg("--override").arg(format!("vltava.log.file={}", file.display()));
     }
     command.stdin(Stdio::null()).stdout(printed.try_clone()?).stderr(printed);
-    let child = command.spawn()?;
-    let _ = writeln!(io::stderr().lock(), "started as process {}", child.id());
+    let mut child = command.spawn()?;
+    std::thread::sleep(EARLY_EXIT_WITHIN);
+    let see = format!("see {} and the log", output.display());
+    if let Some(status) = child.try_wait()? {
+        return Err(io::Error::other(format!("it ended at once with {status}: {see}")));
+    }
+    let _ = writeln!(
+        io::stderr().lock(),
+        "started as process {}\nIf it does not come up, {see}",
+        child.id()
+    );
     Ok(())
 }
 

@@ -10,6 +10,7 @@ use crate::{
         describe::describe_topic,
         keys,
         load::{self, properties},
+        policy::Policies,
     },
     metadata::hold,
     wire::api::configs::{
@@ -74,6 +75,24 @@ impl Admin {
         }
         values.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(values)
+    }
+
+    /// Which rule is behind a POLICY_VIOLATION of DeleteRecords, whose response has no message.
+    #[doc(hidden)]
+    pub async fn deletion_rule(&mut self, topic: &str) -> String {
+        let cluster = self.configs(Kind::Broker, "", false).await.unwrap_or_default();
+        let policies = Policies::parse(&own_values(Kind::Broker, cluster)).unwrap_or_default();
+        if let Some(why) = policies.protection(topic).filter(|_| !policies.only_logs) {
+            return why;
+        }
+        let own = self.configs(Kind::Topic, topic, false).await.unwrap_or_default();
+        match own.into_iter().find(|entry| entry.name == "cleanup.policy").and_then(|e| e.value) {
+            Some(policy) if !policy.contains("delete") => {
+                format!("its cleanup.policy is {policy}, and must include delete")
+            }
+            // The user may not read the configs, or another server has a rule of its own.
+            _ => "it may be compacted, or in vltava.policy.topic.protected".to_owned(),
+        }
     }
 
     /// Whether automatic deletion is on hold in the cluster.

@@ -58,6 +58,10 @@ const ACL: &[Field] = &[
     optional("host", "Host", Line("*")),
 ];
 
+/// They are in files or elsewhere, so no node knows them all.
+const OTHER_CREDENTIALS: &str =
+    "A PLAIN password, a certificate or a token for this name still works, if there is one.";
+
 pub(super) const ACTIONS: &[Action] = &[
     Action {
         name: "set-user",
@@ -68,7 +72,9 @@ pub(super) const ACTIONS: &[Action] = &[
             required("mechanism", "Mechanism", Choice(&["SCRAM-SHA-512", "SCRAM-SHA-256"])),
             required("password", "Password", Password),
         ],
-        danger: Some("If the user exists, clients with the old password can no longer connect."),
+        danger: Some(
+            "If the user exists, clients with the old SCRAM password can no longer connect.",
+        ),
         has_preview: false,
         command: |q| {
             let set = format!("--add-config '{}=[password=PASSWORD]'", q.get("mechanism"));
@@ -81,7 +87,7 @@ pub(super) const ACTIONS: &[Action] = &[
         title: "Delete a user",
         section: "/users",
         fields: &[USER],
-        danger: Some("The user can no longer authenticate. Their ACLs and quotas stay."),
+        danger: Some("The user can no longer authenticate with SCRAM. Their ACLs and quotas stay."),
         has_preview: false,
         command: |q| user_command(q, "--delete-config SCRAM-SHA-512  # or SCRAM-SHA-256"),
         run: |call| Box::pin(delete_user(call)),
@@ -158,7 +164,7 @@ async fn set_user(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
         }
     }
     Ok(Outcome::Done(
-        format!("Set the password of {user} for {}.", changed.join(" and ")),
+        format!("Set the password of {user} for {}. {OTHER_CREDENTIALS}", changed.join(" and ")),
         link("/users", &[("find", user)]),
     ))
 }
@@ -173,7 +179,10 @@ async fn delete_user(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
             .change(&Change::Password { user: user.to_owned(), mechanism, password: None })
             .await?;
     }
-    Ok(Outcome::Done(format!("Deleted user {user}."), "/users".to_owned()))
+    Ok(Outcome::Done(
+        format!("Deleted user {user} from SCRAM. {OTHER_CREDENTIALS}"),
+        "/users".to_owned(),
+    ))
 }
 
 fn acl_command(q: &Query, verb: &str) -> String {

@@ -139,8 +139,14 @@ fn produce_command(q: &Query) -> String {
         .collect();
     let is_inexact = q.given("partition").is_some()
         || q.get("value").contains('\n')
+        || q.get("key").contains('\t')
+        || q.get("headers").contains([',', ':', '\t'])
         || ["key-format", "value-format"].iter().any(|name| q.get(name) == "hex");
-    let limit = if is_inexact { "# the tool takes no partition, hex or line break\n" } else { "" };
+    let limit = if is_inexact {
+        "# the tool takes no partition, hex, line break, or separator in a key or header\n"
+    } else {
+        ""
+    };
     let uses_schema = ["key-format", "value-format"].iter().any(|name| q.get(name) == "schema");
     let notation = if uses_schema {
         "# the tool takes Avro's own JSON for bytes, decimals and times\n"
@@ -246,11 +252,15 @@ async fn send(call: &mut Call<'_>, records: &[NewRecord]) -> Result<(i32, i64), 
                 ClientError::Refused { code, .. } if !code.is_retriable() => code,
                 _ => ErrorCode::RequestTimedOut,
             },
-            message: Some(format!(
-                "{}. Produced {sent} of {}.",
-                e.to_string().trim_end_matches('.'),
-                count(records.len(), "record")
-            )),
+            message: Some(match records.len() {
+                1 => e.to_string(),
+                all => format!(
+                    "{}. Of the {all} records in the preview, the first {sent} were produced: \
+                     leave them out when you try again. The next one was for {}.",
+                    e.to_string().trim_end_matches('.'),
+                    record.topic
+                ),
+            }),
         })?;
         let so_far = count(sent + 1, "record");
         *call.partial = Some(format!("Produced {so_far}, the last one to {}.", record.topic));

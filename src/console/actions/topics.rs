@@ -253,9 +253,9 @@ async fn empty(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     if let Some(e) = answers.into_values().find_map(Result::err) {
         let code = e.code().unwrap_or(ErrorCode::RequestTimedOut);
         let hint = if code == ErrorCode::PolicyViolation {
-            ": the topic is compacted, or in vltava.policy.topic.protected"
+            format!(": {}", call.admin.deletion_rule(name).await)
         } else {
-            ""
+            String::new()
         };
         AdminError::check(code, Some(format!("Emptied {emptied} of {all} partitions. {e}{hint}")))?;
     }

@@ -4,6 +4,7 @@ use super::Finding;
 use crate::{
     base::ports::{Fs as _, Space},
     config::{Layers, ServerConfig},
+    health_check::Unapplied,
     os::{OsFs, limits::raise_open_files},
 };
 
@@ -13,6 +14,11 @@ const OPEN_FILES: u64 = 100_000;
 pub(super) fn examine(config: &ServerConfig) -> Vec<Finding> {
     let mut out = contradictions(&config.layers);
     out.extend(config.host_admission_warning().map(|(risk, fix)| Finding::new(risk, fix)));
+    if Unapplied::exists(config) {
+        let fix =
+            "look for \"Failed to apply\" there, or run vltava apply --dry-run on that directory";
+        out.push(Finding::new(Unapplied::NOTICE, fix));
+    }
     for dir in config.all_directories() {
         let shown = dir.display();
         match OsFs.space(&dir) {

@@ -130,6 +130,7 @@ fn a_broker_is_ready_only_when_its_files_are_applied() {
     let config =
         vltava_app::tools::server_file::load(node.config().as_ref(), Vec::new()).unwrap().0;
     assert!(vltava_app::tools::health_check::ask(&config).unwrap_err().contains("not applied"));
+    assert_fails(vltava_with(&[], &format!("doctor {}", node.config())), "is not applied yet");
     fs::create_dir(node.dir.join("files")).unwrap();
     fs::write(node.dir.join("files/t.yml"), topic("t", "partitions: 3")).unwrap();
     eventually("it is healthy", || vltava_app::tools::health_check::ask(&config).is_ok());

@@ -43,6 +43,7 @@ fn policies_judge_the_resulting_state_on_every_path() {
         ("undelete free --as ok-2", "allows 1..4"),
         ("topics --delete --topic ok-1", "topic.protected=ok-1"),
         (&format!("delete-records --offset-json-file {}", file.display()), "PolicyViolation"),
+        (&format!("delete-records --offset-json-file {}", file.display()), "topic.protected=ok-1"),
         ("doctor", "topic older violates a policy"),
         ("doctor", "a node before 0.4.0 would not: enforce topic policies"),
     ] {

@@ -78,17 +78,30 @@ const NAMED_VALUES: [(&str, &str); 3] = [
     ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
 ];
 
+/// Whether its directory has this name, which a broken link does.
+fn is_listed(files: &dyn Fs, path: &Path) -> bool {
+    let all = path.parent().and_then(|dir| files.read_dir(dir).ok()).unwrap_or_default();
+    all.iter().any(|entry| path.ends_with(&entry.name))
+}
+
 /// The server's file that is mounted, if there is one.
 ///
 /// # Errors
-/// One line: there are two, or a directory cannot be searched.
+/// One line: there are two, one is no file, or a directory cannot be searched.
 pub fn mounted_file(files: &dyn Fs) -> Result<Option<&'static str>, String> {
     let mut found = Vec::new();
     for path in FILES {
         match files.stat(Path::new(path)) {
-            Ok(entry) => found.extend(entry.filter(|e| !e.is_dir).map(|_| path)),
+            Ok(Some(entry)) if !entry.is_dir => found.push(path),
+            Ok(None) if !is_listed(files, Path::new(path)) => {}
             Err(e) if e.kind() == io::ErrorKind::NotADirectory => {}
             // Starting without the file could drop its security settings.
+            Ok(_) => {
+                return Err(format!(
+                    "{path} is a directory or a broken link, as when the source of its mount is \
+                     missing: mount the file, or remove the mount"
+                ));
+            }
             Err(e) => {
                 return Err(format!(
                     "cannot check for {path}: {e}. Make its directories readable for this user, \

@@ -25,6 +25,9 @@ services:
   closed-configuration:
     <<: *prepared
     volumes: ["closed:/mnt/shared/config"]
+  missing-configuration:
+    image: vltava
+    volumes: ["empty:/mnt/shared/config/server.properties"]
   missing-secret:
     image: vltava
     environment: {KAFKA_SSL_CLIENT_AUTH_FILE: /run/secrets/missing}
@@ -56,6 +59,7 @@ x-test:
     no-new-privileges: 'run the container as that user (user: "1001")'
     chosen-user: "user 2000 cannot write the log directory /bitnami/kafka/data"
     closed-configuration: "cannot check for /mnt/shared/config/server.properties"
+    missing-configuration: "server.properties is a directory or a broken link"
     missing-secret: "KAFKA_SSL_CLIENT_AUTH_FILE: /run/secrets/missing"
     two-roles: "NODE_ROLE=broker set conflicting values for process.roles"
     failing-command: "KAFKA_NODE_ID_COMMAND exited with 3"
