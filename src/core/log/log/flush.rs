@@ -299,11 +299,14 @@ impl Log {
             self.save_epochs(upto, all)?;
         }
         let is_journaled = !entries && !indexes && !all && self.is_journaled();
-        let mut files = if is_journaled { Vec::new() } else { self.data_files(upto) };
-        files.append(&mut self.index_files(all)?);
-        if all {
-            files.extend(self.small_files());
+        let (mut files, small) = (Vec::new(), |name: &str| Unsynced::at(self.folder().join(name)));
+        // Before any record: without its id, a log is taken for that of a later topic of its name.
+        files.extend((entries || all).then(|| small(names::PARTITION_METADATA)));
+        files.extend(all.then(|| small(&names::file(self.end, names::SNAPSHOT))));
+        if !is_journaled {
+            files.append(&mut self.data_files(upto));
         }
+        files.append(&mut self.index_files(all)?);
         let mut folders = Vec::new();
         if entries || all {
             folders.push(self.folder());
@@ -361,13 +364,6 @@ impl Log {
         Ok(out)
     }
 
-    /// The newest snapshot and `partition.metadata`, at a clean close.
-    fn small_files(&self) -> [Unsynced; 2] {
-        let snapshot = names::file(self.end, names::SNAPSHOT);
-        [snapshot.as_str(), names::PARTITION_METADATA]
-            .map(|name| Unsynced::at(self.folder().join(name)))
-    }
-
     /// Writes the epoch file if records below `upto` depend on it, or if it is stale and `all`
     /// is to be in order. A full disk is no error: the
     /// recovery point then stays below.
@@ -417,14 +413,28 @@ mod tests {
         append(&mut log, &Batch::of(1, 10, 0), 0).unwrap();
         _ = fs.take_trace();
         let mark = ticket.sync().unwrap();
-        let want =
-            ["sync /data/t-0/00000000000000000000.log", "syncdir /data/t-0", "syncdir /data"];
+        let want = [
+            "sync /data/t-0/partition.metadata",
+            "sync /data/t-0/00000000000000000000.log",
+            "syncdir /data/t-0",
+            "syncdir /data",
+        ];
         assert_eq!(fs.take_trace(), want);
         log.flushed(mark, at(5));
         assert_eq!((log.flushed_offset(), log.unflushed_messages()), (1, 1));
         log.flush(at(6)).unwrap();
         assert_eq!(fs.take_trace(), ["sync /data/t-0/00000000000000000000.log"]);
         assert!(log.flush_ticket().unwrap().is_none());
+    }
+
+    #[test]
+    fn flushed_records_never_outlive_their_topic_id() {
+        for seed in 0..30 {
+            let fs = sim(seed);
+            filled(&fs, 1).flush(at(0)).unwrap();
+            let text = fs.crash().read(Path::new("/data/t-0/partition.metadata"), 99).unwrap();
+            assert!(names::topic_id_in(&String::from_utf8_lossy(&text)).is_some(), "seed {seed}");
+        }
     }
 
     #[test]
