@@ -125,7 +125,9 @@ fn new_files_get_the_owner_and_mode_of_the_old_ones() {
     let paths = files.map(|file| file.unwrap().path());
     let snapshots = paths.filter(|path| path.extension().is_some_and(|end| end == "checkpoint"));
     let protect = |path| fs::set_permissions(path, fs::Permissions::from_mode(0o400)).unwrap();
-    assert!(snapshots.map(protect).count() > 0);
+    let kept = node.data.join("__cluster_metadata-0/0-0.checkpoint.kafka");
+    fs::write(&kept, "").unwrap();
+    assert!(snapshots.chain([kept]).map(protect).count() > 1);
     if fs::metadata(&meta).unwrap().uid() == 0 {
         let home = node.data.parent().unwrap();
         for dir in home.ancestors().take_while(|dir| *dir != std::env::temp_dir()).take(2) {

@@ -149,8 +149,8 @@ fn directory(dir: &Path) -> Option<String> {
     let inside = |path: PathBuf| {
         // If it cannot be listed, the check of the directory itself says why.
         let files = OsFs.read_dir(&path).unwrap_or_default();
-        // Kafka makes its metadata snapshots read-only, and a takeover only reads them.
-        let files = files.iter().filter(|file| !file.name.ends_with(".checkpoint"));
+        // Kafka makes its metadata snapshots read-only, and a takeover only reads or renames them.
+        let files = files.iter().filter(|file| !file.name.contains(".checkpoint"));
         let files: Vec<_> = files.map(|file| path.join(&file.name)).collect();
         std::iter::once(path).chain(files)
     };
