@@ -94,7 +94,10 @@ impl Document {
     /// As JSON.
     #[must_use]
     pub fn to_json(&self) -> String {
-        serde_json::to_string(self).unwrap_or_default()
+        // With room for escaped quotes and the other fields, so that it rarely has to grow.
+        let mut json = Vec::with_capacity(self.schema.len() / 2 * 3 + 128);
+        let written = serde_json::to_writer(&mut json, self).ok();
+        written.and_then(|()| String::from_utf8(json).ok()).unwrap_or_default()
     }
 
     /// Its content for people.

@@ -8,8 +8,13 @@ use std::{
     time::Duration,
 };
 
-use axum::{Extension, Router};
-use hyper::server::conn::http1;
+use axum::Router;
+use hyper::{
+    Request,
+    body::Incoming,
+    server::conn::http1,
+    service::{Service as _, service_fn},
+};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
@@ -114,6 +119,8 @@ impl Bound {
 }
 
 async fn accept(socket: TcpListener, routes: Router, tls: Option<Arc<Server>>, terms: Terms) {
+    // Otherwise axum turns the handler into a service again for each request.
+    let routes = routes.with_state(());
     // They end with this task.
     let mut connections = JoinSet::new();
     let mut open: VecDeque<AbortHandle> = VecDeque::new();
@@ -159,11 +166,15 @@ async fn answer(
     };
     let Some(stream) = stream else { return };
     let principal = if is_provisional { Principal::anonymous() } else { stream.principal() };
-    let routes = routes.layer(Extension(Peer { address, principal }));
+    let (peer, routes) = (Peer { address, principal }, TowerToHyperService::new(routes));
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(peer.clone());
+        routes.call(request)
+    });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(terms.keep_alive.unwrap_or(REQUEST_TIME));
     http.keep_alive(terms.keep_alive.is_some()).max_buf_size(REQUEST_BYTES_MAX);
-    let connection = http.serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
+    let connection = http.serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
     if terms.keep_alive.is_some() {
         if tokio::time::timeout(CONNECTION_TIME, connection.as_mut()).await.is_ok() {

@@ -152,8 +152,9 @@ impl<'a> Call<'a> {
         let own = self.store.with_id(id, &hint).next().filter(|version| version.subject == hint);
         // A deserializer names no context, so its subject finds one.
         let is_namesake = |version: &&Version| subject::split(&version.subject).1 == hint;
-        let in_contexts = self.store.with_id(id, ":.").take_while(|v| v.subject.starts_with(":."));
-        let own = own.into_iter().chain(in_contexts.filter(is_namesake)).next();
+        let in_contexts =
+            || self.store.with_id(id, ":.").take_while(|v| v.subject.starts_with(":."));
+        let own = own.or_else(|| in_contexts().find(is_namesake));
         let context = subject::split(own.map_or(&hint, |version| &version.subject)).0;
         let all = || {
             let is_guid = matches!(id, SchemaId::Guid(_));
@@ -162,8 +163,10 @@ impl<'a> Call<'a> {
         };
         let may_read = |version: &&Version| self.user.may(READ, &version.subject);
         // Another registry may have given one GUID two meanings.
-        let near = all().filter(|version| subject::split(&version.subject).0 == context);
-        let Some(version) = own.into_iter().chain(near).chain(all()).find(may_read) else {
+        let near = || all().filter(|version| subject::split(&version.subject).0 == context);
+        // Each iterator searches the index when it is made, so the usual lookup makes only one.
+        let others = || near().chain(all()).find(may_read);
+        let Some(version) = own.filter(may_read).or_else(others) else {
             let Some(hidden) = all().next() else {
                 return fail(NO_SCHEMA, format!("Schema {id} not found"));
             };
