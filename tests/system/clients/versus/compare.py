@@ -48,6 +48,8 @@ def masked(text, words, case):
     text = re.sub(r"(127\.0\.0\.[23]:)\d+", r"\1PORT", text)
     text = re.sub(r"(?<![\w-])[\w-]{21}[AQgw](?![\w-])", "I" * 22, text)
     text = re.sub(r"\b1[6789]\d{11}\b", TIME, text)
+    # The notice is due after a second, as is the request's timeout: either may come first.
+    text = re.sub(r"^(waiting for .* s): .* did not respond within 1000 ms$", r"\1", text, flags=re.M)
     for pattern, put in case.masks.items():
         text = re.sub(pattern, put, text, flags=re.M)
     return text

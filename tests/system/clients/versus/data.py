@@ -117,7 +117,8 @@ perf("transactions", f"{SPEED} --record-size 100 --transactional-id ended --tran
      masks=NUMBERS)
 perf("with a warm-up", f"{SPEED} --record-size 100 --warmup-records 100", EMPTY, masks=NUMBERS)
 perf("with reports", f"{TO} --topic made --num-records 300 --throughput 200 --record-size 10 --reporting-interval 500",
-     EMPTY, masks=NUMBERS)
+     # The number of reports depends on how long the run takes.
+     EMPTY, masks=NUMBERS | {r"^(N records sent, .* max latency\.\n)\1+": r"\1"})
 perf("metrics", f"{SPEED} --record-size 100 --print-metrics", EMPTY, masks=NUMBERS)
 perf("no size", SPEED)
 perf("two kinds of payload", f"{SPEED} --record-size 1 --payload-monotonic")
