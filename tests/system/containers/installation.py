@@ -7,7 +7,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from .build import call, debian_base
+from harness import packages
+
+from .build import SUITE, call, debian_base
 
 SUITES = ["bullseye", "bookworm", "trixie"]
 #: Only nss-myhostname resolves it: a name below .localhost, without a line in /etc/hosts.
@@ -26,6 +28,15 @@ at="--bootstrap-server $1:9092 --topic t"
 echo record | "$0" console-producer $at
 "$0" console-consumer $at --from-beginning --max-messages 1
 """
+#: The container boots into this unit, and ends with it.
+CHECK_UNIT = """[Unit]
+SuccessAction=exit-force
+FailureAction=exit-force
+[Service]
+Type=oneshot
+ExecStart=/service.sh
+StandardOutput=file:/output
+"""
 
 
 class Files(NamedTuple):
@@ -39,6 +50,24 @@ def round_trip(root: Path, binary: Path | str, version: str, host: str = "127.0.
     lines = call("timeout", "--signal=KILL", "300", *ISOLATED, ENTER, root, ROUND_TRIP, binary, host, data).splitlines()
     if not lines[0].startswith(f"vltava {version} ") or "unknown" in lines[0] or lines[1:] != ["record"]:
         raise RuntimeError(f"unexpected output: {lines}")
+
+
+def under_systemd(files: Files, root: Path) -> None:
+    packages.debian("systemd-nspawn", "systemd-container")
+    call("tar", "-xf", debian_base(SUITE, files.architecture, "adduser", "systemd"), "-C", root)
+    call("cp", files.deb, root / "vltava.deb")
+    call("cp", Path(__file__).with_name("service.sh"), root)
+    # Debian's installer writes this file; no package has it.
+    (root / "etc/hosts").write_text("127.0.0.1 localhost\n")
+    (root / "etc/systemd/system/check.service").write_text(CHECK_UNIT)
+    try:
+        call("timeout", "300", "systemd-nspawn", "--directory", root, "--private-network", "--register=no",
+             "--keep-unit", "--link-journal=no", "--boot", "systemd.unit=check.service")
+    except RuntimeError:
+        if not (root / "output").exists():
+            raise
+    if not (output := (root / "output").read_text()).endswith("\npassed\n"):
+        raise RuntimeError(output[-6000:])
 
 
 def checks(files: Files, version: str, glibc: str, is_native: bool) -> Iterator[tuple[str, Callable[[Path], None]]]:
@@ -70,6 +99,8 @@ def checks(files: Files, version: str, glibc: str, is_native: bool) -> Iterator[
     yield "image", image
     for suite in SUITES if is_native else []:
         yield f"package on Debian {suite}", functools.partial(deb, suite)
+    if is_native:
+        yield "package under systemd", functools.partial(under_systemd, files)
 
 
 def check(files: Files, version: str, glibc: str, is_native: bool) -> Iterator[bool]:
