@@ -155,3 +155,21 @@ fn a_node_starts_with_trailing_commas_and_the_key_of_two_phase_commit() {
     let stored = node.alter((TOPIC, "t"), &[("cleanup.policy", Some("compact,"))]);
     assert_eq!(stored.error_code, ErrorCode::InvalidConfig, "as in Kafka 4.4");
 }
+
+#[test]
+fn a_failed_registration_names_the_address_of_the_controller() {
+    let mut cluster = Cluster::unformatted(&[Roles::Both]);
+    // The node listens on 127.0.0.1 only.
+    let wrong = format!("127.0.0.9:{}", cluster.nodes[0].controller);
+    let settings = cluster.settings(&format!(
+        "controller.quorum.voters=1@{wrong}\ninitial.broker.registration.timeout.ms=3000\n"
+    ));
+    let node = &mut cluster.nodes[0];
+    node.configure(&settings);
+    node.format(CLUSTER_ID, &[]);
+    node.start();
+    eventually("the node exits", || !node.is_running());
+    let log = node.log();
+    assert!(log.contains(&format!("resolve and reach {wrong}")), "{log}");
+    assert!(!log.contains("rejected"), "{log}");
+}

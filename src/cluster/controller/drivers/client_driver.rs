@@ -218,6 +218,13 @@ impl ControllerClient {
         Some((voter.id, self.client(voter)?))
     }
 
+    /// `error` with the controllers' addresses, for the node's log: clients may not see those.
+    pub(super) fn explain(&self, error: &ClientError) -> String {
+        let ClientError::Timeout { .. } = error else { return error.to_string() };
+        let addresses: Vec<_> = self.shared.source.voters().iter().map(Voter::authority).collect();
+        format!("{error}. Check that this node can resolve and reach {}", addresses.join(", "))
+    }
+
     /// Whether so many controllers are gone, for certain, that the rest cannot elect an active one.
     pub(super) async fn quorum_is_gone(&self) -> bool {
         let source = &self.shared.source;

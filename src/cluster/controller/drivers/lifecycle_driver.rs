@@ -364,7 +364,7 @@ impl Life {
                     }
                 }
                 Err(why) if why != self.said => {
-                    tracing::error!("The controller rejected the registration: {why}");
+                    tracing::error!("Failed to register with the controller: {why}");
                     self.said = why;
                 }
                 Err(_) => {}
@@ -385,7 +385,7 @@ impl Life {
         };
         let reply = match answer {
             Ok(reply) => reply,
-            Err(e) => return Some(Err(e.to_string())),
+            Err(e) => return Some(Err(self.client.explain(&e))),
         };
         let (error, message) = match reply.reply {
             Some(SubmitBody::RegisterBroker(b)) if (reply.error, b.error) == (0, 0) => {

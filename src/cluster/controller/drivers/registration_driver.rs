@@ -96,7 +96,7 @@ async fn register(settings: &ControllerSettings, client: &ControllerClient) -> R
         endpoints: settings.endpoints.iter().map(endpoint_to_pb).collect(),
         features: settings.features.iter().map(feature_to_pb).collect(),
     });
-    let reply = client.submit(command, TIMEOUT).await.map_err(|e| e.to_string())?;
+    let reply = client.submit(command, TIMEOUT).await.map_err(|e| client.explain(&e))?;
     let (error, message) = match reply.reply {
         Some(SubmitBody::RegisterController(body)) if reply.error == 0 => {
             (body.error, body.error_message)
