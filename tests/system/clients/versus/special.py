@@ -125,7 +125,9 @@ add(DEGRADED, "an under-replicated topic", f"{READ} --topic whole --group {{aliv
 add(DEGRADED, "beside an offline partition", f"{READ} --topic split --group {{alive}} --max-messages 2 "
     "--command-property enable.auto.commit=False")
 add(DEGRADED, "an offline partition", f"{READ} --topic split --partition 1 --timeout-ms 3000")
-add(DEGRADED, "no coordinator", f"{READ} --topic whole --group {{orphan}} --timeout-ms 3000")
+# Which group it is depends on the random placement of the offsets topic.
+add(DEGRADED, "no coordinator", f"{READ} --topic whole --group {{orphan}} --timeout-ms 3000",
+    masks={r"group g[abc]\b": "group ORPHAN"})
 add(DEGRADED, "too few replicas", "console-producer --topic strict --request-required-acks all", stdin="x\n")
 
 add(OLD, "describe", "topics --describe --exclude-internal", sort=True)
