@@ -34,7 +34,8 @@
 //! - Space is preallocated (`log/segment`: `fallocate` without changing the length, by the
 //!   segment's current size, 16 MiB at most, within 2 % of the file system, unless that is over 80
 //!   % full): allocating blocks one by one took ext4 longer than the copy. The excess is freed when
-//!   the segment is closed, at a clean shutdown, and after a minute without appends.
+//!   the segment is closed, at a clean shutdown, and after a minute without appends. A call that
+//!   waits for the device pauses preallocation (`log/dir/stall/congestion`).
 
 pub mod checkpoint;
 mod clean;

@@ -70,8 +70,11 @@ impl Drop for Grant {
 }
 
 impl LogDir {
-    /// The right to preallocate `bytes`, if the budget and the free space allow it.
+    /// The right to preallocate `bytes`, if the budget, the free space and the load allow it.
     pub(in crate::log) fn grant(&self, bytes: u64) -> Option<Grant> {
+        if !self.monitor.allows_preallocation() {
+            return None;
+        }
         self.ledger.budget.take(bytes, self.fs.space(&self.path).ok()?)
     }
 

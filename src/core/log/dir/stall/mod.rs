@@ -1,6 +1,7 @@
 //! Stall detection for a log directory: `fs` reports operations to `detector`, and `monitor_driver`
-//! supplies time, probes and helper threads.
+//! supplies time, probes and helper threads. `congestion` handles a disk that is merely busy.
 
+mod congestion;
 mod detector;
 mod fs;
 mod monitor_driver;
