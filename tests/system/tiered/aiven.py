@@ -90,6 +90,7 @@ def takeover_and_back(folder: Path, args: argparse.Namespace) -> None:
             for topic in topics:
                 await_remote(node.bootstrap, topic)
             before = state()
+            check(all(starts and by_time for starts, _, by_time in before), f"{system} did not list its offsets: {before}")
             check(before[-1][1] == local, f"{system} reads other records from the bucket than from its disk")
             takeover.end([node], signal.SIGTERM)
             objects = {path: path.stat().st_mtime_ns for path in root.glob("prod-bank*/*/*")}
@@ -98,7 +99,7 @@ def takeover_and_back(folder: Path, args: argparse.Namespace) -> None:
             system, _ = takeover.exchange([node], system, folder)
             begin(node, system)
             until(lambda was=before: all(offsets(node.bootstrap, t, "1") == w[2] for t, w in zip(topics, was, strict=True)), 120,
-                  f"the remote log under {system}", pause=0.5)
+                  f"the offsets {[w[2] for w in before]} of the remote log under {system}", pause=0.5)
             check(state() == before, f"{system} has {state()}, not {before}")
             check(objects == {path: path.stat().st_mtime_ns for path in objects if path.exists()}, "objects have moved")
             print(f"  {system} serves the same {sum(row[1][0] for row in before)} records", flush=True)

@@ -33,7 +33,8 @@ def tool(bootstrap: str, line: str) -> str:
 def offsets(bootstrap: str, topic: str, kind: str) -> list[int]:
     """By partition; empty while any is unknown."""
     done = attempt(bootstrap, f"get-offsets --topic {topic} --time {kind}")
-    return [int(line.rsplit(":", 1)[1]) for line in done.stdout.splitlines()] if not done.stderr else []
+    # Not by standard error, which also has a notice when a response takes over a second.
+    return [int(line.rsplit(":", 1)[1]) for line in done.stdout.splitlines()] if done.returncode == 0 else []
 
 
 def await_remote(bootstrap: str, topic: str, seconds: int = 120) -> list[int]:
