@@ -56,6 +56,7 @@ pub mod publish;
 pub mod quota;
 pub mod read;
 mod released;
+pub mod safe_copy_driver;
 pub mod settings;
 pub mod slot;
 pub mod table;

@@ -26,6 +26,7 @@ pub mod members;
 pub mod pipeline;
 pub mod producer_ids;
 pub mod requests;
+mod safe_copy;
 mod schemas;
 pub mod throttle;
 mod tier;

@@ -1,6 +1,6 @@
 //! VltavaManage: the balancer, decommissions and undelete.
 
-use super::{Admin, AdminError, ClientProperties, partitions::address};
+use super::{Address, Admin, AdminError, ClientProperties, partitions::address};
 use crate::wire::manage::{self, ManageRequest, ManageResponse};
 
 impl Admin {
@@ -27,6 +27,11 @@ impl Admin {
             software: manage::SOFTWARE,
             ..*self
         }
+    }
+
+    /// A client of one broker for VltavaSync. As with a scrub, a broker that is down is a result.
+    pub(super) fn sync_client(&self, broker: Address) -> Self {
+        Self { software: manage::SOFTWARE, ..self.scrub_client(broker) }
     }
 
     /// From now on any node but `except` may be asked, so that a long wait outlasts the first one.

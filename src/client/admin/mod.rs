@@ -18,6 +18,7 @@ mod manage;
 pub mod partitions;
 mod properties;
 pub mod rules;
+pub mod safe_copies;
 pub mod scram;
 pub mod scrubbers;
 pub mod share_groups;

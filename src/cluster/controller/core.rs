@@ -386,6 +386,7 @@ impl Turn<'_> {
             SubmitCommand::KeepMarker(c) => self.keep_marker(c),
             SubmitCommand::Restore(c) => self.restore(&c),
             SubmitCommand::DescribeQuorum(_)
+            | SubmitCommand::HandOver(_)
             | SubmitCommand::AddVoter(_)
             | SubmitCommand::RemoveVoter(_)
             | SubmitCommand::UpdateVoter(_) => {

@@ -160,6 +160,7 @@ apis! {
     VltavaSchemas = 22095, 0..=0, Some(0);
     VltavaActAs = 22096, 0..=0, Some(0);
     VltavaPasswords = 22097, 0..=0, Some(0);
+    VltavaSync = 22098, 0..=0, Some(0);
 }
 
 impl ApiKey {

@@ -24,6 +24,7 @@ pub mod frame;
 pub mod manage;
 pub mod metadata_log;
 pub mod records;
+pub mod safe_copy;
 #[cfg(any(test, feature = "sim"))]
 pub mod sample;
 #[doc(hidden)]

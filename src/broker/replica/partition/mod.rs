@@ -18,6 +18,7 @@ mod leader_test;
 mod mirror;
 mod read;
 mod report;
+pub mod safe_copy;
 mod tiered;
 pub mod timed;
 mod truncation;
@@ -270,9 +271,7 @@ impl Partition {
         self.flush = Flush::Idle;
         match done {
             Ok(mark) => {
-                self.log.flushed(mark, now);
-                self.tell_flushed();
-                self.advance(now.mono);
+                self.note_flushed(mark, now);
                 again
             }
             Err(_) => {
@@ -280,6 +279,13 @@ impl Partition {
                 false
             }
         }
+    }
+
+    /// A ticket of this log was synced.
+    pub(super) fn note_flushed(&mut self, mark: FlushMark, now: Now) {
+        self.log.flushed(mark, now);
+        self.tell_flushed();
+        self.advance(now.mono);
     }
 
     /// Tells who waits for the disk, leader or follower.

@@ -252,6 +252,7 @@ pub(crate) static ROWS: &[Row] = rows! {
     VltavaTier: audited, Never, in_time!(super::tier::tier);
     VltavaSchemas: unaudited, Never, in_time!(super::schemas::schemas);
     VltavaPasswords: unaudited, Never, at_once!(super::users::passwords);
+    VltavaSync: unaudited, Never, in_time!(super::safe_copy::sync);
 };
 
 /// Topics that brokers keep for themselves (`Topic.java`).

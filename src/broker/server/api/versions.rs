@@ -52,9 +52,10 @@ pub(crate) fn api_versions(
             .filter(|r| match r.key {
                 ApiKey::VltavaScrub => request.client_software_name == scrub::SOFTWARE,
                 ApiKey::VltavaSchemas => false,
-                ApiKey::VltavaManage | ApiKey::VltavaTier | ApiKey::VltavaPasswords => {
-                    request.client_software_name == manage::SOFTWARE
-                }
+                ApiKey::VltavaManage
+                | ApiKey::VltavaTier
+                | ApiKey::VltavaPasswords
+                | ApiKey::VltavaSync => request.client_software_name == manage::SOFTWARE,
                 _ => true,
             })
             .map(advertised)

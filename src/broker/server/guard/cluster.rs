@@ -56,6 +56,7 @@ use crate::{
         versions::{ApiVersionsRequest, ApiVersionsResponse},
     },
     wire::manage::{self, ManageRequest, ManageResponse},
+    wire::safe_copy::{SyncReplica, SyncRequest, SyncResponse},
     wire::schemas::{SchemasRequest, SchemasResponse},
     wire::scrub::{ScrubRange, ScrubRequest, ScrubResponse, action},
     wire::tier::{self, TierRequest, TierResponse},
@@ -376,5 +377,35 @@ impl Guarded for ScrubRequest {
         let error_message =
             Some(format!("authorization failed: {} needs {needed}", access.principal));
         Verdict::Refused(ScrubResponse { error_code, error_message, ..Default::default() })
+    }
+}
+
+/// It changes no data, and shows the offsets that ListOffsets does.
+impl Guarded for SyncRequest {
+    fn guard(&mut self, access: &Arc<Access>) -> Verdict<SyncResponse> {
+        if access.cluster(Operation::ClusterAction) {
+            return Verdict::Pass;
+        }
+
+        // This node may have the replica before its image has the topic.
+        let may_describe = |replica: &SyncReplica| {
+            let topic = access.image.topics().by_id(replica.topic_id);
+            access.topic(Operation::Describe, topic.map_or("*", |topic| &topic.name))
+        };
+        let (error_code, resource) = if !access.cluster(Operation::Describe) {
+            (ClusterAuthorizationFailed, "the cluster")
+        } else if !self.replicas.iter().all(may_describe) {
+            (ErrorCode::TopicAuthorizationFailed, "the topics")
+        } else {
+            return Verdict::Pass;
+        };
+
+        let message =
+            format!("authorization failed: {} needs Describe on {resource}", access.principal);
+        Verdict::Refused(SyncResponse {
+            error_code,
+            error_message: Some(message),
+            replicas: vec![],
+        })
     }
 }

@@ -180,6 +180,7 @@ impl Life {
             report_version: wishes.report_version,
             report: (wishes.report_version != self.confirmed_report).then(|| wishes.report.clone()),
             witness: wishes.witness.clone(),
+            hands_over: false,
         }
     }
 
