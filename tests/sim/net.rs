@@ -10,7 +10,7 @@ use vltava_app::{
     base::{ErrorCode, LeaderEpoch, Offset, PartitionId, Uuid},
     controller::{Command, Reply},
     coordinator::{group::offsets::calls::EndTxnCall, transaction::records::TopicPartition},
-    replica::partition::follower::FetchPosition,
+    replica::{handover::schedule::SyncCall, partition::follower::FetchPosition},
     share::{
         acknowledge::AckBatch,
         acquire::{AcquireMode, Acquired},
@@ -144,6 +144,14 @@ pub enum Message {
         req: u64,
         result: Result<(), ErrorCode>,
     },
+    /// A leader asks for a safe copy.
+    Sync {
+        call: SyncCall,
+    },
+    /// The copy is safe. Other results are not sent: the leader asks again.
+    Synced {
+        call: SyncCall,
+    },
     Ask {
         req: u64,
         command: Command,
@@ -232,6 +240,8 @@ impl Message {
                 short(format!("ShareAck {req} {} {member} {acks:?} leaves={leaves}", key.1))
             }
             Self::ShareAcked { req, result } => format!("ShareAcked {req} {result:?}"),
+            Self::Sync { call } => format!("Sync {:?}", call.replica),
+            Self::Synced { call } => format!("Synced {:?}", call.replica),
             Self::Ask { req, command } => format!("Ask {req} {}", name_of(command)),
             Self::Answer { req, .. } => format!("Answer {req}"),
         }

@@ -43,6 +43,7 @@ pub struct Oracle {
     pub compaction: Compaction,
     pub shares: ShareOracle,
     pub names: Names,
+    pub planned: crate::invariants::planned::Planned,
     /// The last offset of a group that a client was told is committed.
     pub floors: BTreeMap<u64, Offset>,
     /// Ends that producers were told of, and commits of members.

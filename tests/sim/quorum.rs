@@ -316,6 +316,7 @@ impl World {
             let update = self.quorum.truth.load_batch(at, &records).unwrap().unwrap();
             self.quorum.log.push(Entry { at, records });
             self.check_metadata(&update.delta);
+            self.check_planned(&update.delta);
         }
         let end = self.quorum.image().position.offset;
         for broker in 0..self.brokers.len() {

@@ -32,26 +32,23 @@ use crate::{
         boot::World,
         certificates, dirs,
         identity::Directories,
-        loading, mirror,
+        leader_tasks, loading, mirror,
         offsets_log::{OFFSETS_TOPIC, ReplicaOffsetsLog, TRANSACTIONS_TOPIC},
         publish::{Publisher, watch_stalls},
         selftest, share_broker, sockets, tier_driver,
         txn_broker::LateBroker,
-        usage_driver, watchers, witness_driver,
+        usage_driver, watchers,
     },
     os::limits,
     quorum::{MetadataSource, Subscription},
     replica::{
         cleaner_driver::{CleanerDriver, CleanerSettings},
-        cut_off_driver,
         dirs::{moves_driver, space_driver},
         fetcher::{
             fetch_driver::{FetchTerms, Fetchers},
             frames::FetchSize,
         },
         integrity::{ScrubSettings, Scrubber, ScrubberInit},
-        isr_driver::IsrDriver,
-        kept_markers_driver, late_txns_driver, lease_driver,
         table::{Dir, ReplicaTable},
         upkeep_driver::{self, Intervals},
     },
@@ -226,23 +223,7 @@ pub(crate) async fn start(
         reconfigured: Arc::clone(&reconfigured),
     };
     let following = tokio::spawn(follower.run(subscription, stopping.clone()));
-    let isr = IsrDriver {
-        table: Arc::clone(&replicas),
-        client: broker.controller.clone(),
-        epoch: broker.lifecycle.watch_epoch(),
-        lag_max: Duration::from_millis(config.replica.lag_time_max_ms.try_into().unwrap_or(0)),
-    };
-    isr.start(&mut tasks, stopping.clone());
-    let timeout_max_ms = i64::from(config.transaction.max_timeout_ms);
-    let (table, ending) = (Arc::clone(&replicas), stopping.clone());
-    late_txns_driver::start(&mut tasks, table, timeout_max_ms, ending);
-    let answered = broker.lifecycle.answered();
-    let session = u64::try_from(config.cluster.session_timeout_ms).unwrap_or(0);
-    let (table, session) = (Arc::clone(&replicas), Duration::from_millis(session));
-    cut_off_driver::start(&mut tasks, table, answered, session, stopping.clone());
-    let (lease, published) = (broker.lifecycle.lease(), broker.published.subscribe());
-    tasks.spawn(lease_driver::run(Arc::clone(&replicas), lease, published.clone()));
-    tasks.spawn(kept_markers_driver::run(Arc::clone(&replicas), published));
+    leader_tasks::start(&mut tasks, &broker, &stopping);
     let whose = Arc::clone(&broker);
     let said = move |topic, partition| {
         let image = whose.image();
@@ -268,9 +249,7 @@ pub(crate) async fn start(
     tasks.spawn(selftest::dial_back(Arc::clone(&broker)));
     tier_driver::start(&mut tasks, &broker);
     tasks.spawn(usage_driver::run(Arc::clone(&broker)));
-    if witness_driver::is_enabled(config) {
-        tasks.spawn(witness_driver::run(Arc::clone(&broker)));
-    }
+    leader_tasks::watch_peers(&mut tasks, &broker);
     Ok(RunningBroker { broker, registry, listeners, stop, following, cleaner, tasks, fatal })
 }
 

@@ -9,7 +9,9 @@ mod dirs;
 #[cfg(test)]
 mod dynamic_test;
 pub(crate) mod identity;
+mod isolation_driver;
 mod issuers_driver;
+mod leader_tasks;
 pub mod loading;
 mod mirror;
 mod moved;

@@ -2,15 +2,19 @@
 
 use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
+use tokio::time::Instant;
+
 use crate::{
     base::{ErrorCode, blocking::CHECK_INTERVAL},
     controller::BrokerState,
     log::LogDir,
     node::{boot::RunningNode, broker::RunningBroker, signals::Signals},
-    replica::{table::ReplicaTable, upkeep_driver},
+    replica::{handover, table::ReplicaTable, upkeep_driver},
     server::Broker,
 };
 
+/// Followers have so long to catch up even where the broker is not to wait for replicas.
+const DRAIN_MIN: Duration = Duration::from_secs(1);
 /// Once a controlled shutdown is forced, or was granted, leaders have so long to move.
 const LEADERS_MOVE_MAX: Duration = Duration::from_secs(10);
 /// Added for each replica, because the controller writes a record for each.
@@ -85,6 +89,8 @@ async fn stop_broker(running: RunningBroker, dirs: &[Arc<LogDir>], signals: &mut
     let RunningBroker { broker, listeners, stop, following, cleaner, mut tasks, .. } = running;
     if broker.settings.cluster.controlled_shutdown {
         leave(&broker, signals).await;
+    } else {
+        handover::drain::log_records_at_risk(&broker.replicas);
     }
     let replicas = Arc::clone(&broker.replicas);
     tokio::select! {
@@ -133,18 +139,25 @@ async fn turn_away(replicas: &ReplicaTable) {
     }
 }
 
-/// Has the controller move what this broker leads.
+/// Lets the followers catch up, and has the controller move what this broker leads.
 async fn leave(broker: &Broker, signals: &mut Signals) {
     let cluster = &broker.settings.cluster;
     let state = broker.lifecycle.state();
-    if !cluster.controlled_shutdown_force {
+    let wait = u64::try_from(cluster.controlled_shutdown_wait_ms).unwrap_or(0);
+    let wait = Duration::from_millis(if cluster.controlled_shutdown_force { 0 } else { wait });
+
+    let began = Instant::now();
+    let drain = handover::driver::drain(&broker.replicas);
+    let is_hurried = matches!(within(wait.max(DRAIN_MIN), signals, drain).await, End::Signal);
+    handover::drain::log_records_at_risk(&broker.replicas);
+
+    if !cluster.controlled_shutdown_force && !is_hurried {
         broker.lifecycle.begin_controlled_shutdown();
-        let wait = u64::try_from(cluster.controlled_shutdown_wait_ms).unwrap_or(0);
         let mut allowed = state.clone();
         let allowed = allowed.wait_for(|s| {
             matches!(s, BrokerState::PendingControlledShutdown | BrokerState::ShuttingDown)
         });
-        match within(Duration::from_millis(wait), signals, allowed).await {
+        match within(wait.saturating_sub(began.elapsed()), signals, allowed).await {
             End::Done => {}
             End::TimeUp => {
                 tracing::warn!("Stopping although partitions fall below min.insync.replicas");

@@ -100,8 +100,9 @@ impl Witness {
     }
 }
 
-/// Probes until the task is dropped.
-pub(super) async fn run(broker: Arc<Broker>) {
+/// Probes until the task is dropped. `unreachable` has the silent brokers while no controller
+/// responds either.
+pub(super) async fn run(broker: Arc<Broker>, unreachable: watch::Sender<Vec<NodeId>>) {
     let answered = broker.lifecycle.answered();
     let mut witness =
         Witness { broker: Arc::clone(&broker), peers: BTreeMap::new(), tasks: JoinSet::new() };
@@ -128,6 +129,10 @@ pub(super) async fn run(broker: Arc<Broker>) {
         }
         broker.lifecycle.set_silent_brokers((!witness.peers.is_empty()).then_some(&silent));
         let is_alone = answered.borrow().is_some_and(|at| at + CUT_OFF + slack <= now);
+        let lost: Vec<_> = silent.iter().map(|(id, _)| *id).filter(|_| is_alone).collect();
+        if *unreachable.borrow() != lost {
+            unreachable.send_replace(lost);
+        }
         if is_alone && !silent.is_empty() {
             turn_away(&broker.replicas, CUT_OFF + slack);
         }

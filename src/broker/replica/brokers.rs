@@ -11,6 +11,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 
+use super::{handover::schedule, isolation::Isolation};
 use crate::{
     base::{Mono, NodeId, TopicPartition},
     metadata::{self, kept_markers::KeptMarkers},
@@ -33,6 +34,8 @@ pub struct Brokers {
     kept_markers: ArcSwap<KeptMarkers>,
     /// Local leaders that have yet to write theirs.
     lacking_markers: Mutex<BTreeSet<TopicPartition>>,
+    pub(super) handovers: schedule::Shared,
+    pub(super) isolation: Isolation,
 }
 
 impl Brokers {
@@ -48,6 +51,8 @@ impl Brokers {
             holding: Mutex::default(),
             kept_markers: ArcSwap::default(),
             lacking_markers: Mutex::default(),
+            handovers: schedule::Shared::default(),
+            isolation: Isolation::default(),
         })
     }
 

@@ -11,8 +11,9 @@
 //! 4. `log/log/append` writes once: a patched 16-byte prefix (base offset, length, leader epoch,
 //!    all outside the CRC), then the rest from the request's buffer. The lock is released. So far
 //!    everything runs in connection order, on the thread that read the frame.
-//! 5. acks=0 completes, and acks=1 if the broker has its lease (`replica/lease`). acks=all waits in
-//!    `replica/waiters` for the high watermark, and in durable mode for the flushed offset too.
+//! 5. acks=0 completes, and acks=1 if the broker has its lease (`replica/lease`) and is not handing
+//!    over (`replica/handover`). acks=all waits in `replica/waiters` for the high watermark, and in
+//!    durable mode for the flushed offset too.
 //! 6. `net/conn` sends responses in request order.
 //!
 //! # Decisions
@@ -38,7 +39,9 @@ pub mod cut_off_driver;
 pub mod dirs;
 pub mod fetcher;
 mod flushes;
+pub mod handover;
 pub mod integrity;
+pub mod isolation;
 pub mod isr_driver;
 pub mod isr_queue;
 #[doc(hidden)]

@@ -13,7 +13,10 @@ use std::{
     collections::BTreeMap,
     hash::{DefaultHasher, Hash as _, Hasher as _},
     mem::take,
-    sync::{Mutex, PoisonError},
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use crate::{
@@ -27,7 +30,11 @@ const REJECTIONS_KEPT: usize = 4096;
 
 /// The rejected batches of one connection.
 #[derive(Debug, Default)]
-pub struct Pipeline(Mutex<Rejections>);
+pub struct Pipeline {
+    rejections: Mutex<Rejections>,
+    /// An isolated broker has sent the client away: see `api/isolated`.
+    is_sent_away: AtomicBool,
+}
 
 /// By a hash of topic, partition and producer: the topic may not exist, so its name can have any
 /// length. A collision costs one retry.
@@ -44,6 +51,14 @@ struct Rejection {
 }
 
 impl Pipeline {
+    pub(super) fn note_sent_away(&self) {
+        self.is_sent_away.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn take_sent_away(&self) -> bool {
+        self.is_sent_away.swap(false, Ordering::Relaxed)
+    }
+
     /// Calls `append`, unless `records` directly follow a batch that has to be sent again.
     pub(super) fn in_order<T>(
         &self,
@@ -61,7 +76,7 @@ impl Pipeline {
             hasher.finish()
         };
         // Not held across the append, which may hang on a disk.
-        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.rejections.lock().unwrap_or_else(PoisonError::into_inner);
         let before = lock().remove(key).filter(|r| r.next_sequence == header.base_sequence);
         let done = before.map_or_else(append, |before| {
             let message = "the producer's previous batch was rejected: retry both, in order";

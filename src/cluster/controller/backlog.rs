@@ -115,7 +115,8 @@ impl Turn<'_> {
                 }
             };
             known = Some((id, rules));
-            if let Some(change) = self.changed(topic, number, rules, effect) {
+            let Some(change) = self.changed(topic, number, rules, effect) else { continue };
+            if work.task != Task::Prefer || self.defer_to_leader(&change).is_none() {
                 self.draft.push(Record::PartitionChange(change));
             }
         }

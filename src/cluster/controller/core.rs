@@ -13,6 +13,7 @@ use super::{
     command::{Command, Outcome, Refusal, Reply, SubmitCommand},
     draft::Draft,
     index::Index,
+    partitions::handover::Handovers,
     schema::ConfigSchema,
     turn::Turn,
 };
@@ -74,6 +75,7 @@ struct Active {
     backlog: Backlog,
     balancer: Balancer,
     witnesses: Witnesses,
+    handovers: Handovers,
     next_rebalance: Mono,
     next_unclean: Mono,
     /// When delegation tokens are looked through; never, while there are none.
@@ -142,6 +144,7 @@ impl Core {
             backlog: Backlog::default(),
             balancer: Balancer::new(image, self.policy, now.mono),
             witnesses: Witnesses::new(now.mono),
+            handovers: Handovers::default(),
             next_rebalance: every(self.settings.rebalance_interval_ms),
             next_unclean: every(Some(self.settings.unclean_interval_ms)),
             next_tokens: if image.tokens().is_empty() { Mono::NEVER } else { now.mono },
@@ -337,6 +340,7 @@ impl Core {
             voters: &self.voters,
             balancer: &mut active.balancer,
             witnesses: &mut active.witnesses,
+            handovers: &mut active.handovers,
             sessions: &mut active.sessions,
             reports: &mut active.reports,
             index: &active.index,
@@ -369,6 +373,7 @@ impl Turn<'_> {
             SubmitCommand::AllocateProducerIds(c) => self.allocate_producer_ids(&c),
             SubmitCommand::UpdateFeatures(c) => self.update_features(&c),
             SubmitCommand::AlterPartition(c) => self.alter_partition(&c),
+            SubmitCommand::HandOver(c) => self.hand_over(&c),
             SubmitCommand::AssignReplicasToDirs(c) => self.assign_replicas_to_dirs(&c),
             SubmitCommand::ElectLeaders(c) => self.elect_leaders(&c),
             SubmitCommand::AlterPartitionReassignments(c) => self.alter_partition_reassignments(&c),
@@ -386,7 +391,6 @@ impl Turn<'_> {
             SubmitCommand::KeepMarker(c) => self.keep_marker(c),
             SubmitCommand::Restore(c) => self.restore(&c),
             SubmitCommand::DescribeQuorum(_)
-            | SubmitCommand::HandOver(_)
             | SubmitCommand::AddVoter(_)
             | SubmitCommand::RemoveVoter(_)
             | SubmitCommand::UpdateVoter(_) => {

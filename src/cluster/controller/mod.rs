@@ -43,8 +43,9 @@ pub use drivers::{
     carrier_driver::{Carrier, ClientRequest},
     client_driver::{ClientError, ControllerClient},
     core_driver::{ControllerDriver, ControllerHandle},
-    lifecycle_driver::{BrokerLifecycle, BrokerSettings, BrokerState},
+    lifecycle_driver::{BrokerLifecycle, BrokerSettings, BrokerState, wanted_leaders},
     registration_driver::{ControllerRegistration, ControllerSettings},
     service_driver,
 };
+pub use partitions::handover::required_copies;
 pub use schema::{ConfigSchema, EffectiveConfig};

@@ -12,6 +12,7 @@ use super::{
     core::Settings,
     draft::Draft,
     index::Index,
+    partitions::handover::Handovers,
 };
 use crate::{
     base::{ErrorCode, NodeId, Now, Uuid},
@@ -28,6 +29,7 @@ pub(super) struct Turn<'a> {
     pub(super) voters: &'a Voters,
     pub(super) balancer: &'a mut Balancer,
     pub(super) witnesses: &'a mut Witnesses,
+    pub(super) handovers: &'a mut Handovers,
     pub(super) sessions: &'a mut Sessions,
     pub(super) reports: &'a mut Reports,
     /// Over the committed image: what the draft changed is not in it.

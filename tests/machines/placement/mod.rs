@@ -3,6 +3,7 @@
 
 mod balancer;
 mod fleet;
+mod handovers;
 mod leadership;
 mod reachability;
 mod reassignments;

@@ -22,7 +22,7 @@ fn world() -> World {
 }
 
 #[test]
-fn a_partition_moves_when_its_new_replicas_are_in_sync() {
+fn a_partition_moves_when_its_new_replicas_are_safe_copies() {
     let mut w = world();
     assert_eq!(w.reassign("t", 0, Some(&[4, 5, 3])), NONE);
     assert_eq!(lies(&w), (vec![4, 5, 3, 1, 2], vec![4, 5], vec![1, 2]));
@@ -31,7 +31,8 @@ fn a_partition_moves_when_its_new_replicas_are_in_sync() {
     assert_eq!(w.moves(), [under_way]);
     assert_eq!(w.isr("t", 0, &[1, 2, 3, 4]), ErrorCode::None);
     assert_eq!(lies(&w).1, [4, 5], "5 is still missing");
-    assert_eq!(w.isr("t", 0, &[1, 2, 3, 4, 5]), ErrorCode::NewLeaderElected);
+    assert_eq!(w.isr("t", 0, &[1, 2, 3, 4, 5]), ErrorCode::None);
+    assert_eq!(w.confirm("t", 0), ErrorCode::None);
     assert_eq!(lies(&w), (vec![4, 5, 3], vec![], vec![]));
     assert_eq!(w.led("t", 0), (4, vec![3, 4, 5], vec![]));
     assert_eq!(w.moves(), []);
@@ -54,7 +55,8 @@ fn a_smaller_factor_waits_for_every_target() {
     assert_eq!(w.isr("t", 0, &[1, 2]), ErrorCode::None);
     assert_eq!(w.reassign("t", 0, Some(&[2, 3])), NONE);
     assert_eq!(lies(&w), (vec![2, 3, 1], vec![], vec![1]), "3 is not in sync yet");
-    assert_eq!(w.isr("t", 0, &[1, 2, 3]), ErrorCode::NewLeaderElected);
+    assert_eq!(w.isr("t", 0, &[1, 2, 3]), ErrorCode::None);
+    assert_eq!(w.confirm("t", 0), ErrorCode::None);
     assert_eq!(lies(&w), (vec![2, 3], vec![], vec![]));
     assert_eq!(w.led("t", 0), (2, vec![2, 3], vec![]));
 }
@@ -100,6 +102,7 @@ fn another_target_replaces_the_first() {
     assert_eq!(w.reassign("t", 0, Some(&[2, 5, 4])), NONE);
     assert_eq!(lies(&w), (vec![2, 5, 4, 1, 3], vec![4, 5], vec![1, 3]));
     assert_eq!(w.reassign("t", 0, Some(&[1, 2, 3])), NONE, "back by naming where it was");
+    assert_eq!(w.confirm("t", 0), ErrorCode::None);
     assert_eq!(lies(&w), (vec![1, 2, 3], vec![], vec![]));
     assert_eq!(w.led("t", 0), (1, vec![1, 2, 3], vec![]));
 }
@@ -134,6 +137,7 @@ fn replicas_that_went_are_not_eligible() {
     w.kill(2);
     assert_eq!(w.led("t", 0), (1, vec![1, 3], vec![2]));
     assert_eq!(w.reassign("t", 0, Some(&[1, 3])), NONE);
+    assert_eq!(w.confirm("t", 0), ErrorCode::None);
     assert_eq!(lies(&w), (vec![1, 3], vec![], vec![]));
     assert_eq!(w.led("t", 0), (1, vec![1, 3], vec![]), "2 holds nothing any more");
 }
@@ -144,7 +148,8 @@ fn a_move_that_ends_with_only_the_new_replica_in_sync_is_a_clean_election() {
     w.create("t", &[&[1, 2]]);
     w.kill(2);
     assert_eq!(w.reassign("t", 0, Some(&[3, 2])), NONE);
-    assert_eq!(w.isr("t", 0, &[1, 3]), ErrorCode::NewLeaderElected);
+    assert_eq!(w.isr("t", 0, &[1, 3]), ErrorCode::None);
+    assert_eq!(w.confirm("t", 0), ErrorCode::None);
     assert_eq!((w.led("t", 0), w.partition("t", 0).unclean_epoch()), ((3, vec![3], vec![]), None));
 }
 

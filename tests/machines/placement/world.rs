@@ -53,6 +53,8 @@ pub(crate) struct World {
     policy: Policy,
     /// Records of each entry that was committed.
     pub(crate) entries: Vec<usize>,
+    /// Whether the brokers run a version that hands over.
+    pub(crate) hands_over: bool,
     /// The life of each broker.
     lives: BTreeMap<i32, i32>,
     /// Each broker's replica report and its version. Brokers without one run an older release.
@@ -118,6 +120,7 @@ impl World {
             elr,
             policy: Policy::default(),
             entries: Vec::new(),
+            hands_over: false,
             lives: BTreeMap::new(),
             reports: BTreeMap::new(),
         };
@@ -205,7 +208,12 @@ impl World {
         while self.now_ms < end {
             self.now_ms = end.min(self.now_ms + 2000);
             for b in brokers {
-                self.beat(*b);
+                for wanted in self.beat(*b).wanted_leaders {
+                    let id = Uuid(wanted.topic_id[..].try_into().unwrap());
+                    let topic = &self.image().topics().by_id(id).unwrap().name;
+                    let successor = Some(wanted.successor);
+                    self.hand_over(self.proposal(topic, wanted.partition, &[], successor));
+                }
             }
             while self.deadline_ms().is_some_and(|at| at <= self.now_ms) {
                 self.tick();
@@ -267,6 +275,7 @@ impl World {
             metadata_offset: self.image().position.offset,
             report_version: self.reports.get(&broker).map_or(0, |(version, _)| *version),
             report: self.reports.get(&broker).map(|(_, report)| report.clone()),
+            hands_over: self.hands_over,
             ..pb::HeartbeatRequest::default()
         }
     }
@@ -365,6 +374,44 @@ impl World {
             Some(SubmitBody::AlterPartition(b)) => code(b.partitions[0].error),
             other => panic!("{other:?}"),
         }
+    }
+
+    /// What the leader sends to hand over.
+    pub(crate) fn proposal(
+        &self,
+        topic: &str,
+        partition: i32,
+        safe_copies: &[i32],
+        successor: Option<i32>,
+    ) -> pb::HandOver {
+        let p = self.partition(topic, partition);
+        let member = |id: i32| pb::IsrMember { broker_id: id, broker_epoch: self.epoch_of(id) };
+        let item = pb::HandOverItem {
+            topic_id: Bytes::copy_from_slice(&self.topic_id(topic).0),
+            partition,
+            leader_epoch: p.leader_epoch,
+            partition_epoch: p.partition_epoch,
+            safe_copies: safe_copies.iter().copied().map(member).collect(),
+            successor: successor.map(member),
+        };
+        let pb::IsrMember { broker_id, broker_epoch } = member(p.leader.unwrap().0);
+        pb::HandOver { broker_id, broker_epoch, partitions: vec![item] }
+    }
+
+    pub(crate) fn hand_over(&mut self, proposal: pb::HandOver) -> ErrorCode {
+        match self.submit(SubmitCommand::HandOver(proposal)).reply {
+            Some(SubmitBody::Results(b)) => code(b.results[0].error),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// The leader confirms that the ISR has safe copies, and hands over if it is being removed.
+    pub(crate) fn confirm(&mut self, topic: &str, partition: i32) -> ErrorCode {
+        let p = self.partition(topic, partition);
+        let stays = |n: &NodeId| p.isr.contains(n) && !p.removing().contains(n);
+        let first = p.replicas.iter().copied().find(stays);
+        let successor = first.filter(|_| !stays(&p.leader.unwrap())).map(|n| n.0);
+        self.hand_over(self.proposal(topic, partition, &numbers(&p.isr), successor))
     }
 
     /// The broker says in which directory its replica lies.

@@ -5,9 +5,17 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use vltava_app::{base::ErrorCode, testing::batches::Batch, wire::api::produce::ProduceRequest};
+use vltava_app::{
+    base::ErrorCode,
+    testing::batches::Batch,
+    wire::api::{
+        fetch::{FetchPartition, FetchRequest, FetchTopic},
+        metadata::MetadataRequest,
+        produce::ProduceRequest,
+    },
+};
 
-use crate::harness::{Cluster, Node, eventually, requests};
+use crate::harness::{Cluster, Node, Raw, eventually, requests};
 
 /// Longer than a lease, and shorter than the witnesses' silence.
 const LAPSE: Duration = Duration::from_millis(600);
@@ -59,4 +67,41 @@ fn writes_need_either_the_controller_or_the_followers() {
         assert_eq!(held.join().unwrap(), ErrorCode::None);
     });
     follower.thaw();
+}
+
+#[tokio::test]
+async fn a_leader_that_is_cut_off_sends_its_clients_away() {
+    let cluster = Cluster::of(3, "");
+    let (leader, others) = cluster.nodes.split_first().unwrap();
+    leader.place("t", &[&[1, 2, 3]]);
+    leader.place("alone", &[&[1]]);
+    let mut client = Raw::connect(leader).await;
+    let leaders = || ["t", "alone"].map(|topic| leader.partition(topic, 0).unwrap().leader_id);
+
+    others.iter().for_each(Node::freeze);
+    eventually("it names no leader where another can be elected", || leaders() == [-1, 1]);
+    let partitions = vec![FetchPartition::default()];
+    let topics = vec![FetchTopic { topic: "t".to_owned(), partitions, ..Default::default() }];
+    let fetched = leader.ask(&FetchRequest { topics, ..Default::default() }, 12);
+    assert_eq!(fetched.responses[0].partitions[0].error_code, ErrorCode::NotLeaderOrFollower);
+
+    let request = MetadataRequest::default();
+    assert_eq!(client.ask(&request, 12).await.brokers.len(), 3);
+    assert!(client.try_ask(&request, 12).await.is_err(), "it must ask another broker");
+
+    others.iter().for_each(Node::thaw);
+    eventually("it names a leader again", || leaders()[0] > 0);
+}
+
+#[test]
+fn the_last_broker_of_a_cluster_serves_reads() {
+    let mut cluster = Cluster::of(3, "");
+    cluster.node(1).place("t", &[&[1, 2, 3]]);
+    cluster.node(1).produce("t", 3, 10);
+    // Together, so that the ISR keeps both.
+    cluster.nodes[1..].iter().for_each(Node::freeze);
+    cluster.nodes[1..].iter_mut().for_each(Node::kill);
+
+    sleep(Duration::from_secs(3));
+    assert_eq!(cluster.node(1).keys("t", 3), ["0", "1", "2"]);
 }

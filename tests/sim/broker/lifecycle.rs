@@ -11,7 +11,7 @@ use vltava_app::{
     },
     metadata::features,
     pb::controller as pb,
-    replica::upkeep_driver,
+    replica::{handover::schedule, upkeep_driver},
 };
 
 use crate::{
@@ -41,6 +41,7 @@ impl World {
     pub fn speak_up(&mut self, b: usize) {
         let (id, dir) = (self.brokers[b].id.0, self.brokers[b].dir_id);
         let witness = self.witness(b);
+        let is_drained = self.drain(b);
         let Some(life) = self.life(b) else { return };
         let bytes = |id: &Uuid| Bytes::copy_from_slice(&id.0);
         if life.epoch < 0 {
@@ -74,7 +75,8 @@ impl World {
             metadata_offset: life.loader.image().position.offset,
             want_fence: false,
             witness,
-            want_shut_down: life.stopping,
+            want_shut_down: is_drained,
+            hands_over: true,
             ..pb::HeartbeatRequest::default()
         };
         self.ask(b, Asked::Heartbeat, Command::Heartbeat(request));
@@ -156,6 +158,7 @@ impl World {
     fn take_heartbeat(&mut self, b: usize, r: &pb::HeartbeatReply) {
         self.renew_lease(b, r);
         let Some(life) = self.life(b) else { return };
+        schedule::want(&life.table, &r.wanted_leaders);
         if r.error == i32::from(ErrorCode::StaleBrokerEpoch.code()) {
             // Another process has taken its id, or what was left of its last life: it registers anew.
             (life.previous_epoch, life.epoch) = (life.epoch, -1);

@@ -4,6 +4,7 @@
 
 pub mod cleaner;
 pub mod follow;
+pub mod handover;
 pub mod led_shards;
 pub mod led_shards_load;
 pub mod lifecycle;
@@ -44,6 +45,7 @@ use crate::{
     broker::{
         cleaner::Cleaner,
         follow::{Following, Proposals},
+        handover::Handovers,
         led_shards::Coordination,
         machine::Kind,
         serve::Parked,
@@ -79,6 +81,8 @@ pub enum BrokerEvent {
     Isr,
     /// It is time to send what is to be proposed.
     Propose,
+    /// A handover is due.
+    Handover,
     /// The next step of loading a coordinator's shard.
     Load { kind: Kind, partition: PartitionId },
     /// It is time to look at the deadlines of coordinators.
@@ -158,6 +162,7 @@ pub struct Life {
     pub asked: BTreeMap<u64, Asked>,
     pub parked: Vec<Parked>,
     pub following: Following,
+    pub handovers: Handovers,
     pub seen: BTreeMap<Key, Seen>,
     /// Under which epoch it was last looked at as a leader that serves.
     pub serves: BTreeMap<Key, i32>,
@@ -349,6 +354,7 @@ impl World {
             asked: BTreeMap::new(),
             parked: Vec::new(),
             following: Following::default(),
+            handovers: Handovers::default(),
             seen: BTreeMap::new(),
             serves: BTreeMap::new(),
             coordination,
@@ -416,6 +422,7 @@ impl World {
             }
             BrokerEvent::Isr => self.look_after_isr(b),
             BrokerEvent::Propose => {}
+            BrokerEvent::Handover => self.handover_is_due(b),
             BrokerEvent::Load { kind, partition } => self.load(b, kind, partition),
             BrokerEvent::ShareUnanswered { req } => self.share_unanswered(b, req),
             BrokerEvent::Clean => self.clean(b),
@@ -464,6 +471,8 @@ impl World {
             Message::ShareAck { req, key, member, acks, leaves, .. } => {
                 self.serve_share_ack(b, (from, req), (key, member), &acks, leaves);
             }
+            Message::Sync { call } => self.serve_sync(b, from, call),
+            Message::Synced { call } => self.life(b).iter().for_each(|l| call.confirm(&l.table)),
             Message::Ask { .. }
             | Message::ShareFetched { .. }
             | Message::ShareAcked { .. }
@@ -535,6 +544,7 @@ impl World {
         self.propose_isr(b);
         self.look_for_leaders(b);
         self.observe(b);
+        self.run_handovers(b);
         self.release_parked(b);
         self.watch_led_shards(b);
         self.release_marks(b);

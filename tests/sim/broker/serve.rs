@@ -100,6 +100,8 @@ impl World {
         if all {
             self.observe(b);
             self.check_acknowledged(b, key, base, records);
+        } else {
+            self.check_acked_alone(b, key, base);
         }
         self.send(Place::Broker(b), to, Message::Produced { req, result: Ok(base) });
     }

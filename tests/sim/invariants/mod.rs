@@ -13,6 +13,7 @@ mod lease;
 mod metadata;
 pub mod names;
 mod one_value;
+pub mod planned;
 mod progress;
 mod sequences;
 mod sessions;

@@ -1,4 +1,5 @@
-//! Responses to `acks=1` that wait because the broker's lease has lapsed: see `replica/lease`.
+//! Responses to `acks=1` that wait for followers, because the broker's lease has lapsed
+//! (`replica/lease`), or because it is about to give the partition away (`replica/handover`).
 
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ impl Partition {
         now: Mono,
     ) -> Option<oneshot::Receiver<Committed>> {
         if self.safe_below(now) > offset {
+            self.note_acked(offset);
             return self.await_flushed(offset);
         }
         let (sender, receiver) = oneshot::channel();
@@ -26,13 +28,40 @@ impl Partition {
         Some(receiver)
     }
 
-    /// The offset below which records are on every broker that can be the leader now.
-    fn safe_below(&self, now: Mono) -> Offset {
-        match self.leader() {
-            Some(_) if self.brokers.has_lease(now) => Offset::MAX,
-            Some(leader) => leader.rivals_end(self.settings.min_insync_replicas),
-            None => -1,
+    fn note_acked(&mut self, offset: Offset) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.acked_end = leader.acked_end.max(offset.saturating_add(1));
         }
+    }
+
+    /// The ISR size below which any replica may be elected.
+    pub(in crate::replica) fn rivalry(&self) -> usize {
+        match self.settings.unclean_leader_election {
+            true => usize::MAX,
+            false => self.settings.min_insync_replicas,
+        }
+    }
+
+    /// The offset below which records are on every broker that can be the leader now, or is about
+    /// to be.
+    fn safe_below(&mut self, now: Mono) -> Offset {
+        let Some(leader) = self.leader() else { return -1 };
+        let mut safe = match self.brokers.has_lease(now) {
+            true => Offset::MAX,
+            false => leader.rivals_end(self.rivalry()),
+        };
+
+        if let Some(successor) = self.handover.as_ref().and_then(|handover| handover.successor()) {
+            let remote = leader.remotes().iter().find(|r| r.id == successor);
+            safe = safe.min(remote.map_or(-1, |r| r.log_end));
+        }
+
+        if self.brokers.handovers.is_leaving()
+            && let Some((leader, standing)) = self.standing(now)
+        {
+            safe = leader.heirs(&standing).map(|r| r.log_end).fold(safe, Offset::min);
+        }
+        safe
     }
 
     /// Sends the held responses that have become safe.
@@ -40,7 +69,9 @@ impl Partition {
         if self.held.is_empty() {
             return;
         }
-        for (offset, sender) in self.held.reached(self.safe_below(now)) {
+        let safe_below = self.safe_below(now);
+        for (offset, sender) in self.held.reached(safe_below) {
+            self.note_acked(offset);
             if self.settings.durable() && self.log.flushed_offset() <= offset {
                 self.flushed.park(offset.saturating_add(1), sender);
             } else {
@@ -55,7 +86,7 @@ impl Partition {
     /// Whether somebody waits for followers none of which has fetched for `silence`.
     #[must_use]
     pub fn waits_in_vain(&self, now: Mono, silence: Duration) -> bool {
-        let (end, min_isr) = (self.log.log_end_offset(), self.settings.min_insync_replicas);
+        let (end, min_isr) = (self.log.log_end_offset(), self.rivalry());
         let is_alone = |leader: &super::Leader| {
             leader.rivals_end(min_isr) < end && leader.rivals_are_silent(min_isr, now, silence)
         };

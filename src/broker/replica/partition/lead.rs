@@ -93,6 +93,7 @@ impl Partition {
         if begins {
             self.expect_kept_markers();
         }
+        self.assign_handover(registration);
         self.advance(now.mono);
     }
 
@@ -311,11 +312,12 @@ impl Partition {
         }
     }
 
-    fn standing(&mut self, now: Mono) -> Option<(&mut Leader, Standing<'_>)> {
+    pub(super) fn standing(&mut self, now: Mono) -> Option<(&mut Leader, Standing<'_>)> {
         // The log start offset of a tiered partition is in the metadata, which every replica has.
         let required_start = if self.is_tiered() { 0 } else { self.log.log_start_offset() };
         let Role::Leader(leader) = &mut self.role else { return None };
         leader.required_start = required_start;
+        leader.is_leaving = self.brokers.handovers.is_leaving();
         let end = self.log.log_end_offset();
         let durable = self.settings.durable() && !mutant(Mutant::AckBeforeSync);
         let standing = Standing {
@@ -410,6 +412,7 @@ impl Partition {
                 let (in_sync, replicas) = (leader.isr().len(), leader.remotes().len() + 1);
                 self.update_tombstone_hold(in_sync, replicas);
                 self.partition_epoch = partition_epoch;
+                self.wake_handover();
                 self.advance(now.mono);
                 self.wants_proposal(now)
             }

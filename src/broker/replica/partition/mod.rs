@@ -9,6 +9,7 @@ mod answer;
 mod follow;
 pub mod follower;
 mod gaps;
+mod handover;
 mod held;
 mod kept_markers;
 pub mod lead;
@@ -35,8 +36,8 @@ pub use self::{
 };
 use self::{follower::Follower, gaps::Gaps, leader::Leader, report::ReportReason};
 use super::{
-    brokers::Brokers, dirs::moves::FutureReplica, settings::PartitionSettings, waiters::Waiters,
-    wake_up::Listeners,
+    brokers::Brokers, dirs::moves::FutureReplica, handover::machine::Handover,
+    settings::PartitionSettings, waiters::Waiters, wake_up::Listeners,
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mutant, Now, Offset, mutant},
@@ -94,6 +95,8 @@ pub struct Partition {
     /// Kept here too, as a move to another directory replaces the log.
     pub(super) holds_tombstones: bool,
     pub(super) tiered: Option<Box<tiered::Tiered>>,
+    /// Only on a leader, while a move or an election waits for it.
+    pub(super) handover: Option<Box<Handover>>,
 }
 
 /// A flush of this partition.
@@ -143,6 +146,7 @@ impl Partition {
             report_reason: None,
             holds_tombstones: true,
             tiered: None,
+            handover: None,
         }
     }
 
@@ -318,6 +322,7 @@ impl Partition {
     /// Gives up the role; whoever waits is told.
     pub(super) fn stop_leading(&mut self) {
         self.role = Role::None;
+        self.handover = None;
         self.leave_tier_role();
         self.set_report_reason(None);
         self.upstream = None;

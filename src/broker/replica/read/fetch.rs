@@ -23,6 +23,7 @@ use crate::{
     },
     metadata::Image,
     replica::{
+        isolation,
         partition::{Found, Isolation, Reading, Refusal, Served, lead::FollowerRead},
         table::{ReplicaTable, TopicRef},
         traffic::Traffic,
@@ -160,6 +161,12 @@ impl Fetch {
         forgotten: Vec<PartitionFetch>,
     ) -> Result<(Self, Seen), ErrorCode> {
         let (now, entropy) = (table.clock.now(), table.entropy.u64());
+        if let Reader::Follower { replica, .. } = ask.reader
+            && !table.brokers.has_lease(now.mono)
+            && ask.allowed.is_none()
+        {
+            isolation::note_fetch(table, replica, now.mono);
+        }
         let mut shard = table.sessions.route(ask.session, entropy);
         let mut context =
             shard.begin_under(ask.terms(), ask.session, wanted, forgotten, now.mono, entropy)?;
@@ -320,6 +327,9 @@ impl Fetch {
                 match anywhere {
                     true => partition.check_replica(fetch.current_leader_epoch)?,
                     false => partition.check_leader(fetch.current_leader_epoch)?,
+                }
+                if partition.is_disowned(now.mono) {
+                    return Err(ErrorCode::NotLeaderOrFollower.into());
                 }
                 let nearer = rack.as_deref().and_then(|rack| {
                     let image = image.load();

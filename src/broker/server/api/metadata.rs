@@ -1,4 +1,4 @@
-//! Metadata, DescribeCluster, DescribeTopicPartitions: answered from the published image.
+//! Metadata and DescribeTopicPartitions: answered from the published image.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -11,13 +11,12 @@ use crate::{
         acls::{Operation, ResourceKind},
     },
     server::{
-        api::{allowed, creation, is_internal},
-        context::{Admin, Broker, Caller, NodeAddress, Role},
+        api::{allowed, creation, is_internal, isolated},
+        context::{Admin as _, Broker, Caller},
         dispatch::Outcome,
     },
     wire::api::metadata::{
-        Cursor, DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
-        DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
+        Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
         DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
         MetadataRequest, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
         MetadataResponseTopic, TopicRequest,
@@ -40,6 +39,9 @@ pub(crate) fn valid_topic_name(name: &str) -> bool {
 /// Metadata. Topics that are named and missing are created first where that is allowed. An answer
 /// that would name a leader whose connection broke just now waits for the controller's decision.
 pub(crate) fn metadata(broker: &Arc<Broker>, caller: Caller, request: MetadataRequest) -> Outcome {
+    if isolated::must_disconnect(broker, &caller) {
+        return Outcome::Close;
+    }
     if caller.version < TOPIC_IDS_FROM && names_by_id(&request) {
         return caller.ready(&refused(request));
     }
@@ -142,7 +144,7 @@ fn answer(broker: &Broker, caller: &Caller, request: &MetadataRequest) -> Metada
             ..unknown(name.cloned(), id)
         },
     });
-    MetadataResponse {
+    let mut response = MetadataResponse {
         throttle_time_ms: 0,
         brokers: brokers(&image, broker.node_id, &caller.listener),
         cluster_id: Some(broker.cluster_id.to_string()),
@@ -154,7 +156,9 @@ fn answer(broker: &Broker, caller: &Caller, request: &MetadataRequest) -> Metada
             allowed::NOT_ASKED
         },
         error_code: ErrorCode::None,
-    }
+    };
+    isolated::disown(broker, caller, &mut response);
+    response
 }
 
 /// The brokers that clients of `listener` can reach. The last one is fenced while it shuts down, and names
@@ -305,77 +309,6 @@ fn offline(image: &Image, listener: &str, p: &PartitionRegistration) -> Vec<i32>
     p.replicas.iter().filter(|n| !up(**n)).map(|n| n.0).collect()
 }
 
-/// DescribeCluster: the brokers from a broker, the controllers from a controller (KIP-919).
-pub(crate) fn describe_cluster(
-    node: &dyn Admin,
-    caller: &Caller,
-    request: DescribeClusterRequest,
-) -> DescribeClusterResponse {
-    let cluster_id = node.cluster_id().to_owned();
-    if let Some((error_code, message)) = wrong_endpoint(node.role(), caller, request.endpoint_type)
-    {
-        return DescribeClusterResponse {
-            error_code,
-            error_message: Some(message),
-            endpoint_type: request.endpoint_type,
-            cluster_id,
-            ..Default::default()
-        };
-    }
-    let mut nodes = node.nodes(&caller.listener);
-    nodes.retain(|n| request.include_fenced_brokers || !n.fenced);
-    // A controller that clients could not find in the list would only confuse them.
-    let controller_id = node.controller_for_clients();
-    let listed = nodes.iter().any(|n| n.id.0 == controller_id);
-    DescribeClusterResponse {
-        endpoint_type: request.endpoint_type,
-        cluster_id,
-        controller_id: if listed { controller_id } else { -1 },
-        brokers: nodes.into_iter().map(described_node).collect(),
-        cluster_authorized_operations: if request.include_cluster_authorized_operations {
-            caller.cluster_operations()
-        } else {
-            allowed::NOT_ASKED
-        },
-        ..Default::default()
-    }
-}
-
-fn described_node(node: NodeAddress) -> DescribeClusterBroker {
-    let NodeAddress { id, host, port, rack, fenced } = node;
-    DescribeClusterBroker { broker_id: id.0, host, port, rack, is_fenced: fenced }
-}
-
-/// The error if nodes of another kind are asked for than this listener knows.
-fn wrong_endpoint(role: Role, caller: &Caller, asked: i8) -> Option<(ErrorCode, String)> {
-    let name = |kind| match kind {
-        1 => Some("BROKER"),
-        2 => Some("CONTROLLER"),
-        _ => None,
-    };
-    let ours: i8 = match role {
-        Role::Broker => 1,
-        Role::Controller => 2,
-    };
-    // Version 0 has no endpoint types, and so none of their errors.
-    let coded = |code| if caller.version == 0 { ErrorCode::InvalidRequest } else { code };
-    match name(asked) {
-        Some(_) if asked == ours => None,
-        Some(wanted) => Some((
-            coded(ErrorCode::MismatchedEndpointType),
-            format!(
-                "The request was sent to an endpoint of type {}, but we wanted an endpoint of \
-                 type {wanted}",
-                name(ours).unwrap_or_default()
-            ),
-        )),
-        None => Some((
-            coded(ErrorCode::UnsupportedEndpointType),
-            format!("Unsupported endpoint type {asked}"),
-        )),
-    }
-}
-
 /// DescribeTopicPartitions (KIP-966): topics in order of their names, a page at a time.
 pub(crate) fn describe_topic_partitions(
     broker: &Broker,
@@ -482,6 +415,7 @@ mod tests {
             Endpoint, Loader, Position, Record,
             record::{Partition, RegisterBroker},
         },
+        server::{api::describe_cluster::wrong_endpoint, context::Role},
     };
 
     const TOPIC: Uuid = Uuid([7; 16]);

@@ -225,6 +225,7 @@ pub(super) fn refuse_all(caller: &Caller, request: &ProduceRequest, code: ErrorC
 /// From version 10 a client that asked the wrong broker is told the right one (KIP-951). Tells whether
 /// that is about to be known.
 fn point_to_leaders(broker: &Broker, caller: &Caller, response: &mut ProduceResponse) -> bool {
+    super::isolated::note_rejections(broker, caller, response);
     let mut partitions = response.responses.iter().flat_map(|t| &t.partition_responses);
     if caller.version < 10 || !partitions.any(|p| Leaders::sends_away(p.error_code)) {
         return false;

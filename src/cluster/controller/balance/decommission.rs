@@ -234,7 +234,6 @@ impl Turn<'_> {
                 continue;
             }
             if !self.voters.has(node) {
-                self.even_leaders_once();
                 self.complete_decommission(node);
             } else if self.voters.obstacle(node).is_none() {
                 self.balancer.voter_to_remove.get_or_insert(node);

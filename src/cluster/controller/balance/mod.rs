@@ -118,6 +118,8 @@ pub(super) struct Balancer {
     reverted: Vec<Reverted>,
     /// Plans that the operator's run has completed.
     passes: u32,
+    /// That run is over but for its elections.
+    elects: bool,
     next_plan: Mono,
     next_tick: Mono,
     /// A drained node that the quorum is to remove.
@@ -146,6 +148,7 @@ impl Balancer {
             blockers: Vec::new(),
             reverted: Vec::new(),
             passes: 0,
+            elects: false,
             next_plan: now,
             next_tick: if has_work(image, policy) { now } else { Mono::NEVER },
             voter_to_remove: None,

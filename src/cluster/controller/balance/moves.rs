@@ -72,6 +72,7 @@ impl Turn<'_> {
             return;
         }
         self.purge_expired();
+        self.balancer.elects &= self.awaits_handovers();
         let states = self.broker_states();
         if states != self.balancer.states {
             let is_awaited = self.is_awaited() || states.iter().any(|(_, s)| *s == State::Dead);
@@ -88,7 +89,9 @@ impl Turn<'_> {
         }
         self.start_moves(spent, capacity);
         self.advance_decommissions();
-        let is_busy = !self.image().management().moves().is_empty() || self.is_awaited();
+        let is_busy = !self.image().management().moves().is_empty()
+            || self.is_awaited()
+            || self.balancer.elects;
         self.balancer.next_tick = match is_busy || !self.balancer.queue.is_empty() {
             true => now.after_ms(BUSY_TICK_MS),
             false if has_work(self.image(), self.policy) => now.after_ms(IDLE_TICK_MS),
@@ -129,7 +132,9 @@ impl Turn<'_> {
             if progress.0 != copied {
                 *progress = (copied, now);
             }
-            let is_stalled = progress.1.after_ms(STALL_MS) <= now;
+            // Another copy would wait for the same upgrade.
+            let is_stalled =
+                progress.1.after_ms(STALL_MS) <= now && self.cannot_confirm(&p).is_none();
             let leaves =
                 |id: &NodeId| matches!(state_of(states, *id), State::Leaving | State::Dead);
             let is_lost = |id: &NodeId| leaves(id) || self.is_offline(&p, *id);
@@ -148,7 +153,7 @@ impl Turn<'_> {
                     || (balances
                         && (m.goal != Goal::Evacuate || p.removing().iter().any(is_lost))));
             if is_complete {
-                complete.extend(m.directory.is_none().then_some(key));
+                complete.extend((balances && m.directory.is_none()).then_some(key));
                 self.draft.push(ManagementRecord::Move(key, None).into());
                 continue;
             }
@@ -240,6 +245,7 @@ impl Turn<'_> {
         if is_run && is_over && !is_moving && down.is_none() {
             self.draft.push(ManagementRecord::BalanceRun(None).into());
             self.elect_preferred();
+            self.balancer.elects = true;
         } else if !is_run || !is_over {
             self.balancer.passes += u32::from(is_run && !is_moving && down.is_none());
             self.balancer.queue = plan.steps.into();
@@ -263,18 +269,6 @@ impl Turn<'_> {
             due <= now
         });
         next_due
-    }
-
-    /// After a drain: partitions that were moving when it was planned could not get other leaders.
-    pub(super) fn even_leaders_once(&mut self) {
-        let states = self.broker_states();
-        let steps = planner::plan(self.model(&states), Scope::Drain).steps.into_iter();
-        let mut reordered = Vec::new();
-        for step in steps.filter(|step| step.goal == Goal::Leaders).take(LOOKAHEAD) {
-            let p = self.image().topics().partition(step.key.0, step.key.1).cloned();
-            reordered.extend(p.filter(|p| self.start(&step, p)).map(|_| step.key));
-        }
-        self.begin(Task::Prefer, reordered);
     }
 
     pub(super) fn start_moves(&mut self, mut spent: Spent, mut capacity: Capacity) {

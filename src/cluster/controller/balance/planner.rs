@@ -28,7 +28,7 @@ const SWEEPS: usize = 8;
 pub(super) enum Scope {
     /// It only empties the brokers that leave.
     Evacuate,
-    /// It also evens out the leaders afterwards.
+    /// It also spreads the leaderships of those brokers. It touches no other partition.
     Drain,
     /// All goals, by the sizes of this moment.
     Run,
@@ -136,7 +136,6 @@ struct Planner {
 /// Empties the brokers that leave. If all goals count, it also replaces the replicas of dead brokers
 /// and failed directories, and then meets the other goals.
 pub(super) fn plan(mut model: Model, scope: Scope) -> Plan {
-    let has_leaving = model.brokers.iter().any(|b| b.state == State::Leaving);
     let balances = matches!(scope, Scope::Run | Scope::Auto);
     let offline = std::mem::take(&mut model.offline);
     let mut planner = Planner { cluster: Placement::new(model), scope, obstacles: Vec::new() };
@@ -150,11 +149,11 @@ pub(super) fn plan(mut model: Model, scope: Scope) -> Plan {
         planner.relieve_full_disks();
         planner.even_replicas();
         planner.even_bytes();
-        planner.even_leaders();
+        planner.even_leaders(planner.all_moved_first());
         planner.even_traffic();
         planner.even_directories();
-    } else if scope != Scope::Evacuate && (!planner.cluster.changed.is_empty() || has_leaving) {
-        planner.even_leaders();
+    } else if scope != Scope::Evacuate {
+        planner.even_leaders(planner.led_by_leaving());
     }
     let steps = planner.steps();
     Plan { steps, obstacles: planner.obstacles, after: planner.cluster.model }
@@ -431,18 +430,27 @@ impl Planner {
         (cluster.model.brokers[leader].state == State::Up).then_some((leader, rival))
     }
 
-    fn even_leaders(&mut self) {
+    /// Those that move anyway cost no further election.
+    fn all_moved_first(&self) -> Vec<usize> {
+        self.cluster.changed.keys().copied().chain(0..self.cluster.model.partitions.len()).collect()
+    }
+
+    fn led_by_leaving(&self) -> Vec<usize> {
+        let leaves = |place: &Place| self.cluster.model.brokers[place.broker].state != State::Up;
+        let changed = self.cluster.changed.iter();
+        changed.filter(|(_, (_, old))| old.first().is_some_and(leaves)).map(|(at, _)| *at).collect()
+    }
+
+    fn even_leaders(&mut self, partitions: Vec<usize>) {
         let of: fn(Load) -> u64 = |load| load.leaders;
         let band = self.count_band(of);
         let is_down = self.cluster.model.brokers.iter().any(|b| b.state == State::Down);
         if is_down || !self.is_uneven(band, of) {
             return;
         }
-        // Those that move anyway cost no further election.
-        let moved: Vec<_> = self.cluster.changed.keys().copied().collect();
         for _ in 0..SWEEPS {
             let mut is_done = true;
-            for at in moved.iter().copied().chain(0..self.cluster.model.partitions.len()) {
+            for at in partitions.iter().copied() {
                 let Some((leader, rival)) = self.leader_and_rival(at, of) else { continue };
                 let (high, low) = (of(self.cluster.load(leader)), of(self.cluster.load(rival)));
                 if high > low + 1 && band.needs_transfer(high, low) {

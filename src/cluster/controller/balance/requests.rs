@@ -143,7 +143,8 @@ impl Turn<'_> {
         let (image, usage) = (self.image(), &self.balancer.usage);
         let management = image.management();
         let mut reply = pb::ManageReply {
-            is_running: management.run().is_some(),
+            is_running: management.run().is_some()
+                || self.balancer.elects && self.awaits_handovers(),
             is_auto: self.policy().is_auto,
             ..pb::ManageReply::default()
         };

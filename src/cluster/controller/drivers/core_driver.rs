@@ -10,6 +10,7 @@ use tokio::{
 };
 
 use super::{
+    handover_driver,
     lines_driver::{self, Lines},
     quorum_driver,
     stall_detector_driver::StallDetector,
@@ -76,6 +77,11 @@ impl ControllerHandle {
             Ok(reply) => return reply,
             Err(command) => command,
         };
+        let reply = self.decide(command).await;
+        handover_driver::settle(reply, |command| self.decide(command)).await
+    }
+
+    async fn decide(&self, command: SubmitCommand) -> pb::SubmitReply {
         match put(&self.asks, Command::Submit(command)).await {
             Some(Reply::Submit(reply)) => reply,
             _ => refused(self.leadership().leader),

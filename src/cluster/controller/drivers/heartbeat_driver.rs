@@ -180,7 +180,7 @@ impl Life {
             report_version: wishes.report_version,
             report: (wishes.report_version != self.confirmed_report).then(|| wishes.report.clone()),
             witness: wishes.witness.clone(),
-            hands_over: false,
+            hands_over: true,
         }
     }
 
@@ -199,6 +199,9 @@ impl Life {
         self.silent_since = None;
         self.answered.send_replace(Some(Instant::now()));
         self.renew_lease(reply);
+        if !reply.wanted_leaders.is_empty() {
+            self.wanted_leaders.send_replace(reply.wanted_leaders.clone());
+        }
         self.dirs_are_told();
         self.confirmed_report = reply.report_version;
         let (shut_down, forced) = {

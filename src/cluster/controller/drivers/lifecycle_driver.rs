@@ -98,6 +98,7 @@ pub struct BrokerLifecycle {
     told_dirs: watch::Receiver<Vec<Uuid>>,
     answered: watch::Receiver<Option<Instant>>,
     lease: watch::Receiver<Option<Granted>>,
+    wanted_leaders: watch::Receiver<Vec<pb::WantedLeader>>,
     wishes: watch::Sender<Wishes>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
@@ -117,6 +118,7 @@ impl BrokerLifecycle {
         let (told_tx, told_dirs) = watch::channel(Vec::new());
         let (answered_tx, answered) = watch::channel(None);
         let (lease_tx, lease) = watch::channel(None);
+        let (wanted_tx, wanted_leaders) = watch::channel(Vec::new());
         let life = Life {
             settings,
             client,
@@ -127,6 +129,7 @@ impl BrokerLifecycle {
             told_dirs: told_tx,
             answered: answered_tx,
             lease: lease_tx,
+            wanted_leaders: wanted_tx,
             sent: Instant::now(),
             told: -1,
             confirmed_report: 0,
@@ -136,7 +139,7 @@ impl BrokerLifecycle {
             said: String::new(),
         };
         let task = Mutex::new(Some(tokio::spawn(life.run())));
-        Self { state, epoch, told_dirs, answered, lease, wishes, task }
+        Self { state, epoch, told_dirs, answered, lease, wanted_leaders, wishes, task }
     }
 
     /// Follows the state.
@@ -257,6 +260,12 @@ impl BrokerLifecycle {
     }
 }
 
+/// Follows the handovers that the controller asks for. It repeats those that a reader misses.
+#[must_use]
+pub fn wanted_leaders(lifecycle: &BrokerLifecycle) -> watch::Receiver<Vec<pb::WantedLeader>> {
+    lifecycle.wanted_leaders.clone()
+}
+
 impl Drop for BrokerLifecycle {
     fn drop(&mut self) {
         if let Some(task) = self.take_task() {
@@ -276,6 +285,7 @@ pub(super) struct Life {
     pub(super) told_dirs: watch::Sender<Vec<Uuid>>,
     pub(super) answered: watch::Sender<Option<Instant>>,
     pub(super) lease: watch::Sender<Option<Granted>>,
+    pub(super) wanted_leaders: watch::Sender<Vec<pb::WantedLeader>>,
     /// When the last heartbeat was sent.
     pub(super) sent: Instant,
     /// The offset that the last heartbeat named.

@@ -2,13 +2,15 @@
 //!
 //! On controllers `core_driver` runs the core; `service_driver` takes what brokers ask, `lines_driver`
 //! and `stall_detector_driver` tell a dead broker from a silent one and from a pause of this process,
-//! and `quorum_driver` answers what concerns the quorum. On other nodes `client_driver` finds the
-//! active controller, and `lifecycle_driver`, `heartbeat_driver` and `registration_driver` keep the
-//! node known to it; `carrier_driver` is the way to controllers that are not ours.
+//! `quorum_driver` answers what concerns the quorum, and `handover_driver` waits for leaders to hand
+//! over. On other nodes `client_driver` finds the active controller, and `lifecycle_driver`,
+//! `heartbeat_driver` and `registration_driver` keep the node known to it; `carrier_driver` is the way
+//! to controllers that are not ours.
 
 pub(super) mod carrier_driver;
 pub(super) mod client_driver;
 pub(super) mod core_driver;
+mod handover_driver;
 mod heartbeat_driver;
 pub(super) mod lifecycle_driver;
 mod lines_driver;

@@ -47,7 +47,7 @@ impl Turn<'_> {
             Err(code) => return error(code),
         };
         if new_leader {
-            // A finished reassignment moved the leader: committed, yet the sender must read it.
+            // A fitter replica took over: committed, yet the sender must read it.
             return error(ErrorCode::NewLeaderElected);
         }
         let Some(p) = self.image().topics().partition(key.0, key.1) else {
@@ -74,7 +74,7 @@ impl Turn<'_> {
     ) -> Result<bool, ErrorCode> {
         let topic = self.image().topics().by_id(key.0).ok_or(ErrorCode::UnknownTopicId)?;
         let p = topic.partition(key.1).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        check_epochs(sender, p, item)?;
+        check_epochs(sender, p, (item.leader_epoch, item.partition_epoch))?;
         let isr: Vec<NodeId> = item.isr.iter().map(|m| NodeId(m.broker_id)).collect();
         let recovery = check_isr(p, &isr, item.leader_recovery_state)?;
         self.check_members(&item.isr)?;
@@ -99,7 +99,7 @@ impl Turn<'_> {
     }
 
     /// Fenced, stopping or unknown brokers, and other incarnations, may not join an ISR.
-    fn check_members(&self, isr: &[pb::IsrMember]) -> Result<(), ErrorCode> {
+    pub(super) fn check_members(&self, isr: &[pb::IsrMember]) -> Result<(), ErrorCode> {
         let fits = |m: &pb::IsrMember| {
             let b = self.image().brokers().get(NodeId(m.broker_id));
             b.is_some_and(|b| b.is_active() && (m.broker_epoch == -1 || m.broker_epoch == b.epoch))
@@ -184,21 +184,21 @@ impl Turn<'_> {
 
 /// The sender must know the partition as it is, and lead it. A sender that knows more than this
 /// controller has another controller.
-fn check_epochs(
+pub(super) fn check_epochs(
     sender: NodeId,
     p: &PartitionRegistration,
-    item: &pb::AlterPartitionItem,
+    (leader_epoch, partition_epoch): (i32, i32),
 ) -> Result<(), ErrorCode> {
-    if item.leader_epoch > p.leader_epoch || item.partition_epoch > p.partition_epoch {
+    if leader_epoch > p.leader_epoch || partition_epoch > p.partition_epoch {
         return Err(ErrorCode::NotController);
     }
-    if item.leader_epoch < p.leader_epoch {
+    if leader_epoch < p.leader_epoch {
         return Err(ErrorCode::FencedLeaderEpoch);
     }
     if p.leader != Some(sender) {
         return Err(ErrorCode::InvalidRequest);
     }
-    if item.partition_epoch < p.partition_epoch {
+    if partition_epoch < p.partition_epoch {
         return Err(ErrorCode::InvalidUpdateVersion);
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! ElectLeaders (KIP-460): elections that an operator asks for
 //! (`ReplicationControlManager.electLeaders`).
 
-use super::{Election, elections::Effect};
+use super::{Election, elections::Effect, handover};
 use crate::{
     base::{ErrorCode, PartitionId},
     controller::{
@@ -104,6 +104,9 @@ impl Turn<'_> {
         let rules = self.rules(found, election);
         let change = self.changed(found, partition, rules, Effect::default());
         let change = change.ok_or_else(|| Refusal::new(code, text))?;
+        if let Some(successor) = self.defer_to_leader(&change) {
+            return Err(handover::awaits(successor));
+        }
         self.draft.push(Record::PartitionChange(change));
         Ok(())
     }

@@ -5,12 +5,14 @@
 mod alter_partition;
 mod elect_leaders;
 pub(super) mod elections;
+pub(super) mod handover;
 pub(super) mod placement;
 mod reassignments;
 mod recovery;
 
 use std::collections::BTreeSet;
 
+use self::handover::{Confirmed, required_copies};
 use super::brokers::reports::Fitness;
 use crate::base::{Mutant, NodeId, PartitionId, Uuid, mutant};
 use crate::metadata::features::METADATA_VERSION_QUIET_SHRINK;
@@ -73,6 +75,7 @@ pub(super) struct ChangeBuilder<'a> {
     unclean_shutdown: Option<NodeId>,
     directory: Option<(NodeId, Uuid)>,
     advice: Advice,
+    confirmed: Confirmed,
 }
 
 impl<'a> ChangeBuilder<'a> {
@@ -96,11 +99,17 @@ impl<'a> ChangeBuilder<'a> {
             unclean_shutdown: None,
             directory: None,
             advice: Advice::default(),
+            confirmed: Confirmed::default(),
         }
     }
 
     fn advice(mut self, advice: Advice) -> Self {
         self.advice = advice;
+        self
+    }
+
+    fn confirmed(mut self, confirmed: Confirmed) -> Self {
+        self.confirmed = confirmed;
         self
     }
 
@@ -191,7 +200,8 @@ impl<'a> ChangeBuilder<'a> {
     }
 
     /// When the ISR holds all that a reassignment adds, what it removes goes
-    /// (`PartitionReassignmentReplicas.maybeCompleteReassignment`).
+    /// (`PartitionReassignmentReplicas.maybeCompleteReassignment`). Unlike in Kafka, a removal also
+    /// waits for the leader's confirmation.
     fn complete_reassignment(&mut self) {
         if self.adding.is_empty() && self.removing.is_empty() {
             return;
@@ -204,14 +214,18 @@ impl<'a> ChangeBuilder<'a> {
         if mutant(Mutant::DropReplicaEarly) {
             isr.clone_from(&replicas);
         }
-        let holds = |all: &[NodeId]| all.iter().all(|n| isr.contains(n));
-        if isr.is_empty() || replicas.is_empty() || !holds(&self.adding) {
+        let required = required_copies(&self.replicas, &self.adding, &self.removing);
+        if isr.is_empty() || !required.iter().all(|n| isr.contains(n)) {
             return;
         }
-        // A smaller replication factor waits for every target, lest the ISR shrink needlessly.
-        if self.adding.len() < self.removing.len() && !holds(&replicas) {
+
+        let next_leader = self.confirmed.successor.or(self.partition.leader);
+        let is_confirmed = required.iter().all(|n| self.confirmed.safe_copies.contains(n))
+            && next_leader.is_some_and(|n| isr.contains(&n));
+        if !self.removing.is_empty() && !is_confirmed && !mutant(Mutant::DropReplicaEarly) {
             return;
         }
+
         (self.isr, self.replicas) = (isr, replicas);
         self.adding.clear();
         self.removing.clear();
@@ -259,6 +273,7 @@ impl<'a> ChangeBuilder<'a> {
             Election::Preferred => preferred.or(present).or_else(any),
             Election::Online | Election::Unclean => present.or_else(any),
         };
+        let clean = self.confirmed.successor.filter(suits).or(clean);
         if clean.is_some() {
             return (clean, false);
         }
@@ -470,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reassignment_ends_when_what_it_adds_is_in_sync() {
+    fn a_reassignment_ends_when_the_leader_confirms_what_it_adds() {
         let mut p = partition(&[3, 1, 2], &[1, 2]);
         p.set_exceptional(crate::metadata::topics::Exceptional {
             adding: ids(&[3]),
@@ -478,7 +493,12 @@ mod tests {
             ..Default::default()
         });
         let r = rules(1, true, Election::Online);
-        let new = after(&p, r, &[1, 2, 3], &[1, 2, 3]).unwrap();
+        let p = after(&p, r, &[1, 2, 3], &[1, 2, 3]).unwrap();
+        assert_eq!(p.removing(), ids(&[1]));
+        let change = ChangeBuilder::new(&p, r, &|_| true, &|_| Uuid::ONE)
+            .confirmed(Confirmed { safe_copies: ids(&[3]), successor: Some(NodeId(3)) })
+            .build(Uuid::ONE, 0);
+        let new = p.merged(&change.unwrap()).unwrap();
         assert_eq!((&*new.replicas, &*new.isr), (&ids(&[3, 2])[..], &ids(&[2, 3])[..]));
         assert_eq!((new.leader, new.leader_epoch), (Some(NodeId(3)), 1));
         assert_eq!((new.adding(), new.removing()), (&[][..], &[][..]));

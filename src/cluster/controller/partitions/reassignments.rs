@@ -1,11 +1,11 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (KIP-455). A partition that moves
-//! first gains the replicas of its target; those that it leaves go once the ISR holds all that were
-//! added ([`ChangeBuilder`] sees to that on every change). Rules of `ReplicationControlManager`,
-//! `PartitionReassignmentReplicas`, `PartitionReassignmentRevert`.
+//! first gains the replicas of its target; those that it leaves go once its leader confirms that
+//! the added ones are safe copies (`handover`). Otherwise the rules are those of
+//! `ReplicationControlManager`, `PartitionReassignmentReplicas` and `PartitionReassignmentRevert`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{ChangeBuilder, Election, elections::Effect};
+use super::{ChangeBuilder, Election, elections::Effect, handover};
 use crate::{
     base::{ErrorCode, NodeId, PartitionId, Uuid},
     controller::{
@@ -101,6 +101,11 @@ impl Turn<'_> {
         if let Some(target) = &wanted.replicas {
             self.check_factor_policy(name, factor, target.nodes.len())?;
         }
+        if wanted.replicas.is_none()
+            && let Some(successor) = change.as_ref().and_then(|c| self.defer_to_leader(c))
+        {
+            return Err(handover::awaits(successor));
+        }
         // From now on it is the operator's: the balancer neither throttles nor reverts it.
         if self.image().management().moves().contains_key(&key) {
             self.draft.push(ManagementRecord::Move(key, None).into());
@@ -152,7 +157,8 @@ impl Turn<'_> {
         Some([emptied, next_epoch].map(Record::PartitionChange))
     }
 
-    /// Reverts a move of the balancer, unless only its new replicas are in sync.
+    /// Reverts a move of the balancer, unless only its new replicas are in sync, or one of them
+    /// leads and must first hand over.
     pub(in crate::controller) fn revert_reassignment(
         &mut self,
         (id, number): PartitionKey,
@@ -161,6 +167,7 @@ impl Turn<'_> {
         let is_clean = |p: &&PartitionRegistration| original(p).any(|n| p.isr.contains(&n));
         let p = topic.partition(number).map(AsRef::as_ref).filter(is_clean);
         let change = p.and_then(|p| self.take_back(topic, number, p).ok().flatten());
+        let change = change.filter(|change| self.defer_to_leader(change).is_none());
         change.map(|change| self.draft.push(Record::PartitionChange(change))).is_some()
     }
 

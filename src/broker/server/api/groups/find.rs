@@ -5,6 +5,7 @@ use crate::{
     base::ErrorCode,
     coordinator::share_state::persister::ShareKey,
     metadata::Image,
+    replica::isolation,
     server::{
         api::{creation, groups::OFFSETS_TOPIC, leaders::endpoint, share_state},
         context::{Broker, Caller},
@@ -87,6 +88,7 @@ fn coordinator_of(
         _ => broker.groups.partition_of(&key),
     };
     let topic = image.topics().by_name(topic);
+    let topic = topic.filter(|t| !isolation::disowns(&broker.replicas, t.id, partition));
     let leader = topic.and_then(|t| t.partition(partition)).and_then(|p| p.leader);
     match leader.and_then(|l| endpoint(image, l, &caller.listener)) {
         Some(at) => Coordinator {

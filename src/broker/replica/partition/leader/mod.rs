@@ -5,6 +5,8 @@
 //! While a proposal is under way the high watermark waits for the *maximal* ISR: the committed one
 //! and whoever the proposal adds (KIP-497), so that it holds whichever way the controller decides.
 
+mod rivals;
+
 use std::time::Duration;
 
 use crate::{
@@ -191,6 +193,10 @@ pub struct Leader {
     pub(super) lacks_markers: bool,
     /// The log start offset that a follower must have reported before it joins the ISR.
     pub(super) required_start: Offset,
+    /// No `acks=1` record at or above it has been acknowledged, by this leader or an earlier one.
+    pub(super) acked_end: Offset,
+    /// The broker is stopping, so a follower that joins the ISR may be elected at once.
+    pub(super) is_leaving: bool,
 }
 
 impl Leader {
@@ -209,6 +215,8 @@ impl Leader {
             is_cut_off: false,
             lacks_markers: false,
             required_start: 0,
+            acked_end: end,
+            is_leaving: false,
         };
         leader.assign(registration);
         for remote in &mut leader.remotes {
@@ -369,16 +377,19 @@ impl Leader {
             return Some(reached);
         }
         for remote in self.remotes.iter().filter(|r| r.log_end < standing.own) {
-            let counts = self.isr.contains(&remote.id)
-                || self.is_added(remote.id)
-                || (remote.admission == Admission::Open
-                    && remote.is_caught_up(standing.end, standing.now, standing.lag_max)
-                    && Self::is_eligible(remote, standing.brokers));
-            if counts {
+            if self.is_in_or_joining(remote, standing) {
                 reached = reached.min(remote.log_end);
             }
         }
         Some(reached)
+    }
+
+    fn is_in_or_joining(&self, remote: &Remote, standing: &Standing<'_>) -> bool {
+        self.isr.contains(&remote.id)
+            || self.is_added(remote.id)
+            || (remote.admission == Admission::Open
+                && remote.is_caught_up(standing.end, standing.now, standing.lag_max)
+                && Self::is_eligible(remote, standing.brokers))
     }
 
     /// The lowest log start offset of this replica, whose own is `own`, and of the followers on
@@ -411,6 +422,7 @@ impl Leader {
         (remote.log_end == standing.end || remote.fetched.is_some_and(recently))
             && remote.log_end >= standing.high_watermark
             && remote.log_end >= self.epoch_start
+            && (!self.is_leaving || remote.log_end >= self.acked_end.min(standing.end))
             && remote.log_start.max(0) >= self.required_start
             && remote.admission != Admission::Rejected
             && !self.isr.contains(&remote.id)
@@ -470,7 +482,7 @@ impl Leader {
 
     /// The epoch under which a member is proposed. Of one that has not fetched yet none is known,
     /// and need not be: if it restarts, the controller takes it out of the ISR itself.
-    fn broker_epoch(&self, id: NodeId, brokers: &Brokers) -> i64 {
+    pub(in crate::replica) fn broker_epoch(&self, id: NodeId, brokers: &Brokers) -> i64 {
         if id == self.me {
             return brokers.active_epoch(id).unwrap_or(-1);
         }
@@ -541,27 +553,6 @@ impl Leader {
     #[must_use]
     pub fn hears_nobody(&self, now: Mono, silence: Duration) -> bool {
         self.rivals_are_silent(0, now, silence)
-    }
-
-    /// The followers that the controller could elect cleanly: the maximal ISR, and below
-    /// `min_isr` also the eligible leader replicas, which can be any.
-    fn rivals(&self, min_isr: usize) -> impl Iterator<Item = &Remote> {
-        let has_elr = self.isr.len() < self.min_isr(min_isr);
-        self.remotes
-            .iter()
-            .filter(move |r| has_elr || self.isr.contains(&r.id) || self.is_added(r.id))
-    }
-
-    /// The offset below which all rivals have this leader's records.
-    pub(super) fn rivals_end(&self, min_isr: usize) -> Offset {
-        self.rivals(min_isr).map(|r| r.log_end).min().unwrap_or(Offset::MAX)
-    }
-
-    pub(super) fn rivals_are_silent(&self, min_isr: usize, now: Mono, silence: Duration) -> bool {
-        // The fetches of an idle partition are not noted: silence counts from the first append.
-        let silent =
-            |r: &Remote| r.fetched.max(r.caught_up).is_none_or(|at| now.since(at) > silence);
-        self.rivals(min_isr).next().is_some() && self.rivals(min_isr).all(silent)
     }
 
     /// Whether somebody looks again when time has passed.

@@ -1,0 +1,99 @@
+//! What a leader contributes to `replica/handover`: its view for the state machine, and the records
+//! that a stop would put at risk.
+
+use std::ops::Range;
+
+use super::{Partition, leader::Remote};
+use crate::{
+    base::{Mono, NodeId, Now, Offset},
+    log::LogError,
+    metadata::PartitionRegistration,
+    replica::handover::machine::{Effect, View},
+};
+
+/// Acknowledged records that a possible next leader lacks.
+#[derive(Debug)]
+pub(in crate::replica) struct Shortfall {
+    pub(in crate::replica) offsets: Range<Offset>,
+    pub(in crate::replica) lagging: Vec<NodeId>,
+    /// A member of the ISR that lacks nothing.
+    pub(in crate::replica) complete: Option<NodeId>,
+}
+
+impl Partition {
+    /// To be called on a leader with each new registration.
+    pub(super) fn assign_handover(&mut self, registration: &PartitionRegistration) {
+        if self.handover.is_some() || !registration.removing().is_empty() {
+            self.handover.get_or_insert_default().assign(registration);
+            self.wake_handover();
+        }
+    }
+
+    pub(in crate::replica) fn want_successor(&mut self, successor: NodeId) {
+        if self.leads() {
+            self.handover.get_or_insert_default().want(successor);
+            self.wake_handover();
+        }
+    }
+
+    pub(in crate::replica) fn wake_handover(&self) {
+        if self.handover.is_some() {
+            self.brokers.handovers.wake(self.log.topic_partition());
+        }
+    }
+
+    /// Returns when to step again. May wait for the disk, to load the log.
+    pub(in crate::replica) fn step_handover(
+        &mut self,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) -> Result<Option<Mono>, LogError> {
+        let log_end = self.log_end(now)?;
+        let (super::Role::Leader(leader), Some(handover)) = (&self.role, &mut self.handover) else {
+            return Ok(None);
+        };
+
+        let ends: Vec<_> = leader.remotes().iter().map(|r| (r.id, r.log_end)).collect();
+        let view = View {
+            me: self.brokers.node_id,
+            partition_epoch: self.partition_epoch,
+            log_end,
+            acked_end: leader.acked_end.min(log_end.offset),
+            isr: leader.isr(),
+            ends: &ends,
+        };
+        let next = handover.step(&view, now.mono, out);
+
+        self.handover.take_if(|handover| next.is_none() && handover.is_finished());
+        self.release_held(now.mono);
+        Ok(next)
+    }
+
+    /// What the running followers that could succeed this leader lack.
+    pub(in crate::replica) fn shortfall_of_heirs(&mut self, now: Mono) -> Option<Shortfall> {
+        let (leader, standing) = self.standing(now)?;
+        let heirs: Vec<_> = leader.heirs(&standing).copied().collect();
+        self.shortfall(&heirs)
+    }
+
+    /// What any replica lacks that could be elected, also once it returns.
+    pub(in crate::replica) fn shortfall_of_rivals(&self) -> Option<Shortfall> {
+        let rivals: Vec<_> = self.leader()?.rivals(self.rivalry()).copied().collect();
+        self.shortfall(&rivals)
+    }
+
+    fn shortfall(&self, followers: &[Remote]) -> Option<Shortfall> {
+        let leader = self.leader()?;
+        let acked_end = leader.acked_end.min(self.log.log_end_offset());
+        // One that has not fetched from this leader yet is elected only with what is committed.
+        let end_of = |r: &Remote| r.log_end.max(self.high_watermark);
+
+        let (lagging, complete): (Vec<&Remote>, Vec<&Remote>) =
+            followers.iter().partition(|r| end_of(r) < acked_end);
+        Some(Shortfall {
+            offsets: lagging.iter().map(|r| end_of(r)).min()?..acked_end,
+            lagging: lagging.iter().map(|r| r.id).collect(),
+            complete: complete.iter().map(|r| r.id).find(|id| leader.isr().contains(id)),
+        })
+    }
+}

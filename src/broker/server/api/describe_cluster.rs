@@ -1,0 +1,85 @@
+//! DescribeCluster, on brokers and controllers.
+
+use crate::{
+    base::ErrorCode,
+    server::{
+        api::allowed,
+        context::{Admin, Caller, NodeAddress, Role},
+    },
+    wire::api::metadata::{DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse},
+};
+
+/// DescribeCluster: the brokers from a broker, the controllers from a controller (KIP-919).
+pub(crate) fn describe_cluster(
+    node: &dyn Admin,
+    caller: &Caller,
+    request: DescribeClusterRequest,
+) -> DescribeClusterResponse {
+    let cluster_id = node.cluster_id().to_owned();
+    if let Some((error_code, message)) = wrong_endpoint(node.role(), caller, request.endpoint_type)
+    {
+        return DescribeClusterResponse {
+            error_code,
+            error_message: Some(message),
+            endpoint_type: request.endpoint_type,
+            cluster_id,
+            ..Default::default()
+        };
+    }
+    let mut nodes = node.nodes(&caller.listener);
+    nodes.retain(|n| request.include_fenced_brokers || !n.fenced);
+    // A controller that clients could not find in the list would only confuse them.
+    let controller_id = node.controller_for_clients();
+    let listed = nodes.iter().any(|n| n.id.0 == controller_id);
+    DescribeClusterResponse {
+        endpoint_type: request.endpoint_type,
+        cluster_id,
+        controller_id: if listed { controller_id } else { -1 },
+        brokers: nodes.into_iter().map(described_node).collect(),
+        cluster_authorized_operations: if request.include_cluster_authorized_operations {
+            caller.cluster_operations()
+        } else {
+            allowed::NOT_ASKED
+        },
+        ..Default::default()
+    }
+}
+
+fn described_node(node: NodeAddress) -> DescribeClusterBroker {
+    let NodeAddress { id, host, port, rack, fenced } = node;
+    DescribeClusterBroker { broker_id: id.0, host, port, rack, is_fenced: fenced }
+}
+
+/// The error if nodes of another kind are asked for than this listener knows.
+pub(super) fn wrong_endpoint(
+    role: Role,
+    caller: &Caller,
+    asked: i8,
+) -> Option<(ErrorCode, String)> {
+    let name = |kind| match kind {
+        1 => Some("BROKER"),
+        2 => Some("CONTROLLER"),
+        _ => None,
+    };
+    let ours: i8 = match role {
+        Role::Broker => 1,
+        Role::Controller => 2,
+    };
+    // Version 0 has no endpoint types, and so none of their errors.
+    let coded = |code| if caller.version == 0 { ErrorCode::InvalidRequest } else { code };
+    match name(asked) {
+        Some(_) if asked == ours => None,
+        Some(wanted) => Some((
+            coded(ErrorCode::MismatchedEndpointType),
+            format!(
+                "The request was sent to an endpoint of type {}, but we wanted an endpoint of \
+                 type {wanted}",
+                name(ours).unwrap_or_default()
+            ),
+        )),
+        None => Some((
+            coded(ErrorCode::UnsupportedEndpointType),
+            format!("Unsupported endpoint type {asked}"),
+        )),
+    }
+}

@@ -1,0 +1,250 @@
+//! Planned changes of a partition: a preferred election, and the end of a reassignment that removes
+//! replicas. The controller knows only the ISR, whose members may lack `acks=1` records and may
+//! have synced nothing. So the leader proposes these changes with `HandOver`, once it has seen that
+//! they lose nothing (`replica/handover`).
+//!
+//! A leader sees a reassignment in the metadata. For an election, the controller names the wanted
+//! leader in its responses to heartbeats. That is soft state: the next controller forgets it.
+//!
+//! Invariants:
+//! - A proposal ends only with its partition epoch. Even a rejected one raises that epoch: the
+//!   leader resumes acknowledging then, and a delayed duplicate must not be accepted afterwards.
+//! - A leader of an older version cannot hand over. It loses an election at once, as it always did,
+//!   which deletes nothing. Its reassignments wait for its upgrade.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+
+use super::{ChangeBuilder, Election, elections::Effect};
+use crate::{
+    base::{ErrorCode, LeaderEpoch, Mono, NodeId},
+    controller::{
+        backlog::SLICE,
+        command::{Outcome, Refusal, SubmitBody, error_fields},
+        index::PartitionKey,
+        turn::{Turn, uuid_of},
+    },
+    metadata::{BrokerRegistration, PartitionRegistration, Record, Topic, record::PartitionChange},
+    pb::controller as pb,
+};
+
+/// A wanted leader is named again after this time: a response may be lost, or an attempt may fail.
+const RESEND_MS: i64 = 1000;
+/// After this time the election is left to the next request or automatic rebalance.
+const EXPIRY_MS: i64 = 30_000;
+/// The result for a partition whose request must be repeated once its leader has handed over.
+pub(in crate::controller) const AWAITS_HANDOVER: ErrorCode = ErrorCode::RequestTimedOut;
+
+/// The replicas that must be in sync, and safe copies, before a reassignment completes. A smaller
+/// replication factor waits for every target, lest the ISR shrink needlessly.
+#[must_use]
+pub fn required_copies(replicas: &[NodeId], adding: &[NodeId], removing: &[NodeId]) -> Vec<NodeId> {
+    match adding.len() < removing.len() {
+        true => replicas.iter().copied().filter(|n| !removing.contains(n)).collect(),
+        false => adding.to_vec(),
+    }
+}
+
+/// What a leader has confirmed.
+#[derive(Debug, Default)]
+pub(super) struct Confirmed {
+    pub(super) safe_copies: Vec<NodeId>,
+    pub(super) successor: Option<NodeId>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Wanted {
+    successor: NodeId,
+    leader_epoch: LeaderEpoch,
+    expires: Mono,
+}
+
+/// The handovers that are wanted of one broker incarnation.
+#[derive(Debug, Default)]
+struct OfLeader {
+    broker_epoch: i64,
+    /// Its heartbeats say that it cannot hand over.
+    is_older: bool,
+    wanted: BTreeMap<PartitionKey, Wanted>,
+    /// The keys of `wanted` that were never sent.
+    unsent: BTreeSet<PartitionKey>,
+    /// Sent keys with the time of the next sending, in that order. Some may have left `wanted`.
+    sent: VecDeque<(Mono, PartitionKey)>,
+}
+
+impl OfLeader {
+    fn next_due(&mut self, now: Mono) -> Option<PartitionKey> {
+        let resent = || self.sent.pop_front_if(|(due, _)| *due <= now).map(|(_, key)| key);
+        self.unsent.pop_first().or_else(resent)
+    }
+}
+
+/// The elections that wait for their leaders.
+#[derive(Debug, Default)]
+pub(in crate::controller) struct Handovers {
+    by_leader: BTreeMap<NodeId, OfLeader>,
+}
+
+impl Handovers {
+    fn of(&mut self, broker: &BrokerRegistration) -> &mut OfLeader {
+        let own = self.by_leader.entry(broker.id).or_default();
+        if own.broker_epoch != broker.epoch {
+            *own = OfLeader { broker_epoch: broker.epoch, ..OfLeader::default() };
+        }
+        own
+    }
+}
+
+/// The result of a request that waits for `successor`. It stands if that never catches up.
+pub(super) fn awaits(successor: NodeId) -> Refusal {
+    let text = format!(
+        "Broker {successor} has not caught up with the leader, which keeps the partition so that \
+         no acknowledged record is lost. Check that broker's log and its connection to the leader."
+    );
+    Refusal::new(AWAITS_HANDOVER, text)
+}
+
+impl Turn<'_> {
+    /// Whether the broker is known to run a version that neither hands over nor syncs on request.
+    pub(in crate::controller) fn is_older(&self, broker: NodeId) -> bool {
+        let epoch = self.image().brokers().get(broker).map(|b| b.epoch);
+        let own = self.handovers.by_leader.get(&broker);
+        own.is_some_and(|own| own.is_older && Some(own.broker_epoch) == epoch)
+    }
+
+    /// Whether a running broker has yet to hand over a partition.
+    pub(in crate::controller) fn awaits_handovers(&self) -> bool {
+        let mut all = self.handovers.by_leader.iter();
+        all.any(|(id, own)| !own.wanted.is_empty() && self.image().brokers().is_active(*id))
+    }
+
+    /// If `change` replaces a leader that works, asks that one to hand over instead, and returns its
+    /// successor. The caller must then drop the change.
+    pub(in crate::controller) fn defer_to_leader(
+        &mut self,
+        change: &PartitionChange,
+    ) -> Option<NodeId> {
+        let key = (change.topic_id, change.partition);
+        let p = self.image().topics().partition(key.0, key.1)?;
+        let leader = p.leader?;
+        let successor = change.leader.flatten().filter(|n| *n != leader && p.isr.contains(n))?;
+
+        let works = self.may_lead(p, leader, Effect::default())
+            && self.fitness(key, p, leader) <= self.fitness(key, p, successor);
+        if !works || self.is_older(leader) {
+            return None;
+        }
+
+        let expires = self.now.mono.after_ms(EXPIRY_MS);
+        let wanted = Wanted { successor, leader_epoch: p.leader_epoch, expires };
+        let broker = self.draft.image().brokers().get(leader)?;
+        let own = self.handovers.of(broker);
+        if own.wanted.insert(key, wanted).is_none() {
+            own.unsent.insert(key);
+        }
+        Some(successor)
+    }
+
+    /// What the response to a heartbeat of `broker` asks for.
+    pub(in crate::controller) fn wanted_leaders(
+        &mut self,
+        broker: &BrokerRegistration,
+        hands_over: bool,
+    ) -> Vec<pb::WantedLeader> {
+        let now = self.now.mono;
+        let own = self.handovers.of(broker);
+        own.is_older = !hands_over;
+        if own.is_older {
+            // They were wanted before its first heartbeat to this controller.
+            own.wanted.clear();
+        }
+
+        let mut all = Vec::new();
+        while all.len() < SLICE
+            && let Some(key) = own.next_due(now)
+        {
+            let p = self.draft.image().topics().partition(key.0, key.1);
+            let wanted = own.wanted.get(&key).filter(|wanted| {
+                let is_possible = |p: &PartitionRegistration| {
+                    p.leader_epoch == wanted.leader_epoch && p.isr.contains(&wanted.successor)
+                };
+                now < wanted.expires && p.is_some_and(|p| is_possible(p))
+            });
+            let Some(wanted) = wanted else {
+                own.wanted.remove(&key);
+                continue;
+            };
+
+            all.push(pb::WantedLeader {
+                topic_id: Bytes::copy_from_slice(&key.0.0),
+                partition: key.1,
+                leader_epoch: wanted.leader_epoch,
+                successor: wanted.successor.0,
+            });
+            own.sent.push_back((now.after_ms(RESEND_MS), key));
+        }
+        all
+    }
+
+    pub(in crate::controller) fn hand_over(&mut self, c: &pb::HandOver) -> Outcome {
+        let sender = match self.broker_at(NodeId(c.broker_id), c.broker_epoch) {
+            Ok(sender) => sender,
+            Err(refusal) => return Outcome::refused(&refusal),
+        };
+
+        let results = c.partitions.iter().map(|item| {
+            let (error, error_message) = error_fields(&self.hand_over_one(&sender, item));
+            pb::Result { error, error_message }
+        });
+        let results = pb::Results { results: results.collect() };
+        Outcome::submit(0, None, SubmitBody::Results(results))
+    }
+
+    fn hand_over_one(
+        &mut self,
+        sender: &BrokerRegistration,
+        item: &pb::HandOverItem,
+    ) -> Result<(), Refusal> {
+        let key = (uuid_of(&item.topic_id), item.partition);
+        let unknown = || Refusal::bare(ErrorCode::UnknownTopicId);
+        let topic = self.image().topics().by_id(key.0).ok_or_else(unknown)?;
+        let p = topic.partition(key.1).ok_or_else(unknown)?;
+        let epochs = (item.leader_epoch, item.partition_epoch);
+        super::alter_partition::check_epochs(sender.id, p, epochs).map_err(Refusal::bare)?;
+
+        let Some(change) = self.confirmed_change(topic, p, item) else {
+            self.draft.push(Record::PartitionChange(PartitionChange::of(key.0, key.1)));
+            let text = "a broker has restarted, is stopping, or has a full, stalled or corrupt log";
+            return Err(Refusal::new(ErrorCode::IneligibleReplica, text));
+        };
+
+        self.draft.push(Record::PartitionChange(change));
+        if item.successor.is_some() {
+            self.handovers.of(sender).wanted.remove(&key);
+        }
+        Ok(())
+    }
+
+    /// The change that `item` proposes; `None` if it would not be just that.
+    fn confirmed_change(
+        &self,
+        topic: &Topic,
+        p: &PartitionRegistration,
+        item: &pb::HandOverItem,
+    ) -> Option<PartitionChange> {
+        self.check_members(&item.safe_copies).ok()?;
+        self.check_members(item.successor.as_slice()).ok()?;
+
+        let successor = item.successor.map(|member| NodeId(member.broker_id));
+        let safe_copies = item.safe_copies.iter().map(|member| NodeId(member.broker_id)).collect();
+        let rules = self.rules(topic, Election::Online);
+        let may_lead = |n| self.may_lead(p, n, Effect::default());
+        let change = ChangeBuilder::new(p, rules, &may_lead, &|n| self.default_dir(n))
+            .advice(self.advice((topic.id, item.partition), p, rules, Effect::default()))
+            .confirmed(Confirmed { safe_copies, successor })
+            .build(topic.id, item.partition)?;
+
+        (change.leader.unwrap_or(p.leader) == successor.or(p.leader)).then_some(change)
+    }
+}

@@ -1,0 +1,100 @@
+//! Does the controller leave planned changes to the leader, and accept only what that has confirmed?
+
+use vltava_app::{base::ErrorCode, pb::controller::manage::Action};
+
+use super::{
+    fleet::{Fleet, MIB},
+    world::{World, numbers},
+};
+
+/// Broker 2 leads a partition that prefers broker 1.
+fn imbalanced() -> World {
+    let mut w = World::with(true, &[1, 2, 3]);
+    w.hands_over = true;
+    w.create("t", &[&[2, 1, 3]]);
+    w.reassign("t", 0, Some(&[1, 2, 3]));
+    w.beat(2);
+    w
+}
+
+#[test]
+fn an_election_waits_for_the_leader() {
+    let mut w = imbalanced();
+    let [(_, (code, why))] = &w.elect(0, None)[..] else { panic!() };
+    assert_eq!((*code, w.led("t", 0).0), (ErrorCode::RequestTimedOut, 2));
+    assert!(why.as_ref().unwrap().starts_with("Broker 1 has not caught up"));
+
+    assert_eq!(w.beat(2).wanted_leaders[0].successor, 1);
+    assert_eq!(w.beat(2).wanted_leaders, [], "not with every heartbeat");
+    w.live(1000, &[1, 2, 3]);
+    assert_eq!(w.led("t", 0), (1, vec![2, 1, 3], vec![]), "it is repeated");
+}
+
+#[test]
+fn a_rejected_proposal_cannot_be_accepted_later() {
+    let mut w = imbalanced();
+    let proposal = w.proposal("t", 0, &[], Some(1));
+    let mut of_another_incarnation = proposal.clone();
+    of_another_incarnation.partitions[0].successor.as_mut().unwrap().broker_epoch += 1;
+
+    assert_eq!(w.hand_over(of_another_incarnation), ErrorCode::IneligibleReplica);
+    assert_eq!(w.hand_over(proposal), ErrorCode::InvalidUpdateVersion);
+    assert_eq!(w.led("t", 0).0, 2);
+}
+
+#[test]
+fn a_move_needs_safe_copies_and_a_successor() {
+    let mut w = World::with(true, &[1, 2, 3, 4]);
+    w.create("t", &[&[1, 2]]);
+    w.reassign("t", 0, Some(&[3, 4]));
+    w.isr("t", 0, &[1, 2, 3, 4]);
+    for (safe_copies, successor) in [(&[3][..], None), (&[3, 4], None), (&[3, 4], Some(2))] {
+        w.hand_over(w.proposal("t", 0, safe_copies, successor));
+        assert_eq!(numbers(w.partition("t", 0).removing()), [1, 2]);
+    }
+
+    assert_eq!(w.hand_over(w.proposal("t", 0, &[3, 4], Some(4))), ErrorCode::None);
+    assert_eq!(w.led("t", 0), (4, vec![3, 4], vec![]));
+}
+
+#[test]
+fn a_cancellation_waits_until_a_new_replica_has_handed_back() {
+    let mut w = World::with(true, &[1, 2, 3]);
+    w.hands_over = true;
+    w.create("t", &[&[1]]);
+    w.reassign("t", 0, Some(&[2, 3]));
+    w.isr("t", 0, &[1, 2]);
+    w.hand_over(w.proposal("t", 0, &[], Some(2)));
+    w.beat(2);
+
+    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::RequestTimedOut);
+    w.live(1, &[1, 2, 3]);
+    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::None);
+    assert_eq!(w.led("t", 0), (1, vec![1], vec![]));
+}
+
+#[test]
+fn a_decommission_waits_for_the_upgrade_of_an_older_broker() {
+    let mut f = Fleet::new(&["", ""], &[&[1]], MIB);
+    f.w.hands_over = false;
+    f.manage(Action::Decommission, 1).unwrap();
+    f.w.isr("t", 0, &[1, 2]);
+    f.live(200_000);
+    assert_eq!((f.count_on(1), f.w.led("t", 0).1), (1, vec![1, 2]), "not reverted either");
+    assert!(f.blockers().contains("broker 2 runs a version before 0.5.0"));
+}
+
+#[test]
+fn a_decommission_changes_only_the_partitions_of_its_node() {
+    let mut assignments = vec![&[1, 2, 3][..]; 12];
+    assignments.extend([&[1, 2, 4][..], &[4, 1, 2]]);
+    let mut f = Fleet::new(&[""; 4], &assignments, MIB);
+    f.manage(Action::Decommission, 4).unwrap();
+    assert_eq!(f.settle(10), 2);
+
+    assert!(f.manage(Action::Status, -1).unwrap().decommissions[0].is_done);
+    for partition in 0..13 {
+        let replicas = numbers(&f.w.partition("t", partition).replicas);
+        assert_eq!((f.w.led("t", partition).0, replicas), (1, vec![1, 2, 3]));
+    }
+}
