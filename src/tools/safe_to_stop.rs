@@ -1,21 +1,34 @@
 //! `vltava safe-to-stop NODE`: whether a node can be stopped, or what would go offline, could not be
-//! written to, or would leave the quorum without a majority.
+//! written to, could lose records, or would leave the quorum without a majority.
 
-use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    process::ExitCode,
+    time::Duration,
+};
 
 use clap::Parser;
 
 use super::{
-    admin::{self, Admin, AdminError, Bootstrap, ClientProperties},
+    admin::{
+        self, Admin, AdminError, Bootstrap, ClientProperties,
+        partitions::address,
+        safe_copies::{self, CopyState, Replicas},
+    },
     args,
     output::{fail, print},
     quorum, topics, topics_describe,
 };
-use crate::wire::api::quorum::QuorumPartition;
+use crate::wire::api::{
+    cluster::DescribeLogDirsRequest, metadata::DescribeClusterBroker, quorum::QuorumPartition,
+};
 
 /// A voter that has not asked the leader for so long, in milliseconds, is not counted on. Voters ask
 /// several times a second.
 const SILENCE_MAX_MS: i64 = 5_000;
+/// Followers have so long to fetch what their leader had when it was asked.
+const CATCH_UP: Duration = Duration::from_secs(2);
 /// Most partitions that are named.
 const NAMED: usize = 20;
 
@@ -42,8 +55,23 @@ struct Arguments {
 #[derive(Debug, PartialEq, Eq)]
 struct Impact {
     text: String,
-    /// Whether it remains when all replicas and voters have caught up.
-    is_unavoidable: bool,
+    kind: Kind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// It ends when all replicas and voters have caught up.
+    Avoidable,
+    Unavoidable,
+    /// An older broker has the records, but cannot be made to sync them. This is stated, but is no
+    /// obstacle: the rolling restart that upgrades that broker would never begin.
+    Unverified,
+}
+
+impl Kind {
+    const fn unavoidable_if(condition: bool) -> Self {
+        if condition { Self::Unavoidable } else { Self::Avoidable }
+    }
 }
 
 /// A partition as far as it counts here.
@@ -74,7 +102,11 @@ pub(super) fn run(words: &[String]) -> ExitCode {
 /// The text to print: `Ok` if the node can be stopped.
 fn verdict(node: i32, impacts: Vec<Impact>, allow_unavoidable: bool) -> Result<String, String> {
     let (allowed, blocking): (Vec<_>, Vec<_>) =
-        impacts.into_iter().partition(|impact| allow_unavoidable && impact.is_unavoidable);
+        impacts.into_iter().partition(|impact| match impact.kind {
+            Kind::Avoidable => false,
+            Kind::Unavoidable => allow_unavoidable,
+            Kind::Unverified => true,
+        });
     let list = |impacts: &[Impact]| {
         let more = impacts.len().saturating_sub(NAMED);
         let named: Vec<_> = impacts.iter().take(NAMED).map(|i| format!("  {}\n", i.text)).collect();
@@ -85,6 +117,8 @@ fn verdict(node: i32, impacts: Vec<Impact>, allow_unavoidable: bool) -> Result<S
         Err(format!("no: without node {node}\n{}", list(&blocking)))
     } else if allowed.is_empty() {
         Ok(format!("yes: node {node} can be stopped\n"))
+    } else if allowed.iter().all(|impact| impact.kind == Kind::Unverified) {
+        Ok(format!("yes: node {node} can be stopped, with unverified copies\n{}", list(&allowed)))
     } else {
         Ok(format!("yes: node {node} can be stopped, with unavoidable impact\n{}", list(&allowed)))
     }
@@ -116,6 +150,7 @@ fn harm(a: &Arguments) -> Result<Vec<Impact>, AdminError> {
         } else {
             topics_describe::configs(&mut admin, &names).await?
         };
+        let mut shared = Vec::new();
         for (topic, found) in &topics {
             let min_isr = topics_describe::min_isr(min_isr.get(topic).map_or(&[], Vec::as_slice));
             let partitions = found.partitions.iter().map(|p| Partition {
@@ -125,9 +160,79 @@ fn harm(a: &Arguments) -> Result<Vec<Impact>, AdminError> {
                 min_isr,
             });
             out.extend(partitions.filter_map(|p| lost(&p, a.node)));
+
+            let is_shared = |isr: &[i32]| isr.len() > 1 && isr.contains(&a.node);
+            for p in found.partitions.iter().filter(|p| is_shared(&p.isr_nodes)) {
+                let replicas = Replicas {
+                    topic_id: found.topic_id,
+                    partition: p.partition_index,
+                    leader: p.leader_id,
+                    brokers: p.isr_nodes.iter().copied().filter(|id| *id != a.node).collect(),
+                };
+                shared.push((format!("{topic}-{}", p.partition_index), replicas));
+            }
         }
+
+        if let Some(broker) = brokers.iter().find(|b| b.broker_id == a.node && !b.is_fenced) {
+            out.extend(hidden(&mut admin, broker, &names).await?);
+        }
+        out.splice(..0, unsafe_copies(&admin, &brokers, shared).await);
         Ok(out)
     })
+}
+
+/// The topics on `broker` that are not among the sorted `visible` ones. ACLs hide them from every
+/// list but that of its log directories.
+async fn hidden(
+    admin: &mut Admin,
+    broker: &DescribeClusterBroker,
+    visible: &[String],
+) -> Result<Vec<Impact>, AdminError> {
+    let dirs = admin.ask_node(&address(broker)?, &DescribeLogDirsRequest { topics: None }).await?;
+    AdminError::check(dirs.error_code, None)?;
+
+    let stored = dirs.results.into_iter().flat_map(|dir| dir.topics).map(|topic| topic.name);
+    let hidden: BTreeSet<_> = stored.filter(|name| visible.binary_search(name).is_err()).collect();
+    let impact = |name| Impact {
+        text: format!("topic {name} cannot be checked: this user needs Describe on it"),
+        kind: Kind::Avoidable,
+    };
+    Ok(hidden.into_iter().map(impact).collect())
+}
+
+/// The other members of these ISRs that are no safe copies. Any of them may be elected.
+async fn unsafe_copies(
+    admin: &Admin,
+    brokers: &[DescribeClusterBroker],
+    partitions: Vec<(String, Replicas)>,
+) -> Vec<Impact> {
+    let (names, replicas): (Vec<_>, Vec<_>) = partitions.into_iter().unzip();
+    let checked = safe_copies::check(admin, brokers, &replicas, CATCH_UP).await;
+
+    let mut impacts = Vec::new();
+    let mut older = BTreeSet::new();
+    for (name, copies) in names.iter().zip(checked) {
+        let mut at_risk = |why: String| {
+            let text = format!("{name} may lose records: {why}");
+            impacts.push(Impact { text, kind: Kind::Avoidable });
+        };
+        let copies = copies.map_err(&mut at_risk);
+        for (broker, state) in copies.into_iter().flat_map(|copies| copies.by_broker) {
+            match state {
+                CopyState::Safe => {}
+                CopyState::Unsynced => _ = older.insert(broker),
+                CopyState::Behind(_) | CopyState::Unknown(_) => {
+                    at_risk(format!("broker {broker} {state}"));
+                }
+            }
+        }
+    }
+
+    impacts.extend(older.into_iter().map(|broker| Impact {
+        text: format!("broker {broker} has all records, but {}", CopyState::Unsynced),
+        kind: Kind::Unverified,
+    }));
+    impacts
 }
 
 /// What a partition would lose with `node`.
@@ -138,14 +243,14 @@ fn lost(p: &Partition, node: i32) -> Option<Impact> {
     let (name, left) = (&p.name, p.isr.len() - 1);
     if left == 0 {
         let text = format!("{name} goes offline: no other replica is in sync");
-        return Some(Impact { text, is_unavoidable: p.replicas == 1 });
+        return Some(Impact { text, kind: Kind::unavoidable_if(p.replicas == 1) });
     }
     (left < p.min_isr).then(|| {
         let min = p.min_isr;
         let text = format!(
             "{name} rejects writes with acks=all: {left} in sync, min.insync.replicas={min}"
         );
-        Impact { text, is_unavoidable: p.replicas <= min }
+        Impact { text, kind: Kind::unavoidable_if(p.replicas <= min) }
     })
 }
 
@@ -167,7 +272,7 @@ fn without_majority(quorum: &QuorumPartition, node: i32) -> Option<Impact> {
             "the quorum has no majority: {well} of {} controllers, {needed} needed",
             voters.len()
         ),
-        is_unavoidable: voters.len() <= needed,
+        kind: Kind::unavoidable_if(voters.len() <= needed),
     })
 }
 
@@ -222,9 +327,9 @@ mod tests {
         assert_eq!(without_majority(&quorum(&well), 9), None);
         let one_is_gone = [(1, 100_000), (2, 99_900), (3, 60_000)];
         let impact = without_majority(&quorum(&one_is_gone), 2).unwrap();
-        assert!(impact.text.contains("1 of 3") && !impact.is_unavoidable);
+        assert!(impact.text.contains("1 of 3") && impact.kind == Kind::Avoidable);
         assert_eq!(without_majority(&quorum(&one_is_gone), 3), None);
-        assert!(without_majority(&quorum(&well[..1]), 1).unwrap().is_unavoidable);
-        assert!(without_majority(&quorum(&well[..2]), 1).unwrap().is_unavoidable);
+        assert_eq!(without_majority(&quorum(&well[..1]), 1).unwrap().kind, Kind::Unavoidable);
+        assert_eq!(without_majority(&quorum(&well[..2]), 1).unwrap().kind, Kind::Unavoidable);
     }
 }

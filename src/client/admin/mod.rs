@@ -14,6 +14,7 @@ pub mod credentials;
 pub mod delegation_tokens;
 pub mod error;
 pub mod groups;
+mod log_ends;
 mod manage;
 pub mod partitions;
 mod properties;

@@ -2,15 +2,20 @@
 //! at the time of asking, and have synced them. A tool that says "safe" or "done" asks here, since
 //! the ISR and the high watermark prove neither.
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    time::Duration,
+};
 
 use tokio::{task::JoinSet, time::Instant};
 
-use super::{Admin, AdminError, partitions::address};
+use super::{Admin, AdminError, log_ends, partitions::address};
 use crate::{
     base::{ErrorCode, Uuid},
     wire::{
         api::metadata::DescribeClusterBroker,
+        frame::ApiKey,
         safe_copy::{REPLICAS_MAX, SyncReplica, SyncRequest, SyncResult},
     },
 };
@@ -33,6 +38,8 @@ pub struct Replicas {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CopyState {
     Safe,
+    /// It reaches the leader's log end, but its broker cannot sync on request. Never safe.
+    Unsynced,
     /// It lacks so many offsets; 0 if it has other records in their place.
     Behind(i64),
     /// It could not be checked, and why.
@@ -44,6 +51,9 @@ impl fmt::Display for CopyState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Safe => f.write_str("has a safe copy"),
+            Self::Unsynced => {
+                f.write_str("runs Apache Kafka or a Vltava before 0.5.0, and cannot confirm a sync")
+            }
             Self::Behind(0) => f.write_str("has a log that differs from the leader's"),
             Self::Behind(offsets) => write!(f, "lacks the leader's last {offsets} offsets"),
             Self::Unknown(why) => write!(f, "cannot confirm its copy: {why}"),
@@ -75,7 +85,7 @@ pub async fn check(
     partitions: &[Replicas],
     wait: Duration,
 ) -> Vec<Result<Copies, String>> {
-    let mut brokers = Brokers { admin, nodes, clients: BTreeMap::new() };
+    let mut brokers = Brokers { admin, nodes, clients: BTreeMap::new(), older: BTreeSet::new() };
     let describe = |p: &Replicas| SyncReplica {
         topic_id: p.topic_id,
         partition: p.partition,
@@ -106,7 +116,7 @@ pub async fn check(
         let results = brokers.ask(open.iter().map(|(_, id, replica)| (*id, replica.clone()))).await;
         let mut behind = Vec::new();
         for ((at, broker, replica), result) in open.into_iter().zip(results) {
-            let state = state_of(&replica, result);
+            let state = state_of(&replica, result, brokers.older.contains(&broker));
             if matches!(state, CopyState::Behind(_)) {
                 behind.push((at, broker, replica));
             }
@@ -132,9 +142,10 @@ fn of_leader(leader: i32, result: Result<SyncResult, String>) -> Result<SyncResu
     }
 }
 
-fn state_of(asked: &SyncReplica, result: Result<SyncResult, String>) -> CopyState {
+fn state_of(asked: &SyncReplica, result: Result<SyncResult, String>, is_older: bool) -> CopyState {
     match result {
         Ok(result) if result.is_safe => CopyState::Safe,
+        Ok(result) if is_older && result.log_end >= asked.log_end => CopyState::Unsynced,
         Ok(result) => CopyState::Behind(asked.log_end.saturating_sub(result.log_end).max(0)),
         Err(why) => CopyState::Unknown(why),
     }
@@ -145,6 +156,8 @@ struct Brokers<'a> {
     admin: &'a Admin,
     nodes: &'a [DescribeClusterBroker],
     clients: BTreeMap<i32, Result<Admin, String>>,
+    /// Those without VltavaSync.
+    older: BTreeSet<i32>,
 }
 
 impl Brokers<'_> {
@@ -170,6 +183,7 @@ impl Brokers<'_> {
         for (broker, positions, done) in calls.join_all().await {
             let client = match done {
                 Ok((client, results)) => {
+                    self.older.extend((!client.serves(ApiKey::VltavaSync)).then_some(broker));
                     all.extend(positions.into_iter().zip(results.into_iter().map(checked)));
                     Ok(client)
                 }
@@ -198,7 +212,13 @@ async fn call(
     let mut results = Vec::with_capacity(replicas.len());
     for chunk in replicas.chunks(REPLICAS_MAX) {
         let request = SyncRequest { replicas: chunk.to_vec() };
-        let response = client.ask(&request, |_| ErrorCode::None).await.map_err(explain)?;
+        let response = match client.ask(&request, |_| ErrorCode::None).await {
+            Err(AdminError::Unsupported(_)) => {
+                let results = log_ends::describe(&mut client, &replicas).await.map_err(explain)?;
+                return Ok((client, results));
+            }
+            other => other.map_err(explain)?,
+        };
         AdminError::check(response.error_code, response.error_message).map_err(explain)?;
         if response.replicas.len() != chunk.len() {
             return Err("its response does not match the request".to_owned());
@@ -220,7 +240,6 @@ fn checked(result: SyncResult) -> Result<SyncResult, String> {
 
 fn explain(error: AdminError) -> String {
     match error {
-        AdminError::Unsupported(_) => "it runs Apache Kafka or a Vltava before 0.5.0".to_owned(),
         AdminError::NoNode { last, .. } => format!("it is unreachable: {last}"),
         other => other.to_string(),
     }
