@@ -18,9 +18,10 @@ use rustls::{
 
 use super::{
     certificate::Certificate,
+    crl::Lists,
     key,
     policy::{self, Digest, Purpose},
-    revocation::{Revocations, Status},
+    revocation::Revocations,
 };
 use crate::security::audit::sanitize;
 
@@ -111,25 +112,44 @@ impl Trusted {
 
     /// `path` ends with a certificate of the truststore, which needs no CRL but can be on one.
     fn check_revocation(&self, path: &[X509]) -> Result<(), CertificateError> {
-        let (Some(lists), Some(last)) = (&self.revocations, path.last()) else { return Ok(()) };
-        let links = path.iter().zip(path.iter().skip(1)).enumerate();
-        let statuses: Vec<_> =
-            links.map(|(at, (link, issuer))| (link, lists.status(link, issuer, at > 0))).collect();
-        let revokes_last = |ca: &X509| {
-            ca != last
-                && lists.status(last, ca, false) == Status::Revoked
-                && ca.public_key().and_then(|key| last.verify(&key)).unwrap_or(false)
-        };
-        if statuses.iter().any(|(_, s)| *s == Status::Revoked) || self.cas.iter().any(revokes_last)
+        let Some(revocations) = &self.revocations else { return Ok(()) };
+        let anchor = path.last().ok_or(CertificateError::UnknownIssuer)?;
+        let lists = revocations.lists();
+        let mut links = path.iter().zip(path.iter().skip(1));
+
+        // Revocations come first, because only they close open connections.
+        if links.clone().any(|(certificate, issuer)| lists.revokes(certificate, issuer))
+            || self.is_revoked_in_truststore(anchor, &lists)
         {
             return Err(CertificateError::Revoked);
         }
-        match statuses.iter().find(|(_, status)| *status == Status::Unknown) {
-            None => Ok(()),
-            Some((link, _)) => {
-                Err(reject(link, &format!("has an issuer without a CRL in {}", lists.key())))
+
+        links.try_for_each(|(certificate, issuer)| {
+            let verified = lists.verify(certificate, issuer);
+            verified.map_err(|why| reject(certificate, &format!("{why} in {}", revocations.key())))
+        })
+    }
+
+    /// Whether `anchor` is revoked, or any CA of the truststore above it, by whatever path.
+    fn is_revoked_in_truststore(&self, anchor: &X509, lists: &Lists) -> bool {
+        // Each is visited once: CAs can certify each other.
+        let mut reached = vec![anchor];
+        let mut pending = vec![anchor];
+        while let Some(certificate) = pending.pop() {
+            for issuer in self.cas.iter().filter(|ca| *ca != certificate) {
+                if !is_issued_by(certificate, issuer) {
+                    continue;
+                }
+                if lists.revokes(certificate, issuer) {
+                    return true;
+                }
+                if !reached.contains(&issuer) {
+                    reached.push(issuer);
+                    pending.push(issuer);
+                }
             }
         }
+        false
     }
 
     /// The validated path from `leaf` to a trusted CA.
@@ -188,7 +208,13 @@ impl Trusted {
 fn is_issued_by_namesake(leaf: &X509Ref, ca: &X509Ref) -> bool {
     leaf.subject_name().try_cmp(ca.subject_name()).is_ok_and(std::cmp::Ordering::is_eq)
         && ca.issued(leaf) == X509VerifyResult::OK
-        && ca.public_key().and_then(|key| leaf.verify(&key)).unwrap_or(false)
+        && is_issued_by(leaf, ca)
+}
+
+/// By name and signature. Key identifiers may name another certificate of the same CA.
+fn is_issued_by(certificate: &X509Ref, ca: &X509Ref) -> bool {
+    certificate.issuer_name().try_cmp(ca.subject_name()).is_ok_and(std::cmp::Ordering::is_eq)
+        && ca.public_key().and_then(|key| certificate.verify(&key)).unwrap_or(false)
 }
 
 fn validate(

@@ -10,7 +10,8 @@ use std::{
 use rustls::Connection;
 
 use super::{
-    Certificate, Client, Server, TlsError, explain, policy::Purpose, revocation::Revocations, store,
+    Certificate, Client, CrlHealth, Server, TlsError, explain, policy::Purpose,
+    revocation::Revocations, store,
 };
 use crate::{
     base::ports::Fs,
@@ -192,6 +193,12 @@ impl Certificates {
             })
         })
     }
+}
+
+/// The state of the CRLs of each listener that has some. Not a method: `Certificates` is released.
+pub fn crl_health(certificates: &Certificates) -> impl Iterator<Item = (&str, CrlHealth)> {
+    let held = certificates.held.iter();
+    held.filter_map(|(name, held)| Some((name.as_str(), held.crls.as_ref()?.health())))
 }
 
 impl Held {

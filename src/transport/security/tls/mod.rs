@@ -5,6 +5,7 @@
 mod certificate;
 mod chain;
 mod client;
+mod crl;
 mod failures;
 mod held;
 mod identity;
@@ -32,7 +33,8 @@ pub use self::{
     certificate::Certificate,
     client::Client,
     failures::explain,
-    held::{Certificates, Renewal},
+    held::{Certificates, Renewal, crl_health},
+    revocation::CrlHealth,
     server::Server,
 };
 use crate::config::tls::{Tls, Version};

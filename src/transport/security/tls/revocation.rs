@@ -1,35 +1,26 @@
-//! Certificate revocation lists (CRLs) from a file. OpenSSL parses them, verifies their signatures
-//! and looks up certificates. Its store's own check is not used: it reads files past the `Fs` port,
-//! and `chain` builds a store for each handshake.
+//! The file of certificate revocation lists (CRLs) of a listener, and its reloading. `crl` has what the
+//! lists say.
 //!
 //! - Unknown is not valid: each certificate below the trusted CA needs a CRL that its issuer signed.
 //! - The lists are replaced apart from the keystore and the truststore, so that a node loads a CRL
 //!   even if it revokes that node, and a rejected or unreadable store delays no revocation.
-//! - A file that cannot be used never replaces the lists in force.
+//! - A file that cannot be used never replaces the lists in force, nor an older list a newer one.
 //! - An expired CRL stays in force and is logged. Rejecting every peer would turn a late renewal
 //!   into an outage of the whole cluster.
 
-use std::{
-    fmt,
-    sync::{
-        Arc, Mutex, OnceLock, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+use std::sync::{
+    Arc, Mutex, PoisonError,
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use arc_swap::ArcSwap;
-use der::{Any, Decode as _, Tagged as _, asn1::ObjectIdentifier as Oid};
-use openssl::{
-    asn1::Asn1Time,
-    x509::{CrlStatus, X509, X509Crl},
-};
+use openssl::x509::X509;
 use rustls::{
     CertificateError,
     pki_types::{CertificateDer, UnixTime},
 };
-use x509_cert::ext::{Extensions, pkix::IssuingDistributionPoint};
 
-use super::{TlsError, chain::Trusted, policy::Purpose, store};
+use super::{TlsError, chain::Trusted, crl::Lists, policy::Purpose, store};
 use crate::{
     base::ports::Fs,
     config::tls::{CrlFile, Store, Tls},
@@ -37,28 +28,28 @@ use crate::{
 
 const FILE_BYTES_MAX: u64 = 64 << 20;
 const DAY_S: u64 = 86_400;
-const ISSUING_DISTRIBUTION_POINT: Oid = Oid::new_unwrap("2.5.29.28");
 
-/// What the lists say of a certificate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Status {
-    /// No list of its issuer covers it.
-    Unknown,
-    Good,
-    Revoked,
+/// Whether the CRLs of a listener are current.
+#[derive(Debug, Clone, Copy)]
+pub struct CrlHealth {
+    /// When the first of them expires, in seconds since the Unix epoch.
+    pub next_update: Option<u64>,
+    /// Whether the last reload failed, or found an older list than the one in force.
+    pub has_reload_failed: bool,
 }
 
 /// The CRLs of one listener.
 #[derive(Debug)]
 pub(super) struct Revocations {
     file: CrlFile,
-    lists: ArcSwap<Vec<List>>,
+    lists: ArcSwap<Lists>,
     /// How often the lists were replaced.
     generation: AtomicU64,
     /// What the last attempt to load them depended on.
     seen: Mutex<Inputs>,
     /// The day on which an expiry was last logged.
     logged_day: AtomicU64,
+    has_reload_failed: AtomicBool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -68,26 +59,31 @@ struct Inputs {
     truststore_file: store::Stamp,
 }
 
-struct List {
-    crl: X509Crl,
-    /// False if its issuing distribution point says `onlyContainsUserCerts`.
-    covers_cas: bool,
-    /// The public key that its signature was verified with, which hashes the whole list.
-    signer: OnceLock<Vec<u8>>,
-}
-
-impl fmt::Debug for List {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "CRL of {:?}", self.crl.issuer_name())
-    }
-}
-
 impl Revocations {
     /// Reads `file`, for the truststore of `tls`.
     pub(super) fn open(file: CrlFile, tls: &Tls, fs: &dyn Fs) -> Result<Self, TlsError> {
         let seen = Mutex::new(Inputs::of(&file, tls, fs));
         let lists = ArcSwap::from_pointee(load(&file, tls, &[], fs)?);
-        Ok(Self { file, lists, generation: 1.into(), seen, logged_day: 0.into() })
+        Ok(Self {
+            file,
+            lists,
+            generation: 1.into(),
+            seen,
+            logged_day: 0.into(),
+            has_reload_failed: false.into(),
+        })
+    }
+
+    /// The lists in force.
+    pub(super) fn lists(&self) -> Arc<Lists> {
+        self.lists.load_full()
+    }
+
+    pub(super) fn health(&self) -> CrlHealth {
+        CrlHealth {
+            next_update: self.lists.load().first_expiry().map(|(_, at)| at),
+            has_reload_failed: self.has_reload_failed.load(Ordering::Relaxed),
+        }
     }
 
     /// The key of the configuration that names the file.
@@ -109,22 +105,15 @@ impl Revocations {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         if *seen != inputs {
             *seen = inputs;
-            match load(&self.file, tls, in_force, fs) {
-                Ok(lists) => {
-                    self.lists.store(Arc::new(lists));
-                    self.generation.fetch_add(1, Ordering::Release);
-                    self.logged_day.store(0, Ordering::Relaxed);
-                    tracing::info!(listener, "Reloaded the CRLs in {path}");
-                }
-                Err(e) => {
-                    tracing::error!(
-                        listener,
-                        "Failed to reload the CRLs; keeping the old ones: {e}"
-                    );
-                }
+            let reloaded = self.reload(tls, in_force, fs);
+            self.has_reload_failed.store(reloaded.is_err(), Ordering::Relaxed);
+            match reloaded {
+                Ok(()) => tracing::info!(listener, "Reloaded the CRLs in {path}"),
+                Err(why) => tracing::error!(listener, "{why}"),
             }
         }
-        if let Some(expired) = self.lists.load().iter().find(|list| list.has_expired(now))
+
+        if let Some((expired, _)) = self.lists.load().first_expiry().filter(|(_, at)| *at < now)
             && self.logged_day.swap(now / DAY_S, Ordering::Relaxed) != now / DAY_S
         {
             tracing::error!(
@@ -135,15 +124,24 @@ impl Revocations {
         }
     }
 
-    pub(super) fn status(&self, certificate: &X509, issuer: &X509, is_ca: bool) -> Status {
-        let lists = self.lists.load();
-        let status = |list: &List| match list.crl.get_by_cert(certificate) {
-            CrlStatus::Revoked(_) => Status::Revoked,
-            _ if is_ca && !list.covers_cas => Status::Unknown,
-            _ => Status::Good,
-        };
-        let of_issuer = lists.iter().filter(|list| list.is_signed_by(issuer));
-        of_issuer.map(status).max().unwrap_or(Status::Unknown)
+    /// The caller holds `seen`, so that no other reload comes between the old lists and the new.
+    fn reload(&self, tls: &Tls, in_force: &[X509], fs: &dyn Fs) -> Result<(), String> {
+        let mut lists = load(&self.file, tls, in_force, fs)
+            .map_err(|e| format!("Failed to reload the CRLs; keeping the old ones: {e}"))?;
+        // The rest of the file is taken: one stale list must not delay other CAs' revocations.
+        let kept = lists.keep_newer_of(&self.lists.load());
+
+        self.lists.store(Arc::new(lists));
+        self.generation.fetch_add(1, Ordering::Release);
+        self.logged_day.store(0, Ordering::Relaxed);
+
+        kept.map_or(Ok(()), |kept| {
+            Err(format!(
+                "The {kept:?} in {} is older than the one in force, which still applies until a \
+                 restart; replace the file with one that has the newest CRL",
+                self.file.path.display()
+            ))
+        })
     }
 }
 
@@ -159,92 +157,31 @@ impl Inputs {
 }
 
 /// `in_force` are the CAs that admit peers now. The truststore of `tls` may never replace them.
-fn load(file: &CrlFile, tls: &Tls, in_force: &[X509], fs: &dyn Fs) -> Result<Vec<List>, TlsError> {
+fn load(file: &CrlFile, tls: &Tls, in_force: &[X509], fs: &dyn Fs) -> Result<Lists, TlsError> {
     let fail = |why: String| TlsError::Store {
         key: file.key.clone(),
         place: format!("={}", file.path.display()),
         why,
     };
     let bytes = fs.read(&file.path, FILE_BYTES_MAX);
-    let lists = parse(bytes.map_err(|e| fail(format!("cannot be read: {e}")))?).map_err(fail)?;
-    let have_signed = |cas: &[X509]| lists.iter().any(|l| cas.iter().any(|ca| l.is_signed_by(ca)));
-    if !have_signed(in_force) && !have_signed(store::trusted(tls.trusted.as_ref(), fs)?.cas()) {
+    let bytes = bytes.map_err(|e| fail(format!("cannot be read: {e}")))?;
+    let lists = Lists::parse(bytes).map_err(fail)?;
+
+    let find_signer = |cas: &[X509]| cas.iter().find(|ca| lists.has_list_of(ca)).cloned();
+    let signer = match find_signer(in_force) {
+        None => find_signer(store::trusted(tls.trusted.as_ref(), fs)?.cas()),
+        found => found,
+    };
+    let Some(signer) = signer else {
         let why = "has no CRL that a CA in the truststore signed, so every peer would be rejected";
         return Err(fail(why.to_owned()));
-    }
+    };
+
+    // What would fail every handshake must fail the start.
+    lists.store(&signer).map_err(|e| {
+        fail(format!("cannot be passed to OpenSSL, which needs memfd_create and /proc: {e}"))
+    })?;
     Ok(lists)
-}
-
-/// One CRL in DER, or any number in PEM.
-fn parse(bytes: Vec<u8>) -> Result<Vec<List>, String> {
-    // A SEQUENCE of more than 127 bytes, or one that begins with another SEQUENCE.
-    if let [0x30, 0x81..=0x84, ..] | [0x30, _, 0x30, ..] = bytes[..] {
-        return Ok(vec![List::parse(&bytes)?]);
-    }
-    let text = crate::config::load::text::decode(bytes);
-    let blocks = super::pem::blocks_of(&text, |label| label == "X509 CRL")?;
-    if blocks.is_empty() {
-        return Err("has no CRL: the formats are PEM and DER".to_owned());
-    }
-    blocks.iter().map(|block| List::parse(&block.der)).collect()
-}
-
-impl List {
-    fn parse(der: &[u8]) -> Result<Self, String> {
-        let corrupt = |e: &dyn fmt::Display| format!("has a corrupt CRL: {e}");
-        let crl = X509Crl::from_der(der).map_err(|e| corrupt(&e))?;
-        let mut covers_cas = true;
-        for extension in extensions(der).map_err(|e| corrupt(&e))? {
-            let is_supported = if extension.extn_id == ISSUING_DISTRIBUTION_POINT {
-                let point = IssuingDistributionPoint::from_der(extension.extn_value.as_bytes());
-                let point = point.map_err(|e| corrupt(&e))?;
-                covers_cas = !point.only_contains_user_certs;
-                point.only_some_reasons.is_none()
-                    && !point.indirect_crl
-                    && !point.only_contains_ca_certs
-                    && !point.only_contains_attribute_certs
-            } else {
-                !extension.critical
-            };
-            if !is_supported {
-                return Err(format!(
-                    "has a delta, indirect or partial CRL (extension {}): use a complete CRL",
-                    extension.extn_id
-                ));
-            }
-        }
-        Ok(Self { crl, covers_cas, signer: OnceLock::new() })
-    }
-
-    fn is_signed_by(&self, ca: &X509) -> bool {
-        if !self.crl.issuer_name().try_cmp(ca.subject_name()).is_ok_and(std::cmp::Ordering::is_eq) {
-            return false;
-        }
-        let Ok(key) = ca.public_key() else { return false };
-        let Ok(der) = key.public_key_to_der() else { return false };
-        if self.signer.get() == Some(&der) {
-            return true;
-        }
-        let is_signed = self.crl.verify(&key).unwrap_or(false);
-        if is_signed {
-            _ = self.signer.set(der);
-        }
-        is_signed
-    }
-
-    fn has_expired(&self, now: u64) -> bool {
-        let now = now.try_into().ok().and_then(|now| Asn1Time::from_unix(now).ok());
-        self.crl.next_update().zip(now).is_some_and(|(next, now)| next < now)
-    }
-}
-
-/// The `openssl` crate does not list a CRL's extensions, and `x509_cert` rejects version 1, which
-/// `openssl ca -gencrl` writes without a `crlnumber` file.
-fn extensions(der: &[u8]) -> der::Result<Extensions> {
-    let outer = Vec::<Any>::from_der(der)?;
-    let fields: Vec<Any> = outer.first().map_or_else(|| Ok(Vec::new()), Any::decode_as)?;
-    let tagged = fields.last().filter(|field| field.tag().is_context_specific());
-    tagged.map_or_else(|| Ok(Vec::new()), |field| Extensions::from_der(field.value()))
 }
 
 /// The certificate of an open connection, to be checked again when the CRLs change.
