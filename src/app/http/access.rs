@@ -103,7 +103,7 @@ impl Access {
     pub(super) async fn sign_in(&self, credential: Credential, peer: &Peer) -> Option<String> {
         let user = self.verify(credential, peer).await?;
         let id = nonce();
-        let cookie = self.format_cookie(&id);
+        let cookie = self.format_cookie(&id, peer.claims_https);
         self.lock_sessions().insert(id, user, self.subject.now().mono);
         Some(cookie)
     }
@@ -113,11 +113,12 @@ impl Access {
         if let Some(id) = self.session_id(headers) {
             self.lock_sessions().remove(id);
         }
-        format!("{}; Max-Age=0", self.format_cookie(""))
+        format!("{}; Max-Age=0", self.format_cookie("", origin::claims_https(headers)))
     }
 
-    fn format_cookie(&self, id: &str) -> String {
-        let secure = if self.subject.settings.https().is_some() { "; Secure" } else { "" };
+    fn format_cookie(&self, id: &str, claims_https: bool) -> String {
+        let is_https = claims_https || self.subject.settings.https().is_some();
+        let secure = if is_https { "; Secure" } else { "" };
         format!("{}={id}; Path=/; HttpOnly; SameSite=Lax{secure}", self.cookie_name)
     }
 

@@ -24,9 +24,13 @@ use tokio::{
     task::{AbortHandle, JoinSet},
 };
 
+use super::origin;
 use crate::{
     base::Principal,
-    net::{Listener, ListenerConfig, NetError, Stream, handshake::accept_or_tell},
+    net::{
+        Listener, ListenerConfig, NetError, Stream,
+        handshake::{accept_or_tell, revocation},
+    },
     security::tls::Server,
 };
 
@@ -40,7 +44,7 @@ const REQUEST_TIME: Duration = Duration::from_secs(5);
 const ANSWER_TIME: Duration = Duration::from_secs(30);
 /// The longest request, in bytes.
 pub(super) const REQUEST_BYTES_MAX: usize = 16 * 1024;
-/// A kept connection ends after this, so that a revoked certificate stops working.
+/// A kept connection ends after this, so that an expired certificate or a removed CA stops working.
 const CONNECTION_TIME: Duration = Duration::from_secs(300);
 /// The pause after an accept that failed, as for want of descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -51,6 +55,8 @@ pub(super) struct Peer {
     pub(super) address: IpAddr,
     /// Anonymous without a client certificate.
     pub(super) principal: Principal,
+    /// Whether the request says that its client used HTTPS, which a proxy may have ended.
+    pub(super) claims_https: bool,
 }
 
 /// Takes the address; connections wait until they are served.
@@ -166,9 +172,20 @@ async fn answer(
     };
     let Some(stream) = stream else { return };
     let principal = if is_provisional { Principal::anonymous() } else { stream.principal() };
-    let (peer, routes) = (Peer { address, principal }, TowerToHyperService::new(routes));
+    let peer = Peer { address, principal, claims_https: false };
+
+    let revoked = revocation(&stream, address);
+    tokio::select! {
+        () = serve(stream, peer, routes, terms) => {}
+        () = revoked => {}
+    }
+}
+
+async fn serve(stream: Stream, peer: Peer, routes: Router, terms: Terms) {
+    let routes = TowerToHyperService::new(routes);
     let service = service_fn(move |mut request: Request<Incoming>| {
-        request.extensions_mut().insert(peer.clone());
+        let claims_https = origin::claims_https(request.headers());
+        request.extensions_mut().insert(Peer { claims_https, ..peer.clone() });
         routes.call(request)
     });
     let mut http = http1::Builder::new();

@@ -36,3 +36,19 @@ pub(super) fn is_same_origin(headers: &HeaderMap) -> bool {
         origin.zip(headers.get(header::HOST)).is_some_and(|((_, origin), host)| host == origin)
     })
 }
+
+/// Whether the browser has reached the console by HTTPS, perhaps at a proxy. These headers need no
+/// trusted proxy: whoever forges one only restricts their own cookie.
+pub(super) fn claims_https(headers: &HeaderMap) -> bool {
+    let text = |name: &str| Some(headers.get(name)?.to_str().ok()?.to_ascii_lowercase());
+
+    // Browsers send it with every form, however the proxy is configured.
+    if let Some((scheme, _)) = text("origin").as_deref().and_then(|o| o.split_once("://")) {
+        return scheme == "https";
+    }
+
+    // The first element is from the proxy that the browser has reached.
+    let first = |name: &str| Some(text(name)?.split(',').next()?.replace([' ', '"'], ""));
+    first("x-forwarded-proto").is_some_and(|scheme| scheme == "https")
+        || first("forwarded").is_some_and(|hop| hop.split(';').any(|pair| pair == "proto=https"))
+}
