@@ -33,6 +33,13 @@ pub struct Issuers {
     pub(super) replays: ReplayCache,
 }
 
+/// By listener, the introspections that the provider has failed. Not a method: `Issuers` is released.
+#[must_use]
+pub fn introspection_failures(issuers: &Issuers) -> Vec<(String, u64)> {
+    let all = issuers.introspectors.lock().unwrap_or_else(PoisonError::into_inner);
+    all.iter().map(|(listener, introspector)| (listener.clone(), introspector.failures())).collect()
+}
+
 impl Issuers {
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, Arc<KeySet>>> {
         self.keys.lock().unwrap_or_else(PoisonError::into_inner)
@@ -60,7 +67,10 @@ impl Issuers {
     pub(super) async fn introspect(&self, listener: &str, token: &str) -> Result<Vec<u8>, String> {
         let all = || self.introspectors.lock().unwrap_or_else(PoisonError::into_inner);
         let introspector = all().get(listener).cloned().ok_or("the node is still starting")?;
-        introspector.introspect(token).await
+        let verdict = introspector.introspect(token).await;
+        verdict.inspect_err(|why| {
+            tracing::warn!(listener, "Closing connection: token introspection failed: {why}");
+        })
     }
 
     /// The content of the keytab `path`, as it was last read.

@@ -359,7 +359,10 @@ impl State {
         node.issuers().reload_if_needed(&self.terms, &self.exchange);
         self.attempt.observe(mechanism, proof);
         let said = said.map_err(|Refusal { told, why }| {
-            self.log_failure(&why);
+            // A client that is told nothing is not at fault: its provider is, which `issuers` logs.
+            if !told.is_empty() {
+                self.log_failure(&why);
+            }
             told
         })?;
         let (identity, last) = match said {

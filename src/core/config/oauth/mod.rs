@@ -10,6 +10,7 @@ use super::{
     jaas::{LoginModule, Secret},
     layers::Layers,
     sasl::{Mechanism, module_key},
+    server::ServerConfig,
     tls::{Given, Tls},
 };
 
@@ -151,6 +152,37 @@ impl TokenTerms {
     pub fn introspection(&self) -> Option<&strimzi::Introspection> {
         self.strimzi.as_ref()?.introspection.as_ref()
     }
+}
+
+/// The checks that Strimzi's defaults leave out, each with its fix. Kafka's validator does not start
+/// without an audience.
+pub(super) fn warnings(config: &ServerConfig) -> Vec<String> {
+    let mut out = Vec::new();
+    for listener in &config.listeners {
+        let Some(terms) = listener.sasl.as_ref().and_then(|sasl| sasl.tokens.as_ref()) else {
+            continue;
+        };
+        let Some(strimzi) = &terms.strimzi else { continue };
+        let key = module_key(&listener.endpoint.name, Mechanism::OauthBearer);
+
+        if terms.audience.is_empty() {
+            out.push(format!(
+                "{key}: the audience of tokens is not checked, so tokens for other services are \
+                 accepted; set oauth.check.audience=true, and have the provider put \
+                 oauth.client.id into aud"
+            ));
+        }
+
+        let lacks_type = terms.introspection().is_some_and(|terms| terms.token_type.is_none());
+        if lacks_type && !strimzi.checks_token_type {
+            out.push(format!(
+                "{key}: the type of tokens is not checked, so refresh tokens and ID tokens may be \
+                 accepted; set oauth.valid.token.type to the token_type that the provider reports \
+                 for access tokens, usually Bearer"
+            ));
+        }
+    }
+    out
 }
 
 /// Reads what is set for the listener `name`, whose login module is `module`.

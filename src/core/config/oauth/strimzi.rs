@@ -211,11 +211,9 @@ impl Options {
                 refresh.as_secs()
             ));
         }
-        let skips_type_check = self.flag("oauth.validation.skip.type.check", false)?;
         let strimzi = StrimziTerms {
             usernames: self.usernames()?,
-            checks_token_type: self.flag("oauth.check.access.token.type", !skips_type_check)?
-                && introspection.is_none(),
+            checks_token_type: self.checks_token_type(introspection.as_ref())?,
             ignores_key_use: self.flag("oauth.jwks.ignore.key.use", false)?,
             key_expiry,
             jwks_credential: self.jwks_credential(),
@@ -233,6 +231,17 @@ impl Options {
             required: Vec::new(),
             strimzi: Some(strimzi),
         })
+    }
+
+    fn checks_token_type(&self, introspection: Option<&Introspection>) -> Result<bool, String> {
+        // RFC 7662 does not require a type in the response, so there the check is opt-in.
+        let is_skipped = self.flag("oauth.validation.skip.type.check", false)?;
+        let default = !is_skipped && introspection.is_none();
+        let is_on = self.flag("oauth.check.access.token.type", default)?;
+
+        // `oauth.valid.token.type` is the same check for a provider with another name for the type.
+        let named = introspection.and_then(|terms| terms.token_type.as_deref());
+        Ok(is_on && named.is_none_or(|name| name == "Bearer"))
     }
 
     fn introspection(&self) -> Result<Option<Introspection>, String> {

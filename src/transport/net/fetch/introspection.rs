@@ -4,18 +4,25 @@
 //! keeps its place until it ends, even if its client disconnects. The others wait in order, and the
 //! timeout includes that wait. Responses are not cached, so a revoked token fails at once.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use tokio::{
     sync::{Mutex, Semaphore},
     time::{Instant, timeout_at},
 };
 
-use super::{Request, authorization, client_for, exchange, parse};
+use super::{Failure, Request, authorization, client_keeping, exchange, parse};
 use crate::{
     base::ports::Fs,
     config::oauth::{TokenTerms, strimzi::Introspection},
-    security::oauth::introspection::form,
+    security::oauth::introspection::{form, is_verdict},
 };
 
 const IN_FLIGHT_MAX: usize = 32;
@@ -30,6 +37,7 @@ pub struct Introspector {
     fs: Arc<dyn Fs>,
     in_flight: Arc<Semaphore>,
     client: Mutex<Option<(Instant, reqwest::Client)>>,
+    failures: AtomicU64,
 }
 
 impl fmt::Debug for Introspector {
@@ -47,17 +55,28 @@ impl Introspector {
         let Some(endpoint) = terms.introspection().cloned() else { return Ok(None) };
         let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
         let (terms, fs, client) = (terms.clone(), Arc::clone(fs), Mutex::default());
-        let this = Self { terms, endpoint, fs, in_flight, client };
+        let this = Self { terms, endpoint, fs, in_flight, client, failures: 0.into() };
         this.client().await.map_err(|why| format!("oauth.introspection.endpoint.uri: {why}"))?;
         authorization(&this.terms, &this.fs).await?;
         Ok(Some(this))
     }
 
-    /// The body of the provider's response about `token`.
+    /// How many introspections have ended without a verdict.
+    #[must_use]
+    pub fn failures(&self) -> u64 {
+        self.failures.load(Ordering::Relaxed)
+    }
+
+    /// The body of the provider's verdict on `token`.
     ///
     /// # Errors
     /// Why there is none. The text has neither the token nor anything that the provider sent.
     pub async fn introspect(self: Arc<Self>, token: &str) -> Result<Vec<u8>, String> {
+        let verdict = Arc::clone(&self).post_in_turn(token).await;
+        verdict.inspect_err(|_| _ = self.failures.fetch_add(1, Ordering::Relaxed))
+    }
+
+    async fn post_in_turn(self: Arc<Self>, token: &str) -> Result<Vec<u8>, String> {
         let (deadline, seconds) =
             (Instant::now() + self.endpoint.timeout, self.endpoint.timeout.as_secs());
         let permit = timeout_at(deadline, Arc::clone(&self.in_flight).acquire_owned()).await;
@@ -77,7 +96,24 @@ impl Introspector {
         let authorization = authorization(&self.terms, &self.fs).await?;
         let request = Request { authorization: authorization.as_deref(), form: Some(form) };
         let (client, url) = (self.client().await?, parse(&self.endpoint.url)?);
-        exchange(&client, url, request, RESPONSE_BYTES_MAX).await.map_err(|e| e.to_string())
+        let send = || exchange(&client, url.clone(), request, RESPONSE_BYTES_MAX);
+
+        let mut response = send().await;
+        if let Err(Failure::Failed(_)) = response {
+            // The provider may just have closed a kept connection, and the request changes nothing.
+            response = send().await;
+        }
+
+        match response {
+            Ok(body) if is_verdict(&body) => Ok(body),
+            Ok(_) => Err("the response is not JSON with a boolean \"active\"".to_owned()),
+            Err(Failure::Refused(status, _)) if [401, 403].contains(&status.as_u16()) => {
+                Err(format!(
+                    "HTTP status {status}: check this node's oauth.client.id and its credential"
+                ))
+            }
+            Err(failure) => Err(failure.to_string()),
+        }
     }
 
     async fn client(&self) -> Result<reqwest::Client, String> {
@@ -87,7 +123,7 @@ impl Introspector {
         }
         let post = Request { authorization: None, form: Some("") };
         let url = parse(&self.endpoint.url)?;
-        let client = client_for(&url, &post, &self.terms.tls, &self.fs).await?;
+        let client = client_keeping(IN_FLIGHT_MAX, &url, &post, &self.terms.tls, &self.fs).await?;
         *held = Some((Instant::now(), client.clone()));
         Ok(client)
     }

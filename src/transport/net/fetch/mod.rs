@@ -17,7 +17,7 @@ use crate::{
         tls::Tls,
     },
     security::{
-        oauth::basic_authorization,
+        oauth::client_authorization,
         tls::{Client, explain},
     },
 };
@@ -105,7 +105,7 @@ pub async fn authorization(terms: &TokenTerms, fs: &Arc<dyn Fs>) -> Result<Optio
     const TOKEN_BYTES_MAX: usize = 1024 * 1024;
     Ok(Some(match terms.strimzi.as_ref().and_then(|s| s.jwks_credential.as_ref()) {
         None => return Ok(None),
-        Some(JwksCredential::Basic(id, secret)) => basic_authorization(id, secret.expose()),
+        Some(JwksCredential::Basic(id, secret)) => client_authorization(id, secret.expose()),
         Some(JwksCredential::Bearer(token)) => format!("Bearer {}", token.expose()),
         Some(JwksCredential::BearerFile(path)) => {
             let token = fetch(&format!("file:{path}"), &terms.tls, fs, TOKEN_BYTES_MAX).await;
@@ -181,6 +181,17 @@ async fn client_for(
     tls: &Tls,
     fs: &Arc<dyn Fs>,
 ) -> Result<reqwest::Client, String> {
+    client_keeping(0, url, request, tls, fs).await
+}
+
+/// A client that keeps up to `idle_max` connections for later requests.
+async fn client_keeping(
+    idle_max: usize,
+    url: &Url,
+    request: &Request<'_>,
+    tls: &Tls,
+    fs: &Arc<dyn Fs>,
+) -> Result<reqwest::Client, String> {
     let is_post = request.form.is_some();
     // A form can carry a token.
     let has_credentials = is_post
@@ -199,7 +210,7 @@ async fn client_for(
     let (target, tls, fs) = (url.clone(), tls.clone(), Arc::clone(fs));
     let client = spawn_blocking(move || {
         let client = builder(&target, tls, &*fs)?.timeout(TIMEOUT).redirect(redirects);
-        client.pool_max_idle_per_host(0).build().map_err(describe)
+        client.pool_max_idle_per_host(idle_max).build().map_err(describe)
     });
     client.await.map_err(|e| e.to_string())?
 }

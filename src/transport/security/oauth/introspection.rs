@@ -10,6 +10,11 @@ pub(crate) fn form(terms: &Introspection, token: &str) -> String {
     form.append_pair(&terms.token_parameter, token).finish()
 }
 
+/// Whether `response` is a verdict on the token at all, and not, say, a proxy's error page.
+pub(crate) fn is_verdict(response: &[u8]) -> bool {
+    claims::parse_json(response).is_some_and(|claims| claims["active"].is_boolean())
+}
+
 /// The user and the expiry, if the provider's `response` says that the token is valid here.
 pub(crate) fn validate(
     response: &[u8],
@@ -17,14 +22,8 @@ pub(crate) fn validate(
     now_ms: i64,
 ) -> Result<Bearer, Refused> {
     let claims = claims::parse_json(response).unwrap_or_default();
-    match claims.get("active").and_then(serde_json::Value::as_bool) {
-        Some(true) => {}
-        Some(false) => return Err(Refused::Claims("is not active")),
-        None => {
-            return Err(Refused::Claims(
-                "has an introspection response that is not JSON with a boolean \"active\"",
-            ));
-        }
+    if claims["active"] != true {
+        return Err(Refused::Claims("is not active"));
     }
     let expected = terms.introspection().and_then(|terms| terms.token_type.as_deref());
     if expected.is_some_and(|expected| text(&claims, "token_type") != Some(expected)) {

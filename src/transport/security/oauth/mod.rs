@@ -175,10 +175,6 @@ pub fn unsigned(claims: &BTreeMap<String, Value>) -> String {
 /// section 4.4.2).
 #[must_use]
 pub fn request(client: &TokenClient) -> (String, String) {
-    let word = |text: &str| match client.is_encoded {
-        true => form_urlencoded::byte_serialize(text.as_bytes()).collect(),
-        false => text.to_owned(),
-    };
     let mut form = form_urlencoded::Serializer::new(String::new());
     form.append_pair("grant_type", "client_credentials");
     if let Some(scope) = &client.scope {
@@ -187,7 +183,14 @@ pub fn request(client: &TokenClient) -> (String, String) {
     if let Some(audience) = &client.audience {
         form.append_pair("audience", audience);
     }
-    (basic_authorization(&word(&client.id), &word(client.secret.expose())), form.finish())
+    let authorize = if client.is_encoded { client_authorization } else { basic_authorization };
+    (authorize(&client.id, client.secret.expose()), form.finish())
+}
+
+/// HTTP Basic authentication of an OAuth client, which encodes both parts (RFC 6749, section 2.3.1).
+pub(crate) fn client_authorization(id: &str, secret: &str) -> String {
+    let encode = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
+    basic_authorization(&encode(id), &encode(secret))
 }
 
 /// The value of an `Authorization` header for HTTP Basic authentication.
