@@ -27,6 +27,8 @@ pub(crate) const WRITE: Right = &[Operation::Write];
 pub(crate) const DELETE: Right = &[Operation::Delete];
 pub(crate) const READ_SETTINGS: Right = &[Operation::Describe, Operation::DescribeConfigs];
 pub(crate) const CONFIGURE: Right = &[Operation::AlterConfigs];
+/// What lets a user store something under a subject.
+pub(crate) const FILL: Right = &[Operation::Write, Operation::AlterConfigs];
 
 /// The sender of a request.
 #[derive(Debug, Clone)]

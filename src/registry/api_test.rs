@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use crate::{Request, User, api::Call, records::Record, store::Store};
+use crate::{Limits, Request, User, api::Call, records::Record, store::Store};
 
 #[derive(Default)]
 struct Log {
     store: Store,
     records: Vec<Record>,
     lineage: &'static str,
+    bytes_max: Option<usize>,
 }
 
 impl Log {
@@ -45,7 +46,9 @@ impl Log {
             let done = Request::parse(method, target).and_then(|mut request| {
                 request.body = body.replace('\'', "\"").into();
                 let (store, user, lineage) = (&self.store, &User::unrestricted(), self.lineage);
-                Call { store, request: &request, user, lineage, is_late: &|| false }.decide()
+                let limits = Limits { total: self.bytes_max.unwrap_or(usize::MAX), per_user: 0 };
+                Call { store, request: &request, user, lineage, limits, is_late: &|| false }
+                    .decide()
             });
             let response = done.map_or_else(
                 |e| e.to_json(),
@@ -55,6 +58,8 @@ impl Log {
                 },
             );
             assert!(response.contains(&part.replace('\'', "\"")), "{line} {body}: {response}");
+            let counted = self.store.emptied().bytes() + self.store.bytes_of(|_| true);
+            assert_eq!(self.store.bytes(), counted, "{line}");
         }
     }
 }
@@ -224,5 +229,45 @@ fn the_records_of_other_registries_are_served_and_deleted_for_good() {
     log.compacted().expect(&[
         ("GET /subjects?deleted=true", "", "['bad']"),
         ("POST /subjects/k/versions", INT, "'id':10010"),
+    ]);
+}
+
+#[test]
+fn a_registry_above_its_limit_serves_and_shrinks_but_does_not_grow() {
+    const FULL: &str = "exceeds vltava.registry.max.bytes=1:";
+    let mut log = Log::default();
+    log.expect(&[
+        ("POST /subjects/a/versions", INT, "'id':1"),
+        ("POST /subjects/b/versions", LONG, "'id':2"),
+        ("PUT /mode", "{'mode':'READONLY'}", "READONLY"),
+    ]);
+
+    let mut log = Log { bytes_max: Some(1), ..log.compacted() };
+    log.expect(&[
+        ("PUT /mode", "{'mode':'READWRITE'}", "{'mode':'READWRITE'}"),
+        ("POST /subjects/a/versions", INT, "'id':1"),
+        ("POST /subjects/c/versions", INT, FULL),
+        ("PUT /config/c", "{'compatibility':'NONE'}", FULL),
+        ("DELETE /subjects/a/versions/1", "", "1"),
+        ("DELETE /subjects/a?permanent=true", "", "[1]"),
+        ("DELETE /subjects/b", "", "[1]"),
+    ]);
+
+    log.bytes_max = Some(log.store.bytes());
+    log.expect(&[
+        ("POST /subjects/c/versions", INT, "42209"),
+        ("DELETE /subjects/b?permanent=true", "", "[1]"),
+        ("POST /subjects/c/versions", INT, "'version':1"),
+    ]);
+}
+
+#[test]
+fn metadata_counts_by_its_memory_and_not_by_its_text() {
+    let tags: Vec<_> = (0..2000).map(|n| format!("'{n}'")).collect();
+    let metadata = format!("{{'sensitive':[{}]}}", tags.join(","));
+    let mut log = Log { bytes_max: Some(4 * metadata.len()), ..Log::default() };
+    log.expect(&[
+        ("PUT /config/a", &format!("{{'defaultMetadata':{metadata}}}"), "42209"),
+        ("POST /subjects/a/versions", &format!("{{'schema':'[]','metadata':{metadata}}}"), "42209"),
     ]);
 }

@@ -21,9 +21,10 @@ use tokio::{
 use crate::{
     access::User,
     api::{Call, Decided, Outcome},
-    base::{LeaderEpoch, Offset, Uuid},
+    base::{LeaderEpoch, Offset, Principal, Uuid},
     config::registry::Validation,
     error::{Error, fail},
+    limits::Limits,
     record::{
         BatchBuilder, Compression, Records, Scratch,
         batch::{batches, check_crc},
@@ -33,6 +34,7 @@ use crate::{
     security::audit::sanitize,
     store::Store,
     telemetry,
+    throttle_driver::Throttle,
     validation::{Cache, Checker, Rejection},
     worker_driver,
 };
@@ -119,6 +121,8 @@ pub trait SchemaLog: Send + Sync {
     fn lineage(&self) -> String;
     /// Milliseconds since the Unix epoch.
     fn now_ms(&self) -> i64;
+    /// Counts `bytes` against the produce quota of `user`, and returns how long they must pause.
+    fn charge(&self, user: &Principal, bytes: usize) -> Duration;
 }
 
 #[derive(Debug, Clone, Default)]
@@ -191,6 +195,8 @@ pub struct Registry {
     is_failing: AtomicBool,
     following: Once,
     cache: Cache,
+    limits: Limits,
+    throttle: Throttle,
 }
 
 impl std::fmt::Debug for Registry {
@@ -205,10 +211,24 @@ fn unavailable(why: &str) -> Error {
 
 impl Registry {
     /// The registry in `log`.
-    pub fn new(log: impl SchemaLog + 'static) -> Arc<Self> {
-        let (state, reader, confirmed, writing, is_failing, cache) = Default::default();
-        let (log, following) = (Box::new(log), Once::new());
-        Arc::new(Self { log, state, reader, confirmed, writing, is_failing, following, cache })
+    pub fn new(log: impl SchemaLog + 'static, limits: Limits) -> Arc<Self> {
+        Arc::new(Self {
+            log: Box::new(log),
+            state: ArcSwap::default(),
+            reader: Mutex::default(),
+            confirmed: Mutex::default(),
+            writing: Mutex::default(),
+            is_failing: AtomicBool::default(),
+            following: Once::new(),
+            cache: Cache::default(),
+            limits,
+            throttle: Throttle::default(),
+        })
+    }
+
+    /// The memory that counts against [`Limits::total`].
+    pub fn bytes(&self) -> usize {
+        self.state.load().store.bytes()
     }
 
     /// Keeps up with the log from now on.
@@ -303,10 +323,11 @@ impl Registry {
         };
         let lineage = if is_quick { String::new() } else { self.log.lineage() };
         let (state, call) = (Arc::clone(state), Arc::clone(call));
+        let limits = self.limits;
         let work = move || {
             let (began, (request, user)) = (Instant::now(), &*call);
             let is_late = &|| began.elapsed() > WORK_MAX;
-            Call { store: &state.store, request, user, lineage: &lineage, is_late }.decide()
+            Call { store: &state.store, request, user, lineage: &lineage, limits, is_late }.decide()
         };
         if is_quick {
             return work();
@@ -373,6 +394,14 @@ impl Registry {
         mut outcome: Outcome,
         deadline: Instant,
     ) -> Decided {
+        // Before the turn, so that a throttled user holds nobody up.
+        if call.0.route != Route::SkipIds {
+            let user = &call.1.principal;
+            let records = outcome.records.iter();
+            let bytes = records.map(|(k, v)| k.len() + v.as_ref().map_or(0, String::len)).sum();
+            self.throttle.admit(user, || self.log.charge(user, bytes)).await?;
+        }
+
         let mut failure = unavailable("other writes took all the time; retry");
         let Ok(_turn) = timeout_at(deadline, self.writing.lock()).await else {
             return Err(failure);

@@ -24,6 +24,7 @@ pub(crate) const REFERENCED: u32 = 42206;
 pub(crate) const INVALID_SUBJECT: u32 = 42208;
 pub(crate) const INVALID_RULES: u32 = 42210;
 pub(crate) const CONTEXT_NOT_EMPTY: u32 = 42211;
+pub(crate) const THROTTLED: u32 = 42901;
 
 /// A response other than 200.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -38,7 +39,7 @@ pub struct Error {
 impl Error {
     /// The mode or the state of the topic forbids the write.
     pub const NOT_PERMITTED: u32 = 42205;
-    /// The schema or its record is too large.
+    /// The schema or its record is too large, or there is no room for it.
     pub const TOO_LARGE: u32 = 42209;
     /// The topic cannot be read or written. Clients retry.
     pub const STORE: u32 = 50001;

@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 use crate::{
     base::Offset,
     document::Document,
+    limits::{weigh_counter, weigh_setting, weigh_version},
     records::{Counter, Key, Record, Setting},
     schema::{
         Schema,
@@ -47,12 +48,32 @@ pub(crate) struct Store {
     newest: Counter,
     /// Other registries' bytes for a key. Each needs its own tombstone, or compaction revives it.
     spellings: OrdMap<Key, Vec<Vec<u8>>>,
+    /// The weight of all versions, settings and counters.
+    bytes: usize,
 }
 
 impl Store {
     /// For reading a log that has lost records. The ids in those must not be given again.
     pub(crate) fn emptied(&self) -> Self {
-        Self { counters: self.counters.clone(), newest: self.newest.clone(), ..Self::default() }
+        Self {
+            counters: self.counters.clone(),
+            newest: self.newest.clone(),
+            bytes: self.counters.keys().map(|context| weigh_counter(context)).sum(),
+            ..Self::default()
+        }
+    }
+
+    /// An estimate of its memory.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The part of that in the subjects that `is_counted` selects.
+    pub(crate) fn bytes_of(&self, is_counted: impl Fn(&str) -> bool) -> usize {
+        let versions = self.versions.values().filter(|version| is_counted(&version.subject));
+        let settings = self.settings.iter().filter(|((_, subject), _)| is_counted(subject));
+        let settings = settings.map(|((_, subject), setting)| weigh_setting(subject, setting));
+        versions.map(|version| weigh_version(version)).chain(settings).sum()
     }
 
     /// Returns a warning if the record gives an id to a second schema, as other registries have done.
@@ -96,9 +117,11 @@ impl Store {
             (Key::Setting(kind, subject), Some(value)) => {
                 let mut all: Map<_, _> = serde_json::from_slice(value)?;
                 all.retain(|key, v| !v.is_null() && !["subject", "offset", "ts"].contains(&&**key));
+                self.remove_setting(kind, &subject);
+                self.bytes += weigh_setting(&subject, &all);
                 self.settings.insert((kind, subject), all);
             }
-            (Key::Setting(kind, subject), None) => _ = self.settings.remove(&(kind, subject)),
+            (Key::Setting(kind, subject), None) => self.remove_setting(kind, &subject),
             (Key::DeleteSubject(subject), Some(value)) => {
                 let last = serde_json::from_slice::<Document>(value)?.version;
                 let live = self.versions_of(&subject).filter(|v| v.version <= last);
@@ -115,8 +138,8 @@ impl Store {
             (Key::Counter(context), Some(value)) => {
                 let new: Counter = serde_json::from_slice(value)?;
                 self.newest = new.clone();
-                let id = new.id.max(self.counter(&context).id);
-                self.counters.insert(context, Counter { id, ..new });
+                let counter = self.counter_mut(&context);
+                *counter = Counter { id: new.id.max(counter.id), ..new };
             }
             (_, None) => {}
         }
@@ -133,13 +156,27 @@ impl Store {
         })
     }
 
+    fn counter_mut(&mut self, context: &str) -> &mut Counter {
+        if !self.counters.contains_key(context) {
+            self.bytes += weigh_counter(context);
+        }
+        self.counters.entry(context.to_owned()).or_default()
+    }
+
+    fn remove_setting(&mut self, kind: Setting, subject: &str) {
+        if let Some(old) = self.settings.remove(&(kind, subject.to_owned())) {
+            self.bytes -= weigh_setting(subject, &old);
+        }
+    }
+
     fn insert(&mut self, version: Version) {
-        let counter = self.counters.entry(subject::split(&version.subject).0.into()).or_default();
+        let counter = self.counter_mut(subject::split(&version.subject).0);
         counter.id = counter.id.max(version.id);
+        self.bytes += weigh_version(&version);
         let place: Place = (version.subject[..].into(), version.version);
         let version = Arc::new(version);
         if let Some(old) = self.versions.insert(place.clone(), Arc::clone(&version)) {
-            self.remove_ids(&old, &place);
+            self.release(&old, &place);
         }
         for id in [SchemaId::Number(version.id), SchemaId::Guid(version.guid)] {
             self.by_id.insert((id, place.clone()), Arc::clone(&version));
@@ -148,11 +185,13 @@ impl Store {
 
     fn remove(&mut self, place: &Place) {
         if let Some(old) = self.versions.remove(place) {
-            self.remove_ids(&old, place);
+            self.release(&old, place);
         }
     }
 
-    fn remove_ids(&mut self, old: &Version, place: &Place) {
+    /// For a version that has left `versions`.
+    fn release(&mut self, old: &Version, place: &Place) {
+        self.bytes -= weigh_version(old);
         for id in [SchemaId::Number(old.id), SchemaId::Guid(old.guid)] {
             self.by_id.remove(&(id, place.clone()));
         }

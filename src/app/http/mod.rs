@@ -5,10 +5,11 @@
 //! * `routes`: what is served under which path.
 //! * `health`: the checks, each with its cause and the next step.
 //! * `page`: the cluster in a browser.
-//! * `registry`: the schema registry, on a listener of its own.
+//! * `registry`: the schema registry, on a listener of its own; `bodies` limits its requests.
 //! * `access`, `users`, `sessions`, `origin`: who may use those two.
 
 mod access;
+mod bodies;
 mod health;
 mod listener;
 mod origin;

@@ -4,7 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 use axum::{
     Extension, Router,
-    body::to_bytes,
     extract::Request,
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse as _, Response},
@@ -13,6 +12,7 @@ use vltava_registry::{BODY_BYTES_MAX, Error, Registry};
 
 use super::{
     access::Access,
+    bodies::Bodies,
     listener::{Bound, HttpListener, Peer, Terms},
     origin,
 };
@@ -27,9 +27,9 @@ impl Bound {
     /// `subject` has the settings of `config::registry::as_http`.
     pub(crate) fn serve_registry(self, subject: Subject, registry: Arc<Registry>) -> HttpListener {
         let tls = subject.certificates.server(TLS_NAME);
-        let served = Arc::new((Access::new(Arc::new(subject)), registry));
+        let served = Arc::new((Access::new(Arc::new(subject)), Bodies::default(), registry));
         let handler = async move |Extension(peer): Extension<Peer>, request: Request| {
-            respond(handle(&served.0, &served.1, &peer, request).await)
+            respond(handle(&served.0, &served.1, &served.2, &peer, request).await)
         };
         self.serve_with(Router::new().fallback(handler), tls, TERMS)
     }
@@ -37,6 +37,7 @@ impl Bound {
 
 async fn handle(
     access: &Access,
+    bodies: &Bodies,
     registry: &Arc<Registry>,
     peer: &Peer,
     request: Request,
@@ -56,14 +57,19 @@ async fn handle(
             "Unauthorized: send the credentials of a user of this cluster.",
         ));
     };
-    request.body = match tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await {
-        Ok(Ok(bytes)) => bytes,
-        Ok(Err(_)) => {
+    let body = bodies.read(&viewer.principal, body);
+    request.body = match tokio::time::timeout(BODY_TIMEOUT, body).await {
+        Ok(Some(bytes)) => bytes,
+        Ok(None) => {
             let why =
                 format!("The request body is incomplete or over {} MiB.", BODY_BYTES_MAX >> 20);
             return Err(Error::new(Error::TOO_LARGE, why));
         }
-        Err(_) => return Err(Error::new(408, "The request body did not arrive in time.")),
+        Err(_) => {
+            let why = "The request body did not arrive in time, or waited too long for this user's \
+                 other requests.";
+            return Err(Error::new(408, why));
+        }
     };
     registry.handle(request, viewer.registry_user()).await
 }

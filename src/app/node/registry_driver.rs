@@ -9,10 +9,12 @@ use std::{
 use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 use tokio::time::sleep;
-use vltava_registry::{Appended, Chunk, Error, Position, Registry, Rejection, SchemaLog, User};
+use vltava_registry::{
+    Appended, Chunk, Error, Limits, Position, Registry, Rejection, SchemaLog, User,
+};
 
 use crate::{
-    base::{ErrorCode, NodeId, Uuid, blocking::Mutex},
+    base::{ErrorCode, NodeId, Principal, Uuid, blocking::Mutex},
     config::{
         mirror::{Mirror, ORIGIN},
         registry::{self, EXCLUSIVE, OFF, PROTECTION, SHARED, Validation},
@@ -21,6 +23,7 @@ use crate::{
     net::{PeerClient, PeerConfig},
     pb::controller::{self as pb, submit_reply::Reply, submit_request::Command},
     replica::partition::Refusal,
+    security::quota::Limited,
     server::{
         Broker,
         api::produce_schemas::{Identity, SchemaValidator, Verdict},
@@ -41,12 +44,18 @@ const CONNECTIONS_MAX: usize = 4;
 /// A restore raises leader epochs by at least so much.
 const RESTORED_EPOCHS: i32 = 100_000;
 const TOPIC_RESOURCE: i32 = 2;
+/// HTTP requests have none of their own, and quotas may be set by client id.
+const CLIENT_ID: &str = "schema-registry";
 
 /// It costs nothing until it is served, or a topic is validated.
 pub(super) fn start(broker: &Arc<Broker>) -> Arc<Registry> {
     let topic = registry::topic(&broker.settings).to_owned();
     let log = Log { broker: Arc::downgrade(broker), topic, idle: Mutex::default() };
-    let registry = Registry::new(log);
+    let limits = Limits {
+        total: broker.settings.layers.get(registry::MAX_BYTES),
+        per_user: broker.settings.layers.get(registry::USER_MAX_BYTES),
+    };
+    let registry = Registry::new(log, limits);
     broker.schemas.get_or_init(|| Box::new(Validator(Arc::clone(&registry))));
     registry
 }
@@ -152,8 +161,7 @@ impl Log {
                     .map_err(|e| e.to_string())?
             }
         };
-        let frame =
-            encode_request(0, Some("schema-registry"), request, 0).map_err(|e| failed(&e))?;
+        let frame = encode_request(0, Some(CLIENT_ID), request, 0).map_err(|e| failed(&e))?;
         // The others are likely to be broken, too.
         let frame = peer.call(frame).await.inspect_err(|_| self.idle.lock().clear());
         let (_, response) =
@@ -408,5 +416,12 @@ impl SchemaLog for Log {
 
     fn now_ms(&self) -> i64 {
         self.broker().map_or(0, |broker| broker.clock.now().wall_ms)
+    }
+
+    fn charge(&self, user: &Principal, bytes: usize) -> Duration {
+        let Ok(broker) = self.broker() else { return Duration::ZERO };
+        let client = (&user.name, &Arc::from(CLIENT_ID));
+        let now = broker.clock.now().mono;
+        broker.quotas.record(broker.image().quotas(), client, Limited::Produce, bytes as f64, now)
     }
 }

@@ -23,6 +23,10 @@ pub const EXCLUSIVE: &str = "exclusive";
 pub const OFF: &str = "off";
 /// The prefix of Confluent's topic configs.
 pub const CONFLUENT: &str = "confluent.";
+/// The limit of the registry's memory.
+pub const MAX_BYTES: &str = "vltava.registry.max.bytes";
+/// The limit of one user's part of it.
+pub const USER_MAX_BYTES: &str = "vltava.registry.user.max.bytes";
 const ANONYMOUS: &str = "vltava.registry.anonymous";
 const TOPIC: &str = "vltava.registry.topic";
 const DECODES: &str = "vltava.schema.validation.payload";

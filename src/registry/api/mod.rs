@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::{
     access::{CONFIGURE, DELETE, LIST, READ, READ_SETTINGS, User, WRITE},
     error::{Error, NO_SUBJECT, NO_VERSION, fail},
+    limits::Limits,
     records::{Counter, Key, Record, Setting},
     request::{Number, Request, Route},
     store::{Store, Version},
@@ -49,12 +50,22 @@ pub(crate) struct Call<'a> {
     pub(crate) user: &'a User,
     /// See [`crate::SchemaLog::lineage`].
     pub(crate) lineage: &'a str,
+    pub(crate) limits: Limits,
     /// Whether the time for comparing schemas is over.
     pub(crate) is_late: &'a dyn Fn() -> bool,
 }
 
 impl<'a> Call<'a> {
     pub(crate) fn decide(&self) -> Decided {
+        let outcome = self.route()?;
+        // The node's own counter protects ids, however full the registry is.
+        if !outcome.records.is_empty() && self.request.route != Route::SkipIds {
+            self.limits.check(self.store, &outcome.records, self.user)?;
+        }
+        Ok(outcome)
+    }
+
+    fn route(&self) -> Decided {
         let named = &self.request.subject;
         let own = |right| self.user.require(right, named).map(|()| named.as_str());
         // An alias gives no rights to its target.

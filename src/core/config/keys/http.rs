@@ -64,4 +64,10 @@ keys! {
     "vltava.registry.anonymous": string("auto").one_of(&["auto", "deny", "acls", "all"]);
     /// The topic of the schema registry. It must be the same on all brokers.
     "vltava.registry.topic": string("_schemas");
+    /// Memory, in bytes, that all schemas and settings of the schema registry may take. A change
+    /// that would exceed it is rejected; what is stored is always loaded.
+    "vltava.registry.max.bytes": long(268_435_456).min(0);
+    /// The same limit for the subjects that one user's ACLs let them write or configure. It does not
+    /// apply to users who may write to all topics or alter the cluster's configs.
+    "vltava.registry.user.max.bytes": long(33_554_432).min(0);
 }
