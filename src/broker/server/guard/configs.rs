@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{Access, Guarded, Verdict, mirror, partly, take_denied};
+use super::{Access, Guarded, Verdict, mirror, partly, registry, take_denied};
 use crate::{
     base::ErrorCode::{
         self, ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed,
@@ -88,6 +88,9 @@ macro_rules! altered {
                         // Tools send back what they read; the controller rejects any other origin.
                         let changes: Vec<_> =
                             changes.filter(|c| !matches!(*c, (ORIGIN, Some(_)))).collect();
+                        if !access.may_protect(&r.resource_name, &changes) {
+                            return Some((ClusterAuthorizationFailed, Some(registry::DENIED)));
+                        }
                         let denied = (ClusterAuthorizationFailed, Some(mirror::DENIED));
                         (!access.may_change_mirror(&changes)).then_some(denied)
                     });

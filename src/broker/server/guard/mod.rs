@@ -9,6 +9,7 @@ mod groups;
 mod heartbeats;
 mod mirror;
 mod records;
+mod registry;
 mod share;
 mod topics;
 mod transactions;

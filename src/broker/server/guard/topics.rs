@@ -42,6 +42,12 @@ impl Guarded for CreateTopicsRequest {
             let keys = t.configs.iter().map(|c| (c.name.as_str(), c.value.as_deref()));
             access.may_change_mirror(&keys.collect::<Vec<_>>())
         });
+        let protected = take_denied(&mut self.topics, |t| {
+            let keys = t.configs.iter().map(|c| (c.name.as_str(), c.value.as_deref()));
+            access.may_protect(&t.name, &keys.collect::<Vec<_>>())
+        });
+        let copies = copies.into_iter().map(|topic| (topic, mirror::DENIED));
+        let reserved = copies.chain(protected.into_iter().map(|t| (t, super::registry::DENIED)));
         let access = Arc::clone(access);
         Verdict::Partly(Box::new(move |answer: &mut CreateTopicsResponse| {
             let made = answer.topics.iter_mut().filter(|t| t.error_code == ErrorCode::None);
@@ -50,10 +56,10 @@ impl Guarded for CreateTopicsRequest {
                 (topic.num_partitions, topic.replication_factor) = (-1, -1);
                 topic.configs = topic.configs.as_ref().map(|_| Vec::new());
             }
-            answer.topics.extend(copies.into_iter().map(|topic| CreatableTopicResult {
+            answer.topics.extend(reserved.map(|(topic, why)| CreatableTopicResult {
                 name: topic.name,
                 error_code: ErrorCode::ClusterAuthorizationFailed,
-                error_message: Some(mirror::DENIED.to_owned()),
+                error_message: Some(why.to_owned()),
                 ..Default::default()
             }));
             answer.topics.extend(denied.into_iter().map(|topic| CreatableTopicResult {

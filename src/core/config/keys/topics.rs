@@ -144,7 +144,7 @@ keys! {
     "vltava.schema.validation.payload": boolean(false);
     /// Set by the schema registry on its topic, which is then only compacted and cannot be deleted.
     /// With `exclusive`, clients cannot produce to it. `off` ends this, and makes the registry
-    /// read-only.
+    /// read-only. Another value needs AlterConfigs on the cluster.
     "vltava.registry.protection": string().one_of(&["shared", "exclusive", "off"]);
     /// Size, in bytes, at which a segment is rolled, without a lower bound; for tests.
     "internal.segment.bytes": int().internal() => internal_segment_bytes: Option<i32>;
