@@ -258,6 +258,38 @@ groups:
         annotations:
           summary: 'The certificate of listener {{ $labels.listener }} on {{ $labels.instance }} expires soon'
           description: 'Replace its file: the node reloads it without a restart.'
+      - alert: CrlExpired
+        expr: vltava_crl_expiry_timestamp_seconds < time()
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A CRL of listener {{ $labels.listener }} on {{ $labels.instance }} has expired'
+          description: 'It still applies, but later revocations are unknown. Replace the file of vltava.ssl.crl.location.'
+      - alert: CrlReloadFailed
+        expr: vltava_crl_reload_failed == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} keeps earlier CRLs for listener {{ $labels.listener }}'
+          description: 'New revocations may not apply. The node''s log says what is wrong with the file.'
+      - alert: TokenIntrospectionFails
+        expr: rate(vltava_oauth_introspection_failures_total[3m]) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The OAuth provider of listener {{ $labels.listener }} fails for {{ $labels.instance }}'
+          description: 'Clients cannot authenticate. The node''s log names the cause.'
+      - alert: SchemaRegistryNearlyFull
+        expr: vltava_registry_bytes > 0.9 * vltava_registry_max_bytes
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The schema registry on {{ $labels.instance }} is over 90 % full'
+          description: 'Delete unused versions permanently, or raise vltava.registry.max.bytes.'
       - alert: RemoteUploadsBehind
         expr: vltava_remote_copy_lag_seconds > 900
         labels:

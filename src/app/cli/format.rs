@@ -14,7 +14,7 @@ use crate::{
         meta_properties::{META_PROPERTIES, METADATA_LOG, MetaProperties},
     },
     metadata::features::{KRAFT_VERSION, METADATA_VERSION, MetadataVersion},
-    os::{OsClock, OsEntropy, OsFs},
+    os::{OsClock, OsEntropy, OsFs, access::restrict_to_owner},
     quorum::has_metadata,
     record::bootstrap::{
         BOOTSTRAP_BYTES_MAX, BootstrapFile, DynamicVoter, FIRST_CHECKPOINT, ScramUser, encode_first,
@@ -281,6 +281,8 @@ fn write(
     if kind != Kind::Data && f.config.roles.controller {
         let log = dir.join(METADATA_LOG);
         OsFs.create_dir_all(&log)?;
+        // Before credentials are written. Where it fails, each start of the node says so.
+        _ = restrict_to_owner(&log);
         let kraft = f.levels.get(KRAFT_VERSION).copied().unwrap_or(1);
         let quorum = f.config.voters.is_empty().then_some((kraft, f.voters));
         let content = encode_first(records, f.users, quorum, now_ms);

@@ -14,8 +14,13 @@ use super::{
     topics::Replica,
 };
 use crate::{
-    base::counters, metadata::acls::ResourceKind, os::process, replica::table::ReplicaTable,
-    security::audit, server::Broker,
+    base::counters,
+    config::registry,
+    metadata::acls::ResourceKind,
+    os::process,
+    replica::table::ReplicaTable,
+    security::{audit, tls::crl_health},
+    server::{Broker, issuers::introspection_failures},
 };
 
 /// A lost disk must not add a time series for each of its partitions.
@@ -198,9 +203,26 @@ fn write_requests(subject: &Subject, page: &mut Page<'_>) -> fmt::Result {
     let shown: Vec<_> = subject.certificates.shown().collect();
     let ends = shown.iter().map(|(listener, own)| ([("listener", *listener)], own.until));
     page.each(&t::CERTIFICATE_ENDS, ends)?;
+    write_access(subject, page)?;
     let Some(broker) = subject.broker.get() else { return Ok(()) };
     let open = broker.connections.open_by_listener();
     page.each(&t::CONNECTIONS, open.iter().map(|(name, open)| ([("listener", &**name)], *open)))
+}
+
+/// What can keep clients out, or let revoked ones in.
+fn write_access(subject: &Subject, page: &mut Page<'_>) -> fmt::Result {
+    let crls = || crl_health(&subject.certificates).map(|(name, crl)| ([("listener", name)], crl));
+    page.each(&t::CRL_EXPIRY, crls().filter_map(|(labels, crl)| Some((labels, crl.next_update?))))?;
+    page.each(&t::CRL_RELOAD_FAILED, crls().map(|(labels, crl)| (labels, crl.has_reload_failed)))?;
+
+    let failures = subject.issuers.get().map(|all| introspection_failures(all)).unwrap_or_default();
+    let failures = failures.iter().map(|(name, count)| ([("listener", name.as_str())], *count));
+    page.each(&t::INTROSPECTION_FAILURES, failures)?;
+
+    let served = subject.registry.get().filter(|_| registry::address(&subject.settings).is_some());
+    let bytes_max = served.map(|_| subject.settings.layers.get::<usize>(registry::MAX_BYTES));
+    page.one(&t::REGISTRY_BYTES, served.map(|served| served.bytes()))?;
+    page.one(&t::REGISTRY_MAX_BYTES, bytes_max)
 }
 
 /// Every series starts at 0, so that `increase()` sees the first event.

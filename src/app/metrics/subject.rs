@@ -21,6 +21,7 @@ use crate::{
     server::{
         Broker, Requests,
         integrity::{MetadataScrubber, ScrubCorruption},
+        issuers::Issuers,
     },
 };
 
@@ -36,6 +37,7 @@ pub struct Subject {
     /// Where its listeners count requests.
     pub requests: Arc<Requests>,
     pub(crate) registry: OnceLock<Arc<vltava_registry::Registry>>,
+    pub(crate) issuers: OnceLock<Arc<Issuers>>,
     /// The id of its cluster.
     pub cluster_id: OnceLock<String>,
     /// Its member of the quorum, if it is a controller.
@@ -74,6 +76,7 @@ impl Subject {
             warnings,
             requests: Arc::default(),
             registry: OnceLock::new(),
+            issuers: OnceLock::new(),
             cluster_id: OnceLock::new(),
             unapplied: Default::default(),
             window: Window::default(),

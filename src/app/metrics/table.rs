@@ -178,6 +178,16 @@ metrics! {
             for "kafka.server:type=socket-server-metrics, connection-count";
         /// Expiry time of the listener's certificate, in seconds since the Unix epoch.
         CERTIFICATE_ENDS: Gauge "vltava_certificate_expiry_timestamp_seconds" ["listener"];
+        /// When the first of the listener's CRLs expires, in seconds since the Unix epoch.
+        CRL_EXPIRY: Gauge "vltava_crl_expiry_timestamp_seconds" ["listener"];
+        /// 1 while the listener's CRL file cannot be loaded, or has an older CRL than the one in force.
+        CRL_RELOAD_FAILED: Gauge "vltava_crl_reload_failed" ["listener"];
+        /// Token introspections to which the OAuth provider gave no usable response.
+        INTROSPECTION_FAILURES: Counter "vltava_oauth_introspection_failures" ["listener"];
+        /// Estimated memory of the schema registry's schemas and settings, in bytes.
+        REGISTRY_BYTES: Gauge "vltava_registry_bytes";
+        /// `vltava.registry.max.bytes`, on a broker that serves the schema registry.
+        REGISTRY_MAX_BYTES: Gauge "vltava_registry_max_bytes";
         /// Failed authentications: SASL, TLS handshakes, nodes at a controller, web console sign-ins.
         FAILED_AUTHENTICATIONS: Counter "kafka_server_socket_server_metrics_failed_authentication"
             ["listener"] for "kafka.server:type=socket-server-metrics, failed-authentication-total";

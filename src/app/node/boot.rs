@@ -202,6 +202,9 @@ pub(crate) fn run_with(
         let unapplied = super::apply_driver::hold(&config, &world)?;
         let reading = issuers_driver::start(&config, &world.fs, &world.clock, &world.issuers).await;
         let _reading = reading.map_err(NodeError::Keytab)?;
+        if let Some(subject) = &world.subject {
+            subject.issuers.get_or_init(|| Arc::clone(&world.issuers));
+        }
         let (mut node, dirs) = begin(&config, &world).await?;
         let started = tokio::select! {
             started = join(&config, &world, &mut node, dirs) => Some(started?),
@@ -287,6 +290,7 @@ pub(super) async fn begin(
     log_dirs.iter().try_for_each(|dir| dir.start_monitor(stall_timeout))?;
     let voters = voters(config, &**fs)?;
     identity::check_metadata_is_there(&dirs, &voters, config)?;
+    identity::keep_metadata_private(&**fs, &config.metadata_log_dir);
     let controller = match config.roles.controller {
         true => Some(start_controller(config, world, &dirs, voters.clone()).await?),
         false => None,

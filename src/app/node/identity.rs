@@ -28,7 +28,7 @@ use crate::{
         features,
     },
     node::NodeError,
-    os::PatientFs,
+    os::{PatientFs, access::restrict_to_owner},
     quorum::{CopyFoundBy, Voter, accept_copy, set_aside_corrupt_bootstrap},
     record::bootstrap::{
         BOOTSTRAP_BYTES_MAX, BOOTSTRAP_CHECKPOINT, BootstrapFile, DynamicVoter, FIRST_CHECKPOINT,
@@ -93,6 +93,23 @@ pub(crate) fn check_recovery(fs: &dyn Fs, config: &ServerConfig) -> Result<(), S
         )),
         // Whoever reads the directory next reports its errors.
         Ok(None) | Err(_) => Ok(()),
+    }
+}
+
+/// Closes the metadata, which has SCRAM credentials and passwords, to other users of the host. By its
+/// directory, which also covers the files of earlier versions and those that are yet to be written.
+pub(crate) fn keep_metadata_private(fs: &dyn Fs, metadata_dir: &Path) {
+    let log = metadata_dir.join(METADATA_LOG);
+    let restricted = fs
+        .create_dir_all(&log)
+        .and_then(|()| restrict_to_owner(&log))
+        .and_then(|()| restrict_to_owner(&metadata_dir.join(BOOTSTRAP_CHECKPOINT)));
+    if let Err(e) = restricted {
+        tracing::warn!(
+            "Failed to restrict the metadata in {} to its owner: {e}. It has credentials that \
+             other users of this host may read: make the node's user its owner",
+            metadata_dir.display()
+        );
     }
 }
 

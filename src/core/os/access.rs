@@ -3,7 +3,7 @@
 
 use std::{
     fs, io,
-    os::unix::fs::{MetadataExt as _, chown},
+    os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown},
     path::{Path, PathBuf},
 };
 
@@ -88,6 +88,21 @@ pub fn user() -> u32 {
 /// Why it may not.
 pub fn check_writable(path: &Path) -> io::Result<()> {
     Ok(rustix::fs::access(path, Access::READ_OK | Access::WRITE_OK)?)
+}
+
+/// Takes all permissions for `path` from its group and from others, if it exists.
+///
+/// # Errors
+/// This thread is not its owner, or the file system has no permissions.
+pub fn restrict_to_owner(path: &Path) -> io::Result<()> {
+    let mode = match fs::metadata(path) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
+        found => found?.mode(),
+    };
+    if mode & 0o077 == 0 {
+        return Ok(());
+    }
+    fs::set_permissions(path, fs::Permissions::from_mode(mode & 0o7700))
 }
 
 /// Whether another process has locked `path`, and its id if that is known. Closing the file ends this

@@ -206,6 +206,9 @@ def node_faults() -> Iterator[Scenario]:
     rebalances = 'vltava_consumergroup_rebalances_total{consumergroup="g",reason="join"}'
     refused = "kafka_server_brokertopicmetrics_failedproducerequests_total"
     expiry = 'vltava_certificate_expiry_timestamp_seconds{listener="SSL"}'
+    crl_expiry = 'vltava_crl_expiry_timestamp_seconds{listener="SSL"}'
+    introspections = 'vltava_oauth_introspection_failures_total{listener="SSL"}'
+    registry, registry_max = "vltava_registry_bytes", {"vltava_registry_max_bytes": since(0, 100)}
     behind = 'vltava_mirror_records_behind{topic="t",partition="0"}'
     cases: list[tuple[str, int, dict[str, Value], dict[str, Value]]] = [
         ("LogDirectoryFailed", 0, *flag(f"kafka_log_logmanager_logdirectoryoffline{directory}")),
@@ -220,6 +223,10 @@ def node_faults() -> Iterator[Scenario]:
         ("SlowFlushes", 11, flushes(20), flushes(5)),
         ("ProduceRefused", 6, {refused: lambda m: 600 * m}, {refused: since(6, 100_000)}),
         ("CertificateExpires", 60, {expiry: since(0, 13 * 86400)}, {expiry: since(0, 15 * 86400)}),
+        ("CrlExpired", 6, {crl_expiry: since(0, 30)}, {crl_expiry: since(0, 86400)}),
+        ("CrlReloadFailed", 5, *flag('vltava_crl_reload_failed{listener="SSL"}')),
+        ("TokenIntrospectionFails", 6, {introspections: lambda m: 2 * m}, {introspections: since(6, 9)}),
+        ("SchemaRegistryNearlyFull", 5, {registry: since(0, 91)} | registry_max, {registry: since(0, 90)} | registry_max),
         ("RemoteUploadsBehind", 16, {upload_lag: lambda m: 60 * m}, {upload_lag: lambda m: 60 * (m % 5)}),
         ("BackupIsTooOld", 8, {unsaved: lambda m: 60 * m} | backup_age, {unsaved: lambda m: 60 * (m % 5)} | backup_age),
         ("RemoteStorageFails", 11, bucket_errors(lambda m: 2 * m), bucket_errors(since(3, 9))),
