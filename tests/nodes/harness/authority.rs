@@ -4,8 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer,
-    KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, date_time_ymd,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CrlDistributionPoint,
+    DnType, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, date_time_ymd,
 };
 
 pub(crate) struct Authority {
@@ -67,6 +67,14 @@ impl Authority {
         self.sign_as(params)
     }
 
+    /// Like [`Authority::sign_numbered`], for a client that the CRL at `uri` covers.
+    pub(crate) fn sign_in_part(&self, serial: u64, uri: &str) -> String {
+        let mut params = params("client", &[]);
+        params.serial_number = Some(serial.into());
+        params.crl_distribution_points = vec![CrlDistributionPoint { uris: vec![uri.to_owned()] }];
+        self.sign_as(params)
+    }
+
     /// A CA below this one.
     pub(crate) fn intermediate(&self, serial: u64, name: &str) -> Self {
         let (mut params, key) = (ca_params(name), KeyPair::generate().unwrap());
@@ -82,6 +90,15 @@ impl Authority {
 
     /// A CRL that expires as `year` begins.
     pub(crate) fn crl_der(&self, serials: &[u64], year: i32) -> Vec<u8> {
+        self.crl_with(serials, |crl| crl.next_update = date_time_ymd(year, 1, 1))
+    }
+
+    /// A current and complete CRL with the number 1, before `change`; in DER.
+    pub(crate) fn crl_with(
+        &self,
+        serials: &[u64],
+        change: impl FnOnce(&mut CertificateRevocationListParams),
+    ) -> Vec<u8> {
         let this_update = date_time_ymd(2010, 1, 1);
         let revoked = |serial: &u64| RevokedCertParams {
             serial_number: (*serial).into(),
@@ -89,14 +106,15 @@ impl Authority {
             reason_code: None,
             invalidity_date: None,
         };
-        let params = CertificateRevocationListParams {
+        let mut params = CertificateRevocationListParams {
             this_update,
-            next_update: date_time_ymd(year, 1, 1),
+            next_update: date_time_ymd(4000, 1, 1),
             crl_number: 1.into(),
             issuing_distribution_point: None,
             revoked_certs: serials.iter().map(revoked).collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
+        change(&mut params);
         params.signed_by(&self.issuer).unwrap().der().to_vec()
     }
 }
@@ -117,6 +135,6 @@ fn params(owner: &str, hosts: &[&str]) -> CertificateParams {
     params
 }
 
-fn pem(label: &str, der: &[u8]) -> String {
+pub(crate) fn pem(label: &str, der: &[u8]) -> String {
     format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", STANDARD.encode(der))
 }

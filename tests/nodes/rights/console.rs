@@ -254,3 +254,22 @@ async fn https_takes_the_listeners_clients_and_renews_its_certificate() {
     eventually("the new certificate is in use", || named.get("/").0 == 200);
     check();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cookie_is_secure_behind_a_proxy_that_ends_tls() {
+    let (_node, browser, _root) = start("").await;
+    for (headers, is_secure) in [
+        ("Origin: https://localhost\r\n", true),
+        ("Origin: https://kafka.example.com\r\nSec-Fetch-Site: same-origin\r\n", true),
+        ("X-Forwarded-Proto: HTTPS, http\r\n", true),
+        ("Forwarded: for=192.0.2.1;proto=\"https\", proto=http\r\n", true),
+        // The browser would drop a secure cookie.
+        ("Origin: http://localhost\r\nX-Forwarded-Proto: https\r\n", false),
+        ("", false),
+    ] {
+        for line in ["POST /sign-in", "POST /sign-out"] {
+            let (status, response) = browser.send(line, headers, "user=alice&password=alice");
+            assert_eq!((status, response.contains("; Secure")), (303, is_secure), "{headers}");
+        }
+    }
+}

@@ -165,3 +165,28 @@ fn unknown_scram_users_look_like_known_ones() {
     assert_eq!(unknown, BTreeSet::from([shape("a"), shape("b")]));
     assert_eq!(challenge("nobody", 1), challenge("nobody", 2), "no password goes into a decoy");
 }
+
+#[test]
+fn the_metadata_with_its_credentials_is_closed_to_other_users() {
+    use std::{fs, os::unix::fs::PermissionsExt as _};
+
+    use crate::harness::{CLUSTER_ID, Cluster, Roles};
+
+    let mut cluster = Cluster::unformatted(&[Roles::Controller, Roles::Broker]);
+    let settings = cluster.settings("");
+    for node in &mut cluster.nodes {
+        let log = node.data.join("__cluster_metadata-0");
+        let mode = || fs::metadata(&log).unwrap().permissions().mode() & 0o777;
+        node.configure(&settings);
+        node.format(CLUSTER_ID, &["--add-scram", "SCRAM-SHA-256=[name=root,password=r]"]);
+        if node.is_controller() {
+            assert_eq!(mode(), 0o700);
+            // As earlier versions left it.
+            fs::set_permissions(&log, fs::Permissions::from_mode(0o755)).unwrap();
+        }
+
+        node.start();
+        node.await_log(" started");
+        assert_eq!(mode(), 0o700, "node {}", node.id);
+    }
+}

@@ -3,6 +3,7 @@
 use std::{
     io::{BufRead as _, BufReader, Read as _, Write as _},
     net::{TcpListener, TcpStream},
+    process::Command,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst},
@@ -21,14 +22,17 @@ use vltava_app::{
     wire::api::sasl::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest},
 };
 
-use super::{Person, guarded_with, oauth::is_admitted, vltava};
+use super::{Person, guarded_with, oauth::is_admitted, registry::Http, vltava};
 use crate::harness::{
-    CLUSTER_ID, Cluster, Node, PATIENCE, Raw, Roles, eventually, requests::create,
+    CLUSTER_ID, Cluster, Node, PATIENCE, Raw, Roles, eventually, ports::free_port, requests::create,
 };
 
 const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
 const VALIDATOR: &str = "io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler";
 const LOGIN: &str = "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler";
+/// The broker's secret, and its form in HTTP Basic authentication.
+const SECRET: &str = "s3cret+b/c%41=";
+const ENCODED: &str = "s3cret%2Bb%2Fc%2541%3D";
 
 /// A token's text says what the provider answers.
 #[derive(Default)]
@@ -39,6 +43,7 @@ struct Provider {
     slow: AtomicUsize,
     is_released: AtomicBool,
     is_root_revoked: AtomicBool,
+    connections: AtomicUsize,
 }
 
 impl Provider {
@@ -50,30 +55,36 @@ impl Provider {
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let provider = shared.clone();
-                thread::spawn(move || provider.serve(&stream));
+                provider.connections.fetch_add(1, SeqCst);
+                thread::spawn(move || while provider.serve(&stream) {});
             }
         });
         (provider, url)
     }
 
-    fn serve(&self, mut stream: &TcpStream) {
+    /// Answers one request; false at the end of the connection.
+    fn serve(&self, mut stream: &TcpStream) -> bool {
         let mut reader = BufReader::new(stream);
         let lines = reader.by_ref().lines().map_while(Result::ok);
         let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+        if head.is_empty() {
+            return false;
+        }
         let header = |name: &str| head.iter().find_map(|line| line.strip_prefix(name));
         let length = header("content-length: ").map_or(0, |n| n.parse().unwrap());
         let mut form = String::new();
         _ = reader.take(length).read_to_string(&mut form);
         let (status, body) = if header("POST /token ").is_some() {
             (200, json!({"access_token": "root", "expires_in": 600}).to_string())
-        } else if header("authorization: ") != Some(&oauth::basic_authorization("kafka", "s3cret"))
-        {
+        } else if header("authorization: ") != Some(&oauth::basic_authorization("kafka", ENCODED)) {
             (401, String::new())
         } else {
             self.forms.lock().unwrap().push(form.clone());
             self.introspect(form.strip_prefix("token=").unwrap_or_default())
         };
-        _ = write!(stream, "HTTP/1.1 {status} -\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        let response =
+            format!("HTTP/1.1 {status} -\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        stream.write_all(response.as_bytes()).is_ok()
     }
 
     fn introspect(&self, token: &str) -> (u16, String) {
@@ -95,6 +106,13 @@ impl Provider {
             "for-others" => claims["aud"] = "others".into(),
             "refresh" => claims["token_type"] = "refresh".into(),
             "nameless" => claims["username"] = ().into(),
+            "bearer" => claims["token_type"] = "Bearer".into(),
+            "bearer-for-others" => {
+                claims["token_type"] = "Bearer".into();
+                claims["aud"] = "others".into();
+            }
+            "id" => claims["token_type"] = "ID".into(),
+            "empty" => return (200, String::new()),
             "html" => return (200, "<html>".to_owned()),
             "failing" => return (500, claims.to_string()),
             "huge" => claims["more"] = "x".repeat(1 << 20).into(),
@@ -111,7 +129,7 @@ fn settings(listener: &str, url: &str, options: &str) -> String {
         "listener.name.{listener}.sasl.enabled.mechanisms=PLAIN,OAUTHBEARER\n\
          {own}.sasl.server.callback.handler.class={VALIDATOR}\n\
          {own}.sasl.jaas.config={MODULE} oauth.introspection.endpoint.uri=\"{url}/introspect\" \
-         oauth.client.id=kafka oauth.client.secret=s3cret oauth.valid.issuer.uri=us \
+         oauth.client.id=kafka oauth.client.secret=\"{SECRET}\" oauth.valid.issuer.uri=us \
          oauth.check.audience=true oauth.valid.token.type=access oauth.username.claim=username \
          {options};\n"
     )
@@ -167,8 +185,6 @@ async fn the_provider_decides_who_a_token_admits() {
         ("root", "is not active"),
         (&unsigned, "is not active"),
         (&oauth::unsigned(&claims), "too long for introspection"),
-        ("text-active", "not JSON with a boolean"),
-        ("html", "not JSON with a boolean"),
         ("expired", "has expired"),
         ("endless", "has no expiry"),
         ("foreign", "another issuer"),
@@ -183,13 +199,75 @@ async fn the_provider_decides_who_a_token_admits() {
         node.await_log(why);
     }
     assert!(provider.forms.lock().unwrap().iter().all(|form| form.len() < 1000));
+    assert!(!node.log().contains("s3cret") && !node.log().contains(&unsigned));
+    // The tool's, and the broker's, which is replaced each minute.
+    assert!(provider.connections.load(SeqCst) <= 3, "connections are reused");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failure_of_the_provider_is_not_the_clients() {
+    let (_provider, url) = Provider::start();
+    let port = free_port();
+    let metrics = format!("vltava.http.listener=127.0.0.1:{port}\n");
+    let node = guarded_with(&(settings("safe", &url, "") + &metrics));
 
     // A client retries after a disconnection, and gives up after an error code.
-    for (token, why) in [("failing", "HTTP status 500"), ("huge", "the response is longer")] {
+    for (token, why) in [
+        ("failing", "HTTP status 500"),
+        ("huge", "the response is longer"),
+        ("html", "the response is not JSON"),
+        ("empty", "the response is not JSON"),
+        ("text-active", "the response is not JSON"),
+    ] {
         assert!(present(&node, token).await.is_err(), "{token}");
-        node.await_log(&format!("token introspection failed: {why}"));
+        let why = format!("token introspection failed: {why}");
+        eventually(&why, || node.said(&why).iter().any(|line| line.contains("WARN")));
     }
-    assert!(!node.log().contains("s3cret") && !node.log().contains(&unsigned));
+
+    let mut http = Http::connect(port, None).await.unwrap();
+    let (_, page) = http.send("GET /metrics", "").await.unwrap();
+    assert!(page.contains("vltava_oauth_introspection_failures_total{listener=\"SAFE\"} 5\n"));
+    assert!(page.contains("failed_authentication_total{listener=\"SAFE\"} 0\n"));
+    assert!(!node.log().contains("s3cret"));
+}
+
+/// The manual's sample, for the mock provider and the listener SAFE.
+fn sample(url: &str) -> String {
+    let mut blocks = include_str!("../../../docs/security.md").split("```").skip(1).step_by(2);
+    let sample = blocks.find(|block| block.contains("oauth.introspection.endpoint.uri")).unwrap();
+    sample
+        .replace("\\\n", "")
+        .replace(".external.", ".safe.")
+        .replace("=OAUTHBEARER", "=PLAIN,OAUTHBEARER")
+        .replace("https://login.example.com/", &format!("{url}/"))
+        .replace("https://login.example.com", "us")
+        .replace("kafka-secret", SECRET)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_manuals_sample_admits_only_access_tokens_for_the_broker() {
+    const TYPE: &str = "oauth.valid.token.type=\"Bearer\"";
+    let (_provider, url) = Provider::start();
+    let sample = sample(&url);
+    let by_flag = sample.replace(TYPE, "oauth.check.access.token.type=true");
+    for settings in [&sample, &by_flag] {
+        let node = guarded_with(settings);
+        for token in ["bearer", "bearer-for-others", "refresh", "id"] {
+            let (_, response) = present(&node, token).await.unwrap();
+            assert_eq!(response.auth_bytes.is_empty(), token == "bearer", "{token}: {settings}");
+        }
+        assert!(node.said("of tokens is not checked").is_empty());
+    }
+
+    let node = guarded_with(&sample.replace(TYPE, "").replace("oauth.check.audience", "unused"));
+    let mut check = Command::new(env!("CARGO_BIN_EXE_vltava"));
+    let checked = check.args(["config", "check", &node.config()]).output().unwrap().stderr;
+    let checked = String::from_utf8(checked).unwrap();
+    for what in ["audience", "type"] {
+        let warning = format!("the {what} of tokens is not checked");
+        node.await_log(&warning);
+        assert!(checked.contains(&warning), "{checked}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,17 +2,23 @@
 
 use std::{fs, time::Duration};
 
+use rcgen::{CrlDistributionPoint, CrlIssuingDistributionPoint, CrlScope};
 use tokio::time::{sleep, timeout};
 use vltava_app::{
     config::tls::Tls,
     net::{Credentials, NetError, PeerConfig},
     os::OsFs,
+    security::tls,
     wire::api::{metadata::MetadataRequest, versions::ApiVersionsRequest},
 };
 
+use super::registry::Http;
 use crate::{
     harness::{
-        CLUSTER_ID, Cluster, Node, Raw, Roles, authority::Authority, eventually, ports::free_port,
+        CLUSTER_ID, Cluster, Node, Raw, Roles,
+        authority::{Authority, pem},
+        eventually,
+        ports::free_port,
         requests::BROKER,
     },
     tls::HOSTS,
@@ -21,7 +27,7 @@ use crate::{
 const NODE_SERIAL: u64 = 1;
 
 /// A node whose listeners SAFE, which brokers use, and CONTROLLER require certificates. Not started.
-fn mutual(ca: &Authority, trusted: &str, crls: &str, more: &str) -> Node {
+pub(super) fn mutual(ca: &Authority, trusted: &str, crls: &str, more: &str) -> Node {
     let node = Cluster::unformatted(&[Roles::Both]).nodes.remove(0);
     let own = ca.sign_numbered(NODE_SERIAL, "node", &HOSTS);
     for (file, text) in [("ca.pem", trusted), ("node.pem", &own), ("crl.pem", crls)] {
@@ -40,7 +46,7 @@ fn mutual(ca: &Authority, trusted: &str, crls: &str, more: &str) -> Node {
     node
 }
 
-fn start(node: &mut Node) {
+pub(super) fn start(node: &mut Node) {
     node.restart();
     eventually("the broker serves", || node.metadata().is_some_and(|m| m.brokers.len() == 1));
 }
@@ -57,15 +63,19 @@ fn put(node: &Node, file: &str, content: impl AsRef<[u8]>, outcome: &str) {
 }
 
 /// A client whose connections share their TLS sessions.
-struct Client(PeerConfig);
+pub(super) struct Client(PeerConfig);
 
 impl Client {
     fn new(node: &Node, name: &str, keystore: &str) -> Self {
+        Self::trusting(node, name, keystore, "ca.pem")
+    }
+
+    pub(super) fn trusting(node: &Node, name: &str, keystore: &str, truststore: &str) -> Self {
         fs::write(node.dir.join(name), keystore).unwrap();
         let given = |key: &str| {
             let file = match key {
                 "ssl.keystore.location" => name,
-                "ssl.truststore.location" => "ca.pem",
+                "ssl.truststore.location" => truststore,
                 _ => return None,
             };
             Some((key.to_owned(), node.dir.join(file).display().to_string()))
@@ -74,8 +84,12 @@ impl Client {
         Self(PeerConfig { credentials, ..PeerConfig::new() })
     }
 
+    pub(super) fn tls(&self) -> &tls::Client {
+        self.0.credentials.tls.as_ref().unwrap()
+    }
+
     /// Under TLS 1.3 a client learns of its rejection only with the first response.
-    async fn enter(&self, port: u16) -> Result<Raw, NetError> {
+    pub(super) async fn enter(&self, port: u16) -> Result<Raw, NetError> {
         let mut raw = Raw::enter("localhost", port, &self.0).await?;
         raw.try_ask(&ApiVersionsRequest::default(), 0).await?;
         Ok(raw)
@@ -173,6 +187,132 @@ async fn every_ca_of_a_chain_needs_a_crl_and_can_be_revoked() {
         }
     }
     node.await_log("has an issuer without a CRL in vltava.ssl.crl.location");
+}
+
+#[tokio::test]
+async fn a_revocation_reaches_down_through_the_truststore() {
+    let root = Authority::new("root");
+    let policy = root.intermediate(2, "policy");
+    let issuing = policy.intermediate(3, "issuing");
+    let pinned = issuing.sign_numbered(4, "pinned", &[]);
+    let trusted = [&*root.pem, &policy.pem, &issuing.pem, &pinned].concat();
+    let crls = |revoked| [root.crl(revoked), policy.crl(&[]), issuing.crl(&[])].concat();
+    let mut node = mutual(&root, &trusted, &crls(&[]), "");
+    start(&mut node);
+    let clients = [issuing.sign_numbered(5, "alice", &[]), pinned]
+        .map(|keystore| Client::new(&node, "client.pem", &keystore));
+    for client in &clients {
+        client.enter(node.http).await.unwrap();
+    }
+
+    put(&node, "crl.pem", crls(&[2]), "Reloaded the CRLs");
+    for client in &clients {
+        assert!(client.enter(node.http).await.is_err());
+    }
+}
+
+#[tokio::test]
+async fn a_part_of_a_crl_vouches_only_for_its_scope() {
+    let ca = Authority::new("ca");
+    let split = Authority::new("split");
+    let part = |uri: &str, scope, serials: &[u64]| {
+        let distribution_point = CrlDistributionPoint { uris: vec![uri.to_owned()] };
+        let point = CrlIssuingDistributionPoint { distribution_point, scope };
+        pem("X509 CRL", &split.crl_with(serials, |c| c.issuing_distribution_point = Some(point)))
+    };
+    let [one, two] = ["http://crl.invalid/1", "http://crl.invalid/2"];
+    let crls = ca.crl(&[]) + &part(one, None, &[]) + &part(two, Some(CrlScope::CaCertsOnly), &[]);
+    let mut node = mutual(&ca, &(ca.pem.clone() + &split.pem), &crls, "");
+    start(&mut node);
+    let is_admitted = async |serial, uri| {
+        let client = Client::new(&node, "client.pem", &split.sign_in_part(serial, uri));
+        client.enter(node.http).await.is_ok()
+    };
+
+    assert!(is_admitted(2, one).await);
+    assert!(!is_admitted(3, two).await);
+    node.await_log("is outside the scope (distribution point, or type of certificate) of its");
+
+    put(&node, "crl.pem", crls + &part(two, None, &[4]), "Reloaded the CRLs");
+    assert!(is_admitted(3, two).await);
+    assert!(!is_admitted(4, two).await);
+}
+
+#[tokio::test]
+async fn a_certificate_with_its_issuers_subject_is_checked_too() {
+    let ca = Authority::new("ca");
+    let mut node = mutual(&ca, &ca.pem, &ca.crl(&[3]), "");
+    start(&mut node);
+    for (serial, is_admitted) in [(2, true), (3, false)] {
+        let client = Client::new(&node, "client.pem", &ca.sign_numbered(serial, "ca", &[]));
+        assert_eq!(client.enter(node.http).await.is_ok(), is_admitted, "{serial}");
+    }
+}
+
+#[tokio::test]
+async fn the_registry_closes_the_kept_connection_of_a_revoked_certificate() {
+    let ca = Authority::new("ca");
+    let port = free_port();
+    let registry = format!("vltava.registry.listener=https://127.0.0.1:{port}\n");
+    let mut node = mutual(&ca, &ca.pem, &ca.crl(&[]), &registry);
+    start(&mut node);
+    let connect = async |serial, name| {
+        let client = Client::new(&node, name, &ca.sign_numbered(serial, name, &[]));
+        let mut http = Http::connect(port, Some(client.tls())).await.unwrap();
+        assert_eq!(http.send("GET /subjects", "").await.unwrap().0, 200);
+        http
+    };
+    let mut hers = connect(2, "alice").await;
+    let mut his = connect(3, "bob").await;
+
+    put(&node, "crl.pem", ca.crl(&[2]), "Reloaded the CRLs");
+    let closed = async {
+        while hers.send("GET /subjects", "").await.is_some() {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(Duration::from_secs(30), closed).await.unwrap();
+    assert_eq!(his.send("GET /subjects", "").await.unwrap().0, 200);
+}
+
+#[tokio::test]
+async fn an_older_crl_readmits_nobody_and_shows_in_the_metrics() {
+    let ca = Authority::new("ca");
+    let numbered = |number: u64, serials: &[u64]| {
+        pem("X509 CRL", &ca.crl_with(serials, |crl| crl.crl_number = number.into()))
+    };
+    let port = free_port();
+    let metrics = format!("vltava.http.listener=127.0.0.1:{port}\n");
+    let mut node = mutual(&ca, &ca.pem, &numbered(256, &[2]), &metrics);
+    start(&mut node);
+    let alice = Client::new(&node, "alice", &ca.sign_numbered(2, "alice", &[]));
+    let assert_metric = async |name: &str, value: u64| {
+        let mut http = Http::connect(port, None).await.unwrap();
+        let (_, page) = http.send("GET /metrics", "").await.unwrap();
+        let line = format!("vltava_crl_{name}{{listener=\"SAFE\"}} {value}\n");
+        assert!(page.contains(&line), "{line}");
+    };
+    assert_metric("reload_failed", 0).await;
+
+    put(&node, "crl.pem", numbered(255, &[]), "is older than the one in force");
+    assert!(alice.enter(node.http).await.is_err());
+    assert_metric("reload_failed", 1).await;
+
+    // Nor does a newer list beside it in the file.
+    put(&node, "crl.pem", numbered(257, &[]) + &numbered(256, &[2]), "Reloaded the CRLs");
+    assert!(alice.enter(node.http).await.is_err());
+    assert_metric("reload_failed", 0).await;
+
+    let expired = ca.crl_with(&[], |crl| {
+        crl.crl_number = 258.into();
+        crl.next_update = rcgen::date_time_ymd(2020, 1, 1);
+    });
+    put(&node, "crl.pem", expired, "has expired");
+    alice.enter(node.http).await.unwrap();
+    assert_metric("expiry_timestamp_seconds", 1_577_836_800).await;
+
+    put(&node, "crl.pem", "", "Failed to reload the CRLs");
+    assert_metric("reload_failed", 1).await;
 }
 
 #[test]
