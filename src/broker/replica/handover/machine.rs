@@ -100,6 +100,9 @@ enum Phase {
 struct Attempt {
     partition_epoch: i32,
     required: Vec<NodeId>,
+    /// The members of the ISR that a reassignment keeps. A failure can make any of them the leader,
+    /// so each must have the log end before another replica goes.
+    kept: Vec<NodeId>,
     /// The possible successors, best first. Empty if the leader stays.
     candidates: Vec<NodeId>,
     phase: Phase,
@@ -210,34 +213,30 @@ impl Handover {
     }
 
     fn begin(&mut self, view: &View<'_>, now: Mono) -> Option<Attempt> {
-        let may_succeed = |n: &NodeId| *n != view.me && view.isr.contains(n);
-        let (required, candidates) = match self.wanted.take().filter(may_succeed) {
-            Some(successor) => (Vec::new(), vec![successor]),
-            None => self.of_reassignment(view)?,
+        let attempt = |required: Vec<NodeId>, kept, candidates| {
+            let unsynced = required.iter().map(|id| (*id, None)).collect();
+            let phase = Phase::Copying { end: view.log_end, unsynced };
+            let partition_epoch = view.partition_epoch;
+            Attempt { partition_epoch, required, kept, candidates, phase, since: now }
         };
+        let in_isr = |n: &NodeId| view.isr.contains(n);
+        if let Some(successor) = self.wanted.take().filter(|n| *n != view.me && in_isr(n)) {
+            return Some(attempt(Vec::new(), Vec::new(), vec![successor]));
+        }
 
-        let unsynced = required.iter().map(|id| (*id, None)).collect();
-        let phase = Phase::Copying { end: view.log_end, unsynced };
-        let partition_epoch = view.partition_epoch;
-        Some(Attempt { partition_epoch, required, candidates, phase, since: now })
-    }
-
-    /// The replicas that must be safe copies, and the candidates.
-    fn of_reassignment(&self, view: &View<'_>) -> Option<(Vec<NodeId>, Vec<NodeId>)> {
         let Reassignment { required, staying } = self.reassignment.as_ref()?;
-        if !required.iter().all(|n| view.isr.contains(n)) {
+        if !required.iter().all(in_isr) {
             return None;
         }
-        if staying.contains(&view.me) {
-            return Some((required.clone(), Vec::new()));
+        let kept: Vec<_> = staying.iter().copied().filter(in_isr).collect();
+        if kept.contains(&view.me) {
+            return Some(attempt(required.clone(), kept, Vec::new()));
         }
 
-        let mut candidates: Vec<_> =
-            staying.iter().copied().filter(|n| view.isr.contains(n)).collect();
         // The controller rejects a successor that is less fit than another, so each gets its turn.
-        let turn = usize::try_from(self.failures).ok()?.checked_rem(candidates.len())?;
-        candidates.rotate_left(turn);
-        Some((required.clone(), candidates))
+        let mut candidates = kept.clone();
+        candidates.rotate_left(usize::try_from(self.failures).ok()?.checked_rem(kept.len())?);
+        Some(attempt(required.clone(), kept, candidates))
     }
 }
 
@@ -246,7 +245,10 @@ impl Attempt {
         let waited = now.since(self.since);
         let poll = Next::Wait(now.after((waited / 4).clamp(POLL_MIN, POLL_MAX)));
         match &mut self.phase {
-            Phase::Copying { unsynced, .. } if unsynced.is_empty() => {
+            Phase::Copying { end, unsynced }
+                if unsynced.is_empty()
+                    && self.kept.iter().all(|n| view.has_reached(*n, end.offset)) =>
+            {
                 Next::Phase(match self.candidates.is_empty() {
                     true => Phase::Proposed { successor: None, sent: None },
                     false => Phase::Choosing { end: view.log_end.offset },

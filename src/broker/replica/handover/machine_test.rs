@@ -20,6 +20,7 @@ fn proposal(safe_copies: &[i32], successor: Option<i32>) -> [Effect; 1] {
 struct Leader {
     machine: Handover,
     partition_epoch: i32,
+    log_end: LogEnd,
     acked_end: Offset,
 }
 
@@ -33,7 +34,7 @@ impl Leader {
 
         let mut machine = Handover::default();
         machine.assign(&p);
-        Self { machine, partition_epoch: 0, acked_end: END.offset }
+        Self { machine, partition_epoch: 0, log_end: END, acked_end: END.offset }
     }
 
     /// Steps at `ms`, with these log ends on brokers 2 and 3, which are in the ISR.
@@ -41,7 +42,7 @@ impl Leader {
         let view = View {
             me: NodeId(1),
             partition_epoch: self.partition_epoch,
-            log_end: END,
+            log_end: self.log_end,
             acked_end: self.acked_end,
             isr: &ids(&[1, 2, 3]),
             ends: &[(NodeId(2), second), (NodeId(3), third)],
@@ -73,8 +74,11 @@ fn a_leader_that_is_removed_takes_the_next_candidate_if_the_first_lags() {
     let mut l = Leader::new(&[2, 3, 1], &[3], &[1]);
     l.step(0, [50, 100]);
     l.machine.synced(NodeId(3), 0, END);
-    assert_eq!(l.step(1, [50, 100]), []);
-    assert_eq!(l.step(400, [50, 100]), proposal(&[3], Some(3)));
+    assert_eq!(l.step(9000, [50, 100]), [], "a member that stays lacks old records");
+
+    l.log_end.offset = 120;
+    assert_eq!(l.step(9001, [100, 120]), []);
+    assert_eq!(l.step(9400, [100, 120]), proposal(&[3], Some(3)));
 }
 
 #[test]

@@ -4,7 +4,8 @@
 //! which the former leader then truncates, and a new replica may have synced nothing when the old
 //! one is deleted. Only the leader can tell when a change is safe, so it takes these steps:
 //!
-//! 1. For a move, the new replicas become safe copies (`partition/safe_copy`).
+//! 1. For a move, the new replicas become safe copies (`partition/safe_copy`), and the other
+//!    members of the ISR that stay catch up.
 //! 2. If the leader is to change, it picks a successor that is catching up. From then on it
 //!    acknowledges only what the successor has (`partition/held`).
 //! 3. Once the successor has all that was acknowledged before, it proposes the change to the
