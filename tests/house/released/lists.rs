@@ -85,7 +85,32 @@ fn routes() {
 #[test]
 fn function_signatures() {
     let offered = sources("src").into_iter().flat_map(|(_, text)| signatures::of_source(&text));
-    assert_offered("functions", &offered.collect());
+    let offered: Items = offered.collect();
+    if env::var_os("RECORD").is_some() {
+        record_methods(&offered);
+    }
+    assert_offered("functions", &offered);
+}
+
+/// The list of paths is frozen, but an exported type exports every method that it gains. Types are
+/// known here only by name, so one that shares its name with an internal type is left out.
+fn record_methods(offered: &Items) {
+    let declaration = Regex::new(r"(?m)^pub (?:struct|enum|trait) (\w+)").unwrap();
+    let source: String = sources("src").into_iter().map(|(_, text)| text).collect();
+    let declared: Vec<_> = declaration.captures_iter(&source).map(|c| c[1].to_owned()).collect();
+    let paths = read_list("paths");
+    let is_exported = |owner: &str| {
+        let exported = paths.lines().filter(|path| path.rsplit("::").next() == Some(owner));
+        (1..=exported.count()).contains(&declared.iter().filter(|name| *name == owner).count())
+    };
+
+    let list = read_list("functions");
+    let (kept, breaks) = list.split_once("\n\n").unwrap();
+    let is_method = |item: &&String| item.split_once("::").is_some_and(|(t, _)| is_exported(t));
+    let methods = offered.iter().filter(is_method).map(String::as_str);
+    let all: BTreeSet<_> = kept.lines().chain(methods).collect();
+    let text = format!("{}\n\n{breaks}", Vec::from_iter(all).join("\n"));
+    fs::write("tests/house/released/functions.txt", text).unwrap();
 }
 
 /// Adds the paths in the arguments of `released!`.
