@@ -1,14 +1,15 @@
 //! Planted bugs: each must be found by the seeds, within its budget. A simulation that misses one
 //! proves nothing of the real ones like it.
 
-use std::sync::Mutex;
+use std::{collections::BTreeSet, sync::Mutex};
 
 use vltava_app::base::mutant::{Mutant, plant};
 
-use crate::{jobs, number, plan::BAD_DISK_SEEDS, run_until_found};
+use crate::{jobs, number, plan::BAD_DISK_SEEDS, run_all, run_until_found};
 
 /// Every bug that the simulation must find, and the first seed that met it when it was last looked for:
-/// the search begins there.
+/// the search begins there. That seed must hold without the bug: most lie beyond those that CI runs,
+/// so the same bug in the product would pass otherwise.
 const ALL: [(Mutant, u64); 38] = [
     (Mutant::AckBeforeIsr, 1),
     (Mutant::HighWatermarkIsLogEnd, 1),
@@ -69,6 +70,7 @@ fn every_planted_bug_is_found() {
     let _alone = ONE_AT_A_TIME.lock().unwrap();
     let budget = number("SEEDS").unwrap_or(600);
     let mut missed = Vec::new();
+    let mut winners = BTreeSet::new();
     // `MUTANT=TwoOwners` tries one alone.
     let only = std::env::var("MUTANT").ok();
     let wanted = |bug: &Mutant| match &only {
@@ -81,7 +83,10 @@ fn every_planted_bug_is_found() {
         let found = run_until_found(first, budget, jobs());
         plant(None);
         match found {
-            Some((seed, v)) => println!("{bug:?}: seed {seed}: {}: {}", v.id, v.text),
+            Some((seed, v)) => {
+                println!("{bug:?}: seed {seed}: {}: {}", v.id, v.text);
+                winners.insert(seed);
+            }
             None => {
                 println!("{bug:?}: not found by {budget} seeds");
                 missed.push(bug);
@@ -89,6 +94,9 @@ fn every_planted_bug_is_found() {
         }
     }
     assert!(missed.is_empty(), "not found: {missed:?}");
+
+    let bad: Vec<_> = winners.into_iter().flat_map(|seed| run_all(seed, 1, 1)).collect();
+    assert!(bad.is_empty(), "without a planted bug: {bad:?}");
 }
 
 #[test]
