@@ -25,10 +25,10 @@ use crate::{
 };
 
 /// More than one fetch brings.
-const RECORDS: i64 = 8;
+pub(super) const RECORDS: i64 = 8;
 
 /// Writes [`RECORDS`] of 500 KB with `acks=1`.
-fn write(leader: &Node) {
+pub(super) fn write(leader: &Node) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
     let batch = Batch::of(1, 500_000, i64::try_from(now).unwrap());
     let request = ProduceRequest { acks: 1, ..requests::produce("t", &batch, None) };

@@ -6,6 +6,7 @@ mod creation;
 mod deletion;
 mod directories;
 mod dynamic;
+mod follower_reads;
 mod handover;
 mod lease;
 mod moves;

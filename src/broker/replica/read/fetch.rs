@@ -261,6 +261,7 @@ impl Fetch {
         }
         self.parts = parts;
         self.is_due |= at_once || available >= self.ask.bytes_min;
+        self.is_due = self.is_due || (is_new && self.owes_high_watermark(table));
         if !cold.is_empty() {
             return Seen::Cold(cold);
         }
@@ -272,6 +273,21 @@ impl Fetch {
             return self.look(table, image, Pass::default(), now);
         }
         Seen::Little
+    }
+
+    /// Whether a follower that serves consumers lacks a high watermark. One that rose by this very
+    /// fetch, or since the last, has woken nobody.
+    fn owes_high_watermark(&self, table: &ReplicaTable) -> bool {
+        let is_prompt = matches!(self.ask.reader, Reader::Follower { prompt: true, .. });
+        if !is_prompt || self.context.session_id == NO_SESSION {
+            return false;
+        }
+
+        let mut sessions = table.sessions.of(self.context.session_id);
+        self.parts.iter().any(|Part { look, done, .. }| {
+            let read = done.as_ref().and_then(|done| done.result.as_ref().ok());
+            read.is_some_and(|r| sessions.lacks(&self.context, look, r.found.marks.high_watermark))
+        })
     }
 
     /// Reads one partition, which wakes the fetch from now on if nothing was found, or if the fetch

@@ -164,4 +164,10 @@ impl Members {
         }
         changed || told.must_tell
     }
+
+    /// Whether the client has been sent only a lower high watermark, or none.
+    pub(super) fn lacks(&mut self, id: u64, high_watermark: Offset) -> bool {
+        let member = find(&mut self.all, id);
+        member.is_some_and(|member| member.marks.is_none_or(|(sent, _)| sent < high_watermark))
+    }
 }

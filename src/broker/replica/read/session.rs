@@ -332,6 +332,12 @@ impl FetchSessions {
         session.members.note(look.id, told, context.request) || !context.incremental
     }
 
+    /// Whether the client of `context` has yet to be sent this high watermark of `look`.
+    pub(super) fn lacks(&mut self, context: &FetchContext, look: &Look, mark: Offset) -> bool {
+        let session = self.sessions.get_mut(&context.session_id);
+        session.is_some_and(|session| session.members.lacks(look.id, mark))
+    }
+
     /// Instead of [`FetchSessions::tell`], for a settled partition that a later response will have.
     pub(super) fn postpone(&mut self, context: &FetchContext, look: &Look) {
         if let Some(session) = self.sessions.get_mut(&context.session_id) {
