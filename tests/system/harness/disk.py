@@ -44,10 +44,10 @@ def runs(pid):
 
 
 class Disk:
-    """Mounted at `folder/disk`, from the image `folder/disk.img`."""
+    """Mounted at `root`, or at `folder/disk`, from the image `folder/disk.img`."""
 
-    def __init__(self, folder, size=3 << 30):
-        self.image, self.root = folder / "disk.img", folder / "disk"
+    def __init__(self, folder, size=3 << 30, root=None):
+        self.image, self.root = folder / "disk.img", root or folder / "disk"
         if os.geteuid() != 0:
             raise NotRun("mounting needs root")
         if shutil.which("mkfs.ext4") is None:
@@ -76,6 +76,14 @@ class Disk:
             fcntl.ioctl(handle, SHUTDOWN, struct.pack("I", WITHOUT_JOURNAL_FLUSH))
         finally:
             os.close(handle)
+
+    def reboot(self):
+        """After `cut`, once no process uses it. Another mount namespace may keep the dead file system and its loop
+        device alive, so a copy of the image is mounted."""
+        self.unmount()
+        run("cp", "--sparse=always", self.image, self.image.with_suffix(".new"))
+        self.image.with_suffix(".new").replace(self.image)
+        self.mount()
 
     def fill(self):
         """Takes all the space that is left, but for a few blocks. The node may write meanwhile."""

@@ -9,7 +9,10 @@ faults show when two of them meet. The oracle is therefore a model of what the m
   deployment  processes, disks and the command-line tools
   store       the bucket: a directory, or a double of S3
   client      Kafka requests, each sent once
-  world       the three together: retries, the current fault, and violations
+  browser     the console's forms, as a browser submits them
+  member      a member of a consumer group, as a process
+  watch       stalls and elections that no step has asked for
+  world       all of those together: retries, the current faults, and violations
   checks      the cluster against the model
   history     the same run for `vltava histcheck`, as a second opinion
   steps/      what clients, operators and faults do, by subject
@@ -19,8 +22,13 @@ Rules for steps:
 - A step is valid in every state: it raises `Skip`, before it has changed anything, where it does not apply. So every
   subsequence of a script is a script, and shrinking needs no knowledge of steps.
 - Steps run one at a time, and retry until their outcome is known, which keeps the model exact. Faults, transactions,
-  moves and mirrors outlast the step that began them: that is where features meet.
-- At most one node is faulty, and a step heals it if it cannot go on otherwise. So no promise is ever void.
+  moves, mirrors and group members outlast the step that began them: that is where features meet. Concurrent producers
+  run within a step, and their records join the model when it ends.
+- Up to two nodes are faulty, and a step heals them only if it cannot go on otherwise. No fault destroys the last copy
+  of a record, so no promise is ever void.
+- A step that asks a tool for an all-clear does not heal first, and at once does the worst that the answer permits. In a
+  degraded cluster a refusal is right too.
+- A failure never depends on the speed of the machine, except through `--patience` and `watch.Stopwatch`.
 
 A script is generated before it runs. With Hypothesis's `RuleBasedStateMachine` the choice of a step would depend on
 the state of real processes, and a seed would not give the same script twice.

@@ -1,21 +1,22 @@
 """The cluster against the model: records, offsets, configs, disks, and what health and `doctor` say."""
+import socket
 from itertools import product
 
 from harness.cluster import Node
 from harness.probe import Refused
 
-from .client import CORRUPT_MESSAGE, TOPIC, Client
-from .deployment import size
-from .model import Partition, Pending, Scan, Topic, Violation, milliseconds
-from .world import World, now_ms
+from .client import CORRUPT_MESSAGE, TIMEOUT_SECONDS, TOPIC, Client, ok
+from .deployment import PASSWORD, TENANT, size
+from .model import GROUP_ID, Partition, Pending, Scan, Topic, Violation, milliseconds
+from .world import DOWN, World, now_ms
 
-GROUP_ID = "readers"
 HELD_BYTES = "vltava_log_directory_held_bytes"
 UNCLEAN_ELECTIONS = "kafka_controller_controllerstats_uncleanleaderelections_total"
 
 
-def records(world: World, partition: Partition, client: Client | None = None) -> Scan | None:
-    """Reads a partition and compares it. `client`: of a copy of the cluster, whose violations are named `copy-`."""
+def records(world: World, partition: Partition, client: Client | None = None, is_final: bool = False) -> Scan | None:
+    """Reads a partition and compares it. `client`: of a copy of the cluster, whose violations are named `copy-`.
+    `is_final`: the first read that succeeds must have everything."""
     def compare() -> Scan:
         try:
             scan = (client or world.client).scan(partition.topic.name, partition.index)
@@ -24,7 +25,13 @@ def records(world: World, partition: Partition, client: Client | None = None) ->
                 world.report(Violation("corrupt-read", f"{error}, although a replica is intact"))
             raise
         world.model.expire(now_ms(), [partition.topic])
-        partition.observe(scan)
+        world.note_fences()
+        try:
+            partition.observe(scan)
+        except Pending as violation:
+            if is_final:
+                raise Violation(violation.kind, str(violation).partition(": ")[2]) from None
+            raise
         return scan
 
     if partition in world.spoiled:
@@ -43,7 +50,8 @@ def group_offsets(world: World, topic: Topic, client: Client | None = None) -> N
         found = (client or world.client).committed(GROUP_ID, topic.name)
         wanted = {partition.index: partition.committed for partition in topic.partitions if partition.committed >= 0}
         if found != wanted:
-            raise Pending("copy-group-offset" if client else "group-offset", f"{topic.name} has {found}, not {wanted}")
+            text = f"{topic.name} has {found}, not {wanted}"
+            raise Violation("copy-group-offset", text) if client else Pending("group-offset", text)
 
     # A request would create the offsets topic, and some runs should be without it.
     if any(partition.committed >= 0 for other in world.model.topics for partition in other.partitions):
@@ -59,6 +67,25 @@ def configs(world: World, topic: Topic) -> None:
     world.expect("configs", compare)
 
 
+def access(world: World) -> None:
+    """The ACLs and the quota are there, and each broker lets the tenant see exactly the topics that they name."""
+    def compare() -> None:
+        found = world.client.readable(), world.client.quota()
+        if found != (world.model.readable, world.model.quota):
+            raise Pending("access-differs", f"the ACLs and the quota are {found}")
+
+        for node in world.sound_brokers():
+            with socket.create_connection((node.host, node.row["replication_port"]), TIMEOUT_SECONDS) as connection:
+                ok("SaslHandshake", world.client.exchange(connection, 17, 1, Mechanism="PLAIN"))
+                ok("SaslAuthenticate", world.client.exchange(connection, 36, 2, AuthBytes=f"\0{TENANT}\0{PASSWORD}".encode()))
+                visible = {row["Name"] for row in world.client.exchange(connection, 3, 12, Topics=None)["Topics"]}
+            if visible != {topic.name for topic in world.model.live()} & world.model.readable:
+                raise Pending("access-differs", f"broker {node.id} shows {visible}, with ACLs for {world.model.readable}")
+
+    if world.deployment.layout.secured:
+        world.expect("access", compare)
+
+
 def data(world: World) -> None:
     """Everything that clients can observe."""
     for topic in world.model.live():
@@ -66,6 +93,15 @@ def data(world: World) -> None:
             records(world, partition)
         group_offsets(world, topic)
         configs(world, topic)
+    access(world)
+
+
+def after_all_clear(world: World) -> None:
+    """The worst has been done. What was written below min ISR can be read only once the cluster has healed."""
+    world.note_fences()
+    if not world.has_quorum() or any(partition.has_unconfirmed() for partition in world.model.partitions()):
+        world.heal()
+    data(world)
 
 
 def replication(world: World) -> None:
@@ -108,22 +144,22 @@ def healthy(world: World) -> None:
 
 def fault_is_reported(world: World) -> None:
     def disk() -> None:
-        assert fault
+        assert fault and fault.node
         status, text = world.deployment.get(fault.node, "/healthz?disk")
         if status == 200 and (fault.name == "break_directory" or world.deployment.used_percent(fault.node.id) > 99):
             raise Pending("unreported-disk", f"after {fault.name}, node {fault.node.id} says {text.strip()}")
 
     def node() -> None:
-        assert fault
+        assert fault and fault.node
         if any(fault.node.id in state.replicas for state in world.client.metadata().states().values()):
             status, text = world.deployment.get(world.sound_brokers()[0], "/healthz")
             if status == 200 or world.tool("doctor").is_ok:
                 raise Pending("unreported-node", f"health or doctor is content while node {fault.node.id} is down: {text}")
 
-    fault = world.fault
+    fault = world.faults[0] if len(world.faults) == 1 else None
     if fault and fault.name in ("break_directory", "fill"):
         world.expect("health", disk, heals=False)
-    elif fault and fault.name in ("kill", "stop") and fault.node.broker:
+    elif fault and fault.name in DOWN and fault.node and fault.node.broker:
         world.expect("health", node, heals=False)
 
 

@@ -17,7 +17,7 @@ Response = dict[str, Any]
 TOPIC, BROKER, GROUP = 2, 4, 32
 GROUP_COORDINATOR, TRANSACTION_COORDINATOR = 0, 1
 EARLIEST_LOCAL, EARLIEST, LATEST = -4, -2, -1
-OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE = 1, 2
+OFFSET_OUT_OF_RANGE, CORRUPT_MESSAGE, NOT_ENOUGH_REPLICAS, POLICY_VIOLATION = 1, 2, 19, 44
 TIMEOUT_SECONDS = 3.0
 TRANSACTIONAL, CONTROL = 16, 32
 
@@ -117,6 +117,17 @@ class Client:
         data = [{"Name": topic, "PartitionData": [{"Index": index, "Records": batch}]}]
         response = self.call(at, 0, version, TransactionalId=transactional_id, Acks=acks, TimeoutMs=2000, TopicData=data)
         return ok(f"Produce {topic}-{index}", response["Responses"][0]["PartitionResponses"][0])["BaseOffset"]
+
+    def readable(self) -> set[str]:
+        """The topic names of all ACLs."""
+        response = self.call(None, 29, 3, ResourceTypeFilter=1, ResourceNameFilter=None, PatternTypeFilter=1, PrincipalFilter=None,
+                             HostFilter=None, Operation=1, PermissionType=1)
+        return {row["ResourceName"] for row in ok("DescribeAcls", response)["Resources"]}
+
+    def quota(self) -> int | None:
+        """The value of the only quota."""
+        entries = ok("DescribeClientQuotas", self.call(None, 48, 1, Components=[]))["Entries"]
+        return next((int(value["Value"]) for entry in entries for value in entry["Values"]), None)
 
     def offset(self, at: Address, topic: str, index: int, timestamp: int, is_committed: bool = False) -> int:
         topics = [{"Name": topic, "Partitions": [{"PartitionIndex": index, "Timestamp": timestamp}]}]

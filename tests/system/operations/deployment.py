@@ -4,13 +4,14 @@ import subprocess
 import threading
 import urllib.error
 import urllib.request
+from collections.abc import Mapping
 from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
 from harness import disk
 from harness.cluster import Cluster, Node, find_program
-from harness.node import CLUSTER_ID, Vltava, free_ports
+from harness.node import CLUSTER_ID, Vltava, free_ports, properties
 
 from .script import Layout
 
@@ -33,6 +34,14 @@ SETTINGS = {
 }
 REPLICATED = {"share.coordinator.state.topic.replication.factor": "3", "min.insync.replicas": "1"}
 TOOL_SECONDS = 300
+AUTHORIZER = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS;User:broker",
+    "vltava.http.page.anonymous": "acls",
+    "vltava.registry.anonymous": "acls",
+}
+#: The only user who is no super user, and the password of all users.
+TENANT, PASSWORD = "alice", "only-for-this-test"
 
 
 class Output(NamedTuple):
@@ -42,9 +51,15 @@ class Output(NamedTuple):
     text: str
 
 
-def run(*words: object) -> Output:
-    done = subprocess.run([find_program(), *map(str, words)], capture_output=True, text=True, stdin=subprocess.DEVNULL,
-                          timeout=TOOL_SECONDS, check=False)
+def run(*words: object, seconds: float | None = None) -> Output:
+    """After `seconds` the operator gives up waiting, which counts as a refusal."""
+    try:
+        done = subprocess.run([find_program(), *map(str, words)], capture_output=True, text=True, stdin=subprocess.DEVNULL,
+                              timeout=seconds or TOOL_SECONDS, check=False)
+    except subprocess.TimeoutExpired as error:
+        if seconds is None:
+            raise
+        return Output(False, "", ((error.stdout or b"") + (error.stderr or b"")).decode() + f"(interrupted after {seconds} s)")
     return Output(done.returncode == 0, done.stdout, (done.stdout + done.stderr).strip())
 
 
@@ -60,7 +75,8 @@ def size(path: Path) -> int:
 
 
 class Deployment:
-    """Each broker has a tmpfs of its own: it can be filled, and its fsync does not wait for other programs."""
+    """Each broker has a file system of its own, in memory: it can be filled, and its fsync does not wait for other
+    programs. The metadata directories are apart from those, and lose nothing in a power cut."""
 
     def __init__(self, folder: Path, layout: Layout, has_cuts: bool, stack: ExitStack) -> None:
         self.folder, self.layout, self.stack = folder, layout, stack
@@ -71,14 +87,20 @@ class Deployment:
                                     data=lambda number: self.scratch / f"metadata-{number}")
         #: Without the decommissioned ones.
         self.nodes: dict[int, Node] = dict(self.cluster.nodes)
-        self.disks = {node.id: self.mount(f"disk-{node.id}", layout.last_disk_mib if node.id == layout.nodes else layout.disk_mib)
+        #: Those of ext4, by their mount point.
+        self.devices: dict[Path, disk.Disk] = {}
+        #: Held while a disk is not mounted, and while the use of disks is sampled.
+        self.mounts = threading.Lock()
+        self.disks = {node.id: self.add_disk(f"disk-{node.id}", layout.last_disk_mib if node.id == layout.nodes else layout.disk_mib)
                       for node in self.brokers()}
         stack.callback(self._kill_all)
         for node in self.nodes.values():
             (node.row["http_port"],) = [9644] if has_cuts else free_ports(1, node.host)
             self.configure(node, {"vltava.http.listener": f"{node.host}:{node.row['http_port']}", "metadata.log.dir": node.data})
             if node.broker:
-                self.configure(node, {"log.dirs": ",".join(map(str, self.log_dirs(node.id)))})
+                self._configure_broker(node)
+            if layout.secured:
+                self.configure(node, AUTHORIZER)
             if layout.synced:
                 self.configure(node, {"log.flush.interval.messages": 1})
         #: The highest use of each disk since its entry was reset, in percent.
@@ -96,6 +118,62 @@ class Deployment:
         self.stack.callback(disk.run, "umount", "--lazy", path)
         return path
 
+    def add_disk(self, name: str, mib: int) -> Path:
+        if self.layout.fs == "tmpfs":
+            return self.mount(name, mib)
+
+        (self.scratch / name).mkdir()
+        device = disk.Disk(self.scratch / name, mib << 20, self.folder / name)
+        self.stack.callback(disk.run, "umount", "--lazy", device.root)
+        self.devices[device.root] = device
+        return device.root
+
+    def write_back(self) -> None:
+        """What the kernel does within half a minute."""
+        for root in self.devices:
+            disk.run("sync", "--file-system", root)
+
+    def cut_power(self, machines: Mapping[Path, Node | Vltava]) -> None:
+        """Of the processes and their disks at once. The disks are back when it returns. On tmpfs it is a kill."""
+        devices = [self.devices[root] for root in machines if root in self.devices]
+        disk.halt([node.pid for node in machines.values() if node.alive()])
+        for device in devices:
+            device.cut()
+        for node in machines.values():
+            node.kill()
+
+        with self.mounts:
+            for device in devices:
+                device.reboot()
+
+    def _configure_broker(self, node: Node) -> None:
+        self.configure(node, {
+            "log.dirs": ",".join(map(str, self.log_dirs(node.id))),
+            "offsets.topic.replication.factor": self.layout.offsets_replicas,
+            "replica.fetch.max.bytes": self.layout.fetch_kib << 10,
+            "vltava.http.page": "true",
+            "vltava.http.page.writes": "true",
+        })
+        node.row["replication_port"] = node.address[1]
+        if not self.layout.secured:
+            return
+
+        (port,) = [9094] if self.cluster.net else free_ports(1, node.host)
+        node.row["replication_port"] = port
+        listeners = f"{properties(node.config)['listeners']},INTERNAL://{node.host}:{port}"
+        module = "org.apache.kafka.common.security"
+        self.configure(node, {
+            "listeners": listeners,
+            "advertised.listeners": listeners,
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,INTERNAL:SASL_PLAINTEXT",
+            "inter.broker.listener.name": "INTERNAL",
+            "sasl.enabled.mechanisms": "SCRAM-SHA-256,PLAIN",
+            "sasl.mechanism.inter.broker.protocol": "SCRAM-SHA-256",
+            "listener.name.internal.scram-sha-256.sasl.jaas.config":
+                f'{module}.scram.ScramLoginModule required username="broker" password="{PASSWORD}";',
+            "listener.name.internal.plain.sasl.jaas.config": f'{module}.plain.PlainLoginModule required user_{TENANT}="{PASSWORD}";',
+        })
+
     def _kill_all(self) -> None:
         for node in self.cluster.nodes.values():
             node.kill()
@@ -103,8 +181,9 @@ class Deployment:
 
     def _watch(self, stop: threading.Event) -> None:
         while not stop.wait(0.05):
-            for number in self.disks:
-                self.peaks[number] = max(self.peaks[number], self.used_percent(number))
+            with self.mounts:
+                for number in self.disks:
+                    self.peaks[number] = max(self.peaks[number], self.used_percent(number))
 
     def brokers(self) -> list[Node]:
         return [node for node in self.nodes.values() if node.broker]
@@ -117,7 +196,7 @@ class Deployment:
 
     def used_percent(self, number: int) -> float:
         usage = shutil.disk_usage(self.disks[number])
-        return 100 * usage.used / usage.total
+        return 100 * (usage.total - usage.free) / usage.total
 
     def deleted_percent(self, number: int) -> float:
         return 100 * sum(map(size, self.disks[number].glob("log-*/*-delete"))) / self.capacity(number)
@@ -126,14 +205,14 @@ class Deployment:
         return 100 * size(self.disks[number]) / self.capacity(number) - self.deleted_percent(number)
 
     @staticmethod
-    def configure(node: Node | Vltava, keys: dict[str, object]) -> None:
+    def configure(node: Node | Vltava, keys: Mapping[str, object]) -> None:
         """Applies from the next start."""
         kept = [line for line in node.config.read_text().splitlines() if line.partition("=")[0] not in keys]
         node.config.write_text("\n".join([*kept, *(f"{key}={value}" for key, value in keys.items())]) + "\n")
 
-    @staticmethod
-    def format(node: Node) -> None:
-        done = run("storage", "format", "-t", CLUSTER_ID, "-c", node.config, "--ignore-formatted")
+    def format(self, node: Node) -> None:
+        users = ["--add-scram", f"SCRAM-SHA-256=[name=broker,password={PASSWORD}]"] if self.layout.secured and node.controller else []
+        done = run("storage", "format", "-t", CLUSTER_ID, "-c", node.config, "--ignore-formatted", *users)
         if not done.is_ok:
             raise RuntimeError(f"failed to format node {node.id}: {done.text}")
 

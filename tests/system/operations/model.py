@@ -6,6 +6,8 @@ from typing import NamedTuple
 
 DAY_MS = 86_400_000
 DEFAULT_RETENTION_MS = 7 * DAY_MS
+GROUP_ID = "readers"
+PROTECTED = "vltava.policy.topic.protected"
 
 
 class Violation(Exception):
@@ -51,7 +53,7 @@ class Record:
     sent: tuple[int, int] = (0, 0)
     #: Known once it was acknowledged or read.
     offset: int | None = None
-    #: Acknowledged with acks=1 in this leader epoch: an election may lose it.
+    #: Acknowledged with acks=1 in this leader epoch, and not read since: see `Partition.is_excused`.
     at_risk_in: int | None = None
     #: A retention that the user had set has allowed its deletion.
     has_expired: bool = False
@@ -90,6 +92,10 @@ class Partition:
     records: dict[int, Record] = field(default_factory=dict)
     #: By DeleteRecords.
     deleted_before: int = 0
+    #: The log start offset is not synced at once, so a power cut may undo the last deletion (docs/limits.md).
+    may_undo_deletion: bool = False
+    #: Microseconds. Up to then a fault, or a stop without a successor, may have changed the leader.
+    endangered_until: float = 0
     #: The consumer group's offset.
     committed: int = -1
     #: The offsets that the share group has accepted.
@@ -98,10 +104,17 @@ class Partition:
     def __str__(self) -> str:
         return f"{self.topic.name}-{self.index}"
 
+    def is_excused(self, record: Record) -> bool:
+        """Whether acks=1 allows its loss. A planned change of leader does not."""
+        return record.at_risk_in is not None and record.sent[0] <= self.endangered_until
+
+    def has_unconfirmed(self) -> bool:
+        return any(record.at_risk_in is not None and not self.is_excused(record) for record in self.records.values())
+
     def promised(self) -> Iterator[tuple[int, Record]]:
         """The records that a read_committed consumer gets unless a rule has deleted them, with their offsets."""
         for record in self.records.values():
-            if record.offset is not None and record.at_risk_in is None and record.outcome == Outcome.COMMITTED:
+            if record.offset is not None and not self.is_excused(record) and record.outcome == Outcome.COMMITTED:
                 yield record.offset, record
 
     def may_be_deleted(self, offset: int, record: Record, start: int) -> bool:
@@ -128,7 +141,8 @@ class Partition:
         """Raises for the first promise that `scan` breaks. Otherwise what it shows is promised from now on."""
         found = self._check_entries(scan)
         for record in self.records.values():
-            if record.id in found or record.at_risk_in == scan.leader_epoch:
+            is_committed = record.at_risk_in == scan.leader_epoch and record.offset is not None and record.offset < scan.end
+            if record.id in found or is_committed:
                 record.offset, record.at_risk_in = found.get(record.id, record.offset), None
             if record.id in found and record.transaction:
                 record.transaction.outcome = Outcome.COMMITTED
@@ -139,7 +153,7 @@ class Partition:
         is_held = any(record.outcome == Outcome.OPEN for record in self.records.values())
         if scan.stable < scan.end and not is_held:
             raise Pending("transaction-hangs", f"{self} is stable up to {scan.stable} of {scan.end}, with none open")
-        if scan.start < self.deleted_before:
+        if scan.start < self.deleted_before and not self.may_undo_deletion:
             raise Pending("deleted-returns", f"{self} starts at {scan.start}, below the deletion at {self.deleted_before}")
         self._check_missing(scan, found)
 
@@ -200,9 +214,14 @@ class Model:
     #: Every topic that ever existed, oldest first.
     topics: list[Topic] = field(default_factory=list)
     #: Dynamic configs by broker id; those of the whole cluster under "".
-    broker_configs: dict[str, dict[str, str]] = field(default_factory=dict)
+    broker_configs: dict[str, dict[str, str | None]] = field(default_factory=dict)
     racks: dict[int, str] = field(default_factory=dict)
     record_count: int = 0
+    #: How many topics were deleted.
+    deletions: int = 0
+    #: The topic names that the tenant may read, and the tenant's quota.
+    readable: set[str] = field(default_factory=set)
+    quota: int | None = None
 
     def live(self) -> list[Topic]:
         return [topic for topic in self.topics if not topic.is_deleted]
@@ -216,6 +235,11 @@ class Model:
     @property
     def is_auto(self) -> bool:
         return self.broker_configs.get("", {}).get("vltava.balancer.mode") == "auto"
+
+    @property
+    def protected(self) -> str | None:
+        """The name of the topic that a policy protects."""
+        return self.broker_configs.get("", {}).get(PROTECTED)
 
     def retention_ms(self, topic: Topic) -> float:
         """Replicas move, so without a topic config the shortest default of any broker may apply."""

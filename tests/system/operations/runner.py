@@ -4,6 +4,7 @@ The binary is $NODE_BINARY, or the newest build. Needs root. A failure keeps a d
 and the script for --replay.
 """
 import argparse
+import math
 import os
 import shutil
 import signal
@@ -12,10 +13,11 @@ import sys
 import tempfile
 import time
 import traceback
+from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from fnmatch import fnmatch
-from itertools import chain
+from itertools import chain, takewhile
 from pathlib import Path
 
 from harness.node import ROOT, NotRun
@@ -126,10 +128,12 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--steps", type=int, default=40, help="drawn for each seed; those that do not apply are skipped")
     parser.add_argument("--feature", action="append", default=[], choices=search.features(),
                         help="enable this in every seed")
+    parser.add_argument("--only", action="store_true", help="enable no other features")
     parser.add_argument("--known", action="append", default=[], metavar="KIND",
                         help="print violations of this kind (a glob) and go on")
     parser.add_argument("--shrink", type=float, default=600, metavar="SECONDS", help="for each failure; 0 for none")
     parser.add_argument("--patience", type=float, default=90, metavar="SECONDS", help="the limit of each wait")
+    parser.add_argument("--minutes", type=float, default=math.inf, help="begin no script after this time")
     parser.add_argument("--print", action="store_true", help="print the scripts instead of running them")
     parser.add_argument("--verbose", action="store_true", help="print the trace")
     options = parser.parse_args()
@@ -142,10 +146,16 @@ def parse() -> argparse.Namespace:
     return options
 
 
+def generate(options: argparse.Namespace) -> Iterator[tuple[str, Script]]:
+    """Each is named by the options that give it again."""
+    flags = [*(f"--feature {name}" for name in options.feature), *["--only"] * options.only, f"--steps {options.steps}"]
+    for number in chain(*options.seeds):
+        yield " ".join([f"--seeds {number}", *flags]), search.generate(number, options.feature, options.steps, not options.only)
+
+
 def main() -> int:
     options = parse()
-    scripts = chain(options.scripts.items(), ((f"seed {number}", search.generate(number, options.feature, options.steps))
-                                              for number in chain(*options.seeds)))
+    scripts = chain(options.scripts.items(), generate(options))
     if options.print:
         print("\n".join(f"# {name}\n{script}" for name, script in scripts), end="")
         return 0
@@ -156,7 +166,8 @@ def main() -> int:
             raise NotRun("mounting disks needs root")
         jars = subprocess.run([ROOT / "scripts/peer/resolve"], stdout=subprocess.PIPE, text=True, check=True).stdout
         runner = Runner(options, of_kafka(jars.strip()))
-        results = [runner.test(name, script) for name, script in scripts]
+        deadline = time.monotonic() + 60 * options.minutes
+        results = [runner.test(name, script) for name, script in takewhile(lambda _: time.monotonic() < deadline, scripts)]
     except NotRun as reason:
         print(f"not run: {reason}\n0 passed, 0 failed, 1 skipped")
         return 0

@@ -7,6 +7,7 @@ Value = int | str
 Action = Callable[..., None]
 
 #: Nodes are named by their role for the topic that was used last, so that a script survives other elections.
+#: A written script can also name the `coordinator` of the consumer group.
 NODES = ["leader", "leader", "follower", "last", "controller"]
 TOPICS = ["a", "b"]
 
@@ -49,6 +50,13 @@ class Layout:
     store: str = "directory"
     #: 1: every append is flushed, which goes through the journal.
     synced: int = 0
+    #: Of the brokers' disks: `tmpfs`, or `ext4`, where a power cut loses what was not synced.
+    fs: str = "tmpfs"
+    #: 1: an authorizer, and SCRAM between the brokers. Steps and tools are super users.
+    secured: int = 0
+    offsets_replicas: int = 3
+    #: What a follower fetches at a time. With 1, a few records keep it behind for a while.
+    fetch_kib: int = 1024
 
 
 @dataclass(frozen=True)
@@ -67,7 +75,8 @@ class Script:
     calls: Sequence[Call]
 
     def __str__(self) -> str:
-        return "\n".join([_line("cluster", asdict(self.layout)), *map(str, self.calls)]) + "\n"
+        layout = {key: value for key, value in asdict(self.layout).items() if value != getattr(Layout, key)}
+        return "\n".join([_line("cluster", layout), *map(str, self.calls)]) + "\n"
 
     @classmethod
     def parse(cls, text: str) -> "Script":

@@ -2,7 +2,6 @@
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from random import Random
 
 from hypothesis import HealthCheck, Phase, find, given, seed, settings
@@ -18,8 +17,6 @@ from .script import STEPS, TOPICS, Call, Layout, Script, Value
 # Not in the working directory.
 set_hypothesis_home_dir(CACHE / "hypothesis")
 SETTINGS = settings(database=None, deadline=None, suppress_health_check=list(HealthCheck))
-#: Only `--feature` enables these, so that the known seeds keep their scripts.
-ON_REQUEST = {"registry"}
 
 
 def features() -> list[str]:
@@ -30,16 +27,26 @@ def features() -> list[str]:
 def layouts(draw: st.DrawFn, enabled: Collection[str | None]) -> Layout:
     controllers, nodes = draw(st.sampled_from([(3, 3), (3, 4), (3, 4), (3, 5), (1, 4), (1, 4), (1, 5), (1, 6)]))
     stores = ["s3", "s3", "directory"] if "bucket" in enabled and "cuts" not in enabled else ["directory"]
-    return Layout(controllers, nodes, last_disk_mib=draw(st.sampled_from([48, 24])),
-                  directories=draw(st.sampled_from([1, 2])), store=draw(st.sampled_from(stores)))
+    return Layout(
+        controllers,
+        nodes,
+        last_disk_mib=draw(st.sampled_from([48, 24])),
+        directories=draw(st.sampled_from([1, 2])),
+        store=draw(st.sampled_from(stores)),
+        synced=draw(st.sampled_from([0, 0, 1])),
+        fs="ext4" if "power" in enabled else draw(st.sampled_from(["tmpfs", "ext4"])),
+        secured=int("access" in enabled),
+        offsets_replicas=draw(st.sampled_from([3, 3, 1])),
+        fetch_kib=draw(st.sampled_from([1024, 1, 1])),
+    )
 
 
 @st.composite
-def scripts(draw: st.DrawFn, required: Collection[str], length: int) -> Script:
+def scripts(draw: st.DrawFn, required: Collection[str], length: int, adds_features: bool) -> Script:
     """Swarm testing: a few features in each script, so that their steps meet often. For the same reason each argument
     has a favorite value, which all steps with that argument share."""
-    usual = [feature for feature in features() if feature not in ON_REQUEST]
-    enabled = {None, *required, *(draw(st.sampled_from(usual)) for _ in range(draw(st.integers(3, 5))))}
+    count = max(draw(st.integers(4, 6)) - len(required), 0) if adds_features else 0
+    enabled = {None, *required, *(draw(st.sampled_from(features())) for _ in range(count))}
     names = [name for name, step in sorted(STEPS.items()) if step.feature in enabled for _ in range(step.weight)]
     favorites: dict[str, Value] = {"topic": TOPICS[0]}
 
@@ -56,18 +63,18 @@ def scripts(draw: st.DrawFn, required: Collection[str], length: int) -> Script:
     return Script(layout, calls + [call(draw(st.sampled_from(names))) for _ in range(length)])
 
 
-def generate(number: int, required: Collection[str], length: int) -> Script:
+def generate(number: int, required: Collection[str], length: int, adds_features: bool) -> Script:
     drawn: list[Script] = []
 
     # Hypothesis begins with the simplest example. The second is random.
     @seed(number)
     @settings(SETTINGS, max_examples=2, phases=[Phase.generate])
-    @given(scripts(required, length))
+    @given(scripts(required, length, adds_features))
     def collect(script: Script) -> None:
         drawn.append(script)
 
     collect()
-    return replace(drawn[-1], layout=replace(drawn[-1].layout, synced=number % 2))
+    return drawn[-1]
 
 
 def subsequences(indexes: Sequence[int]) -> st.SearchStrategy[tuple[int, ...]]:

@@ -1,4 +1,4 @@
-"""What steps act on: the deployment, its model, and the one fault that may be in effect."""
+"""What steps act on: the deployment, its model, and the faults that are in effect."""
 import signal
 import subprocess
 import time
@@ -11,15 +11,29 @@ from harness import probe
 from harness.cluster import Node
 from security.rights.messages import Messages
 
-from .client import Client, Metadata
+from .client import (
+    GROUP_COORDINATOR,
+    NOT_ENOUGH_REPLICAS,
+    Client,
+    Metadata,
+    PartitionState,
+)
 from .deployment import Deployment, Output, run
-from .model import Model, Partition, Pending, Topic, Violation
+from .model import GROUP_ID, Model, Partition, Pending, Topic, Violation
 from .script import Skip
+from .watch import Fences, Pulse
 
 T = TypeVar("T")
 
 #: How long a step tries under a fault before it heals it. Longer than a failover, and than a follower may lag.
 HEAL_AFTER_SECONDS = 6
+#: A leader that has been isolated for this long acknowledges nothing that it can lose.
+LEASE_MICROS = 1_000_000
+#: These faults leave a node without a process, and `heal` starts it.
+DOWN = {"kill", "stop", "power_cut"}
+#: Under these a leader may go on acknowledging, and be replaced at any time, even soon after they end.
+LINGERING = {"cut_one_way", "fill"}
+CUTS = {"isolate", "cut_one_way", "cut_follower"}
 
 
 def micros() -> int:
@@ -34,9 +48,11 @@ def now_ms() -> int:
 class Fault:
     #: The name of its step.
     name: str
-    node: Node
-    undo: Callable[[], object]
-    began: int
+    #: None for a fault of the bucket.
+    node: Node | None
+    undo: Callable[[], object] | None
+    #: Whether another fault may begin before it is healed.
+    allows_second: bool
 
 
 class World:
@@ -45,7 +61,13 @@ class World:
         self.deployment, self.patience, self.is_known, self.log = deployment, patience, is_known, log
         self.model = Model()
         self.client = Client(messages, lambda: [node.address for node in self.sound_brokers()])
-        self.fault: Fault | None = None
+        self.faults: list[Fault] = []
+        #: Whether all replicas were in sync, and no node has started or recovered since.
+        self.is_settled = False
+        #: A bit was flipped, and may not have been repaired yet.
+        self.has_corruption = False
+        #: How often all nodes have lost power, or were stopped for a recovery. Offsets may be reused after that.
+        self.outages = 0
         #: The partition whose replicas `node` names.
         self.focus: Partition | None = None
         #: Nodes that are being decommissioned.
@@ -58,6 +80,14 @@ class World:
         self.spoiled: set[Partition] = set()
         self._last_output: Output | None = None
         self._parts: dict[Callable[[World], Any], Any] = {}
+        self._endangered_until: float = 0
+        #: The running nodes that have become ready.
+        self._serving: set[int] = set()
+        self._fences = Fences(node for node in deployment.nodes.values() if node.controller)
+        self._pulses = [Pulse(node, self._should_serve) for node in deployment.brokers()]
+        for pulse in self._pulses:
+            pulse.start()
+            deployment.stack.callback(pulse.close)
 
     def part(self, kind: Callable[["World"], T]) -> T:
         """The one instance of a class in which a module of steps keeps its state."""
@@ -83,7 +113,8 @@ class World:
                 self.check_processes()
                 waited = time.monotonic() - began
                 is_repeated = isinstance(error, Pending) and any(error.kind == other.kind for other in self.known)
-                if self.fault and heals and waited > HEAL_AFTER_SECONDS:
+                needs_replicas = isinstance(error, probe.Refused) and error.code == NOT_ENOUGH_REPLICAS
+                if self.faults and heals and (waited > HEAL_AFTER_SECONDS or needs_replicas):
                     self.log(f"healing for {what}: {error}")
                     self.heal()
                     began = time.monotonic()
@@ -107,9 +138,48 @@ class World:
                 tail = (node.folder / "console.log").read_text(errors="replace").splitlines()[-3:]
                 raise Violation("node-exited", "\n".join([f"node {number}", *tail]))
 
+        for pulse in self._pulses:
+            if pulse.has_stalled:
+                pulse.has_stalled = False
+                self.report(Violation("stall", f"broker {pulse.node.id} did not respond for longer than a failover may take"))
+        self.note_fences()
+
+    def _should_serve(self, node: Node) -> bool:
+        return node.id in self._serving and self.is_sound(node.id)
+
+    def is_sound(self, number: int) -> bool:
+        return (number in self.deployment.nodes and number not in self.leaving
+                and not any(fault.node and fault.node.id == number for fault in self.faults))
+
+    def has_fault(self, names: Collection[str]) -> bool:
+        return any(fault.name in names for fault in self.faults)
+
+    def has_quorum(self) -> bool:
+        voters = [node for node in self.deployment.nodes.values() if node.controller]
+        return 2 * sum(self.is_sound(node.id) for node in voters) > len(voters)
+
     def sound_brokers(self) -> list[Node]:
-        return [node for node in self.deployment.brokers()
-                if node.id not in self.leaving and not (self.fault and self.fault.node is node)]
+        return [node for node in self.deployment.brokers() if self.is_sound(node.id)]
+
+    def endanger(self, micros_more: float = 0) -> None:
+        """An unplanned change of leader may lose what was acknowledged with acks=1, and was not read since."""
+        self._endangered_until = max(self._endangered_until, micros() + micros_more)
+        self.update_danger()
+
+    def update_danger(self) -> None:
+        # A leader whose log is corrupt, or whose disk is full, is replaced at once.
+        is_full = any(self.deployment.used_percent(node.id) > 95 for node in self.deployment.brokers())
+        until = micros() if self.has_fault(LINGERING) or self.has_corruption or is_full else self._endangered_until
+        for topic in self.model.topics:
+            for partition in topic.partitions:
+                partition.endangered_until = max(partition.endangered_until, until)
+
+    def note_fences(self) -> None:
+        if fenced := [number for number in self._fences.take() if number in self._serving and self.is_sound(number)]:
+            self.log(f"brokers {fenced} were fenced without a fault")
+            self.is_settled = False
+            self.endanger()
+        self.update_danger()
 
     def log_state(self) -> None:
         """The disks do not outlive a failed run."""
@@ -119,9 +189,9 @@ class World:
         with suppress(OSError, Violation, subprocess.SubprocessError):
             self.tool("doctor")
 
-    def tool(self, *words: object) -> Output:
+    def tool(self, *words: object, seconds: float | None = None) -> Output:
         servers = ",".join(f"{host}:{port}" for host, port in self.client.addresses())
-        done = run(*words, "--bootstrap-server", servers)
+        done = run(*words, "--bootstrap-server", servers, seconds=seconds)
         if done != self._last_output and ("--json" not in words or not done.is_ok):
             self.log(f"vltava {' '.join(map(str, words))}: {done.text}")
         self._last_output = done
@@ -145,6 +215,9 @@ class World:
         replicas = self.focus.replicas if self.focus else []
         if role == "controller":
             number = self.insist("quorum", lambda: probe.quorum(self.client.addresses()[0])[0])
+        elif role == "coordinator":
+            address = self.insist("group", lambda: self.client.coordinator(GROUP_COORDINATOR, GROUP_ID))
+            number = next((node.id for node in self.deployment.brokers() if node.address == address), -1)
         else:
             numbers = {"leader": replicas[:1], "follower": replicas[1:], "last": [max(self.deployment.nodes)]}[role]
             number = numbers[-1] if numbers else -1
@@ -185,38 +258,65 @@ class World:
                         raise Pending("out-of-sync", f"{name}-{index} is {state}")
         self.heal()
         self.insist("metadata", compare)
+        self.is_settled = True
+
+    def states(self) -> dict[Partition, PartitionState]:
+        found = self.insist("metadata", self.refresh).states()
+        return {partition: found[key] for partition in self.model.partitions() if (key := (partition.topic.name, partition.index)) in found}
 
     def need_controller(self) -> None:
         """Before a change of metadata, so that its outcome is known."""
-        if self.fault and self.fault.node.controller and self.deployment.layout.controllers == 1:
+        if not self.has_quorum():
             self.heal()
 
-    def inject(self, name: str, node: Node, undo: Callable[[], object]) -> None:
-        self.log(f"{name}: node {node.id}")
-        self.fault = Fault(name, node, undo, micros())
+    def inject(self, name: str, node: Node | None, undo: Callable[[], object] | None = None, allows_second: bool = True) -> None:
+        self.log(f"{name}: node {node.id}" if node else name)
+        self.faults.append(Fault(name, node, undo, allows_second))
+        if name in ("freeze", "isolate"):
+            self.endanger(LEASE_MICROS if name == "isolate" else 0)
 
     def heal(self) -> None:
-        if fault := self.fault:
-            self.fault = None
-            fault.undo()
-            self.await_topics()
+        if not self.faults:
+            return
+        self.note_fences()
+        if self.has_fault(LINGERING):
+            self.endanger(2 * LEASE_MICROS)
+
+        faults, self.faults = self.faults, []
+        self.is_settled = False
+        for fault in faults:
+            if fault.undo:
+                fault.undo()
+        # Together, because none may be ready without the others.
+        self.start([fault.node for fault in faults if fault.node and fault.name in DOWN])
+        self.await_topics()
 
     def start(self, nodes: Collection[Node]) -> None:
         def check() -> None:
-            for node in nodes:
+            # A node whose decommission has ended is not let in again.
+            for node in (node for node in nodes if node.id not in self.leaving):
                 status, text = self.deployment.get(node, "/readyz")
                 if status != 200:
                     raise Pending("not-ready", f"node {node.id}: {text}")
 
+        self.is_settled = False
         for node in nodes:
             node.start()
             self.running.add(node.id)
         self.insist("start", check, heals=False)
+        self.note_fences()
+        self._serving.update(node.id for node in nodes)
 
-    def stop(self, nodes: Collection[Node], hands_over: bool = True) -> None:
-        """Cleanly. A second signal ends the wait for other brokers to take the leaderships."""
+    def stop(self, nodes: Collection[Node], hands_over: bool = True, is_cleared: bool = False) -> None:
+        """Cleanly. A second signal ends the wait for other brokers to take the leaderships. `is_cleared`: by
+        `safe-to-stop`."""
+        numbers = {node.id for node in nodes}
+        is_planned = hands_over and (is_cleared or self._has_successors(numbers))
+        self.outages += not hands_over
+
+        self.running -= numbers
+        self._serving -= numbers
         for node in nodes:
-            self.running.discard(node.id)
             node.signal(signal.SIGTERM)
             if not hands_over:
                 node.signal(signal.SIGINT)
@@ -225,7 +325,37 @@ class World:
                 node.gone(self.patience + 30)
             except RuntimeError as error:
                 raise Violation("stuck-stop", str(error)) from None
+        if not is_planned:
+            self.endanger()
 
-    def kill(self, node: Node) -> None:
+    def _has_successors(self, numbers: set[int]) -> bool:
+        """Whether each partition that these nodes lead has no other replica, or a follower that can catch up."""
+        # The wait for a follower is bounded, and these followers are slow on purpose.
+        if self.deployment.layout.fetch_kib == 1 and any(partition.has_unconfirmed() for partition in self.model.partitions()):
+            return False
+        try:
+            states = self.client.metadata().states().values()
+        except OSError:
+            return False
+        return self.has_quorum() and not self.has_fault(CUTS) and all(
+            len(state.replicas) == 1 or any(self.is_sound(number) for number in set(state.isr) - numbers)
+            for state in states if state.leader in numbers)
+
+    def kill(self, node: Node, is_cleared: bool = False) -> None:
+        """`is_cleared`: a tool has said that the node is no longer needed."""
         self.running.discard(node.id)
+        self._serving.discard(node.id)
         node.kill()
+        if not is_cleared:
+            self.endanger()
+
+    def cut_power(self, nodes: Collection[Node]) -> None:
+        numbers = {node.id for node in nodes}
+        self.running -= numbers
+        self._serving -= numbers
+        self.deployment.cut_power({self.deployment.disks.get(node.id, node.data): node for node in nodes})
+
+        self.endanger()
+        for topic in self.model.topics:
+            for partition in topic.partitions:
+                partition.may_undo_deletion = True

@@ -6,13 +6,19 @@ from .. import checks, history
 from ..script import TOPICS, Skip
 from ..world import World
 from . import (
+    access,
+    all_clear,
     bucket,
+    console,
     consumers,
     declared,
     disks,
     forks,
+    load,
+    members,
     mirror,
     nodes,
+    outages,
     placement,
     producers,
     recovery,
@@ -22,14 +28,14 @@ from . import (
 )
 
 #: Importing a module registers its steps.
-MODULES = [bucket, consumers, declared, disks, forks, mirror, nodes, placement, producers, recovery, restores, schemas, topics]
+MODULES = [access, all_clear, bucket, console, consumers, declared, disks, forks, load, members, mirror, nodes, outages, placement,
+           producers, recovery, restores, schemas, topics]
 
 
 def begin(world: World, features: Collection[str | None]) -> None:
     if "bucket" in features:
         world.part(bucket.Bucket)
-    if "registry" in features:
-        schemas.enable(world)
+    schemas.enable(world)
     for node in world.deployment.nodes.values():
         world.deployment.format(node)
     world.start(world.deployment.nodes.values())
@@ -50,6 +56,7 @@ def end(world: World) -> None:
     checks.data(world)
     schemas.check(world)
     checks.replication(world)
+    members.finish(world)
     mirror.finish(world)
     for topic in world.model.live():
         producers.write(world, topic.partitions[0], ["last"])

@@ -13,7 +13,7 @@ from ..store import S3, Directory, segment_of
 from ..world import World, now_ms
 from . import disks
 from .producers import abort_all, write
-from .topics import ROLLING, configure_broker, printed_id
+from .topics import ROLLING, configure_broker, printed_id, unprotect
 
 BACKUP_AGE = "vltava.remote.storage.backup.age.ms"
 TIERED = ROLLING | {"remote.storage.enable": "true", "local.retention.ms": "500"}
@@ -123,6 +123,7 @@ def tier(world: World, topic: str) -> None:
     target = world.topic(topic)
     if target.is_compacted or is_tiered(target.partitions[0]):
         raise Skip
+    unprotect(world)
     world.need_controller()
     world.insist("configs", lambda: world.client.alter_configs(TOPIC, topic, TIERED))
     target.configs |= TIERED
@@ -137,7 +138,7 @@ def reject_uploads(world: World) -> None:
         store.set_writable(False)
     except disk.NotRun:
         raise Skip from None  # An upload has a file open.
-    world.inject("reject_uploads", world.sound_brokers()[-1], lambda: store.set_writable(True))
+    world.inject("reject_uploads", None, lambda: store.set_writable(True))
 
 
 @step("bucket", 2)

@@ -22,7 +22,6 @@ UNCHECKED_SECONDS = 1.5
 
 class Damage:
     def __init__(self, _: World) -> None:
-        self.has_flipped_bit = False
         #: The nodes that have a copy of their disks, oldest first.
         self.copied: list[Node] = []
 
@@ -39,17 +38,22 @@ def clear(folder: Path) -> None:
         shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
 
 
+def can_lose_replica(world: World) -> bool:
+    # A deleted topic is not replicated again, so it could lose one replica after the other.
+    return world.deployment.layout.offsets_replicas > 1 and all(
+        topic.replication >= (3 if topic.is_deleted else 2) for topic in world.model.topics)
+
+
 def repair(world: World) -> None:
     """Before the next damage, which might hit the last intact replica."""
     def scrub() -> None:
         if not (done := world.tool("scrub")).is_ok:
             raise Pending("not-repaired", done.text)
 
-    damage = world.part(Damage)
-    if damage.has_flipped_bit:
+    if world.has_corruption:
         world.await_replicas()
         world.expect("scrub", scrub)
-        damage.has_flipped_bit = False
+        world.has_corruption = False
 
 
 @step("space", 1, node=NODES, full_percent=[100, 92])
@@ -63,10 +67,10 @@ def fill(world: World, node: str, full_percent: int) -> None:
     with open(disk / "ballast", "wb") as ballast:
         usage = shutil.disk_usage(disk)
         try:
-            os.posix_fallocate(ballast.fileno(), 0, max(usage.total * full_percent // 100 - usage.used, 1))
+            os.posix_fallocate(ballast.fileno(), 0, max(usage.free - usage.total * (100 - full_percent) // 100, 1))
         except OSError as error:
             world.log(f"the node was faster: {error}")
-    world.inject("fill", target, (disk / "ballast").unlink)
+    world.inject("fill", target, (disk / "ballast").unlink, allows_second=False)
 
 
 @step("disks", 1, node=NODES)
@@ -87,7 +91,7 @@ def break_directory(world: World, node: str) -> None:
     path.rename(aside)
     path.touch()
     world.start([target])
-    world.inject("break_directory", target, undo)
+    world.inject("break_directory", target, undo, allows_second=False)
     checks.fault_is_reported(world)
 
 
@@ -107,7 +111,7 @@ def flip_bit(world: World, topic: str, partition: int, node: str, then: str) -> 
                 if batch := next(batches(segment.read(1 << 20)), None):
                     segment.seek(len(batch) - 1)
                     segment.write(bytes([batch[-1] ^ 1]))
-                    world.part(Damage).has_flipped_bit = True
+                    world.has_corruption = True
                     world.log(f"flipped a bit in {path}")
                     break
         except FileNotFoundError:
@@ -134,8 +138,7 @@ def copy_disk(world: World, node: str) -> None:
 def replace_disk(world: World, node: str, content: str) -> None:
     """With the copy that `copy_disk` took, or with an empty one."""
     deployment, copied = world.deployment, world.part(Damage).copied
-    # A deleted topic is not replicated again, so it could lose one replica after the other.
-    if any(topic.replication < (3 if topic.is_deleted else 2) for topic in world.model.topics) or (content == "old" and not copied):
+    if not can_lose_replica(world) or (content == "old" and not copied):
         raise Skip
     target = copied[-1] if content == "old" else world.node(node)
     if not target.broker or target.id not in deployment.nodes or world.leaving:

@@ -10,7 +10,7 @@ from .. import checks
 from ..client import BROKER, Client, ok
 from ..deployment import REPLICATED, SETTINGS, Deployment
 from ..model import Pending
-from ..script import TOPICS, step
+from ..script import TOPICS, Skip, step
 from ..world import World
 from .bucket import (
     ROLL_SECONDS,
@@ -30,7 +30,7 @@ from .placement import finish_moves
 from .producers import write
 from .recovery import run_recovery
 from .restores import saved
-from .topics import UNKNOWN_TOPIC_ID
+from .topics import UNKNOWN_TOPIC_ID, unprotect
 
 GRACE = "vltava.remote.storage.delete.grace.ms"
 #: More uploads than the old disks have missed, with fewer records.
@@ -87,7 +87,11 @@ def delete_in_clone(world: World, topic: str) -> None:
         if row["ErrorCode"] != UNKNOWN_TOPIC_ID:
             ok("DeleteTopics", row)
 
+    # The clone has only the usual listeners.
+    if world.deployment.layout.secured:
+        raise Skip
     deployment, store, partition = world.deployment, world.part(Bucket).store, offloaded(world, topic)
+    unprotect(world)
     finish_moves(world)
     world.await_replicas()
     before = segments(store, partition)

@@ -7,8 +7,11 @@ from harness.cluster import run as run_command
 
 from .. import checks
 from ..model import Pending
-from ..script import NODES, Skip, step
+from ..script import NODES, TOPICS, Skip, step
+from ..watch import Stopwatch
 from ..world import World
+from .load import LOADS, concurrent_clients, librdkafka_producer
+from .producers import must_be_writable
 
 
 def victim(world: World, role: str) -> Node:
@@ -19,9 +22,32 @@ def victim(world: World, role: str) -> Node:
     return world.node(role)
 
 
+def fail(world: World, node: Node, how: str) -> None:
+    if how == "kill":
+        world.kill(node)
+    elif how == "stop":
+        world.stop([node])
+    else:
+        node.signal(signal.SIGSTOP)
+    world.inject(how, node, partial(node.signal, signal.SIGCONT) if how == "freeze" else None)
+
+
+def isolate_node(world: World, node: Node) -> None:
+    """From the other nodes. Clients still reach it."""
+    cluster = world.deployment.cluster
+    for other in set(cluster.nodes) - {node.id}:
+        cluster.cut(node.id, other)
+    world.inject("isolate", node, cluster.heal)
+
+
+def block_replication(world: World, source: Node, target: Node) -> None:
+    run_command("ip", "-n", world.deployment.cluster.net.router, "rule", "add", "from", source.host, "to", target.host,
+                "ipproto", "tcp", "dport", target.row["replication_port"], "blackhole")
+
+
 @step(None, 1)
 def heal(world: World) -> None:
-    if not world.fault:
+    if not world.faults:
         raise Skip
     checks.fault_is_reported(world)
     world.heal()
@@ -29,27 +55,21 @@ def heal(world: World) -> None:
 
 @step("crashes", 2, node=NODES)
 def kill(world: World, node: str) -> None:
-    target = victim(world, node)
-    world.kill(target)
-    world.inject("kill", target, lambda: world.start([target]))
+    fail(world, victim(world, node), "kill")
 
 
 @step("crashes", 1, node=NODES)
 def stop(world: World, node: str) -> None:
-    target = victim(world, node)
-    world.stop([target])
-    world.inject("stop", target, lambda: world.start([target]))
+    fail(world, victim(world, node), "stop")
 
 
 @step("crashes", 1, node=NODES)
 def freeze(world: World, node: str) -> None:
-    target = victim(world, node)
-    target.signal(signal.SIGSTOP)
-    world.inject("freeze", target, lambda: target.signal(signal.SIGCONT))
+    fail(world, victim(world, node), "freeze")
 
 
-@step("crashes", 1)
-def rolling_restart(world: World) -> None:
+@step("crashes", 1, load=LOADS)
+def rolling_restart(world: World, load: str) -> None:
     def check(node: Node) -> None:
         if not (done := world.tool("safe-to-stop", node.id, "--allow-unavoidable")).is_ok:
             raise Pending("never-safe-to-stop", done.text)
@@ -57,19 +77,17 @@ def rolling_restart(world: World) -> None:
     if world.leaving:
         raise Skip
     world.await_replicas()
-    for node in world.deployment.nodes.values():
-        world.insist("safe-to-stop", partial(check, node))
-        world.stop([node])
-        world.start([node])
+    with concurrent_clients(world, load):
+        for node in world.deployment.nodes.values():
+            world.insist("safe-to-stop", partial(check, node))
+            world.stop([node], is_cleared=True)
+            world.start([node])
+    checks.after_all_clear(world)
 
 
 @step("cuts", 3, node=NODES)
 def isolate(world: World, node: str) -> None:
-    """From the other nodes. Clients still reach it."""
-    target, cluster = victim(world, node), world.deployment.cluster
-    for other in set(cluster.nodes) - {target.id}:
-        cluster.cut(target.id, other)
-    world.inject("isolate", target, cluster.heal)
+    isolate_node(world, victim(world, node))
 
 
 @step("cuts", 1, node=NODES, direction=["outbound", "inbound", "replication"])
@@ -79,9 +97,34 @@ def cut_one_way(world: World, node: str, direction: str) -> None:
     others = sorted(set(world.deployment.nodes) - {target.id}, key=lambda number: (number < target.id, number))
     if direction == "replication":
         for other in others:
-            run_command("ip", "-n", cluster.net.router, "rule", "add", "from", cluster.node(other).host, "to", target.host,
-                        "ipproto", "tcp", "dport", target.address[1], "blackhole")
+            block_replication(world, cluster.node(other), target)
     else:
         pair = [target.id, others[0]]
         cluster.cut(*(pair if direction == "outbound" else pair[::-1]), one_way=True)
-    world.inject("cut_one_way", target, cluster.heal)
+    world.inject("cut_one_way", target, cluster.heal, allows_second=False)
+
+
+@step("cuts", 2, topic=TOPICS)
+def cut_follower(world: World, topic: str) -> None:
+    """From its leader only. It stays in the ISR for a while, without the records that the leader goes on acknowledging."""
+    world.topic(topic)
+    # Without another witness, the leader would count as unreachable.
+    if len(world.deployment.brokers()) < 3 or world.leaving:
+        raise Skip
+    follower = victim(world, "follower")
+    block_replication(world, follower, world.node("leader"))
+    world.inject("cut_follower", follower, world.deployment.cluster.heal, allows_second=False)
+
+
+@step("cuts", 2, topic=TOPICS)
+def produce_through_cut(world: World, topic: str) -> None:
+    """librdkafka knows only the leader when that is isolated. The leader must send it to its successor."""
+    partition = world.partition(topic, 0)
+    leader = victim(world, "leader")
+    if partition.topic.replication <= int(partition.topic.configs["min.insync.replicas"]) or not must_be_writable(world, partition):
+        raise Skip
+
+    with librdkafka_producer(world, partition, leader) as send:
+        send(None)
+        isolate_node(world, leader)
+        send(Stopwatch(world.deployment.nodes.values()) if must_be_writable(world, partition) else None)

@@ -6,17 +6,19 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from harness.cluster import Node
+
 from .. import checks
 from ..client import ok
 from ..deployment import size
-from ..model import Pending, Violation
+from ..model import Partition, Pending, Violation
 from ..script import NODES, TOPICS, Skip, step
-from ..world import World
+from ..world import LINGERING, World
 from .producers import PARTITIONS
 from .topics import configure_broker
 
 Status = dict[str, Any]
-Assignments = dict[tuple[str, int], set[int]]
+Assignments = dict[tuple[str, int], list[int]]
 
 #: The manual's bound is 90 %. The rest is for indexes, and for the pages of small files.
 FULL_PERCENT = 95
@@ -33,7 +35,7 @@ def status(world: World, action: str = "status") -> Status:
 
 
 def assignments(world: World) -> Assignments:
-    return {key: set(state.replicas) for key, state in world.insist("metadata", world.refresh).states().items()}
+    return {key: state.replicas for key, state in world.insist("metadata", world.refresh).states().items()}
 
 
 def await_balancer(world: World) -> list[str]:
@@ -58,13 +60,17 @@ def await_balancer(world: World) -> list[str]:
 
 
 def retire(world: World, number: int) -> None:
-    node = world.deployment.nodes.pop(number)
+    """The node never starts again, so its disks are as good as wiped."""
+    node = world.deployment.nodes[number]
     world.log(f"node {number} is decommissioned")
+    world.kill(node, is_cleared=True)
+    world.note_fences()
+    if world.has_fault(LINGERING):
+        world.endanger()
+
+    del world.deployment.nodes[number]
     world.leaving.remove(number)
-    world.kill(node)
-    if world.fault and world.fault.node is node:
-        world.deployment.cluster.heal()
-        world.fault = None
+    world.faults = [fault for fault in world.faults if fault.node is not node]
 
 
 def finish_moves(world: World, heals: bool = True) -> None:
@@ -83,10 +89,10 @@ def finish_moves(world: World, heals: bool = True) -> None:
 
 
 @contextmanager
-def supervised(world: World, may_move: Callable[[tuple[str, int], set[int]], bool]) -> Iterator[None]:
+def supervised(world: World, may_move: Callable[[tuple[str, int], list[int]], bool]) -> Iterator[None]:
     """Around an operation that runs alone: it fills no disk, elects no unclean leader, and moves only what it may."""
     deployment, before = world.deployment, assignments(world)
-    elections = {} if world.fault else checks.unclean_elections(world)
+    elections = {} if world.faults else checks.unclean_elections(world)
     roomy = [number for number in deployment.disks if deployment.used_percent(number) < FULL_PERCENT - 5]
     world.model.allow_purge()
     deployment.peaks |= dict.fromkeys(roomy, 0.0)
@@ -104,6 +110,30 @@ def supervised(world: World, may_move: Callable[[tuple[str, int], set[int]], boo
             world.report(Violation("unplanned-move", f"{key} moved from {before[key]} to {replicas}"))
 
 
+def spare_brokers(world: World, partition: Partition) -> list[int]:
+    """The sound brokers that have no replica of it, and have space for one."""
+    deployment = world.deployment
+    needed = max(sum(map(size, disk.glob(f"log-*/{partition}"))) for disk in deployment.disks.values())
+    return [node.id for node in world.sound_brokers() if node.id not in partition.replicas
+            and deployment.used_percent(node.id) + 200 * needed / deployment.capacity(node.id) < 80]
+
+
+def begin_decommission(world: World, node: Node) -> None:
+    world.need_controller()
+    world.model.allow_purge()
+    world.tool("decommission", node.id, "--no-wait")
+    # The command may have failed after its request took effect.
+    if any(row["node"] == node.id for row in world.insist("balancer", lambda: status(world))["decommissions"]):
+        world.leaving.add(node.id)
+
+
+def leaver_of(world: World, role: str) -> Node:
+    node = world.node(role)
+    if node.controller or len(world.deployment.brokers()) - len(world.leaving) < 3:
+        raise Skip
+    return node
+
+
 def alter_assignment(world: World, topic: str, index: int, replicas: list[int] | None) -> None:
     def attempt() -> None:
         topics = [{"Name": topic, "Partitions": [{"PartitionIndex": index, "Replicas": replicas}]}]
@@ -116,11 +146,9 @@ def alter_assignment(world: World, topic: str, index: int, replicas: list[int] |
 @step("moves", 3, topic=TOPICS, partition=PARTITIONS, node=["leader", "follower"], then=["wait", "go-on", "cancel"])
 def reassign(world: World, topic: str, partition: int, node: str, then: str) -> None:
     """One replica moves to the last broker that has none, and has space for it."""
-    target, deployment = world.partition(topic, partition), world.deployment
+    target = world.partition(topic, partition)
     source = world.node(node).id
-    needed = sum(map(size, deployment.disks[source].glob(f"log-*/{target}")))
-    others = [other.id for other in world.sound_brokers() if other.id not in target.replicas
-              and deployment.used_percent(other.id) + 200 * needed / deployment.capacity(other.id) < 80]
+    others = spare_brokers(world, target)
     if not others or world.leaving or len(target.replicas) != target.topic.replication:
         raise Skip
     world.need_controller()
@@ -191,21 +219,12 @@ def set_rack(world: World, node: str, rack: str) -> None:
 @step("decommission", 3, node=["last", "leader", "follower"], then=["wait", "go-on"])
 def decommission(world: World, node: str, then: str) -> None:
     """The cluster may reject it: this step does not know how many brokers are enough."""
-    def begin() -> None:
-        world.model.allow_purge()
-        world.tool("decommission", leaver.id, "--no-wait")
-        # The command may have failed after its request took effect.
-        if any(row["node"] == leaver.id for row in world.insist("balancer", lambda: status(world))["decommissions"]):
-            world.leaving.add(leaver.id)
-
-    leaver = world.node(node)
-    if leaver.controller or len(world.deployment.brokers()) - len(world.leaving) < 3:
-        raise Skip
-    is_dead = world.fault is not None and world.fault.node is leaver and not leaver.alive()
+    leaver = leaver_of(world, node)
+    is_dead = len(world.faults) == 1 and not leaver.alive()
     if not is_dead:
         world.heal()
     if then == "go-on" and not is_dead:
-        begin()
+        begin_decommission(world, leaver)
         return
     if not is_dead:
         finish_moves(world)
@@ -213,5 +232,5 @@ def decommission(world: World, node: str, then: str) -> None:
     if leaver.id not in world.deployment.nodes:
         return
     with supervised(world, lambda _, replicas: leaver.id in replicas or is_dead):
-        begin()
+        begin_decommission(world, leaver)
         finish_moves(world, heals=False)

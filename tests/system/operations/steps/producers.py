@@ -11,7 +11,8 @@ from harness.probe import Refused
 from ..client import TRANSACTION_COORDINATOR, Leader, Response, encode, ok
 from ..model import DAY_MS, Outcome, Partition, Record, Transaction, Violation
 from ..script import TOPICS, Skip, step
-from ..world import World, micros, now_ms
+from ..watch import STALL_SECONDS, Stopwatch
+from ..world import DOWN, World, micros, now_ms
 
 PARTITIONS = [0, 0, 1]
 #: Transactional ids. `modern` uses transaction version 2 (KIP-890), the others add their partitions themselves.
@@ -20,8 +21,6 @@ TRANSACTIONAL = ["modern", "classic", "hasty"]
 #: After these a producer needs a new epoch: out of order sequence, invalid producer epoch, invalid transaction state,
 #: invalid producer id mapping, unknown producer id, producer fenced, transaction abortable.
 FATAL = {45, 47, 48, 49, 59, 90, 120}
-#: A leader that has been isolated for this long acknowledges nothing that it can lose.
-LEASE_MICROS = 1_000_000
 BULK_BYTES = 512 << 10
 #: How long a disk may stay full of deleted topics while a producer waits.
 PURGE_SECONDS = 15
@@ -88,6 +87,24 @@ def new_records(world: World, partition: Partition, producer: str, keys: Sequenc
     return records
 
 
+def must_be_writable(world: World, partition: Partition) -> bool:
+    """Whether the manual bounds the pause of a write: at most one node of a healthy cluster has failed."""
+    deployment = world.deployment
+    if not world.is_settled or world.leaving or len(world.faults) > 1 or not world.has_quorum():
+        return False
+    if any(fault.name not in {*DOWN, "freeze", "isolate"} for fault in world.faults) or max(deployment.peaks.values()) > 80:
+        return False
+    if world.has_corruption or world.model.is_auto:
+        return False
+
+    # The replicas of a move count only once they are in sync.
+    try:
+        state = world.client.metadata().states().get((partition.topic.name, partition.index))
+    except OSError:
+        return False
+    return state is not None and sum(map(world.is_sound, state.isr)) >= int(partition.topic.configs["min.insync.replicas"])
+
+
 def write(world: World, partition: Partition, keys: Sequence[str], transactional_id: str | None = None, age_ms: int = 0,
           is_tombstone: bool = False, padding: int = 20) -> None:
     """One batch with acks=all, repeated until its outcome is known."""
@@ -117,9 +134,13 @@ def write(world: World, partition: Partition, keys: Sequence[str], transactional
                 return None
             if micros() - began > PURGE_SECONDS * 1e6:
                 check_space(world)
+            if pause and world.is_settled and pause.exceeds(STALL_SECONDS):
+                raise Violation("stall", f"{partition} has enough replicas, and takes no record: {error}") from None
             raise
 
-    offset = world.insist("write", attempt)
+    is_bounded = not transactional_id and padding < BULK_BYTES and must_be_writable(world, partition)
+    pause = Stopwatch(world.deployment.nodes.values()) if is_bounded else None
+    offset = world.insist("write", attempt, heals=not is_bounded)
     for delta, record in enumerate(records):
         record.offset, record.sent = None if offset is None else offset + delta, (began, micros())
     producer.sequences[partition] = sequence + len(records)
@@ -176,16 +197,15 @@ def produce_acks_1(world: World, topic: str, partition: int, seconds: int) -> No
     """A steady producer without retries. It bootstraps from the isolated node, if there is one."""
     target, producers, deadline = world.partition(topic, partition), world.part(Producers), time.monotonic() + seconds
     name = producers.name("acks1")
-    if world.fault and world.fault.name == "isolate" and world.fault.node.broker:
-        with suppress(OSError):
-            producers.leaders[target] = world.client.leader(topic, target.index, world.fault.node.address)
+    for fault in world.faults:
+        if fault.name == "isolate" and fault.node and fault.node.broker:
+            with suppress(OSError):
+                producers.leaders[target] = world.client.leader(topic, target.index, fault.node.address)
     while time.monotonic() < deadline:
         (record,), began = new_records(world, target, name, [name]), micros()
         try:
             record.offset, leader = producers.send(target, encode([record], 20, wire.Producer()), 1)
-            fault = world.fault
-            is_isolated = fault and fault.name == "isolate" and fault.node.id == leader.id and began > fault.began + LEASE_MICROS
-            record.at_risk_in = None if is_isolated else leader.epoch
+            record.at_risk_in = leader.epoch
         except OSError:
             # The request may still arrive, after later ones.
             name = producers.name("acks1")

@@ -5,14 +5,15 @@ from functools import partial
 from .. import checks
 from ..client import BROKER, TOPIC, Metadata
 from ..deployment import run
-from ..model import Violation
+from ..model import PROTECTED, Violation
 from ..script import Skip, step
 from ..world import World, now_ms
+from .access import restore_access
 from .bucket import claim_if_advised
 from .disks import Damage, clear, copy, repair
 from .placement import finish_moves
 from .producers import Producers
-from .topics import CONFIG_LAG_SECONDS, KINDS, remove_topics
+from .topics import CONFIG_LAG_SECONDS, KINDS, configure_broker, remove_topics
 
 #: The operator takes longer to check the configs than retention and the cleaner take to act on them.
 CHECKING_SECONDS = 2
@@ -83,8 +84,12 @@ def run_recovery(world: World) -> None:
     # Older copies belong to the history before the recovery.
     backup.nodes, world.part(Damage).copied, world.part(Producers).leaders = set(), [], {}
     world.model.allow_purge()
+    # Older metadata may have a protection that was lifted since.
+    if PROTECTED in world.model.broker_configs.get("", {}):
+        configure_broker(world, "", {PROTECTED: None})
     adopt_topics(world, world.insist("metadata", world.client.metadata))
     restore_configs(world)
+    restore_access(world)
     if "confirm" in run("recover", "--help").text and not (done := world.tool("recover", "confirm", "--yes")).is_ok:
         raise Violation("recover-refused", done.text)
     claim_if_advised(world)

@@ -17,13 +17,14 @@ class Registry:
 
 
 def enable(world: World) -> None:
+    """Before the brokers start. The registry creates its topic with the first schema."""
     for node in world.deployment.brokers():
         port = 8081 if world.deployment.cluster.net else free_ports(1, node.host)[0]
         world.part(Registry).apis[node.id] = Api(node.host, port, timeout=HEAL_AFTER_SECONDS)
         world.deployment.configure(node, {LISTENER: f"{node.host}:{port}"})
 
 
-@step("registry", 5, broker=[0, 1, 2])
+@step("registry", 4, broker=[0, 1, 2])
 def register(world: World, broker: int) -> None:
     """A repeated registration returns the first one's id, so a retry makes its outcome known."""
     registry, nodes = world.part(Registry), world.sound_brokers()

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 
 from .. import checks
 from ..client import BROKER, LATEST, TOPIC, ok
-from ..model import DAY_MS, Partition, Pending, Topic, Violation
+from ..model import DAY_MS, PROTECTED, Partition, Pending, Topic, Violation
 from ..script import NODES, TOPICS, Skip, step
-from ..world import World, now_ms
+from ..world import World, micros, now_ms
 from .producers import PARTITIONS, write
 
 TOPIC_EXISTS, UNKNOWN_TOPIC_ID = 36, 100
@@ -25,14 +25,17 @@ KINDS = {
 CONFIG_LAG_SECONDS = 0.5
 
 
-def add_topic(world: World, name: str, configs: Mapping[str, str], partitions: int, replicas: int, place: str) -> None:
-    """Three brokers get all replicas, which leaves work for the balancer."""
+def add_topic(world: World, name: str, configs: Mapping[str, str], partitions: int, replicas: int, place: str,
+              min_isr: str) -> None:
+    """Three brokers get all replicas, which leaves work for the balancer. `stacked`: the same broker leads all partitions."""
     world.need_controller()
     brokers = [node.id for node in world.sound_brokers()]
-    brokers = brokers[:3] if place == "first" else brokers[::-1][:3]
+    brokers = brokers[::-1][:3] if place == "last" else brokers[:3]
     replicas = min(replicas, len(brokers))
-    assignments = [[brokers[(index + n) % len(brokers)] for n in range(replicas)] for index in range(partitions)]
-    topic = Topic("", name, {"min.insync.replicas": str(max(replicas - 1, 1)), **configs}, replicas)
+    firsts = [0] * partitions if place == "stacked" else range(partitions)
+    assignments = [[brokers[(first + n) % len(brokers)] for n in range(replicas)] for first in firsts]
+    required = replicas if min_isr == "all" else max(replicas - 1, 1)
+    topic = Topic("", name, {"min.insync.replicas": str(required), **configs}, replicas)
     row = {"Name": name, "NumPartitions": -1, "ReplicationFactor": -1,
            "Assignments": [{"PartitionIndex": index, "BrokerIds": ids} for index, ids in enumerate(assignments)],
            "Configs": [{"Name": key, "Value": value} for key, value in topic.configs.items()]}
@@ -59,10 +62,37 @@ def remove_topics(world: World, ids: list[str]) -> None:
     world.insist("delete", attempt, heals=False)
 
 
-def configure_broker(world: World, name: str, configs: dict[str, str]) -> None:
+def configure_broker(world: World, name: str, configs: Mapping[str, str | None]) -> None:
     world.need_controller()
     world.insist("configs", lambda: world.client.alter_configs(BROKER, name, configs))
     world.model.broker_configs.setdefault(name, {}).update(configs)
+
+
+def unprotect(world: World) -> None:
+    """Before a change that the protection of a topic may forbid."""
+    if world.model.protected:
+        configure_broker(world, "", {PROTECTED: None})
+        await_policy(world)
+
+
+def await_policy(world: World) -> None:
+    """The leader enforces it for DeleteRecords."""
+    def compare() -> None:
+        for node in world.sound_brokers():
+            found = world.client.configs(node.address, BROKER, "", [PROTECTED]).get(PROTECTED)
+            if found != world.model.protected:
+                raise Pending("config-differs", f"broker {node.id} protects {found}, not {world.model.protected}")
+    world.insist("configs", compare)
+
+
+def note_deletion(world: World, topic: Topic) -> None:
+    topic.is_deleted = True
+    world.model.deletions += 1
+    topic.must_be_restorable = not world.leaving and all(peak < 85 for peak in world.deployment.peaks.values())
+    # Its followers stop fetching, and any of them may lead it after an undelete.
+    for partition in topic.partitions:
+        partition.endangered_until = max(partition.endangered_until, micros())
+    world.await_topics()
 
 
 def printed_id(topic: Topic) -> str:
@@ -70,12 +100,12 @@ def printed_id(topic: Topic) -> str:
 
 
 @step(None, 2, topic=TOPICS, kind=list(KINDS), retention=list(RETENTIONS), partitions=[1, 2, 8], replicas=[3, 2, 3, 1],
-      place=["first", "last"])
-def create(world: World, topic: str, kind: str, retention: str, partitions: int, replicas: int, place: str) -> None:
+      place=["first", "last", "last", "stacked"], min_isr=["spare", "all"])
+def create(world: World, topic: str, kind: str, retention: str, partitions: int, replicas: int, place: str, min_isr: str) -> None:
     if world.model.find(topic):
         raise Skip
     value = RETENTIONS[retention]
-    add_topic(world, topic, KINDS[kind] | ({"retention.ms": value} if value else {}), partitions, replicas, place)
+    add_topic(world, topic, KINDS[kind] | ({"retention.ms": value} if value else {}), partitions, replicas, place, min_isr)
     world.topic(topic)
 
 
@@ -83,10 +113,9 @@ def create(world: World, topic: str, kind: str, retention: str, partitions: int,
 def delete(world: World, topic: str) -> None:
     target = world.topic(topic)
     world.insist("metadata", world.refresh)
+    unprotect(world)
     remove_topics(world, [target.id])
-    target.is_deleted = True
-    target.must_be_restorable = not world.leaving and all(peak < 85 for peak in world.deployment.peaks.values())
-    world.await_topics()
+    note_deletion(world, target)
 
 
 @step("deletion", 5, topic=TOPICS)
@@ -100,7 +129,7 @@ def undelete(world: World, topic: str) -> None:
 
     def attempt() -> bool:
         done = world.tool("undelete", printed_id(target), *(["--as", name] if name != topic else []))
-        if not done.is_ok and target.must_be_restorable and not world.fault:
+        if not done.is_ok and target.must_be_restorable and not world.faults:
             raise Pending("undelete-refused", done.text)
         return done.is_ok or any(found.id == target.id for found in world.client.metadata().topics.values())
 
@@ -108,9 +137,9 @@ def undelete(world: World, topic: str) -> None:
         target.is_deleted, target.name = False, name
         world.topic(name)
         world.await_topics()
-        if not world.fault:
+        if not world.faults:
             world.await_replicas()
-    elif not world.fault:
+    elif not world.faults:
         world.model.topics.remove(target)
 
 
@@ -134,7 +163,7 @@ def purge(world: World, topic: str) -> None:
 def remove_deleted_files(world: World, topic: str, node: str) -> None:
     """An operator frees space with `rm -r` on a running broker."""
     target = world.model.find(topic, is_deleted=True)
-    if not target or target.replication < 3 or not target.must_be_restorable or world.fault:
+    if not target or target.replication < 3 or not target.must_be_restorable or world.faults:
         raise Skip
     disk = world.deployment.disks.get(world.node(node).id)
     if not disk or not (paths := list(disk.glob(f"log-*/{topic}-*.{target.id}*-delete"))):
@@ -167,8 +196,9 @@ def set_retention(world: World, topic: str, retention: str) -> None:
     if target.configs.get("retention.ms") == value or target.is_compacted:
         raise Skip
     # A broker that is cut off keeps applying the old value.
-    if world.fault and world.fault.node.alive():
+    if any(fault.node and fault.node.alive() for fault in world.faults):
         world.heal()
+    unprotect(world)
     world.need_controller()
     world.insist("configs", lambda: world.client.alter_configs(TOPIC, topic, {"retention.ms": value}))
     world.model.expire(now_ms() + int(CONFIG_LAG_SECONDS * 1000))
@@ -183,6 +213,7 @@ def set_broker_retention(world: World, node: str, retention: str) -> None:
     broker = world.node(node)
     if broker not in world.sound_brokers() or str(broker.id) in world.model.broker_configs:
         raise Skip
+    unprotect(world)
     configure_broker(world, str(broker.id), {"log.retention.ms": str(RETENTIONS[retention])})
 
 
@@ -200,9 +231,11 @@ def delete_records(world: World, topic: str, partition: int) -> None:
         ok("DeleteRecords", client.call(at, 21, 2, Topics=topics, TimeoutMs=2000)["Topics"][0]["Partitions"][0])
         return before
 
+    unprotect(world)
     if (before := world.insist("delete-records", attempt)) < target.deleted_before:
         raise Violation("lost", f"{target} ends at {before + 1}, below an earlier deletion")
     target.deleted_before = before
+    target.may_undo_deletion = False
 
 
 @step("compaction", 2)

@@ -1,0 +1,29 @@
+"""A member of a consumer group, as a process: `member.py SERVERS GROUP TOPIC PROTOCOL`.
+
+It prints the partition, offset and id of each record before it commits it, and leaves the group on SIGTERM.
+"""
+import signal
+import sys
+import threading
+
+from confluent_kafka import Consumer
+
+
+def main(servers: str, group: str, topic: str, protocol: str) -> None:
+    is_over = threading.Event()
+    signal.signal(signal.SIGTERM, lambda *_: is_over.set())
+    timers = {"session.timeout.ms": 6000, "heartbeat.interval.ms": 500} if protocol == "classic" else {}
+    consumer = Consumer({"bootstrap.servers": servers, "group.id": group, "group.protocol": protocol, "auto.offset.reset": "earliest",
+                         "enable.auto.offset.store": False, "auto.commit.interval.ms": 200, "socket.timeout.ms": 3000,
+                         "topic.metadata.refresh.interval.ms": 1000, "reconnect.backoff.max.ms": 500, **timers})
+
+    consumer.subscribe([topic])
+    while not is_over.is_set():
+        if (message := consumer.poll(0.2)) is not None and not message.error():
+            print(message.partition(), message.offset(), message.headers()[0][0], flush=True)
+            consumer.store_offsets(message)
+    consumer.close()
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

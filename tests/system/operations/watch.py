@@ -1,0 +1,87 @@
+"""What goes on between the requests of steps: brokers that stop responding, and brokers that are fenced."""
+import re
+import threading
+import time
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from pathlib import Path
+
+from harness import probe
+from harness.cluster import Node
+
+#: The longest pause in "Failover" of docs/deployment.md, the timeout of our client, and its pause before a retry.
+STALL_SECONDS = 3.5 + 3 + 1
+FENCED = re.compile(rb"roker (\d+) was fenced: ")
+INTERVAL_SECONDS = 0.5
+
+
+def waited_for_cpu(nodes: Iterable[Node]) -> dict[str, int]:
+    """Nanoseconds by thread, for the nodes and for this process."""
+    waits = {}
+    for pid in ["self", *(node.pid for node in nodes)]:
+        with suppress(OSError):
+            for task in Path(f"/proc/{pid}/task").iterdir():
+                with suppress(OSError, IndexError):
+                    waits[task.name] = int((task / "schedstat").read_text().split()[1])
+    return waits
+
+
+class Stopwatch:
+    """The manual's bounds are for a machine that has time for its nodes. So this leaves out the time in which any of
+    their threads was ready to run, and did not: on an overloaded machine it stands still."""
+
+    def __init__(self, nodes: Iterable[Node]) -> None:
+        self.nodes = list(nodes)
+        self.waits = waited_for_cpu(self.nodes)
+        self.began = time.monotonic()
+
+    def exceeds(self, seconds: float) -> bool:
+        elapsed = time.monotonic() - self.began
+        if elapsed <= seconds:
+            return False
+
+        waits = waited_for_cpu(self.nodes)
+        return elapsed - sum(max(wait - self.waits.get(thread, 0), 0) for thread, wait in waits.items()) / 1e9 > seconds
+
+
+class Pulse(threading.Thread):
+    """Notes a broker that should serve clients, and does not respond for longer than the manual allows."""
+
+    def __init__(self, node: Node, should_serve: Callable[[Node], bool]) -> None:
+        super().__init__()
+        self.node = node
+        self.should_serve = should_serve
+        self.has_stalled = False
+        self.is_over = threading.Event()
+
+    def run(self) -> None:
+        silence: Stopwatch | None = None
+        while not self.is_over.wait(INTERVAL_SECONDS):
+            if not self.should_serve(self.node) or probe.answers(self.node.address):
+                silence = None
+            elif silence is None:
+                silence = Stopwatch([self.node])
+            elif silence.exceeds(STALL_SECONDS):
+                self.has_stalled = True
+
+    def close(self) -> None:
+        self.is_over.set()
+        self.join()
+
+
+class Fences:
+    """On a busy machine a broker can be fenced without a fault of ours. That is an unplanned change of leader."""
+
+    def __init__(self, controllers: Iterable[Node]) -> None:
+        self.positions = {node.folder / "console.log": 0 for node in controllers}
+
+    def take(self) -> set[int]:
+        """The brokers that were fenced since the last call, other than after a controlled shutdown."""
+        fenced: set[int] = set()
+        for path, position in self.positions.items():
+            with suppress(FileNotFoundError), open(path, "rb") as log:
+                log.seek(position)
+                lines = log.read().rpartition(b"\n")[0]
+                self.positions[path] += len(lines)
+                fenced.update(map(int, FENCED.findall(lines)))
+        return fenced
