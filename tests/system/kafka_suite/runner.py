@@ -23,6 +23,13 @@ from .worker import Worker, check_namespaces
 SAMPLE_CLASS_SECONDS = 20
 
 
+def parse_part(text: str) -> slice:
+    number, count = map(int, text.split("/"))
+    if not 1 <= number <= count:
+        raise argparse.ArgumentTypeError(f"{text}: K must be from 1 to N")
+    return slice(number - 1, None, count)
+
+
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     which = parser.add_mutually_exclusive_group()
@@ -30,6 +37,8 @@ def parse_arguments() -> argparse.Namespace:
                        help="these classes, or those of their methods that match")
     which.add_argument("--sample", metavar="N", type=int,
                        help=f"N random classes of at most {SAMPLE_CLASS_SECONDS} s")
+    which.add_argument("--part", metavar="K/N", type=parse_part, default=slice(None),
+                       help="the Kth of N parts that take about the same time")
     parser.add_argument("--seed", default=str(random.randrange(10**6)),
                         help="seed of --sample (default: random)")
     parser.add_argument("--jobs", type=int, default=2, help="classes at a time (default: 2)")
@@ -66,7 +75,7 @@ def select(classes: list[TestClass], args: argparse.Namespace) -> list[TestClass
         classes = [c for c in classes if c.seconds <= SAMPLE_CLASS_SECONDS]
         classes = random.Random(args.seed).sample(classes, min(args.sample, len(classes)))
     # The longest come first, so that the workers end together.
-    return sorted(classes, key=lambda test: -test.seconds)
+    return sorted(classes, key=lambda test: -test.seconds)[args.part]
 
 
 def run_classes(journals: list[Journal], java_options: list[str], logs: Path, jobs: int) -> None:
