@@ -198,6 +198,7 @@ impl Turn<'_> {
         if resource.kind == ResourceType::Topic {
             self.check_policies(Some(state(&resource.name, &old)), state(&resource.name, &new))?;
         }
+        self.check_retention(resource, &old, &new)?;
         if validate_only {
             return Ok(());
         }

@@ -29,6 +29,8 @@ pub mod principals;
 #[doc(hidden)]
 pub mod registry;
 mod released;
+#[doc(hidden)]
+pub mod retention;
 mod roles;
 pub mod sasl;
 pub mod server;

@@ -13,6 +13,7 @@ use super::{
     keys::{self, Key},
     mirror::ORIGIN,
     principals::Pattern,
+    retention::{self, Loss},
     roles::Collector,
     server::ServerConfig,
     tier::is_never_tiered,
@@ -192,6 +193,13 @@ impl Policies {
             "it is protected by {PROTECTED}={}; remove it from that pattern first",
             rule.text
         ))
+    }
+
+    /// Why `topic` must not change so that it has these `losses`, if that is so.
+    #[must_use]
+    pub fn retention_violation(&self, topic: &str, losses: &[Loss]) -> Option<String> {
+        let protection = self.protection(topic).filter(|_| !losses.is_empty())?;
+        Some(format!("{}, which removes records, but {protection}", retention::describe(losses)))
     }
 
     /// The violations of `new` that `old` does not have. `defaults` are by the names of topic configs.

@@ -4,9 +4,13 @@ use std::sync::Arc;
 
 use crate::{
     base::ErrorCode,
-    config::policy::{PREFIX, Policies, TopicState},
+    config::{
+        mirror::ORIGIN,
+        policy::{PREFIX, PROTECTED, Policies, TopicState},
+        retention,
+    },
     controller::{command::Refusal, turn::Turn},
-    metadata::{ConfigResource, configs::Properties},
+    metadata::{ConfigResource, ResourceType, configs::Properties},
 };
 
 /// The policies of one state of the cluster's configs. A draft keeps them for all its topics.
@@ -35,6 +39,17 @@ fn decide(policies: &Policies, subject: &str, violations: &[String]) -> Result<(
     }
     tracing::warn!("Allowed by vltava.policy.mode=log: {text}");
     Ok(())
+}
+
+/// `base` with the values of `own`.
+fn overlaid(base: &Properties, own: &Properties) -> Properties {
+    base.iter().chain(own).map(|(key, value)| (key.clone(), value.clone())).collect()
+}
+
+/// The effective values that decide what a topic keeps.
+fn kept(defaults: &Properties, own: &Properties) -> Properties {
+    let value = |key: &str| Some((key.to_owned(), own.get(key).or(defaults.get(key))?.clone()));
+    retention::keys().filter_map(value).collect()
 }
 
 impl Turn<'_> {
@@ -91,6 +106,75 @@ impl Turn<'_> {
         )
     }
 
+    /// Rejects a change of `resource` by which a protected topic keeps less on any broker.
+    pub(in crate::controller) fn check_retention(
+        &self,
+        resource: &ConfigResource,
+        old: &Properties,
+        new: &Properties,
+    ) -> Result<(), Refusal> {
+        // A mirror must copy its source as it is.
+        let is_judged = match resource.kind {
+            ResourceType::Topic => !new.contains_key(ORIGIN),
+            ResourceType::Broker => true,
+            ResourceType::Group | ResourceType::ClientMetrics => false,
+        };
+        if !is_judged {
+            return Ok(());
+        }
+        let configs = self.image().configs();
+        let ends = [Arc::new(old.clone()), Arc::new(new.clone())];
+        let before_and_after = |of: &ConfigResource| match of == resource {
+            true => ends.clone(),
+            false => [configs.keys_of(of), configs.keys_of(of)],
+        };
+
+        // The old rules count too: a legacy AlterConfigs drops a protection by leaving it out.
+        let cluster = before_and_after(&ConfigResource::all_brokers());
+        let protecting = cluster.iter().filter(|all| all.contains_key(PROTECTED));
+        let mut rules: Vec<_> = protecting.filter_map(|all| Policies::parse(all).ok()).collect();
+        rules.sort_by_key(|policies| policies.only_logs);
+        if rules.is_empty() {
+            return Ok(());
+        }
+
+        // What topics inherit: on a broker without dynamic configs of its own, and on each with some.
+        let mut brokers: Vec<_> = configs.iter().map(|(of, _)| of).chain([resource]).collect();
+        brokers.retain(|of| of.kind == ResourceType::Broker && !of.name.is_empty());
+        let layers = brokers.into_iter().map(before_and_after).chain([Default::default()]);
+        let mut defaults: Vec<[Properties; 2]> = layers
+            .map(|own| [0, 1].map(|end| self.topic_defaults(&overlaid(&cluster[end], &own[end]))))
+            .map(|ends| ends.map(|all| kept(&all, &Properties::new())))
+            .collect();
+        defaults.dedup();
+
+        let is_default = resource.kind == ResourceType::Broker;
+        let topics: Vec<&Arc<str>> = match is_default {
+            true if defaults.iter().all(|[before, after]| before == after) => Vec::new(),
+            true => self.image().topics().iter().map(|topic| &topic.name).collect(),
+            false => vec![&resource.name],
+        };
+        for name in topics {
+            let Some(policies) = rules.iter().find(|all| all.protection(name).is_some()) else {
+                continue;
+            };
+            let [own_before, own_after] = before_and_after(&ConfigResource::topic(name.clone()));
+            let violation = defaults.iter().find_map(|[before, after]| {
+                let losses =
+                    retention::losses(&kept(before, &own_before), &kept(after, &own_after));
+                policies.retention_violation(name, &losses)
+            });
+            let Some(mut violation) = violation else { continue };
+            let mut subject = format!("Topic '{name}'");
+            if is_default {
+                subject = format!("The default that topic '{name}' inherits");
+                violation += ", or set the present value on the topic";
+            }
+            decide(policies, &subject, &[violation])?;
+        }
+        Ok(())
+    }
+
     /// Checks the policies themselves, and the defaults that topics would inherit.
     pub(in crate::controller) fn check_broker_policies(
         &self,
@@ -108,8 +192,7 @@ impl Turn<'_> {
             }
             base.clone_from(&self.image().configs().keys_of(&ConfigResource::all_brokers()));
         }
-        let [old, new] = [old, new]
-            .map(|own| base.clone().into_iter().chain(own.clone()).collect::<Properties>());
+        let [old, new] = [old, new].map(|own| overlaid(&base, own));
         if !Policies::are_set(&new) {
             return Ok(());
         }

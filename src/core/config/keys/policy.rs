@@ -21,7 +21,8 @@ keys! {
     "vltava.policy.topic.configs": string().cluster_wide();
     /// Topic configs that must keep the cluster's default.
     "vltava.policy.topic.fixed": list("").cluster_wide();
-    /// A regular expression of the topics that DeleteTopics and DeleteRecords must not touch.
+    /// A regular expression of the topics whose records must not be removed by DeleteTopics,
+    /// DeleteRecords or a shorter retention.
     "vltava.policy.topic.protected": string().cluster_wide();
     /// A regular expression of the topics to which no policy applies, apart from the protection.
     "vltava.policy.topic.exempt": string().cluster_wide();
