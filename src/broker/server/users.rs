@@ -15,10 +15,14 @@ use bytes::Bytes;
 use super::context::{Broker, Caller};
 use crate::{
     base::{ErrorCode, Principal},
-    metadata::credentials::ScramMechanism,
+    config::{
+        SecurityProtocol, ServerConfig,
+        sasl::{Login, Mechanism},
+    },
+    metadata::{Image, credentials::ScramMechanism},
     security::authorizer::Authorizer,
     wire::users::{
-        ActAsRequest, PasswordGuess, PasswordMatch, PasswordsRequest, PasswordsResponse,
+        ActAsRequest, NodeLogin, PasswordGuess, PasswordMatch, PasswordsRequest, PasswordsResponse,
     },
 };
 
@@ -64,7 +68,7 @@ pub(super) fn passwords(
     request: PasswordsRequest,
 ) -> PasswordsResponse {
     if request.guesses.len() > GUESSES_MAX {
-        return PasswordsResponse { error_code: ErrorCode::InvalidRequest, results: Vec::new() };
+        return PasswordsResponse { error_code: ErrorCode::InvalidRequest, ..Default::default() };
     }
     let image = broker.image();
     let compare = |guess: &PasswordGuess| {
@@ -80,5 +84,40 @@ pub(super) fn passwords(
         })
     };
     let results = request.guesses.iter().map(|guess| compare(guess).unwrap_or_default());
-    PasswordsResponse { error_code: ErrorCode::None, results: results.collect() }
+    PasswordsResponse {
+        error_code: ErrorCode::None,
+        results: results.collect(),
+        node_logins: node_logins(&broker.settings, &image),
+    }
+}
+
+fn node_login(protocol: SecurityProtocol, login: Option<&Login>) -> NodeLogin {
+    let Some(login) = login else {
+        let is_anonymous = protocol == SecurityProtocol::Plaintext;
+        let user = is_anonymous.then(|| Principal::anonymous().name.to_string());
+        return NodeLogin { user: user.unwrap_or_default(), is_scram: false };
+    };
+    match login.mechanism {
+        _ if login.by_token => NodeLogin::default(),
+        Mechanism::OauthBearer | Mechanism::Gssapi => NodeLogin::default(),
+        Mechanism::Plain => NodeLogin { user: login.user.clone(), is_scram: false },
+        Mechanism::ScramSha256 | Mechanism::ScramSha512 => {
+            NodeLogin { user: login.user.clone(), is_scram: true }
+        }
+    }
+}
+
+fn node_logins(settings: &ServerConfig, image: &Image) -> Vec<NodeLogin> {
+    let at_brokers = node_login(settings.inter_broker_protocol, settings.broker_login().as_deref());
+    let at_controllers =
+        node_login(settings.controller_protocol, settings.controller_login().as_deref());
+
+    // Clients cannot ask a controller that is no broker, and it may have a user of its own.
+    let nodes = image.brokers();
+    let has_others = settings.controller_protocol != SecurityProtocol::Plaintext
+        && nodes.controllers().any(|controller| nodes.get(controller.id).is_none());
+    let others =
+        has_others.then(|| NodeLogin { user: String::new(), is_scram: at_controllers.is_scram });
+
+    [at_brokers, at_controllers].into_iter().chain(others).collect()
 }

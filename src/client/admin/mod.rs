@@ -16,6 +16,7 @@ pub mod error;
 pub mod groups;
 mod log_ends;
 mod manage;
+pub mod node_principals;
 pub mod partitions;
 mod properties;
 pub mod rules;

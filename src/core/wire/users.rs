@@ -34,6 +34,17 @@ messages! {
     response PasswordsResponse(VltavaPasswords) {
         error_code: ErrorCode;
         results: Vec<PasswordMatch>;
+        /// Whom this broker authenticates as, at brokers and at controllers. Empty before 0.5.
+        node_logins: Vec<NodeLogin> = 0.., tag 0;
+    }
+
+    /// An identity of a node.
+    part NodeLogin {
+        /// Empty if the broker does not know it: its peer derives it from a certificate, a ticket or
+        /// a token, or it is another node's.
+        user: String;
+        /// Whether it depends on a SCRAM credential in the cluster's metadata.
+        is_scram: bool;
     }
 
     /// All defaults if there is no such credential.

@@ -1,87 +1,45 @@
-//! Finds the YAML files, and the passwords that they name.
+//! Reads the files that `scan` finds, and the passwords that they name.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, path::Path};
 
 use super::{
     Options,
     manifest::{At, Credential, Manifest, PasswordSource, SecretKey},
+    scan::{Scan, Skipped, canonical},
 };
 use crate::{args::read_text, base::ports::Fs as _, config::jaas::Secret, os::OsFs};
 
-const FILE_BYTES_MAX: u64 = 64 << 20;
 const PASSWORD_BYTES_MAX: u64 = 64 << 10;
 
 pub(super) type Passwords = BTreeMap<Credential, Secret>;
 
-/// Skips hidden entries: a mounted ConfigMap has all its files again in `..data`.
-fn find(path: &Path, seen: &mut BTreeSet<PathBuf>, files: &mut Vec<PathBuf>) -> Result<(), String> {
-    if !seen.insert(OsFs.canonical(path).unwrap_or_else(|_| path.to_owned())) {
-        return Ok(());
-    }
-    if !path.is_dir() {
-        files.push(if path == "-" { "/dev/stdin".into() } else { path.to_owned() });
-        return Ok(());
-    }
-    for entry in OsFs.read_dir(path).map_err(|e| format!("{}: {e}", path.display()))? {
-        let (name, path) = (entry.name.to_lowercase(), path.join(&entry.name));
-        let is_yaml = (name.ends_with(".yaml") || name.ends_with(".yml"))
-            && !name.starts_with("kustomization.");
-        // Other JSON files are schemas.
-        let is_resource = || {
-            read_text(&path, FILE_BYTES_MAX).map_or(true, |text| {
-                text.trim().is_empty()
-                    || text.contains("\"kafka.strimzi.io/")
-                    || text.contains("\"vltava/v")
-            })
-        };
-        // It may have led to a directory, whose topics would now be pruned.
-        if !name.starts_with('.') && path.is_symlink() && !path.exists() {
-            return Err(format!(
-                "{}: the symbolic link is broken: mend or remove it",
-                path.display()
-            ));
-        }
-        if !name.starts_with('.')
-            && (entry.is_dir || is_yaml || (name.ends_with(".json") && is_resource()))
-        {
-            find(&path, seen, files)?;
-        }
-    }
-    Ok(())
-}
-
-/// Returns all errors.
+/// Returns all errors. What is no error but was not understood is in [`Manifest::unread`].
 pub(super) fn load(options: &Options) -> Result<(Manifest, Passwords), Vec<String>> {
-    let (mut seen, mut files, mut manifest) = (BTreeSet::new(), Vec::new(), Manifest::default());
-    let mut errors: Vec<_> =
-        options.files.iter().filter_map(|path| find(path, &mut seen, &mut files).err()).collect();
-    for file in files {
-        match read_text(&file, FILE_BYTES_MAX) {
-            // A renderer that fails leaves such a file.
-            Ok(text) if text.trim().is_empty() && !options.prune.is_empty() => {
-                errors.push(format!(
-                    "{}: with --prune, no file may be empty: remove it, or put a comment in it",
-                    file.display()
-                ))
-            }
-            Ok(text) => errors.extend(manifest.read(
-                &file.to_string_lossy(),
-                &text,
-                options.cluster.as_deref(),
-            )),
-            Err(why) => errors.push(why),
-        }
+    let Scan { files, skipped, mut errors, .. } = Scan::of(&options.files);
+    let mut manifest = Manifest::default();
+    for (file, text) in files {
+        errors.extend(manifest.read(&file.to_string_lossy(), &text, options.cluster.as_deref()));
     }
+
+    // Passwords and the schemas that a document names are accounted for, whatever they are called.
+    let mut used: Vec<_> = options.secrets.iter().map(|dir| canonical(dir)).collect();
+    used.retain(|dir| options.files.iter().all(|path| !canonical(path).starts_with(dir)));
     for version in manifest.subjects.values_mut().flat_map(|subject| &mut subject.value.versions) {
         let Some(file) = &version.file else { continue };
-        match crate::schemas::read_schema(&Path::new(&*version.place.file).with_file_name(file)) {
+        let path = Path::new(&*version.place.file).with_file_name(file);
+        match crate::schemas::read_schema(&path) {
             Ok(text) => version.document.schema = text,
             Err(e) => errors.push(format!("{}: {e}", version.place)),
         }
+        used.push(canonical(&path));
     }
+    for Skipped { path, why } in skipped {
+        let real = canonical(&path);
+        if !used.iter().any(|known| real.starts_with(known)) {
+            manifest.unread.push(format!("{}: {why}", path.display()));
+        }
+    }
+
     // A misspelt name would skip what is declared, and so prune it.
     let labels = &manifest.clusters;
     if let Some(name) = options.cluster.as_ref().filter(|name| !labels.contains(*name))
@@ -93,6 +51,7 @@ pub(super) fn load(options: &Options) -> Result<(Manifest, Passwords), Vec<Strin
     // An empty checkout or a volume that is not mounted must not prune a cluster.
     if errors.is_empty() && manifest.resources == 0 {
         let paths = crate::args::joined(options.files.iter().map(|path| path.display()));
+        errors.extend_from_slice(&manifest.unread);
         errors
             .push(format!("{paths}: no KafkaTopic, KafkaUser, ClusterConfig or Schema was found"));
     }

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 use super::{
+    kinds::{self, Other},
+    scan::KUSTOMIZE,
     subjects::Subject,
     yaml::{self, Field, Place},
 };
@@ -51,18 +53,6 @@ pub(super) const DEFAULT_ENTITY: &str = "<default>";
 /// The annotation of a topic that is created before the policies of the same run.
 pub(super) const PREDATES_POLICIES: &str = "vltava/predates-policies";
 const ACL_FIELDS: [&str; 6] = ["principal", "resource", "operations", "operation", "host", "type"];
-/// Strimzi's kinds for what its operator deploys.
-const DEPLOYED: [&str; 9] = [
-    "Kafka",
-    "KafkaNodePool",
-    "KafkaConnect",
-    "KafkaConnectS2I",
-    "KafkaConnector",
-    "KafkaBridge",
-    "KafkaMirrorMaker",
-    "KafkaMirrorMaker2",
-    "KafkaRebalance",
-];
 
 /// The principal comes first.
 pub(super) type Acl = (Entry, Resource);
@@ -117,6 +107,8 @@ pub(super) struct Manifest {
     pub(super) paused_topics: BTreeSet<String>,
     pub(super) paused_users: BTreeSet<String>,
     pub(super) notes: Vec<String>,
+    /// What was not understood, and may declare more. While there is any, nothing is pruned.
+    pub(super) unread: Vec<String>,
     pub(super) resources: usize,
     /// The values of the label `strimzi.io/cluster`.
     pub(super) clusters: BTreeSet<String>,
@@ -184,18 +176,40 @@ impl Manifest {
     /// Adds a file, and returns the first error of each document. With `cluster`, those that are labeled
     /// for another are skipped.
     pub(super) fn read(&mut self, file: &str, text: &str, cluster: Option<&str>) -> Vec<String> {
-        let listed = |document: Field| match document.get("kind").text() {
-            Ok(kind) if kind.ends_with("List") => document.get("items").items(),
-            _ => document.items(),
+        let documents = match yaml::documents(file, text) {
+            Ok(all) => all,
+            Err(why) => return vec![why],
         };
-        match yaml::documents(file, text) {
-            Ok(all) => all
-                .into_iter()
-                .flat_map(listed)
-                .filter_map(|document| self.document(document, cluster).err())
-                .collect(),
-            Err(why) => vec![why],
+        let mut errors = Vec::new();
+        for document in documents {
+            let is_list = document.get("kind").text().is_ok_and(|kind| kind.ends_with("List"));
+            let items = if is_list { document.get("items") } else { document };
+            if items.clone().given().is_none() {
+                self.unread.push(items.error("the list has none; if that is meant, write []"));
+            }
+            for item in items.items() {
+                errors.extend(self.document(item, cluster).err());
+            }
         }
+        errors
+    }
+
+    /// A document of a kind that is not applied.
+    fn other(&mut self, kind: &str, version: &str, document: &Field) -> Result<(), String> {
+        match kinds::classify(kind, version, document) {
+            Other::Inert => self.notes.push(document.error(format!("skipped a {kind}"))),
+            Other::Unknown => self.unread.push(
+                document.error(format!("this {kind} of {version} may declare further resources")),
+            ),
+            Other::Kustomization => return Err(document.error(KUSTOMIZE)),
+            Other::Misspelt => {
+                return Err(document.get("kind").error(format!(
+                    "{kind} of {version} is unknown: use KafkaTopic or KafkaUser of \
+                     kafka.strimzi.io/v1, or ClusterConfig or Schema of vltava/v1"
+                )));
+            }
+        }
+        Ok(())
     }
 
     fn document(&mut self, document: Field, wanted: Option<&str>) -> Result<(), String> {
@@ -211,24 +225,7 @@ impl Manifest {
             "ClusterConfig" if version == "vltava/v1" => Self::cluster_config,
             "Schema" if version == "vltava/v1" => Self::schema,
             "Secret" => return self.secret(&document),
-            // What is skipped could be pruned, so a misspelling must not pass.
-            other
-                if !DEPLOYED.contains(&other)
-                    && (is_strimzis
-                        || version.starts_with("vltava")
-                        || other.ends_with("List")
-                        || ["KafkaTopic", "KafkaUser", "ClusterConfig", "Schema"]
-                            .contains(&other)) =>
-            {
-                return Err(document.get("kind").error(format!(
-                    "{kind} of {version} is unknown: use KafkaTopic or KafkaUser of \
-                     kafka.strimzi.io/v1, or ClusterConfig or Schema of vltava/v1"
-                )));
-            }
-            _ => {
-                self.notes.push(document.error(format!("skipped a {kind}")));
-                return Ok(());
-            }
+            _ => return self.other(&kind, &version, &document),
         };
         if let Some(label) = metadata.get("labels").get("strimzi.io/cluster").given() {
             let name = label.text()?;

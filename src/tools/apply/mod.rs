@@ -7,6 +7,8 @@
 //! - Nothing changes until every file and every step has passed.
 //! - What the files lack stays unless `--prune` names it. That includes a config: without its
 //!   `retention.ms` a topic can lose its records as surely as by a deletion.
+//! - Nothing is pruned unless all input was understood (`scan`, `kinds`).
+//! - No step takes anything from a principal of the nodes.
 //! - No state on the way deletes records that both the old and the new configs keep (`order`).
 //! - The steps are those that were printed. A topic is deleted by its id.
 //! - Success is a second plan without steps.
@@ -17,12 +19,14 @@
 mod execute;
 pub(crate) mod export;
 mod files;
+mod kinds;
 mod manifest;
 mod order;
 mod plan;
 #[cfg(test)]
 mod plan_test;
 mod prune;
+mod scan;
 pub(crate) mod state;
 mod subjects;
 mod yaml;
@@ -45,7 +49,7 @@ use self::{
     subjects::Subjects,
 };
 use crate::{
-    admin::{self, Admin, AdminError},
+    admin::{self, Admin, AdminError, node_principals::NodePrincipals},
     args,
     bootstrap::Servers,
     output::{exit_code, fail, note, print},
@@ -100,6 +104,9 @@ struct Options {
     /// Skip resources whose label strimzi.io/cluster is another.
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
+    /// The users that nodes authenticate as, for a cluster that cannot tell. They are spared.
+    #[arg(long, value_name = "USER", num_args = 0..)]
+    node_users: Option<Vec<String>>,
     #[arg(skip)]
     is_at_start: bool,
 }
@@ -168,6 +175,11 @@ fn apply(
 ) -> Result<(), String> {
     let (files, passwords) = files::load(options).map_err(|errors| report(errors, UNCHANGED))?;
     files.notes.iter().for_each(|text| note(&format!("note: {text}")));
+    if !files.unread.is_empty() && !options.prune.is_empty() {
+        let why = "--prune needs all input to be understood: render or remove these, \
+            or name only the other files with -f.";
+        return Err(report(files.unread, &format!("{why}\n{UNCHANGED}")));
+    }
     let has_schemas = !files.subjects.is_empty() || Prunable::Schemas.is_in(&options.prune);
     if has_schemas && remote.is_none() {
         let why = "Schemas need a registry: pass --registry-url, \
@@ -206,6 +218,9 @@ impl Run<'_> {
                     && !Prunable::ClusterConfigs.is_in(scopes) => {}
             other => other?,
         }
+        if !files.configs.is_empty() || Prunable::TopicConfigs.is_in(scopes) {
+            cluster.read_inherited(admin).await;
+        }
         if files.users.len() + files.acls.len() + files.quotas.len() > 0
             || [Prunable::Users, Prunable::Acls, Prunable::Quotas]
                 .iter()
@@ -215,6 +230,11 @@ impl Run<'_> {
             cluster.compare_passwords(admin, &self.passwords).await?;
         }
         let mut plan = plan::plan(files, &self.passwords, &cluster, self.options);
+        if plan.steps.iter().any(|step| step.could_harm_nodes(&cluster)) {
+            let nodes = NodePrincipals::find(admin, self.options.node_users.as_deref()).await?;
+            plan.spare(&nodes, &cluster, self.options);
+        }
+        plan.unknown.extend(files.unread.iter().map(|what| format!("? {what}")));
         plan.unknown.extend(state::hidden_from_prune(admin, scopes).await?);
         if let Some(subjects) = &mut self.subjects {
             subjects.plan(scopes, &mut plan).map_err(|e| AdminError::Usage(e.message))?;
@@ -224,7 +244,8 @@ impl Run<'_> {
     }
 
     async fn carry_out(&mut self, say: &dyn Fn(&str)) -> Result<(), AdminError> {
-        let (Plan { steps, extras, unknown, mut errors }, id) = self.plan().await?;
+        let (Plan { steps, extras, unknown, notes, mut errors }, id) = self.plan().await?;
+        notes.iter().for_each(|text| note(&format!("note: {text}")));
         let lines = steps.iter().map(|step| &step.text).chain(&extras).chain(&unknown);
         say(&lines.map(|line| format!("{}\n", line.replace('\n', "\\n"))).collect::<String>());
         if errors.is_empty() && !self.options.check {

@@ -6,14 +6,10 @@
 //! every cleanup mode runs with the limits that it has before or after the run.
 
 use super::state::Configs;
-use crate::config::keys;
-
-const POLICY: &str = "cleanup.policy";
-/// The cleanup modes, and the configs that limit what each removes.
-const MODES: [(&str, [&str; 2]); 2] = [
-    ("delete", ["retention.ms", "retention.bytes"]),
-    ("compact", ["min.compaction.lag.ms", "delete.retention.ms"]),
-];
+use crate::config::{
+    keys,
+    retention::{MODES, POLICY},
+};
 
 /// Configs before and after the run.
 #[derive(Clone, Copy)]

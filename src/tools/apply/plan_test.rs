@@ -92,10 +92,32 @@ fn only_the_stated_scope_is_pruned() {
     );
     assert_eq!(
         diff(HEAD, &state, &["topic-configs=.*"]),
-        ["~ topic t: retention.ms -1 -> (default)"]
+        ["~ topic t: retention.ms -1 -> (default); \
+          may remove records: retention.ms goes from unlimited to an unknown default"]
     );
     let paused = HEAD.replace("t}", "t, annotations: {strimzi.io/managed: 'false'}}");
     assert_eq!(diff(&paused, &state, &["topics=t"]), [""; 0]);
+}
+
+#[test]
+fn a_step_that_removes_records_says_so() {
+    let mut state = with_topics(&["t"]);
+    let defaults = [("cleanup.policy", "delete"), ("retention.ms", "7"), ("retention.bytes", "-1")];
+    state.inherited = defaults.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    let cluster = "\n---\napiVersion: vltava/v1\nkind: ClusterConfig\nspec:\n  config:\n    ";
+    for (config, default, mark) in [
+        ("", "", "removes records: retention.ms goes from unlimited to 7"),
+        ("retention.ms: -1, retention.bytes: 0", "", "removes records: retention.bytes goes"),
+        ("retention.ms: -1, cleanup.policy: compact", "", "removes records: cleanup.policy goes"),
+        ("retention.ms: -1, segment.ms: 1", "", ""),
+        ("retention.ms: -1", "log.retention.ms: 6", "removes records of topics that inherit it"),
+        ("retention.ms: -1", "log.retention.ms: 8", ""),
+    ] {
+        let yaml = format!("{HEAD}spec: {{config: {{{config}}}}}{cluster}{default}");
+        let lines = diff(&yaml, &state, &["topic-configs=t"]);
+        let found = lines[0].split_once("; ").unwrap_or_default().1;
+        assert!(found.starts_with(mark) && found.is_empty() == mark.is_empty(), "{lines:?}");
+    }
 }
 
 #[test]

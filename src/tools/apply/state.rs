@@ -15,7 +15,7 @@ use crate::{
     admin::{
         self, Admin, AdminError,
         changes::{Entity, entity},
-        configs::{Kind, own_values, topic_defaults},
+        configs::{Kind, own_source, own_values, topic_defaults},
         rules::Rules,
     },
     base::{ErrorCode, Uuid},
@@ -23,6 +23,7 @@ use crate::{
         jaas::Secret,
         keys,
         policy::{Policies, TopicState},
+        retention,
         sasl::{Login, Mechanism},
     },
     metadata::{acls::Operation, credentials::ScramMechanism},
@@ -52,6 +53,8 @@ pub(crate) struct Topic {
     pub(crate) factors: BTreeSet<usize>,
     /// Its own.
     pub(crate) configs: Configs,
+    /// The values that decide its retention and are not its own.
+    pub(super) inherited: Configs,
     pub(super) min_isr: usize,
     pub(super) may_delete: bool,
 }
@@ -76,6 +79,8 @@ pub(crate) struct State {
     pub(super) hidden_configs: BTreeSet<String>,
     /// What topics inherit; read only if there are policies.
     pub(crate) defaults: Configs,
+    /// What topics inherit before the run; empty if that is unknown.
+    pub(super) inherited: Configs,
     /// `None` without an authorizer.
     pub(super) acls: Option<BTreeSet<Acl>>,
     pub(super) quotas: BTreeMap<Entity, BTreeMap<String, f64>>,
@@ -225,6 +230,12 @@ impl State {
             {
                 let Some(topic) = self.topics.get_mut(&name) else { continue };
                 topic.min_isr = crate::topics_describe::min_isr(&entries);
+                topic.inherited = entries
+                    .iter()
+                    .filter(|entry| retention::keys().any(|key| key == entry.name))
+                    .filter(|entry| Some(entry.config_source) != own_source(Kind::Topic, &name))
+                    .filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?)))
+                    .collect();
                 topic.configs = own_values(Kind::Topic, entries);
                 topic
                     .configs
@@ -265,6 +276,12 @@ impl State {
             self.defaults = topic_defaults(&entries)?;
         }
         Ok(())
+    }
+
+    /// A tenant may not read them. The diff then says that a step may remove records.
+    pub(super) async fn read_inherited(&mut self, admin: &mut Admin) {
+        let entries = configs_of_any_broker(admin).await;
+        self.inherited = entries.and_then(|all| topic_defaults(&all)).unwrap_or_default();
     }
 
     /// ACLs, quotas and SCRAM users.

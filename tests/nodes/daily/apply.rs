@@ -193,7 +193,7 @@ fn files_that_went_missing_prune_nothing() {
     assert_fails(prune(), "team: the symbolic link is broken");
     fs::remove_file(dir.join("team")).unwrap();
     fs::write(dir.join("rendered.json"), "").unwrap();
-    assert_fails(prune(), "no file may be empty");
+    assert_fails(prune(), "rendered.json: the file is empty");
     assert_eq!(tool(&node, "topics --list").unwrap(), "old\n");
 
     let user = "apiVersion: kafka.strimzi.io/v1\nkind: KafkaUser\n\

@@ -1,6 +1,12 @@
-use vltava_app::wire::api::metadata::{MetadataRequest, MetadataRequestTopic};
+use vltava_app::{
+    base::ErrorCode,
+    wire::api::{
+        configs::{AlterConfigsRequest, AlterConfigsResource},
+        metadata::{MetadataRequest, MetadataRequestTopic},
+    },
+};
 
-use super::{apply, cluster_config};
+use super::{apply, assert_says, cluster_config, topic};
 use crate::{
     harness::{Node, eventually},
     healing::{assert_fails, tool},
@@ -63,6 +69,51 @@ fn policies_judge_the_resulting_state_on_every_path() {
     node.await_log("Allowed by vltava.policy.mode=log: Topic 'no'");
     let in_file = format!("config check {} --override vltava.policy.topic.name=x", node.config());
     assert_fails(crate::healing::vltava(&in_file), "cluster-wide dynamic config");
+}
+
+#[test]
+fn a_protected_topic_keeps_its_retention() {
+    let node = Node::alone("");
+    let rules = cluster_config("vltava.policy.topic.protected: ledger.*, log.retention.ms: -1");
+    let topics = topic("ledger", "config: {retention.ms: -1}") + &topic("ledger-2", "");
+    apply(&node, &(rules + &topics + &topic("free", "")), "").unwrap();
+    let alter = |change: &str| tool(&node, &format!("configs --alter {change}"));
+    let assert_protected = |change: &str| assert_fails(alter(change), "from that pattern first");
+    for change in [
+        "--topic ledger --add-config retention.ms=9999999999",
+        "--topic ledger --add-config retention.bytes=0",
+        "--topic ledger --add-config cleanup.policy=compact",
+        "--broker-defaults --add-config log.retention.ms=1",
+        "--broker-defaults --add-config log.cleanup.policy=[compact,delete]",
+        "--broker-defaults --delete-config log.retention.ms",
+        "--broker-defaults --delete-config log.retention.ms,vltava.policy.topic.protected",
+        "--broker 1 --add-config log.retention.bytes=1",
+    ] {
+        assert_protected(change);
+    }
+    let replace_by_nothing = |resource_type, name: &str| {
+        let resource_name = name.to_owned();
+        let resource = AlterConfigsResource { resource_type, resource_name, configs: Vec::new() };
+        let request = AlterConfigsRequest { resources: vec![resource], validate_only: false };
+        node.ask(&request, 2).responses[0].error_code
+    };
+
+    // A default may fall once no protected topic inherits it, also that of one broker.
+    alter("--topic free --add-config retention.ms=1").unwrap();
+    alter("--topic ledger-2 --add-config retention.ms=-1").unwrap();
+    alter("--broker 1 --add-config log.retention.ms=5").unwrap();
+    assert_protected("--topic ledger --delete-config retention.ms");
+    assert_eq!(replace_by_nothing(2, "ledger"), ErrorCode::PolicyViolation);
+
+    alter("--broker 1 --delete-config log.retention.ms").unwrap();
+    alter("--broker-defaults --add-config log.retention.ms=5").unwrap();
+    let prune =
+        |more: &str| apply(&node, &(topic("ledger", "") + more), "--prune topic-configs=.*");
+    let lifted = cluster_config("vltava.policy.topic.protected: other");
+    assert_fails(prune(""), "from that pattern first");
+    assert_fails(prune(&lifted), "Nothing was changed");
+    apply(&node, &lifted, "").unwrap();
+    assert_says(prune(""), "; removes records: retention.ms goes from unlimited to 5");
 }
 
 #[test]

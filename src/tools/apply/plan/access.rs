@@ -1,12 +1,18 @@
 //! The steps for ACLs, quotas and passwords.
 
-use super::{Planner, Stage, describe, differing, user_of};
+use super::{Action, Plan, Planner, Stage, Step, describe, differing, user_of};
 use crate::{
-    admin::{changes::Change, rules::pattern_name},
+    admin::{
+        changes::Change,
+        node_principals::{NodePrincipals, Objection},
+        rules::pattern_name,
+    },
     apply::{
+        Options,
         files::{self, Passwords},
         manifest::{Acl, At, DEFAULT_ENTITY},
         prune::Prunable,
+        state::State,
     },
     args::joined,
     metadata::acls::{Operation, Permission},
@@ -25,6 +31,57 @@ fn describe_acl((entry, resource): &Acl) -> String {
         resource.name,
         entry.host
     )
+}
+
+impl Step {
+    pub(in crate::apply) fn could_harm_nodes(&self, cluster: &State) -> bool {
+        match &self.action {
+            Action::Admin(Change::Password { user, mechanism, .. }) => {
+                cluster.credentials.contains_key(&(user.clone(), *mechanism))
+            }
+            Action::Admin(change) => NodePrincipals::could_concern(change),
+            Action::Replicas { .. } | Action::Schema(_) => false,
+        }
+    }
+}
+
+impl Plan {
+    /// Takes out the steps that concern the nodes' principals. What the files only lack is kept with
+    /// a note. What they ask for is an error: a password that stays must not look changed.
+    pub(in crate::apply) fn spare(
+        &mut self,
+        nodes: &NodePrincipals,
+        cluster: &State,
+        options: &Options,
+    ) {
+        const BY_HAND: &str = "To do it on purpose, use vltava configs or vltava acls.";
+        const BY_NAME: &str = "Name the nodes' users with --node-users, or use vltava configs.";
+
+        for step in std::mem::take(&mut self.steps) {
+            let objection = match &step.action {
+                Action::Admin(change) if step.could_harm_nodes(cluster) => nodes.objection(change),
+                _ => None,
+            };
+            let is_declared = !step.places.is_empty();
+            let what = step.text.trim_start_matches(['+', '-', '~', ' ']);
+            match objection {
+                None => self.steps.push(step),
+                Some(Objection::Spared(why)) if !is_declared => {
+                    self.notes.push(format!("not pruned: {what}: {why}"));
+                }
+                // An error would stall every rolling restart after a password was rotated by hand.
+                Some(Objection::Spared(why)) if options.is_at_start => {
+                    self.extras.push(format!("! {what} is not applied: {why}"));
+                }
+                Some(Objection::Spared(why)) => {
+                    self.errors.push(step.error(format!("{why}. {BY_HAND}")));
+                }
+                Some(Objection::Unknown(why)) => {
+                    self.errors.push(step.error(format!("{why}. {BY_NAME}")));
+                }
+            }
+        }
+    }
 }
 
 impl Planner<'_> {

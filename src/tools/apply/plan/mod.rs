@@ -1,9 +1,11 @@
 //! The difference between the files and a cluster, as steps in a safe order. No I/O.
 
 mod access;
+mod losses;
 
 use std::{collections::BTreeMap, fmt::Display};
 
+use self::losses::{Moment, mark};
 use super::{
     Options,
     files::Passwords,
@@ -92,6 +94,8 @@ pub(super) struct Plan {
     pub(super) extras: Vec<String>,
     /// What could not be compared.
     pub(super) unknown: Vec<String>,
+    /// What is not pruned, and is no drift.
+    pub(super) notes: Vec<String>,
     pub(super) errors: Vec<String>,
 }
 
@@ -162,6 +166,8 @@ struct Planner<'a> {
     options: &'a Options,
     /// As they will be.
     policies: Policies,
+    /// As they are. A run that lifts a protection does not also remove records.
+    present_policies: Policies,
     /// The cluster-wide configs, as they will be.
     defaults: Configs,
     plan: Plan,
@@ -174,8 +180,16 @@ pub(super) fn plan(
     cluster: &State,
     options: &Options,
 ) -> Plan {
-    let (policies, defaults, plan) = Default::default();
-    let mut planner = Planner { files, cluster, options, policies, defaults, plan };
+    let enforced = Policies::parse(&cluster.configs).ok().filter(|all| !all.only_logs);
+    let mut planner = Planner {
+        files,
+        cluster,
+        options,
+        policies: Policies::default(),
+        present_policies: enforced.unwrap_or_default(),
+        defaults: Configs::new(),
+        plan: Plan::default(),
+    };
     planner.cluster_configs();
     for (name, topic) in &files.topics {
         match cluster.topics.get(name) {
@@ -223,6 +237,7 @@ impl Planner<'_> {
         old: &Configs,
         changes: Changes<String>,
         declared: &Declared<String, String>,
+        mark: &str,
     ) {
         let Some((first, _)) = changes.first() else { return };
         let (kind, subject) = if topic.is_empty() {
@@ -230,7 +245,7 @@ impl Planner<'_> {
         } else {
             (Kind::Topic, format!("topic {topic}"))
         };
-        let text = format!("~ {subject}: {}", describe(old, &changes));
+        let text = format!("~ {subject}: {}{mark}", describe(old, &changes));
         let place = declared.get(first).map(|at| &at.place);
         // An error about a pruned key belongs to no line.
         let is_located = changes.iter().all(|(key, _)| declared.contains_key(key));
@@ -270,8 +285,9 @@ impl Planner<'_> {
         }
         let (policies, others) =
             differing(old, &new).into_iter().partition(|(key, _)| key.starts_with(policy::PREFIX));
-        self.configs(Stage::Policies, "", old, policies, declared);
-        self.configs(Stage::ClusterConfigs, "", old, others, declared);
+        self.configs(Stage::Policies, "", old, policies, declared, "");
+        let removal = mark(&self.losses_by_defaults(&new), " of topics that inherit it");
+        self.configs(Stage::ClusterConfigs, "", old, others, declared, &removal);
         self.defaults = new;
     }
 
@@ -327,7 +343,59 @@ impl Planner<'_> {
         );
     }
 
-    fn topic(&mut self, name: &str, old: &Topic, At { value: topic, place }: &At<manifest::Topic>) {
+    /// The steps that give the topic `name` the own configs `new`.
+    fn topic_configs(
+        &mut self,
+        name: &str,
+        old: &Topic,
+        new: &Configs,
+        At { value: topic, place }: &At<manifest::Topic>,
+    ) {
+        let defaults = Transition { old: &self.cluster.configs, new: &self.defaults };
+        let Some(between) = order::meanwhile(Transition { old: &old.configs, new }, defaults)
+        else {
+            return self.plan.errors.push(format!(
+                "{place}: {name} could lose records while the cluster's defaults change too: \
+                 declare its cleanup.policy and the limits of that in its own config"
+            ));
+        };
+        if *new == old.configs && between == old.configs {
+            return;
+        }
+
+        let start = Moment { own: &old.configs, cluster: defaults.old };
+        let end = Moment { own: new, cluster: defaults.new };
+        let early_losses = self.losses(old, start, Moment { own: &between, ..start });
+        let late_losses = self.losses(old, Moment { own: &between, ..end }, end);
+        let all_losses = self.losses(old, start, end);
+
+        // The cluster cannot validate these if its policies or defaults change in the same run.
+        let violation = [&early_losses, &late_losses, &all_losses].into_iter().find_map(|losses| {
+            let mut rules = [&self.present_policies, &self.policies].into_iter();
+            rules.find_map(|policies| policies.retention_violation(name, losses))
+        });
+        match violation {
+            // After a retention was raised by hand, an error would stall every rolling restart.
+            Some(why) if self.options.is_at_start => {
+                return self.plan.extras.push(format!("! topic {name} keeps its configs: {why}"));
+            }
+            Some(why) => self.plan.errors.push(format!("{place}: violates a policy: {why}")),
+            None => {}
+        }
+
+        for (stage, changes, losses) in [
+            (Stage::InheritedConfigs, differing(&between, new), late_losses),
+            (Stage::TopicConfigs, differing(&old.configs, &between), early_losses),
+        ] {
+            self.configs(stage, name, &old.configs, changes, &topic.configs, &mark(&losses, ""));
+        }
+        let with =
+            |configs| TopicState { name: Some(name), partitions: None, replicas: None, configs };
+        self.judge(Some(with(&old.configs)), with(new));
+    }
+
+    fn topic(&mut self, name: &str, old: &Topic, declared: &At<manifest::Topic>) {
+        let topic = &declared.value;
         let before = TopicState {
             name: Some(name),
             partitions: None,
@@ -346,19 +414,7 @@ impl Planner<'_> {
                 )
         });
         configs.extend(values(&topic.configs));
-        let defaults = Transition { old: &self.cluster.configs, new: &self.defaults };
-        let Some(between) =
-            order::meanwhile(Transition { old: &old.configs, new: &configs }, defaults)
-        else {
-            return self.plan.errors.push(format!(
-                "{place}: {name} could lose records while the cluster's defaults change too: \
-                 declare its cleanup.policy and the limits of that in its own config"
-            ));
-        };
-        let (early, late) = (differing(&old.configs, &between), differing(&between, &configs));
-        self.configs(Stage::InheritedConfigs, name, &old.configs, late, &topic.configs);
-        self.configs(Stage::TopicConfigs, name, &old.configs, early, &topic.configs);
-        self.judge(Some(before), TopicState { configs: &configs, ..before });
+        self.topic_configs(name, old, &configs, declared);
         if let Some(At { value: count, place }) = &topic.partitions {
             let (has, wanted) = (old.partitions, count.unsigned_abs() as usize);
             if wanted < has && self.options.is_at_start {
@@ -420,11 +476,6 @@ impl Planner<'_> {
     }
 
     fn old_topics(&mut self) {
-        // A run that lifts a protection does not also delete the topic.
-        let current = Policies::parse(&self.cluster.configs)
-            .ok()
-            .filter(|all| !all.only_logs)
-            .unwrap_or_default();
         for (name, topic) in &self.cluster.topics {
             let is_kept = self.files.topics.contains_key(name)
                 || self.files.paused_topics.contains(name)
@@ -438,8 +489,8 @@ impl Planner<'_> {
             }
             let denial = (!topic.may_delete && !self.options.check)
                 .then(|| "that needs Delete on it".to_owned());
-            let obstacle =
-                self.policies.protection(name).or_else(|| current.protection(name)).or(denial);
+            let protection = self.policies.protection(name);
+            let obstacle = protection.or_else(|| self.present_policies.protection(name)).or(denial);
             self.plan
                 .errors
                 .extend(obstacle.map(|why| format!("cannot prune topic {name}: {why}")));

@@ -1,0 +1,308 @@
+//! The principals that a cluster cannot do without, which `vltava apply` and the web console spare.
+//!
+//! A node whose password or ACLs are gone keeps its open connections, so the damage shows only at its
+//! next restart. Each broker is therefore asked whom it authenticates as, and for its `super.users`.
+//! Two things cannot always be found out:
+//! - The principal of a certificate, a ticket or a token. A node that is no super user needs
+//!   ClusterAction, so whoever has that by an ACL is then spared too.
+//! - The SCRAM user of a node that is down, older, Apache Kafka's or only a controller. No existing
+//!   password is then known to be safe to change.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use tokio::time::timeout;
+
+use super::{
+    Admin, AdminError, acls,
+    changes::Change,
+    configs::Kind,
+    partitions::address,
+    rules::{Entry, Resource, Rules},
+};
+use crate::{
+    base::ErrorCode,
+    metadata::acls::{Operation, Permission, ResourceKind},
+    wire::{
+        api::metadata::DescribeClusterBroker,
+        frame::ApiKey,
+        users::{NodeLogin, PasswordsRequest},
+    },
+};
+
+const RESPONSE_WITHIN: Duration = Duration::from_secs(5);
+const SUPER_USERS: &str = "super.users";
+const MECHANISMS: [&str; 2] =
+    ["sasl.mechanism.inter.broker.protocol", "sasl.mechanism.controller.protocol"];
+/// They stand for clients too, so only their ClusterAction is the nodes'.
+const SHARED: [&str; 2] = ["*", "ANONYMOUS"];
+
+/// Why a change is not made.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Objection {
+    /// It concerns a principal of the nodes, for this reason.
+    Spared(String),
+    /// It may, and this is why nobody can tell.
+    Unknown(String),
+}
+
+/// What one broker says of itself.
+#[derive(Debug, Default)]
+struct Report {
+    logins: Vec<NodeLogin>,
+    /// `None` if they are hidden, as by Apache Kafka.
+    super_users: Option<String>,
+}
+
+/// What is known of the nodes' principals.
+#[derive(Debug, Default)]
+pub struct NodePrincipals {
+    /// By the user's name, each with the reason.
+    users: BTreeMap<String, String>,
+    /// Why a node may authenticate as somebody else.
+    unnamed: Option<String>,
+    /// Why that may be a SCRAM user.
+    unnamed_scram: Option<String>,
+    /// Why a super user may be missing from `users`.
+    hidden_super_users: Option<String>,
+    /// The users with ClusterAction; read only if `unnamed` is set.
+    cluster_actors: Vec<String>,
+}
+
+fn governs_cluster_action(resource: &Resource, entry: &Entry) -> bool {
+    resource.kind == ResourceKind::Cluster.code()
+        && [Operation::ClusterAction.code(), Operation::All.code()].contains(&entry.operation)
+}
+
+async fn ask_broker(admin: &Admin, broker: &DescribeClusterBroker) -> Result<Report, AdminError> {
+    if broker.is_fenced {
+        return Err(AdminError::usage("it is down"));
+    }
+    let mut client = admin.scrub_client(address(broker)?).manager();
+
+    let configs = client.configs(Kind::Broker, &broker.broker_id.to_string(), false).await?;
+    let find = |key: &str| configs.iter().find(|entry| entry.name == key);
+    let is_hidden = find(SUPER_USERS).is_some_and(|entry| entry.is_sensitive);
+    let value = |key: &str| find(key).and_then(|entry| entry.value.clone()).unwrap_or_default();
+
+    let mut logins = Vec::new();
+    if client.serves(ApiKey::VltavaPasswords) {
+        logins = client.ask(&PasswordsRequest::default(), |r| r.error_code).await?.node_logins;
+    }
+    // Apache Kafka, Vltava before 0.5, or a client without Alter on the cluster.
+    if logins.is_empty() {
+        let is_scram = MECHANISMS.iter().any(|key| value(key).starts_with("SCRAM"));
+        logins.push(NodeLogin { user: String::new(), is_scram });
+    }
+    Ok(Report { logins, super_users: (!is_hidden).then(|| value(SUPER_USERS)) })
+}
+
+impl NodePrincipals {
+    /// Asks all brokers. `stated` are the nodes' users as an operator has named them, which settles
+    /// what the cluster cannot tell.
+    ///
+    /// # Errors
+    /// See [`AdminError`]. A broker that does not respond is none.
+    pub async fn find(admin: &mut Admin, stated: Option<&[String]>) -> Result<Self, AdminError> {
+        let mut admin = admin.manager();
+        let mut brokers = admin.describe_cluster(false).await?.brokers;
+        if admin.serves(ApiKey::VltavaPasswords) {
+            brokers = admin.describe_cluster(true).await?.brokers;
+        }
+        let mut reports = BTreeMap::new();
+        for broker in &brokers {
+            let report = timeout(RESPONSE_WITHIN, Box::pin(ask_broker(&admin, broker))).await;
+            let report = report.unwrap_or_else(|_| Err(AdminError::usage("it does not respond")));
+            reports.insert(broker.broker_id, report.map_err(|e| e.to_string()));
+        }
+
+        let mut found = Self::of(&reports);
+        if let Some(stated) = stated {
+            found = Self { users: found.users, ..Self::default() };
+            let reason = "it is named as a user of the nodes";
+            found.users.extend(stated.iter().map(|user| (user.clone(), reason.to_owned())));
+        }
+
+        if found.unnamed.is_some() {
+            let mut rules = Rules::new();
+            match acls::describe(&mut admin, None, &mut rules).await {
+                Err(e) if e.code() == Some(ErrorCode::SecurityDisabled) => {}
+                done => done?,
+            }
+            found.add_cluster_actors(&rules);
+        }
+        Ok(found)
+    }
+
+    fn of(reports: &BTreeMap<i32, Result<Report, String>>) -> Self {
+        let mut found = Self::default();
+        let answered = || reports.values().flatten();
+        // All nodes meet on the same listeners, so a silent one uses SCRAM if the others do.
+        let may_use_scram = answered().next().is_none()
+            || answered().flat_map(|report| &report.logins).any(|login| login.is_scram);
+
+        for (id, report) in reports {
+            let report = match report {
+                Ok(report) => report,
+                Err(why) => {
+                    let why = format!("broker {id} cannot be asked for its user ({why})");
+                    found.add_unnamed(why, may_use_scram);
+                    continue;
+                }
+            };
+            for NodeLogin { user, is_scram } in &report.logins {
+                if user.is_empty() {
+                    let why = format!("broker {id} does not name the users of all nodes");
+                    found.add_unnamed(why, *is_scram);
+                } else if !SHARED.contains(&user.as_str()) {
+                    found.users.insert(user.clone(), format!("broker {id} authenticates as it"));
+                }
+            }
+
+            let Some(super_users) = &report.super_users else {
+                found.hidden_super_users = Some(format!("broker {id} hides its {SUPER_USERS}"));
+                continue;
+            };
+            for user in super_users.split(';').filter_map(|one| one.trim().strip_prefix("User:")) {
+                let reason = || format!("it is in {SUPER_USERS}");
+                found.users.entry(user.to_owned()).or_insert_with(reason);
+            }
+        }
+        found
+    }
+
+    fn add_unnamed(&mut self, why: String, is_scram: bool) {
+        if is_scram {
+            self.unnamed_scram.get_or_insert_with(|| why.clone());
+        }
+        self.unnamed.get_or_insert(why);
+    }
+
+    fn add_cluster_actors(&mut self, rules: &Rules) {
+        for (resource, entries) in rules {
+            let granting = entries.iter().filter(|entry| {
+                entry.permission == Permission::Allow.code()
+                    && governs_cluster_action(resource, entry)
+            });
+            let users = granting.filter_map(|entry| entry.principal.strip_prefix("User:"));
+            self.cluster_actors
+                .extend(users.filter(|user| !SHARED.contains(user)).map(str::to_owned));
+        }
+    }
+
+    /// Whether `change` could take something from a node. One that cannot needs no [`Self::find`].
+    /// A user's first password cannot either, which only the caller knows.
+    #[must_use]
+    pub fn could_concern(change: &Change) -> bool {
+        match change {
+            Change::Password { .. } | Change::RemoveAcl(..) => true,
+            Change::AddAcl(_, entry) => entry.permission == Permission::Deny.code(),
+            Change::Quotas { entity, .. } => entity.get("user").is_some_and(Option::is_some),
+            Change::CreateTopic { .. }
+            | Change::AddPartitions { .. }
+            | Change::DeleteTopic { .. }
+            | Change::Configs { .. } => false,
+        }
+    }
+
+    /// Why `change` must not be made, if that is so.
+    #[must_use]
+    pub fn objection(&self, change: &Change) -> Option<Objection> {
+        if !Self::could_concern(change) {
+            return None;
+        }
+        let spared = |user: &str, why: &str| Objection::Spared(format!("{user} is spared: {why}"));
+        let named = |user: &str| self.users.get(user).map(|why| spared(user, why));
+        let suspected = |user: &str| {
+            let why = self.unnamed.as_ref()?;
+            let is_actor = self.cluster_actors.iter().any(|actor| actor == user);
+            is_actor.then(|| spared(user, &format!("it has ClusterAction, and {why}")))
+        };
+
+        match change {
+            Change::Password { user, password, .. } => named(user).or_else(|| {
+                // With a new password, which the caller has, a super user is not locked out.
+                let hidden = self.hidden_super_users.as_ref().filter(|_| password.is_none());
+                let why = self.unnamed_scram.as_ref().or(hidden)?;
+                Some(Objection::Unknown(format!("{user} may be a user of the nodes: {why}")))
+            }),
+            Change::AddAcl(resource, entry) | Change::RemoveAcl(resource, entry) => {
+                let user = entry.principal.strip_prefix("User:")?;
+                let may_be_node = SHARED.contains(&user) || self.unnamed.is_some();
+                let is_needed = may_be_node && governs_cluster_action(resource, entry);
+                named(user)
+                    .or_else(|| suspected(user))
+                    .or_else(|| is_needed.then(|| spared(user, "nodes may need ClusterAction")))
+            }
+            Change::Quotas { entity, .. } => {
+                let user = entity.get("user")?.as_deref()?;
+                named(user).or_else(|| suspected(user))
+            }
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::credentials::ScramMechanism;
+
+    fn report(user: &str, is_scram: bool) -> Result<Report, String> {
+        let logins = vec![NodeLogin { user: user.into(), is_scram }];
+        Ok(Report { logins, super_users: Some("User:root; User:CN=a".into()) })
+    }
+
+    fn verdict(nodes: &NodePrincipals, change: &Change) -> &'static str {
+        match nodes.objection(change) {
+            None => "free",
+            Some(Objection::Spared(_)) => "spared",
+            Some(Objection::Unknown(_)) => "unknown",
+        }
+    }
+
+    #[test]
+    fn a_password_goes_only_if_no_node_can_have_it() {
+        let down = || Err("it is down".to_owned());
+        let kafka = || report("", false).map(|report| Report { super_users: None, ..report });
+        for (first, second, expected) in [
+            (report("a", true), report("b", true), ["spared", "spared", "free"]),
+            (report("a", true), down(), ["spared", "unknown", "unknown"]),
+            (report("a", true), report("", true), ["spared", "unknown", "unknown"]),
+            (report("", false), down(), ["spared", "free", "free"]),
+            (kafka(), kafka(), ["unknown"; 3]),
+            (down(), down(), ["unknown"; 3]),
+        ] {
+            let nodes = NodePrincipals::of(&[(1, first), (2, second)].into());
+            let found = ["root", "b", "client"].map(|user| {
+                let mechanism = ScramMechanism::Sha512;
+                verdict(&nodes, &Change::Password { user: user.into(), mechanism, password: None })
+            });
+            assert_eq!(found, expected, "{nodes:?}");
+        }
+    }
+
+    #[test]
+    fn cluster_action_marks_a_node_whose_principal_is_not_named() {
+        let resource = |kind: ResourceKind| Resource {
+            kind: kind.code(),
+            name: "kafka-cluster".into(),
+            pattern: 3,
+        };
+        let entry = |user: &str| Entry {
+            principal: format!("User:{user}"),
+            host: "*".into(),
+            operation: Operation::All.code(),
+            permission: Permission::Allow.code(),
+        };
+        let rules = [(resource(ResourceKind::Cluster), ["CN=n", "*"].map(entry).into())].into();
+        for (login, expected) in [("", "spared"), ("a", "free")] {
+            let mut nodes = NodePrincipals::of(&[(1, report(login, false))].into());
+            nodes.add_cluster_actors(&rules);
+            let removal =
+                |kind, user| verdict(&nodes, &Change::RemoveAcl(resource(kind), entry(user)));
+            assert_eq!(removal(ResourceKind::Topic, "CN=n"), expected);
+            assert_eq!(removal(ResourceKind::Cluster, "*"), "spared");
+            assert_eq!(removal(ResourceKind::Topic, "*"), "free");
+        }
+    }
+}
