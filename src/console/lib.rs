@@ -93,6 +93,7 @@ pub struct Page {
     suspects: Mutex<BTreeSet<i32>>,
     scans: Semaphore,
     writers: actions::Writers,
+    tickets: actions::Tickets,
 }
 
 impl fmt::Debug for Page {
@@ -139,6 +140,7 @@ impl Page {
             suspects: Mutex::default(),
             scans: Semaphore::new(SCANS_MAX),
             writers: actions::Writers::Nobody,
+            tickets: actions::Tickets::default(),
         }
     }
 
@@ -208,7 +210,7 @@ impl Page {
 
     async fn load(&self, viewer: &Viewer, path: &str, query: &Query) -> Document {
         if let Some(name) = path.strip_prefix("/do/") {
-            return self.form(viewer, name, query);
+            return self.form(viewer, name, query).await;
         }
         let cluster = &match Cluster::open(self).await {
             Ok(cluster) => cluster,

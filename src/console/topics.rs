@@ -200,13 +200,15 @@ impl Page {
             ("empty-topic", "Empty"),
             ("delete-topic", "Delete"),
         ];
+        let id = topic.topic_id.to_string();
+        let values = [("topic", name), (crate::actions::TOPIC_ID, &id)];
         let content = html! {
             p.actions {
                 @if may(Operation::Read) {
                     a href=(link("/messages", &[("topic", name)])) { "Browse and search messages" }
                     a href=(link("/messages", &[("topic", name), ("tail", "1")])) { "Live tail" }
                 }
-                @if !topic.is_internal { (self.offer(viewer, &actions, &[("topic", name)])) }
+                @if !topic.is_internal { (self.offer(viewer, &actions, &values)) }
             }
             (figures([
                 ("Partitions", html! { (topic.partitions.len()) }),

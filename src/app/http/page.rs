@@ -14,7 +14,7 @@ use axum::{
 };
 use vltava_console::{
     Answer, CONTENT_SECURITY_POLICY, Page, Reasons, Viewer,
-    actions::{Attempt, Writers},
+    actions::{Attempt, Reply, Writers},
     asset,
     sign_in::{parse_form, render_form},
 };
@@ -133,12 +133,18 @@ impl Window {
                 let (page, name) = (Arc::clone(page), path["/do/".len()..].to_owned());
                 // A browser must not cut a change short, or hide it, by disconnecting.
                 let task = tokio::spawn(async move {
-                    let (answer, attempt) =
+                    let (reply, attempt) =
                         page.submit(&viewer, &name, &String::from_utf8_lossy(&form)).await;
                     attempt.into_iter().for_each(|attempt| audit(&viewer, attempt));
-                    answer
+                    reply
                 });
-                task.await.map_or_else(|_| StatusCode::SERVICE_UNAVAILABLE.into_response(), respond)
+                match task.await {
+                    Ok(Reply::Form(answer)) => respond(answer),
+                    Ok(Reply::Result(at)) => {
+                        (StatusCode::SEE_OTHER, [(header::LOCATION, at)]).into_response()
+                    }
+                    Err(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+                }
             }
             (Method::POST, "/sign-out") => redirect("/", &self.access.sign_out(headers)),
             (Method::GET | Method::HEAD, "/sign-in") if methods.password || methods.token => {

@@ -1,7 +1,7 @@
 //! SCRAM users, ACLs and quotas.
 
 use super::{
-    Action, Call, Outcome,
+    Action, Binding, Call, Outcome,
     form::{
         Field,
         Input::{Choice, Line, Password},
@@ -12,12 +12,13 @@ use crate::{
     admin::{
         AdminError, acls,
         changes::{Change, Entity},
+        node_principals::{NodePrincipals, Objection},
         rules::{self, Entry, Resource},
         scram,
     },
     config::jaas::Secret,
     metadata::{
-        acls::{CLUSTER, Permission, ResourceKind},
+        acls::{CLUSTER, Operation, Permission, ResourceKind},
         credentials::ScramMechanism,
     },
     query::{Query, link},
@@ -75,6 +76,7 @@ pub(super) const ACTIONS: &[Action] = &[
         danger: Some(
             "If the user exists, clients with the old SCRAM password can no longer connect.",
         ),
+        binding: Binding::None,
         has_preview: false,
         command: |q| {
             let set = format!("--add-config '{}=[password=PASSWORD]'", q.get("mechanism"));
@@ -88,6 +90,7 @@ pub(super) const ACTIONS: &[Action] = &[
         section: "/users",
         fields: &[USER],
         danger: Some("The user can no longer authenticate with SCRAM. Their ACLs and quotas stay."),
+        binding: Binding::None,
         has_preview: false,
         command: |q| user_command(q, "--delete-config SCRAM-SHA-512  # or SCRAM-SHA-256"),
         run: |call| Box::pin(delete_user(call)),
@@ -98,6 +101,7 @@ pub(super) const ACTIONS: &[Action] = &[
         section: "/acls",
         fields: ACL,
         danger: None,
+        binding: Binding::None,
         has_preview: false,
         command: |q| acl_command(q, "--add"),
         run: |call| Box::pin(add_acl(call)),
@@ -108,6 +112,7 @@ pub(super) const ACTIONS: &[Action] = &[
         section: "/acls",
         fields: ACL,
         danger: Some("Clients gain or lose this permission at once."),
+        binding: Binding::None,
         has_preview: false,
         command: |q| acl_command(q, "--remove"),
         run: |call| Box::pin(delete_acl(call)),
@@ -134,6 +139,7 @@ pub(super) const ACTIONS: &[Action] = &[
             optional("limit", "Limit", Line("empty removes it")),
         ],
         danger: None,
+        binding: Binding::None,
         has_preview: false,
         command: quota_command,
         run: |call| Box::pin(set_quota(call)),
@@ -144,11 +150,27 @@ fn user_command(q: &Query, change: &str) -> String {
     format!("vltava configs --alter --user {} {change}", q.word("user"))
 }
 
+/// Fails if `change` could take something from a node. `needs` is what the user must be allowed on
+/// the cluster, so that only an administrator learns who the nodes are.
+async fn spare_nodes(call: &Call<'_>, needs: Operation, change: &Change) -> Result<(), AdminError> {
+    if !NodePrincipals::could_concern(change) {
+        return Ok(());
+    }
+    call.viewer.require(needs, ResourceKind::Cluster, CLUSTER)?;
+    let nodes = NodePrincipals::find(&mut call.node.admin()?, None).await?;
+    match nodes.objection(change) {
+        None => Ok(()),
+        Some(Objection::Spared(why) | Objection::Unknown(why)) => Err(AdminError::Usage(format!(
+            "Nothing was changed. {why}. To do it on purpose, use the command below."
+        ))),
+    }
+}
+
 async fn set_user(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     let (q, user) = (call.input, call.input.get("user"));
     let known = scram::find(&mut call.admin, &[user.to_owned()]).await?;
     let known: Vec<_> = known.iter().flat_map(scram::credentials).collect();
-    let mut changed = Vec::new();
+    let mut changes = Vec::new();
     // The old password must not go on working with the other mechanism.
     for mechanism in ScramMechanism::ALL {
         let old = known
@@ -157,11 +179,18 @@ async fn set_user(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
             .map(|(_, iterations)| iterations.unsigned_abs());
         if old.is_some() || mechanism.name() == q.get("mechanism") {
             let password = Some((Secret::new(q.get("password")), old.unwrap_or(ITERATIONS_MIN)));
-            call.admin
-                .change(&Change::Password { user: user.to_owned(), mechanism, password })
-                .await?;
-            changed.push(mechanism.name());
+            let change = Change::Password { user: user.to_owned(), mechanism, password };
+            changes.push((mechanism.name(), change));
         }
+    }
+
+    if let Some((_, change)) = changes.first().filter(|_| !known.is_empty()) {
+        spare_nodes(call, Operation::Alter, change).await?;
+    }
+    let mut changed = Vec::new();
+    for (mechanism, change) in changes {
+        call.admin.change(&change).await?;
+        changed.push(mechanism);
     }
     Ok(Outcome::Done(
         format!("Set the password of {user} for {}. {OTHER_CREDENTIALS}", changed.join(" and ")),
@@ -173,11 +202,18 @@ async fn delete_user(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     let user = call.input.get("user");
     let known = scram::find(&mut call.admin, &[user.to_owned()]).await?.pop();
     let known = known.ok_or_else(|| AdminError::Usage(format!("{user} is not a SCRAM user.")))?;
-    for info in known.credential_infos {
-        let Some(mechanism) = ScramMechanism::from_code(info.mechanism.into()) else { continue };
-        call.admin
-            .change(&Change::Password { user: user.to_owned(), mechanism, password: None })
-            .await?;
+    let changes: Vec<_> = known
+        .credential_infos
+        .iter()
+        .filter_map(|info| ScramMechanism::from_code(info.mechanism.into()))
+        .map(|mechanism| Change::Password { user: user.to_owned(), mechanism, password: None })
+        .collect();
+
+    if let Some(change) = changes.first() {
+        spare_nodes(call, Operation::Alter, change).await?;
+    }
+    for change in &changes {
+        call.admin.change(change).await?;
     }
     Ok(Outcome::Done(
         format!("Deleted user {user} from SCRAM. {OTHER_CREDENTIALS}"),
@@ -237,12 +273,16 @@ async fn add_acl(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
         (resource.name.trim().to_owned(), entry.principal.trim().to_owned());
     rules::check_host(&entry.host).map_err(|why| AdminError::Usage(format!("Host {why}.")))?;
     let next = link("/acls", &[("find", &entry.principal)]);
-    call.admin.change(&Change::AddAcl(resource, entry)).await?;
+    let change = Change::AddAcl(resource, entry);
+    spare_nodes(call, Operation::Alter, &change).await?;
+    call.admin.change(&change).await?;
     Ok(Outcome::Done("Added the ACL.".to_owned(), next))
 }
 
 async fn delete_acl(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     let (resource, entry) = acl(call.input)?;
+    spare_nodes(call, Operation::Alter, &Change::RemoveAcl(resource.clone(), entry.clone()))
+        .await?;
     if acls::remove(&mut call.admin, &[(resource, [entry].into())].into()).await?.is_empty() {
         return Err(AdminError::usage("There is no such ACL."));
     }
@@ -269,7 +309,9 @@ async fn set_quota(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
         Some(((*field).to_owned(), Some(q.given(field)?.to_owned()).filter(|name| name != DEFAULT)))
     });
     let (entity, limit): (Entity, _) = (names.collect(), q.number("limit")?);
-    call.admin.change(&Change::Quotas { entity, limits: vec![(key.to_owned(), limit)] }).await?;
+    let change = Change::Quotas { entity, limits: vec![(key.to_owned(), limit)] };
+    spare_nodes(call, Operation::AlterConfigs, &change).await?;
+    call.admin.change(&change).await?;
     Ok(Outcome::Done(
         format!("{key} is now {}.", q.given("limit").unwrap_or("not set")),
         "/quotas".to_owned(),

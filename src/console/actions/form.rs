@@ -4,7 +4,10 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use maud::{Markup, html};
 
-use super::Action;
+use super::{
+    Action,
+    seen::{self, Seen},
+};
 use crate::{
     layout::{Document, document},
     query::Query,
@@ -83,7 +86,7 @@ pub(super) fn check(action: &Action, input: &Query, runs: bool) -> Result<(), St
     Ok(())
 }
 
-pub(super) fn command(action: &Action, input: &Query) -> Markup {
+pub(super) fn command(action: &Action, input: &Query) -> String {
     let mut input = input.clone();
     for field in action.fields {
         if let Input::Choice(all) = field.input
@@ -92,9 +95,13 @@ pub(super) fn command(action: &Action, input: &Query) -> Markup {
             input.set(field.name, all[0]);
         }
     }
+    (action.command)(&input)
+}
+
+pub(super) fn show_command(command: &str) -> Markup {
     html! {
         h2 { "The same on the command line" }
-        pre.command { ((action.command)(&input)) }
+        pre.command { (command) }
         p.quiet { "With a profile, or with --bootstrap-server." }
     }
 }
@@ -102,6 +109,7 @@ pub(super) fn command(action: &Action, input: &Query) -> Markup {
 pub(super) fn render(
     action: &Action,
     input: &Query,
+    ticket: &str,
     error: Option<&str>,
     preview: Option<(&Markup, &str)>,
 ) -> Document {
@@ -111,6 +119,11 @@ pub(super) fn render(
         form.action method="post" action={ "/do/" (action.name) } autocomplete="off" {
             @for field in action.fields {
                 label { (field.label) (control(field, input.get(field.name))) }
+            }
+            input type="hidden" name="ticket" value=(ticket);
+            @if let Some(topic) = Seen::of(input) {
+                (topic.show())
+                input type="hidden" name=(seen::FIELD) value=(input.get(seen::FIELD));
             }
             @if let Some((shown, plan)) = preview {
                 (shown)
@@ -131,7 +144,7 @@ pub(super) fn render(
                 }
             }
         }
-        (command(action, input))
+        (show_command(&command(action, input)))
     };
     document(action.section, action.title, None, &content)
 }

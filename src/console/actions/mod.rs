@@ -2,14 +2,16 @@
 //!
 //! Views read as the broker and filter. An action never has the broker's identity: its connections
 //! take the user's (`server/users`), so the brokers authorize, throttle and audit it as they would that
-//! user's client. What all actions share is decided here once: the switch, the typed name, the preview
-//! and the audit line.
+//! user's client. What all actions share is decided here once: the switch, the typed name, the preview,
+//! the audit line, that a form runs once (`once`), and only on the topic that it has shown (`seen`).
 
 mod access;
 mod form;
 mod offsets;
+mod once;
 mod records;
 mod schemas;
+mod seen;
 mod topics;
 
 use std::{collections::BTreeMap, str::FromStr, sync::Arc};
@@ -18,7 +20,12 @@ use futures::future::BoxFuture;
 use maud::{Markup, html};
 use tokio::time::timeout;
 
-use self::form::Field;
+use self::{
+    form::Field,
+    once::{Claim, Receipt},
+    seen::Binding,
+};
+pub(crate) use self::{once::Tickets, seen::TOPIC_ID};
 use crate::{
     Answer, PAGE_TIMEOUT, Page, Viewer,
     admin::{Admin, AdminError},
@@ -31,6 +38,9 @@ use crate::{
 
 /// Longer than a leader election.
 const RETRY_MS: u64 = 10_000;
+const EXPIRED: &str = "Nothing was changed now: this form was sent before, or is too old, or comes \
+    from another node or from before a restart. Check whether the change was already made.";
+const UNSEEN: &str = "Nothing was changed yet: check the topic below, and send the form again.";
 
 /// Who may write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,6 +66,15 @@ pub struct Attempt {
     pub partial: Option<String>,
 }
 
+/// The response to a form.
+#[derive(Debug)]
+pub enum Reply {
+    /// The form again, with a preview or an error.
+    Form(Answer),
+    /// It was carried out, and this address has the result.
+    Result(String),
+}
+
 type Run = for<'a> fn(&'a mut Call<'_>) -> BoxFuture<'a, Result<Outcome, AdminError>>;
 
 struct Action {
@@ -67,6 +86,7 @@ struct Action {
     fields: &'static [Field],
     /// What can be lost. If anything can, the resource's name must be typed.
     danger: Option<&'static str>,
+    binding: Binding,
     /// Whether it does only what a preview has shown.
     has_preview: bool,
     command: fn(&Query) -> String,
@@ -183,11 +203,62 @@ impl Page {
         }
     }
 
-    pub(crate) fn form(&self, viewer: &Viewer, name: &str, query: &Query) -> Document {
-        self.action(viewer, name).map_or_else(
-            |denial| *denial,
-            |action| form::render(action, &records::with_selection(query), None, None),
-        )
+    /// A form, or with `result` what became of one.
+    pub(crate) async fn form(&self, viewer: &Viewer, name: &str, query: &Query) -> Document {
+        let action = match self.action(viewer, name) {
+            Ok(action) => action,
+            Err(denial) => return *denial,
+        };
+        if let Some(ticket) = query.given("result") {
+            return self.result(viewer, action, ticket).await;
+        }
+
+        let mut input = records::with_selection(query);
+        input.set(seen::FIELD, "");
+        if action.lacks_binding(&input)
+            && let Err(e) = self.bind(viewer, action, &mut input).await
+        {
+            return self.unbound(viewer, action, &input, &e);
+        }
+        self.render_form(action, &input, None)
+    }
+
+    async fn result(&self, viewer: &Viewer, action: &Action, ticket: &str) -> Document {
+        let Some(pending) = self.tickets.find(action.name, ticket, &viewer.principal) else {
+            let why = "This node no longer has the result of this form. The audit log has it.";
+            return failure(404, action.title, why);
+        };
+        let content = match pending.receipt().await {
+            Receipt::Done { text, next, command } => html! {
+                p.good role="status" { (text) }
+                p.actions { a href=(next.as_deref().unwrap_or(action.section)) { "Show" } }
+                @if let Some(command) = &command { (form::show_command(command)) }
+            },
+            Receipt::Failed { text, .. } => html! { p.bad role="alert" { (text) } },
+        };
+        document(action.section, action.title, None, &content)
+    }
+
+    fn render_form(
+        &self,
+        action: &Action,
+        input: &Query,
+        preview: Option<(&Markup, &str)>,
+    ) -> Document {
+        form::render(action, input, &self.tickets.issue(action.name), None, preview)
+    }
+
+    fn rejected(&self, action: &Action, input: &Query, status: u16, why: &str) -> Document {
+        let ticket = self.tickets.issue(action.name);
+        form::render(action, input, &ticket, Some(why), None).with_status(status)
+    }
+
+    /// The form of a topic that could not be looked up. Nothing was attempted.
+    fn unbound(&self, viewer: &Viewer, action: &Action, input: &Query, e: &AdminError) -> Document {
+        match classify(viewer, e) {
+            (502, ..) => self.rejected(action, input, 502, &e.to_string()),
+            (status, _, text) => self.rejected(action, input, status, &text),
+        }
     }
 
     /// Carries out the form `name`. The caller has checked that no other site has submitted it.
@@ -197,72 +268,132 @@ impl Page {
         viewer: &Viewer,
         name: &str,
         body: &str,
-    ) -> (Answer, Option<Attempt>) {
-        let (document, attempt) = match self.action(viewer, name) {
-            Ok(action) => self.act(viewer, action, &Query::parse(body)).await,
-            Err(denial) => (*denial, None),
+    ) -> (Reply, Option<Attempt>) {
+        let mut input = Query::parse(body);
+        let mut attempt = None;
+        let shown = match self.action(viewer, name) {
+            Ok(action) => self.act(viewer, action, &mut input, &mut attempt).await,
+            Err(denial) => Some(*denial),
         };
-        (crate::html(document.status, document.render(Some(viewer))), attempt)
+        let reply = match shown {
+            Some(form) => Reply::Form(crate::html(form.status, form.render(Some(viewer)))),
+            None => Reply::Result(link(&format!("/do/{name}"), &[("result", input.get("ticket"))])),
+        };
+        (reply, attempt)
     }
 
+    /// Returns the form to show again, or `None` if it is done.
     async fn act(
         &self,
         viewer: &Viewer,
         action: &'static Action,
-        input: &Query,
-    ) -> (Document, Option<Attempt>) {
-        let rejected =
-            |status, why: &str| form::render(action, input, Some(why), None).with_status(status);
+        input: &mut Query,
+        attempt: &mut Option<Attempt>,
+    ) -> Option<Document> {
+        let is_unseen = action.lacks_binding(input);
+        if is_unseen && let Err(e) = self.bind(viewer, action, input).await {
+            return Some(self.unbound(viewer, action, input, &e));
+        }
+        let input = &*input;
+        let rejected = |status, why: &str| Some(self.rejected(action, input, status, why));
+
         let is_previewed =
             !action.has_preview || input.get("previewed") == form::fingerprint(action, input);
-        let plan = (input.get("step") == "run" && is_previewed).then(|| input.get("plan"));
-        if plan.is_none() && !action.has_preview {
-            return (form::render(action, input, None, None), None);
+        let runs = input.get("step") == "run" && is_previewed;
+        if !runs && !action.has_preview {
+            return Some(self.render_form(action, input, None));
         }
-        if let Err(why) = form::check(action, input, plan.is_some()) {
-            return (rejected(400, &why), None);
+        if runs && is_unseen {
+            return rejected(409, UNSEEN);
         }
-        let mut partial = None;
-        let run = async {
-            let credentials = Credentials {
-                acts_as: Some(Arc::new((viewer.principal.clone(), viewer.host))),
-                ..self.credentials.clone()
-            };
-            let page = Self::new(self.bootstrap.clone(), |_| Vec::new())
-                .coming_in(credentials)
-                .with_own_registry(self.own_registry.clone());
-            let admin = page.admin_at(self.bootstrap.clone(), RETRY_MS)?.manager();
-            let partial = &mut partial;
-            (action.run)(&mut Call { node: self, page, admin, viewer, input, plan, partial }).await
-        };
-        let late = |_| Err(unavailable("The brokers did not respond in time.".to_owned()));
-        let (document, result) =
-            match timeout(PAGE_TIMEOUT, Box::pin(run)).await.unwrap_or_else(late) {
+        if let Err(why) = form::check(action, input, runs) {
+            return rejected(400, &why);
+        }
+        if !runs {
+            return match self.call(viewer, action, input, None, &mut None).await {
                 Ok(Outcome::Preview(shown, plan)) => {
-                    return (form::render(action, input, None, Some((&shown, &plan))), None);
+                    Some(self.render_form(action, input, Some((&shown, &plan))))
                 }
-                Ok(Outcome::Done(text, next)) => {
-                    let content = html! {
-                        p.good role="status" { (text) }
-                        p.actions { a href=(next) { "Show" } }
-                        (form::command(action, input))
-                    };
-                    (document(action.section, action.title, None, &content), Ok(text))
-                }
+                Ok(Outcome::Done(..)) => unreachable!("{} ran without its preview", action.name),
                 Err(e) => {
-                    let (status, code, text) = classify(viewer, &e);
-                    (rejected(status, &text), Err(code))
+                    let (status, _, text) = classify(viewer, &e);
+                    rejected(status, &text)
                 }
             };
-        (
-            document,
-            plan.map(|_| Attempt {
-                action: action.name,
-                resource: input.get(action.fields[0].name).to_owned(),
-                partial: partial.filter(|_| result.is_err()),
-                result,
-            }),
-        )
+        }
+
+        let values: Vec<_> = input.iter().collect();
+        match self.tickets.claim(action.name, input.get("ticket"), &viewer.principal, values) {
+            Claim::First(sender) => {
+                let (receipt, shown) = self.run(viewer, action, input, attempt).await;
+                sender.send_replace(Some(receipt));
+                shown
+            }
+            Claim::Repeated(first) => match first.receipt().await {
+                Receipt::Done { .. } => None,
+                Receipt::Failed { status, text } => rejected(status, &text),
+            },
+            Claim::Expired => rejected(409, EXPIRED),
+        }
+    }
+
+    /// Carries out a form whose ticket is claimed. Unless it is done, it is shown again.
+    async fn run(
+        &self,
+        viewer: &Viewer,
+        action: &'static Action,
+        input: &Query,
+        attempt: &mut Option<Attempt>,
+    ) -> (Receipt, Option<Document>) {
+        let mut partial = None;
+        let outcome = self.call(viewer, action, input, Some(input.get("plan")), &mut partial).await;
+        let (receipt, shown, result) = match outcome {
+            Ok(Outcome::Preview(shown, plan)) => {
+                let why = "Nothing was changed: the preview is outdated.";
+                let ticket = self.tickets.issue(action.name);
+                let again = form::render(action, input, &ticket, Some(why), Some((&shown, &plan)));
+                return (Receipt::failed(409, why), Some(again.with_status(409)));
+            }
+            Ok(Outcome::Done(text, next)) => {
+                (Receipt::done(&text, next, form::command(action, input)), None, Ok(text))
+            }
+            Err(e) => {
+                let (status, code, text) = classify(viewer, &e);
+                let again = self.rejected(action, input, status, &text);
+                (Receipt::failed(status, &text), Some(again), Err(code))
+            }
+        };
+
+        *attempt = Some(Attempt {
+            action: action.name,
+            resource: input.get(action.fields[0].name).to_owned(),
+            partial: partial.filter(|_| result.is_err()),
+            result,
+        });
+        (receipt, shown)
+    }
+
+    /// Calls the action's function as the user.
+    async fn call(
+        &self,
+        viewer: &Viewer,
+        action: &'static Action,
+        input: &Query,
+        plan: Option<&str>,
+        partial: &mut Option<String>,
+    ) -> Result<Outcome, AdminError> {
+        let credentials = Credentials {
+            acts_as: Some(Arc::new((viewer.principal.clone(), viewer.host))),
+            ..self.credentials.clone()
+        };
+        let page = Self::new(self.bootstrap.clone(), |_| Vec::new())
+            .coming_in(credentials)
+            .with_own_registry(self.own_registry.clone());
+        let admin = page.admin_at(self.bootstrap.clone(), RETRY_MS)?.manager();
+        let mut call = Box::new(Call { node: self, page, admin, viewer, input, plan, partial });
+
+        let late = |_| Err(unavailable("The brokers did not respond in time.".to_owned()));
+        timeout(PAGE_TIMEOUT, (action.run)(&mut call)).await.unwrap_or_else(late)
     }
 }
 

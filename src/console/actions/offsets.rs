@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use maud::html;
 
 use super::{
-    Action, Call, Outcome,
+    Action, Binding, Call, Outcome,
     form::{
         Input::{Choice, Line},
         optional, quote, required,
@@ -44,6 +44,7 @@ pub(super) const ACTIONS: &[Action] = &[Action {
         ),
     ],
     danger: Some("The group skips records, or processes them again."),
+    binding: Binding::None,
     has_preview: true,
     command,
     run: |call| Box::pin(reset(call)),

@@ -12,7 +12,7 @@ use vltava_client::{
 };
 
 use super::{
-    Action, Call, Outcome,
+    Action, Binding, Call, Outcome,
     form::{
         Input::{Choice, Line, Lines},
         optional, quote, required,
@@ -52,6 +52,7 @@ pub(super) const ACTIONS: &[Action] = &[
             optional("partition", "Partition", Line("by the key")),
         ],
         danger: None,
+        binding: Binding::Topic,
         has_preview: false,
         command: produce_command,
         run: |call| Box::pin(produce(call)),
@@ -66,6 +67,7 @@ pub(super) const ACTIONS: &[Action] = &[
             optional("target", "To the topic", Line("the one that each dead letter came from")),
         ],
         danger: None,
+        binding: Binding::Topic,
         has_preview: true,
         command: copy_command,
         run: |call| Box::pin(copy(call)),
@@ -177,7 +179,7 @@ async fn bytes_of(call: &Call<'_>, part: &str) -> Result<Option<Vec<u8>>, AdminE
 
 async fn produce(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     let (q, name) = (call.input, call.input.get("topic"));
-    let (partitions, partition) = (call.topic(name).await?.partitions, q.number("partition")?);
+    let (partitions, partition) = (call.seen_topic().await?.0.partitions, q.number("partition")?);
     if let Some(n) = partition.filter(|n| partitions.iter().all(|p| p.partition_index != *n)) {
         return Err(AdminError::Usage(format!("{name} has no partition {n}.")));
     }
@@ -285,7 +287,7 @@ async fn copy(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     let (name, target, chosen) =
         (call.input.get("topic"), call.input.given("target"), selection(call.input)?);
     call.viewer.require(Operation::Read, ResourceKind::Topic, name)?;
-    let (source, mut records, mut bytes) = (call.topic(name).await?, Vec::new(), 0);
+    let (source, mut records, mut bytes) = (call.seen_topic().await?.0, Vec::new(), 0);
     let (cluster, leaders) = (Cluster::open(&call.page).await?, leaders([&source]));
     for (partition, offset) in &chosen {
         let tp = TopicPartition::new(name, *partition);
@@ -328,16 +330,18 @@ async fn copy(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     }
     drop(cluster);
     let mut sizes = BTreeMap::new();
+    let mut plan = source.topic_id.to_string();
     for record in &mut records {
         if !sizes.contains_key(&record.topic) {
             call.viewer.require(Operation::Write, ResourceKind::Topic, &record.topic)?;
-            sizes.insert(record.topic.clone(), call.topic(&record.topic).await?.partitions.len());
+            let target = call.topic(&record.topic).await?;
+            sizes.insert(record.topic.clone(), target.partitions.len());
+            plan += &format!(" {}", target.topic_id);
         }
         record.partition.take_if(|n| !usize::try_from(*n).is_ok_and(|n| n < sizes[&record.topic]));
     }
     // Whoever wrote a dead letter chose its topic, so that is shown first.
     let targets = sizes.into_keys().collect::<Vec<_>>().join(", ");
-    let plan = format!("{} {targets}", source.topic_id);
     if call.plan != Some(&plan) {
         let rows = chosen.iter().zip(&records).map(|((partition, offset), record)| {
             let to = record.partition.map_or_else(|| "by the key".to_owned(), |n| n.to_string());

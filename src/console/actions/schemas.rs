@@ -11,7 +11,7 @@ use vltava_registry::{
 use vltava_schema::{SOURCES_MAX, frame};
 
 use super::{
-    Action, Call, Outcome,
+    Action, Binding, Call, Outcome,
     form::{
         Field,
         Input::{Choice, Line, Lines},
@@ -39,6 +39,7 @@ pub(super) const ACTIONS: &[Action] = &[
             optional("references", "References, one per line", Lines("NAME=SUBJECT@VERSION")),
         ],
         danger: None,
+        binding: Binding::None,
         has_preview: false,
         command: register_command,
         run: |call| Box::pin(register(call)),
@@ -49,6 +50,7 @@ pub(super) const ACTIONS: &[Action] = &[
         section: "/schemas",
         fields: &[SUBJECT, required("level", "Level", Choice(&vltava_registry::LEVELS))],
         danger: None,
+        binding: Binding::None,
         has_preview: false,
         command: |q| {
             format!(
@@ -65,6 +67,7 @@ pub(super) const ACTIONS: &[Action] = &[
         section: "/schemas",
         fields: &[SUBJECT, optional("version", "Version", Line("all"))],
         danger: Some("Producers can no longer look them up. Records stay readable."),
+        binding: Binding::None,
         has_preview: false,
         command: |q| {
             format!("vltava schemas delete {}{}", q.word("subject"), q.option("", "version"))

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::json;
 
 use super::{
-    Action, Call, Outcome,
+    Action, Binding, Call, Outcome,
     form::{
         Field,
         Input::{Line, Lines},
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     admin::{
-        AdminError,
+        Admin, AdminError,
         changes::Change,
         configs::{Kind, own_values},
         partitions::{TopicPartition, delete_records},
@@ -43,6 +43,7 @@ pub(super) const ACTIONS: &[Action] = &[
             optional("configs", "Configs, one per line", Lines("retention.ms=86400000")),
         ],
         danger: None,
+        binding: Binding::None,
         has_preview: false,
         command: create_command,
         run: |call| Box::pin(create(call)),
@@ -58,6 +59,7 @@ pub(super) const ACTIONS: &[Action] = &[
             optional("partitions", "New number of partitions", Line("unchanged")),
         ],
         danger: Some("Retention and compaction delete records. More partitions move keys."),
+        binding: Binding::Topic,
         has_preview: false,
         command: configure_command,
         run: |call| Box::pin(configure(call)),
@@ -67,7 +69,8 @@ pub(super) const ACTIONS: &[Action] = &[
         title: "Empty a topic",
         section: "/topics",
         fields: &[TOPIC],
-        danger: Some("All its records are deleted, and cannot be restored."),
+        danger: Some("These records cannot be restored."),
+        binding: Binding::Records,
         has_preview: false,
         command: empty_command,
         run: |call| Box::pin(empty(call)),
@@ -78,6 +81,7 @@ pub(super) const ACTIONS: &[Action] = &[
         section: "/topics",
         fields: &[TOPIC],
         danger: Some("This is final unless the cluster sets vltava.topic.undelete.ms."),
+        binding: Binding::Topic,
         has_preview: false,
         command: |q| format!("vltava topics --delete --topic {}", pattern(q)),
         run: |call| Box::pin(delete(call)),
@@ -91,6 +95,7 @@ pub(super) const ACTIONS: &[Action] = &[
             optional("as", "New name", Line("its old name")),
         ],
         danger: None,
+        binding: Binding::None,
         has_preview: false,
         command: |q| format!("vltava undelete {}{}", q.word("topic"), q.option("--as", "as")),
         run: |call| Box::pin(undelete(call)),
@@ -109,27 +114,37 @@ fn done(text: String, topic: &str) -> Result<Outcome, AdminError> {
     Ok(Outcome::Done(text, link("/topic", &[("name", topic)])))
 }
 
+/// An existing topic that is not internal.
+pub(super) async fn existing(
+    admin: &mut Admin,
+    name: &str,
+) -> Result<MetadataResponseTopic, AdminError> {
+    let topic =
+        admin.metadata(Some(&BTreeSet::from([name]))).await?.topics.pop().unwrap_or_default();
+    AdminError::check(
+        topic.error_code,
+        (topic.error_code == ErrorCode::UnknownTopicOrPartition)
+            .then(|| format!("Topic {name} does not exist.")),
+    )?;
+    if topic.is_internal {
+        return Err(AdminError::Usage(format!(
+            "{name} is an internal topic, which the console only shows."
+        )));
+    }
+    Ok(topic)
+}
+
+pub(super) fn require_leaders(topic: &MetadataResponseTopic) -> Result<(), AdminError> {
+    let Some(offline) = topic.partitions.iter().find(|p| p.leader_id < 0) else { return Ok(()) };
+    Err(AdminError::Usage(format!(
+        "Nothing was deleted: partition {} has no leader.",
+        offline.partition_index
+    )))
+}
+
 impl Call<'_> {
-    /// An existing topic that is not internal.
     pub(super) async fn topic(&mut self, name: &str) -> Result<MetadataResponseTopic, AdminError> {
-        let topic = self
-            .admin
-            .metadata(Some(&BTreeSet::from([name])))
-            .await?
-            .topics
-            .pop()
-            .unwrap_or_default();
-        AdminError::check(
-            topic.error_code,
-            (topic.error_code == ErrorCode::UnknownTopicOrPartition)
-                .then(|| format!("Topic {name} does not exist.")),
-        )?;
-        if topic.is_internal {
-            return Err(AdminError::Usage(format!(
-                "{name} is an internal topic, which the console only shows."
-            )));
-        }
-        Ok(topic)
+        existing(&mut self.admin, name).await
     }
 }
 
@@ -217,6 +232,7 @@ async fn configure(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
         ));
     }
     for validate_only in [true, false] {
+        call.seen_topic().await?;
         for change in &all {
             call.admin
                 .change_all(&[change], validate_only)
@@ -237,16 +253,17 @@ fn empty_command(q: &Query) -> String {
 
 async fn empty(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     let name = call.input.get("topic");
-    let partitions = call.topic(name).await?.partitions;
+    call.topic(name).await?;
     require_unmirrored(call, name).await?;
-    if let Some(offline) = partitions.iter().find(|p| p.leader_id < 0) {
-        return Err(AdminError::Usage(format!(
-            "Nothing was deleted: partition {} has no leader.",
-            offline.partition_index
-        )));
-    }
-    let ends: BTreeMap<_, _> =
-        partitions.iter().map(|p| (TopicPartition::new(name, p.partition_index), -1)).collect();
+    let (topic, seen) = call.seen_topic().await?;
+    require_leaders(&topic)?;
+
+    // To a broker, -1 would mean the present end.
+    let ends: BTreeMap<_, _> = seen
+        .ends
+        .iter()
+        .map(|(partition, end)| (TopicPartition::new(name, *partition), (*end).max(0)))
+        .collect();
     let answers = delete_records(&mut call.admin, &ends).await?;
     let (emptied, all) = (answers.values().flatten().count(), ends.len());
     *call.partial = (emptied > 0).then(|| format!("Emptied {emptied} of {all} partitions."));
@@ -259,12 +276,12 @@ async fn empty(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
         };
         AdminError::check(code, Some(format!("Emptied {emptied} of {all} partitions. {e}{hint}")))?;
     }
-    done(format!("Deleted all records of {name}."), name)
+    done(format!("Deleted all records that {name} had when the form was opened."), name)
 }
 
 async fn delete(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     let name = call.input.get("topic");
-    let id = call.topic(name).await?.topic_id;
+    let id = call.seen_topic().await?.0.topic_id;
     call.admin.change(&Change::DeleteTopic { name: name.to_owned(), id }).await?;
     Ok(Outcome::Done(format!("Deleted topic {name}."), "/topics".to_owned()))
 }

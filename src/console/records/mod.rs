@@ -67,6 +67,7 @@ impl Page {
         let view = View {
             query,
             partitions: count,
+            topic_id: topic.topic_id.to_string(),
             offers_copy: self.write_denial(viewer).is_none()
                 && !topic.is_internal
                 && query.get("tail").is_empty(),

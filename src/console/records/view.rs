@@ -28,6 +28,7 @@ pub(super) struct View<'a> {
     /// How many the topic has.
     pub(super) partitions: i32,
     pub(super) offers_copy: bool,
+    pub(super) topic_id: String,
 }
 
 impl View<'_> {
@@ -310,6 +311,7 @@ impl View<'_> {
             @if self.offers_copy {
                 form #copy action="/do/copy" {
                     input type="hidden" name="topic" value=(self.query.get("topic"));
+                    input type="hidden" name=(crate::actions::TOPIC_ID) value=(self.topic_id);
                     button.plain { "Copy or replay the selected records" }
                 }
             }

@@ -1,10 +1,6 @@
 //! What needs no browser. `tests/system/clients/console/actions.py` has every form.
 
-use std::{
-    io::{Read as _, Write as _},
-    net::TcpStream,
-    time::Duration,
-};
+use std::time::Duration;
 
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use vltava_app::{
@@ -12,7 +8,10 @@ use vltava_app::{
     wire::users::{ActAsRequest, PasswordsRequest},
 };
 
-use super::AUTHORIZER;
+use super::{
+    AUTHORIZER,
+    forms::{Form, WRITABLE},
+};
 use crate::{
     harness::{Cluster, Node, Raw, eventually},
     healing::{commit, tool, write},
@@ -20,32 +19,26 @@ use crate::{
 
 const CONSOLE: &str = "vltava.http.listener=127.0.0.1:HTTP\nvltava.http.page=true\n";
 
-fn create(node: &Node, header: &str) -> String {
-    eventually("the console is there", || {
-        node.get("/", "*/*").is_some_and(|(status, _)| status == 200)
-    });
-    let (mut stream, mut response) =
-        (TcpStream::connect(("127.0.0.1", node.http)).unwrap(), String::new());
-    let head = format!("POST /do/create-topic HTTP/1.1\r\nHost: localhost\r\n{header}\r\n");
-    stream.write_all((head + "Content-Length: 16\r\n\r\ntopic=t&step=run").as_bytes()).unwrap();
-    stream.read_to_string(&mut response).unwrap();
-    response
+fn create(node: &Node) -> Form {
+    Form::open(node, "create-topic", "topic=t")
 }
 
 #[test]
 fn writes_need_the_switch_the_same_site_and_an_identity() {
-    let (writes, own) =
-        (format!("{CONSOLE}vltava.http.page.writes=true\n"), "Origin: http://localhost");
-    assert!(create(&Node::alone(CONSOLE), own).contains("The console is read-only"));
-    let open =
-        format!("{writes}{AUTHORIZER}super.users=User:ANONYMOUS\nvltava.http.page.anonymous=all\n");
-    assert!(create(&Node::alone(&open), own).contains("changes need a sign-in"));
-    let node = Node::alone(&writes);
+    let node = Node::alone(CONSOLE);
+    create(&node).assert_shows(&node, "The console is read-only");
+    drop(node);
+    let node = Node::alone(&format!(
+        "{WRITABLE}{AUTHORIZER}super.users=User:ANONYMOUS\nvltava.http.page.anonymous=all\n"
+    ));
+    create(&node).assert_shows(&node, "changes need a sign-in");
+    drop(node);
+    let node = Node::alone(WRITABLE);
     for header in ["Origin: http://localhost:81", "Origin: null", "Sec-Fetch-Site: same-site"] {
-        assert!(create(&node, header).contains("from another site"), "{header}");
+        assert!(create(&node).post(&node, header).contains("from another site"), "{header}");
     }
     node.get("/do/create-topic?topic=t&step=run", "*/*").unwrap();
-    assert!(create(&node, own).contains("Created topic t."));
+    create(&node).assert_shows(&node, "Created topic t.");
 }
 
 #[tokio::test]

@@ -2,8 +2,10 @@
 
 mod apply;
 mod console;
+mod forms;
 mod policies;
 mod profiles;
+mod pruning;
 
 use std::process::Command;
 

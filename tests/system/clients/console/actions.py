@@ -97,6 +97,8 @@ def records(s: Session) -> None:
     s.act("topics", "create-topic", {"topic": "orders", "partitions": "2", "configs": "segment.ms=70000"}, "Created topic")
     s.act("topic?name=orders", "produce", {"key": TEXT, "value": f"{TEXT}\nline", "headers": f"h={TEXT}", "partition": "0"},
           "Produced offset 0 of orders-0")
+    s.browser.call("POST", "/refresh", {})
+    s.visit.sees("produce-reloaded", "Produced offset 0 of orders-0")
     s.shows("produced", f"{TEXT}\nline")
     s.act("schemas", "register-schema", {"subject": "orders-value", "schema": SCHEMA}, "Schema 1 is registered")
     s.act("topic?name=orders", "produce", {"value": '{"note": "tea"}', "value-format": "schema", "partition": "0"}, "offset 1")
