@@ -268,6 +268,10 @@ fn metadata_counts_by_its_memory_and_not_by_its_text() {
     let mut log = Log { bytes_max: Some(4 * metadata.len()), ..Log::default() };
     log.expect(&[
         ("PUT /config/a", &format!("{{'defaultMetadata':{metadata}}}"), "42209"),
-        ("POST /subjects/a/versions", &format!("{{'schema':'[]','metadata':{metadata}}}"), "42209"),
+        (
+            "POST /subjects/a/versions",
+            &format!(r"{{'schema':'\'int\'','metadata':{metadata}}}"),
+            "42209",
+        ),
     ]);
 }
