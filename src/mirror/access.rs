@@ -2,6 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::{
+    configs::Values,
+    lineage::Lineage,
+    policies,
+    view::{Gap, View},
+};
 use crate::{
     admin::configs::own_source,
     admin::{Admin, AdminError, configs::Kind},
@@ -18,26 +24,85 @@ pub type Clients = BTreeMap<String, Option<String>>;
 /// Quotas by clients and key.
 pub type Quotas = BTreeMap<(Clients, String), f64>;
 
-/// What the source had: what is gone there since is taken away here, and nothing else is.
+/// What the source had: what was deleted there since is deleted here, and nothing else is.
 #[derive(Debug, Default)]
-pub struct Access {
+pub(crate) struct Access {
     rules: Rules,
     quotas: Quotas,
+    policies: Values,
+    /// Of the metadata that the above were last read from.
+    lineage: Lineage,
+    /// The source has not responded at some time since.
+    was_away: bool,
 }
 
 impl Access {
-    /// Adds the rules that are new there, and removes those that are gone there.
-    pub async fn copy_rules(
+    /// The source does not respond, so it may be losing its metadata.
+    pub(crate) const fn note_outage(&mut self) {
+        self.was_away = true;
+    }
+
+    /// Copies ACLs, quotas and policies. Returns a line for each kind that failed.
+    pub(crate) async fn copy(
         &mut self,
-        source: &mut Admin,
+        source: &mut View<'_>,
         here: &mut Admin,
-    ) -> Result<(), AdminError> {
-        let mut there = Rules::new();
-        match acls::describe(source, None, &mut there).await {
-            // A cluster without an authorizer has no rules.
-            Err(e) if e.code() == Some(ErrorCode::SecurityDisabled) => return Ok(()),
-            told => told?,
+        is_promoting: bool,
+        gaps: &mut Vec<Gap>,
+    ) -> Result<Vec<String>, AdminError> {
+        let mut rules = Rules::new();
+        let described = acls::describe(source.client(), None, &mut rules).await;
+        let limits = quotas(source.client()).await;
+        let guards = policies::read(source, gaps).await;
+
+        // What the source has lost is forgotten, and so stays here. `promote` reports it. Metadata
+        // that was rebuilt by hand can have the old ids and epochs, but it has no ACLs.
+        let now = Lineage::of(&source.confirm().await?);
+        let is_blank = self.was_away && rules.is_empty() && !self.rules.is_empty();
+        if is_blank || !self.lineage.continues_in(&now) {
+            *self = Self::default();
         }
+        self.lineage = Lineage::of(&source.metadata());
+        self.was_away = false;
+
+        let rules = match described {
+            Ok(()) => self.copy_rules(rules, here).await,
+            // A cluster without an authorizer has no rules.
+            Err(e) if e.code() == Some(ErrorCode::SecurityDisabled) => Ok(()),
+            Err(e) => Err(e),
+        };
+        let limits = async { self.copy_quotas(limits?, here).await }.await;
+        let guards = async { self.copy_policies(guards?, here, is_promoting).await }.await;
+
+        let failure = |(what, done): (&str, Result<(), AdminError>)| {
+            done.err().map(|e| format!("failed to copy {what}: {e}"))
+        };
+        let all = [("ACLs", rules), ("quotas", limits), ("policies", guards)];
+        Ok(all.into_iter().filter_map(failure).collect())
+    }
+
+    async fn copy_policies(
+        &mut self,
+        there: Values,
+        here: &mut Admin,
+        is_promoting: bool,
+    ) -> Result<(), AdminError> {
+        if there == self.policies && (there.is_empty() || !is_promoting) {
+            return Ok(());
+        }
+
+        // A broker that is down here gets the cluster-wide value when it returns.
+        let known = policies::read(&mut View::of_copy(here).await?, &mut Vec::new()).await?;
+        let changes = policies::changes(&self.policies, &there, &known, is_promoting);
+        if !changes.is_empty() {
+            here.alter_configs(Kind::Broker, [(String::new(), changes)]).await?;
+        }
+        self.policies = there;
+        Ok(())
+    }
+
+    /// Adds the rules that are new `there`, and removes those that are gone there.
+    async fn copy_rules(&mut self, there: Rules, here: &mut Admin) -> Result<(), AdminError> {
         if there.is_empty() && self.rules.is_empty() {
             return Ok(());
         }
@@ -51,12 +116,7 @@ impl Access {
     }
 
     /// The same with quotas.
-    pub async fn copy_quotas(
-        &mut self,
-        source: &mut Admin,
-        here: &mut Admin,
-    ) -> Result<(), AdminError> {
-        let there = quotas(source).await?;
+    async fn copy_quotas(&mut self, there: Quotas, here: &mut Admin) -> Result<(), AdminError> {
         let known = if there == self.quotas { return Ok(()) } else { quotas(here).await? };
         let entries = changes(&self.quotas, &there, &known);
         if !entries.is_empty() {
@@ -91,10 +151,13 @@ pub async fn resource_configs(
 }
 
 /// Sets here the configs that groups and client metrics subscriptions have at the source.
-pub async fn copy_resource_configs(source: &mut Admin, here: &mut Admin) -> Result<(), AdminError> {
+pub(crate) async fn copy_resource_configs(
+    source: &mut View<'_>,
+    here: &mut Admin,
+) -> Result<(), AdminError> {
     for kind in [Kind::Group, Kind::ClientMetrics] {
         let (there, known) =
-            (resource_configs(source, kind).await?, resource_configs(here, kind).await?);
+            (resource_configs(source.client(), kind).await?, resource_configs(here, kind).await?);
         let mut changes: BTreeMap<String, Vec<_>> = BTreeMap::new();
         for ((name, key), value) in
             there.into_iter().filter(|(at, value)| known.get(at) != Some(value))

@@ -69,8 +69,13 @@ pub(super) async fn defaults(
     here: &mut Admin,
     known: &MetadataResponse,
 ) -> Result<Values, AdminError> {
+    common_defaults(&of_brokers(here, known).await?)
+}
+
+/// The same, of brokers whose configs were read.
+pub(super) fn common_defaults(brokers: &Brokers) -> Result<Values, AdminError> {
     let mut common: Option<Values> = None;
-    for entries in of_brokers(here, known).await?.values() {
+    for entries in brokers.values() {
         let own = topic_defaults(entries)?;
         let common = common.get_or_insert_with(|| own.clone());
         common.retain(|key, value| own.get(key) == Some(value));

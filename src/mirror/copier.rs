@@ -15,9 +15,11 @@ use super::{
     holders,
     plan::{self, NewTopic},
     promotion::Promotion,
-    source,
-    state::{self, answered},
+    remote::{self, Remote, SourceError},
+    replicas, schemas, source,
+    state::{self, SOURCE_ID, STOPPED, UNSEEN, answered},
     transactions::Origins,
+    view::{Gap, View},
 };
 use crate::{
     admin::partitions::Offsets,
@@ -53,7 +55,17 @@ const TIMEOUT_MS: i32 = 30_000;
 /// Carries a mirror out, round by round.
 #[derive(Debug)]
 pub struct Copier {
-    source: Admin,
+    source: Remote,
+    /// The value of `SOURCE_ID`.
+    pinned: Option<String>,
+    /// The cluster id that was found at the source, while it cannot be stored.
+    adopted: Option<String>,
+    progress: Progress,
+}
+
+/// What a [`Copier`] remembers of this cluster, and does to it.
+#[derive(Debug)]
+struct Progress {
     here: Admin,
     topics: TopicPattern,
     rounds: u64,
@@ -69,6 +81,14 @@ pub struct Copier {
     awaited: Option<[Offsets; 2]>,
     /// The value of `LATE`, once it is known.
     left_out: Option<String>,
+    /// What the last look at the topics could not see.
+    topic_gaps: Vec<Gap>,
+    /// The same for the groups.
+    group_gaps: Vec<Gap>,
+    /// Why schema ids would be given out twice.
+    schema_collision: Option<String>,
+    /// How often replicas could not be added.
+    replica_failures: usize,
 }
 
 /// What people should know of a round, a line each.
@@ -81,8 +101,7 @@ impl Copier {
     /// One line: the client's properties or the pattern do not do.
     pub fn new(mirror: &Mirror, servers: String, credentials: Credentials) -> Result<Self, String> {
         let open = || {
-            Ok::<_, AdminError>(Self {
-                source: source::client(mirror)?.0,
+            let progress = Progress {
                 here: source::here(servers, credentials)?,
                 topics: pattern(&mirror.topics)?,
                 rounds: 0,
@@ -94,6 +113,16 @@ impl Copier {
                 complete: Offsets::new(),
                 awaited: None,
                 left_out: None,
+                topic_gaps: Vec::new(),
+                group_gaps: Vec::new(),
+                schema_collision: None,
+                replica_failures: 0,
+            };
+            Ok::<_, AdminError>(Self {
+                source: Remote::new(source::client(mirror)?.0),
+                pinned: None,
+                adopted: None,
+                progress,
             })
         };
         open().map_err(|e| e.to_string())
@@ -106,13 +135,65 @@ impl Copier {
     /// One line: the next round tries again.
     pub async fn round(&mut self, promoting: bool) -> Result<Vec<String>, String> {
         let mut notes = Notes::new();
-        let done = self.copy(promoting, &mut notes).await;
-        self.rounds += 1;
-        done.map(|()| notes).map_err(|e| e.to_string())
+        let done = Box::pin(self.copy(promoting, &mut notes)).await;
+        self.progress.rounds += 1;
+        let Err(error) = done else { return Ok(notes) };
+
+        let why = error.to_string();
+        let progress = &mut self.progress;
+        let mut told = Ok(());
+        if matches!(error, SourceError::Replaced(_)) {
+            told = progress.publish_left_out(vec![format!("{STOPPED}{why}")]).await;
+        } else if promoting {
+            told = progress.promotion.wait(&mut progress.here, &why).await;
+        }
+        Err(match told {
+            Ok(()) => why,
+            Err(e) => format!("{why}; failed to store that for vltava mirror: {e}"),
+        })
     }
 
-    /// Stores why topics are not mirrored, for `status` and for a `failover`,
-    /// which cannot ask the source.
+    /// The offsets below which every committed transaction is whole in the copy.
+    pub const fn complete(&self) -> &Offsets {
+        &self.progress.complete
+    }
+
+    async fn copy(&mut self, promoting: bool, notes: &mut Notes) -> Result<(), SourceError> {
+        let progress = &mut self.progress;
+        let promoting = promoting && !progress.promotion.expire(&mut progress.here).await?;
+        if !promoting {
+            progress.promotion = Promotion::default();
+        }
+
+        let source = self.source.view(self.pinned.as_deref().or(self.adopted.as_deref())).await;
+        let mut source = source.inspect_err(|_| progress.access.note_outage())?;
+        let here = progress.here.metadata(None).await?;
+        let copies = copies(&mut progress.here, &here).await?;
+
+        // A mirror that was just deleted must leave no key behind.
+        if self.pinned.is_none() && state::mirror(&mut progress.here).await?.is_some() {
+            let is_copy = |name: &String| copies.contains(name);
+            let copied = here.topics.iter().filter(|t| t.name.as_ref().is_some_and(is_copy));
+            let id = remote::adopt(&source.metadata(), &copied.map(|t| t.topic_id).collect())?;
+            self.adopted = Some(id.clone());
+            // An older controller lets only a super user write it.
+            if let Err(e) = state::change(&mut progress.here, [(SOURCE_ID, Some(id))]).await {
+                notes.push(format!("failed to set {SOURCE_ID}: {e}"));
+            }
+        }
+
+        Ok(progress.copy(&mut source, &here, copies, promoting, notes).await?)
+    }
+}
+
+/// Gives `copier` the value of `SOURCE_ID` for its next round.
+pub fn pin(copier: &mut Copier, id: Option<String>) {
+    copier.pinned = id;
+}
+
+impl Progress {
+    /// Stores what is not mirrored and why, for `status` and for a `failover`, which cannot ask the
+    /// source.
     async fn publish_left_out(&mut self, left_out: Notes) -> Result<(), AdminError> {
         let lines = state::report(left_out.into_iter());
         let stored = match self.left_out.take() {
@@ -127,17 +208,31 @@ impl Copier {
         Ok(())
     }
 
-    async fn copy(&mut self, promoting: bool, notes: &mut Notes) -> Result<(), AdminError> {
-        let there = self.source.metadata(None).await?;
-        let here = self.here.metadata(None).await?;
-        let copies = copies(&mut self.here, &here).await?;
-        let plan = plan::plan(&there, &here, &copies, &plan::select(&there, &self.topics)?);
+    /// What the last looks at the source have found missing, beside whole topics.
+    fn shortfalls(&self) -> Notes {
+        let unseen = self.topic_gaps.iter().chain(&self.group_gaps).filter_map(|gap| match gap {
+            Gap::Failure(line) => Some(format!("{UNSEEN}{line}")),
+            Gap::Unchecked(_) => None,
+        });
+        unseen.chain(self.schema_collision.clone()).collect()
+    }
+
+    async fn copy(
+        &mut self,
+        source: &mut View<'_>,
+        here: &MetadataResponse,
+        mut copies: BTreeSet<String>,
+        promoting: bool,
+        notes: &mut Notes,
+    ) -> Result<(), AdminError> {
+        let there = source.metadata();
+        let plan = plan::plan(&there, here, &copies, &plan::select(&there, &self.topics)?);
         let mut left_out = Notes::new();
-        left_out.extend(plan.others.iter().map(|name| {
-            format!(
-                "topic {name} is not mirrored: it exists here with different data; delete it here"
-            )
-        }));
+        left_out.extend(
+            plan.others
+                .iter()
+                .map(|name| format!("topic {name} {}", plan::conflict(copies.contains(name)))),
+        );
         left_out.extend(
             plan.without_id
                 .iter()
@@ -146,46 +241,51 @@ impl Copier {
         self.freshness.retain(&there.topics.iter().filter_map(|t| t.name.clone()).collect());
         let is_news = !plan.create.is_empty() || !plan.grow.is_empty();
         for topics in plan::portions(plan.create) {
-            self.create(topics, (&there, &here), &mut left_out).await?;
+            self.create(topics, source, here, &mut left_out).await?;
         }
+        left_out.extend(self.shortfalls());
         notes.extend_from_slice(&left_out);
         self.publish_left_out(left_out).await?;
         if !plan.grow.is_empty() {
             self.grow(plan.grow, notes).await?;
         }
+
+        copies.retain(|name| !plan.others.contains(name));
         if is_news || promoting || self.rounds.is_multiple_of(SETTINGS_EVERY) {
-            if let Err(e) = self.settings(&there, notes).await {
+            self.topic_gaps.clear();
+            if let Err(e) = self.settings(source, notes).await {
                 notes.push(format!("failed to copy topic configs: {e}"));
             }
-            if let Err(e) = self.access.copy_rules(&mut self.source, &mut self.here).await {
-                notes.push(format!("failed to copy ACLs: {e}"));
-            }
-            if let Err(e) = self.access.copy_quotas(&mut self.source, &mut self.here).await {
-                notes.push(format!("failed to copy quotas: {e}"));
-            }
-            if let Err(e) = copy_resource_configs(&mut self.source, &mut self.here).await {
+            let gaps = &mut self.topic_gaps;
+            notes.extend(self.access.copy(source, &mut self.here, promoting, gaps).await?);
+            if let Err(e) = copy_resource_configs(source, &mut self.here).await {
                 notes.push(format!("failed to copy group configs: {e}"));
             }
+            let failures = self.replica_failures;
+            if let Err(e) =
+                replicas::add_missing(source, &mut self.here, here, &copies, failures).await
+            {
+                self.replica_failures += 1;
+                notes.push(format!("failed to add the replicas that the source has: {e}"));
+            }
         }
-        let mut copies = copies;
-        copies.retain(|name| !plan.others.contains(name));
-        let partitions = &partitions(&there, &copies) & &partitions(&here, &copies);
-        if !promoting {
-            self.promotion = Promotion::default();
-        }
-        let is_whole = promoting
-            && self.promotion.is_ready(&mut self.source, &mut self.here, &partitions).await?;
-        self.follow_compacted((&there, &here), &partitions, notes).await?;
+
+        let partitions = &partitions(&there, &copies) & &partitions(here, &copies);
+        let is_whole =
+            promoting && self.promotion.is_ready(source, &mut self.here, &partitions).await?;
+        self.follow_compacted(source, here, &partitions, notes).await?;
         if is_whole || is_news || self.rounds.is_multiple_of(GROUPS_ANEW) {
             // Offsets of idle groups expire here, as nobody commits them again. Those of a
             // topic that is copied again went with the first copy.
             self.groups = Groups::default();
         }
         if is_whole || self.rounds.is_multiple_of(GROUPS_EVERY) {
-            self.groups.copy(&mut self.source, &mut self.here, &partitions).await?;
+            self.group_gaps.clear();
+            self.groups.copy(source, &mut self.here, &partitions, &mut self.group_gaps).await?;
         }
         if is_whole {
-            let (source, here, begun_ms) = (&mut self.source, &mut self.here, now_ms());
+            let here = &mut self.here;
+            let begun_ms = now_ms();
             let effort = self.promotion.effort(here, &self.freshness).await?;
             let found = compare(source, here, &self.topics, &effort, &mut self.auditor).await?;
             let ends = self.promotion.ends();
@@ -194,29 +294,26 @@ impl Copier {
             }
             self.promotion.conclude(source, here, found).await?;
         } else if !is_news && self.rounds.is_multiple_of(GROUPS_EVERY) {
-            self.note_progress(&partitions).await?;
+            self.note_progress(source, &partitions).await?;
         }
         Ok(())
-    }
-
-    /// The offsets below which every committed transaction is whole in the copy.
-    pub const fn complete(&self) -> &Offsets {
-        &self.complete
     }
 
     /// Records how long the copies of compacted topics are behind.
     async fn follow_compacted(
         &mut self,
-        (there, here): (&MetadataResponse, &MetadataResponse),
+        source: &mut View<'_>,
+        here: &MetadataResponse,
         copied: &BTreeSet<TopicPartition>,
         notes: &mut Notes,
     ) -> Result<(), AdminError> {
+        let there = &*source.metadata();
         let mut topics: BTreeSet<_> = copied.iter().map(|tp| tp.topic.clone()).collect();
         topics.retain(|topic| self.freshness.follows(topic));
         let (all, from_ms) = (partitions(there, &topics), now_ms());
         // Partitions without a leader would hold up the round until the request times out.
         let led = |cluster| leaders(cluster, &all).into_values().flatten().collect();
-        let mut source = answered(self.source.offsets(&led(there), LATEST).await?);
+        let mut source = answered(source.client().offsets(&led(there), LATEST).await?);
         let own = answered(self.here.offsets(&led(here), LATEST).await?);
         let unknown = all.iter().filter(|tp| !source.contains_key(tp));
         let unknown: BTreeSet<_> = unknown.map(|tp| &tp.topic).collect();
@@ -239,7 +336,11 @@ impl Copier {
         Ok(())
     }
 
-    async fn note_progress(&mut self, all: &BTreeSet<TopicPartition>) -> Result<(), AdminError> {
+    async fn note_progress(
+        &mut self,
+        source: &mut View<'_>,
+        all: &BTreeSet<TopicPartition>,
+    ) -> Result<(), AdminError> {
         let own = answered(self.here.offsets(all, LATEST).await?);
         let has = |[_, ends]: &mut [Offsets; 2]| {
             ends.iter().all(|(tp, end)| own.get(tp).is_none_or(|own| own >= end))
@@ -251,8 +352,8 @@ impl Copier {
             self.complete = first;
         }
         if self.awaited.is_none() {
-            let first = answered(self.source.offsets(all, LATEST).await?);
-            let second = answered(self.source.offsets(all, LATEST).await?);
+            let first = answered(source.client().offsets(all, LATEST).await?);
+            let second = answered(source.client().offsets(all, LATEST).await?);
             self.awaited = (second.len() == all.len()).then_some([first, second]);
         }
         if let Some([first, _]) = self.awaited.take_if(has) {
@@ -265,17 +366,20 @@ impl Copier {
     async fn create(
         &mut self,
         mut new: Vec<NewTopic>,
-        (there, here): (&MetadataResponse, &MetadataResponse),
+        source: &mut View<'_>,
+        here: &MetadataResponse,
         left_out: &mut Notes,
     ) -> Result<(), AdminError> {
-        let (brokers, usual) = (here.brokers.len(), self.usual_replicas(here).await?);
-        let producer_id = self.newest_producer_id().await?;
+        let brokers = replicas::registered_brokers(&mut self.here).await?;
+        let usual = self.usual_replicas(here).await?;
+        let producer_id = Self::newest_producer_id(source).await?;
         let defaults = configs::defaults(&mut self.here, here).await?;
         let names = new.iter().map(|t| t.name.clone()).collect();
-        let there = match holders::describe(&mut self.source, there, &names).await {
+        let there = match source.topic_configs(&names).await {
             // The records are worth having. `settings` reports this, and `promote` fails on it.
             Err(e) if e.code() == Some(ErrorCode::TopicAuthorizationFailed) => BTreeMap::new(),
-            there => there?,
+            // `settings` follows in this round, and notes the same gaps.
+            there => there?.noting(&mut Vec::new()),
         };
         // Without a holder there are no records to fetch yet, and the configs would be guesses.
         new.retain(|t| there.get(&t.name).is_none_or(|topic| !topic.by_broker.is_empty()));
@@ -328,13 +432,13 @@ impl Copier {
     }
 
     /// A producer id that the source gave out just now; 0 if it gives this client none.
-    async fn newest_producer_id(&mut self) -> Result<i64, AdminError> {
+    async fn newest_producer_id(source: &mut View<'_>) -> Result<i64, AdminError> {
         let request = InitProducerIdRequest {
             transactional_id: None,
             transaction_timeout_ms: i32::MAX,
             ..Default::default()
         };
-        let answer = self.source.ask(&request, |r| r.error_code).await?;
+        let answer = source.client().ask(&request, |r| r.error_code).await?;
         Ok(answer.producer_id.max(0))
     }
 
@@ -361,9 +465,10 @@ impl Copier {
     /// Gives copies the settings that their topics have there.
     async fn settings(
         &mut self,
-        there: &MetadataResponse,
+        source: &mut View<'_>,
         notes: &mut Notes,
     ) -> Result<(), AdminError> {
+        let there = source.metadata();
         let here = self.here.metadata(None).await?;
         let copies = copies(&mut self.here, &here).await?;
         let ids: BTreeSet<_> = here.topics.iter().map(|t| t.topic_id).collect();
@@ -376,15 +481,29 @@ impl Copier {
         if names.is_empty() {
             return Ok(());
         }
-        let defaults = configs::defaults(&mut self.here, &here).await?;
+
+        let brokers = configs::of_brokers(&mut self.here, &here).await?;
+        let defaults = configs::common_defaults(&brokers)?;
         let own = configs::describe(&mut self.here, &names).await?;
         let names = names.into_iter().collect();
-        for (name, topic) in holders::describe(&mut self.source, there, &names).await? {
+        let described = source.topic_configs(&names).await?.noting(&mut self.topic_gaps);
+
+        // `promote` reports it if the mirror's user may not read the configs of the cluster.
+        let theirs = source.broker_configs().await.map(|seen| seen.noting(&mut Vec::new()));
+        let theirs = theirs.unwrap_or_default();
+        self.schema_collision =
+            schemas::collision(theirs.values(), brokers.values(), &there, &names);
+        let is_held = source.client().holds_deletion().await.unwrap_or(false);
+        source.confirm().await?;
+
+        for (name, topic) in described {
             let own = own.get(&name).map_or(&[][..], Vec::as_slice);
             let stored = holders::value(own, CAUGHT_UP);
             self.freshness.configure(&name, stored, topic.tombstone_retention_ms());
             let Some(entries) = topic.merged(own) else { continue };
-            let changes = Wanted::new(&entries, &defaults).changes(own);
+            let mut changes = Wanted::new(&entries, &defaults).changes(own);
+            // A recovery sets the hold, and may have lost configs such as `cleanup.policy`.
+            changes.retain(|(_, value)| value.is_some() || !is_held);
             // One at a time: a value that is none here must not keep the others away.
             for change in changes {
                 let key = change.0.clone();

@@ -1,12 +1,13 @@
 //! `promote --fence`: topic configs that make the source reject every record. Unlike an ACL they need no
 //! authorizer, and hold for super users too. Uses `admin`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     configs::{self, Values},
     copier::copies,
-    holders,
+    remote::Remote,
+    schemas,
 };
 use crate::{
     admin::{
@@ -44,11 +45,27 @@ impl Fence {
 
     /// Fences the source of each copy. After an error, [`Fence::lift`] undoes what was done.
     pub async fn set(&mut self, here: &mut Admin) -> Result<(), AdminError> {
-        let (known, there) = (here.metadata(None).await?, self.source.metadata(None).await?);
+        // Topic ids tell below whether it is the source.
+        let mut remote = Remote::new(self.source.manager());
+        let view = remote.view(None).await;
+        let mut view = view.map_err(|e| AdminError::usage(e.to_string()))?;
+
+        let there = view.metadata();
+        let known = here.metadata(None).await?;
         let copies = copies(here, &known).await?;
-        let names = there.topics.iter().filter_map(|t| t.name.clone());
-        let names = names.filter(|name| copies.contains(name)).collect();
-        let described = holders::describe(&mut self.source, &there, &names).await?;
+        let ids: BTreeSet<_> = known.topics.iter().map(|t| t.topic_id).collect();
+        let shared = there.topics.iter().filter(|t| ids.contains(&t.topic_id));
+        let mut names: BTreeSet<_> = shared.filter_map(|t| t.name.clone()).collect();
+        names.retain(|name| copies.contains(name));
+
+        // The topics that stay at the source still need its schema registry.
+        let mut all = there.topics.iter().filter_map(|t| t.name.as_ref());
+        if all.any(|name| !name.starts_with("__") && !names.contains(name)) {
+            names.remove(&schemas::topic_of(here).await);
+        }
+
+        // The promotion reports the gaps.
+        let described = view.topic_configs(&names).await?.noting(&mut Vec::new());
         let own = configs::describe(here, &names.into_iter().collect::<Vec<_>>()).await?;
         for (name, topic) in described {
             let merged = topic.merged(own.get(&name).map_or(&[], Vec::as_slice));

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::view::{Gap, View};
 use crate::{
     admin::partitions::{Offsets, found},
     admin::share_groups::{alter, starts},
     admin::{
         Admin, AdminError,
-        groups::Committed,
+        groups::{Committed, StableOffsets},
         partitions::{LATEST, TopicPartition},
     },
     wire::api::groups::ListedGroup,
@@ -23,18 +24,19 @@ impl Groups {
     /// Commits what is new of the groups' offsets in `partitions`, for groups without members here.
     pub(super) async fn copy(
         &mut self,
-        source: &mut Admin,
+        source: &mut View<'_>,
         here: &mut Admin,
         partitions: &BTreeSet<TopicPartition>,
+        gaps: &mut Vec<Gap>,
     ) -> Result<(), AdminError> {
-        let groups = source.groups(&[], &[]).await?;
+        let groups = source.groups().await?.noting(gaps);
         if groups.is_empty() || partitions.is_empty() {
             return Ok(());
         }
         let ends = found(here.offsets(partitions, LATEST).await?)?;
-        for group in groups {
+        for group in groups.into_values() {
             let id = &group.group_id;
-            let wanted = match positions(source, &group).await {
+            let wanted = match positions(source.client(), &group).await {
                 Ok(positions) => within(positions, &ends),
                 // One group must not hold up the others. `promote` reports it.
                 Err(AdminError::Refused { .. } | AdminError::Unsupported(_)) => continue,
@@ -76,6 +78,17 @@ pub(super) async fn positions(
     Ok(begun
         .map(|(tp, start)| (tp, Committed { offset: start.start_offset, ..Committed::default() }))
         .collect())
+}
+
+/// [`positions`], and those that an open transaction may still move.
+pub(super) async fn stable_positions(
+    admin: &mut Admin,
+    group: &ListedGroup,
+) -> Result<StableOffsets, AdminError> {
+    if !is_share(group) {
+        return admin.stable_offsets(&group.group_id).await;
+    }
+    Ok(StableOffsets { committed: positions(admin, group).await?, pending: BTreeSet::new() })
 }
 
 fn owned((tp, at): (&TopicPartition, &Committed)) -> (TopicPartition, Committed) {

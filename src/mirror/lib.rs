@@ -1,10 +1,14 @@
 //! What brokers do for a mirror, apart from fetching its records.
 //!
+//! * [`remote`]: the connection to the source, pinned to its cluster id. [`view`]: every read of it,
+//!   with what could not be seen. [`lineage`] notices a source that has lost its metadata.
 //! * [`source`]: who leads what there, for the brokers that read it.
 //! * [`copier`]: all but the records, for the one broker that looks after it. [`plan`] says what is
 //!   missing of topics, [`configs`] of their configs; [`groups`] copies offsets, [`access`] rules and quotas.
 //!   [`holders`] asks the brokers that have a topic; [`freshness`] notices a copy that missed tombstones.
+//!   [`policies`], [`replicas`] and [`schemas`] carry over what guards the topics and their records.
 //! * [`promotion`]: when a planned switch may happen, by [`compare`]. [`fence`] stops the source's producers.
+//!   [`durability`] syncs the copy.
 //! * [`ending`]: how a copy becomes a cluster of its own. [`transactions`] ends what is open.
 //! * [`watch`]: what remains to do afterwards.
 //! * [`state`]: its state in the brokers' configs.
@@ -33,25 +37,33 @@ pub mod access;
 mod compare;
 mod configs;
 pub mod copier;
+pub mod durability;
 mod ending;
 pub mod fence;
 pub mod freshness;
 mod groups;
 mod holders;
+mod lineage;
 mod outcome;
 pub mod plan;
+mod policies;
 pub mod promotion;
 mod reads;
+mod remote;
+mod replicas;
+pub mod schemas;
 pub mod source;
 pub mod state;
 mod transactions;
-mod watch;
+mod view;
+pub mod watch;
 
 use vltava_client::{admin, base, config, net, os, record, wire};
 
 pub use self::{
     copier::Copier,
     ending::Ending,
+    remote::SourceError,
     source::{Leaders, Source},
     watch::Watch,
 };

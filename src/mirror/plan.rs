@@ -35,6 +35,16 @@ pub struct Plan {
     pub without_id: Vec<String>,
 }
 
+/// Why a topic of [`Plan::others`] is not mirrored, after its name.
+pub const fn conflict(is_copy: bool) -> &'static str {
+    if is_copy {
+        "is not mirrored: the source now has another topic of that name, and this may be the last \
+         copy of the earlier one. It gives way only if it is deleted here"
+    } else {
+        "is not mirrored: it exists here with different data; delete it here"
+    }
+}
+
 /// Whether both are the same cluster. Those that come up from one container image may have one id.
 pub fn is_one_cluster(a: &MetadataResponse, b: &MetadataResponse) -> bool {
     let places = |m: &MetadataResponse| -> BTreeSet<(String, i32)> {

@@ -13,13 +13,11 @@ use super::{
     compare::{Comparison, Effort},
     freshness::Freshness,
     reads, state,
+    view::{Ends, Gap, View},
 };
 use crate::{
     admin::partitions::{Offsets, found},
-    admin::{
-        Admin, AdminError,
-        partitions::{LATEST, TopicPartition},
-    },
+    admin::{Admin, AdminError, partitions::TopicPartition},
     base::ports::Clock as _,
     config::mirror::{PROMOTE, REPORT, STAGE, Stage},
     os::OsClock,
@@ -81,7 +79,9 @@ impl Traffic {
 #[derive(Debug, Default)]
 pub struct Promotion {
     /// The end offsets at the source, and since when they are the same.
-    seen: Option<(Offsets, Instant)>,
+    seen: Option<(Ends, Instant)>,
+    /// What the source has beyond them.
+    gaps: Vec<Gap>,
     /// The differences of the last round: one that passes at once is replication lag.
     differences: Vec<String>,
     notes: Vec<String>,
@@ -117,44 +117,59 @@ async fn traffic(
 }
 
 impl Promotion {
-    /// Whether no record is missing, no transaction is open, and no producer seems to run.
-    pub async fn is_ready(
-        &mut self,
-        source: &mut Admin,
-        here: &mut Admin,
-        all: &BTreeSet<TopicPartition>,
-    ) -> Result<bool, AdminError> {
-        let (options, reported) = options(here).await?;
+    /// Gives up an attempt whose command is gone. Returns whether it has.
+    pub(crate) async fn expire(&mut self, here: &mut Admin) -> Result<bool, AdminError> {
+        let (options, _) = options(here).await?;
         let known = self.attempt.filter(|(begun_ms, _)| *begun_ms == options.begun_ms);
         let (_, since) =
             *self.attempt.insert(known.unwrap_or_else(|| (options.begun_ms, Instant::now())));
-        if options
-            .timeout_seconds
-            .is_some_and(|s| since.elapsed().saturating_sub(GRACE).as_secs() >= s)
-        {
+
+        let waited = since.elapsed().saturating_sub(GRACE).as_secs();
+        let is_over = options.timeout_seconds.is_some_and(|timeout| waited >= timeout);
+        if is_over {
             state::change(here, [(STAGE, Some(Stage::Copying.text().to_owned()))]).await?;
-            return Ok(false);
         }
+        Ok(is_over)
+    }
+
+    /// Whether no record is missing, no transaction is open, and no producer seems to run.
+    pub(crate) async fn is_ready(
+        &mut self,
+        source: &mut View<'_>,
+        here: &mut Admin,
+        all: &BTreeSet<TopicPartition>,
+    ) -> Result<bool, AdminError> {
+        let (options, _) = options(here).await?;
         let Some(why) = self.obstacle(source, here, all, &options).await? else { return Ok(true) };
+        self.wait(here, &why).await?;
+        Ok(false)
+    }
+
+    /// Tells the command `why` there is no verdict yet.
+    pub(crate) async fn wait(&mut self, here: &mut Admin, why: &str) -> Result<(), AdminError> {
         self.differences.clear();
-        let report = format!("{WAITING}{why}");
-        if report != reported {
+        let report = state::report([format!("{WAITING}{why}")].into_iter());
+        let set = state::settings(here).await?;
+        let is_awaited = set.get(STAGE).is_some_and(|stage| stage == Stage::Promoting.text());
+        if is_awaited && set.get(REPORT) != Some(&report) {
             state::change(here, [(REPORT, Some(report))]).await?;
         }
-        Ok(false)
+        Ok(())
     }
 
     async fn obstacle(
         &mut self,
-        source: &mut Admin,
+        source: &mut View<'_>,
         here: &mut Admin,
         all: &BTreeSet<TopicPartition>,
         options: &Options,
     ) -> Result<Option<String>, AdminError> {
-        let ends = found(source.offsets(all, LATEST).await?)?;
+        self.gaps.clear();
+        let ends = source.ends(all).await?.noting(&mut self.gaps);
         let known = self.seen.take().filter(|(before, _)| *before == ends);
         let is_new = known.is_none();
         let (ends, since) = self.seen.insert(known.unwrap_or_else(|| (ends, Instant::now())));
+        let ends = &ends.high_watermarks;
         let stable = found(here.stable_ends(all).await?)?;
         if let Some((tp, end)) = ends.iter().find(|(tp, end)| stable.get(*tp) != Some(*end)) {
             // While producers write, the copy can pass an end that was read a moment ago.
@@ -207,7 +222,7 @@ impl Promotion {
 
     /// The end offsets that both sides have, once [`Self::is_ready`].
     pub(crate) fn ends(&self) -> Offsets {
-        self.seen.as_ref().map(|(ends, _)| ends.clone()).unwrap_or_default()
+        self.seen.as_ref().map(|(ends, _)| ends.high_watermarks.clone()).unwrap_or_default()
     }
 
     /// Which records this attempt has to compare.
@@ -229,10 +244,11 @@ impl Promotion {
     /// Reports the comparison, and ends the mirror if it allows that.
     pub(crate) async fn conclude(
         &mut self,
-        source: &mut Admin,
+        source: &mut View<'_>,
         here: &mut Admin,
-        found: Comparison,
+        mut found: Comparison,
     ) -> Result<(), AdminError> {
+        found.add_gaps(self.gaps.clone());
         let is_lasting = std::mem::replace(&mut self.differences, found.differences.clone())
             == found.differences;
         let Some((ends, _)) =
@@ -240,11 +256,14 @@ impl Promotion {
         else {
             return Ok(());
         };
-        // The comparison took time.
-        if state::answered(source.offsets(&ends.keys().cloned().collect(), LATEST).await?) != *ends
-        {
+
+        // The comparison took time. A list also misses what moved between two brokers meanwhile.
+        let all = ends.high_watermarks.keys().cloned().collect();
+        let now = source.ends(&all).await?.noting(&mut self.gaps);
+        if now != *ends || !source.is_current().await? {
             return Ok(());
         }
+
         let (options, reported) = options(here).await?;
         let differences = found.differences.iter().map(|line| format!("{DIFFERS}{line}"));
         let notes = found.notes.iter().chain(&self.notes).map(|line| format!("{NOTE}{line}"));

@@ -72,11 +72,28 @@ pub(super) async fn epoch_ends(
     admin: &mut Admin,
     epochs: &BTreeMap<TopicPartition, i32>,
 ) -> Result<Offsets, AdminError> {
+    ends_of_epochs(admin, epochs, false).await
+}
+
+/// The log end offsets of leaders whose current epochs are `epochs`; -1 where one does not tell. It
+/// fails if a leader has another epoch.
+pub(super) async fn log_ends(
+    admin: &mut Admin,
+    epochs: &BTreeMap<TopicPartition, i32>,
+) -> Result<Offsets, AdminError> {
+    ends_of_epochs(admin, epochs, true).await
+}
+
+async fn ends_of_epochs(
+    admin: &mut Admin,
+    epochs: &BTreeMap<TopicPartition, i32>,
+    are_current: bool,
+) -> Result<Offsets, AdminError> {
     let request = |asked: &BTreeSet<TopicPartition>| {
         let partition = |(partition, leader_epoch)| OffsetForLeaderPartition {
             partition,
             leader_epoch,
-            ..Default::default()
+            current_leader_epoch: if are_current { leader_epoch } else { -1 },
         };
         let asked = asked.iter().filter_map(|tp| Some((tp, *epochs.get(tp)?)));
         let topics = by_topic(asked).into_iter().map(|(name, list)| OffsetForLeaderTopic {

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use super::remote::{Remote, SourceError};
 use crate::{
     admin::{Admin, AdminError, Bootstrap, ClientProperties},
     base::{LeaderEpoch, NodeId, PartitionId, Uuid},
     config::{SecurityProtocol, mirror::Mirror},
     net::Credentials,
+    wire::api::metadata::MetadataResponseBroker,
 };
 
 /// How long one question may take, in milliseconds.
@@ -15,7 +17,7 @@ const PATIENCE_MS: u64 = 5_000;
 /// A client of the source.
 #[derive(Debug)]
 pub struct Source {
-    admin: Admin,
+    remote: Remote,
     credentials: Credentials,
 }
 
@@ -35,7 +37,7 @@ impl Source {
     /// One line: the client's properties do not do on this node, as where a file is not there.
     pub fn open(mirror: &Mirror) -> Result<Self, String> {
         let (admin, credentials) = client(mirror).map_err(|e| e.to_string())?;
-        Ok(Self { admin, credentials })
+        Ok(Self { remote: Remote::new(admin), credentials })
     }
 
     /// How to come in there.
@@ -49,19 +51,25 @@ impl Source {
     /// # Errors
     /// One line.
     pub async fn leaders(&mut self) -> Result<Leaders, String> {
-        let told = self.admin.metadata(None).await.map_err(|e| e.to_string())?;
-        let broker = |b: crate::wire::api::metadata::MetadataResponseBroker| {
-            Some((NodeId(b.node_id), b.host, u16::try_from(b.port).ok()?))
-        };
-        let mut partitions = BTreeMap::new();
-        for topic in told.topics.iter().filter(|t| !t.is_internal) {
-            for p in topic.partitions.iter().filter(|p| p.leader_id >= 0) {
-                let leader = (NodeId(p.leader_id), p.leader_epoch);
-                partitions.insert((topic.topic_id, p.partition_index), leader);
-            }
-        }
-        Ok(Leaders { brokers: told.brokers.into_iter().filter_map(broker).collect(), partitions })
+        leaders(self, None).await.map_err(|e| e.to_string())
     }
+}
+
+/// Asks who leads what, if the source has the cluster id `pinned`.
+pub async fn leaders(source: &mut Source, pinned: Option<&str>) -> Result<Leaders, SourceError> {
+    let told = source.remote.view(pinned).await?.metadata();
+
+    let broker = |b: &MetadataResponseBroker| {
+        Some((NodeId(b.node_id), b.host.clone(), u16::try_from(b.port).ok()?))
+    };
+    let mut partitions = BTreeMap::new();
+    for topic in told.topics.iter().filter(|t| !t.is_internal) {
+        for p in topic.partitions.iter().filter(|p| p.leader_id >= 0) {
+            let leader = (NodeId(p.leader_id), p.leader_epoch);
+            partitions.insert((topic.topic_id, p.partition_index), leader);
+        }
+    }
+    Ok(Leaders { brokers: told.brokers.iter().filter_map(broker).collect(), partitions })
 }
 
 /// The client properties for the source. They may not fall back to a JAAS file as those of tools do: the

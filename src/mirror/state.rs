@@ -11,6 +11,15 @@ use crate::{
     config::mirror::Mirror,
 };
 
+/// The brokers' key with the source's cluster id. Vltava 0.4.0 stores it and ignores it, since it
+/// resembles none of that version's keys. It also hides the value, so a broker takes that from its
+/// own metadata, and not from DescribeConfigs.
+pub const SOURCE_ID: &str = "vltava.mirror.source.cluster.id";
+/// Starts the line of `LATE` that says that another cluster has the source's address.
+pub const STOPPED: &str = "stopped: ";
+/// Starts a line of `LATE` about what a failure at the source hides.
+pub const UNSEEN: &str = "unseen: ";
+
 /// The longest report, in bytes: a config value holds 32767.
 const REPORT_BYTES_MAX: usize = 30_000;
 

@@ -4,15 +4,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
+    NAMED,
     copier::{origins, partitions, pattern},
-    named, plan, reads, source, state,
+    named, plan, reads,
+    remote::{Remote, SourceError},
+    source,
+    state::{self, SOURCE_ID},
     transactions::Transactions,
+    view::Ends,
 };
 use crate::{
     admin::{
         Admin, AdminError,
         configs::Kind,
-        partitions::{LATEST, TopicPartition, leaders},
+        partitions::{TopicPartition, leaders},
     },
     base::ports::Clock as _,
     config::mirror::{CLIENT, LATE, Mirror, SOURCE, STAGE, TOPICS, UNFINISHED, WATCH},
@@ -28,8 +33,15 @@ pub(super) const WATCH_MS: i64 = 24 * 60 * 60 * 1000;
 pub struct Watch {
     here: Admin,
     mirror: Mirror,
-    source: Option<Admin>,
+    source: Option<Remote>,
+    /// The value of `SOURCE_ID`.
+    pinned: Option<String>,
     is_finished: bool,
+}
+
+/// Gives `watch` the value of `SOURCE_ID` for its next round.
+pub fn pin(watch: &mut Watch, id: Option<String>) {
+    watch.pinned = id;
 }
 
 impl Watch {
@@ -39,7 +51,7 @@ impl Watch {
     /// One line: an address is invalid.
     pub fn new(mirror: &Mirror, servers: String, credentials: Credentials) -> Result<Self, String> {
         let here = source::here(servers, credentials).map_err(|e| e.to_string())?;
-        Ok(Self { here, mirror: mirror.clone(), source: None, is_finished: false })
+        Ok(Self { here, mirror: mirror.clone(), source: None, pinned: None, is_finished: false })
     }
 
     /// Does what is due, and returns what is new for the operator.
@@ -61,7 +73,7 @@ impl Watch {
             if set.contains_key(SOURCE) {
                 state::change(
                     &mut self.here,
-                    [SOURCE, CLIENT, TOPICS, STAGE].map(|key| (key, None)),
+                    [SOURCE, SOURCE_ID, CLIENT, TOPICS, STAGE].map(|key| (key, None)),
                 )
                 .await?;
             }
@@ -70,8 +82,10 @@ impl Watch {
             }
             return Ok(Vec::new());
         }
-        // A source that is switched off is the expected end of a migration.
-        let Ok(Some(late)) = self.late(until - WATCH_MS).await else { return Ok(Vec::new()) };
+        // A source that is switched off or replaced is the expected end of a migration.
+        let Ok(Some(late)) = self.late(until - WATCH_MS).await else {
+            return Ok(Vec::new());
+        };
         if set.get(LATE) == Some(&late) {
             return Ok(Vec::new());
         }
@@ -99,13 +113,14 @@ impl Watch {
     }
 
     /// Describes the records that only the source has, if there are any.
-    async fn late(&mut self, switch_ms: i64) -> Result<Option<String>, AdminError> {
+    async fn late(&mut self, switch_ms: i64) -> Result<Option<String>, SourceError> {
         let source = match &mut self.source {
             Some(source) => source,
-            none => none.insert(source::client(&self.mirror)?.0),
+            none => none.insert(Remote::new(source::client(&self.mirror)?.0)),
         };
+        let mut source = source.view(self.pinned.as_deref()).await?;
         let pattern = pattern(&self.mirror.topics)?;
-        let (there, known) = (source.metadata(None).await?, self.here.metadata(None).await?);
+        let (there, known) = (source.metadata(), self.here.metadata(None).await?);
         let selected = plan::select(&there, &pattern)?;
         let sizes: BTreeMap<_, _> =
             known.topics.iter().map(|t| (t.topic_id, t.partitions.len())).collect();
@@ -125,23 +140,28 @@ impl Watch {
         }
         // What was written here has leader epochs far above the source's.
         let mut copied = reads::epoch_ends(&mut self.here, &epochs).await?;
-        let first_late = reads::records_at(source, &new, switch_ms).await?;
+        let first_late = reads::records_at(source.client(), &new, switch_ms).await?;
         copied.extend(first_late.into_iter().map(|(tp, (offset, _))| (tp, offset)));
-        let ends =
-            state::answered(source.offsets(&copied.keys().cloned().collect(), LATEST).await?);
+        // The log ends cover what the gaps would tell.
+        let Ends { high_watermarks: mut ends, log_ends } =
+            source.ends(&copied.keys().cloned().collect()).await?.noting(&mut Vec::new());
+        ends.extend(log_ends);
         let late = ends.iter().filter_map(|(tp, end)| {
             Some((tp, *copied.get(tp).filter(|from| (0..*end).contains(*from))?, *end))
         });
         let (counts, places): (Vec<i64>, Vec<String>) =
             late.map(|(tp, from, end)| (end - from, format!("{tp} from offset {from}"))).unzip();
         Ok((!places.is_empty()).then(|| {
-            format!(
+            let first = format!(
                 "the source {} has {} records that this cluster lacks, in {}: point their \
                  producers here, and produce those records again",
                 self.mirror.source,
                 counts.iter().sum::<i64>(),
                 named(&places)
-            )
+            );
+            // The way back needs every offset.
+            let rest = places.chunks(NAMED).skip(1).map(|more| format!("also: {}", named(more)));
+            state::report([first].into_iter().chain(rest))
         }))
     }
 }

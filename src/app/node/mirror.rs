@@ -10,7 +10,9 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use vltava_mirror::{Copier, Ending, Leaders, Source, Watch};
+use vltava_mirror::{
+    Copier, Ending, Leaders, Source, SourceError, Watch, copier, source, state::SOURCE_ID,
+};
 
 use crate::{
     base::Uuid,
@@ -55,6 +57,11 @@ fn mirror(broker: &Broker) -> Option<Mirror> {
 /// The mirror that has ended, while its source is watched.
 fn watched(broker: &Broker) -> Option<Mirror> {
     configured(broker, Mirror::watched)
+}
+
+/// The cluster id that the source must have.
+fn pinned(broker: &Broker) -> Option<String> {
+    broker.image().configs().keys_of(&ConfigResource::all_brokers()).get(SOURCE_ID).cloned()
 }
 
 fn configured(
@@ -107,14 +114,15 @@ impl Reader {
     }
 
     /// Asks who leads what, and has the leaders here follow those.
-    async fn follow(&mut self, broker: &Broker) -> Result<(), String> {
-        let told = self.source.leaders().await;
+    async fn follow(&mut self, broker: &Broker) -> Result<(), SourceError> {
+        let pinned = pinned(broker);
+        let told = source::leaders(&mut self.source, pinned.as_deref()).await;
         let (leaders, result) = match told {
             Ok(leaders) => {
                 self.heard = Instant::now();
                 (leaders, Ok(()))
             }
-            Err(e) if self.heard.elapsed() < SILENCE_MAX => return Err(e),
+            Err(e @ SourceError::Failed(_)) if self.heard.elapsed() < SILENCE_MAX => return Err(e),
             Err(e) => (Leaders::default(), Err(e)),
         };
         let changes = broker.replicas.mirror(&leaders.partitions);
@@ -174,7 +182,11 @@ async fn read(broker: Arc<Broker>, terms: FetchTerms) {
         if let Some(reader) = &mut reader
             && let Err(e) = reader.follow(&broker).await
         {
-            tracing::warn!("The mirror's source {} is not responding: {e}", reader.mirror.source);
+            let state = match e {
+                SourceError::Replaced(_) => "is not read",
+                SourceError::Failed(_) => "is not responding",
+            };
+            tracing::warn!("The mirror's source {} {state}: {e}", reader.mirror.source);
         }
         rest(looked).await;
     }
@@ -214,9 +226,12 @@ impl Care {
     }
 
     /// Does what is due, and gives what people should know.
-    async fn round(&mut self, stage: Stage) -> Result<Vec<String>, String> {
+    async fn round(&mut self, broker: &Broker, stage: Stage) -> Result<Vec<String>, String> {
         match self {
-            Self::Copying(copier) => copier.round(stage == Stage::Promoting).await,
+            Self::Copying(copier) => {
+                copier::pin(copier, pinned(broker));
+                copier.round(stage == Stage::Promoting).await
+            }
             Self::Ending(ending) => ending.round().await.map(|()| Vec::new()),
         }
     }
@@ -237,7 +252,7 @@ async fn look_after(broker: Arc<Broker>) {
         };
         let previous = care.take_if(|(known, _)| !same(known) || !is_first(&broker));
         let told = match &mut care {
-            Some((_, care)) => care.round(stage).await,
+            Some((_, care)) => care.round(&broker, stage).await,
             None if !is_first(&broker) => Ok(Vec::new()),
             None => Care::new(&broker, &mirror).map(|mut new| {
                 if let (Care::Ending(ending), Some((_, Care::Copying(copier)))) =
@@ -269,6 +284,7 @@ async fn watch_source(broker: Arc<Broker>) {
             own_address(&broker).and_then(|at| Watch::new(&mirror, at, broker.credentials.clone()));
         while is_first(&broker) && watched(&broker).as_ref() == Some(&mirror) {
             let (Ok(watch), looked) = (&mut watch, Instant::now()) else { break };
+            vltava_mirror::watch::pin(watch, pinned(&broker));
             match watch.round().await {
                 Ok(notes) => notes.iter().for_each(|note| tracing::warn!("mirror: {note}")),
                 Err(e) => {

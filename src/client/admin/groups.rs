@@ -81,9 +81,18 @@ pub struct Committed {
     pub metadata: String,
 }
 
+/// The offsets of a group, as a `read_committed` consumer gets them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StableOffsets {
+    pub committed: BTreeMap<TopicPartition, Committed>,
+    /// An open transaction may still move these.
+    pub pending: BTreeSet<TopicPartition>,
+}
+
 impl Admin {
     /// All groups of the cluster that pass the filters, by name: each broker knows those that it
-    /// coordinates.
+    /// coordinates. As in Kafka's tools, the groups of a coordinator that is down are left out
+    /// without an error, so this list must not decide anything.
     ///
     /// # Errors
     /// See [`AdminError`].
@@ -239,10 +248,35 @@ impl Admin {
         &mut self,
         id: &str,
     ) -> Result<BTreeMap<TopicPartition, Committed>, AdminError> {
+        committed_in(self.fetch_offsets(id, false).await?)
+    }
+
+    /// [`Admin::committed`], without the partitions for which a transaction has an offset pending.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn stable_offsets(&mut self, id: &str) -> Result<StableOffsets, AdminError> {
+        let group = self.fetch_offsets(id, true).await?;
+
+        let mut pending = BTreeSet::new();
+        for topic in &group.topics {
+            let unstable =
+                topic.partitions.iter().filter(|p| p.error_code == ErrorCode::UnstableOffsetCommit);
+            pending.extend(unstable.map(|p| TopicPartition::new(&topic.name, p.partition_index)));
+        }
+        Ok(StableOffsets { committed: committed_in(group)?, pending })
+    }
+
+    async fn fetch_offsets(
+        &mut self,
+        id: &str,
+        require_stable: bool,
+    ) -> Result<OffsetFetchResponseGroup, AdminError> {
         let group = OffsetFetchRequestGroup { group_id: id.to_owned(), ..Default::default() };
         let request = OffsetFetchRequest {
             group_id: id.to_owned(),
             groups: vec![group],
+            require_stable,
             ..Default::default()
         };
         let answer = self
@@ -250,7 +284,7 @@ impl Admin {
                 r.groups.first().map_or(r.error_code, |g| g.error_code)
             })
             .await?;
-        committed_in(answer.groups.into_iter().next().unwrap_or_default())
+        Ok(answer.groups.into_iter().next().unwrap_or_default())
     }
 
     /// Commits offsets for a group without members.

@@ -91,7 +91,8 @@ pub async fn check(
         partition: p.partition,
         ..SyncReplica::default()
     };
-    let of_leaders = brokers.ask(partitions.iter().map(|p| (p.leader, describe(p)))).await;
+    let of_leaders =
+        brokers.ask(partitions.iter().map(|p| (p.leader, describe(p))).collect()).await;
 
     let mut all = Vec::with_capacity(partitions.len());
     let mut open = Vec::new();
@@ -113,7 +114,8 @@ pub async fn check(
 
     let deadline = Instant::now() + wait;
     loop {
-        let results = brokers.ask(open.iter().map(|(_, id, replica)| (*id, replica.clone()))).await;
+        let asked = open.iter().map(|(_, id, replica)| (*id, replica.clone())).collect();
+        let results = brokers.ask(asked).await;
         let mut behind = Vec::new();
         for ((at, broker, replica), result) in open.into_iter().zip(results) {
             let state = state_of(&replica, result, brokers.older.contains(&broker));
@@ -162,12 +164,9 @@ struct Brokers<'a> {
 
 impl Brokers<'_> {
     /// Sends each replica to its broker, to all brokers in parallel. The results keep the order.
-    async fn ask(
-        &mut self,
-        replicas: impl Iterator<Item = (i32, SyncReplica)>,
-    ) -> Vec<Result<SyncResult, String>> {
+    async fn ask(&mut self, replicas: Vec<(i32, SyncReplica)>) -> Vec<Result<SyncResult, String>> {
         let mut by_broker: BTreeMap<i32, (Vec<usize>, Vec<SyncReplica>)> = BTreeMap::new();
-        for (at, (broker, replica)) in replicas.enumerate() {
+        for (at, (broker, replica)) in replicas.into_iter().enumerate() {
             let (positions, replicas) = by_broker.entry(broker).or_default();
             positions.push(at);
             replicas.push(replica);

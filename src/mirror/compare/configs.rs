@@ -77,11 +77,6 @@ impl Comparison {
                 continue;
             };
             let mut not_compared = |what| unknown.entry(what).or_default().push(name.clone());
-            for (side, topic) in [("at the source", there), ("here", own)] {
-                for id in &topic.missing {
-                    not_compared(format!("topic configs on broker {id} {side}, which is down"));
-                }
-            }
             for entry in first.iter().filter(|e| is_copied(e) && is_own(e) && e.value.is_none()) {
                 not_compared(format!("{}, whose value the source hides", entry.name));
             }

@@ -1,8 +1,8 @@
 //! The whole state of a copy against that of its source: what `promote` checks before it says Done.
 //!
 //! Unknown is never equal. A request that is denied is a difference, and so is a hidden value that
-//! decides over access. What the source filters, or this comparison skips, is reported as not
-//! compared.
+//! decides over access. So is what a failure hides on either side (`view`). What the source filters,
+//! or this comparison skips, is reported as not compared.
 
 mod configs;
 mod records;
@@ -17,15 +17,17 @@ use self::configs::{Setting, settings};
 pub(super) use self::records::Auditor;
 use super::{
     access::{quotas, resource_configs},
-    configs::{Brokers, of_brokers},
+    configs::Brokers,
     copier::{copies, partitions},
-    groups::positions,
-    holders, named, plan,
+    durability,
+    groups::{positions, stable_positions},
+    named, plan, policies, replicas, schemas, state,
+    view::{Gap, View},
 };
 use crate::{
     admin::{
-        Admin, AdminError, acls, configs::Kind, delegation_tokens, partitions::TopicPartition,
-        rules::Rules, scram,
+        Admin, AdminError, acls, configs::Kind, delegation_tokens, groups::StableOffsets,
+        partitions::TopicPartition, rules::Rules, scram,
     },
     base::ErrorCode,
     wire::{api::groups::ListedGroup, frame::ApiKey, manage::ManageRequest},
@@ -71,49 +73,67 @@ enum Subject {
     Tokens,
 }
 
-/// Compares the clusters, for the topics that match `pattern`.
+/// Compares the clusters, for the topics that match `pattern`, and syncs the copy.
 pub(super) async fn compare(
-    source: &mut Admin,
+    source: &mut View<'_>,
     here: &mut Admin,
     pattern: &TopicPattern,
     effort: &Effort,
     auditor: &mut Auditor,
 ) -> Result<Comparison, AdminError> {
-    let (there, known) = (source.metadata(None).await?, here.metadata(None).await?);
-    let copies = copies(here, &known).await?;
+    let here = &mut View::of_copy(here).await?;
+    let there = source.metadata();
+    let known = here.metadata();
     let mut out = Comparison::default();
-    let acls = acls::describe(source, None, &mut Rules::new()).await;
+    let mut gaps = source.cross_check().await?;
+
+    let brokers = async {
+        let theirs = source.broker_configs().await?.noting(&mut gaps);
+        Ok((theirs, here.broker_configs().await?.noting(&mut gaps)))
+    };
+    let brokers = out.checked("broker configs", brokers.await)?;
+    let first_broker = brokers.as_ref().and_then(|(theirs, _)| theirs.values().next());
+    let registry_topic = schemas::topic(first_broker.map_or(&[], Vec::as_slice));
+
+    let acls = acls::describe(source.client(), None, &mut Rules::new()).await;
     let has_authorizer = acls.err().and_then(|e| e.code()) != Some(ErrorCode::SecurityDisabled);
     let mut hidden = BTreeSet::new();
     if has_authorizer {
-        let found = topics::hidden(source, &there, pattern).await;
+        let found = topics::hidden(source, pattern, &mut gaps).await;
         hidden = out.checked("topics that ACLs hide", found)?.unwrap_or_default();
     }
-    let copied = out.topics((&there, &known), &copies, &plan::select(&there, pattern)?, &hidden);
-    out.layouts((&there, &known), &copied);
+
+    let copies = copies(here.client(), &known).await?;
+    let selected = plan::select(&there, pattern)?;
+    let copied = out.topics((&there, &known), &copies, &selected, &hidden, registry_topic);
+    out.layouts((&there, &known), &copied, replicas::registered_brokers(here.client()).await?);
     let all = &partitions(&known, &copied) & &partitions(&there, &copied);
 
     let described = async {
-        let theirs = holders::describe(source, &there, &copied).await?;
-        Ok((theirs, holders::describe(here, &known, &copied).await?))
+        let theirs = source.topic_configs(&copied).await?.noting(&mut gaps);
+        Ok((theirs, here.topic_configs(&copied).await?.noting(&mut gaps)))
     };
     let (theirs, ours) = out.checked("topic configs", described.await)?.unwrap_or_default();
     out.topic_configs(&theirs, &ours);
+
     let compacted = theirs.into_iter().filter(|(_, t)| t.tombstone_retention_ms().is_some());
     let compacted = compacted.map(|(name, _)| name).collect();
-    let extents = out.extents((source, here), &known, &all, &compacted).await;
+    let extents = out.extents((source.client(), here.client()), &known, &all, &compacted).await;
     if let Some(extents) = out.checked("log start offsets", extents)? {
-        let done = out.records((source, here), &extents, effort, auditor).await;
+        let done = out.records((source.client(), here.client()), &extents, effort, auditor).await;
         out.checked("records", done)?;
     }
 
-    let brokers =
-        async { Ok((of_brokers(source, &there).await?, of_brokers(here, &known).await?)) };
-    if let Some((theirs, ours)) = out.checked("broker configs", brokers.await)? {
-        out.broker_configs(&theirs, &ours);
-        out.unlisted(source, &theirs, has_authorizer).await?;
+    if let Some((theirs, ours)) = &brokers {
+        out.broker_configs(theirs, ours);
+        out.unlisted(source.client(), theirs, has_authorizer).await?;
+        out.differences.extend(schemas::collision(theirs.values(), ours.values(), &there, &copied));
+
+        let theirs = policies::of(&state::settings(source.client()).await?, theirs);
+        let ours = policies::of(&state::settings(here.client()).await?, ours);
+        out.differences.extend(policies::differences(&theirs, &ours));
     }
-    let done = out.kept_records(source, here).await;
+    let done = out.kept_records(source.client(), here.client()).await;
     out.checked("the deletion hold", done)?;
     for (what, subject) in [
         ("ACLs", Subject::Acls),
@@ -123,15 +143,28 @@ pub(super) async fn compare(
         ("SCRAM users", Subject::Users),
         ("delegation tokens", Subject::Tokens),
     ] {
-        let done = out.subject(source, here, subject).await;
+        let done = out.subject(source.client(), here.client(), subject).await;
         out.checked(what, done)?;
     }
-    let done = out.groups(source, here, &all).await;
+    let done = out.groups(source, here, &all, &mut gaps).await;
     out.checked("groups", done)?;
+
+    out.add_gaps(gaps);
+    out.differences.extend(durability::sync(here.client()).await?);
     Ok(out)
 }
 
 impl Comparison {
+    /// Reports what could not be seen.
+    pub(super) fn add_gaps(&mut self, gaps: Vec<Gap>) {
+        for gap in gaps {
+            match gap {
+                Gap::Failure(line) => self.differences.push(line),
+                Gap::Unchecked(line) => self.not_compared.push(line),
+            }
+        }
+    }
+
     /// An error response is a finding. No response at all fails the comparison.
     fn checked<T>(
         &mut self,
@@ -225,15 +258,17 @@ impl Comparison {
 
     async fn groups(
         &mut self,
-        source: &mut Admin,
-        here: &mut Admin,
+        source: &mut View<'_>,
+        here: &mut View<'_>,
         all: &BTreeSet<TopicPartition>,
+        gaps: &mut Vec<Gap>,
     ) -> Result<(), AdminError> {
-        let by_id = |group: ListedGroup| (group.group_id.clone(), group);
-        let mut own: BTreeMap<_, _> = here.groups(&[], &[]).await?.into_iter().map(by_id).collect();
-        for group in source.groups(&[], &[]).await? {
+        let mut own = here.groups().await?.noting(gaps);
+        let theirs = source.groups().await?.noting(gaps);
+        for group in theirs.into_values() {
             let copy = own.remove(&group.group_id);
-            let done = self.group(source, here, (&group, copy.as_ref()), all).await;
+            let done =
+                self.group(source.client(), here.client(), (&group, copy.as_ref()), all).await;
             self.checked(&format!("group {}", group.group_id), done)?;
         }
         if !own.is_empty() {
@@ -251,7 +286,15 @@ impl Comparison {
         all: &BTreeSet<TopicPartition>,
     ) -> Result<(), AdminError> {
         let id = &group.group_id;
-        let mut there = positions(source, group).await?;
+        let StableOffsets { committed: mut there, pending } =
+            stable_positions(source, group).await?;
+        for tp in pending.intersection(all) {
+            self.differences.push(format!(
+                "group {id} has an offset for {tp} in an open transaction at the source: stop its \
+                 producer, or wait until it times out"
+            ));
+        }
+
         there.retain(|tp, _| all.contains(tp));
         if there.is_empty() && copy.is_none() {
             return Ok(());

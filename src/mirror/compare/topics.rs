@@ -17,29 +17,22 @@ use crate::{
     base::ErrorCode,
     config::mirror::REPORT,
     freshness::STALE_NOTICE,
-    holders::addresses,
     named, plan,
     promotion::WAITING,
+    replicas::factor,
     state,
-    wire::api::{
-        cluster::DescribeLogDirsRequest,
-        metadata::{MetadataResponse, MetadataResponseTopic},
-    },
+    view::{Gap, View},
+    wire::api::metadata::{MetadataResponse, MetadataResponseTopic},
 };
 
-/// The topics that match `pattern` and that the source's ACLs hide from Metadata. DescribeLogDirs
-/// lists them all the same.
+/// The topics that match `pattern` and that the source's ACLs hide from Metadata.
 pub(super) async fn hidden(
-    source: &mut Admin,
-    there: &MetadataResponse,
+    source: &mut View<'_>,
     pattern: &TopicPattern,
+    gaps: &mut Vec<Gap>,
 ) -> Result<BTreeSet<String>, AdminError> {
-    let mut stored = BTreeSet::new();
-    for address in addresses(there).values() {
-        let dirs = source.ask_node(address, &DescribeLogDirsRequest { topics: None }).await?;
-        AdminError::check(dirs.error_code, None)?;
-        stored.extend(dirs.results.into_iter().flat_map(|dir| dir.topics).map(|topic| topic.name));
-    }
+    let there = source.metadata();
+    let mut stored = source.stored_topics().await?.noting(gaps);
     there.topics.iter().filter_map(|t| t.name.as_ref()).for_each(|name| _ = stored.remove(name));
     let unlisted = stored.iter().map(String::as_str).filter(|name| !name.starts_with("__"));
     let unlisted = pattern.select(unlisted).map_err(AdminError::Usage)?;
@@ -47,7 +40,8 @@ pub(super) async fn hidden(
         return Ok(unlisted);
     }
     // The others were just created or deleted.
-    let asked = source.metadata(Some(&unlisted.iter().map(String::as_str).collect())).await?;
+    let asked =
+        source.client().metadata(Some(&unlisted.iter().map(String::as_str).collect())).await?;
     let denied = asked.topics.into_iter();
     let denied = denied.filter(|topic| topic.error_code == ErrorCode::TopicAuthorizationFailed);
     Ok(denied.filter_map(|topic| topic.name).collect())
@@ -65,6 +59,7 @@ impl Comparison {
         copies: &BTreeSet<String>,
         selected: &BTreeSet<String>,
         hidden: &BTreeSet<String>,
+        registry_topic: &str,
     ) -> BTreeSet<String> {
         let plan = plan::plan(there, known, copies, selected);
         let (mut copied, mut left_out) = (BTreeSet::new(), Vec::new());
@@ -76,7 +71,7 @@ impl Comparison {
             .iter()
             .for_each(|name| differs(name, "is not mirrored: it has no topic id"));
         for name in &plan.others {
-            differs(name, "is not mirrored: it exists here with different data. Delete it here");
+            differs(name, plan::conflict(copies.contains(name)));
         }
         for topic in there.topics.iter().filter(|t| !t.is_internal) {
             let name = topic.name.clone().unwrap_or_default();
@@ -96,9 +91,13 @@ impl Comparison {
             differs(name, "is not mirrored: the mirror's user may not describe it at the source");
         }
         for name in copies.difference(hidden).filter(|name| !at_source.contains(name)) {
-            differs(name, "was deleted at the source. Delete it here");
+            differs(
+                name,
+                "was deleted at the source, or lost there, so this may be its last copy: keep it \
+                 with --accept-differences, or delete it here if it is no longer needed",
+            );
         }
-        if copied.is_empty() && !left_out.is_empty() {
+        if copied.iter().all(|name| name == registry_topic) && !left_out.is_empty() {
             self.differences.push(
                 "no topic is mirrored: the --topics regular expression must match the whole name"
                     .to_owned(),
@@ -113,16 +112,14 @@ impl Comparison {
         copied
     }
 
-    /// The partitions and replicas of the `copied` topics.
+    /// The partitions and replicas of the `copied` topics, in a cluster with so many `brokers`.
     pub(super) fn layouts(
         &mut self,
         (there, known): (&MetadataResponse, &MetadataResponse),
         copied: &BTreeSet<String>,
+        brokers: usize,
     ) {
         let (there, known) = (by_name(there), by_name(known));
-        let factor = |topic: &MetadataResponseTopic| {
-            topic.partitions.iter().map(|p| p.replica_nodes.len()).min().unwrap_or(0)
-        };
         let mut notes = BTreeMap::<String, Vec<String>>::new();
         for name in copied {
             let Some((theirs, ours)) = there.get(name).zip(known.get(name)) else { continue };
@@ -138,7 +135,12 @@ impl Comparison {
                 note("replicas are out of sync here".to_owned());
             }
             let (ours, theirs) = (factor(ours), factor(theirs));
-            if ours != theirs {
+            if ours < theirs.min(brokers) {
+                self.differences.push(format!(
+                    "topic {name} has {ours} replicas here and {theirs} at the source: start all \
+                     brokers here, and the mirror adds the rest"
+                ));
+            } else if ours != theirs {
                 note(format!("the replication factor is {ours} here and {theirs} at the source"));
             }
         }

@@ -2,6 +2,7 @@
 //! what is wanted; brokers carry it out.
 
 mod status;
+mod verdict;
 
 use std::{collections::BTreeSet, path::PathBuf, process::ExitCode, time::Duration};
 
@@ -12,11 +13,14 @@ pub use vltava_mirror::{Copier, Ending, Leaders, Source, Watch};
 use vltava_mirror::{
     copier,
     fence::Fence,
-    named, plan, promotion, source,
-    state::{self, change, mirror},
+    named, plan, promotion, schemas, source,
+    state::{self, SOURCE_ID, change, mirror},
 };
 
-use self::status::{Timeout, await_end, describe};
+use self::{
+    status::{Timeout, await_end, describe},
+    verdict::Switch,
+};
 use super::{
     admin::{
         self, Admin, AdminError, Bootstrap, ClientProperties,
@@ -32,7 +36,7 @@ use crate::{
     config::mirror::{CLIENT, LATE, Mirror, PROMOTE, REPORT, SOURCE, STAGE, Stage, TOPICS, WATCH},
     config::policy::Policies,
     os::OsClock,
-    wire::frame::ApiKey,
+    wire::{api::metadata::MetadataResponse, frame::ApiKey},
 };
 
 /// The first version of Fetch that names topics by their ids.
@@ -81,9 +85,12 @@ struct Create {
     /// broker of this cluster.
     #[arg(long, value_name = "FILE")]
     source_config: Option<PathBuf>,
-    /// Regular expression of the topics to mirror. Default: all.
+    /// Regular expression of the topics to mirror, beside the schema registry's. Default: all.
     #[arg(long, value_name = "REGEX", default_value = "")]
     topics: String,
+    /// Do not add the schema registry's topic to --topics.
+    #[arg(long)]
+    without_schemas: bool,
 }
 
 #[derive(Debug, Args)]
@@ -145,7 +152,8 @@ fn carry_out(action: &Action) -> Result<String, AdminError> {
                 let loss = status::loss(&mut servers.admin(None)?).await;
                 set_stage(&mut here, Stage::Ending, None).await?;
                 note(&loss);
-                await_end(&mut here, None).await
+                let report = await_end(&mut here, None).await?;
+                verdict::conclude(&mut here, report, Switch::Failover).await
             }
             Action::Delete(a) => delete(&mut here, a.execute).await,
         }
@@ -158,7 +166,7 @@ async fn create(here: &mut Admin, a: &Create) -> Result<String, AdminError> {
             format!("a mirror of {} already exists: see vltava mirror status", mirror.source);
         return Err(AdminError::Usage(text));
     }
-    let pattern = copier::pattern(&a.topics)?;
+    copier::pattern(&a.topics)?;
     let all = a.source_config.as_deref().map(args::read_properties).transpose();
     let properties = source::properties(all.map_err(AdminError::Usage)?.unwrap_or_default())?;
     let client = serde_json::to_string(&properties.all);
@@ -177,7 +185,9 @@ async fn create(here: &mut Admin, a: &Create) -> Result<String, AdminError> {
                     or see vltava takeover";
         return Err(AdminError::usage(text));
     }
-    let plan = plan::plan(&there, &known, &BTreeSet::new(), &plan::select(&there, &pattern)?);
+    let topics = selection(a, &mut source, &there, &known).await?;
+    let selected = plan::select(&there, &copier::pattern(&topics)?)?;
+    let plan = plan::plan(&there, &known, &BTreeSet::new(), &selected);
     if !plan.others.is_empty() {
         let text = format!(
             "topics to be mirrored already exist here with different data: {}. Delete them here, \
@@ -194,15 +204,42 @@ async fn create(here: &mut Admin, a: &Create) -> Result<String, AdminError> {
         )));
     }
     let stage = Stage::Copying.text().to_owned();
-    let keys = [(SOURCE, &a.source), (CLIENT, &client), (TOPICS, &a.topics), (STAGE, &stage)];
+    let keys = [(SOURCE, &a.source), (CLIENT, &client), (TOPICS, &topics), (STAGE, &stage)];
     let [source, client, topics, stage] =
         keys.map(|(key, value)| (key, Some(value.clone()).filter(|v| !v.is_empty())));
-    change(here, [source, client, topics, stage, (REPORT, None), (LATE, None)]).await?;
+    let pin = (SOURCE_ID, there.cluster_id.clone());
+    change(here, [source, pin, client, topics, stage, (REPORT, None), (LATE, None)]).await?;
     Ok(format!(
         "Started mirroring {} topics of {}: see vltava mirror status\n",
         plan.create.len(),
         a.source
     ))
+}
+
+/// The pattern to mirror: `--topics`, and the topic that holds the schemas of their records.
+async fn selection(
+    a: &Create,
+    source: &mut Admin,
+    there: &MetadataResponse,
+    here: &MetadataResponse,
+) -> Result<String, AdminError> {
+    let name = schemas::topic_of(source).await;
+    let is_in = |cluster: &MetadataResponse| {
+        cluster.topics.iter().any(|topic| topic.name.as_ref() == Some(&name))
+    };
+    let is_selected = copier::pattern(&a.topics)?.is_match(&name).map_err(AdminError::Usage)?;
+    // If this cluster has its own, `status` and `promote` report the clash of ids.
+    if a.without_schemas || is_selected || is_in(here) {
+        return Ok(a.topics.clone());
+    }
+
+    if is_in(there) {
+        note(&format!(
+            "also mirroring {name}, so that the schema ids in the records keep their meaning; \
+             --without-schemas leaves it out"
+        ));
+    }
+    Ok(schemas::pattern_with(&a.topics, &name))
 }
 
 /// The source did not answer.
@@ -219,6 +256,9 @@ fn unreachable(a: &Create, e: &AdminError) -> AdminError {
 
 async fn promote(here: &mut Admin, a: &Promote) -> Result<String, AdminError> {
     let mirror = mirror(here).await?.ok_or_else(none)?;
+    if let Some(why) = status::stopped(&state::settings(here).await?) {
+        return Err(AdminError::Usage(format!("not promoted: {why}")));
+    }
     // The source's brokers need a moment to apply the fence.
     let quiet_seconds = a.quiet.or_else(|| a.fence.then_some(FENCED_QUIET_SECONDS));
     let options = promotion::Options {
@@ -262,7 +302,9 @@ async fn promote(here: &mut Admin, a: &Promote) -> Result<String, AdminError> {
             Err(e) => note(&format!("failed to lift the fence: {e}. {}", fence.instructions())),
         }
     }
-    done
+
+    let switch = if a.accept_differences { Switch::Accepted } else { Switch::Promotion };
+    verdict::conclude(here, done?, switch).await
 }
 
 async fn set_stage(
@@ -298,8 +340,9 @@ async fn delete(here: &mut Admin, execute: bool) -> Result<String, AdminError> {
             ));
         }
         // The broker removes the last key once no transaction is left to finish.
-        let [source, client, topics, late] = [SOURCE, CLIENT, TOPICS, LATE].map(|key| (key, None));
-        change(here, [source, client, topics, late, (WATCH, Some("0".to_owned()))]).await?;
+        let [source, pin, client, topics, late] =
+            [SOURCE, SOURCE_ID, CLIENT, TOPICS, LATE].map(|key| (key, None));
+        change(here, [source, pin, client, topics, late, (WATCH, Some("0".to_owned()))]).await?;
         return Ok(format!("{} is no longer watched\n", former.source));
     }
     let is_mirror = Mirror::of(&set).is_some();
@@ -320,6 +363,7 @@ async fn delete(here: &mut Admin, execute: bool) -> Result<String, AdminError> {
         )));
     }
     if !execute {
+        status::stopped(&set).iter().for_each(|why| note(why));
         return Ok(format!(
             "{} topics would be deleted here: {}. Add --execute to delete them, or keep them with \
              vltava mirror failover\n",
@@ -327,8 +371,8 @@ async fn delete(here: &mut Admin, execute: bool) -> Result<String, AdminError> {
             named(&names)
         ));
     }
-    change(here, [SOURCE, CLIENT, TOPICS, STAGE, PROMOTE, REPORT, WATCH].map(|key| (key, None)))
-        .await?;
+    let keys = [SOURCE, SOURCE_ID, CLIENT, TOPICS, STAGE, PROMOTE, REPORT, WATCH];
+    change(here, keys.map(|key| (key, None))).await?;
     tokio::time::sleep(SETTLE).await;
     let known = here.metadata(None).await?;
     let names: Vec<String> = copier::copies(here, &known).await?.into_iter().collect();

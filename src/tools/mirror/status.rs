@@ -15,7 +15,7 @@ use vltava_mirror::{
     copier::{copies, partitions, topic_values},
     freshness::{STALE_NOTICE, is_marked_stale},
     promotion::{DIFFERS, WAITING},
-    state::{answered, change, settings},
+    state::{STOPPED, UNSEEN, answered, change, settings},
 };
 
 use crate::{
@@ -36,6 +36,12 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 fn lines(report: Option<&String>) -> String {
     report.into_iter().flat_map(|text| text.lines()).map(|line| format!("{line}\n")).collect()
+}
+
+/// Why the mirror with these settings has stopped, and what to do about it, if it has.
+pub(super) fn stopped(set: &BTreeMap<String, String>) -> Option<String> {
+    let why = set.get(LATE)?.strip_prefix(STOPPED)?;
+    Some(format!("{why}. Bring the source back, or keep the topics with vltava mirror failover"))
 }
 
 /// Records that each partition has yet to read at the source; `None` where its leader does not know.
@@ -89,7 +95,9 @@ pub(super) async fn describe(here: &mut Admin, as_json: bool) -> Result<String, 
     };
     let known = here.metadata(None).await?;
     let behind = behind(here, &known).await?;
+    let stopped = stopped(&set).filter(|_| mirror.stage != Stage::Ending);
     let doing = match mirror.stage {
+        _ if stopped.is_some() => "stopped",
         Stage::Copying => "copying",
         Stage::Promoting => "copying, ending once caught up",
         Stage::Ending => "ending: clients may write soon",
@@ -99,20 +107,25 @@ pub(super) async fn describe(here: &mut Admin, as_json: bool) -> Result<String, 
         out += &format!("\n{}\n", table(&behind).lines().join("\n"));
     }
     let notes_at = out.len();
-    if let Some(left_out) = set.get(LATE) {
-        out += &format!("\n{left_out}\n");
-    }
-    for (topic, stored) in topic_values(here, &known, CAUGHT_UP).await? {
-        if is_marked_stale(&stored) {
-            out += &format!(
-                "\ntopic {topic} {STALE_NOTICE}. promote compares its records; or delete it here, \
-                 and it is copied again\n"
-            );
+    if let Some(why) = stopped {
+        // The advice below presumes a source to copy from.
+        out += &format!("\n{STOPPED}{why}\n");
+    } else {
+        if let Some(left_out) = set.get(LATE) {
+            out += &format!("\n{left_out}\n");
         }
-    }
-    if mirror.stage != Stage::Ending && behind.values().any(Option::is_none) {
-        out += "\nBEHIND is - if a broker has no response from the source or the topic was deleted \
-             there: see the broker's log\n";
+        for (topic, stored) in topic_values(here, &known, CAUGHT_UP).await? {
+            if is_marked_stale(&stored) {
+                out += &format!(
+                    "\ntopic {topic} {STALE_NOTICE}. promote compares its records; or delete it \
+                     here, and it is copied again\n"
+                );
+            }
+        }
+        if mirror.stage != Stage::Ending && behind.values().any(Option::is_none) {
+            out += "\nBEHIND is - if a broker has no response from the source or the topic was \
+                 deleted there: see the broker's log\n";
+        }
     }
     if as_json {
         let notes: Vec<_> = out[notes_at..].lines().filter(|line| !line.is_empty()).collect();
@@ -175,24 +188,29 @@ impl Timeout {
 
 /// What a failover is about to give up, as far as the brokers tell it at once.
 pub(super) async fn loss(here: &mut Admin) -> String {
+    let late = settings(here).await.ok().and_then(|mut set| set.remove(LATE)).unwrap_or_default();
+    let (doubts, left_out): (Vec<_>, Vec<_>) =
+        late.lines().partition(|line| line.starts_with(STOPPED) || line.starts_with(UNSEEN));
+
     let asked = async {
         let known = here.metadata(None).await?;
-        Ok::<_, AdminError>((settings(here).await?.remove(LATE), behind(here, &known).await?))
+        behind(here, &known).await
     };
-    let known = tokio::time::timeout(PAUSE * 2, asked).await.ok().and_then(Result::ok);
-    let (left_out, behind) = known.unzip();
+    let behind = tokio::time::timeout(PAUSE * 2, asked).await.ok().and_then(Result::ok);
     // Before the first topic is created here, nothing is known.
-    let behind = behind.filter(|all| !all.is_empty());
+    let behind = behind.filter(|all| !all.is_empty() && doubts.is_empty());
     let records = match behind.and_then(|all| all.into_values().sum::<Option<i64>>()) {
-        _ if let Some(lines) = left_out.flatten() => format!(
+        _ if !left_out.is_empty() => format!(
             "whole topics are missing here ({}), and perhaps records of others",
-            lines.replace('\n', ". ")
+            left_out.join(". ")
         ),
         Some(count) => format!("{count} records at the source were known to be missing here"),
         None => "an unknown number of records at the source is missing here".to_owned(),
     };
+
+    let doubts: String = doubts.iter().map(|line| format!("{line}\n")).collect();
     format!(
-        "{records}. Groups resume from the offsets last copied; a group that was not copied yet \
+        "{doubts}{records}. Groups resume from the offsets last copied; a group that was not copied yet \
          has none. Records were not compared: a source that went back to older disks can have \
          other records at the same offsets, and one that compacted under a temporary config while \
          the mirror was stopped has deleted keys that the copy keeps. \
@@ -200,7 +218,7 @@ pub(super) async fn loss(here: &mut Admin) -> String {
     )
 }
 
-/// Waits until clients may write. If `timeout` ends first, the copy goes on as before.
+/// Waits until clients may write, and returns the brokers' report. If `timeout` ends first, the copy goes on as before.
 pub(super) async fn await_end(
     here: &mut Admin,
     mut timeout: Option<Timeout>,
@@ -215,18 +233,13 @@ pub(super) async fn await_end(
             if Mirror::watched(&set).is_none() {
                 return Err(AdminError::usage("the mirror was deleted in the meantime"));
             }
-            // A promotion has compared the clusters, and its differences were accepted.
-            let differs = lines(report).lines().any(|line| line.starts_with(DIFFERS));
-            let end = match differs && timeout.is_none() {
-                true => "Clients may write to this cluster, but check the topics that differ\n",
-                false => "Done: clients may write to this cluster\n",
-            };
-            return Ok(lines(report) + end);
+            return Ok(lines(report));
         };
         // A broker may not have heard of this attempt yet, and show the report of an earlier one.
         let report = report.filter(|_| mirror.stage == Stage::Promoting);
         has_seen |= mirror.stage == Stage::Promoting;
         let differs = report.is_some_and(|report| report.starts_with(DIFFERS));
+        let stopped = stopped(&set).filter(|_| timeout.is_some());
         let why = match mirror.stage {
             Stage::Ending => "finishing open transactions".to_owned(),
             Stage::Copying if has_seen && timeout.is_some() => {
@@ -234,6 +247,7 @@ pub(super) async fn await_end(
                     "not promoted: the promotion timed out or was cancelled by another command",
                 ));
             }
+            _ if let Some(why) = &stopped => why.clone(),
             _ if differs => {
                 "the clusters differ: resolve each difference, or add --accept-differences"
                     .to_owned()
@@ -243,8 +257,9 @@ pub(super) async fn await_end(
                 waiting.unwrap_or("waiting for the mirror to catch up").to_owned()
             }),
         };
+        let is_final = differs || stopped.is_some();
         let is_late =
-            timeout.as_mut().is_some_and(|timeout| differs || timeout.is_over(begun.elapsed()));
+            timeout.as_mut().is_some_and(|timeout| is_final || timeout.is_over(begun.elapsed()));
         if is_late && mirror.stage != Stage::Ending {
             match change(here, [(STAGE, Some(Stage::Copying.text().to_owned()))]).await {
                 // The broker was first: the mirror ends.
@@ -252,9 +267,8 @@ pub(super) async fn await_end(
                 done => {
                     done?;
                     print(&lines(report.filter(|_| differs)));
-                    return Err(AdminError::Usage(format!(
-                        "not promoted, mirroring continues: {why}"
-                    )));
+                    let state = if stopped.is_some() { "" } else { ", mirroring continues" };
+                    return Err(AdminError::Usage(format!("not promoted{state}: {why}")));
                 }
             }
         }

@@ -50,10 +50,10 @@ fn run(program: &str, options: &[&str], path: impl AsRef<OsStr>) -> bool {
 }
 
 /// A loop mount. Must be dropped before its node, which cannot exit while it is frozen.
-pub(super) struct Disk(PathBuf);
+pub(crate) struct Disk(PathBuf);
 
 impl Disk {
-    fn mount(node: &Node) -> Option<Self> {
+    pub(crate) fn mount(node: &Node) -> Option<Self> {
         let (image, root) = (node.dir.join("image"), node.dir.join("mnt"));
         fs::File::create(&image).unwrap().set_len(64 << 20).unwrap();
         fs::create_dir(&root).unwrap();
@@ -64,6 +64,15 @@ impl Disk {
             return None;
         }
         Some(Self(root))
+    }
+
+    /// Drops what was not synced: the image has only what has reached the device. Kill its node first.
+    pub(crate) fn cut_power(&self) {
+        let image = self.0.with_file_name("image");
+        let survivor = self.0.with_file_name("survivor");
+        fs::copy(image, &survivor).unwrap();
+        assert!(run("umount", &["-l"], &self.0));
+        assert!(run("mount", &["-o", "loop", survivor.to_str().unwrap()], &self.0));
     }
 
     fn freeze(&self) {

@@ -1,7 +1,7 @@
 //! Bad disks: corruption, lost files, full and stalled directories.
 
 mod copies;
-mod disks;
+pub(crate) mod disks;
 mod elections;
 mod metadata;
 mod repair;

@@ -1,6 +1,8 @@
 //! A cluster that is copied to another one while it is used, and the switch to the copy: as planned,
 //! and without the source.
 
+mod degraded;
+mod replaced;
 mod verdicts;
 
 use std::{
@@ -67,7 +69,8 @@ fn clusters(sources: usize, copies: usize, more: &str) -> Cluster {
 
 /// Standard output and error of a command that is asked at `node`, and whether it did what it was told.
 fn run(node: &Node, args: &str) -> (String, bool) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_vltava"));
+    let built = || env!("CARGO_BIN_EXE_vltava").into();
+    let mut command = Command::new(std::env::var_os("TESTED_BINARY").unwrap_or_else(built));
     command.args(args.split_whitespace()).args(["--bootstrap-server", &node.address()]);
     let output = command.stdin(Stdio::null()).output().unwrap();
     let text = [output.stdout, output.stderr].concat();
@@ -146,6 +149,27 @@ fn refusal(node: &Node, topic: &str) -> ErrorCode {
 fn topic_id(node: &Node, topic: &str) -> Option<Uuid> {
     let topics = node.metadata()?.topics;
     Some(topics.into_iter().find(|t| t.name.as_deref() == Some(topic))?.topic_id)
+}
+
+fn start_mirror(source: &Node, copy: &Node, topic: &str) {
+    done(copy, &format!("mirror create --source {}", source.address()));
+    eventually("the topic is created", || topic_id(copy, topic).is_some());
+}
+
+fn await_same_ends(source: &Node, copy: &Node) {
+    let ends = |node| run(node, "get-offsets --topic t").0;
+    eventually("the copy has caught up", || ends(copy) == ends(source));
+}
+
+#[track_caller]
+fn assert_line(told: &str, prefix: &str, part: &str) {
+    assert!(told.lines().any(|line| line.starts_with(prefix) && line.contains(part)), "{told}");
+}
+
+/// Adds `settings` to the file of a stopped node.
+fn append_settings(node: &Node, settings: &str) {
+    let text = fs::read_to_string(node.config()).unwrap();
+    fs::write(node.config(), format!("{text}\n{settings}")).unwrap();
 }
 
 #[test]
@@ -505,9 +529,7 @@ fn promote_notices_an_open_target_and_an_empty_selection() {
     let mut clusters = clusters(1, 1, "");
     let copy = &mut clusters.nodes[1];
     copy.stop();
-    let text = fs::read_to_string(copy.config()).unwrap();
-    let more = "\nallow.everyone.if.no.acl.found=true\noffsets.retention.minutes=1\n";
-    fs::write(copy.config(), text + more).unwrap();
+    append_settings(copy, "allow.everyone.if.no.acl.found=true\noffsets.retention.minutes=1\n");
     copy.restart();
     let (source, copy) = (&clusters.nodes[0], &clusters.nodes[1]);
     source.create("orders", 1);

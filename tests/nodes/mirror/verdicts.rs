@@ -7,24 +7,9 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
 
-use super::{clusters, done, refused, run, topic_id};
+use super::{assert_line, await_same_ends, clusters, done, refused, run, start_mirror, topic_id};
 use crate::harness::{Cluster, Node, PATIENCE, eventually, read, requests};
 use crate::healing::hold::{back_up_metadata, recover_from_backup};
-
-fn start_mirror(source: &Node, copy: &Node, topic: &str) {
-    done(copy, &format!("mirror create --source {}", source.address()));
-    eventually("the topic is created", || topic_id(copy, topic).is_some());
-}
-
-fn await_same_ends(source: &Node, copy: &Node) {
-    let ends = |node| run(node, "get-offsets --topic t").0;
-    eventually("the copy has caught up", || ends(copy) == ends(source));
-}
-
-#[track_caller]
-fn assert_line(told: &str, prefix: &str, part: &str) {
-    assert!(told.lines().any(|line| line.starts_with(prefix) && line.contains(part)), "{told}");
-}
 
 #[test]
 fn inherited_configs_come_from_the_brokers_that_hold_the_topic() {
