@@ -201,7 +201,8 @@ impl<'a> View<'a> {
         }
         if !hidden.is_empty() {
             let text = format!(
-                "whether all coordinators {side} are running: grant the mirror's user Describe on {}",
+                "whether all coordinators {side} are running: grant the mirror's user Describe \
+                 on {}",
                 named(&hidden)
             );
             // Kafka lists fenced brokers from 4.0 on.

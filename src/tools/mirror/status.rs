@@ -210,8 +210,9 @@ pub(super) async fn loss(here: &mut Admin) -> String {
 
     let doubts: String = doubts.iter().map(|line| format!("{line}\n")).collect();
     format!(
-        "{doubts}{records}. Groups resume from the offsets last copied; a group that was not copied yet \
-         has none. Records were not compared: a source that went back to older disks can have \
+        "{doubts}{records}. Groups resume from the offsets last copied; a group that was not \
+         copied yet has none. \
+         Records were not compared: a source that went back to older disks can have \
          other records at the same offsets, and one that compacted under a temporary config while \
          the mirror was stopped has deleted keys that the copy keeps. \
          Schema validation is not copied: set it again on the topics that had it"

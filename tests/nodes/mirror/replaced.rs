@@ -14,7 +14,8 @@ use crate::{
 const OTHER_ID: &str = "AAAAAAAAAAAAAAAAAAAADA";
 const PIN: &str = "vltava.mirror.source.cluster.id";
 const PROTECTED: &str = "vltava.policy.topic.protected";
-const SECURED: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+const SECURED: &str = "\
+    authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
     super.users=User:ANONYMOUS\n";
 
 fn set_for_cluster(node: &Node, key: &str, value: Option<&str>) {
