@@ -231,3 +231,27 @@ fn a_whole_cluster_starts_from_copies_of_different_times() {
     await_in_sync(&cluster);
     assert_eq!(read(cluster.client(), "t", 1, 100).len(), 100);
 }
+
+#[test]
+fn a_copy_without_its_hidden_journal_does_not_start() {
+    let mut node = Node::alone("");
+    node.make(&requests::with(requests::create("t", 1, 1), &[("flush.messages", "1")]));
+    let mut batches = 0;
+    eventually("the journal is in use", || {
+        write(&node, 1);
+        batches += 1;
+        node.data.join(".vltava_journal.1").exists()
+            && node.data.join("vltava-journal-required").exists()
+    });
+    node.kill();
+
+    shell(&node, &format!("mkdir copy; cp -a data/* copy; {NEW_PLACE}"));
+    run(&format!("scrub {}", node.config()), 1, &["the journal", "is missing"]);
+    let refusal = node.refusal();
+    assert!(refusal.contains("cp -a dir/. target"), "{refusal}");
+
+    shell(&node, "cp -a old/. data");
+    assert_serves(&mut node, 0..batches * 10, batches * 10);
+    node.stop();
+    assert!(!node.data.join("vltava-journal-required").exists());
+}

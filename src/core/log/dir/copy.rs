@@ -29,6 +29,20 @@ use crate::{
 const FILE: &str = ".vltava_running";
 /// The identity of no file.
 const DECLARED: &str = "copy";
+/// The birth time in the identity of a file that has none.
+const NO_BIRTH: &str = "0.000000000";
+
+/// Compares two results of `Fs::file_id`. Whether a file system reports birth times can change with
+/// the kernel, so they count only if both have one.
+fn is_same_file(one: &str, other: &str) -> bool {
+    match one.split_once(' ').zip(other.split_once(' ')) {
+        Some(((inode, birth), (other_inode, other_birth))) => {
+            inode == other_inode
+                && (birth == other_birth || [birth, other_birth].contains(&NO_BIRTH))
+        }
+        None => one == other,
+    }
+}
 
 impl LogDir {
     /// Whether the directory is a copy of one that was in use, and no start has loaded it yet.
@@ -40,11 +54,17 @@ impl LogDir {
 
     pub(super) fn detect_copy(&self) {
         let path = self.path.join(FILE);
-        let bytes = self.fs.read(&path, SMALL_FILE_BYTES_MAX).unwrap_or_default();
-        let is_copy = str::from_utf8(&bytes).ok().and_then(verified).is_some_and(|recorded| {
-            recorded == DECLARED || self.fs.file_id(&path).is_some_and(|id| id != recorded)
+        let is_copy = self.run_identity().is_some_and(|recorded| {
+            recorded == DECLARED
+                || self.fs.file_id(&path).is_some_and(|id| !is_same_file(&id, &recorded))
         });
         self.is_copy.store(is_copy, Ordering::Release);
+    }
+
+    /// What the last start has recorded. It differs from run to run.
+    pub(super) fn run_identity(&self) -> Option<String> {
+        let bytes = self.fs.read(&self.path.join(FILE), SMALL_FILE_BYTES_MAX).ok()?;
+        verified(str::from_utf8(&bytes).ok()?).map(str::to_owned)
     }
 
     /// Durably makes the directory a copy, on the operator's word. Returns its state as such.
@@ -116,5 +136,19 @@ impl LogDir {
         }
         let path = self.path.join(FILE);
         self.fs.remove_file(&path).map_err(|e| self.fault("removing", &path, e))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_same_file;
+
+    #[test]
+    fn birth_times_count_only_if_both_are_known() {
+        assert!(is_same_file("7 5.000000001", "7 5.000000001"));
+        assert!(is_same_file("7 0.000000000", "7 5.000000001"));
+        assert!(is_same_file("7 5.000000001", "7 0.000000000"));
+        assert!(!is_same_file("7 5.000000001", "7 5.000000002"));
+        assert!(!is_same_file("7 0.000000000", "8 0.000000000"));
     }
 }

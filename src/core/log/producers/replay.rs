@@ -67,6 +67,27 @@ impl Log {
         self.replay(from, at_most)
     }
 
+    /// Removes the snapshots that a crash has left empty or torn. They are not synced, so that is no
+    /// sign of a bad disk. Those above `unflushed_from` are read; of the others only the size counts.
+    pub(in crate::log) fn drop_torn_snapshots(
+        &self,
+        unflushed_from: Offset,
+    ) -> Result<(), LogError> {
+        for entry in self.entries()? {
+            let Some((offset, names::SNAPSHOT)) = names::parse_file(&entry.name) else { continue };
+            let path = self.folder().join(&entry.name);
+            let is_torn = entry.len == 0
+                || (offset > unflushed_from
+                    && snapshot::read(&**self.dir.fs(), &path, None)
+                        .map_err(|e| self.fault("reading", &path, e))?
+                        .is_none());
+            if is_torn {
+                self.remove(&entry.name)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Whether any batch is known to have a producer id.
     pub(in crate::log) fn had_producers(&self) -> bool {
         self.segments.iter().any(|s| s.contents.has_producers)

@@ -89,7 +89,7 @@ impl Log {
         Ok(out)
     }
 
-    pub(super) fn entries(&self) -> Result<Vec<DirEntry>, LogError> {
+    pub(in crate::log) fn entries(&self) -> Result<Vec<DirEntry>, LogError> {
         let folder = self.folder();
         match self.dir.fs().read_dir(&folder) {
             Ok(all) => Ok(all.into_iter().filter(|e| !e.is_dir).collect()),

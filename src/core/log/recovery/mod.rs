@@ -111,6 +111,7 @@ impl Log {
             // not ask where an epoch ends that it had long left.
             self.epochs.clear();
         }
+        self.drop_torn_snapshots(rescanned)?;
         self.replay_from(rescanned, now)
     }
 

@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, path::Path, sync::Arc};
 
-use super::{FILES, PAGE_BYTES};
+use super::{FILES, PAGE_BYTES, marker::MARKER};
 use crate::{
     base::{
         Offset, TopicPartition, Uuid,
@@ -143,7 +143,8 @@ fn a_renamed_directory_has_all_its_records() {
         log.close_files();
         log.dir().keep_as_stray(log.topic_partition(), Uuid([1; 16])).unwrap();
         let after = fs.crash();
-        let stray = after.read_dir(Path::new("/data")).unwrap().pop().unwrap().name;
+        let entries = after.read_dir(Path::new("/data")).unwrap();
+        let stray = entries.into_iter().find(|entry| entry.is_dir).unwrap().name;
         let path = SEGMENT.replace("t-0", &stray);
         assert!(after.read(Path::new(&path), 1 << 20).unwrap() == expected);
     }
@@ -250,6 +251,73 @@ fn a_journal_without_its_headers_is_not_taken_for_empty() {
     let opened = LogDir::complete_segments(&(Arc::new(fs.clone()) as _), Path::new("/data"));
     assert!(opened.unwrap_err().to_string().contains("it is corrupt"));
     assert!(batches(&mut recover(&fs)) == all);
+}
+
+#[test]
+fn a_missing_journal_stops_the_start_until_an_operator_gives_it_up() {
+    let data = Path::new("/data");
+    for lost in [&FILES[..], &FILES[..1], &FILES[1..]] {
+        let fs = sim(1);
+        drop(journaled(&fs));
+        let fs = fs.crash();
+        lost.iter().for_each(|name| fs.remove_file(&data.join(name)).unwrap());
+
+        for _ in 0..2 {
+            let opened = LogDir::complete_segments(&(Arc::new(fs.clone()) as _), data);
+            assert!(opened.unwrap_err().to_string().contains("cp -a dir/. target"));
+        }
+
+        fs.remove_file(&data.join(MARKER)).unwrap();
+        assert!(batches(&mut recover(&fs)).len() >= 2);
+    }
+}
+
+#[test]
+fn a_marker_that_an_older_version_left_behind_is_dropped() {
+    let data = Path::new("/data");
+    let running = data.join(".vltava_running");
+    let identity = |id| crate::log::checkpoint::checksummed(id).into_bytes();
+    for (trace, content) in
+        [(data.join(".kafka_cleanshutdown"), Vec::new()), (running.clone(), identity("8 2.0"))]
+    {
+        let fs = sim(1);
+        fs.write_atomic(&running, &identity("7 1.0")).unwrap();
+        drop(journaled(&fs));
+        FILES.iter().for_each(|name| fs.remove_file(&data.join(name)).unwrap());
+        assert!(LogDir::complete_segments(&(Arc::new(fs.clone()) as _), data).is_err());
+
+        fs.write_atomic(&trace, &content).unwrap();
+        drop(dir(&fs));
+        assert!(fs.stat(&data.join(MARKER)).unwrap().is_none());
+    }
+}
+
+#[test]
+fn a_power_cut_leaves_no_torn_snapshot_behind() {
+    let snapshots = |fs: &SimFs| {
+        let entries = fs.read_dir(Path::new("/data/t-0")).unwrap().into_iter();
+        let names = entries.filter(|entry| entry.name.ends_with(".snapshot"));
+        names.map(|entry| Path::new("/data/t-0").join(entry.name)).collect::<Vec<_>>()
+    };
+    let is_torn = |fs: &SimFs, path: &Path| {
+        crate::log::producers::snapshot::decode(&fs.read(path, 1 << 20).unwrap()).is_none()
+    };
+
+    let fs = sim(1);
+    let mut log = new_log(&fs, &config());
+    for sequence in 0..4 {
+        append(&mut log, &Batch::of(1, 300_000, 0).by(7, 0, sequence), 0).unwrap();
+        log.flush(at(0)).unwrap();
+    }
+
+    let mut torn = 0;
+    for _ in 0..20 {
+        let after = fs.crash();
+        torn += snapshots(&after).iter().filter(|path| is_torn(&after, path)).count();
+        drop(recover(&after));
+        assert!(!snapshots(&after).iter().any(|path| is_torn(&after, path)));
+    }
+    assert!(torn > 0, "no power cut tore a snapshot");
 }
 
 #[test]

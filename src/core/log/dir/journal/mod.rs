@@ -18,6 +18,7 @@
 //! - The journal may decline any batch: while it is created or full, or if the disk lacks space. The
 //!   log then syncs its own files (`log/journaled`).
 //! - A clean shutdown removes the files, so Apache Kafka and older versions find everything.
+//! - While the files may have entries, a visible file says so (`marker`).
 //! - Locks are taken in the order partition, `upkeep`, `writer`, `state`.
 //!
 //! Holding batches back from their segments would save a write for each. But every reader of a
@@ -26,6 +27,7 @@
 mod format;
 #[cfg(test)]
 mod journal_test;
+mod marker;
 mod replay;
 mod state;
 
@@ -243,9 +245,13 @@ impl LogDir {
             return Ok(());
         }
         let files = (generation..generation + 2).map(|generation| self.fill(generation, pages));
-        match files.collect::<io::Result<Vec<_>>>() {
+        let mut files = files.collect::<io::Result<Vec<_>>>();
+        if files.is_ok() {
+            self.sync_files(&[], std::slice::from_ref(&self.path))?;
+            files = self.write_journal_marker().and(files);
+        }
+        match files {
             Ok(files) => {
-                self.sync_files(&[], std::slice::from_ref(&self.path))?;
                 *blocking::lock(&self.journal.writer) = Writer { files, ..Writer::default() };
                 self.journal.state.lock().open(generation, pages);
                 Ok(())
@@ -300,6 +306,7 @@ impl LogDir {
     }
 
     fn remove_journal(&self) -> Result<(), LogError> {
+        self.remove_journal_marker()?;
         for name in FILES {
             let removed = self.fs.remove_file(&self.path.join(name));
             removed.map_err(|e| self.fatal("removing the journal in", e))?;

@@ -15,6 +15,7 @@ use std::{
 use super::{
     FILE_BYTES, FILES,
     format::{self, Anchor, Contents, Entry},
+    marker::MARKER,
 };
 use crate::{
     base::{
@@ -49,7 +50,8 @@ impl LogDir {
     /// As [`LogDir::open`].
     #[doc(hidden)]
     pub fn complete_segments(fs: &Arc<dyn Fs>, path: &Path) -> Result<(), LogError> {
-        if FILES.iter().all(|name| matches!(fs.stat(&path.join(name)), Ok(None))) {
+        let is_absent = |name: &str| matches!(fs.stat(&path.join(name)), Ok(None));
+        if FILES.into_iter().chain([MARKER]).all(is_absent) {
             return Ok(());
         }
         Self::open(Arc::clone(fs), path, Arc::new(FileCache::new(1))).map(drop)
@@ -65,6 +67,7 @@ impl LogDir {
                 Err(e) => return Err(self.fault("reading", &path, e)),
             }
         }
+        self.check_journal_marker(files.len(), is_clean)?;
         if files.is_empty() {
             return Ok(());
         }
@@ -94,6 +97,8 @@ impl LogDir {
         if let Some((path, _)) = files.iter().find(|(_, c)| c.is_corrupt && !self.is_copy()) {
             // If no batch was missing, the segments have survived, and need no journal.
             if restored > 0 || !incomplete.is_empty() {
+                // The loss is reported here, and moving the files away accepts it.
+                self.remove_journal_marker()?;
                 let known = incomplete.iter().take(20).copied().collect::<Vec<_>>().join(", ");
                 let why = format!(
                     "it is corrupt, so acknowledged records of synced topics may be missing \
