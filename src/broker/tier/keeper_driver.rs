@@ -13,7 +13,7 @@ use super::{
     ownership::{Liveness, PERIOD_MS_MAX, Standing, Token, Watch, heartbeat, parse_heartbeat},
 };
 use crate::{
-    base::{ErrorCode, Mono, NodeId},
+    base::{ErrorCode, Mono, NodeId, Uuid},
     config::tier::{ENCRYPTION_KEY, READ_ONLY, URL},
     controller::ControllerClient,
     metadata::{
@@ -96,8 +96,9 @@ impl Tier {
                 // The last heartbeat shows whose bucket it was when its owner object went.
                 if let Some(content) = self.read_heartbeat().await.map_err(text)? {
                     return Ok(parse_heartbeat(&content).is_some_and(|(last, _)| {
-                        last.lineage == token.lineage
-                            && (last.generation <= token.generation || token == token.of_recovery())
+                        let is_earlier =
+                            last.generation <= token.generation || token == token.of_recovery();
+                        token.succeeds(&last) || (last.lineage == token.lineage && is_earlier)
                     }));
                 }
                 let backups = self.store.list(METADATA, &|_| true).await.map_err(text)?;
@@ -192,14 +193,17 @@ impl Keeper<'_> {
         }
     }
 
-    /// Replaces the token by one like `old` that covers every broker.
+    /// Replaces the token by one like `old` that covers every broker. With `succeeded`, the token of
+    /// the last heartbeat, a failure can be made up for although the lineage is new.
     async fn rotate(
         &self,
         image: &Image,
         old: Token<'_>,
         newest: Option<&Owner>,
+        succeeded: Option<Token<'_>>,
     ) -> Result<(), String> {
-        let id = self.tier.entropy.uuid().to_string();
+        let unique = self.tier.entropy.uuid();
+        let id = succeeded.map_or_else(|| unique.to_string(), |last| last.successor_id(unique));
         let generation = newest.map_or(0, |owner| owner.generation) + 1;
         let token = Token { generation, id: &id, covers: newest_epoch(image), ..old };
         self.commit(image, token).await?;
@@ -247,12 +251,14 @@ impl Keeper<'_> {
                 Liveness::Silent => {}
             }
         }
-        // A keeper can fail between the commit of the first token and its object. A new lineage
-        // would then make this cluster a stranger to its own earlier metadata.
-        let is_unpublished = !is_ours
-            && token.generation == 1
-            && newest.is_none()
-            && !tier.has_heartbeat().await.map_err(text)?;
+        let content = if is_ours { None } else { tier.read_heartbeat().await.map_err(text)? };
+        let last = content.as_deref().and_then(parse_heartbeat).map(|(last, _)| last);
+        // A keeper can fail between the commit of a lineage's first token and its object. Yet another
+        // lineage would then make this cluster a stranger to its own earlier metadata.
+        let is_first = token.generation == 1 && newest.is_none() && content.is_none();
+        let is_unpublished =
+            !is_ours && (is_first || last.is_some_and(|last| token.succeeds(&last)));
+        let is_next = token.generation == newest.map_or(0, |owner| owner.generation) + 1;
         if !is_ours && !token.id.is_empty() && !is_unpublished {
             // What has taken the owner object may have taken more. A new lineage has every broker
             // survey its partitions.
@@ -261,10 +267,14 @@ impl Keeper<'_> {
                 tier.store.url("")
             );
             let lineage = tier.entropy.uuid().to_string();
-            self.rotate(image, Token::parse(&lineage), newest).await?;
-        } else if is_unpublished || token.id.is_empty() || newest_epoch(image) > token.covers {
-            self.rotate(image, token, newest).await?;
-        } else if found == Standing::Pending {
+            self.rotate(image, Token::parse(&lineage), newest, last).await?;
+        } else if (is_unpublished && (is_first || !is_next))
+            || token.id.is_empty()
+            || newest_epoch(image) > token.covers
+        {
+            self.rotate(image, token, newest, last).await?;
+        } else if is_unpublished || found == Standing::Pending {
+            // No new token for each attempt: the store may reject writes for long.
             self.publish(token, newest).await?;
         } else {
             self.beat(token).await?;
@@ -315,6 +325,22 @@ impl Keeper<'_> {
         Ok(folders.is_empty())
     }
 
+    /// Whether the newest backup is of this cluster. Cluster ids can repeat, and a lineage may have
+    /// been replaced by a token that never got its object; topic ids and incarnations are random.
+    async fn has_backup_of(&self, image: &Image, token: Token<'_>) -> bool {
+        // What cannot be read proves nothing, and `--force` remains.
+        let Ok((Some(backup), _)) = self.tier.newest_backup().await else { return false };
+
+        let is_known_topic = |id: &[u8]| {
+            <[u8; 16]>::try_from(id).is_ok_and(|id| image.topics().by_id(Uuid(id)).is_some())
+        };
+        let is_known_broker =
+            |id: &[u8]| image.brokers().iter().any(|broker| broker.incarnation.0 == *id);
+        (!token.lineage.is_empty() && backup.lineage == token.lineage)
+            || backup.topics.iter().any(|topic| is_known_topic(&topic.id))
+            || backup.incarnations.iter().any(|id| is_known_broker(id))
+    }
+
     /// Makes this cluster the owner, with a new lineage. With `force` also if the owner runs.
     ///
     /// # Errors
@@ -339,6 +365,7 @@ impl Keeper<'_> {
             if !has_uploaded
                 && !tier.was_owner(token).await.map_err(text)?
                 && !tier.store.list(METADATA, &|_| true).await.map_err(text)?.is_empty()
+                && !self.has_backup_of(&image, token).await
             {
                 return Err(format!(
                     "{url} has the backup of another cluster, which a claim would overwrite: run \
@@ -356,7 +383,7 @@ impl Keeper<'_> {
             }
         }
         let lineage = tier.entropy.uuid().to_string();
-        self.rotate(&image, Token::parse(&lineage), newest.as_ref()).await?;
+        self.rotate(&image, Token::parse(&lineage), newest.as_ref(), None).await?;
         tracing::warn!("An operator has claimed {url} for this cluster");
         Ok(Claim::Done(format!(
             "This cluster now owns {url}. Run `vltava doctor`: it names the partitions to which \

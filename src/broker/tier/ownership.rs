@@ -12,6 +12,8 @@
 //! Invariants:
 //! - A token is committed before its object is created, and names that object. So a crash between
 //!   the two is told from another cluster's claim.
+//! - A token that begins a lineage because the owner object was lost names the token of the last
+//!   heartbeat. So the bucket stays this cluster's while the store rejects the new object.
 //! - A copy that starts while the original is down replaces the token, which the original notices.
 //! - A cluster that starts from old disks finds a newer backup of its metadata, and stops too.
 //! - No clocks are compared: a heartbeat states its period, and is silent if it does not change.
@@ -31,6 +33,8 @@ pub const PERIOD_MS_MAX: i64 = 10_000;
 const COPY: &str = "copy";
 const RECOVERED: &str = "recovered";
 const BEHIND: &str = "behind";
+/// In an id, between its unique part and that of the token which it succeeds.
+const SUCCEEDS: char = '~';
 
 /// The parts of `TierRecord::Owner`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,6 +87,20 @@ impl<'a> Token<'a> {
     #[must_use]
     pub fn is_copy(&self) -> bool {
         self.id == COPY
+    }
+
+    fn unique(&self) -> &'a str {
+        self.id.split_once(SUCCEEDS).map_or(self.id, |(unique, _)| unique)
+    }
+
+    /// The id for a token that succeeds this one in another lineage.
+    pub(super) fn successor_id(&self, unique: impl fmt::Display) -> String {
+        format!("{unique}{SUCCEEDS}{}", self.unique())
+    }
+
+    /// Whether its id is a [`Token::successor_id`] of `last`.
+    pub(super) fn succeeds(&self, last: &Token<'_>) -> bool {
+        self.id.split_once(SUCCEEDS).is_some_and(|(_, id)| !id.is_empty() && id == last.unique())
     }
 
     /// What the `newest` owner object, with its number, means for this token.
@@ -219,6 +237,18 @@ mod tests {
             assert_eq!(Token::parse(token).to_string(), token);
         }
         assert!(Token::parse("a.3.x.7").of_copy().of_recovery().is_copy());
+    }
+
+    #[test]
+    fn a_successor_names_one_token_and_no_later_one() {
+        let last = Token::parse("a.3.x~w.7");
+        let text = format!("b.1.{}.7", last.successor_id("y"));
+        let next = Token::parse(&text);
+
+        assert_eq!(text, "b.1.y~x.7");
+        assert!(next.succeeds(&last));
+        assert!(!next.succeeds(&Token::parse("a.4.z.9")) && !next.succeeds(&next));
+        assert!(!next.of_copy().succeeds(&last));
     }
 
     #[test]

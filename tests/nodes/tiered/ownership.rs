@@ -115,6 +115,51 @@ fn a_lost_owner_object_returns_by_itself_or_by_a_claim() {
     assert_reads(&cluster, 0..600);
 }
 
+/// Removes the owner object, and makes the store reject its replacement. Returns what does that.
+fn lose_owner_and_reject_it(node: &Node, bucket: &Bucket) -> PathBuf {
+    let owners = bucket.path().join("vltava/owner");
+    let obstacle = owners.join("0000000001");
+    eventually("the metadata is backed up", || bucket.path().join("vltava/metadata").exists());
+
+    node.freeze();
+    fs::remove_dir_all(&owners).unwrap();
+    fs::create_dir_all(&obstacle).unwrap();
+    node.thaw();
+    node.await_log("was lost, and is written again");
+    node.await_log("failed to renew the ownership");
+    obstacle
+}
+
+#[test]
+fn an_owner_object_that_is_lost_while_the_store_rejects_it_returns_by_itself() {
+    let (cluster, bucket) = start(1, "");
+    let node = cluster.node(1);
+    create(node, &[]);
+
+    fs::remove_dir(lose_owner_and_reject_it(node, &bucket)).unwrap();
+    write(node, 0..200);
+    await_offset(node, LOCAL, 180);
+    assert_reads(&cluster, 0..200);
+}
+
+#[test]
+fn a_claim_knows_the_clusters_own_backup_without_owner_object_and_heartbeat() {
+    let (cluster, bucket) = start(1, "");
+    let node = cluster.node(1);
+    create(node, &[]);
+
+    let obstacle = lose_owner_and_reject_it(node, &bucket);
+    node.freeze();
+    fs::remove_file(bucket.path().join("vltava/heartbeat")).unwrap();
+    node.thaw();
+    await_doctor(node, "run `vltava bucket claim`");
+    fs::remove_dir(obstacle).unwrap();
+
+    tool(node, "bucket claim").unwrap();
+    write(node, 0..200);
+    await_offset(node, LOCAL, 180);
+}
+
 #[test]
 fn a_first_token_without_its_object_keeps_its_lineage_and_gets_its_backup() {
     let (mut cluster, bucket) = start(1, "");
