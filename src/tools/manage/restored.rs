@@ -12,10 +12,11 @@ use crate::{
         scrubbers::describe_all,
     },
     base::ErrorCode,
+    config::registry::{Strategy, Validation},
     output::note,
     topics_describe,
     transactions::hanging,
-    wire::manage::RestorableTopic,
+    wire::{api::configs::DescribeConfigsResourceResult, manage::RestorableTopic},
 };
 
 const POLL: Duration = Duration::from_millis(100);
@@ -45,7 +46,8 @@ async fn examine(
         return Ok(Verdict::Lacks("the broker does not list it".to_owned()));
     };
     let configs = topics_describe::configs(client, &[name.to_owned()]).await?;
-    let min_isr = topics_describe::min_isr(configs.get(name).map_or(&[], Vec::as_slice));
+    let configs = configs.get(name).map_or(&[][..], Vec::as_slice);
+    let min_isr = topics_describe::min_isr(configs);
     for p in &topic.partitions {
         let (number, isr) = (p.partition_index, p.isr_nodes.len());
         if p.leader_id < 0 {
@@ -96,7 +98,41 @@ async fn examine(
         }
         Err(e) => return Err(e),
     }
-    Ok(Verdict::Works { ends, unchecked })
+    Ok(match renamed_subjects(name, &deleted.name, configs) {
+        Some(why) => Verdict::Unchecked(why),
+        None => Verdict::Works { ends, unchecked },
+    })
+}
+
+/// Why a topic that had `former_name` may reject the schemas that it took then. Subjects go by the
+/// topic's name, and a Kafka client cannot see the registry.
+fn renamed_subjects(
+    name: &str,
+    former_name: &str,
+    configs: &[DescribeConfigsResourceResult],
+) -> Option<String> {
+    let get = |key: &str| configs.iter().find(|entry| entry.name == key)?.value.as_deref();
+    let validation = Validation::of(get).filter(|_| name != former_name)?;
+
+    let suffix = |(strategy, part)| match strategy {
+        Some(Strategy::Topic) => Some(part),
+        Some(Strategy::TopicRecord) => Some("RECORD_NAME"),
+        Some(Strategy::Record) | None => None,
+    };
+    let parts = [(validation.key, "key"), (validation.value, "value")];
+    let suffixes: BTreeSet<_> = parts.into_iter().filter_map(suffix).collect();
+    let alias = |suffix| {
+        format!("PUT /config/{name}-{suffix} with {{\"alias\": \"{former_name}-{suffix}\"}}")
+    };
+    let requests: Vec<_> = suffixes.into_iter().map(alias).collect();
+
+    (!requests.is_empty()).then(|| {
+        format!(
+            "it validates schemas under subjects of its new name, and rejects every record until \
+             those exist. To keep the old subjects, send the schema registry {}",
+            requests.join(" and ")
+        )
+    })
 }
 
 /// Waits up to `limit` for the topic `deleted` to work under `name`.

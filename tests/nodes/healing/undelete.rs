@@ -166,3 +166,20 @@ fn a_broker_that_started_without_the_files_does_not_count_as_a_copy() {
     tool(node, "undelete t").unwrap();
     assert_has(&cluster, "t", 1, 50);
 }
+
+#[test]
+fn a_validated_topic_is_not_called_restored_under_a_name_without_subjects() {
+    let cluster =
+        Cluster::of(1, &format!("{KEY}=3600000\nvltava.registry.listener=127.0.0.1:HTTP\n"));
+    let node = cluster.node(1);
+    let validation = [("confluent.value.schema.validation", "true")];
+    node.make(&requests::with(requests::create("t", 1, 1), &validation));
+
+    delete(&cluster);
+    assert!(tool(node, "undelete t").unwrap().contains("Restored topic t"));
+
+    delete(&cluster);
+    let text = tool(node, "undelete t --as u").unwrap();
+    assert!(!text.contains("Restored"), "{text}");
+    assert!(text.contains(r#"PUT /config/u-value with {"alias": "t-value"}"#), "{text}");
+}
