@@ -11,6 +11,7 @@ mod consumer_groups;
 mod container;
 mod daily;
 mod dev;
+mod doctor;
 mod formats;
 mod harness;
 mod healing;

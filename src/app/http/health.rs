@@ -189,7 +189,9 @@ pub(super) fn checks(subject: &Subject, names: &[&str]) -> Vec<Check> {
     // Not a failure: a probe must not restart the nodes of a cluster that was just recovered.
     let is_held = subject.metadata.get().is_some_and(|source| source.image().holds_deletion());
     let held = is_held.then(|| Check::well("deletion", format!("{}; {}", hold::NOTICE, hold::FIX)));
-    names.iter().map(one).chain(held).collect()
+    // Nor is this: a restart ends no transaction.
+    let hanging = subject.transaction_warning().map(|text| Check::well("transactions", text));
+    names.iter().map(one).chain(held).chain(hanging).collect()
 }
 
 fn quorum(subject: &Subject) -> Check {

@@ -62,6 +62,11 @@ pub struct Subject {
 }
 
 impl Subject {
+    /// What is known of hanging transactions, unless there are none. Does no I/O.
+    pub(crate) fn transaction_warning(&self) -> Option<String> {
+        crate::server::hanging::warning(self.broker.get()?)
+    }
+
     /// A node that begins to start.
     #[must_use]
     pub fn new(

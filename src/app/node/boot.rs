@@ -17,7 +17,7 @@ use crate::{
     },
     log::LogDir,
     log::LogError,
-    metadata::{Endpoint, Position, Record, features, loader::image_of},
+    metadata::{Endpoint, Position, Record, VersionRange, features, loader::image_of},
     metrics::Subject,
     net::{ListenerHandle, NetError},
     node::{
@@ -348,7 +348,9 @@ pub(super) async fn join(
     }
     let carrier = node.joined.as_ref().map(Joined::carrier);
     let controllers = ControllerClient::carried_by(carrier, source, timeouts(config));
-    node.broker = Some(broker::start(config, world, &mut dirs, controllers, scrubber).await?);
+    let mut running = broker::start(config, world, &mut dirs, controllers, scrubber).await?;
+    running.tasks.spawn(crate::server::hanging::watch(Arc::clone(&running.broker)));
+    node.broker = Some(running);
     Ok(())
 }
 
@@ -504,11 +506,13 @@ fn registration(config: &ServerConfig, world: &World, port: u16) -> ControllerSe
         port: if e.port == 0 { port } else { e.port },
         security_protocol: e.protocol.code(),
     };
+    let supported = features::supported().map(|(n, r)| (n.to_owned(), r));
+    let release = format!("{}{}", features::RELEASE_PREFIX, crate::version::VERSION);
     ControllerSettings {
         node_id: config.node_id,
         incarnation: world.entropy.uuid(),
         endpoints: config.advertised_controller_listeners.iter().map(endpoint).collect(),
-        features: features::supported().map(|(n, r)| (n.to_owned(), r)).collect(),
+        features: supported.chain([(release, VersionRange { min: 0, max: 0 })]).collect(),
     }
 }
 

@@ -13,7 +13,10 @@ use std::{
 
 use tokio::sync::{Semaphore, oneshot};
 
-use super::context::{Broker, Caller};
+use super::{
+    context::{Broker, Caller},
+    hanging, node_report,
+};
 pub use crate::wire::scrub::ScrubCorruption;
 use crate::{
     base::ErrorCode,
@@ -129,9 +132,20 @@ pub fn metadata_corruption(finding: &MetadataFinding) -> ScrubCorruption {
 }
 
 /// VltavaScrub.
-pub(super) async fn scrub(broker: &Broker, _: &Caller, request: ScrubRequest) -> ScrubResponse {
+pub(super) async fn scrub(
+    broker: &Broker,
+    caller: &Caller,
+    request: ScrubRequest,
+) -> ScrubResponse {
     if request.action == action::DESCRIBE {
-        return handle(&broker.scrubber, &broker.metadata_scrubber, &request);
+        let mut response = handle(&broker.scrubber, &broker.metadata_scrubber, &request);
+        if request.wants_report {
+            response.report = Box::pin(node_report::compile(broker, caller)).await;
+        }
+        return response;
+    }
+    if request.action == action::TRANSACTIONS {
+        return hanging::awaited_markers(broker, &request.producer_ids);
     }
     let (replicas, metadata) =
         (Arc::clone(&broker.scrubber), Arc::clone(&broker.metadata_scrubber));

@@ -27,7 +27,7 @@ use crate::{
     },
 };
 
-const TXN_TOPIC: &str = "__transaction_state";
+pub(super) const TXN_TOPIC: &str = "__transaction_state";
 /// From this version on TRANSACTION_ABORTABLE is known.
 const ADD_PARTITIONS_VERSION: i16 = 5;
 
@@ -94,6 +94,7 @@ impl Writer {
 #[derive(Debug, Clone, Default)]
 pub struct Verifier {
     lines: Arc<Mutex<BTreeMap<NodeId, Line>>>,
+    pub(super) hanging: Arc<super::hanging::LastSearch>,
 }
 
 /// What is to be asked of one broker.

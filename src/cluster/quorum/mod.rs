@@ -59,6 +59,7 @@ pub use rpc::{
     login::{Gate, LoginDial},
     network::Caller,
     peer_check::PeerCheck,
+    probe::probe,
 };
 pub use settings::{
     Address, ControllerEndpoint, DynamicVoters, Leadership, LogPolicy, METADATA_DIR_NAME,

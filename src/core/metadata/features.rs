@@ -40,6 +40,9 @@ pub const RECORDS_VERSION_TIERS: i16 = 4;
 pub const RECORDS_VERSION_KEPT_MARKERS: i16 = 5;
 /// A broker that has a bucket lists this among its features. It is never finalized.
 pub const REMOTE_STORAGE: &str = "vltava.remote.storage";
+/// From 0.5.0 on a controller lists this, followed by its version, among its features: clients cannot
+/// reach it to ask. It is never finalized.
+pub const RELEASE_PREFIX: &str = "vltava.release.";
 
 /// The newest metadata version that binaries of data formats 1 and 2 support: 4.3-IV0.
 const METADATA_VERSION_MAX_OF_FORMAT_2: i16 = 30;

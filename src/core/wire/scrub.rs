@@ -29,6 +29,8 @@ pub mod action {
     pub const SKIP: i8 = 4;
     /// Marks the segments of each range corrupt, because the majority of replicas differs from them.
     pub const DISTRUST: i8 = 5;
+    /// Between brokers: returns what the coordinators here have to end for `producer_ids`.
+    pub const TRANSACTIONS: i8 = 6;
 }
 
 messages! {
@@ -43,6 +45,10 @@ messages! {
         /// worth, and the client pauses according to `bytes_done`.
         bytes_per_second: i64;
         ranges: Vec<ScrubRange>;
+        /// For `DESCRIBE`: the broker also runs the checks of [`NodeReport`], which can take seconds.
+        wants_report: bool = 0.., tag 0;
+        /// For `TRANSACTIONS`.
+        producer_ids: Vec<i64> = 0.., tag 1;
     }
 
     /// Offsets of one partition; `to` is exclusive.
@@ -77,6 +83,57 @@ messages! {
         full_dirs: Vec<String>;
         /// In the order of the request.
         ranges: Vec<ScrubRangeResult>;
+        report: NodeReport = 0.., tag 0;
+        /// This and the next are for `TRANSACTIONS`: the partitions of `__transaction_state` that
+        /// were searched.
+        coordinated: Vec<i32> = 0.., tag 1;
+        awaited_markers: Vec<AwaitedMarker> = 0.., tag 2;
+    }
+
+    /// What only a broker can tell `vltava doctor`.
+    part NodeReport {
+        /// Empty from a version before 0.5.0, which has checked nothing.
+        version: String;
+        has_authorizer: bool;
+        /// In the metadata, whether they are enforced or not.
+        acls: i64;
+        /// Topics that the caller may not describe.
+        hidden_topics: i64;
+        /// Their partitions that lack a leader or an in-sync replica.
+        hidden_degraded_partitions: i64;
+        /// The unfenced brokers, this one included, and the voters.
+        peers: Vec<PeerReport>;
+        /// In the partitions that this broker leads.
+        hanging: Vec<HangingTransaction>;
+        /// Why `hanging` may be incomplete.
+        hanging_unknown: Option<String>, null 0..;
+    }
+
+    /// The outcome of a new connection to a node.
+    part PeerReport {
+        id: i32;
+        is_controller: bool;
+        /// Of a controller, by its registration: empty before 0.5.0, null if it has none.
+        version: Option<String>, null 0..;
+        /// Null if the node responded.
+        failure: Option<String>, null 0..;
+        /// The failure is one of SASL or TLS.
+        is_rejected: bool;
+    }
+
+    /// A transaction that is open in a partition, and that no coordinator will end.
+    part HangingTransaction {
+        /// Empty if the caller may not describe it.
+        topic: String;
+        partition: i32;
+        first_offset: i64;
+    }
+
+    /// A partition in which a coordinator has yet to end a producer's transaction.
+    part AwaitedMarker {
+        producer_id: i64;
+        topic: String;
+        partition: i32;
     }
 
     /// A corrupt range; `to` is exclusive.
@@ -131,6 +188,12 @@ impl ScrubCorruption {
     pub fn next_step(&self) -> &str {
         self.unrepaired.as_deref().unwrap_or("wait: a repair is in progress")
     }
+}
+
+impl HangingTransaction {
+    /// What the operator should do.
+    pub const FIX: &str = "stop its producer, whose next transaction would decide these records \
+        too, and run `vltava transactions abort --topic TOPIC --partition N --start-offset OFFSET`";
 }
 
 impl fmt::Display for ScrubCorruption {

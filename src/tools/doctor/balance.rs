@@ -3,8 +3,7 @@
 use super::Finding;
 use crate::{
     admin::{Admin, AdminError},
-    base::ErrorCode,
-    manage::report::rack_warning,
+    manage::{report::rack_warning, when_reported},
     wire::manage::{ManageRequest, ManageResponse, action},
 };
 
@@ -14,14 +13,15 @@ const TOLERANCE: u64 = 5;
 const REPLICAS_MIN: u64 = 10;
 const BYTES_MIN: u64 = 1 << 30;
 
-pub(super) async fn examine(client: &Admin) -> Result<Vec<Finding>, AdminError> {
+/// If `all_respond`, it waits for the first reports of brokers that have just started.
+pub(super) async fn examine(client: &Admin, all_respond: bool) -> Result<Vec<Finding>, AdminError> {
     let request = ManageRequest { action: action::PLAN, ..Default::default() };
-    let cannot_plan = [ErrorCode::BrokerNotAvailable, ErrorCode::UnsupportedVersion];
-    match client.manager().manage(&request).await {
-        Err(AdminError::Unsupported(_)) => Ok(Vec::new()),
-        Err(e) if e.code().is_some_and(|code| cannot_plan.contains(&code)) => Ok(Vec::new()),
-        plan => Ok(findings(&plan?)),
-    }
+    let mut manager = client.manager();
+    let plan = match all_respond {
+        true => when_reported(&mut manager, &request).await?,
+        false => manager.manage(&request).await?,
+    };
+    Ok(findings(&plan))
 }
 
 fn findings(plan: &ManageResponse) -> Vec<Finding> {

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use super::{Finding, listeners::Door};
+use super::{Check, Finding, listeners::Door};
 use crate::{
     admin::{self, Admin, AdminError, ClientProperties},
     args::joined,
-    base::{ErrorCode, ports::Clock as _},
+    base::ports::Clock as _,
     config_file::broker_configs,
     metadata::hold,
     os::OsClock,
@@ -14,7 +14,11 @@ use crate::{
     scrub::brokers::describe_all,
     topics, topics_describe,
     wire::{
-        api::{metadata::MetadataResponsePartition, quorum::QuorumPartition},
+        api::{
+            configs::DescribeConfigsResourceResult,
+            metadata::{DescribeClusterBroker, MetadataResponsePartition, MetadataResponseTopic},
+            quorum::QuorumPartition,
+        },
         manage::ManageRequest,
         scrub::ScrubResponse,
     },
@@ -55,93 +59,190 @@ pub(super) fn examine(
                 if let Some(bundle) = bundle {
                     Box::pin(bundle.add_cluster(&session.client)).await;
                 }
-                ask(&mut session.client, out).await
+                Box::pin(ask(&mut session.client, out)).await
             }
-            None if out.is_empty() && doors.iter().any(Door::is_for_clients) => {
+            None if !doors.iter().any(Door::is_for_clients) => {
+                let why = "this node is no broker; add --bootstrap-server";
+                out.push(Finding::out_of_reach("the cluster", why));
+                Ok(())
+            }
+            None if out.iter().any(Finding::is_problem) => {
+                out.push(Finding::failed("the cluster", "no listener accepted a client"));
+                Ok(())
+            }
+            None => {
                 Err(AdminError::usage("the cluster was not checked: no listener accepted a client"))
             }
-            None => Ok(()),
         }
     });
     asked.map_err(|e| e.to_string())
 }
 
+/// Runs every check. One that fails is recorded, and the others go on.
+///
+/// # Errors
+/// The brokers cannot be listed.
 async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminError> {
     let all = client.describe_cluster(true).await?.brokers;
-    for broker in all.iter().filter(|b| b.is_fenced) {
-        let what = format!("broker {} is registered but not running", broker.broker_id);
-        let cure = "start it or, if it was removed permanently, run vltava decommission";
+    let running: Vec<_> = all.iter().filter(|b| !b.is_fenced).map(|b| b.broker_id).collect();
+    let responding = examine_brokers(client, &all, out).await;
+    let ids: Vec<_> = responding.iter().map(|broker| broker.broker_id).collect();
+    out.extend(super::reports::examine(client, &responding).await);
+
+    Box::pin(examine_controllers(client, &all, responding.len() == all.len(), out)).await;
+    out.extend(Box::pin(super::tier::examine(client, &responding)).await);
+
+    let needs = "DescribeConfigs on the cluster";
+    let hold = client.holds_deletion().await;
+    let hold = hold.map(|is_on| is_on.then(|| Finding::new(hold::NOTICE, hold::FIX)));
+    Check { subject: "the deletion hold", needs }.record(hold, out);
+
+    let needs = "DescribeConfigs on the cluster and on the topics";
+    let policies = Box::pin(super::policies::examine(client)).await;
+    Check { subject: "topic policies", needs }.record(policies, out);
+
+    let found = topics::matching(client, None, false).await;
+    let check = Check { subject: "the topics", needs: "Describe on them" };
+    let Some(found) = check.conclude(found, out) else { return Ok(()) };
+    let names: Vec<String> = found.keys().cloned().collect();
+
+    // Apache Kafka's brokers have these keys too.
+    if let Some(broker) = responding.first().or_else(|| all.iter().find(|b| !b.is_fenced)) {
+        let internal = internal_topics(client, broker, &names, running.len()).await;
+        Check { subject: "the creation of internal topics", needs }.record(internal, out);
+    }
+
+    let configs = match names.is_empty() {
+        true => Ok(admin::topics::Configs::new()),
+        false => topics_describe::configs(client, &names).await,
+    };
+    let check = Check { subject: "topic configs", needs: "DescribeConfigs on the topics" };
+    let configs = check.conclude(configs, out).unwrap_or_default();
+    for (name, topic) in &found {
+        examine_topic(name, topic, configs.get(name).map(Vec::as_slice), &running, out);
+    }
+    out.extend(Box::pin(super::log_ends::examine(client, &responding, &found)).await);
+
+    let rollback = Box::pin(super::rollback::examine(client, &ids, &configs)).await;
+    Check { subject: "what a rollback would drop", needs }.record(rollback, out);
+    Ok(())
+}
+
+/// Checks the storage of each broker. Returns those that respond, which the other checks ask: each of
+/// the rest is recorded here, once.
+async fn examine_brokers(
+    client: &Admin,
+    all: &[DescribeClusterBroker],
+    out: &mut Vec<Finding>,
+) -> Vec<DescribeClusterBroker> {
+    let mut states = describe_all(client, all).await;
+    let mut responding = Vec::new();
+    for broker in all {
+        let id = broker.broker_id;
+        let subject = format!("the disks, transactions and connections of broker {id}");
+        match states.remove(&id) {
+            Some(Ok(state)) => {
+                out.extend(of_storage(id, &state));
+                responding.push(broker.clone());
+            }
+            Some(Err(why)) => {
+                let what = format!("broker {id} was not checked for corrupt replicas: {why}");
+                out.push(Finding::new(what, "see its /healthz?integrity&disk"));
+                out.push(Finding::failed(subject, why));
+            }
+            None if broker.is_fenced => {
+                let what = format!("broker {id} is registered but not running");
+                let cure = "start it or, if it was removed permanently, run vltava decommission";
+                out.push(Finding::new(what, cure));
+                out.push(Finding::failed(subject, "it is down"));
+            }
+            None => {
+                out.push(Finding::out_of_reach(subject, "it runs Apache Kafka or an older Vltava"));
+            }
+        }
+    }
+    responding
+}
+
+/// The checks that need the active controller.
+async fn examine_controllers(
+    client: &mut Admin,
+    brokers: &[DescribeClusterBroker],
+    all_respond: bool,
+    out: &mut Vec<Finding>,
+) {
+    let described = quorum::describe(client).await;
+    let Some((state, _)) = Check::of("the quorum").conclude(described, out) else {
+        // Each would wait for its timeout, or be denied as well.
+        out.push(Finding::failed("balance and disk space", "the quorum was not checked"));
+        return;
+    };
+    out.extend(of_quorum(&state, OsClock::new().now().wall_ms));
+
+    let voters = state.current_voters.iter().map(|voter| voter.replica_id);
+    let isolated: Vec<_> = voters.filter(|id| brokers.iter().all(|b| b.broker_id != *id)).collect();
+    if !isolated.is_empty() {
+        out.push(Finding::note(format!(
+            "clients cannot see the disks of controllers {}: their /healthz checks those",
+            joined(isolated)
+        )));
+    }
+
+    Check::of("balance").record(super::balance::examine(client, all_respond).await, out);
+    let status = client.manager().manage(&ManageRequest::default()).await;
+    if let Some(status) = Check::of("disk space").conclude(status, out) {
+        out.extend(super::space::examine(&status));
+        out.extend(super::rollback::oldest_version(status.format_level));
+    }
+}
+
+async fn internal_topics(
+    client: &Admin,
+    broker: &DescribeClusterBroker,
+    names: &[String],
+    running: usize,
+) -> Result<Vec<Finding>, AdminError> {
+    // Its own connection, so that the other checks stay with a broker that is known to work.
+    let mut client = client.manager();
+    client.turn_to_node(broker)?;
+    let keys = INTERNAL.map(|(_, key)| key);
+    let factors = broker_configs(&mut client, broker.broker_id, &keys).await?;
+
+    let factor = |key: &str| factors.iter().find(|e| e.name == key)?.value.as_deref()?.parse().ok();
+    Ok(not_to_be_made(names, running, factor))
+}
+
+/// `configs` is `None` if they could not be read, which is recorded already.
+fn examine_topic(
+    name: &str,
+    topic: &MetadataResponseTopic,
+    configs: Option<&[DescribeConfigsResourceResult]>,
+    running: &[i32],
+    out: &mut Vec<Finding>,
+) {
+    let Some(copies) = topic.partitions.iter().map(|p| p.replica_nodes.len()).min() else {
+        out.push(Finding::failed(format_args!("topic {name}"), topic.error_code));
+        return;
+    };
+
+    if let Some(min_isr) = configs.map(topics_describe::min_isr).filter(|min| copies < *min) {
+        let what = format!(
+            "topic {name} acknowledges acks=all with too few replicas: it has replication factor \
+             {copies} and min.insync.replicas={min_isr}"
+        );
+        let cure = "increase its replication factor, or lower its min.insync.replicas";
         out.push(Finding::new(what, cure));
     }
-    let live: Vec<_> = all.iter().filter(|b| !b.is_fenced).collect();
-    let mut responding = Vec::new();
-    for (id, state) in describe_all(client, &all).await {
-        responding.extend(state.is_ok().then_some(id));
-        match state {
-            Ok(state) => out.extend(of_storage(id, &state)),
-            Err(why) => out.push(Finding::new(
-                format!("broker {id} was not checked for corrupt replicas: {why}"),
-                "see its /healthz?integrity&disk",
-            )),
-        }
+
+    let offline = topic.partitions.iter().filter(|p| p.leader_id < 0).count();
+    if offline > 0 {
+        let all = topic.partitions.len();
+        let what = format!("topic {name}: {offline} of {all} partitions are offline");
+        let cure = "start the brokers of their last in-sync replicas, which kafka-topics.sh \
+                    --describe --unavailable-partitions lists";
+        out.insert(0, Finding::new(what, cure));
     }
-    let (state, _) = quorum::describe(client).await?;
-    out.extend(of_quorum(&state, OsClock::new().now().wall_ms));
-    out.extend(super::balance::examine(client).await?);
-    match client.manager().manage(&ManageRequest::default()).await {
-        Ok(status) => {
-            out.extend(super::space::examine(&status));
-            out.extend(super::rollback::oldest_version(status.format_level));
-        }
-        Err(AdminError::Unsupported(_)) => {}
-        Err(e) if e.code() == Some(ErrorCode::UnsupportedVersion) => {}
-        Err(e) => return Err(e),
-    }
-    out.extend(super::tier::examine(client).await?);
-    if client.holds_deletion().await? {
-        out.push(Finding::new(hold::NOTICE, hold::FIX));
-    }
-    out.extend(Box::pin(super::policies::examine(client)).await?);
-    let found = topics::matching(client, None, false).await?;
-    let names: Vec<String> = found.keys().cloned().collect();
-    if let Some(broker) = live.first() {
-        client.turn_to_node(broker)?;
-        let keys = INTERNAL.map(|(_, key)| key);
-        let factors = broker_configs(client, broker.broker_id, &keys).await?;
-        let factor =
-            |key: &str| factors.iter().find(|e| e.name == key)?.value.as_deref()?.parse().ok();
-        out.extend(not_to_be_made(&names, live.len(), factor));
-    }
-    let mut configs = admin::topics::Configs::new();
-    if !names.is_empty() {
-        configs = topics_describe::configs(client, &names).await?;
-    }
-    for (name, topic) in &found {
-        let min_isr = topics_describe::min_isr(configs.get(name).map_or(&[], Vec::as_slice));
-        let copies = topic.partitions.iter().map(|p| p.replica_nodes.len()).min().unwrap_or(0);
-        if copies < min_isr {
-            let what = format!(
-                "topic {name} acknowledges acks=all with too few replicas: it has replication \
-                 factor {copies} and min.insync.replicas={min_isr}"
-            );
-            out.push(Finding::new(
-                what,
-                "increase its replication factor, or lower its min.insync.replicas",
-            ));
-        }
-        let offline = topic.partitions.iter().filter(|p| p.leader_id < 0).count();
-        if offline > 0 {
-            let all = topic.partitions.len();
-            let what = format!("topic {name}: {offline} of {all} partitions are offline");
-            let cure = "start the brokers of their last in-sync replicas, which kafka-topics.sh \
-                        --describe --unavailable-partitions lists";
-            out.insert(0, Finding::new(what, cure));
-        }
-        let running: Vec<_> = live.iter().map(|broker| broker.broker_id).collect();
-        out.extend(of_replication(name, &topic.partitions, &running));
-    }
-    out.extend(Box::pin(super::rollback::examine(client, &responding, &configs)).await?);
-    Ok(())
+    out.extend(of_replication(name, &topic.partitions, running));
 }
 
 /// The under-replicated partitions of a topic, and the brokers that are the likely cause.

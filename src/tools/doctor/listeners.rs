@@ -152,6 +152,10 @@ impl Door {
             "{name}advertised addresses were not checked ({obstacle}): pass suitable credentials \
              with --command-config"
         ));
+        out.push(Finding::out_of_reach(
+            format_args!("the addresses that {address} advertises"),
+            "no credentials for that listener were accepted",
+        ));
         Ok(None)
     }
 
@@ -215,6 +219,10 @@ impl Door {
         if is_restricted {
             let name = &self.name;
             note(&format!("{name}node ids were not checked: DescribeConfigs was denied"));
+            out.push(Finding::out_of_reach(
+                format_args!("the node ids behind {}", self.address),
+                "it needs DescribeConfigs on the cluster",
+            ));
         }
         let client = bootstrap.map(|address| self.client_of(address, properties)).transpose()?;
         Ok(client.map(|client| Session { client, is_restricted }))

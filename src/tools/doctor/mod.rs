@@ -1,12 +1,15 @@
 //! `vltava doctor`: what is wrong with a node or a cluster, or soon will be, each with its cure. Looks and
-//! asks, and changes nothing.
+//! asks, and changes nothing. `outcome` says when that comes to "nothing is wrong".
 
 mod balance;
 mod bundle;
 mod cluster;
 mod listeners;
+mod log_ends;
 mod node;
+mod outcome;
 mod policies;
+mod reports;
 mod rollback;
 mod space;
 mod tier;
@@ -15,6 +18,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::Parser;
 
+use self::outcome::{Check, Finding};
 use super::{
     args,
     output::{fail, print},
@@ -42,25 +46,10 @@ struct Arguments {
     #[arg(long, value_name = "FILE.tar", num_args = 0..=1)]
     #[arg(default_missing_value = "vltava-bundle.tar")]
     bundle: Option<PathBuf>,
-}
-
-/// Something that is wrong.
-#[derive(Debug, PartialEq, Eq)]
-struct Finding {
-    /// What, in one line.
-    what: String,
-    /// What helps. Empty in a note, which is nothing wrong.
-    cure: String,
-}
-
-impl Finding {
-    fn new(what: impl Into<String>, cure: impl Into<String>) -> Self {
-        Self { what: what.into(), cure: cure.into() }
-    }
-
-    fn note(what: impl Into<String>) -> Self {
-        Self::new(what, "")
-    }
+    /// Also exit with 1 if a check is out of reach: on an older node, on a topic that ACLs hide, or on
+    /// a listener without credentials.
+    #[arg(long)]
+    strict: bool,
 }
 
 /// Runs the tool. `preflight` gives the problems that the next start of a node would meet.
@@ -89,27 +78,25 @@ pub fn run(words: &[String], preflight: fn(&ServerConfig) -> Vec<String>) -> Exi
         &mut findings,
         bundle.as_mut(),
     );
+    if let Err(e) = &asked {
+        findings.push(Finding::failed("the cluster", e));
+    }
+
     if let Some((mut bundle, path)) = bundle.zip(arguments.bundle) {
-        let lines = findings.iter().map(|finding| &finding.what).chain(asked.as_ref().err());
-        bundle.add("findings", lines.map(|line| format!("{line}\n")).collect());
+        let lines = findings.iter().map(|finding| format!("{}\n", finding.what));
+        bundle.add("findings", lines.collect());
         bundle.add("version", format!("vltava {}\n", env!("CARGO_PKG_VERSION")));
         if let Err(e) = bundle.write(&path) {
             return fail(&format!("--bundle {}: {e}", path.display()));
         }
         print(&format!("note: wrote {}\n", path.display()));
     }
-    // Also when the cluster denies a request: the findings about this node still hold.
-    for note in findings.extract_if(.., |finding| finding.cure.is_empty()) {
-        print(&format!("note: {}\n", note.what));
+
+    let verdict = outcome::verdict(&findings, arguments.strict);
+    let printed = print(&verdict.text);
+    match asked {
+        Err(e) => fail(&e),
+        Ok(()) if verdict.is_success => printed,
+        Ok(()) => ExitCode::FAILURE,
     }
-    for Finding { what, cure } in &findings {
-        print(&format!("{what}\n  fix: {cure}\n"));
-    }
-    if let Err(e) = asked {
-        return fail(&e);
-    }
-    if findings.is_empty() {
-        return print("nothing is wrong\n");
-    }
-    ExitCode::FAILURE
 }

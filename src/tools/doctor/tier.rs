@@ -3,14 +3,18 @@
 
 use std::collections::BTreeSet;
 
-use vltava_client::admin::{Admin, AdminError};
+use tokio::task::JoinSet;
+use vltava_client::admin::{Admin, AdminError, partitions::address};
 
-use super::Finding;
+use super::{Check, Finding};
 use crate::{
     base::ports::Entropy as _,
     config::tier::{BACKUP_AGE, READ_ONLY},
     os::OsEntropy,
-    wire::tier::{TierRequest, TierResponse, TieredTopic, action},
+    wire::{
+        api::metadata::DescribeClusterBroker,
+        tier::{TierRequest, TierResponse, TieredTopic, action},
+    },
 };
 
 /// An upload that is due for so long is stuck.
@@ -70,17 +74,48 @@ fn exposure(states: &[(i32, TierResponse)]) -> Vec<Finding> {
     age.into_iter().chain(partial).map(Finding::note).collect()
 }
 
-pub(super) async fn examine(client: &mut Admin) -> Result<Vec<Finding>, AdminError> {
+/// The responses of `brokers` to `request`, by id.
+async fn ask_all(
+    client: &Admin,
+    brokers: &[DescribeClusterBroker],
+    request: &TierRequest,
+    out: &mut Vec<Finding>,
+) -> Vec<(i32, TierResponse)> {
+    let mut calls = JoinSet::new();
+    for broker in brokers.iter().cloned() {
+        let mut client = client.manager();
+        let request = request.clone();
+        calls.spawn(async move {
+            let response = async {
+                let response = client.ask_node(&address(&broker)?, &request).await?;
+                AdminError::check(response.error_code, response.error_message.clone())?;
+                Ok::<_, AdminError>(response)
+            };
+            (broker.broker_id, response.await)
+        });
+    }
+    let mut responses = calls.join_all().await;
+    responses.sort_by_key(|(id, _)| *id);
+
+    let conclude = |(id, response)| {
+        Some((id, Check::of(&format!("the bucket of broker {id}")).conclude(response, out)?))
+    };
+    responses.into_iter().filter_map(conclude).collect()
+}
+
+/// `brokers` are those that respond.
+pub(super) async fn examine(client: &Admin, brokers: &[DescribeClusterBroker]) -> Vec<Finding> {
+    let mut out = Vec::new();
+
     // One broker writes, and all read.
     let nonce = OsEntropy.uuid().to_string();
     let write = TierRequest { action: action::PROBE, nonce, execute: true, ..Default::default() };
-    // Older versions lack the API, and the other checks report a broker that is down.
-    let writer = client.manager().tier(&write).await.unwrap_or_default();
+    let written = client.manager().tier(&write).await;
+    let writer = Check::of("writes to the bucket").conclude(written, &mut out).unwrap_or_default();
     let nonce = if writer.has_written { write.nonce } else { String::new() };
     let read = TierRequest { action: action::PROBE, nonce, ..Default::default() };
-    let states = client.tier_of_all(&read).await?.into_iter();
-    let states: Vec<_> = states.filter_map(|(id, state)| Some((id, state.ok()?))).collect();
-    let mut out = Vec::new();
+    let states = ask_all(client, brokers, &read, &mut out).await;
+
     for (id, state) in &states {
         if !state.problem.is_empty() {
             out.push(Finding::new(format!("broker {id} cannot use its bucket"), &state.problem));
@@ -105,5 +140,5 @@ pub(super) async fn examine(client: &mut Admin) -> Result<Vec<Finding>, AdminErr
     let notes = states.iter().flat_map(|(_, state)| &state.notes).chain(&writer.notes);
     out.extend(notes.collect::<BTreeSet<_>>().into_iter().map(Finding::note));
     out.extend(exposure(&states).into_iter().filter(|_| !is_reported));
-    Ok(out)
+    out
 }

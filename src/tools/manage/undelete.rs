@@ -97,10 +97,6 @@ fn conclude(name: &str, partitions: i32, verdict: Verdict) -> ExitCode {
             "Topic {name} exists again with {partitions} partition(s). Not checked whether it can \
              be read and written: {why}\n"
         )),
-        // Doctor does not look for hanging transactions.
-        Verdict::Lacks(what) if what.ends_with(crate::transactions::hanging::FIX) => {
-            fail(&format!("Topic {name} exists again, but does not work yet: {what}."))
-        }
         Verdict::Lacks(what) => fail(&format!(
             "Topic {name} exists again, but does not work yet: {what}. See \
              `vltava doctor` and `vltava topics --describe --topic {name}`."

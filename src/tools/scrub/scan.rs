@@ -51,7 +51,7 @@ impl Scan {
             topic: scope.topic.clone().unwrap_or_default(),
             partition: scope.partition.unwrap_or(-1),
             bytes_per_second: scope.max_bytes_per_second.unwrap_or(0),
-            ranges: Vec::new(),
+            ..ScrubRequest::default()
         };
         let (began, mut progress) = (Instant::now(), Progress::new(true));
         loop {

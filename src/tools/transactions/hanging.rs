@@ -15,7 +15,10 @@ use super::{
 use crate::{
     base::{ErrorCode, ports::Clock as _},
     os::OsClock,
-    wire::api::{offsets::ProducerState, txn::ListTransactionsRequest},
+    wire::{
+        api::{offsets::ProducerState, txn::ListTransactionsRequest},
+        scrub::HangingTransaction,
+    },
 };
 
 const MINUTE_MS: i64 = 60_000;
@@ -109,8 +112,7 @@ async fn open_in(
 }
 
 /// What to do about a line of [`of_any_age`].
-pub(crate) const FIX: &str = "stop its producer, whose next transaction would decide these records \
-    too, and run `vltava transactions abort --topic TOPIC --partition N --start-offset OFFSET`";
+pub(crate) const FIX: &str = HangingTransaction::FIX;
 
 /// A line for each hanging transaction in `partitions`, however young. Coordinators may know
 /// their topic by its `former_name`.

@@ -57,6 +57,8 @@ fn a_cluster_starts_without_a_file_and_logs_what_happens() {
     let (dev, told) = Dev::start(dir.path(), &format!("--nodes 3 --port {port}"));
     assert!(told.contains(&format!("http://127.0.0.1:{}/", port + 2)), "{told}");
     tool(port, "topics --create --topic kept --replica-assignment 3:1:2");
+    let diagnosis = tool(port, "doctor --strict");
+    assert!(diagnosis.ends_with("nothing is wrong\n"), "{diagnosis}");
     tool(port, "topics --create --topic gone");
     tool(port, "topics --delete --topic gone");
     let third = told.lines().find(|line| line.trim_start().starts_with("node 3")).unwrap();

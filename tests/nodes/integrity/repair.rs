@@ -407,7 +407,7 @@ fn each_action_needs_its_permission_and_only_the_scrub_tool_sees_the_api() {
         matches!(code, ErrorCode::ClusterAuthorizationFailed | ErrorCode::TopicAuthorizationFailed)
     };
     let (topic, cluster, deny, allow) = ((2, "t"), (4, "kafka-cluster"), 2, 3);
-    let (all, delete, alter, describe, cluster_action, unknown_action) = (2, 6, 7, 8, 9, 6);
+    let (all, delete, alter, describe, cluster_action, unknown_action) = (2, 6, 7, 8, 9, 7);
     acl(topic, all, allow);
     acl(cluster, all, allow);
     assert!(is_denied(action::SKIP, Uuid([9; 16])), "an unknown topic");
@@ -415,7 +415,7 @@ fn each_action_needs_its_permission_and_only_the_scrub_tool_sees_the_api() {
     for (resource, operation, actions) in [
         (topic, delete, vec![action::SKIP, action::DISTRUST]),
         (cluster, describe, vec![action::DESCRIBE]),
-        (cluster, cluster_action, vec![action::READ, unknown_action]),
+        (cluster, cluster_action, vec![action::READ, action::TRANSACTIONS, unknown_action]),
         (cluster, alter, vec![action::START, action::DIGEST]),
     ] {
         assert!(

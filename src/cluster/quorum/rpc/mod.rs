@@ -8,5 +8,6 @@ pub(super) mod login;
 pub(super) mod network;
 pub(super) mod peer_check;
 pub(super) mod peers;
+pub(super) mod probe;
 pub(super) mod service;
 pub(super) mod stranger;

@@ -113,7 +113,7 @@ def scrub_cases(node: SecuredNode) -> Results:
     nodes = ["root", "all", "node"]
     actions = {"DESCRIBE": may_alter | {"operator": OK}, "START": may_alter, "READ": dict.fromkeys(nodes, OK),
                "DIGEST": may_alter, "SKIP": may_delete, "DISTRUST": may_delete,
-               "an unknown action": dict.fromkeys(nodes, INVALID_REQUEST)}
+               "TRANSACTIONS": dict.fromkeys(nodes, OK), "an unknown action": dict.fromkeys(nodes, INVALID_REQUEST)}
     for action, (name, codes) in enumerate(actions.items()):
         for user in USERS:
             code = codes.get(user, CLUSTER_DENIED)

@@ -1,0 +1,188 @@
+//! Does `doctor` say "nothing is wrong" only if every check has run and passed?
+
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
+use vltava_app::{base::ErrorCode, testing::batches::Batch};
+
+use crate::{
+    harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, requests},
+    healing::{assert_fails, tool, vltava},
+    tiered::now_ms,
+};
+
+const ALL_CLEAR: &str = "nothing is wrong\n";
+const AUTHORIZER: &str =
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
+
+#[track_caller]
+fn assert_well(node: &Node) {
+    let text = tool(node, "doctor --strict").unwrap();
+    assert!(text.contains(ALL_CLEAR) && !text.contains("not checked"), "{text}");
+}
+
+/// Internal topics and new brokers take a moment to get their replicas in sync.
+fn await_well(node: &Node) {
+    eventually("nothing is wrong", || tool(node, "doctor --strict").is_ok());
+    assert_well(node);
+}
+
+#[track_caller]
+fn write(node: &Node, topic: &str, batch: &Batch, id: Option<&str>, acks: i16) {
+    let mut request = requests::produce(topic, batch, id);
+    request.acks = acks;
+    eventually("the batch is written", || {
+        node.ask(&request, 9).responses[0].partition_responses[0].error_code == ErrorCode::None
+    });
+}
+
+fn health(node: &Node) -> String {
+    let (status, text) = node.get("/healthz", "*/*").unwrap();
+    assert_eq!(status, 200, "{text}");
+    text
+}
+
+#[test]
+fn a_hanging_transaction_is_named_and_a_legal_one_is_not() {
+    let settings = "transaction.partition.verification.enable=false\n\
+                    vltava.http.listener=127.0.0.1:HTTP\n";
+    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker], settings);
+    for topic in ["legal", "hangs"] {
+        cluster.node(1).make(&requests::place(topic, &[&[1]]));
+    }
+    // Their coordinators are on both brokers.
+    let producers = ["a", "b", "c"].map(|id| {
+        let mut config = cluster.client();
+        config.set("transactional.id", id).set("transaction.timeout.ms", "900000");
+        let producer: BaseProducer = config.create().unwrap();
+        producer.init_transactions(PATIENCE).unwrap();
+        producer.begin_transaction().unwrap();
+        producer.send(BaseRecord::<(), _>::to("legal").payload("open")).unwrap();
+        producer.flush(PATIENCE).unwrap();
+        producer
+    });
+    await_well(cluster.node(2));
+
+    let batch = Batch::of(2, 10, now_ms()).by(7777, 0, 0).in_txn();
+    write(cluster.node(1), "hangs", &batch, Some("forgotten"), -1);
+    let text = tool(cluster.node(2), "doctor").unwrap_err();
+    assert!(text.contains("hangs-0 has a hanging transaction at offset 0"), "{text}");
+    assert!(!text.contains("legal-0"), "{text}");
+    eventually("/healthz warns", || health(cluster.node(1)).contains("1 (hangs-0 at offset 0)"));
+
+    // A clean start does not load the log.
+    drop(producers);
+    cluster.node_mut(1).stop();
+    cluster.node_mut(1).restart();
+    cluster.await_brokers();
+    eventually("it is found again", || {
+        tool(cluster.node(2), "doctor").is_err_and(|text| text.contains("hangs-0 has a hanging"))
+    });
+
+    let servers = cluster.node(1).address();
+    let abort = "abort --topic hangs --partition 0 --start-offset 0";
+    vltava(&format!("transactions --bootstrap-server {servers} {abort}")).unwrap();
+    await_well(cluster.node(2));
+}
+
+#[test]
+fn nodes_whose_user_was_deleted_are_named_while_their_connections_work() {
+    let jaas = "org.apache.kafka.common.security.scram.ScramLoginModule required username=node \
+                password=n;";
+    let mut cluster = Cluster::unformatted(&[Roles::Both, Roles::Broker]);
+    let settings = cluster.settings(&format!(
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT,SAFE:SASL_PLAINTEXT\n\
+         inter.broker.listener.name=SAFE\nsasl.enabled.mechanisms=SCRAM-SHA-256\n\
+         sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256\n\
+         sasl.mechanism.controller.protocol=SCRAM-SHA-256\n\
+         listener.name.safe.scram-sha-256.sasl.jaas.config={jaas}\n\
+         listener.name.controller.scram-sha-256.sasl.jaas.config={jaas}\n\
+         {AUTHORIZER}super.users=User:node;User:ANONYMOUS\n"
+    ));
+    for node in &mut cluster.nodes {
+        let mut listeners = format!("PLAINTEXT://{},SAFE://127.0.0.1:HTTP", node.address());
+        if node.is_controller() {
+            listeners += &format!(",CONTROLLER://{}", node.controller_address());
+        }
+        node.configure(&format!("{settings}listeners={listeners}\n"));
+        node.format(CLUSTER_ID, &["--add-scram", "SCRAM-SHA-256=[name=node,password=n]"]);
+        node.start();
+    }
+    cluster.nodes.iter().for_each(Node::await_listening);
+    cluster.await_brokers();
+    cluster.create("t", 2);
+    let node = cluster.node(1);
+    await_well(node);
+
+    tool(node, "configs --alter --user node --delete-config SCRAM-SHA-256").unwrap();
+    let text = tool(node, "doctor").unwrap_err();
+    for target in ["broker 1", "controller 1"] {
+        assert!(text.contains(&format!("brokers 1,2 cannot authenticate to {target}")), "{text}");
+    }
+
+    tool(node, "configs --alter --user node --add-config SCRAM-SHA-256=[password=n]").unwrap();
+    await_well(node);
+}
+
+#[test]
+fn hidden_topics_denied_requests_and_unenforced_acls_get_no_all_clear() {
+    let mut cluster = Cluster::of(1, &format!("{AUTHORIZER}allow.everyone.if.no.acl.found=true\n"));
+    cluster.create("secret", 1);
+    let node = cluster.node(1);
+    assert_well(node);
+
+    tool(node, "acls --add --allow-principal User:bob --operation Read --topic secret").unwrap();
+    let text = tool(node, "doctor").unwrap();
+    assert!(text.contains("not checked: 1 topics that ACLs hide"), "{text}");
+    assert!(!text.contains(ALL_CLEAR) && !text.contains("secret"), "{text}");
+    assert_fails(tool(node, "doctor --strict"), "incomplete: ");
+
+    // The checks after a denied one still run.
+    tool(node, "acls --add --allow-principal User:bob --operation Describe --cluster").unwrap();
+    let text = tool(node, "doctor").unwrap_err();
+    for subject in ["the quorum", "the deletion hold", "topic policies"] {
+        assert!(text.contains(&format!("not checked: {subject}: ")), "{text}");
+    }
+
+    let settings = cluster.settings("");
+    let node = cluster.node_mut(1);
+    node.stop();
+    node.configure(&settings);
+    node.restart();
+    cluster.await_brokers();
+    assert_fails(tool(cluster.node(1), "doctor"), "has 2 ACLs, but brokers 1 have no authorizer");
+}
+
+#[test]
+fn a_frozen_broker_is_named_and_the_others_are_checked() {
+    let cluster = Cluster::with_brokers(2, "");
+    let node = cluster.node(2);
+    await_well(node);
+
+    let text = vltava(&format!("doctor {}", cluster.node(1).config())).unwrap_or_else(|text| text);
+    assert!(text.contains("not checked: the cluster: this node is no broker"), "{text}");
+
+    cluster.node(3).freeze();
+    let text = tool(node, "doctor").unwrap_err();
+    cluster.node(3).thaw();
+    for part in [
+        "brokers 2 cannot connect to broker 3: no response",
+        "not checked: the disks, transactions and connections of broker 3",
+        "note: the oldest version that can run this cluster",
+    ] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+}
+
+#[test]
+fn a_member_of_the_isr_that_does_not_fetch_is_named() {
+    // Its fetcher has asked for nothing less than a gigabyte, and waits.
+    let settings = "replica.fetch.min.bytes=1000000000\nreplica.fetch.wait.max.ms=25000\n";
+    let cluster = Cluster::of(2, settings);
+    let node = cluster.node(1);
+    node.make(&requests::place("t", &[&[1, 2]]));
+
+    eventually("doctor names it", || {
+        write(node, "t", &Batch::of(1, 10, now_ms()), None, 1);
+        let text = tool(node, "doctor").unwrap_or_else(|text| text);
+        text.contains("broker 2 is in the ISR of 1 partitions whose last records it does not fetch")
+    });
+}
