@@ -54,6 +54,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("src/core/log/integrity/expected.rs:", "the manifest"),
     ("src/core/log/dir/assigned.rs:note_assigned", "its note"),
     ("src/core/log/dir/copy.rs:", "its marker, and the checkpoints of a copy"),
+    ("src/core/log/dir/journal/marker.rs:remove_journal_marker", "its marker"),
     ("src/core/log/dir/journal/mod.rs:fill", "a new journal"),
     ("src/core/log/dir/journal/mod.rs:remove_journal", "copies of batches in synced segments"),
     ("src/core/log/dir/journal/replay.rs:trim_journal", "the space behind the last commit"),

@@ -234,24 +234,27 @@ fn a_whole_cluster_starts_from_copies_of_different_times() {
 
 #[test]
 fn a_copy_without_its_hidden_journal_does_not_start() {
-    let mut node = Node::alone("");
+    // The journal needs a file system with 20 % free.
+    let home = tempfile::tempdir_in("/dev/shm").unwrap();
+    let data = home.path().join("data");
+    let there = |script: &str| format!("cd {}; {script}", home.path().display());
+    let mut node = Node::alone(&format!("log.dirs={}\n", data.display()));
     node.make(&requests::with(requests::create("t", 1, 1), &[("flush.messages", "1")]));
     let mut batches = 0;
     eventually("the journal is in use", || {
         write(&node, 1);
         batches += 1;
-        node.data.join(".vltava_journal.1").exists()
-            && node.data.join("vltava-journal-required").exists()
+        data.join(".vltava_journal.1").exists() && data.join("vltava-journal-required").exists()
     });
     node.kill();
 
-    shell(&node, &format!("mkdir copy; cp -a data/* copy; {NEW_PLACE}"));
+    shell(&node, &there(&format!("mkdir copy; cp -a data/* copy; {NEW_PLACE}")));
     run(&format!("scrub {}", node.config()), 1, &["the journal", "is missing"]);
     let refusal = node.refusal();
     assert!(refusal.contains("cp -a dir/. target"), "{refusal}");
 
-    shell(&node, "cp -a old/. data");
+    shell(&node, &there("cp -a old/. data"));
     assert_serves(&mut node, 0..batches * 10, batches * 10);
     node.stop();
-    assert!(!node.data.join("vltava-journal-required").exists());
+    assert!(!data.join("vltava-journal-required").exists());
 }

@@ -17,8 +17,8 @@ use crate::log::{LogDir, LogError, dir::SMALL_FILE_BYTES_MAX};
 
 pub(super) const MARKER: &str = "vltava-journal-required";
 /// For whoever finds the file. The identity of the run follows it.
-const NOTICE: &str = "The hidden files .vltava_journal.0 and .1 hold acknowledged records. Copy this \
-                      directory with them: cp -a DIR/. TARGET\n";
+const NOTICE: &str = "The hidden files .vltava_journal.0 and .1 hold acknowledged records. Copy \
+                      this directory with them: cp -a DIR/. TARGET\n";
 
 impl LogDir {
     pub(super) fn write_journal_marker(&self) -> io::Result<()> {
