@@ -118,8 +118,9 @@ fn of_connections(reports: &Reports) -> Vec<Finding> {
         let (verb, fix) = match is_rejected {
             true => (
                 "authenticate",
-                "restore the nodes' user (vltava configs --alter --user NAME --add-config), password \
-                 or certificate, and restart no node until then: open connections still work",
+                "restore the nodes' user (vltava configs --alter --user NAME --add-config), \
+                 password or certificate, and restart no node until then: open connections still \
+                 work",
             ),
             false => {
                 ("connect", "start that node, or check its advertised listener and the firewall")
@@ -145,8 +146,8 @@ fn of_authorizers(reports: &Reports) -> Option<Finding> {
     } else {
         return None;
     };
-    let fix = "set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and \
-               super.users on all nodes, and restart them";
+    let fix = "set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer \
+               and super.users on all nodes, and restart them";
     Some(Finding::new(what, fix))
 }
 
@@ -157,8 +158,8 @@ fn of_transactions(id: i32, report: &NodeReport) -> Vec<Finding> {
             return Finding::new(what, "run this with Describe on all topics");
         }
         let what = format!(
-            "{topic}-{partition} has a hanging transaction at offset {first_offset}: no coordinator \
-             will end it, and read_committed consumers stop there"
+            "{topic}-{partition} has a hanging transaction at offset {first_offset}: no \
+             coordinator will end it, and read_committed consumers stop there"
         );
         Finding::new(what, HangingTransaction::FIX)
     };
