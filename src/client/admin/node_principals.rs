@@ -8,7 +8,10 @@
 //! - The SCRAM user of a node that is down, older, Apache Kafka's or only a controller. No existing
 //!   password is then known to be safe to change.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use tokio::time::timeout;
 
@@ -58,11 +61,12 @@ struct Report {
 pub struct NodePrincipals {
     /// By the user's name, each with the reason.
     users: BTreeMap<String, String>,
+    super_users: BTreeSet<String>,
     /// Why a node may authenticate as somebody else.
     unnamed: Option<String>,
     /// Why that may be a SCRAM user.
     unnamed_scram: Option<String>,
-    /// Why a super user may be missing from `users`.
+    /// Why a super user may be missing from `super_users`.
     hidden_super_users: Option<String>,
     /// The users with ClusterAction; read only if `unnamed` is set.
     cluster_actors: Vec<String>,
@@ -117,7 +121,7 @@ impl NodePrincipals {
 
         let mut found = Self::of(&reports);
         if let Some(stated) = stated {
-            found = Self { users: found.users, ..Self::default() };
+            found = Self { users: found.users, super_users: found.super_users, ..Self::default() };
             let reason = "it is named as a user of the nodes";
             found.users.extend(stated.iter().map(|user| (user.clone(), reason.to_owned())));
         }
@@ -162,10 +166,8 @@ impl NodePrincipals {
                 found.hidden_super_users = Some(format!("broker {id} hides its {SUPER_USERS}"));
                 continue;
             };
-            for user in super_users.split(';').filter_map(|one| one.trim().strip_prefix("User:")) {
-                let reason = || format!("it is in {SUPER_USERS}");
-                found.users.entry(user.to_owned()).or_insert_with(reason);
-            }
+            let names = super_users.split(';').filter_map(|one| one.trim().strip_prefix("User:"));
+            found.super_users.extend(names.map(str::to_owned));
         }
         found
     }
@@ -221,6 +223,9 @@ impl NodePrincipals {
         match change {
             Change::Password { user, password, .. } => named(user).or_else(|| {
                 // With a new password, which the caller has, a super user is not locked out.
+                if password.is_none() && self.super_users.contains(user) {
+                    return Some(spared(user, &format!("it is in {SUPER_USERS}")));
+                }
                 let hidden = self.hidden_super_users.as_ref().filter(|_| password.is_none());
                 let why = self.unnamed_scram.as_ref().or(hidden)?;
                 Some(Objection::Unknown(format!("{user} may be a user of the nodes: {why}")))
