@@ -12,6 +12,7 @@ mod mirror;
 mod oauth;
 mod registry;
 mod revocation;
+mod safe_copies;
 mod settings;
 mod stores;
 mod tenants;

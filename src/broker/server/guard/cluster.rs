@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Access, Guarded, Verdict};
 use crate::{
     base::ErrorCode::{self, ClusterAuthorizationFailed},
-    metadata::acls::Operation,
+    metadata::acls::{CLUSTER, Operation, ResourceKind},
     server::context::Role,
     wire::api::{
         acls::{
@@ -383,7 +383,8 @@ impl Guarded for ScrubRequest {
 /// It changes no data, and shows the offsets that ListOffsets does.
 impl Guarded for SyncRequest {
     fn guard(&mut self, access: &Arc<Access>) -> Verdict<SyncResponse> {
-        if access.cluster(Operation::ClusterAction) {
+        // Not audited, as a tool that lacks it is not denied for that.
+        if access.decide(Operation::ClusterAction, ResourceKind::Cluster, CLUSTER).allowed {
             return Verdict::Pass;
         }
 
