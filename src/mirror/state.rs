@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+pub use crate::config::mirror::SOURCE_ID;
 use crate::{
     admin::{
         Admin, AdminError,
@@ -11,10 +12,6 @@ use crate::{
     config::mirror::Mirror,
 };
 
-/// The brokers' key with the source's cluster id. Vltava 0.4.0 stores it and ignores it, since it
-/// resembles none of that version's keys. It also hides the value, so a broker takes that from its
-/// own metadata, and not from DescribeConfigs.
-pub const SOURCE_ID: &str = "vltava.mirror.source.cluster.id";
 /// Starts the line of `LATE` that says that another cluster has the source's address.
 pub const STOPPED: &str = "stopped: ";
 /// Starts a line of `LATE` about what a failure at the source hides.

@@ -213,6 +213,11 @@ const ELSEWHERE: &[(&str, &str, &[&str])] = &[
         ],
     ),
     (
+        "tests/nodes/mirror/replaced.rs",
+        "another_cluster_at_the_address_stops_the_mirror",
+        &["vltava.mirror.source.cluster.id"],
+    ),
+    (
         "tests/nodes/mirror/mod.rs",
         "promote_compares_the_clusters_and_reports_late_records",
         &[

@@ -9,6 +9,9 @@ use crate::base::{LeaderEpoch, Uuid};
 pub const ORIGIN: &str = "vltava.mirror.origin";
 /// The brokers' key with the addresses of the source.
 pub const SOURCE: &str = "vltava.mirror.source";
+/// The brokers' key with the source's cluster id. Vltava 0.4.0 stores it and ignores it, since it
+/// resembles none of that version's keys.
+pub const SOURCE_ID: &str = "vltava.mirror.source.cluster.id";
 /// The brokers' key with the client properties for the source, as JSON.
 pub const CLIENT: &str = "vltava.mirror.client";
 /// The brokers' key with the pattern of the topics that are copied.

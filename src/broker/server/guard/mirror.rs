@@ -4,7 +4,8 @@
 use super::Access;
 use crate::{
     config::mirror::{
-        CAUGHT_UP, LATE, ORIGIN, REPORT, STAGE, Stage, TOPICS, UNFINISHED, WATCH, is_mirror_key,
+        CAUGHT_UP, LATE, ORIGIN, REPORT, SOURCE_ID, STAGE, Stage, TOPICS, UNFINISHED, WATCH,
+        is_mirror_key,
     },
     metadata::acls::{Operation, ResourceKind},
     security::audit,
@@ -27,7 +28,8 @@ impl Access {
             (STAGE, Some(stage)) => stage == Stage::Ending.text(),
             // Deleting only the pattern would select all topics.
             (TOPICS, None) => changes.contains(&(STAGE, None)),
-            (ORIGIN | UNFINISHED | CAUGHT_UP | REPORT | WATCH | LATE, _) | (_, None) => true,
+            (ORIGIN | UNFINISHED | CAUGHT_UP | REPORT | WATCH | LATE | SOURCE_ID, _)
+            | (_, None) => true,
             _ => false,
         });
         if !is_brokers_step {

@@ -77,6 +77,8 @@ keys! {
     /// Bootstrap servers of the source cluster. `vltava mirror` sets all `vltava.mirror.*` keys
     /// cluster-wide; they have no effect in a file.
     "vltava.mirror.source": string().cluster_wide().broker();
+    /// The cluster id of the source. The mirror stops while a cluster with another id has its address.
+    "vltava.mirror.source.cluster.id": string().literal().cluster_wide().broker();
     /// Client properties for connecting to the source cluster, as JSON.
     "vltava.mirror.client": password().literal().cluster_wide().broker();
     /// Pattern for the names of the mirrored topics; all topics if empty.
@@ -90,8 +92,8 @@ keys! {
     /// Time until which the source is monitored after a switch, in milliseconds since the Unix
     /// epoch.
     "vltava.mirror.watch.until.ms": long().cluster_wide().broker();
-    /// What the source has and this cluster lacks: topics that are not mirrored, and after a switch
-    /// records.
+    /// What the source has and this cluster lacks: topics that are not mirrored, what the mirror
+    /// cannot see, and after a switch records.
     "vltava.mirror.late": string().literal().cluster_wide().broker();
     /// Maximum number of cached incremental fetch sessions.
     "max.incremental.fetch.session.cache.slots": int(1000).min(0).broker()

@@ -50,7 +50,7 @@ def list_requests(mirror: dict[str, str]) -> list[tuple[str, int, dict, list[int
     super_only, brokers_too = [CLUSTER_DENIED] * 3 + [OK], [CLUSTER_DENIED] * 2 + [OK] * 2
     documented = re.findall(r"^\| `(vltava\.[\w.]+)`", (ROOT / "docs/config.md").read_text(), re.MULTILINE)
     # The state of a switch: the command writes its options, and a broker the rest.
-    switch = {f"vltava.mirror.{name}": brokers_too for name in ["report", "watch.until.ms", "late"]}
+    switch = {f"vltava.mirror.{name}": brokers_too for name in ["report", "watch.until.ms", "late", "source.cluster.id"]}
     switch["vltava.mirror.promote"] = super_only
     static = sorted({*documented, "vltava.jaas.config", "vltava.oauth.overrides"}
                     - {*mirror, *switch, *DYNAMIC, *OF_TOPICS, ORIGIN, UNFINISHED, CAUGHT_UP})
