@@ -3,7 +3,7 @@
 use super::Finding;
 use crate::{
     base::ports::{Fs as _, Space},
-    config::{Layers, ServerConfig},
+    config::{Layers, ServerConfig, oauth},
     health_check::Unapplied,
     os::{OsFs, limits::raise_open_files},
 };
@@ -14,6 +14,8 @@ const OPEN_FILES: u64 = 100_000;
 pub(super) fn examine(config: &ServerConfig) -> Vec<Finding> {
     let mut out = contradictions(&config.layers);
     out.extend(config.host_admission_warning().map(|(risk, fix)| Finding::new(risk, fix)));
+    let fix = "change that listener's JAAS options, and restart the node";
+    out.extend(oauth::warnings(config).into_iter().map(|what| Finding::new(what, fix)));
     if Unapplied::exists(config) {
         let fix =
             "look for \"Failed to apply\" there, or run vltava apply --dry-run on that directory";

@@ -79,7 +79,7 @@ impl Scrubber {
             action::DISTRUST => self.each_range(request, |slot, range| self.distrust(slot, range)),
             action::SKIP => self.each_range(request, |slot, range| self.skip(slot, range)),
             other => {
-                rejected(ErrorCode::InvalidRequest, format!("action is {other}; it must be 0 to 5"))
+                rejected(ErrorCode::InvalidRequest, format!("action is {other}; it must be 0 to 6"))
             }
         }
     }

@@ -156,7 +156,8 @@ impl TokenTerms {
 
 /// The checks that Strimzi's defaults leave out, each with its fix. Kafka's validator does not start
 /// without an audience.
-pub(super) fn warnings(config: &ServerConfig) -> Vec<String> {
+#[must_use]
+pub fn warnings(config: &ServerConfig) -> Vec<String> {
     let mut out = Vec::new();
     for listener in &config.listeners {
         let Some(terms) = listener.sasl.as_ref().and_then(|sasl| sasl.tokens.as_ref()) else {
