@@ -359,8 +359,9 @@ impl State {
         node.issuers().reload_if_needed(&self.terms, &self.exchange);
         self.attempt.observe(mechanism, proof);
         let said = said.map_err(|Refusal { told, why }| {
-            // A client that is told nothing is not at fault: its provider is, which `issuers` logs.
-            if !told.is_empty() {
+            // An outage of the token's provider is no fault of the client, and `issuers` logs it.
+            let is_outage = told.is_empty() && mechanism == Mechanism::OauthBearer;
+            if !is_outage {
                 self.log_failure(&why);
             }
             told
