@@ -134,7 +134,7 @@ impl Window {
                 // A browser must not cut a change short, or hide it, by disconnecting.
                 let task = tokio::spawn(async move {
                     let (reply, attempt) =
-                        page.submit(&viewer, &name, &String::from_utf8_lossy(&form)).await;
+                        page.post(&viewer, &name, &String::from_utf8_lossy(&form)).await;
                     attempt.into_iter().for_each(|attempt| audit(&viewer, attempt));
                     reply
                 });

@@ -261,14 +261,27 @@ impl Page {
         }
     }
 
-    /// Carries out the form `name`. The caller has checked that no other site has submitted it.
+    /// As [`Page::post`], with the result in place of the redirect to it.
     #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "use `post`, whose result can be reloaded")]
     pub async fn submit(
         &self,
         viewer: &Viewer,
         name: &str,
         body: &str,
-    ) -> (Reply, Option<Attempt>) {
+    ) -> (Answer, Option<Attempt>) {
+        match self.post(viewer, name, body).await {
+            (Reply::Form(answer), attempt) => (answer, attempt),
+            (Reply::Result(at), attempt) => {
+                let (path, query) = at.split_once('?').unwrap_or((&at, ""));
+                (self.answer_for(viewer, path, query).await, attempt)
+            }
+        }
+    }
+
+    /// Carries out the form `name`. The caller has checked that no other site has submitted it.
+    #[doc(hidden)]
+    pub async fn post(&self, viewer: &Viewer, name: &str, body: &str) -> (Reply, Option<Attempt>) {
         let mut input = Query::parse(body);
         let mut attempt = None;
         let shown = match self.action(viewer, name) {
