@@ -1,6 +1,9 @@
 //! Does the controller leave planned changes to the leader, and accept only what that has confirmed?
 
-use vltava_app::{base::ErrorCode, pb::controller::manage::Action};
+use vltava_app::{
+    base::{ErrorCode, NodeId},
+    pb::controller::manage::Action,
+};
 
 use super::{
     fleet::{Fleet, MIB},
@@ -97,4 +100,19 @@ fn a_decommission_changes_only_the_partitions_of_its_node() {
         let replicas = numbers(&f.w.partition("t", partition).replicas);
         assert_eq!((f.w.led("t", partition).0, replicas), (1, vec![1, 2, 3]));
     }
+}
+
+#[test]
+fn a_broker_that_waits_to_stop_is_no_successor() {
+    let mut w = imbalanced();
+    w.create("thin", &[&[2, 1, 3]]);
+    w.set("thin", "min.insync.replicas", "2");
+    w.isr("thin", 0, &[2, 1]);
+    let mut stop = w.heartbeat(1);
+    stop.want_shut_down = true;
+    w.beat_with(stop);
+    assert!(w.image().brokers().is_active(NodeId(1)), "its stop is held");
+
+    assert_eq!(w.hand_over(w.proposal("t", 0, &[], Some(1))), ErrorCode::IneligibleReplica);
+    assert_eq!(w.hand_over(w.proposal("t", 0, &[], Some(3))), ErrorCode::None);
 }

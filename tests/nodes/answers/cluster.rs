@@ -40,8 +40,9 @@ async fn what_a_broker_did_not_know_or_no_longer_leads() {
     let nodes = Cluster::of(3, "").nodes;
     let [active, asked, other] = roles(&nodes).await;
     a_session_finds_a_topic_that_was_not_known_yet(&nodes, active, asked).await;
-    // Leadership moves to another replica, and with the replica.
-    for (topic, to) in [("moves", vec![active, asked, other]), ("goes", vec![active, other])] {
+    // Leadership moves to another replica, and with the replica. A lower replication factor waits
+    // for every replica that stays, so the frozen one goes too.
+    for (topic, to) in [("moves", vec![active, asked, other]), ("goes", vec![active])] {
         a_waiting_producer_is_sent_to_the_new_leader(&nodes, topic, &[asked, active, other], &to)
             .await;
     }

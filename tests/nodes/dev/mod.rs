@@ -124,6 +124,6 @@ fn a_replica_that_is_reassigned_away_is_not_logged_as_lagging() {
         port,
         &format!("reassign-partitions --execute --reassignment-json-file {}", plan.display()),
     );
-    leader.await_log("Changing ISR from [1, 2] to [1, 3]: the reassignment is complete");
+    leader.await_log("The reassignment has ended with replicas [1, 3]");
     assert!(!leader.log().contains("Out of sync"));
 }

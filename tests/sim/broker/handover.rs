@@ -53,7 +53,7 @@ impl World {
         }
 
         if let Leaving::Draining(drain) = leaving
-            && !drain.step(life.table.clock.now().mono)
+            && !drain.step(&life.table)
         {
             *leaving = Leaving::Drained { is_lossless: log_records_at_risk(&life.table) == 0 };
         }
@@ -62,7 +62,8 @@ impl World {
 
     pub fn serve_sync(&mut self, b: usize, from: Place, call: SyncCall) {
         let Some(life) = self.life(b).filter(|life| life.running) else { return };
-        let inspections = safe_copy_driver::inspect(&life.table, &[call.replica.clone()]);
+        let inspections =
+            safe_copy_driver::inspect(&life.table, std::slice::from_ref(&call.replica));
         for inspection in inspections {
             life.handovers.syncing.push((from, call.clone(), inspection.result().boxed_local()));
         }

@@ -36,11 +36,28 @@ impl Drain {
         // First, so that a log that is not stored yet has acknowledged nothing on its own.
         table.brokers.handovers.begin_leaving();
         let began = table.clock.now().mono;
-        Self { open: table.stored(), began, fewest: (i64::MAX, began) }
+        Self { open: Vec::new(), began, fewest: (i64::MAX, began) }
     }
 
     /// Returns whether waiting any longer is of use.
-    pub fn step(&mut self, now: Mono) -> bool {
+    pub fn step(&mut self, table: &ReplicaTable) -> bool {
+        let now = table.clock.now().mono;
+        let mut missing = self.close_complete(now);
+        if self.open.is_empty() {
+            // Also at the end: this broker may have been elected while it waited.
+            self.open = table.stored();
+            missing = self.close_complete(now);
+            self.fewest = (missing, now);
+        }
+
+        if missing < self.fewest.0 {
+            self.fewest = (missing, now);
+        }
+        !self.open.is_empty() && now.since(self.fewest.1) < NO_PROGRESS_MAX
+    }
+
+    /// Returns how many offsets the followers of the partitions that stay open lack.
+    fn close_complete(&mut self, now: Mono) -> i64 {
         let picks = now.since(self.began) >= GRACE;
         let mut missing = 0_i64;
         self.open.retain(|slot| {
@@ -50,15 +67,11 @@ impl Drain {
 
             missing = missing.saturating_add(shortfall.offsets.end - shortfall.offsets.start);
             if let Some(successor) = shortfall.complete.filter(|_| picks) {
-                partition.want_successor(successor);
+                partition.hand_over(|handover| handover.insist(successor));
             }
             true
         });
-
-        if missing < self.fewest.0 {
-            self.fewest = (missing, now);
-        }
-        !self.open.is_empty() && now.since(self.fewest.1) < NO_PROGRESS_MAX
+        missing
     }
 }
 

@@ -196,7 +196,7 @@ impl HandoverDriver {
 /// stopped catching up. See [`Drain`].
 pub async fn drain(table: &ReplicaTable) {
     let mut drain = Drain::begin(table);
-    while blocking::call(|| drain.step(table.clock.now().mono)) {
+    while blocking::call(|| drain.step(table)) {
         tokio::time::sleep(DRAIN_POLL).await;
     }
 }

@@ -96,6 +96,12 @@ enum Phase {
     },
 }
 
+impl Phase {
+    fn copying(end: LogEnd, required: &[NodeId]) -> Self {
+        Self::Copying { end, unsynced: required.iter().map(|id| (*id, None)).collect() }
+    }
+}
+
 #[derive(Debug)]
 struct Attempt {
     partition_epoch: i32,
@@ -122,6 +128,8 @@ pub(in crate::replica) struct Handover {
     reassignment: Option<Reassignment>,
     /// The successor of the next attempt. Whoever wants one asks again if that fails.
     wanted: Option<NodeId>,
+    /// The successor that a stop has picked.
+    insisted: Option<NodeId>,
     attempt: Option<Attempt>,
     failures: u32,
     paused_until: Mono,
@@ -137,9 +145,18 @@ impl Handover {
     }
 
     pub(in crate::replica) fn want(&mut self, successor: NodeId) {
-        self.wanted = Some(successor);
+        self.wanted = self.insisted.or(Some(successor));
         // Copying has no bound, and must not delay an election or a stop.
         self.attempt.take_if(|attempt| matches!(attempt.phase, Phase::Copying { .. }));
+    }
+
+    /// For a stop, which ends before an attempt with a lagging candidate or its pause would.
+    pub(in crate::replica) fn insist(&mut self, successor: NodeId) {
+        if self.insisted.replace(successor) != Some(successor) {
+            (self.failures, self.paused_until) = (0, Mono::default());
+            self.attempt.take_if(|attempt| !matches!(attempt.phase, Phase::Proposed { .. }));
+        }
+        self.want(successor);
     }
 
     /// The follower that must have a record before it is acknowledged.
@@ -151,9 +168,9 @@ impl Handover {
         }
     }
 
-    /// Whether it can be dropped, once [`Handover::step`] has returned `None`.
-    pub(in crate::replica) const fn is_finished(&self) -> bool {
-        self.reassignment.is_none()
+    /// Without one it can be dropped, once [`Handover::step`] has returned `None`.
+    pub(in crate::replica) const fn has_reassignment(&self) -> bool {
+        self.reassignment.is_some()
     }
 
     /// `broker` has confirmed a safe copy up to `synced`, on a request of `partition_epoch`.
@@ -214,8 +231,7 @@ impl Handover {
 
     fn begin(&mut self, view: &View<'_>, now: Mono) -> Option<Attempt> {
         let attempt = |required: Vec<NodeId>, kept, candidates| {
-            let unsynced = required.iter().map(|id| (*id, None)).collect();
-            let phase = Phase::Copying { end: view.log_end, unsynced };
+            let phase = Phase::copying(view.log_end, &required);
             let partition_epoch = view.partition_epoch;
             Attempt { partition_epoch, required, kept, candidates, phase, since: now }
         };
@@ -254,11 +270,14 @@ impl Attempt {
                     false => Phase::Choosing { end: view.log_end.offset },
                 })
             }
+            // The leader of a mirror topic truncates when its source does, and may have grown again.
+            Phase::Copying { end, .. }
+                if view.log_end.offset < end.offset
+                    || view.log_end.last_epoch != end.last_epoch =>
+            {
+                Next::Phase(Phase::copying(view.log_end, &self.required))
+            }
             Phase::Copying { end, unsynced } => {
-                // The leader of a mirror topic truncates when its source does.
-                if view.log_end.offset < end.offset {
-                    *end = view.log_end;
-                }
                 // One that keeps failing is asked ever more rarely.
                 let resend = (waited / 4).clamp(RESEND, PAUSE_MAX);
                 for (broker, asked) in unsynced {

@@ -110,3 +110,26 @@ fn after_the_proposal_responses_are_held_until_the_partition_epoch_ends() {
     l.partition_epoch += 1;
     assert_eq!((l.step(3_600_001, [100, 0]), l.machine.successor()), (vec![], None));
 }
+
+#[test]
+fn a_stop_does_not_wait_for_an_election_of_a_lagging_successor() {
+    for stop_at in [1, 5001] {
+        let mut l = Leader::new(&[2, 1, 3], &[], &[]);
+        l.machine.want(NodeId(2));
+        l.step(0, [50, 100]);
+        l.step(stop_at - 1, [50, 100]);
+
+        l.machine.insist(NodeId(3));
+        l.machine.want(NodeId(2));
+        assert_eq!(l.step(stop_at, [50, 100]), proposal(&[], Some(3)), "at {stop_at} ms");
+    }
+}
+
+#[test]
+fn a_move_asks_for_the_new_log_end_after_the_log_was_truncated_and_has_grown_again() {
+    let mut l = Leader::new(&[1, 3, 2], &[3], &[2]);
+    assert_eq!(l.step(0, [100, 100]), [Effect::Sync { broker: NodeId(3), end: END }]);
+
+    l.log_end = LogEnd { offset: 130, last_epoch: 1 };
+    assert_eq!(l.step(1, [130, 130]), [Effect::Sync { broker: NodeId(3), end: l.log_end }]);
+}

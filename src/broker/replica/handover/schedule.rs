@@ -101,7 +101,7 @@ pub fn want(table: &ReplicaTable, all: &[pb::WantedLeader]) {
             continue;
         };
         if let Ok(mut partition) = slot.lock_led(wanted.leader_epoch) {
-            partition.want_successor(NodeId(wanted.successor));
+            partition.hand_over(|handover| handover.want(NodeId(wanted.successor)));
         }
     }
 }

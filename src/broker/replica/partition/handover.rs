@@ -3,12 +3,12 @@
 
 use std::ops::Range;
 
-use super::{Partition, leader::Remote};
+use super::{Partition, leader::Remote, safe_copy::LogEnd};
 use crate::{
     base::{Mono, NodeId, Now, Offset},
     log::LogError,
     metadata::PartitionRegistration,
-    replica::handover::machine::{Effect, View},
+    replica::handover::machine::{Effect, Handover, View},
 };
 
 /// Acknowledged records that a possible next leader lacks.
@@ -23,15 +23,24 @@ pub(in crate::replica) struct Shortfall {
 impl Partition {
     /// To be called on a leader with each new registration.
     pub(super) fn assign_handover(&mut self, registration: &PartitionRegistration) {
-        if self.handover.is_some() || !registration.removing().is_empty() {
+        let is_moving = !registration.removing().is_empty();
+        if !is_moving && self.handover.as_deref().is_some_and(Handover::has_reassignment) {
+            let replicas: Vec<_> = registration.replicas.iter().map(|id| id.0).collect();
+            tracing::info!(
+                partition = %self.log.topic_partition(),
+                "The reassignment has ended with replicas {replicas:?}"
+            );
+        }
+
+        if self.handover.is_some() || is_moving {
             self.handover.get_or_insert_default().assign(registration);
             self.wake_handover();
         }
     }
 
-    pub(in crate::replica) fn want_successor(&mut self, successor: NodeId) {
+    pub(in crate::replica) fn hand_over(&mut self, name_successor: impl FnOnce(&mut Handover)) {
         if self.leads() {
-            self.handover.get_or_insert_default().want(successor);
+            name_successor(self.handover.get_or_insert_default());
             self.wake_handover();
         }
     }
@@ -48,7 +57,11 @@ impl Partition {
         now: Now,
         out: &mut Vec<Effect>,
     ) -> Result<Option<Mono>, LogError> {
-        let log_end = self.log_end(now)?;
+        let log_end = match self.handover.as_deref().is_some_and(Handover::has_reassignment) {
+            true => self.log_end(now)?,
+            // An election needs no epoch, and so loads no idle log.
+            false => LogEnd { offset: self.log.log_end_offset(), last_epoch: -1 },
+        };
         let (super::Role::Leader(leader), Some(handover)) = (&self.role, &mut self.handover) else {
             return Ok(None);
         };
@@ -64,7 +77,7 @@ impl Partition {
         };
         let next = handover.step(&view, now.mono, out);
 
-        self.handover.take_if(|handover| next.is_none() && handover.is_finished());
+        self.handover.take_if(|handover| next.is_none() && !handover.has_reassignment());
         self.release_held(now.mono);
         Ok(next)
     }

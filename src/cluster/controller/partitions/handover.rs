@@ -237,6 +237,12 @@ impl Turn<'_> {
         self.check_members(item.successor.as_slice()).ok()?;
 
         let successor = item.successor.map(|member| NodeId(member.broker_id));
+        // One that has asked to stop has ended its drain, and would pass the partition on at once.
+        let broker = successor.and_then(|id| self.image().brokers().get(id));
+        if broker.is_some_and(|b| self.sessions.stops(b.id, b.epoch)) {
+            return None;
+        }
+
         let safe_copies = item.safe_copies.iter().map(|member| NodeId(member.broker_id)).collect();
         let rules = self.rules(topic, Election::Online);
         let may_lead = |n| self.may_lead(p, n, Effect::default());
