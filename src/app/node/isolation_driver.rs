@@ -37,7 +37,8 @@ pub(super) async fn run(broker: Arc<Broker>, mut unreachable: watch::Receiver<Ve
         silent.retain(|id| isolation::is_silent(table, *id, UNREACHABLE_SILENCE));
         if unanswered >= session {
             let image = broker.image();
-            let others = image.brokers().iter().map(|b| b.id).filter(|id| *id != broker.node_id);
+            let alive = image.brokers().iter().filter(|b| !b.fenced).map(|b| b.id);
+            let others = alive.filter(|id| *id != broker.node_id);
             silent.extend(others.filter(|id| isolation::is_silent(table, *id, silence)));
         }
         if !silent.is_empty() {

@@ -90,7 +90,9 @@ impl Partition {
 
         let verdict = self.brokers.isolation.verdict.load();
         let Some(leader) = self.leader().filter(|_| verdict.may_be_replaced) else { return false };
-        let mut rivals = leader.rivals(self.rivalry()).peekable();
-        rivals.peek().is_some() && rivals.all(|rival| verdict.silent.contains(&rival.id))
+        let rivals = || leader.rivals(self.rivalry()).map(|rival| rival.id);
+        // One that was down before is silent anyway, which shows no network partition.
+        rivals().any(|id| self.brokers.is_alive(id))
+            && rivals().all(|id| verdict.silent.contains(&id))
     }
 }

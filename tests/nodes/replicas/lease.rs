@@ -105,3 +105,20 @@ fn the_last_broker_of_a_cluster_serves_reads() {
     sleep(Duration::from_secs(3));
     assert_eq!(cluster.node(1).keys("t", 3), ["0", "1", "2"]);
 }
+
+#[test]
+fn a_follower_that_was_down_before_the_controller_is_no_network_partition() {
+    let config = "broker.session.timeout.ms=3000\nmin.insync.replicas=2\n";
+    let mut cluster = Cluster::with_brokers(2, config);
+    cluster.node(2).place("t", &[&[2, 3]]);
+    cluster.node(2).produce("t", 3, 10);
+    cluster.node_mut(3).kill();
+    let leader = cluster.node(2);
+    eventually("it has left the ISR", || leader.partition("t", 0).unwrap().isr_nodes == [2]);
+
+    cluster.node(1).freeze();
+    sleep(Duration::from_secs(5));
+    assert_eq!(leader.partition("t", 0).unwrap().leader_id, 2);
+    assert_eq!(leader.keys("t", 3), ["0", "1", "2"]);
+    cluster.node(1).thaw();
+}
