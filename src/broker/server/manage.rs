@@ -48,6 +48,7 @@ pub(super) async fn manage(node: &dyn Admin, _: &Caller, r: ManageRequest) -> Ma
         format_level: node.image().features().format_level().cast_signed(),
         is_running: reply.is_running,
         is_auto: reply.is_auto,
+        verifies_copies: reply.verifies_copies,
         moves_left: reply.moves_left,
         bytes_left: reply.bytes_left,
         seconds_left: reply.seconds_left,

@@ -52,7 +52,11 @@ fn a_new_broker_gets_its_share_and_is_decommissioned_across_a_controller_failove
     tool(cluster.node(1), "decommission 4 --no-wait --throttle 400K").unwrap();
     let active = cluster.active();
     cluster.nodes[active].kill_and_restart();
-    assert!(tool(cluster.node(4), "decommission 4").unwrap().contains("Node 4 is decommissioned"));
+    let said = tool(cluster.node(4), "decommission 4").unwrap();
+    assert!(
+        said.contains("Node 4 is decommissioned. Stop its process; its disks are no"),
+        "{said}"
+    );
     eventually("it is gone", || cluster.node(1).metadata().unwrap().brokers.len() == 3);
     assert_eq!([1, 2, 3, 4].map(|id| replicas_on(cluster.node(1), id)), [20, 20, 20, 0]);
     cluster.nodes.pop();
