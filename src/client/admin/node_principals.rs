@@ -44,6 +44,8 @@ const SHARED: [&str; 2] = ["*", "ANONYMOUS"];
 pub enum Objection {
     /// It concerns a principal of the nodes, for this reason.
     Spared(String),
+    /// It concerns a principal with the nodes' permissions, while a node has not named its own.
+    Suspected(String),
     /// It may, and this is why nobody can tell.
     Unknown(String),
 }
@@ -83,9 +85,15 @@ async fn ask_broker(admin: &Admin, broker: &DescribeClusterBroker) -> Result<Rep
     }
     let mut client = admin.scrub_client(address(broker)?).manager();
 
-    let configs = client.configs(Kind::Broker, &broker.broker_id.to_string(), false).await?;
+    let configs = match client.configs(Kind::Broker, &broker.broker_id.to_string(), false).await {
+        // The broker may still name its user.
+        Err(e) if e.code() == Some(ErrorCode::ClusterAuthorizationFailed) => None,
+        configs => Some(configs?),
+    };
+    let is_denied = configs.is_none();
+    let configs = configs.unwrap_or_default();
     let find = |key: &str| configs.iter().find(|entry| entry.name == key);
-    let is_hidden = find(SUPER_USERS).is_some_and(|entry| entry.is_sensitive);
+    let is_hidden = is_denied || find(SUPER_USERS).is_some_and(|entry| entry.is_sensitive);
     let value = |key: &str| find(key).and_then(|entry| entry.value.clone()).unwrap_or_default();
 
     let mut logins = Vec::new();
@@ -94,7 +102,7 @@ async fn ask_broker(admin: &Admin, broker: &DescribeClusterBroker) -> Result<Rep
     }
     // Apache Kafka, Vltava before 0.5, or a client without Alter on the cluster.
     if logins.is_empty() {
-        let is_scram = MECHANISMS.iter().any(|key| value(key).starts_with("SCRAM"));
+        let is_scram = is_denied || MECHANISMS.iter().any(|key| value(key).starts_with("SCRAM"));
         logins.push(NodeLogin { user: String::new(), is_scram });
     }
     Ok(Report { logins, super_users: (!is_hidden).then(|| value(SUPER_USERS)) })
@@ -217,7 +225,8 @@ impl NodePrincipals {
         let suspected = |user: &str| {
             let why = self.unnamed.as_ref()?;
             let is_actor = self.cluster_actors.iter().any(|actor| actor == user);
-            is_actor.then(|| spared(user, &format!("it has ClusterAction, and {why}")))
+            let why = format!("{user} is spared: it has ClusterAction, and {why}");
+            is_actor.then_some(Objection::Suspected(why))
         };
 
         match change {
@@ -232,11 +241,15 @@ impl NodePrincipals {
             }),
             Change::AddAcl(resource, entry) | Change::RemoveAcl(resource, entry) => {
                 let user = entry.principal.strip_prefix("User:")?;
-                let may_be_node = SHARED.contains(&user) || self.unnamed.is_some();
-                let is_needed = may_be_node && governs_cluster_action(resource, entry);
-                named(user)
-                    .or_else(|| suspected(user))
-                    .or_else(|| is_needed.then(|| spared(user, "nodes may need ClusterAction")))
+                let needed = || {
+                    let why = format!("{user} is spared: nodes may need ClusterAction");
+                    match SHARED.contains(&user) {
+                        true => Some(Objection::Spared(why)),
+                        false => self.unnamed.is_some().then_some(Objection::Suspected(why)),
+                    }
+                };
+                let needed = needed().filter(|_| governs_cluster_action(resource, entry));
+                named(user).or_else(|| suspected(user)).or(needed)
             }
             Change::Quotas { entity, .. } => {
                 let user = entity.get("user")?.as_deref()?;
@@ -261,6 +274,7 @@ mod tests {
         match nodes.objection(change) {
             None => "free",
             Some(Objection::Spared(_)) => "spared",
+            Some(Objection::Suspected(_)) => "suspected",
             Some(Objection::Unknown(_)) => "unknown",
         }
     }
@@ -300,7 +314,7 @@ mod tests {
             permission: Permission::Allow.code(),
         };
         let rules = [(resource(ResourceKind::Cluster), ["CN=n", "*"].map(entry).into())].into();
-        for (login, expected) in [("", "spared"), ("a", "free")] {
+        for (login, expected) in [("", "suspected"), ("a", "free")] {
             let mut nodes = NodePrincipals::of(&[(1, report(login, false))].into());
             nodes.add_cluster_actors(&rules);
             let removal =

@@ -160,9 +160,11 @@ async fn spare_nodes(call: &Call<'_>, needs: Operation, change: &Change) -> Resu
     let nodes = NodePrincipals::find(&mut call.node.admin()?, None).await?;
     match nodes.objection(change) {
         None => Ok(()),
-        Some(Objection::Spared(why) | Objection::Unknown(why)) => Err(AdminError::Usage(format!(
-            "Nothing was changed. {why}. To do it on purpose, use the command below."
-        ))),
+        Some(Objection::Spared(why) | Objection::Suspected(why) | Objection::Unknown(why)) => {
+            Err(AdminError::Usage(format!(
+                "Nothing was changed. {why}. To do it on purpose, use the command below."
+            )))
+        }
     }
 }
 

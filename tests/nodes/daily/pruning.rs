@@ -148,6 +148,9 @@ fn the_users_of_the_nodes_are_spared() {
     let prune = |options: &str| apply(node, &topic("t", ""), &format!("--prune users=.*{options}"));
     assert_fails(prune(""), "broker 2 cannot be asked");
     Form::open(node, "delete-user", "user=n2&confirm=n2").assert_shows(node, "cannot be asked");
+    let acls = |options| apply(node, &topic("t", ""), &format!("--prune acls=.* {options}"));
+    assert_says(acls("--dry-run"), "? ACL User:n2 ALLOW ALL");
+    assert_fails(acls("--check"), "differs from the files");
     assert_says(prune(" --node-users n2"), "Made and verified 2 change");
     let left = tool(node, "configs --describe --entity-type users").unwrap();
     assert_eq!(

@@ -69,14 +69,20 @@ impl Plan {
                 Some(Objection::Spared(why)) if !is_declared => {
                     self.notes.push(format!("not pruned: {what}: {why}"));
                 }
+                // It may be a client whose permissions were to end, so the files do not match.
+                Some(Objection::Suspected(why)) if !is_declared => {
+                    self.unknown.push(format!("? {what} is not pruned: {why}. {BY_NAME}"));
+                }
                 // An error would stall every rolling restart after a password was rotated by hand.
-                Some(Objection::Spared(why)) if options.is_at_start => {
+                Some(
+                    Objection::Spared(why) | Objection::Suspected(why) | Objection::Unknown(why),
+                ) if options.is_at_start => {
                     self.extras.push(format!("! {what} is not applied: {why}"));
                 }
                 Some(Objection::Spared(why)) => {
                     self.errors.push(step.error(format!("{why}. {BY_HAND}")));
                 }
-                Some(Objection::Unknown(why)) => {
+                Some(Objection::Suspected(why) | Objection::Unknown(why)) => {
                     self.errors.push(step.error(format!("{why}. {BY_NAME}")));
                 }
             }
