@@ -52,23 +52,26 @@ impl Access {
     ) -> Result<Vec<String>, AdminError> {
         let mut rules = Rules::new();
         let described = acls::describe(source.client(), None, &mut rules).await;
+        // A cluster without an authorizer has no rules.
+        let is_disabled =
+            described.as_ref().is_err_and(|e| e.code() == Some(ErrorCode::SecurityDisabled));
         let limits = quotas(source.client()).await;
         let guards = policies::read(source, gaps).await;
 
         // What the source has lost is forgotten, and so stays here. `promote` reports it. Metadata
         // that was rebuilt by hand can have the old ids and epochs, but it has no ACLs.
         let now = Lineage::of(&source.confirm().await?);
-        let is_blank = self.was_away && rules.is_empty() && !self.rules.is_empty();
+        let is_described = described.is_ok() || is_disabled;
+        let is_blank = self.was_away && is_described && rules.is_empty() && !self.rules.is_empty();
         if is_blank || !self.lineage.continues_in(&now) {
             *self = Self::default();
         }
         self.lineage = Lineage::of(&source.metadata());
-        self.was_away = false;
+        self.was_away &= !is_described;
 
         let rules = match described {
             Ok(()) => self.copy_rules(rules, here).await,
-            // A cluster without an authorizer has no rules.
-            Err(e) if e.code() == Some(ErrorCode::SecurityDisabled) => Ok(()),
+            Err(_) if is_disabled => Ok(()),
             Err(e) => Err(e),
         };
         let limits = async { self.copy_quotas(limits?, here).await }.await;

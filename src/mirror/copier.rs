@@ -492,7 +492,7 @@ impl Progress {
         let theirs = source.broker_configs().await.map(|seen| seen.noting(&mut Vec::new()));
         let theirs = theirs.unwrap_or_default();
         self.schema_collision =
-            schemas::collision(theirs.values(), brokers.values(), &there, &names);
+            schemas::collision(theirs.values(), brokers.values(), (&there, &here), &names);
         let is_held = source.client().holds_deletion().await.unwrap_or(false);
         source.confirm().await?;
 

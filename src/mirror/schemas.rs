@@ -38,17 +38,21 @@ pub fn pattern_with(topics: &str, name: &str) -> String {
 }
 
 /// Why a registry on the brokers `here` would reuse ids of the one on the brokers `there`, if it
-/// would. The source has `metadata`, of which the topics `copied` are mirrored.
+/// would. Of the topics of `source`, those in `copied` are mirrored to `copy`.
 pub(crate) fn collision<'a>(
     there: impl IntoIterator<Item = &'a Vec<Entry>>,
     here: impl IntoIterator<Item = &'a Vec<Entry>>,
-    metadata: &MetadataResponse,
+    (source, copy): (&MetadataResponse, &MetadataResponse),
     copied: &BTreeSet<String>,
 ) -> Option<String> {
     let serves = |broker: &&Vec<Entry>| value(broker, LISTENER).is_some_and(|at| !at.is_empty());
-    let ours = topic(here.into_iter().find(serves)?);
     let theirs = there.into_iter().next().map_or(DEFAULT_TOPIC, |broker| topic(broker));
-    metadata.topics.iter().find(|topic| topic.name.as_deref() == Some(theirs))?;
+    let has_it = |cluster: &MetadataResponse| {
+        cluster.topics.iter().any(|t| t.name.as_deref() == Some(theirs))
+    };
+    // A registry that runs beside the brokers shows only by its topic.
+    let built_in = here.into_iter().find(serves).map(|broker| topic(broker));
+    let ours = built_in.or_else(|| has_it(copy).then_some(theirs)).filter(|_| has_it(source))?;
 
     let (cause, fix) = if !copied.contains(theirs) {
         (format!("topic {theirs} is not mirrored"), "add it to vltava.mirror.topics".to_owned())
@@ -59,6 +63,7 @@ pub(crate) fn collision<'a>(
     };
     Some(format!(
         "{cause}, so the schema registry here would give the ids in the copied records to other \
-         schemas: {fix}, or run vltava schemas import before anything is registered here"
+         schemas: {fix}, or run vltava schemas import before anything is registered here, and \
+         promote with --accept-differences"
     ))
 }

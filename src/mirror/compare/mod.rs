@@ -127,7 +127,9 @@ pub(super) async fn compare(
     if let Some((theirs, ours)) = &brokers {
         out.broker_configs(theirs, ours);
         out.unlisted(source.client(), theirs, has_authorizer).await?;
-        out.differences.extend(schemas::collision(theirs.values(), ours.values(), &there, &copied));
+        let collision =
+            schemas::collision(theirs.values(), ours.values(), (&there, &known), &copied);
+        out.differences.extend(collision);
 
         let theirs = policies::of(&state::settings(source.client()).await?, theirs);
         let ours = policies::of(&state::settings(here.client()).await?, ours);
