@@ -52,6 +52,10 @@ impl LogDir {
         let writer = text.split_once('\n').map(|(_, run)| run).filter(|run| !run.is_empty());
         let has_run_since = writer.zip(self.run_identity()).is_some_and(|(then, now)| then != now);
         if is_clean || has_run_since {
+            tracing::warn!(
+                dir = %self.path.display(),
+                "Starting without the journal: another version has run here since it was written"
+            );
             return self.remove_journal_marker();
         }
 
