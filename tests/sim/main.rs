@@ -164,6 +164,11 @@ fn the_same_seed_is_the_same_run() {
 }
 
 #[test]
+fn a_leader_that_crashes_and_registers_again_has_planned_no_handover() {
+    assert!(run_all(106, 1, 1).is_empty());
+}
+
+#[test]
 fn one_seed() {
     let Some(seed) = number("SEED") else { return };
     println!("{:#?}", Plan::of(seed));

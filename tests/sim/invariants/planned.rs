@@ -58,7 +58,9 @@ impl World {
     ) -> Option<NodeId> {
         let (leader, successor) = old.leader.zip(new.leader).filter(|(a, b)| a != b)?;
         let life = self.brokers[self.index_of(leader)].life.as_ref()?;
-        let broker = delta.image().brokers().get(leader)?;
+        // After a crash, a registration moves its partitions before it replaces the old one.
+        let broker = delta.image().brokers().get(leader);
+        let broker = broker.filter(|broker| broker.incarnation == life.incarnation)?;
 
         let may_be_unfit = self.plan.faults.contains(&Fault::DiskFull)
             || self.plan.bad_disk.is_some()
@@ -79,7 +81,8 @@ impl World {
         let Some(slot) = life.and_then(|life| life.table.by_id(key.0, key.1)) else { return };
 
         let partition = slot.lock();
-        let end = partition.leader().map_or(partition.log.log_end_offset(), |l| l.epoch_start());
+        let end = partition.leader().map(|leader| leader.epoch_start());
+        let end = end.unwrap_or_else(|| partition.log.log_end_offset());
         if partition.leader_epoch() <= epoch + 1 && end < acked {
             let text =
                 format!("{successor} takes {key:?} at {end}; epoch {epoch} acknowledged {acked}");
