@@ -48,7 +48,8 @@ fn overlaid(base: &Properties, own: &Properties) -> Properties {
 
 /// The effective values that decide what a topic keeps.
 fn kept(defaults: &Properties, own: &Properties) -> Properties {
-    let value = |key: &str| Some((key.to_owned(), own.get(key).or(defaults.get(key))?.clone()));
+    let find = |key: &str| own.get(key).or_else(|| defaults.get(key));
+    let value = |key: &str| Some((key.to_owned(), find(key)?.clone()));
     retention::keys().filter_map(value).collect()
 }
 
