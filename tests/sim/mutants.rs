@@ -42,7 +42,7 @@ const ALL: [(Mutant, u64); 38] = [
     (Mutant::RetentionTooEarly, 32),
     (Mutant::ServeDeleted, 1),
     (Mutant::TopicIdReused, 26),
-    (Mutant::FlushAfterDeletion, 106),
+    (Mutant::FlushAfterDeletion, 278),
     (Mutant::VolumeSyncSkipped, 18),
     (Mutant::JournalUnsynced, 5),
     (Mutant::JournalEmptiedEarly, 2),
