@@ -255,3 +255,18 @@ fn an_undelete_with_too_few_brokers_lowers_the_replication_factor_and_says_so() 
     assert_has(&undelete_after_decommissions(&mut f), "t-0 has 2 replica(s) instead of 3");
     assert_eq!(numbers(&f.w.partition("t", 0).replicas), [4, 3]);
 }
+
+#[test]
+fn an_eligible_leader_replica_does_not_replace_the_in_sync_copy_of_a_deleted_topic() {
+    let mut f = Fleet::new(&[""; 3], &[&[1, 2]], MIB);
+    f.w.set("t", "min.insync.replicas", "2");
+    f.w.isr("t", 0, &[1]);
+    assert_eq!(f.w.led("t", 0), (1, vec![1], vec![2]));
+    f.w.set("", "vltava.topic.undelete.ms", "3600000");
+    let topic_ids = vec![bytes(f.w.topic_id("t"))];
+    f.w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids }));
+
+    let removal = f.manage(Action::Decommission, 1).unwrap().decommissions.remove(0);
+    assert!(!removal.is_done);
+    assert_has(&removal.blockers.join("\n"), "node 1 has the last copy of the deleted topic t");
+}

@@ -192,7 +192,9 @@ impl Turn<'_> {
                 let keeps = |id| self.balancer.usage.keeps(id, (kept.topic.id, partition));
                 // The metadata does not know of files that were removed since.
                 let replaces = |id: &NodeId| stays(id) && (keeps(*id) || !keeps(node));
-                nodes.contains(&node) && !nodes.iter().any(replaces)
+                // An eligible leader replica lacks what the ISR took with acks=1 after it left.
+                let equals = if p.isr.contains(&node) { &p.isr[..] } else { &nodes[..] };
+                nodes.contains(&node) && !equals.iter().any(replaces)
             })
         })?;
         let name = &kept.topic.name;
