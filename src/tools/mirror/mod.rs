@@ -301,6 +301,11 @@ async fn promote(here: &mut Admin, a: &Promote) -> Result<String, AdminError> {
             Ok(()) => note("no fence set by this command remains at the source"),
             Err(e) => note(&format!("failed to lift the fence: {e}. {}", fence.instructions())),
         }
+    } else if let (Err(_), Some(fence)) = (&done, &fence) {
+        note(&format!(
+            "the fence stays, as the promotion may still happen: see vltava mirror status. {}",
+            fence.instructions()
+        ));
     }
 
     let switch = if a.accept_differences { Switch::Accepted } else { Switch::Promotion };
