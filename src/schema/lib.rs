@@ -33,6 +33,8 @@ mod output;
 #[cfg(test)]
 mod print_test;
 mod protobuf;
+#[cfg(test)]
+mod protobuf_test;
 
 pub use limits::{Budget, SOURCE_BYTES_MAX, SOURCES_MAX, STACK_BYTES, WEIGHT_MAX};
 use limits::{PAYLOAD_BYTES_MAX, SHOWN_BYTES_MAX, Weight, check_size, shorten};
@@ -129,7 +131,7 @@ impl Schema {
     }
 
     /// # Errors
-    /// An invalid name, default, option or keyword, or an unresolved import or `$ref`.
+    /// An invalid name, option, keyword or pattern, or an unresolved import or `$ref`.
     pub fn check_strictly(&self) -> Result<(), String> {
         let checked = match &self.parsed {
             Parsed::Avro(schema) => schema.check_strictly(),
@@ -137,6 +139,17 @@ impl Schema {
             Parsed::Json(schema) => schema.check_strictly(),
         };
         checked.map_err(shorten)
+    }
+
+    /// Java's Avro parser has long accepted any default, so many schemas in use fail this.
+    ///
+    /// # Errors
+    /// The default of an Avro field does not have the field's type.
+    pub fn check_defaults(&self) -> Result<(), String> {
+        match &self.parsed {
+            Parsed::Avro(schema) => schema.check_defaults().map_err(shorten),
+            Parsed::Protobuf(_) | Parsed::Json(_) => Ok(()),
+        }
     }
 
     /// Its language, for people.
@@ -164,7 +177,7 @@ impl Schema {
     pub fn identity(&self, is_normalized: bool) -> String {
         match &self.parsed {
             Parsed::Avro(schema) => schema.print(is_normalized, true),
-            Parsed::Protobuf(schema) => schema.print(Form::Normalized),
+            Parsed::Protobuf(schema) => schema.identity(),
             Parsed::Json(schema) => schema.print(is_normalized),
         }
     }
@@ -197,6 +210,17 @@ impl Schema {
             Parsed::Avro(schema) => schema.record_name(),
             Parsed::Protobuf(schema) => Some(schema.select(&mut payload).ok()?.full_name().into()),
             Parsed::Json(schema) => schema.title(),
+        }
+    }
+
+    /// Whether [`Schema::record_name`] gives `name` for some record.
+    #[must_use]
+    pub fn has_record_name(&self, name: &str) -> bool {
+        match &self.parsed {
+            Parsed::Protobuf(schema) => schema.defines_message(name),
+            Parsed::Avro(_) | Parsed::Json(_) => {
+                self.record_name(&[]).is_some_and(|own| own == name)
+            }
         }
     }
 

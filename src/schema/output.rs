@@ -49,10 +49,13 @@ impl Json {
         self.string(&STANDARD.encode(bytes))
     }
 
-    /// JSON has no numbers for NaN and the infinities.
+    /// JSON has no numbers for NaN and the infinities. They get Java's names.
     pub(super) fn float(&mut self, value: impl Into<f64> + std::fmt::Debug + Copy) -> Written {
         let text = format!("{value:?}");
-        if value.into().is_finite() { self.raw(text) } else { self.string(&text) }
+        match value.into().is_finite() {
+            true => self.raw(text),
+            false => self.string(&text.replace("inf", "Infinity")),
+        }
     }
 
     /// ISO 8601 for a count of `10^-digits` seconds since the Unix epoch.

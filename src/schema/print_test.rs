@@ -40,13 +40,16 @@ fn invalid_schemas_are_refused_with_the_cause() {
     let twice = r#"{"name":"a","type":{"type":"fixed","name":"R","size":1}}"#;
     for (format, text, cause) in [
         (Format::Avro, &*record(twice), "R is defined twice"),
-        (Format::Avro, &record(r#"{"name":"a","type":"int","default":"x"}"#), "field R.a"),
         (Format::Avro, &record(r#"{"name":"a-b","type":"int"}"#), "\"a-b\""),
         (Format::Avro, "{\n\"type\":int}", "line 2, column 8"),
         (Format::Protobuf, "import '/etc/passwd';", "import"),
         (Format::Protobuf, "import 'other.proto';", "needs a reference"),
         (Format::Protobuf, "syntax='proto3'; message M { reserved 1; int32 a = 1; }", "reserved"),
-        (Format::Protobuf, "edition = '2023';", "editions"),
+        (Format::Protobuf, "edition = '2031';", "use 2023 or 2024"),
+        (Format::Protobuf, "edition = '2023';\nmessage M { optional bool a = 1; }", "line 2: ed"),
+        (Format::Protobuf, "edition = '2023'; option features.enum_type = AJAR;", "AJAR"),
+        (Format::Json, r#"{"pattern":"("}"#, "the pattern ( is not supported"),
+        (Format::Json, r#"{"pattern":"^.{1,900000}$"}"#, "maxLength"),
         (Format::Protobuf, "abcd", "FileDescriptorProto"),
         (Format::Json, r#"{"$ref":"file:///etc/passwd"}"#, "not fetched"),
         (Format::Json, r#"{"type":"int"}"#, "\"type\""),
@@ -55,6 +58,34 @@ fn invalid_schemas_are_refused_with_the_cause() {
         let why = try_compile(format, &[text]).and_then(|s| s.check_strictly()).unwrap_err();
         assert!(why.contains(cause), "{text}: {why}");
     }
+}
+
+#[test]
+fn an_ill_typed_avro_default_is_found_only_on_request() {
+    let text = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int","default":"0"}]}"#;
+    let schema = compile(Format::Avro, &[text]);
+    assert_eq!(schema.check_strictly(), Ok(()));
+    assert!(schema.check_defaults().unwrap_err().contains("field R.a"));
+}
+
+#[test]
+fn patterns_with_long_repetitions_work() {
+    for pattern in [r"^.{1,1024}$", r"^\p{L}{1,50}$", r"^[^\s]{1,2048}$"] {
+        let schema = compile(Format::Json, &[&serde_json::json!({"pattern": pattern}).to_string()]);
+        assert_eq!(schema.check_strictly(), Ok(()), "{pattern}");
+        assert_eq!(schema.check("\"Annä\"".as_bytes()), Ok(()), "{pattern}");
+
+        let long = format!("\"{}\"", "a".repeat(2049));
+        assert!(schema.check(long.as_bytes()).unwrap_err().contains("does not match"), "{pattern}");
+    }
+}
+
+#[test]
+fn an_infinite_double_has_the_name_that_java_gives_it() {
+    let schema = compile(Format::Avro, &["\"double\""]);
+    let payload = f64::NEG_INFINITY.to_le_bytes();
+    assert_eq!(schema.to_json(&payload).unwrap(), "\"-Infinity\"");
+    assert_eq!(schema.encode(b"\"-Infinity\"", None).unwrap(), payload);
 }
 
 #[test]

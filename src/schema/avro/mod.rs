@@ -142,15 +142,23 @@ impl Schema {
 
     /// Namespaces are not checked, as in Java before Avro 1.12: Debezium's have hyphens.
     pub(crate) fn check_strictly(&self) -> Result<(), String> {
-        let mut budget = Budget::default();
         for of in &self.types[self.first_own..] {
             check_identifier(split(of.name()).1)?;
             if let Kind::Enum { symbols, .. } = &of.kind {
                 symbols.iter().try_for_each(|symbol| check_identifier(symbol))?;
             }
+            if let Kind::Record { fields, .. } = &of.kind {
+                fields.keys().try_for_each(|name| check_identifier(name))?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn check_defaults(&self) -> Result<(), String> {
+        let mut budget = Budget::default();
+        for of in &self.types[self.first_own..] {
             let Kind::Record { fields, .. } = &of.kind else { continue };
             for (name, field) in fields {
-                check_identifier(name)?;
                 self.check_default(field, &mut budget).map_err(|why| {
                     format!("the default of the field {}.{name} is invalid: {why}", of.name())
                 })?;

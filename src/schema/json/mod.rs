@@ -6,12 +6,12 @@
 
 mod compare;
 mod parse;
+mod patterns;
 mod validate;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use compare::compare;
-use fancy_regex::Regex;
 
 use crate::{limits::Budget, node::Node, output::Written};
 
@@ -45,8 +45,7 @@ pub(crate) struct Schema {
     document: Node,
     rules: Vec<Rules>,
     root: Id,
-    /// By their text; `None` for one that this engine lacks the syntax of.
-    patterns: BTreeMap<String, Option<Regex>>,
+    patterns: patterns::Patterns,
     has_unevaluated: bool,
     /// The first invalid keyword, which is ignored.
     defect: Option<String>,
@@ -155,7 +154,8 @@ fn type_name(types: Types) -> &'static str {
 
 impl Schema {
     pub(crate) fn check_strictly(&self) -> Written {
-        self.defect.clone().map_or(Ok(()), Err)
+        let unusable = || self.patterns.values().find_map(|pattern| pattern.as_ref().err());
+        self.defect.as_ref().or_else(unusable).cloned().map_or(Ok(()), Err)
     }
 
     pub(crate) fn print(&self, is_normalized: bool) -> String {
@@ -176,8 +176,7 @@ impl Schema {
 
     fn matches(&self, pattern: &str, text: &str, budget: &mut Budget) -> Result<bool, String> {
         budget.spend(1 + text.len() / 8)?;
-        let regex = self.patterns.get(pattern).and_then(Option::as_ref);
-        let found = regex.ok_or_else(|| format!("the pattern {pattern} is not supported"))?;
+        let found = self.patterns[pattern].as_ref().map_err(String::clone)?;
         found.is_match(text).map_err(|e| format!("the pattern {pattern}: {e}"))
     }
 

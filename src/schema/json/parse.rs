@@ -2,11 +2,10 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive, rc::Rc};
 
-use fancy_regex::RegexBuilder;
 use percent_encoding::percent_decode_str;
 
 use super::{
-    ALL, ARRAY, Bound, FRACTION, INTEGER, Id, OBJECT, Rules, STRING, Schema, TYPES, Types,
+    ALL, ARRAY, Bound, FRACTION, INTEGER, Id, OBJECT, Rules, STRING, Schema, TYPES, Types, patterns,
 };
 use crate::{Source, limits::Weight, node::Node};
 
@@ -43,7 +42,6 @@ const DRAFTS_OF: [(&[&str], RangeInclusive<u16>); 6] = [
     ),
     (&["prefixItems", "$dynamicRef"], 2020..=2020),
 ];
-const PATTERN_BYTES_MAX: usize = 1 << 20;
 const URL_BYTES_MAX: usize = 2_000;
 
 impl Schema {
@@ -69,26 +67,13 @@ impl Schema {
             weight.add(size_of::<Rules>())?;
             parser.rules[id] = parser.rules_of(node);
         }
-        let (Parser { rules, defect, .. }, mut patterns) = (parser, BTreeMap::new());
-        for text in rules.iter().flat_map(|r| r.pattern.iter().chain(r.pattern_properties.keys())) {
-            if !patterns.contains_key(text) {
-                weight.add(PATTERN_BYTES_MAX / 8)?;
-                let mut builder = RegexBuilder::new(&with_ascii_classes(text));
-                builder.backtrack_limit(10_000).delegate_size_limit(PATTERN_BYTES_MAX);
-                patterns.insert(text.clone(), builder.build().ok());
-            }
-        }
+        let Parser { rules, defect, .. } = parser;
+        let texts = rules.iter().flat_map(|r| r.pattern.iter().chain(r.pattern_properties.keys()));
+        let patterns = patterns::compile(texts, weight)?;
         let document = documents.pop().unwrap_or(Node::Bool(true));
         let has_unevaluated = rules.iter().any(Rules::has_unevaluated);
         Ok(Self { document, rules, root, patterns, has_unevaluated, defect })
     }
-}
-
-/// As in ECMAScript and Java. Unicode's classes would also be a hundred times as large.
-fn with_ascii_classes(pattern: &str) -> String {
-    let parts = pattern.split(r"\\");
-    let parts = parts.map(|part| part.replace(r"\d", "[0-9]").replace(r"\w", "[0-9A-Za-z_]"));
-    parts.collect::<Vec<_>>().join(r"\\")
 }
 
 /// `link` relative to `base`. These are only names, and may both be relative.

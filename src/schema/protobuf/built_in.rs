@@ -3,6 +3,8 @@
 use prost_reflect::prost_types::FileDescriptorProto;
 use protox::file::{File, FileResolver as _, GoogleFileResolver};
 
+use super::{language, text};
+
 /// Paths without `.proto`, whose directory is the package, and their definitions.
 const FILES: [(&str, &str); 20] = [
     (
@@ -95,7 +97,55 @@ const FILES: [(&str, &str); 20] = [
 
 const DECIMAL: &str = "message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }";
 
+/// The features of code generators, which files of an edition import. They have the package `pb`.
+const FEATURES: [(&str, &str); 3] = [
+    (
+        "google/protobuf/cpp_features.proto",
+        "extend google.protobuf.FeatureSet { optional CppFeatures cpp = 1000; }
+         message CppFeatures { enum StringType { STRING_TYPE_UNKNOWN = 0; VIEW = 1; CORD = 2;
+         STRING = 3; } optional bool legacy_closed_enum = 1; optional StringType string_type = 2;
+         optional bool enum_name_uses_string_view = 3; enum RepeatedType {
+         REPEATED_TYPE_UNKNOWN = 0; LEGACY = 1; PROXY = 2; }
+         optional RepeatedType repeated_type = 4; }",
+    ),
+    (
+        "google/protobuf/java_features.proto",
+        "extend google.protobuf.FeatureSet { optional JavaFeatures java = 1001; }
+         message JavaFeatures { enum Utf8Validation { UTF8_VALIDATION_UNKNOWN = 0; DEFAULT = 1;
+         VERIFY = 2; } message NestInFileClassFeature { enum NestInFileClass {
+         NEST_IN_FILE_CLASS_UNKNOWN = 0; NO = 1; YES = 2; LEGACY = 3; } }
+         optional bool legacy_closed_enum = 1; optional Utf8Validation utf8_validation = 2;
+         optional bool large_enum = 3; optional bool use_old_outer_classname_default = 4;
+         optional NestInFileClassFeature.NestInFileClass nest_in_file_class = 5; }",
+    ),
+    (
+        "google/protobuf/go_features.proto",
+        "extend google.protobuf.FeatureSet { optional GoFeatures go = 1002; }
+         message GoFeatures { enum APILevel { API_LEVEL_UNSPECIFIED = 0; API_OPEN = 1;
+         API_HYBRID = 2; API_OPAQUE = 3; } enum StripEnumPrefix {
+         STRIP_ENUM_PREFIX_UNSPECIFIED = 0; STRIP_ENUM_PREFIX_KEEP = 1;
+         STRIP_ENUM_PREFIX_GENERATE_BOTH = 2; STRIP_ENUM_PREFIX_STRIP = 3; }
+         optional bool legacy_unmarshal_json_enum = 1; optional APILevel api_level = 2;
+         optional StripEnumPrefix strip_enum_prefix = 3; message OptimizeModeFeature {
+         enum OptimizeMode { OPTIMIZE_MODE_UNSPECIFIED = 0; SPEED = 1; CODE_SIZE = 2; } }
+         optional OptimizeModeFeature.OptimizeMode optimize_mode = 4; }",
+    ),
+];
+
+/// Whether the libraries rely on our definitions in this file, so that no reference replaces it.
+pub(super) fn is_fixed(name: &str) -> bool {
+    name.starts_with("google/protobuf/") && FEATURES.iter().all(|(path, _)| *path != name)
+}
+
 pub(super) fn open(name: &str) -> Option<FileDescriptorProto> {
+    if name == language::NAME {
+        return Some(language::file());
+    }
+    if let Some((_, content)) = FEATURES.iter().find(|(path, _)| *path == name) {
+        let text = format!("package pb; import '{}'; {content}", language::NAME);
+        return text::parse(name, &text).ok();
+    }
+
     let file = match FILES.iter().find(|(path, _)| name.strip_suffix(".proto") == Some(path)) {
         Some((path, content)) => {
             let package = path.rsplit_once('/')?.0.replace("types", "type").replace('/', ".");
@@ -108,7 +158,8 @@ pub(super) fn open(name: &str) -> Option<FileDescriptorProto> {
 
 #[test]
 fn every_file_compiles() {
-    for (path, _) in FILES {
+    for (path, _) in FILES.into_iter().chain(FEATURES) {
+        let path = path.trim_end_matches(".proto");
         let text = format!("syntax = 'proto3'; import '{path}.proto';");
         crate::print_test::compile(crate::Format::Protobuf, &[&text]).check_strictly().unwrap();
     }

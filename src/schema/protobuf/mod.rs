@@ -8,6 +8,9 @@ mod check;
 mod compare;
 mod data;
 mod descriptor;
+mod editions;
+mod grammar;
+mod language;
 mod options;
 mod print;
 mod text;
@@ -30,7 +33,6 @@ use crate::{
     output::Written,
 };
 
-const DESCRIPTOR: &str = "google/protobuf/descriptor.proto";
 /// Ways to reach a file by `import public`, each of which the library follows.
 const PUBLIC_PATHS_MAX: usize = 1_000;
 
@@ -48,8 +50,7 @@ impl Schema {
         let mut files = Files { parsed: Vec::new(), pool: DescriptorPool::new(), weight };
         for Source { name, text } in sources {
             check_name(name)?;
-            // The libraries rely on the definitions in these.
-            let fixed = name.starts_with("google/protobuf/").then(|| built_in::open(name));
+            let fixed = built_in::is_fixed(name).then(|| built_in::open(name));
             let file = match (fixed.flatten(), STANDARD.decode(text.trim())) {
                 (Some(file), _) => file,
                 (None, Ok(bytes)) if !bytes.is_empty() => descriptor::parse(name, &bytes, &files)?,
@@ -66,7 +67,10 @@ impl Schema {
     /// As in Confluent's registry, a custom option need not be defined.
     pub(crate) fn check_strictly(&self) -> Written {
         let is_missing = |name: &&String| self.file.parent_pool().get_file_by_name(name).is_none();
-        if let Some(name) = self.root.dependency.iter().find(is_missing) {
+        // Serializers do not register the files of `import option`.
+        let imports = (0..).zip(&self.root.dependency);
+        let mut needed = imports.filter(|(index, _)| !is_option_import(&self.root, *index));
+        if let Some((_, name)) = needed.find(|(_, name)| is_missing(name)) {
             return Err(format!("the import {name} needs a reference with that name"));
         }
         if self.root.package() == "google.protobuf" { Ok(()) } else { self.link(false).map(drop) }
@@ -81,8 +85,46 @@ impl Schema {
             let pool = (form == Form::Normalized).then(|| self.file.parent_pool());
             return print::file(&self.root, pool);
         }
-        let linked = self.link(true).or_else(|_| self.link(false));
-        STANDARD.encode(linked.as_ref().unwrap_or(&self.file).encode_to_vec())
+        let Ok(linked) = self.link(true).or_else(|_| self.link(false)) else {
+            return STANDARD.encode(self.file.encode_to_vec());
+        };
+        STANDARD.encode(descriptor::serialize(&linked, &self.root))
+    }
+
+    /// The normalized text, with each option in the one spelling of its value. If an option is not
+    /// defined, nobody knows what it means, and all stay as they are written.
+    pub(crate) fn identity(&self) -> String {
+        let linked = self.link(true);
+        let spelled = linked.and_then(|linked| descriptor::respell(&linked, &self.root));
+        print::file(spelled.as_ref().unwrap_or(&self.root), Some(self.file.parent_pool()))
+    }
+
+    pub(crate) fn defines_message(&self, full_name: &str) -> bool {
+        let message = self.file.parent_pool().get_message_by_name(full_name);
+        message
+            .is_some_and(|found| found.full_name() == full_name && found.parent_file() == self.file)
+    }
+}
+
+fn is_option_import(file: &FileDescriptorProto, index: i32) -> bool {
+    editions::of_file(file).is_some_and(editions::has_visibility)
+        && file.weak_dependency.contains(&index)
+}
+
+/// Removes the files of `import option` that `pool` lacks.
+fn drop_missing_option_imports(file: &mut FileDescriptorProto, pool: &DescriptorPool) {
+    for index in (0..file.dependency.len()).rev() {
+        let number = i32::try_from(index).unwrap_or(i32::MAX);
+        if !is_option_import(file, number)
+            || pool.get_file_by_name(&file.dependency[index]).is_some()
+        {
+            continue;
+        }
+
+        file.dependency.remove(index);
+        file.weak_dependency.retain(|other| *other != number);
+        let others = file.weak_dependency.iter_mut().chain(&mut file.public_dependency);
+        others.filter(|other| **other > number).for_each(|other| *other -= 1);
     }
 }
 
@@ -92,7 +134,7 @@ fn link<'a>(
     root: &'a FileDescriptorProto,
     has_custom_options: bool,
 ) -> Result<FileDescriptor, String> {
-    let (mut pool, mut paths) = (DescriptorPool::global(), std::collections::BTreeMap::new());
+    let (mut pool, mut paths) = (language::pool(), std::collections::BTreeMap::new());
     for file in imports.chain([root]) {
         let public = file.public_dependency.iter().filter_map(|n| file.dependency.get(*n as usize));
         let count = 1 + public.filter_map(|name| paths.get(name.as_str())).sum::<usize>();
@@ -102,11 +144,19 @@ fn link<'a>(
         paths.insert(file.name(), count);
         if pool.get_file_by_name(file.name()).is_none() {
             let mut copy = file.clone();
-            options::reduce(&mut copy, has_custom_options && std::ptr::eq(file, root));
+            let is_root = std::ptr::eq(file, root);
+            drop_missing_option_imports(&mut copy, &pool);
+            if !is_root {
+                editions::lower(&mut copy);
+            } else if editions::of_file(file).is_some() {
+                // Its descriptor is served, and has the features in place of their effects.
+                copy.syntax = None;
+            }
+            options::reduce(&mut copy, has_custom_options && is_root);
             pool.add_file_descriptor_proto(copy).map_err(|e| e.to_string())?;
         }
     }
-    pool.get_file_by_name(root.name()).ok_or_else(|| format!("{DESCRIPTOR} is missing"))
+    pool.get_file_by_name(root.name()).ok_or_else(|| format!("{} is missing", root.name()))
 }
 
 struct Files<'a> {
@@ -131,6 +181,7 @@ impl Files<'_> {
         }
         parsed.message_type.iter_mut().for_each(mark_map_entries);
         let mut file = parsed.clone();
+        editions::lower(&mut file);
         // Every earlier file is visible, because the resolution of `import public` can be exponential.
         file.dependency = self.pool.files().map(|earlier| earlier.name().to_owned()).collect();
         (file.public_dependency, file.weak_dependency) = Default::default();

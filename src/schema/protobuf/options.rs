@@ -62,18 +62,26 @@ pub(super) fn quote(bytes: &[u8]) -> String {
     format!("\"{out}\"")
 }
 
-/// Standard options that the library's `descriptor.proto` may lack.
-const NEWER: [&str; 6] =
-    ["debug_redact", "retention", "targets", "unverified_lazy", "features", "uninterpreted_option"];
+/// Whether the library can be given `option`, which this prepares for it.
+fn prepare(option: &mut UninterpretedOption, keeps_custom: bool) -> bool {
+    // The library takes neither word for a number.
+    match option.identifier_value() {
+        "inf" => option.double_value = Some(f64::INFINITY),
+        "nan" => option.double_value = Some(f64::NAN),
+        _ => {}
+    }
+
+    let is_custom = option.name.iter().any(|part| part.is_extension)
+        || option.aggregate_value().contains("[ pb .");
+    option.name.len() <= NESTING_MAX
+        && option.name.first().is_some_and(|first| first.name_part != "uninterpreted_option")
+        && (keeps_custom || !is_custom)
+}
 
 macro_rules! reduce_all {
     ($definitions:expr, $keeps_custom:expr) => {
         for all in $definitions.filter_map(|definition| definition.options.as_mut()) {
-            all.uninterpreted_option.retain(|option| match option.name.first() {
-                _ if option.name.len() > NESTING_MAX => false,
-                Some(first) if !first.is_extension => !NEWER.contains(&first.name_part.as_str()),
-                _ => $keeps_custom,
-            });
+            all.uninterpreted_option.retain_mut(|option| prepare(option, $keeps_custom));
         }
     };
 }
@@ -98,7 +106,7 @@ fn reduce_types(
     for message in all {
         reduce_all!(message.field.iter_mut().chain(&mut message.extension), keeps_custom);
         reduce_all!(message.oneof_decl.iter_mut(), keeps_custom);
-        message.extension_range.iter_mut().for_each(|range| range.options = None);
+        reduce_all!(message.extension_range.iter_mut(), keeps_custom);
         reduce_types(&mut message.nested_type, &mut message.enum_type, keeps_custom);
     }
 }

@@ -10,12 +10,13 @@ use prost_reflect::{
     prost_types::{
         DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto,
         ServiceDescriptorProto, UninterpretedOption,
+        descriptor_proto::ExtensionRange,
         field_descriptor_proto::{Label, Type},
     },
 };
 
 use super::{
-    is_map_entry,
+    editions, is_map_entry,
     options::{self, of, quote},
 };
 
@@ -24,17 +25,27 @@ const NUMBER_MAX: i32 = (1 << 29) - 1;
 /// With a `pool`, which resolves its names, the text is normalized.
 pub(super) fn file(file: &FileDescriptorProto, pool: Option<&DescriptorPool>) -> String {
     let is_proto3 = file.syntax() == "proto3";
-    let mut printer = Printer { out: String::new(), level: 0, is_proto3, pool, has_gap: false };
-    printer.line(&format!("syntax = \"proto{}\";", if is_proto3 { 3 } else { 2 }));
+    let edition = editions::of_file(file);
+    let mut printer =
+        Printer { out: String::new(), level: 0, is_proto3, edition, pool, has_gap: false };
+    printer.line(&match edition {
+        Some(edition) => format!("edition = \"{edition}\";"),
+        None => format!("syntax = \"proto{}\";", if is_proto3 { 3 } else { 2 }),
+    });
     if !file.package().is_empty() {
         printer.line(&format!("package {};", file.package()));
     }
-    let mut kinds: BTreeMap<_, _> = file.weak_dependency.iter().map(|n| (*n, "weak ")).collect();
+    let weak = if edition.is_some_and(editions::has_visibility) { "option " } else { "weak " };
+    let mut kinds: BTreeMap<_, _> = file.weak_dependency.iter().map(|n| (*n, weak)).collect();
     kinds.extend(file.public_dependency.iter().map(|n| (*n, "public ")));
     let imports = (0..).zip(&file.dependency).map(|(index, name)| {
         format!("import {}{};", kinds.get(&index).unwrap_or(&""), quote(name.as_bytes()))
     });
-    printer.paragraph(imports.collect());
+    // `protoc` wants these last.
+    let (of_options, imports): (Vec<_>, Vec<_>) =
+        imports.partition(|line| line.starts_with("import option "));
+    printer.paragraph(imports);
+    printer.paragraph(of_options);
     printer.options(of!(file));
     let mut scope = Scope::new(file.package().to_owned(), &file.message_type, &file.extension, &[]);
     printer.messages(&mut scope, file.message_type.len());
@@ -98,14 +109,11 @@ fn range(keyword: &str, first: i32, last: i32, max: i32) -> String {
     }
 }
 
-fn reserved_names(names: &[String]) -> impl Iterator<Item = String> {
-    names.iter().map(|name| format!("reserved {};", quote(name.as_bytes())))
-}
-
 struct Printer<'a> {
     out: String,
     level: usize,
     is_proto3: bool,
+    edition: Option<&'static str>,
     pool: Option<&'a DescriptorPool>,
     /// Whether an empty line comes before the next one of this block.
     has_gap: bool,
@@ -142,7 +150,41 @@ impl Printer<'_> {
     }
 
     fn options(&mut self, all: &[UninterpretedOption]) {
-        self.paragraph(all.iter().map(|o| format!("option {};", options::text(o))).collect());
+        let all = all.iter().filter(|option| self.modifier(option).is_none());
+        self.paragraph(all.map(|o| format!("option {};", options::text(o))).collect());
+    }
+
+    fn modifier(&self, option: &UninterpretedOption) -> Option<&'static str> {
+        editions::modifier(option).filter(|_| self.edition.is_some_and(editions::has_visibility))
+    }
+
+    /// The words that open a message or an enum.
+    fn head(&self, keyword: &str, name: &str, options: &[UninterpretedOption]) -> String {
+        match options.iter().find_map(|option| self.modifier(option)) {
+            Some(modifier) => format!("{modifier} {keyword} {name}"),
+            None => format!("{keyword} {name}"),
+        }
+    }
+
+    fn reserved_names(&self, names: &[String]) -> Vec<String> {
+        let spelled = |name: &String| match self.edition {
+            Some(_) => name.clone(),
+            None => quote(name.as_bytes()),
+        };
+        names.iter().map(|name| format!("reserved {};", spelled(name))).collect()
+    }
+
+    fn extension_range(&self, of: &ExtensionRange) -> String {
+        let last = of.end().saturating_sub(1);
+        let options = self.brackets(of!(of).iter().map(options::text).collect());
+        let line = match range("extensions", of.start(), last, NUMBER_MAX) {
+            // The parser of 0.4.0 takes options only after both ends.
+            _ if last == of.start() && !options.is_empty() => {
+                format!("extensions {last} to {last};")
+            }
+            line => line,
+        };
+        format!("{}{options};", line.trim_end_matches(';'))
     }
 
     fn brackets(&self, all: Vec<String>) -> String {
@@ -153,7 +195,7 @@ impl Printer<'_> {
     fn messages(&mut self, scope: &mut Scope<'_>, end: usize) {
         for index in (scope.next..end).filter(|index| !scope.is_implied[*index]) {
             let message = &scope.messages[index];
-            let head = format!("message {}", message.name());
+            let head = self.head("message", message.name(), of!(message));
             self.block(&head, |this| this.body(message, scope.child(message)));
         }
         scope.next = scope.next.max(end);
@@ -161,12 +203,11 @@ impl Printer<'_> {
 
     fn body(&mut self, message: &DescriptorProto, name: String) {
         let scope = &mut Scope::new(name, &message.nested_type, &message.extension, &message.field);
-        let numbers = message.reserved_range.iter().map(|r| ("reserved", r.start(), r.end()));
-        let extensions = message.extension_range.iter().map(|r| ("extensions", r.start(), r.end()));
-        let ranges = numbers
-            .chain(extensions)
-            .map(|(keyword, start, end)| range(keyword, start, end.saturating_sub(1), NUMBER_MAX));
-        self.paragraph(ranges.chain(reserved_names(&message.reserved_name)).collect());
+        let numbers = message.reserved_range.iter();
+        let numbers =
+            numbers.map(|r| range("reserved", r.start(), r.end().saturating_sub(1), NUMBER_MAX));
+        let ranges = numbers.chain(message.extension_range.iter().map(|r| self.extension_range(r)));
+        self.paragraph(ranges.chain(self.reserved_names(&message.reserved_name)).collect());
         if is_map_entry(message) {
             self.line("option map_entry = true;");
         }
@@ -238,6 +279,7 @@ impl Printer<'_> {
         let label = match field.label() {
             Label::Repeated => "repeated ",
             Label::Required => "required ",
+            Label::Optional if self.edition.is_some() => "",
             Label::Optional if is_in_oneof || (self.is_proto3 && !field.proto3_optional()) => "",
             Label::Optional => "optional ",
         };
@@ -256,10 +298,10 @@ impl Printer<'_> {
     }
 
     fn enumeration(&mut self, of: &EnumDescriptorProto) {
-        self.block(&format!("enum {}", of.name()), |this| {
+        self.block(&self.head("enum", of.name(), of!(of)), |this| {
             let ranges = of.reserved_range.iter();
             let ranges = ranges.map(|r| range("reserved", r.start(), r.end(), i32::MAX));
-            this.paragraph(ranges.chain(reserved_names(&of.reserved_name)).collect());
+            this.paragraph(ranges.chain(this.reserved_names(&of.reserved_name)).collect());
             this.options(of!(of));
             for value in &of.value {
                 let options = this.brackets(of!(value).iter().map(options::text).collect());

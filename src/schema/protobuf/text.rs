@@ -3,6 +3,7 @@
 use prost_reflect::prost_types::FileDescriptorProto;
 use protox::file::File;
 
+use super::grammar::{Rewritten, rewrite};
 use crate::limits::NAME_BYTES_MAX;
 
 /// As in `protoc`.
@@ -13,18 +14,20 @@ const BLOCKS_MAX: usize = 5_000;
 /// Names stay as they are written, and options uninterpreted.
 pub(super) fn parse(name: &str, text: &str) -> Result<FileDescriptorProto, String> {
     let text = clean(text)?;
-    if text.trim_start().starts_with("edition") {
-        return Err("Protobuf editions are not supported: use proto2 or proto3".to_owned());
-    }
     if text.trim().is_empty() {
         return Err("the schema is empty".to_owned());
     }
+    let Rewritten { text, edition } = rewrite(&text)?;
+
     // Only the debug form has the line and the column.
     let file = File::from_source(name, &text).map_err(|e| {
         // The library has the same message for both.
         format!("{e:?}").replace("invalid group name", "invalid import path or group name")
     })?;
-    Ok(FileDescriptorProto { source_code_info: None, ..file.into() })
+
+    let file = FileDescriptorProto::from(file);
+    let syntax = edition.map(str::to_owned).or(file.syntax);
+    Ok(FileDescriptorProto { source_code_info: None, syntax, ..file })
 }
 
 /// `text` without comments, with bounded nesting and tokens, and with the brackets in its strings
