@@ -1,5 +1,6 @@
 //! Who may do what. Kafka's ACLs have no subjects, so a subject follows a topic: `T-key` and `T-value`
-//! follow `T`, and any other the topic of its own name, which need not exist.
+//! follow `T`, and any other the topic of its own name, which need not exist. `api/readable` adds the
+//! versions that a topic's readers need beside those.
 
 use std::{
     net::{IpAddr, Ipv4Addr},

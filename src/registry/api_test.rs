@@ -8,11 +8,14 @@ use serde_json::json;
 use crate::{Limits, Request, User, api::Call, records::Record, store::Store};
 
 #[derive(Default)]
-struct Log {
+pub(crate) struct Log {
     store: Store,
     records: Vec<Record>,
     lineage: &'static str,
     bytes_max: Option<usize>,
+    is_read_only: bool,
+    /// Who sends the requests, if not the node itself.
+    pub(crate) user: Option<User>,
 }
 
 impl Log {
@@ -40,15 +43,25 @@ impl Log {
     }
 
     #[track_caller]
-    fn expect(&mut self, rows: &[(&str, &str, &str)]) {
+    pub(crate) fn expect(&mut self, rows: &[(&str, &str, &str)]) {
         for (line, body, part) in rows {
             let (method, target) = line.split_once(' ').unwrap();
             let done = Request::parse(method, target).and_then(|mut request| {
                 request.body = body.replace('\'', "\"").into();
-                let (store, user, lineage) = (&self.store, &User::unrestricted(), self.lineage);
-                let limits = Limits { total: self.bytes_max.unwrap_or(usize::MAX), per_user: 0 };
-                Call { store, request: &request, user, lineage, limits, is_late: &|| false }
-                    .decide()
+                let limits =
+                    Limits { total: self.bytes_max.unwrap_or(usize::MAX), per_user: usize::MAX };
+                let call = Call {
+                    store: &self.store,
+                    request: &request,
+                    user: &self.user.clone().unwrap_or_else(User::unrestricted),
+                    lineage: self.lineage,
+                    foreign_id_max: 0,
+                    is_read_only: self.is_read_only,
+                    is_inline: false,
+                    limits,
+                    is_late: &|| false,
+                };
+                call.decide()
             });
             let response = done.map_or_else(
                 |e| e.to_json(),
@@ -192,7 +205,7 @@ fn modes_and_contexts() {
         ("POST /subjects/s/versions", imported, "42205"),
         ("PUT /mode", "{'mode':'import'}", "IMPORT"),
         ("POST /subjects/s/versions", imported, "'version':3,'id':7"),
-        ("POST /subjects/s/versions", imported, "'schema':' "),
+        ("POST /subjects/s/versions", imported, "'AVRO','schema':' "),
         ("POST /subjects/t/versions", &imported.replace("int", "long"), "42205"),
         ("PUT /mode", "{'mode':'READONLY'}", "READONLY"),
         ("POST /subjects/s/versions", INT, "'id':7"),
@@ -274,4 +287,107 @@ fn metadata_counts_by_its_memory_and_not_by_its_text() {
             "42209",
         ),
     ]);
+}
+
+fn record(fields: &str) -> String {
+    let schema = format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#);
+    json!({"schema": schema}).to_string()
+}
+
+#[test]
+fn a_subject_with_an_ill_typed_default_evolves() {
+    for (of, default) in [
+        (r#""string""#, "null"),
+        (r#""int""#, r#""0""#),
+        (r#""boolean""#, r#""false""#),
+        (r#"["null","string"]"#, "0"),
+        (r#"{"type":"array","items":"int"}"#, "null"),
+        (r#""long""#, "1.5"),
+    ] {
+        let old = format!(r#"{{"name":"a","type":{of},"default":{default}}}"#);
+        let new = record(&format!(r#"{old},{{"name":"b","type":["null","int"],"default":null}}"#));
+        Log::default().expect(&[
+            ("POST /subjects/s/versions", &record(&old), "'version':1"),
+            ("POST /subjects/s/versions?normalize=true", &new, "set validateNewSchemas to false"),
+            ("POST /subjects/s/versions", &new, "'version':2"),
+            ("PUT /config", "{'validateFields':true}", "true"),
+            ("POST /subjects/t/versions", &new, "the default of the field R.a"),
+        ]);
+    }
+}
+
+#[test]
+fn a_rule_that_clients_cannot_read_or_run_is_rejected() {
+    let with = |list: &str, rule: &str| {
+        format!(
+            r"{{'schema':'\'int\'','ruleSet':{{'{list}':[{{'name':'r','type':'CEL',{rule}}}]}}}}"
+        )
+    };
+    let mut log = Log::default();
+    for (list, rule, response) in [
+        ("domainRules", "'mode':'READWRITE'", "must be one of WRITE, READ, WRITEREAD"),
+        ("domainRules", "'kind':'condition'", "must be one of TRANSFORM, CONDITION"),
+        ("encodingRules", "'mode':'UPGRADE'", "42210"),
+        ("migrationRules", "'kind':'TRANSFORM'", "it needs a mode"),
+        ("domainRules", "'tags':'PII'", "tags must be an array"),
+        ("domainRules", "'disabled':'no'", "true or false"),
+        ("domainRules", "'kind':'CONDITION','mode':'WRITE','params':{'a':'b'}", "'version':1"),
+    ] {
+        log.expect(&[("POST /subjects/s/versions", &with(list, rule), response)]);
+    }
+
+    let misspelt = "{'domainRules':[{'name':'r','type':'CEL','mode':'READWRITE'}]}";
+    log.expect(&[
+        ("PUT /config", &format!("{{'defaultRuleSet':{misspelt}}}"), "42210"),
+        ("GET /schemas?ruleType=CEL", "", "'subject':'s'"),
+        ("GET /schemas?ruleType=ENCRYPT", "", "[]"),
+    ]);
+
+    let stored = format!(r"{{'id':1,'schema':'\'int\'','ruleSet':{misspelt}}}");
+    Log::of(&[("{'keytype':'SCHEMA','subject':'s','version':1,'magic':1}", &stored)]).expect(&[
+        ("POST /subjects/s", INT, "'id':1"),
+        ("POST /subjects/s/versions", LONG, "The rule r in domainRules is invalid"),
+        ("POST /subjects/s/versions", r"{'schema':'\'long\'','ruleSet':{}}", "'version':2"),
+    ]);
+}
+
+#[test]
+fn only_a_hard_delete_drops_the_settings_of_a_subject() {
+    Log::default().expect(&[
+        ("PUT /config/s", "{'compatibility':'FULL'}", "FULL"),
+        ("POST /subjects/s/versions", INT, "'schemaType':'AVRO'"),
+        ("DELETE /subjects/s", "", "[1]"),
+        ("GET /config/s", "", "FULL"),
+        ("POST /subjects/s/versions", LONG, "'version':2"),
+        ("GET /subjects/s/versions?deletedAsNegative=true", "", "[-1,2]"),
+        ("DELETE /subjects/s", "", "[2]"),
+        ("DELETE /subjects/s?permanent=true", "", "[1,2]"),
+        ("GET /config/s", "", "40408"),
+    ]);
+}
+
+#[test]
+fn a_normalized_schema_is_found_by_its_original_text() {
+    let json = |text: &str| json!({"schemaType": "JSON", "schema": text}).to_string();
+    let given = json(r#"{"type":"string","minLength":1}"#);
+    Log::default().expect(&[
+        ("POST /subjects/s/versions?normalize=true", &given, "'id':1"),
+        ("POST /subjects/s", &given, "'id':1"),
+        ("POST /subjects/t/versions", &json(r#"{"type":"string","title":"t"}"#), "'id':2"),
+        ("POST /subjects/t", &json(r#"{"title":"t","type":"string"}"#), "40403"),
+    ]);
+}
+
+#[test]
+fn the_mode_is_what_a_write_would_meet() {
+    let mut log = Log::default();
+    log.expect(&[
+        ("PUT /mode/:.c:s", "{'mode':'READONLY'}", "READONLY"),
+        ("PUT /mode/:.c:", "{'mode':'READONLY'}", "READONLY"),
+        ("DELETE /mode/:.c:?recursive=true", "", "READONLY"),
+        ("GET /mode/:.c:s?defaultToGlobal=true", "", "READWRITE"),
+    ]);
+
+    log.is_read_only = true;
+    log.expect(&[("GET /mode", "", "READONLY"), ("GET /mode/s", "", "40409")]);
 }

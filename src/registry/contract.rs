@@ -7,6 +7,10 @@ use crate::error::{Error, INVALID_RULES, fail};
 
 const METADATA: [&str; 3] = ["tags", "properties", "sensitive"];
 const RULE_LISTS: [&str; 3] = ["migrationRules", "domainRules", "encodingRules"];
+const KINDS: [&str; 2] = ["TRANSFORM", "CONDITION"];
+const MIGRATION_MODES: [&str; 3] = ["UPGRADE", "DOWNGRADE", "UPDOWN"];
+const RECORD_MODES: [&str; 3] = ["WRITE", "READ", "WRITEREAD"];
+const ENVIRONMENTS: [&str; 5] = ["ALL", "CLIENT", "GATEWAY", "SERVER", "NONE"];
 /// In the order in which they are hashed.
 const RULE: [&str; 11] = [
     "name",
@@ -88,6 +92,67 @@ pub(crate) fn check(value: &Value) -> Result<(), Error> {
     Ok(())
 }
 
+/// All rules of a rule set.
+pub(crate) fn rules(rule_set: &Value) -> impl Iterator<Item = &Value> {
+    RULE_LISTS.iter().filter_map(|key| rule_set[key].as_array()).flatten()
+}
+
+/// Whether clients can read and run the rules. Java's fail on every record of a schema that has
+/// another word or type here, and a rule with the mode of another list never runs.
+pub(crate) fn check_rules(rule_set: &Value) -> Result<(), Error> {
+    let Some(rule_set) = pruned(rule_set) else { return Ok(()) };
+    if let Err(why) = check_word(&rule_set, "enableAt", &ENVIRONMENTS) {
+        return fail(INVALID_RULES, format!("The rule set is invalid: {why}."));
+    }
+
+    for list in RULE_LISTS {
+        for rule in rule_set[list].as_array().into_iter().flatten() {
+            if let Err(why) = check_rule(rule, list == "migrationRules") {
+                let name = rule["name"].as_str().unwrap_or_default();
+                return fail(
+                    INVALID_RULES,
+                    format!("The rule {name:.100} in {list} is invalid: {why}."),
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
+fn check_rule(rule: &Value, is_migration: bool) -> Result<(), String> {
+    check_word(rule, "kind", &KINDS)?;
+    check_word(rule, "mode", if is_migration { &MIGRATION_MODES } else { &RECORD_MODES })?;
+    // The default is WRITEREAD.
+    if is_migration && rule["mode"].is_null() {
+        return Err(format!("it needs a mode: one of {}", MIGRATION_MODES.join(", ")));
+    }
+
+    let is_scalar = |value: &Value| !value.is_object() && !value.is_array();
+    for (key, value) in rule.as_object().into_iter().flatten() {
+        let shape = match key.as_str() {
+            "doc" | "expr" | "onSuccess" | "onFailure" if !is_scalar(value) => "a string",
+            "tags" if !value.as_array().is_some_and(|tags| tags.iter().all(is_scalar)) => {
+                "an array of strings"
+            }
+            "params" if !value.as_object().is_some_and(|all| all.values().all(is_scalar)) => {
+                "an object of strings"
+            }
+            "disabled" if !value.is_boolean() => "true or false",
+            _ => continue,
+        };
+        return Err(format!("{key} must be {shape}"));
+    }
+    Ok(())
+}
+
+fn check_word(object: &Value, key: &str, words: &[&str]) -> Result<(), String> {
+    let value = &object[key];
+    if value.is_null() || words.iter().any(|word| value == word) {
+        return Ok(());
+    }
+    Err(format!("{key} is {:.40}, and must be one of {}", value.to_string(), words.join(", ")))
+}
+
 /// Adds metadata or a rule set to a GUID.
 pub(crate) fn hash(value: &Value, md5: &mut Md5) {
     fn add(value: &Value, md5: &mut Md5) {
@@ -105,7 +170,7 @@ pub(crate) fn hash(value: &Value, md5: &mut Md5) {
     }
     md5.update([1]);
     METADATA.iter().for_each(|key| add(&value[key], md5));
-    for rule in RULE_LISTS.iter().filter_map(|key| value[key].as_array()).flatten() {
+    for rule in rules(value) {
         RULE.iter().for_each(|key| add(&rule[key], md5));
     }
 }

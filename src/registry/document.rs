@@ -139,7 +139,8 @@ impl Document {
         let lists =
             ["domainRules", "encodingRules"].map(|key| self.rule_set.as_ref()?[key].as_array());
         let transforms = |rule: &&Value| {
-            rule["kind"] == "TRANSFORM" && rule["mode"] != "READ" && rule["disabled"] != true
+            // A rule without a kind transforms.
+            rule["kind"] != "CONDITION" && rule["mode"] != "READ" && rule["disabled"] != true
         };
         lists.into_iter().flatten().flatten().find(transforms).map_or(Ok(()), |rule| {
             Err(format!(

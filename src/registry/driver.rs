@@ -11,7 +11,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use serde_json::json;
 use tokio::{
     sync::{Mutex, Semaphore},
     task::spawn_blocking,
@@ -21,19 +21,22 @@ use tokio::{
 use crate::{
     access::User,
     api::{Call, Decided, Outcome},
-    base::{LeaderEpoch, Offset, Principal, Uuid},
+    base::Offset,
     config::registry::Validation,
-    error::{Error, fail},
+    error::{Error, FORBIDDEN, fail},
     limits::Limits,
+    metrics::{Metrics, Responses},
+    port::{Appended, Chunk, Position, SchemaLog, Server},
     record::{
         BatchBuilder, Compression, Records, Scratch,
         batch::{batches, check_crc},
         records::section,
     },
+    records::Setting,
     request::{Request, Route, View},
     security::audit::sanitize,
     store::Store,
-    telemetry,
+    subject, telemetry,
     throttle_driver::Throttle,
     validation::{Cache, Checker, Rejection},
     worker_driver,
@@ -58,71 +61,6 @@ static VALIDATION_CORES: Semaphore = Semaphore::const_new(2);
 
 thread_local! {
     static SCRATCH: RefCell<Scratch> = RefCell::default();
-}
-
-/// How far a node has read the log.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Position {
-    /// Zero while there is no topic.
-    pub topic_id: Uuid,
-    /// Of the leader that it has read from last.
-    pub leader_epoch: LeaderEpoch,
-    /// The next offset.
-    pub offset: Offset,
-    /// Of the last batch.
-    pub last_epoch: LeaderEpoch,
-}
-
-/// A part of the log.
-#[derive(Debug, Default)]
-pub struct Chunk {
-    /// As in [`Position`].
-    pub topic_id: Uuid,
-    /// As in [`Position`].
-    pub leader_epoch: LeaderEpoch,
-    /// Whether the log is not the one that was read before. The records are then its first.
-    pub restarts: bool,
-    /// Whole batches, of which the last may be uncommitted.
-    pub records: Bytes,
-    /// The end of the committed records.
-    pub high_watermark: Offset,
-    /// Whether an earlier leader may have committed more than that.
-    pub is_lagging: bool,
-}
-
-/// The outcome of an append.
-#[derive(Debug)]
-pub enum Appended {
-    /// All in-sync replicas have it.
-    Committed,
-    /// The log has grown, and nothing was written.
-    Overtaken,
-    /// Nothing was written, for this transient reason.
-    Failed(String),
-    /// It may be committed later.
-    Unknown(String),
-}
-
-/// The partition that holds the registry.
-pub trait SchemaLog: Send + Sync {
-    /// Reads from its leader.
-    fn read(&self, from: Position) -> BoxFuture<'_, Result<Chunk, String>>;
-    /// Waits for records after `from`, or for some seconds.
-    fn wait(&self, from: Position) -> BoxFuture<'_, ()>;
-    /// Waits until this node knows the current leader, and whether the topic exists.
-    fn confirm_leader(&self) -> BoxFuture<'_, Result<(), String>>;
-    /// Creates the topic, or closes it to other writers, the last of whom wrote at `foreign_ms`.
-    fn claim(&self, foreign_ms: Option<i64>) -> BoxFuture<'_, Result<(), Error>>;
-    /// Has the leader append `batch`, if its log ends `at`.
-    fn append(&self, at: Position, batch: Bytes) -> BoxFuture<'_, Result<Appended, Error>>;
-    /// Whether [`SchemaLog::claim`] has succeeded, on any node.
-    fn is_claimed(&self) -> bool;
-    /// Changes with every event after which the log may lack committed records.
-    fn lineage(&self) -> String;
-    /// Milliseconds since the Unix epoch.
-    fn now_ms(&self) -> i64;
-    /// Counts `bytes` against the produce quota of `user`, and returns how long they must pause.
-    fn charge(&self, user: &Principal, bytes: usize) -> Duration;
 }
 
 #[derive(Debug, Clone, Default)]
@@ -194,9 +132,11 @@ pub struct Registry {
     writing: Mutex<()>,
     is_failing: AtomicBool,
     following: Once,
+    warned_of_level: Once,
     cache: Cache,
     limits: Limits,
     throttle: Throttle,
+    responses: Responses,
 }
 
 impl std::fmt::Debug for Registry {
@@ -220,15 +160,29 @@ impl Registry {
             writing: Mutex::default(),
             is_failing: AtomicBool::default(),
             following: Once::new(),
+            warned_of_level: Once::new(),
             cache: Cache::default(),
             limits,
             throttle: Throttle::default(),
+            responses: Responses::default(),
         })
     }
 
-    /// The memory that counts against [`Limits::total`].
-    pub fn bytes(&self) -> usize {
-        self.state.load().store.bytes()
+    /// Its numbers for the metrics page.
+    pub fn metrics(&self) -> Metrics {
+        let store = &self.state.load().store;
+        Metrics {
+            bytes: store.bytes(),
+            versions: store.version_count(),
+            is_read_only: self.log.is_read_only(),
+            is_available: !self.is_failing.load(Ordering::Relaxed),
+            responses: self.responses.counts(),
+        }
+    }
+
+    /// Counts a response of the listener, which also rejects requests by itself.
+    pub fn count_response(&self, status: u16) {
+        self.responses.count(status);
     }
 
     /// Keeps up with the log from now on.
@@ -239,6 +193,7 @@ impl Registry {
                 while let Some(registry) = registry.upgrade() {
                     match registry.read_to_end().await {
                         Ok(state) => {
+                            registry.check_default_level(&state);
                             registry.skip_ids(&state).await;
                             registry.log.wait(state.position).await;
                         }
@@ -247,6 +202,23 @@ impl Registry {
                 }
             });
         });
+    }
+
+    /// Confluent's `schema.compatibility.level` and its like are in no record.
+    fn check_default_level(&self, state: &State) {
+        let has_level = |scope| {
+            let config = state.store.setting(Setting::Config, scope);
+            config.is_some_and(|config| config.contains_key("compatibilityLevel"))
+        };
+        if state.foreign_ms.is_some() && !has_level("") && !has_level(subject::GLOBAL) {
+            self.warned_of_level.call_once(|| {
+                tracing::warn!(
+                    "The schema registry's topic is from another registry, and has no default \
+                     compatibility level, so BACKWARD applies. If that registry's file set \
+                     another, run vltava schemas config --compatibility LEVEL"
+                );
+            });
+        }
     }
 
     /// Stores a skip at once: the lineage may change back, or the log be copied again.
@@ -315,26 +287,61 @@ impl Registry {
     }
 
     async fn decide(&self, state: &Arc<State>, call: &Arc<(Request, User)>) -> Decided {
+        let reads_schema = matches!(call.0.route, Route::ById(..) | Route::Version(..));
         let is_quick = match call.0.route {
             Route::ById(_, view) | Route::Version(_, view) => {
                 matches!(view, View::Whole | View::Text) && call.0.value("format").is_empty()
             }
             route => matches!(route, Route::Root | Route::Types | Route::Get(_)),
         };
-        let lineage = if is_quick { String::new() } else { self.log.lineage() };
-        let (state, call) = (Arc::clone(state), Arc::clone(call));
         let limits = self.limits;
-        let work = move || {
+        let is_read_only = call.0.route == Route::Get(Setting::Mode) && self.log.is_read_only();
+        let (state, call) = (Arc::clone(state), Arc::clone(call));
+        let work = move |lineage: &str, foreign_id_max, is_inline| {
             let (began, (request, user)) = (Instant::now(), &*call);
             let is_late = &|| began.elapsed() > WORK_MAX;
-            Call { store: &state.store, request, user, lineage: &lineage, limits, is_late }.decide()
+            let store = &state.store;
+            Call {
+                store,
+                request,
+                user,
+                lineage,
+                foreign_id_max,
+                is_read_only,
+                is_inline,
+                limits,
+                is_late,
+            }
+            .decide()
         };
+
         if is_quick {
-            return work();
+            match work("", 0, true) {
+                // A record name or a reference may still allow it.
+                Err(e) if e.code == FORBIDDEN && reads_schema => {}
+                decided => return decided,
+            }
         }
-        worker_driver::run(&REQUEST_CORES, work)
+        let lineage = self.log.lineage();
+        let foreign_id_max = self.log.foreign_id_max();
+        worker_driver::run(&REQUEST_CORES, move || work(&lineage, foreign_id_max, false))
             .await
             .map_err(|why| Error::new(Error::STORE, why))?
+    }
+
+    fn describe_server(&self, route: Route) -> Option<String> {
+        let Server { cluster_id, version, commit } = match route {
+            Route::ClusterId | Route::ServerVersion => self.log.server(),
+            _ => return None,
+        };
+        // The second is the default name of a Confluent registry.
+        let clusters =
+            json!({"kafka-cluster": cluster_id, "schema-registry-cluster": "schema-registry"});
+        let body = match route {
+            Route::ClusterId => json!({"scope": {"path": [], "clusters": clusters}}),
+            _ => json!({"version": version, "commitId": commit}),
+        };
+        Some(body.to_string())
     }
 
     /// The body of the response; empty for 204.
@@ -343,6 +350,9 @@ impl Registry {
     /// Any other response.
     pub async fn handle(self: &Arc<Self>, request: Request, user: User) -> Result<String, Error> {
         let (route, call) = (request.route, Arc::new((request, user)));
+        if let Some(body) = self.describe_server(route) {
+            return Ok(body);
+        }
         if let Route::Root | Route::Types | Route::ById(_, View::Whole | View::Text) = route
             && let Ok(outcome) = self.decide(&self.state.load_full(), &call).await
         {

@@ -21,11 +21,14 @@
 //! Compaction can erase the highest id, so a counter is stored, in a `NOOP` record that other
 //! registries ignore. A mirror, a backup or a recovered log may lack the last ids, which records of
 //! other topics already have. So the counter names the log's lineage, and ids skip ahead when that has
-//! changed, or when another registry has left no counter.
+//! changed, or when another registry has left no counter. After a mirror that did not bring the log
+//! along, they begin far above those of any usual registry.
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 
 mod access;
+#[cfg(test)]
+mod access_test;
 mod api;
 #[cfg(test)]
 mod api_test;
@@ -34,6 +37,8 @@ pub mod document;
 mod driver;
 mod error;
 mod limits;
+mod metrics;
+mod port;
 mod records;
 mod request;
 mod store;
@@ -44,9 +49,11 @@ pub mod worker_driver;
 
 pub use access::User;
 pub use api::settings::LEVELS;
-pub use driver::{Appended, Chunk, Position, Registry, SchemaLog};
+pub use driver::Registry;
 pub use error::Error;
 pub use limits::Limits;
+pub use metrics::Metrics;
+pub use port::{Appended, Chunk, Position, SchemaLog, Server};
 pub use request::{BODY_BYTES_MAX, Request};
 pub use validation::Rejection;
 use vltava_schema as schema;

@@ -72,7 +72,7 @@ impl Limits {
 /// An estimate of the memory that a stored version takes.
 pub(crate) fn weigh_version(document: &Document) -> usize {
     let references =
-        document.references.iter().map(|r| NODE_BYTES + r.name.len() + r.subject.len());
+        document.references.iter().map(|r| 2 * (NODE_BYTES + r.subject.len()) + r.name.len());
     let contract = document.metadata.iter().chain(&document.rule_set).map(weigh_value);
     VERSION_BYTES
         + 2 * document.subject.len()

@@ -24,6 +24,8 @@ pub(crate) enum Route {
     /// The node's own request: it has no path.
     SkipIds,
     Root,
+    ClusterId,
+    ServerVersion,
     Types,
     Contexts,
     DeleteContext,
@@ -64,6 +66,8 @@ impl Route {
             Self::Put(_) | Self::Delete(_) => "AlterSchemaConfigs",
             Self::SkipIds
             | Self::Root
+            | Self::ClusterId
+            | Self::ServerVersion
             | Self::Types
             | Self::Contexts
             | Self::Subjects
@@ -179,6 +183,8 @@ fn number(text: &str) -> Result<Number, Error> {
 fn route<'a>(method: &str, steps: &[&'a str]) -> Result<Option<(Route, &'a str)>, Error> {
     Ok(Some(match (method, steps) {
         ("GET" | "POST", [""]) => (Route::Root, ""),
+        ("GET", ["v1", "metadata", "id"]) => (Route::ClusterId, ""),
+        ("GET", ["v1", "metadata", "version"]) => (Route::ServerVersion, ""),
         ("GET", ["contexts"]) => (Route::Contexts, ""),
         ("DELETE", []) => (Route::DeleteContext, ""),
         ("GET", ["subjects"]) => (Route::Subjects, ""),

@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use serde_json::{Map, Value};
 
 use crate::{
@@ -42,6 +42,8 @@ type Place = (Arc<str>, i32);
 pub(crate) struct Store {
     versions: OrdMap<Place, Arc<Version>>,
     by_id: OrdMap<(SchemaId, Place), Arc<Version>>,
+    /// Each reference of `versions`: its target, and the version that has it.
+    references: OrdSet<(Place, Place)>,
     settings: OrdMap<(Setting, String), Map<String, Value>>,
     counters: OrdMap<String, Counter>,
     /// The one that was written last.
@@ -181,6 +183,9 @@ impl Store {
         for id in [SchemaId::Number(version.id), SchemaId::Guid(version.guid)] {
             self.by_id.insert((id, place.clone()), Arc::clone(&version));
         }
+        for (subject, number) in version.targets() {
+            self.references.insert(((subject.into(), number), place.clone()));
+        }
     }
 
     fn remove(&mut self, place: &Place) {
@@ -194,6 +199,9 @@ impl Store {
         self.bytes -= weigh_version(old);
         for id in [SchemaId::Number(old.id), SchemaId::Guid(old.guid)] {
             self.by_id.remove(&(id, place.clone()));
+        }
+        for (subject, number) in old.targets() {
+            self.references.remove(&((subject.into(), number), place.clone()));
         }
     }
 
@@ -251,13 +259,26 @@ impl Store {
         rest.take_while(move |((other, _), _)| *other == id).map(|(_, version)| &**version)
     }
 
+    /// The versions that refer to `version`.
+    pub(crate) fn referrers(&self, version: &Version) -> impl Iterator<Item = &Version> + use<'_> {
+        let target: Place = (version.subject[..].into(), version.version);
+        let rest = self.references.range((target.clone(), (Arc::default(), i32::MIN))..);
+        let own = rest.take_while(move |(other, _)| *other == target);
+        own.filter_map(|(_, referrer)| self.versions.get(referrer)).map(|version| &**version)
+    }
+
+    /// The number of versions, with the soft-deleted ones.
+    pub(crate) fn version_count(&self) -> usize {
+        self.versions.len()
+    }
+
     pub(crate) fn setting(&self, kind: Setting, subject: &str) -> Option<&Map<String, Value>> {
         self.settings.get(&(kind, subject.to_owned()))
     }
 
-    /// The subjects and contexts that have a config.
-    pub(crate) fn configured(&self) -> impl Iterator<Item = &str> {
-        self.settings.keys().filter(|(kind, _)| *kind == Setting::Config).map(|(_, name)| &**name)
+    /// The subjects and contexts that have this kind of setting.
+    pub(crate) fn configured(&self, kind: Setting) -> impl Iterator<Item = &str> {
+        self.settings.keys().filter(move |(other, _)| *other == kind).map(|(_, name)| &**name)
     }
 
     /// Each key from the subject, its context, the global context or the default.

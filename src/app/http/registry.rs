@@ -29,7 +29,9 @@ impl Bound {
         let tls = subject.certificates.server(TLS_NAME);
         let served = Arc::new((Access::new(Arc::new(subject)), Bodies::default(), registry));
         let handler = async move |Extension(peer): Extension<Peer>, request: Request| {
-            respond(handle(&served.0, &served.1, &served.2, &peer, request).await)
+            let response = respond(handle(&served.0, &served.1, &served.2, &peer, request).await);
+            served.2.count_response(response.status().as_u16());
+            response
         };
         self.serve_with(Router::new().fallback(handler), tls, TERMS)
     }

@@ -221,7 +221,15 @@ fn write_access(subject: &Subject, page: &mut Page<'_>) -> fmt::Result {
 
     let served = subject.registry.get().filter(|_| registry::address(&subject.settings).is_some());
     let bytes_max = served.map(|_| subject.settings.layers.get::<usize>(registry::MAX_BYTES));
-    page.one(&t::REGISTRY_BYTES, served.map(|served| served.bytes()))?;
+    let metrics = served.map(|served| served.metrics());
+    let metrics = metrics.as_ref();
+    let responses = metrics.into_iter().flat_map(|metrics| &metrics.responses);
+    let responses = responses.map(|(status, count)| ([("status", status.to_string())], *count));
+    page.each(&t::REGISTRY_RESPONSES, responses)?;
+    page.one(&t::REGISTRY_VERSIONS, metrics.map(|metrics| metrics.versions))?;
+    page.one(&t::REGISTRY_READ_ONLY, metrics.map(|metrics| metrics.is_read_only))?;
+    page.one(&t::REGISTRY_AVAILABLE, metrics.map(|metrics| metrics.is_available))?;
+    page.one(&t::REGISTRY_BYTES, metrics.map(|metrics| metrics.bytes))?;
     page.one(&t::REGISTRY_MAX_BYTES, bytes_max)
 }
 

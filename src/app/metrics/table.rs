@@ -184,6 +184,14 @@ metrics! {
         CRL_RELOAD_FAILED: Gauge "vltava_crl_reload_failed" ["listener"];
         /// Token introspections to which the OAuth provider gave no usable response.
         INTROSPECTION_FAILURES: Counter "vltava_oauth_introspection_failures" ["listener"];
+        /// Responses of the schema registry, by HTTP status.
+        REGISTRY_RESPONSES: Counter "vltava_registry_responses" ["status"];
+        /// Versions of all subjects in the schema registry, with the soft-deleted ones.
+        REGISTRY_VERSIONS: Gauge "vltava_registry_versions";
+        /// 1 while the schema registry is a mirror's, or has `vltava.registry.protection=off`.
+        REGISTRY_READ_ONLY: Gauge "vltava_registry_read_only";
+        /// 0 while the schema registry cannot read its topic, and serves only what it knows.
+        REGISTRY_AVAILABLE: Gauge "vltava_registry_available";
         /// Estimated memory of the schema registry's schemas and settings, in bytes.
         REGISTRY_BYTES: Gauge "vltava_registry_bytes";
         /// `vltava.registry.max.bytes`, on a broker that serves the schema registry.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 use tokio::time::sleep;
 use vltava_registry::{
-    Appended, Chunk, Error, Limits, Position, Registry, Rejection, SchemaLog, User,
+    Appended, Chunk, Error, Limits, Position, Registry, Rejection, SchemaLog, Server, User,
 };
 
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
         mirror::{Mirror, ORIGIN},
         registry::{self, EXCLUSIVE, OFF, PROTECTION, SHARED, Validation},
     },
-    metadata::{ConfigResource, History},
+    metadata::{ConfigResource, History, Image},
     net::{PeerClient, PeerConfig},
     pb::controller::{self as pb, submit_reply::Reply, submit_request::Command},
     replica::partition::Refusal,
@@ -43,6 +43,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const CONNECTIONS_MAX: usize = 4;
 /// A restore raises leader epochs by at least so much.
 const RESTORED_EPOCHS: i32 = 100_000;
+/// See `config::mirror::Origin::producer_ids_from`.
+const MIRROR_PRODUCER_IDS: i64 = 1 << 40;
+/// More than a registry has given, also one that begins at 100,001 or has skipped ahead.
+const FOREIGN_IDS: i32 = 1_000_000;
 const TOPIC_RESOURCE: i32 = 2;
 /// HTTP requests have none of their own, and quotas may be set by client id.
 const CLIENT_ID: &str = "schema-registry";
@@ -189,9 +193,9 @@ impl Log {
         }
     }
 
-    async fn submit(broker: &Broker, command: Command) -> Result<(), String> {
+    async fn submit(broker: &Broker, command: Command) -> Result<(), CommandError> {
         let reply = Admin::submit(broker, command, CONTROLLER_TIMEOUT_MS).await;
-        let result = match reply.map_err(|failure| failure.to_string())? {
+        let result = match reply.map_err(|failure| CommandError::Other(failure.to_string()))? {
             Reply::CreateTopics(mut reply) => {
                 reply.topics.pop().map(|t| (t.error, t.error_message))
             }
@@ -200,9 +204,16 @@ impl Log {
             }
             _ => None,
         };
-        match result.ok_or("the controller's response is empty")? {
-            (code, _) if [0, ErrorCode::TopicAlreadyExists.code().into()].contains(&code) => Ok(()),
-            (code, message) => Err(message.unwrap_or_else(|| format!("error {code}"))),
+        let empty = || CommandError::Other("the controller's response is empty".to_owned());
+        let (code, message) = result.ok_or_else(empty)?;
+
+        let why = message.unwrap_or_else(|| format!("error {code}"));
+        match i16::try_from(code).map(ErrorCode::from_code) {
+            Ok(ErrorCode::None | ErrorCode::TopicAlreadyExists) => Ok(()),
+            Ok(ErrorCode::InvalidConfig | ErrorCode::UnsupportedVersion) => {
+                Err(CommandError::UnknownConfig(why))
+            }
+            _ => Err(CommandError::Other(why)),
         }
     }
 
@@ -227,9 +238,13 @@ impl Log {
         };
         let command =
             Command::CreateTopics(pb::CreateTopics { topics: vec![topic], ..Default::default() });
-        Self::submit(broker, command).await.map_err(|why| match why.contains(PROTECTION) {
-            true => format!("{why}. All nodes must run Vltava 0.4 or later"),
-            false => format!("{why} Its replicas follow offsets.topic.replication.factor"),
+        Self::submit(broker, command).await.map_err(|error| match error {
+            CommandError::UnknownConfig(why) => {
+                format!("{why}. All nodes must run Vltava 0.4 or later")
+            }
+            CommandError::Other(why) => {
+                format!("{why} Its replicas follow offsets.topic.replication.factor")
+            }
         })
     }
 
@@ -244,9 +259,19 @@ impl Log {
         let ops = configs.iter().chain(&[("cleanup.policy", "compact")]).map(set).collect();
         let resources = vec![pb::IncrementalAlterConfigsResource { resource: Some(resource), ops }];
         let command = pb::IncrementalAlterConfigs { resources, ..Default::default() };
-        Self::submit(broker, Command::IncrementalAlterConfigs(command)).await?;
+        let done = Self::submit(broker, Command::IncrementalAlterConfigs(command)).await;
+        done.map_err(|(CommandError::UnknownConfig(why) | CommandError::Other(why))| why)?;
         tracing::info!(topic = self.topic, ?configs, "The schema registry has protected its topic");
         Ok(())
+    }
+
+    /// A mirror's source may yet create a topic that is missing here.
+    fn is_mirrored(&self, image: &Image) -> bool {
+        let cluster = image.configs().keys_of(&ConfigResource::all_brokers());
+        match image.topics().by_name(&self.topic) {
+            Some(_) => image.configs().topic(&self.topic).contains_key(ORIGIN),
+            None => Mirror::of(&cluster).is_some(),
+        }
     }
 
     /// Returns why the registry stays read-only, if it does.
@@ -255,9 +280,7 @@ impl Log {
         let image = broker.image();
         let (configs, exists) =
             (image.configs().topic(topic), image.topics().by_name(topic).is_some());
-        let is_mirror =
-            Mirror::of(&image.configs().keys_of(&ConfigResource::all_brokers())).is_some();
-        if configs.contains_key(ORIGIN) || (is_mirror && !exists) {
+        if self.is_mirrored(&image) {
             return Ok(Some(
                 "this cluster is a mirror. Register at its source until vltava mirror promote"
                     .into(),
@@ -295,7 +318,43 @@ impl Log {
     }
 }
 
+/// Why the controller has not carried out a command.
+enum CommandError {
+    /// As from a controller that is older than the registry.
+    UnknownConfig(String),
+    Other(String),
+}
+
 impl SchemaLog for Log {
+    fn is_read_only(&self) -> bool {
+        let Ok(image) = self.broker().map(|broker| broker.image()) else { return false };
+        let configs = image.configs().topic(&self.topic);
+        self.is_mirrored(&image) || configs.get(PROTECTION).is_some_and(|value| value.trim() == OFF)
+    }
+
+    fn foreign_id_max(&self) -> i32 {
+        let Ok(image) = self.broker().map(|broker| broker.image()) else { return 0 };
+        let partition = image.topics().by_name(&self.topic).and_then(|topic| topic.partition(0));
+        // A recovery sets producer ids by the clock, so they tell nothing about mirrors.
+        let is_recovered = History::of(&image).is_some_and(|history| history.generation > 0);
+        if is_recovered || partition.is_some_and(|p| p.leader_epoch >= RESTORED_EPOCHS) {
+            return 0;
+        }
+
+        // Each mirror that the cluster's records have come through has raised its producer ids.
+        let mirrors = image.next_producer_id() / MIRROR_PRODUCER_IDS;
+        i32::try_from(mirrors.min(100)).unwrap_or(0) * FOREIGN_IDS
+    }
+
+    fn server(&self) -> Server {
+        let cluster_id = self.broker().map(|broker| broker.cluster_id.to_string());
+        Server {
+            cluster_id: cluster_id.unwrap_or_default(),
+            version: crate::version::VERSION,
+            commit: crate::version::commit(),
+        }
+    }
+
     fn read(&self, from: Position) -> BoxFuture<'_, Result<Chunk, String>> {
         Box::pin(async move {
             let broker = self.broker()?;

@@ -1,5 +1,7 @@
 //! Soft and hard deletes. A soft-deleted schema stays readable by its id.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use super::{Call, Decided, Outcome};
@@ -29,9 +31,12 @@ impl Call<'_> {
                 let value = json!({"subject": subject, "version": last}).to_string();
                 records.push((key.to_bytes(), Some(value)));
             }
-            false => records.extend(self.store.tombstones(&key)),
+            // Until then a version that is registered again keeps its compatibility level.
+            false => {
+                records.extend(self.store.tombstones(&key));
+                records.extend(self.settings_tombstones(subject));
+            }
         }
-        records.extend(self.settings_tombstones(subject));
         let body = json!(all.iter().map(|version| version.version).collect::<Vec<_>>()).to_string();
         Ok(Outcome { detail: format!("versions={body}, permanent={}", !is_live), body, records })
     }
@@ -77,7 +82,10 @@ impl Call<'_> {
         self.check_writable(subject)?;
         let is_hard = self.request.is("permanent");
         // Records of a soft-deleted schema are still read, with its references.
-        if let Some(other) = self.referrers(versions).find(|other| is_hard || !other.is_deleted()) {
+        let going: BTreeSet<_> = versions.iter().map(|version| version.version).collect();
+        let referrers = versions.iter().flat_map(|version| self.store.referrers(version));
+        let mut others = referrers.filter(|v| v.subject != subject || !going.contains(&v.version));
+        if let Some(other) = others.find(|other| is_hard || !other.is_deleted()) {
             let how = if is_hard { " permanently" } else { "" };
             let fix = format!("first delete the schema with id {}{how}", other.id);
             return fail(REFERENCED, format!("One or more references exist to the schema: {fix}."));

@@ -2,6 +2,7 @@
 
 mod delete;
 mod read;
+mod readable;
 mod register;
 pub(crate) mod settings;
 
@@ -12,7 +13,7 @@ use crate::{
     error::{Error, NO_SUBJECT, NO_VERSION, fail},
     limits::Limits,
     records::{Counter, Key, Record, Setting},
-    request::{Number, Request, Route},
+    request::{Number, Request, Route, View},
     store::{Store, Version},
     subject,
 };
@@ -50,6 +51,13 @@ pub(crate) struct Call<'a> {
     pub(crate) user: &'a User,
     /// See [`crate::SchemaLog::lineage`].
     pub(crate) lineage: &'a str,
+    /// See [`crate::SchemaLog::foreign_id_max`].
+    pub(crate) foreign_id_max: i32,
+    /// See [`crate::SchemaLog::is_read_only`].
+    pub(crate) is_read_only: bool,
+    /// On a thread that serves requests, where no schema may be compiled. A denial is then not final,
+    /// and is not logged.
+    pub(crate) is_inline: bool,
     pub(crate) limits: Limits,
     /// Whether the time for comparing schemas is over.
     pub(crate) is_late: &'a dyn Fn() -> bool,
@@ -78,7 +86,8 @@ impl<'a> Call<'a> {
                 let counter = self.store.is_copy(self.lineage).then(|| self.counter("", 0));
                 Ok(Outcome { records: counter.into_iter().collect(), ..Outcome::default() })
             }
-            Route::Root => Ok(json!({}).into()),
+            // The driver knows the cluster, and answers the last two.
+            Route::Root | Route::ClusterId | Route::ServerVersion => Ok(json!({}).into()),
             Route::Types => Ok(json!(["JSON", "PROTOBUF", "AVRO"]).into()),
             // These four show only what the user may see.
             Route::Contexts => self.contexts(),
@@ -86,9 +95,20 @@ impl<'a> Call<'a> {
             Route::Schemas => self.schemas(),
             Route::ById(id, view) => self.by_id(id, view),
             Route::Versions => self.numbers(&target(LIST)?),
-            Route::Version(number, view) => self.show_version(&target(READ)?, number, view),
-            Route::ByMetadata => self.by_metadata(&target(READ)?),
-            Route::Lookup => self.lookup(&target(READ)?),
+            Route::Version(number, View::ReferencedBy) => {
+                self.referenced_by(&target(READ)?, number)
+            }
+            Route::Version(number, view) => {
+                let find =
+                    |subject: &str| self.version(subject, number, self.request.is("deleted"));
+                self.show(self.readable(named, find)?, view)
+            }
+            Route::ByMetadata => {
+                self.show(self.readable(named, |subject| self.by_metadata(subject))?, View::Whole)
+            }
+            Route::Lookup => {
+                self.show(self.readable(named, |subject| self.lookup(subject))?, View::Whole)
+            }
             Route::Check(against) => self.check(&target(READ)?, against),
             Route::Register => self.register(&target(WRITE)?),
             Route::DeleteSubject => self.delete_subject(own(DELETE)?),
@@ -152,7 +172,7 @@ impl<'a> Call<'a> {
     fn last_id(&self, subject: &str) -> i32 {
         let Counter { id, skips, .. } = self.store.counter(subject::split(subject).0);
         let due = self.store.skips(self.lineage).saturating_sub(skips).max(0);
-        id.saturating_add(due.saturating_mul(SKIPPED_IDS))
+        id.saturating_add(due.saturating_mul(SKIPPED_IDS)).max(self.foreign_id_max)
     }
 
     /// The counter of the context of `subject`, after `id` was given.

@@ -7,8 +7,10 @@ use serde_json::{Map, json};
 use super::{Call, Decided};
 use crate::{
     access::{LIST, READ, Right},
+    contract,
     document::Document,
     error::{Error, FORBIDDEN, INVALID_SCHEMA, NO_SCHEMA, fail},
+    records::Setting,
     request::{Number, View},
     schema::{Form, Format, frame::SchemaId},
     store::Version,
@@ -36,6 +38,9 @@ impl<'a> Call<'a> {
         }
         let (guid, deleted) =
             (Some(version.guid.to_string()), version.is_deleted().then_some(true));
+        if document.schema_type.is_empty() {
+            Format::Avro.name().clone_into(&mut document.schema_type);
+        }
         Ok(Document { guid, deleted, other: Map::new(), ..document })
     }
 
@@ -69,13 +74,16 @@ impl<'a> Call<'a> {
 
     pub(super) fn contexts(&self) -> Decided {
         let used = self.listed(ALL_CONTEXTS, LIST).into_iter().map(|all| context_name(all[0]));
-        Ok(json!(self.request.page(used.chain(["."]).collect::<BTreeSet<_>>())?).into())
+        let prefix = self.request.value("contextPrefix").trim_start_matches(':');
+        let all: BTreeSet<_> = used.chain(["."]).filter(|name| name.starts_with(prefix)).collect();
+        Ok(json!(self.request.page(all)?).into())
     }
 
     pub(super) fn subjects(&self) -> Decided {
         // Confluent's API cannot list an alias, or any subject that has only a config.
         if self.request.is("configured") {
-            let all = self.store.configured().filter(|name| self.user.may(LIST, name));
+            let all =
+                self.store.configured(Setting::Config).filter(|name| self.user.may(LIST, name));
             return Ok(json!(self.request.page(all)?).into());
         }
         let mut subjects = self.listed(ALL_CONTEXTS, LIST);
@@ -92,6 +100,11 @@ impl<'a> Call<'a> {
                 0
             })
         });
+        let rule_type = self.request.value("ruleType");
+        let versions = versions.filter(|version| {
+            let mut rules = version.rule_set.iter().flat_map(contract::rules);
+            rule_type.is_empty() || rules.any(|rule| rule["type"] == rule_type)
+        });
         let mut body = String::from("[");
         for version in self.request.page(versions)? {
             self.check_time()?;
@@ -102,48 +115,38 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn numbers(&self, subject: &str) -> Decided {
-        let all = self.versions(subject, self.is_listed(true))?;
-        let numbers: BTreeSet<_> =
-            all.filter(|v| self.is_listed(v.is_deleted())).map(|v| v.version).collect();
+        let negates = self.request.is("deletedAsNegative");
+        let all = self.versions(subject, negates || self.is_listed(true))?;
+
+        let listed = all.filter(|version| negates || self.is_listed(version.is_deleted()));
+        let signed = |v: &Version| if negates && v.is_deleted() { -v.version } else { v.version };
+        let mut numbers: Vec<_> = listed.map(signed).collect();
+        numbers.reverse();
         Ok(json!(self.request.page(numbers)?).into())
     }
 
-    pub(super) fn show_version(&self, subject: &str, number: Number, view: View) -> Decided {
-        let with_deleted =
-            self.request.is("deleted") || (view == View::ReferencedBy && number.is_some());
-        let version = self.version(subject, number, with_deleted)?;
-        Ok(match view {
-            View::Text => self.shown(version)?.schema.into(),
-            View::ReferencedBy => {
-                let live = self.referrers(&[version]).filter(|other| !other.is_deleted());
-                json!(self.request.page(live.map(|v| v.id).collect::<BTreeSet<_>>())?).into()
-            }
-            _ => self.shown(version)?.to_json().into(),
-        })
+    pub(super) fn show(&self, version: &Version, view: View) -> Decided {
+        let shown = self.shown(version)?;
+        Ok(if view == View::Text { shown.schema } else { shown.to_json() }.into())
     }
 
-    /// The other versions that refer to one of `versions`.
-    pub(super) fn referrers(
-        &self,
-        versions: &[&Version],
-    ) -> impl Iterator<Item = &'a Version> + use<'a> {
-        let places: BTreeSet<_> = versions.iter().map(|v| (v.subject.clone(), v.version)).collect();
-        self.store.with_prefix("").filter(move |other| {
-            other.targets().any(|target| places.contains(&target))
-                && !places.contains(&(other.subject.clone(), other.version))
-        })
+    pub(super) fn referenced_by(&self, subject: &str, number: Number) -> Decided {
+        let with_deleted = self.request.is("deleted");
+        let version = self.version(subject, number, with_deleted || number.is_some())?;
+
+        let listed =
+            self.store.referrers(version).filter(|other| with_deleted || !other.is_deleted());
+        Ok(json!(self.request.page(listed.map(|v| v.id).collect::<BTreeSet<_>>())?).into())
     }
 
-    pub(super) fn by_metadata(&self, subject: &str) -> Decided {
+    pub(super) fn by_metadata(&self, subject: &str) -> Result<&'a Version, Error> {
         let matches = |version: &&Version| {
             let mut wanted = self.request.values("key").zip(self.request.values("value"));
             let metadata = version.metadata.as_ref();
             metadata.is_some_and(|all| wanted.all(|(key, value)| all["properties"][key] == value))
         };
-        match self.versions(subject, self.request.is("deleted"))?.find(matches) {
-            Some(version) => Ok(self.shown(version)?.to_json().into()),
-            None => fail(NO_SCHEMA, "Schema not found"),
-        }
+        let found = self.versions(subject, self.request.is("deleted"))?.find(matches);
+        found.ok_or_else(|| Error::new(NO_SCHEMA, "Schema not found"))
     }
 
     pub(super) fn by_id(&self, id: SchemaId, view: View) -> Decided {
@@ -161,7 +164,7 @@ impl<'a> Call<'a> {
             let all = self.store.with_id(id, "");
             all.filter(move |version| is_guid || subject::split(&version.subject).0 == context)
         };
-        let may_read = |version: &&Version| self.user.may(READ, &version.subject);
+        let may_read = |version: &&Version| self.may_read(version);
         // Another registry may have given one GUID two meanings.
         let near = || all().filter(|version| subject::split(&version.subject).0 == context);
         // Each iterator searches the index when it is made, so the usual lookup makes only one.
@@ -171,7 +174,7 @@ impl<'a> Call<'a> {
                 return fail(NO_SCHEMA, format!("Schema {id} not found"));
             };
             // It is logged with the topic, which the response must not name.
-            _ = self.user.require(READ, &hidden.subject);
+            _ = self.deny::<()>(&hidden.subject);
             let fix = "needs Read or Write on the topic of a subject with schema";
             return fail(FORBIDDEN, format!("{} {fix} {id}.", self.user.principal));
         };

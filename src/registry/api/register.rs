@@ -65,9 +65,13 @@ impl<'a> Call<'a> {
         (given.other, given.deleted) = Default::default();
         for reference in &mut given.references {
             let target = subject::qualify(&reference.subject, subject);
-            self.user.require(READ, &target)?;
-            if reference.version == -1 {
-                reference.version = self.version(&target, None, false).map_err(invalid)?.version;
+            let number = Some(reference.version).filter(|number| *number != -1);
+            let found = self.version(&target, number, number.is_some());
+            if !self.user.may(READ, &target) && !found.as_ref().is_ok_and(|v| self.may_read(v)) {
+                return self.deny(&target);
+            }
+            if number.is_none() {
+                reference.version = found.map_err(invalid)?.version;
             }
         }
         if given.schema.trim().is_empty() {
@@ -82,10 +86,14 @@ impl<'a> Call<'a> {
     }
 
     fn candidate(&self, subject: &str) -> Result<Candidate, Error> {
+        self.candidate_as(subject, self.request.is("normalize"))
+    }
+
+    fn candidate_as(&self, subject: &str, normalizes: bool) -> Result<Candidate, Error> {
         let latest = self.version(subject, None, false).ok();
         let (given, config) =
             (self.given(subject, latest)?, self.store.effective(Setting::Config, subject));
-        let is_normalized = self.request.is("normalize") || config["normalize"] == true;
+        let is_normalized = normalizes || config["normalize"] == true;
         let schema = self.store.compile(&given).map_err(invalid)?;
         let text = schema.print(if is_normalized { Form::Normalized } else { Form::Canonical });
         let inherit = |kind: &str, part: fn(&Document) -> Option<&Value>| {
@@ -140,13 +148,19 @@ impl<'a> Call<'a> {
         Ok(None)
     }
 
-    pub(super) fn lookup(&self, subject: &str) -> Decided {
+    pub(super) fn lookup(&self, subject: &str) -> Result<&'a Version, Error> {
         let with_deleted = self.request.is("deleted");
         self.version(subject, None, with_deleted)?;
-        match self.find(&self.candidate(subject)?, with_deleted)? {
-            Some(version) => Ok(self.shown(version)?.to_json().into()),
-            None => fail(NO_SCHEMA, "Schema not found"),
+
+        let given = self.candidate(subject)?;
+        let mut found = self.find(&given, with_deleted)?;
+        // A build may have registered this text with `normalize`, and a serializer looks it up without.
+        if found.is_none() && !given.is_normalized {
+            let normalized = self.candidate_as(subject, true)?;
+            found = self.find(&normalized, with_deleted)?;
+            found = found.filter(|version| version.schema == normalized.stored.schema);
         }
+        found.ok_or_else(|| Error::new(NO_SCHEMA, "Schema not found"))
     }
 
     /// Why `new` cannot follow the version `only`, or those that its level names.
@@ -226,10 +240,21 @@ impl<'a> Call<'a> {
         {
             return Err(invalid("its canonical text is ambiguous: give every type a namespace"));
         }
-        match new.schema.check_strictly() {
-            Err(why) if new.config["validateNewSchemas"] != false => Err(invalid(why)),
-            _ => Ok(()),
+        // With those that it inherits: other registries and older versions have checked less.
+        new.stored.rule_set.iter().try_for_each(contract::check_rules)?;
+        if new.config["validateNewSchemas"] == false {
+            return Ok(());
         }
+
+        let checks_defaults = new.is_normalized || new.config["validateFields"] == true;
+        let checked = new.schema.check_strictly().and_then(|()| match checks_defaults {
+            true => new.schema.check_defaults(),
+            false => Ok(()),
+        });
+        checked.map_err(|why| {
+            let way_out = "To register it anyway, set validateNewSchemas to false in its config";
+            invalid(format!("{why}. {way_out}."))
+        })
     }
 
     fn next_version(&self, subject: &str) -> Result<i32, Error> {

@@ -47,7 +47,9 @@ fn config_entry<'a>(key: &'a str, value: &Value) -> Result<Option<(&'a str, Valu
             (key, must_be(value.is_boolean(), "true or false")?)
         }
         "defaultMetadata" | "overrideMetadata" | "defaultRuleSet" | "overrideRuleSet" => {
-            (key, contract::check(value).map(|()| value.clone())?)
+            contract::check(value)?;
+            contract::check_rules(value)?;
+            (key, value.clone())
         }
         _ => return Ok(None),
     }))
@@ -66,6 +68,9 @@ impl Call<'_> {
         let lacks =
             |what| format!("Subject '{subject}' does not have subject-level {what} configured");
         match (self.store.setting(kind, subject), kind) {
+            (own, Setting::Mode) if self.is_read_only && (inherits || own.is_some()) => {
+                Ok(json!({"mode": "READONLY"}).into())
+            }
             _ if inherits => Ok(self.store.effective(kind, subject).into()),
             (Some(own), _) => Ok(json!(own).into()),
             (None, Setting::Config) => fail(NO_CONFIG, lacks("compatibility")),
@@ -128,7 +133,14 @@ impl Call<'_> {
         if !subject.is_empty() && self.store.setting(kind, subject).is_none() {
             return fail(NO_SUBJECT, format!("Subject '{subject}' not found."));
         }
-        let records = self.store.tombstones(&Key::Setting(kind, subject.to_owned()));
+        let mut records = self.store.tombstones(&Key::Setting(kind, subject.to_owned()));
+        if kind == Setting::Mode && self.request.is("recursive") {
+            let is_inside = |name: &&str| *name != subject && subject::split(name).0 == subject;
+            for name in self.store.configured(kind).filter(is_inside) {
+                self.user.require(CONFIGURE, name)?;
+                records.extend(self.store.tombstones(&Key::Setting(kind, name.to_owned())));
+            }
+        }
         let (body, detail) =
             (self.store.effective(kind, subject).to_string(), format!("{kind:?} deleted"));
         Ok(Outcome { body, records, detail })

@@ -15,7 +15,7 @@ use vltava_app::{
 
 use super::{Person, WRITE, guarded_with};
 use crate::harness::{
-    Node, PATIENCE,
+    CLUSTER_ID, Node, PATIENCE,
     ports::free_port,
     requests::{TOPIC, alter, create, with},
 };
@@ -169,4 +169,27 @@ async fn a_tenant_cannot_protect_their_topic_as_the_registrys() {
     let denied = alice.ask(&protect, 1).await;
     assert_eq!(denied.responses[0].error_code, ErrorCode::ClusterAuthorizationFailed);
     assert_eq!(lab.root.ask(&protect, 1).await.responses[0].error_code, ErrorCode::None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_registry_names_its_cluster_and_has_metrics() {
+    let port = free_port();
+    let lab = Tenants::start(&format!("vltava.http.listener=127.0.0.1:{port}\n")).await;
+    assert_eq!(lab.register("alice", 0).await.0, 200);
+    assert_eq!(lab.send("alice", "DELETE /subjects/node-value", "").await.0, 403);
+    assert!(lab.send("alice", "GET /v1/metadata/id", "").await.1.contains(CLUSTER_ID));
+    let version = lab.send("alice", "GET /v1/metadata/version", "").await.1;
+    assert!(version.contains(env!("CARGO_PKG_VERSION")), "{version}");
+
+    let mut http = Http::connect(port, None).await.unwrap();
+    let (_, page) = http.send("GET /metrics", "").await.unwrap();
+    for line in [
+        r#"vltava_registry_responses_total{status="200"} 3"#,
+        r#"vltava_registry_responses_total{status="403"} 1"#,
+        "vltava_registry_versions 1",
+        "vltava_registry_read_only 0",
+        "vltava_registry_available 1",
+    ] {
+        assert!(page.lines().any(|other| other == line), "{line} is not in {page}");
+    }
 }
