@@ -9,6 +9,7 @@ mod cluster_quorum;
 mod compaction;
 mod consumer_groups;
 mod container;
+mod coordinator_state;
 mod daily;
 mod dev;
 mod doctor;

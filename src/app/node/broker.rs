@@ -14,14 +14,11 @@ use tokio::{
 
 use crate::{
     base::Uuid,
-    config::{
-        ServerConfig,
-        keys::{logs::LogsConfig, replication::ReplicaConfig},
-    },
+    config::{ServerConfig, keys::logs::LogsConfig},
     controller::{BrokerLifecycle, BrokerSettings, BrokerState, ControllerClient},
     coordinator::{
         Transactions,
-        group::{driver::Coordinators, settings::Settings as GroupSettings},
+        group::{self, settings::Settings as GroupSettings},
         transaction::settings::TxnSettings,
     },
     log::FlushDriver,
@@ -52,7 +49,7 @@ use crate::{
         table::{Dir, ReplicaTable},
         upkeep_driver::{self, Intervals},
     },
-    security::quota::{Quotas, Window},
+    security::quota::{self, Quotas, Window},
     server::{
         Broker, api::creation::Creations, client_metrics::ClientMetrics, context,
         integrity::MetadataScrubber, producer_ids::ProducerIds, turns::Turns,
@@ -119,7 +116,7 @@ pub(crate) async fn start(
     let (share_states, share_persister) = share_broker::start(config, world, &replicas, &late);
     let (share, streams) = (config.share.clone(), config.streams.clone());
     let settings = GroupSettings::new(config.node_id, &config.group, share, streams);
-    let groups = Coordinators::start(log, clock, entropy, settings);
+    let groups = group::driver::start(log, clock, entropy, settings, config.group.offsets_codec);
     groups.set_share_persister(share_persister.clone());
     let transactions = start_transactions(config, world, &replicas, &late);
     let share = share_broker::serve(config, world, &replicas, share_persister.clone(), &late);
@@ -183,7 +180,7 @@ pub(crate) async fn start(
         client_metrics: ClientMetrics::default(),
         creations: Creations::default(),
         issuers: Arc::clone(&world.issuers),
-        quotas: Arc::new(client_quotas(&config.replica)),
+        quotas: Arc::new(client_quotas(config)),
         connections: Arc::default(),
         config_refusals: AtomicU64::new(0),
         clock: Arc::clone(&world.clock),
@@ -509,12 +506,18 @@ fn cleaner_settings(broker: &Broker, image: &Image) -> CleanerSettings {
     }
 }
 
-fn client_quotas(config: &ReplicaConfig) -> Quotas {
-    let seconds = u64::try_from(config.client_quota_sample_seconds).unwrap_or(1);
-    Quotas::new(Window {
-        samples: u32::try_from(config.client_quota_samples).unwrap_or(u32::MAX),
-        length: Duration::from_secs(seconds),
-    })
+fn client_quotas(config: &ServerConfig) -> Quotas {
+    let seconds = u64::try_from(config.replica.client_quota_sample_seconds).unwrap_or(1);
+    let samples = u32::try_from(config.replica.client_quota_samples).unwrap_or(u32::MAX);
+    let window = Window { samples, length: Duration::from_secs(seconds) };
+
+    let given = |key| config.layers.given(key).and_then(|(value, _)| value.trim().parse().ok());
+    let mutation_window = Window {
+        samples: given("controller.quota.window.num").unwrap_or(samples),
+        length: given("controller.quota.window.size.seconds")
+            .map_or(window.length, |seconds| Duration::from_secs(seconds.into())),
+    };
+    quota::with_mutation_window(window, mutation_window)
 }
 
 fn set_quota_windows(config: &ServerConfig, replicas: &ReplicaTable) {

@@ -270,6 +270,8 @@ impl Clients {
                         peer = %conn.peer.ip(),
                         "Closing the connection: {e}. The client must send smaller requests"
                     );
+                } else if matches!(e, Unserved::Malformed(DecodeError::BadUtf8)) {
+                    tracing::warn!(peer = %conn.peer.ip(), "Closing the connection: {e}");
                 } else {
                     tracing::debug!(peer = %conn.peer, "Closing the connection: {e}");
                 }

@@ -30,8 +30,10 @@ pub enum DecodeError {
     /// A null where the schema of this version allows none.
     #[error("null in a non-nullable field")]
     Null,
-    /// Text that is not UTF-8.
-    #[error("string is not valid UTF-8")]
+    /// Text that is not UTF-8, and too long once that is replaced.
+    #[error(
+        "a string is not valid UTF-8, and exceeds 32,767 bytes with its invalid bytes replaced"
+    )]
     BadUtf8,
     /// A variable-length number of more than 32 bits.
     #[error("varint longer than 32 bits")]

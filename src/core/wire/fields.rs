@@ -176,14 +176,31 @@ fn list_bytes<T: Field>(list: &[T]) -> usize {
     list.iter().map(T::heap_bytes).fold(size_of_val(list), usize::saturating_add)
 }
 
+/// Replaces what is not UTF-8 with U+FFFD, as Kafka does: librdkafka sends a client id or commit
+/// metadata in whatever encoding the application used.
+///
+/// A replacement takes three bytes, and the result must still fit the 16-bit length with which
+/// responses and coordinator records repeat it.
+#[cold]
+fn replace_invalid(bytes: &[u8]) -> Result<String, DecodeError> {
+    let fits = |length: usize| i16::try_from(length).is_ok();
+    let text = fits(bytes.len()).then(|| String::from_utf8_lossy(bytes).into_owned());
+    text.filter(|text| fits(text.len())).ok_or(DecodeError::BadUtf8)
+}
+
 impl Nullable for String {
     fn read_nullable(r: &mut Reader<'_>, ver: Ver) -> Result<Option<Self>, DecodeError> {
         let Some(n) = r.length(ver, Prefix::Short)? else { return Ok(None) };
-        let text = std::str::from_utf8(r.take(n)?).map_err(|_| DecodeError::BadUtf8)?;
-        if n > TOPIC_NAME_LEN_MAX {
-            r.long_name_bytes = r.long_name_bytes.saturating_add(n);
+        let bytes = r.take(n)?;
+        let text = match std::str::from_utf8(bytes) {
+            Ok(text) => text.to_owned(),
+            Err(_) => replace_invalid(bytes)?,
+        };
+
+        if text.len() > TOPIC_NAME_LEN_MAX {
+            r.long_name_bytes = r.long_name_bytes.saturating_add(text.len());
         }
-        Ok(Some(text.to_owned()))
+        Ok(Some(text))
     }
 
     fn write_nullable(value: Option<&Self>, w: &mut Writer, ver: Ver) {
@@ -289,8 +306,19 @@ mod tests {
         assert_eq!(read::<String>(&[0xff, 0xff], PLAIN), Err(DecodeError::Null));
         assert_eq!(read::<Option<String>>(&[0xff, 0xff], PLAIN), Ok(None));
         assert_eq!(read::<Vec<i8>>(&[0], COMPACT), Err(DecodeError::Null));
-        assert_eq!(read::<String>(&[3, 0xc3, 0x28], COMPACT), Err(DecodeError::BadUtf8));
         assert_eq!(read::<String>(&[3, b'o', b'k'], COMPACT), Ok("ok".into()));
+    }
+
+    #[test]
+    fn invalid_utf8_is_replaced_while_the_result_fits_a_string() {
+        assert_eq!(read::<String>(&[3, 0xc3, 0x28], COMPACT), Ok("\u{fffd}(".into()));
+
+        let invalid = |count: i16| {
+            let bytes = [&count.to_be_bytes()[..], &vec![0xfc; count.unsigned_abs().into()]];
+            read::<String>(&bytes.concat(), PLAIN).map(|text| text.len())
+        };
+        assert_eq!(invalid(10_922), Ok(32_766));
+        assert_eq!(invalid(10_923), Err(DecodeError::BadUtf8));
     }
 
     #[test]

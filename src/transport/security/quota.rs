@@ -168,14 +168,22 @@ const CLIENTS_MAX: usize = 10_000;
 #[derive(Debug, Default)]
 pub struct Quotas {
     window: Window,
+    /// Its length decides how many partitions a client can change at once.
+    mutation_window: Window,
     counted: Mutex<Counted>,
+}
+
+/// Quotas that count controller mutations in a window of their own.
+#[must_use]
+pub fn with_mutation_window(window: Window, mutation_window: Window) -> Quotas {
+    Quotas { window, mutation_window, counted: Mutex::default() }
 }
 
 impl Quotas {
     /// Counts in samples of `window`.
     #[must_use]
     pub fn new(window: Window) -> Self {
-        Self { window, counted: Mutex::default() }
+        with_mutation_window(window, window)
     }
 
     fn counted(&self) -> MutexGuard<'_, Counted> {
@@ -233,7 +241,7 @@ impl Quotas {
     ) -> Result<Duration, Duration> {
         let found = limit_of(limits, Limited::Mutations, user, client);
         let Some((sharing, rate)) = found else { return Ok(Duration::ZERO) };
-        let (window, mut counted) = (self.window, self.counted());
+        let (window, mut counted) = (self.mutation_window, self.counted());
         if counted.buckets.len() >= CLIENTS_MAX {
             counted.buckets.retain(|_, bucket| bucket.tokens < 0.0);
         }

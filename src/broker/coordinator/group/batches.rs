@@ -15,12 +15,30 @@ use crate::{
 /// # Errors
 /// `UnknownServerError` if a name is too long for the format, `RecordListTooLarge` beyond 2 GiB.
 pub fn encode(records: &[Record], now_ms: i64) -> Result<Bytes, ErrorCode> {
-    encode_at(records, METADATA_VERSION_MAX, now_ms)
+    encode_as(records, Encoding::NEWEST, now_ms)
 }
 
-/// As [`encode`], in the record versions of a `metadata.version`.
-pub(super) fn encode_at(records: &[Record], version: i16, now_ms: i64) -> Result<Bytes, ErrorCode> {
-    fill(BatchBuilder::new(Compression::None), records.iter().map(|r| r.encode_at(version)), now_ms)
+/// How a shard writes its records.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Encoding {
+    /// Selects the record versions.
+    pub(super) metadata_version: i16,
+    pub(super) compression: Compression,
+}
+
+impl Encoding {
+    const NEWEST: Self =
+        Self { metadata_version: METADATA_VERSION_MAX, compression: Compression::None };
+}
+
+/// As [`encode`], with the broker's encoding.
+pub(super) fn encode_as(
+    records: &[Record],
+    encoding: Encoding,
+    now_ms: i64,
+) -> Result<Bytes, ErrorCode> {
+    let records = records.iter().map(|record| record.encode_at(encoding.metadata_version));
+    fill(BatchBuilder::new(encoding.compression), records, now_ms)
 }
 
 /// The batch that a transaction has written, stamped `now_ms`.
@@ -28,20 +46,20 @@ pub(super) fn encode_at(records: &[Record], version: i16, now_ms: i64) -> Result
 /// # Errors
 /// As [`encode`].
 pub fn encode_in_txn(write: &TxnWrite, now_ms: i64) -> Result<Bytes, ErrorCode> {
-    encode_in_txn_at(write, METADATA_VERSION_MAX, now_ms)
+    encode_in_txn_as(write, Encoding::NEWEST, now_ms)
 }
 
-/// As [`encode_in_txn`], in the record versions of a `metadata.version`.
-pub(super) fn encode_in_txn_at(
+/// As [`encode_in_txn`], with the broker's encoding.
+pub(super) fn encode_in_txn_as(
     write: &TxnWrite,
-    version: i16,
+    encoding: Encoding,
     now_ms: i64,
 ) -> Result<Bytes, ErrorCode> {
     match write {
         TxnWrite::Offsets { producer_id, producer_epoch, records, .. } => {
-            let batch = BatchBuilder::new(Compression::None).transactional();
+            let batch = BatchBuilder::new(encoding.compression).transactional();
             let batch = batch.producer(*producer_id, *producer_epoch, -1);
-            fill(batch, records.iter().map(|r| r.encode_at(version)), now_ms)
+            fill(batch, records.iter().map(|r| r.encode_at(encoding.metadata_version)), now_ms)
         }
         TxnWrite::End(call) => {
             let (commit, coordinator_epoch) = (call.commit, call.coordinator_epoch);

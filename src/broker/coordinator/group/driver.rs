@@ -32,6 +32,7 @@ use crate::{
         share_state::persister::SharePersister,
     },
     metadata::Image,
+    record::{Codec, Compression},
 };
 
 /// The groups this broker coordinates. A cheap handle; clones share everything.
@@ -41,6 +42,7 @@ pub type Coordinators = Shell<GroupHost>;
 #[derive(Debug)]
 pub struct GroupHost {
     settings: Arc<Settings>,
+    compression: Compression,
     entropy: Arc<dyn Entropy>,
     /// The metadata that groups see.
     image: ArcSwap<Image>,
@@ -53,7 +55,9 @@ impl Host for GroupHost {
     const KEEPS: &'static str = "groups and offsets";
 
     fn shard(&self) -> Shard {
-        Shard::new(Arc::clone(&self.settings))
+        let mut shard = Shard::new(Arc::clone(&self.settings));
+        shard.compression = self.compression;
+        shard
     }
 
     fn at(&self, now: Now) -> Now {
@@ -97,6 +101,32 @@ impl Host for GroupHost {
     }
 }
 
+/// As [`Coordinators::start`], with the value of `offsets.topic.compression.codec`.
+///
+/// # Panics
+/// Outside a tokio runtime.
+#[must_use]
+pub fn start(
+    log: Arc<dyn ShardLog>,
+    clock: Arc<dyn Clock>,
+    entropy: Arc<dyn Entropy>,
+    settings: Settings,
+    codec: i32,
+) -> Coordinators {
+    let codec = u8::try_from(codec).ok().and_then(|id| Codec::from_id(id).ok());
+    let partitions = settings.partitions;
+    let load_buffer_bytes = settings.load_buffer_bytes;
+
+    let host = GroupHost {
+        settings: Arc::new(settings),
+        compression: codec.map_or(Compression::None, Compression::of),
+        entropy,
+        image: ArcSwap::default(),
+        persister: OnceLock::new(),
+    };
+    Shell::around(host, log, clock, partitions, load_buffer_bytes)
+}
+
 impl Coordinators {
     /// Starts without any partition, and with the timer task.
     ///
@@ -109,14 +139,7 @@ impl Coordinators {
         entropy: Arc<dyn Entropy>,
         settings: Settings,
     ) -> Self {
-        let (partitions, load_buffer_bytes) = (settings.partitions, settings.load_buffer_bytes);
-        let host = GroupHost {
-            settings: Arc::new(settings),
-            entropy,
-            image: ArcSwap::default(),
-            persister: OnceLock::new(),
-        };
-        Self::around(host, log, clock, partitions, load_buffer_bytes)
+        start(log, clock, entropy, settings, 0)
     }
 
     /// The way to the share coordinators; told once, before the first election. Until then share
@@ -146,8 +169,8 @@ impl Coordinators {
         self.host().image.load_full()
     }
 
-    /// Topics are gone, by name and id: offsets committed to them are removed, in the background; by
-    /// a shard that loads now, when they expire.
+    /// Topics are gone, by name and id: offsets committed to them are removed, in the background. A
+    /// shard that loads now compares its offsets with the metadata.
     pub fn topics_deleted(&self, topics: &[(Arc<str>, Uuid)]) {
         self.submit_to_all(&Call::TopicsDeleted(topics.to_vec()));
     }

@@ -2,7 +2,7 @@
 //! wakes for its deadlines. Synchronous.
 
 use super::{
-    batches::{encode_at, encode_in_txn_at},
+    batches::{Encoding, encode_as, encode_in_txn_as},
     calls::{Call, Effect, Reply},
     records::Record,
     shard::{Shard, finish},
@@ -99,14 +99,15 @@ impl Machine for Shard {
 
     fn job(&self, effect: Effect, now: Now) -> Job<Self> {
         let version = self.consumers.image.features().metadata_version();
-        let version = version.unwrap_or(METADATA_VERSION_MAX);
+        let metadata_version = version.unwrap_or(METADATA_VERSION_MAX);
+        let encoding = Encoding { metadata_version, compression: self.compression };
         match effect {
             Effect::Reply { token, reply } => Job::Reply(token, reply),
             Effect::Append { ticket, records } => {
-                Job::Append(ticket, encode_at(&records, version, now.wall_ms), Origin::Group(None))
+                Job::Append(ticket, encode_as(&records, encoding, now.wall_ms), Origin::Group(None))
             }
             Effect::AppendInTxn { ticket, write } => {
-                Job::Append(ticket, encode_in_txn_at(&write, version, now.wall_ms), write.origin())
+                Job::Append(ticket, encode_in_txn_as(&write, encoding, now.wall_ms), write.origin())
             }
             effect => Job::Own(effect),
         }
@@ -133,6 +134,15 @@ impl Machine for Shard {
         if self.txns.has_renamed() {
             self.turn(now, out, Self::write_renamed);
         }
+    }
+
+    fn explain_too_large(&self, ticket: Ticket) -> Option<String> {
+        let records = self.writing.get(&ticket)?.records.iter();
+        let group = records.max_by_key(|record| record.len_about())?.group();
+        Some(format!(
+            "the record of group {group:?} is too large. Set offsets.topic.compression.codec, or \
+             raise max.message.bytes of __consumer_offsets, which needs no restart"
+        ))
     }
 
     fn committed(&mut self, high_watermark: Offset, now: Now, out: &mut Vec<Effect>) {

@@ -32,12 +32,15 @@ use crate::{
         calls::{Ticket, Token, append_error, in_appends},
         ports::Appended,
     },
+    record::Compression,
 };
 
 /// One shard.
 #[derive(Debug)]
 pub struct Shard {
     pub(super) settings: Arc<Settings>,
+    /// `offsets.topic.compression.codec`.
+    pub(super) compression: Compression,
     pub(super) groups: BTreeMap<Arc<str>, ClassicGroup>,
     pub(super) consumers: ConsumerGroups,
     pub(super) shares: ShareGroups,
@@ -98,6 +101,7 @@ impl Shard {
     pub fn new(settings: Arc<Settings>) -> Self {
         Self {
             settings,
+            compression: Compression::None,
             groups: BTreeMap::new(),
             consumers: ConsumerGroups::new(),
             shares: ShareGroups::default(),

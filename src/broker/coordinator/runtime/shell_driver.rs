@@ -22,6 +22,7 @@ use tokio::{
 
 use self::load_driver::load;
 use super::{
+    calls::Ticket,
     machine::{Job, Machine},
     ports::ShardLog,
     table::{Role, SharedSlot, Slot, Table, partition_for},
@@ -382,14 +383,10 @@ impl<H: Host> Shell<H> {
                     Job::Reply(token, reply) => answer(slot, token, reply),
                     Job::Append(ticket, batch, origin) => {
                         let append = |batch| self.inner.log.append(partition, epoch, batch, origin);
+                        let bytes = batch.as_ref().map_or(0, bytes::Bytes::len);
                         let result = batch.and_then(append);
                         if let Err(error) = result {
-                            let error = error.name();
-                            tracing::warn!(
-                                partition,
-                                error,
-                                "Failed to append coordinator records"
-                            );
+                            log_failed_append(shard, (partition, ticket), bytes, error);
                         }
                         shard.appended(ticket, result, at, &mut out);
                     }
@@ -416,6 +413,22 @@ impl<H: Host> Shell<H> {
             slot.watching = true;
             self.spawn(watch_commits(self.clone(), partition, shared.clone()));
         }
+    }
+}
+
+fn log_failed_append(
+    shard: &impl Machine,
+    (partition, ticket): (PartitionId, Ticket),
+    bytes: usize,
+    error: ErrorCode,
+) {
+    let is_too_large = matches!(error, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge);
+    let error = error.name();
+    match is_too_large.then(|| shard.explain_too_large(ticket)).flatten() {
+        Some(why) => {
+            tracing::warn!(partition, error, bytes, "Failed to append coordinator records: {why}");
+        }
+        None => tracing::warn!(partition, error, "Failed to append coordinator records"),
     }
 }
 

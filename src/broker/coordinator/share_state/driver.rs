@@ -56,8 +56,10 @@ impl Host for ShareHost {
         // of which an earlier coordinator has kept state.
         let image = self.image.load();
         let deleted = image.management().deleted();
+        // Recovered metadata can lack a topic that still exists.
+        let is_held = image.holds_deletion();
         shard.loaded(
-            |id| image.topics().by_id(id).is_some() || deleted.contains_key(&id),
+            |id| is_held || image.topics().by_id(id).is_some() || deleted.contains_key(&id),
             now,
             out,
         );

@@ -81,8 +81,8 @@ keys! {
     /// Segment size of `__consumer_offsets` in bytes.
     "offsets.topic.segment.bytes": int(104_857_600).min(1).broker() => offsets_segment_bytes: i32;
     /// Compression codec of the offsets topic, by number: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.
-    "offsets.topic.compression.codec": int(0).range(0, 4).broker()
-        .unused("coordinators write without compression, and read every codec");
+    /// With a codec, a group's record can exceed `message.max.bytes` before compression.
+    "offsets.topic.compression.codec": int(0).range(0, 4).broker() => offsets_codec: i32;
     /// Bytes read at a time while groups are loaded.
     "offsets.load.buffer.size": int(5_242_880).min(1).broker() => offsets_load_buffer_bytes: usize;
     /// How long, in minutes, offsets of an empty group are kept.

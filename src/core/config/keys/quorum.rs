@@ -4,7 +4,8 @@ use super::row::keys;
 
 // Why keys are `unused`.
 const QUORUM: &str = "the quorum manages its own timing and batch sizes";
-const CHECKPOINTS: &str = "the metadata log is deleted up to its latest checkpoint";
+const CHECKPOINTS: &str =
+    "the metadata log keeps 1,000 entries before its latest checkpoint, whatever their size";
 
 keys! {
     /// The controllers' quorum and the metadata log.

@@ -4,8 +4,6 @@ use super::row::{Beside::AtMost, keys};
 
 // Why keys are `unused`.
 const PURGATORY: &str = "delayed requests are removed as soon as they complete";
-const QUOTAS: &str =
-    "brokers also measure controller mutations with quota.window.num and quota.window.size.seconds";
 
 keys! {
     /// Replication and fetching.
@@ -59,10 +57,11 @@ keys! {
     /// Length of one sample of the throttle of moves between directories in seconds.
     "alter.log.dirs.replication.quota.window.size.seconds": int(1).min(1).broker()
         => moves_quota_sample_seconds: i32;
-    /// Number of samples retained for controller mutation quotas.
-    "controller.quota.window.num": int(11).min(1).controller().unused(QUOTAS);
-    /// Length of one sample of the quota on controller mutations in seconds.
-    "controller.quota.window.size.seconds": int(1).min(1).controller().unused(QUOTAS);
+    /// Number of samples retained for controller mutation quotas. Brokers count those, so set it
+    /// there. When not set: `quota.window.num`.
+    "controller.quota.window.num": int(11).min(1);
+    /// Length of one such sample in seconds. When not set: `quota.window.size.seconds`.
+    "controller.quota.window.size.seconds": int(1).min(1);
     /// Maximum bytes per second that throttled leader replicas send.
     "leader.replication.throttled.rate": long(9_223_372_036_854_775_807)
         .min(0).cluster_wide().broker().unlisted();

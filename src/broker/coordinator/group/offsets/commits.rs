@@ -12,7 +12,7 @@ use super::{
         CommitCall, CommitReply, CommitTopic, DeleteOffsetsCall, DeleteOffsetsReply, FetchCall,
         FetchReply, FetchTopic, FetchedPartition, FetchedTopic,
     },
-    deleted::is_kept,
+    deleted::{is_kept, is_of_another_topic},
     expiry::Owner,
 };
 use crate::{
@@ -29,6 +29,7 @@ use crate::{
         },
         runtime::calls::Token,
     },
+    metadata::Image,
 };
 
 pub(crate) type GroupOffsets = OrdMap<(Arc<str>, PartitionId), OffsetAndMetadata>;
@@ -74,11 +75,11 @@ impl Offsets {
     }
 
     /// OffsetFetch of one group.
-    pub(crate) fn fetch(&self, call: &FetchCall) -> FetchReply {
+    pub(crate) fn fetch(&self, call: &FetchCall, image: &Image) -> FetchReply {
         let offsets = self.groups.get(&call.group);
         let topics = match &call.topics {
-            Some(topics) => topics.iter().map(|t| fetch_topic(offsets, t)).collect(),
-            None => offsets.map(fetch_all).unwrap_or_default(),
+            Some(topics) => topics.iter().map(|t| fetch_topic(offsets, t, image)).collect(),
+            None => offsets.map(|offsets| fetch_all(offsets, image)).unwrap_or_default(),
         };
         FetchReply { error: ErrorCode::None, topics }
     }
@@ -157,13 +158,14 @@ impl Shard {
     pub(crate) fn fetch(&mut self, token: Token, call: &FetchCall, turn: &mut Turn<'_>) {
         let accepted = accept_fetch(self.committed_consumers(), call)
             .and_then(|()| streams::accept_fetch(self.committed_streams(), call));
+        let image = &self.consumers.image;
         let reply = match accepted {
             Err(error) => FetchReply::error(error),
             Ok(()) if call.require_stable => {
-                let reply = Reply::Fetch(self.txns.stable(call, self.offsets.fetch(call)));
+                let reply = Reply::Fetch(self.txns.stable(call, self.offsets.fetch(call, image)));
                 return self.reply_after_writes(token, reply, turn);
             }
-            Ok(()) => self.pending.front().map_or(&self.offsets, |p| &p.before).fetch(call),
+            Ok(()) => self.pending.front().map_or(&self.offsets, |p| &p.before).fetch(call, image),
         };
         let reply = Reply::Fetch(reply);
         match self.pending.front_mut() {
@@ -246,12 +248,13 @@ fn is_longer(s: &str, max: usize) -> bool {
     s.len() > max && s.encode_utf16().count() > max
 }
 
-fn fetch_topic(offsets: Option<&GroupOffsets>, asked: &FetchTopic) -> FetchedTopic {
+fn fetch_topic(offsets: Option<&GroupOffsets>, asked: &FetchTopic, image: &Image) -> FetchedTopic {
     let one = |partition: &PartitionId| {
         let key = (asked.name.clone(), *partition);
         // An offset of another incarnation of the topic means nothing in this one.
-        let same = |v: &&OffsetAndMetadata| {
-            v.topic_id.is_zero() || asked.topic_id.is_zero() || v.topic_id == asked.topic_id
+        let same = |v: &&OffsetAndMetadata| match asked.topic_id.is_zero() {
+            true => !is_of_another_topic(&asked.name, v, image),
+            false => v.topic_id.is_zero() || v.topic_id == asked.topic_id,
         };
         fetched(*partition, offsets.and_then(|o| o.get(&key)).filter(same))
     };
@@ -262,9 +265,12 @@ fn fetch_topic(offsets: Option<&GroupOffsets>, asked: &FetchTopic) -> FetchedTop
     }
 }
 
-fn fetch_all(offsets: &GroupOffsets) -> Vec<FetchedTopic> {
+fn fetch_all(offsets: &GroupOffsets, image: &Image) -> Vec<FetchedTopic> {
     let mut topics: Vec<FetchedTopic> = Vec::new();
-    for ((name, partition), value) in offsets.iter().filter(|((name, _), _)| !is_kept(name)) {
+    for ((name, partition), value) in offsets {
+        if is_kept(name) || is_of_another_topic(name, value, image) {
+            continue;
+        }
         let partition = fetched(*partition, Some(value));
         match topics.last_mut() {
             Some(topic) if topic.name == *name => topic.partitions.push(partition),

@@ -1,6 +1,12 @@
-//! The committed offsets of topics that are kept for undelete. They wait under a name that no topic
-//! can have, so a new topic of the old name starts without any, and compaction cannot overwrite
-//! them.
+//! The committed offsets of deleted topics.
+//!
+//! Those of a topic that is kept for undelete wait under a name that no topic can have, so a new topic
+//! of the old name starts without any, and compaction cannot overwrite them.
+//!
+//! A shard can miss a deletion, and its tombstones can fail to be written. So no response depends on
+//! them: [`is_of_another_topic`] hides an offset from a later topic of its name. A shard that loads
+//! also removes the offsets of topics that are gone, unless deletion is on hold, because recovered
+//! metadata can lack a topic that still exists.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -51,6 +57,12 @@ fn name_of(id: Uuid, image: &Image) -> Option<Arc<str>> {
     live.or_else(|| image.management().deleted().contains_key(&id).then(|| kept_name(id)))
 }
 
+/// Whether the topic that has this name now is not the one that `value` was committed to. A broker's
+/// shards get each image before its request handlers do, so `image` has the topic of every commit.
+pub(super) fn is_of_another_topic(name: &str, value: &OffsetAndMetadata, image: &Image) -> bool {
+    !value.topic_id.is_zero() && image.topics().id_of(name).is_some_and(|id| id != value.topic_id)
+}
+
 impl Shard {
     /// The records for the deletion of the topics `gone`, and for all that were kept, restored or
     /// purged since the last call. The offsets of open transactions follow them.
@@ -75,7 +87,7 @@ impl Shard {
         let mut written: BTreeSet<_> = records.iter().map(key).collect();
         records.extend(removals.into_iter().filter(|record| written.insert(key(record))));
         let purged = gone.iter().filter(|(_, id)| !deleted.contains_key(id));
-        self.share_topics_deleted(&purged.cloned().collect::<Vec<_>>(), &mut records);
+        self.share_topics_deleted(&purged.map(|(_, id)| *id).collect(), &mut records);
         records
     }
 
@@ -119,9 +131,47 @@ impl Shard {
 
     /// Catches up on what was deleted or restored while this shard had no coordinator.
     pub(crate) fn follow_deleted_topics(&mut self, turn: &mut Turn<'_>) {
-        let records = self.topics_deleted(&[], turn.now);
+        let mut records = self.topics_deleted(&[], turn.now);
+
+        // First, so that a restored offset replaces the tombstone of its key.
+        let image = &self.consumers.image;
+        if image.features().metadata_version().is_some() && !image.holds_deletion() {
+            records.splice(..0, self.forget_vanished_topics());
+        }
+
         if !records.is_empty() {
             turn.append(records, Then::Nothing);
         }
+    }
+
+    /// The records that remove what groups have of topics that neither exist nor are kept.
+    fn forget_vanished_topics(&self) -> Vec<Record> {
+        let image = &self.consumers.image;
+        let committed = self.offsets.groups.iter().flat_map(|(group, offsets)| {
+            offsets
+                .iter()
+                .map(move |((topic, partition), value)| ((group, topic, *partition), value))
+        });
+
+        // A tombstone removes the committed and the pending offsets of its key together.
+        let mut vanished = BTreeSet::new();
+        let mut needed = BTreeSet::new();
+        let pending_keys: BTreeSet<_> = self.txns.pending().map(|(key, _)| key).collect();
+        for (key, value) in committed.chain(self.txns.pending()) {
+            let id = owner(key.1, value.topic_id, &[], image);
+            if id.and_then(|id| name_of(id, image)).is_none() {
+                vanished.insert(key);
+            } else if pending_keys.contains(&key) {
+                needed.insert(key);
+            }
+        }
+        let keys = vanished.difference(&needed);
+        let mut records: Vec<_> =
+            keys.map(|(group, topic, partition)| tombstone(group, topic, *partition)).collect();
+
+        let mut topics = self.shared_topics();
+        topics.retain(|id| name_of(*id, image).is_none());
+        self.share_topics_deleted(&topics, &mut records);
+        records
     }
 }

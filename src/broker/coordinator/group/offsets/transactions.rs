@@ -36,6 +36,7 @@ use crate::{
 
 /// Group, topic, partition.
 type Key = (Arc<str>, Arc<str>, PartitionId);
+type KeyRef<'a> = (&'a Arc<str>, &'a Arc<str>, PartitionId);
 
 /// What is pending for one partition of a group.
 #[derive(Debug, Default)]
@@ -63,6 +64,12 @@ pub(crate) struct TxnOffsets {
 impl TxnOffsets {
     pub(crate) fn has_renamed(&self) -> bool {
         !self.renamed.is_empty()
+    }
+
+    /// All pending offsets, each with its group, topic and partition.
+    pub(super) fn pending(&self) -> impl Iterator<Item = (KeyRef<'_>, &OffsetAndMetadata)> {
+        let all = self.by_producer.values().flatten();
+        all.map(|((group, topic, partition), (_, value))| ((group, topic, *partition), value))
     }
 
     pub(crate) fn note_epoch(&mut self, producer_id: i64, epoch: i16) {

@@ -229,24 +229,21 @@ impl Shard {
         }
     }
 
+    /// The topics of which share groups have state.
+    pub(crate) fn shared_topics(&self) -> BTreeSet<Uuid> {
+        let states = self.shares.groups.values().map(|group| &group.state);
+        states.flat_map(|state| state.topic_ids()).collect()
+    }
+
     /// The share coordinators forget topics that are gone by themselves; so do the groups
     /// (`maybeCleanupShareGroupState`).
-    pub(crate) fn share_topics_deleted(
-        &self,
-        topics: &[(Arc<str>, Uuid)],
-        records: &mut Vec<Record>,
-    ) {
+    pub(crate) fn share_topics_deleted(&self, topics: &BTreeSet<Uuid>, records: &mut Vec<Record>) {
         for group in self.shares.groups.values() {
-            let knows = |id: &Uuid| {
-                group.state.initialized.contains_key(id)
-                    || group.state.initializing.contains_key(id)
-                    || group.state.deleting.contains_key(id)
-            };
-            if !topics.iter().any(|(_, id)| knows(id)) {
+            if !group.state.topic_ids().any(|id| topics.contains(&id)) {
                 continue;
             }
             let mut state = ShareStateTopics::clone(&group.state);
-            for (_, id) in topics {
+            for id in topics {
                 state.initializing.remove(id);
                 state.initialized.remove(id);
                 state.deleting.remove(id);

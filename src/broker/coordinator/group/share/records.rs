@@ -82,6 +82,13 @@ pub struct ShareStateTopics {
     pub deleting: BTreeMap<Uuid, Arc<str>>,
 }
 
+impl ShareStateTopics {
+    /// In any of its three states.
+    pub(super) fn topic_ids(&self) -> impl Iterator<Item = Uuid> {
+        self.initialized.keys().chain(self.initializing.keys()).chain(self.deleting.keys()).copied()
+    }
+}
+
 /// Partitions of one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateTopic {
