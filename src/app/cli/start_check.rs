@@ -86,7 +86,9 @@ pub(super) fn check_directories(config: &ServerConfig, file: &Path) -> Result<()
             let file = quoted(&file.display().to_string());
             format!("\ntake over the cluster: vltava takeover plan -c {file} --zookeeper HOST:PORT")
         }
-        IdentityError::Mismatch(text) if text.contains("unexpected metadata location") => {
+        IdentityError::Mismatch(_)
+            if ensemble.dirs.keys().any(|dir| *dir != ensemble.metadata_dir && has_log(dir)) =>
+        {
             "\nthe metadata directory is the first of log.dirs unless metadata.log.dir is set: \
              list a new disk last, or set metadata.log.dir"
                 .to_owned()

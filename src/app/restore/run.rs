@@ -22,7 +22,7 @@ use crate::{
     config::tier::{READ_ONLY, URL},
     metadata::{Record, record::encode_batch},
     pb::tier::Backup,
-    tier::{SKIP_DEFECTS, Tier, owner_driver::CHECK_LASTS_MS, ownership::Liveness},
+    tier::{Tier, owner_driver::CHECK_LASTS_MS, ownership::Liveness},
     wire::{
         api::metadata::MetadataRequest,
         tier::{TierRequest, action},
@@ -147,9 +147,9 @@ async fn first_defect(admin: &mut Admin, skips: bool) -> String {
         sleep(DEFECT_PAUSE).await;
         let states = admin.tier_states(false).await.unwrap_or_default().into_iter();
         let topics = states.filter_map(|(_, state)| state.ok()).flat_map(|state| state.topics);
-        let mut problems = topics.flat_map(|topic| topic.problems);
-        if let Some(problem) = problems.find(|problem| !skips && problem.ends_with(SKIP_DEFECTS)) {
-            return problem;
+        let mut defects = topics.map(|topic| topic.restore_defect);
+        if let Some(defect) = defects.find(|defect| !skips && !defect.is_empty()) {
+            return defect;
         }
     }
 }

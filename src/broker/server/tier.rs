@@ -266,7 +266,8 @@ async fn status(broker: &Broker, caller: &Caller, request: &TierRequest) -> Tier
         (response.url, response.is_read_only) = (tier.store.url(""), tier.is_read_only());
         response.backup_age_ms = tier.backup_age_ms.load(Ordering::Relaxed);
     }
-    let topics = spawn_blocking(move || table.tier_status(&image)).await.unwrap_or_default();
+    let read = move || (table.tier_status(&image), table.restore_defects(&image));
+    let (topics, mut defects) = spawn_blocking(read).await.unwrap_or_default();
     let signed = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
     let seen = topics
         .into_iter()
@@ -282,6 +283,7 @@ async fn status(broker: &Broker, caller: &Caller, request: &TierRequest) -> Tier
         problems: t.problems,
         unsaved_ms: signed(t.unsaved_ms),
         unknown_objects: signed(t.unknown_objects),
+        restore_defect: defects.remove(&name).unwrap_or_default(),
     }));
     response
 }

@@ -112,6 +112,23 @@ pub fn backup_of(image: &Image, layers: &Layers, cluster_id: &str, with_secrets:
     }
 }
 
+/// Why a sealed object cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReadError {
+    /// It is encrypted and this node has no key, or the reverse.
+    #[error(transparent)]
+    Key(StoreError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl ReadError {
+    fn into_store_error(self) -> StoreError {
+        let (Self::Key(error) | Self::Store(error)) = self;
+        error
+    }
+}
+
 impl Tier {
     pub(super) async fn put_sealed(
         &self,
@@ -129,7 +146,7 @@ impl Tier {
         self.store.put(name, content.into()).await
     }
 
-    async fn get_sealed<M: Message + Default>(&self, name: &str) -> Result<M, StoreError> {
+    async fn get_sealed<M: Message + Default>(&self, name: &str) -> Result<M, ReadError> {
         self.unseal(name, &self.store.get(name, None).await?)
     }
 
@@ -137,8 +154,8 @@ impl Tier {
         &self,
         name: &str,
         content: &[u8],
-    ) -> Result<M, StoreError> {
-        let unusable = |why: String| StoreError::Failed(self.store.url(name), why);
+    ) -> Result<M, ReadError> {
+        let unusable = |why: String| ReadError::Key(StoreError::Failed(self.store.url(name), why));
         let plain = match (content.split_first(), &self.settings.encryption_key) {
             (Some((&SEALED, sealed)), Some(key)) => {
                 sealed::open(key, name, sealed).ok_or_else(|| {
@@ -163,9 +180,9 @@ impl Tier {
             {
                 plain.to_vec()
             }
-            _ => return Err(self.corrupt(name, "its checksum is wrong")),
+            _ => return Err(self.corrupt(name, "its checksum is wrong").into()),
         };
-        M::decode(Bytes::from(plain)).map_err(|e| self.corrupt(name, e))
+        Ok(M::decode(Bytes::from(plain)).map_err(|e| self.corrupt(name, e))?)
     }
 
     /// Uploads the metadata, and deletes old backups of it.
@@ -189,14 +206,23 @@ impl Tier {
     /// # Errors
     /// A request failed, or the key does not fit.
     pub async fn newest_backup(&self) -> Result<(Option<Backup>, Vec<StoreError>), StoreError> {
+        self.read_newest_backup().await.map_err(ReadError::into_store_error)
+    }
+
+    /// As [`Tier::newest_backup`], for callers that act on a key that does not fit.
+    pub(super) async fn read_newest_backup(
+        &self,
+    ) -> Result<(Option<Backup>, Vec<StoreError>), ReadError> {
         let mut problems = Vec::new();
         for name in
             self.store.list(METADATA, &|name| name.parse::<u64>().is_ok()).await?.iter().rev()
         {
             match self.get_sealed(&format!("{METADATA}/{name}")).await {
                 Ok(backup) => return Ok((Some(backup), problems)),
-                Err(e @ StoreError::Failed(..)) => return Err(e),
-                Err(e) => problems.push(e),
+                Err(e @ (ReadError::Key(_) | ReadError::Store(StoreError::Failed(..)))) => {
+                    return Err(e);
+                }
+                Err(ReadError::Store(e)) => problems.push(e),
             }
         }
         Ok((None, problems))
@@ -235,7 +261,11 @@ impl Tier {
         let (mut all, mut problems) = (Vec::new(), Vec::new());
         for name in self.store.list(folder, &|_| true).await? {
             let Ok(number) = name.parse() else { continue };
-            match self.get_sealed(&format!("{folder}/{name}")).await {
+            match self
+                .get_sealed(&format!("{folder}/{name}"))
+                .await
+                .map_err(ReadError::into_store_error)
+            {
                 Ok(message) => all.push((number, message)),
                 Err(e) => problems.push(e),
             }

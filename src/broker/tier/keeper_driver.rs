@@ -8,13 +8,14 @@ use tokio::{sync::watch, time::sleep};
 
 use super::{
     Tier,
+    backup_driver::ReadError,
     names::{Folder, METADATA},
     owner_driver::{Owner, owner_name, standing},
     ownership::{Liveness, PERIOD_MS_MAX, Standing, Token, Watch, heartbeat, parse_heartbeat},
 };
 use crate::{
     base::{ErrorCode, Mono, NodeId, Uuid},
-    config::tier::{ENCRYPTION_KEY, READ_ONLY, URL},
+    config::tier::{READ_ONLY, URL},
     controller::ControllerClient,
     metadata::{
         BrokerRegistration, Image, VersionRange,
@@ -213,11 +214,11 @@ impl Keeper<'_> {
     /// Whether the backup has metadata that this cluster has never had. A broker epoch is the offset
     /// of a registration, and those since the restart follow all that was committed before it.
     async fn is_behind(&self, image: &Image, token: Token<'_>) -> Result<bool, String> {
-        let backup = match self.tier.newest_backup().await {
+        let backup = match self.tier.read_newest_backup().await {
             Ok((backup, _)) => backup.filter(|backup| backup.lineage == token.lineage),
             // A backup that this broker's key does not fit tells nothing, and must be replaced.
-            Err(e) if e.to_string().contains(ENCRYPTION_KEY) => None,
-            Err(e) => return Err(text(e)),
+            Err(ReadError::Key(_)) => None,
+            Err(ReadError::Store(e)) => return Err(text(e)),
         };
         let restarted = image.brokers().alive().filter(|b| b.epoch > token.covers);
         // A keeper can fail between a backup that has the restart and the token that covers it.

@@ -379,7 +379,13 @@ impl Tier {
         let Found { list, root, inventory, mut problems } = self.find(folder, wanted).await?;
         let sequence = inventory.sequence();
         // A list that is lost costs nothing.
-        let is_list = |e: &StoreError| e.to_string().contains(&self.store.url(&folder.lists()));
+        let lists = self.store.url(&folder.lists());
+        let is_list = |e: &StoreError| {
+            let (StoreError::Missing(url)
+            | StoreError::Corrupt(url, _)
+            | StoreError::Failed(url, _)) = e;
+            url.starts_with(&lists)
+        };
         problems.retain(|e| !is_list(e));
         problems.extend(list.segments.iter().filter_map(|s| self.defect(&inventory, s)));
         let unwritten = || names::list_name(sequence, 0, self.entropy.uuid(), &[], ROOT);

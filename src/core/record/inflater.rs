@@ -316,12 +316,16 @@ fn zstd_window_bytes(bytes: &[u8]) -> u64 {
 /// Inflates all of `bytes` in one go, where the output is its own window. The buffer starts small
 /// and doubles, so that no more than twice the output is ever held.
 fn zstd_whole(bytes: &[u8], out: &mut Vec<u8>, room: usize) -> Result<usize, InflateError> {
+    // zstd returns its error codes negated.
+    const BUFFER_TOO_SMALL: usize =
+        (zstd_safe::zstd_sys::ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall as usize).wrapping_neg();
+
     let mut guess = bytes.len().saturating_mul(8).max(STEP_BYTES);
     loop {
         let size = guess.min(room);
-        match zstd::bulk::decompress_to_buffer(bytes, window(out, size)) {
+        match zstd_safe::decompress(window(out, size), bytes) {
             Ok(n) => return Ok(n),
-            Err(e) if e.to_string().contains("too small") => {
+            Err(BUFFER_TOO_SMALL) => {
                 if size == room {
                     return Err(InflateError::TooLarge);
                 }

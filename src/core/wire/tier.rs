@@ -81,5 +81,7 @@ messages! {
         unsaved_ms: i64 = 0.., tag 0;
         /// Objects that no list names, and that no decision has deleted.
         unknown_objects: i64 = 0.., tag 1;
+        /// Why a restore cannot go on unless it skips records; empty if it can.
+        restore_defect: String = 0.., tag 2;
     }
 }

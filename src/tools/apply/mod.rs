@@ -231,7 +231,11 @@ impl Run<'_> {
         }
         let mut plan = plan::plan(files, &self.passwords, &cluster, self.options);
         if plan.steps.iter().any(|step| step.could_harm_nodes(&cluster)) {
-            let nodes = NodePrincipals::find(admin, self.options.node_users.as_deref()).await?;
+            let mut nodes = NodePrincipals::find(admin, self.options.node_users.as_deref()).await?;
+            nodes.note_planned(plan.steps.iter().filter_map(|step| match &step.action {
+                plan::Action::Admin(change) => Some(change),
+                plan::Action::Replicas { .. } | plan::Action::Schema(_) => None,
+            }));
             plan.spare(&nodes, &cluster, self.options);
         }
         plan.unknown.extend(files.unread.iter().map(|what| format!("? {what}")));

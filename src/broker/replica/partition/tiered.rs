@@ -37,6 +37,8 @@ pub(in crate::replica) struct Tiered {
     /// What the last survey has found.
     pub(in crate::replica) unknown_objects: u64,
     pub(in crate::replica) defect: Option<String>,
+    /// The missing or corrupt object at which the last attempt to restore it has stopped.
+    pub(in crate::replica) restore_defect: Option<String>,
     pub(in crate::replica) lag: Lag,
     /// For each lane of `replica/tiered`, why its last step failed.
     pub(in crate::replica) problems: [Option<String>; 3],

@@ -135,22 +135,51 @@ impl Worker<'_> {
 
     /// Copies the backup into the log of a restored partition's leader.
     pub(super) async fn download(&self, head: &Head, log_end: Offset) -> Result<(), String> {
+        let done = self.download_from(head, log_end).await;
+
+        let defect = match &done {
+            Err(DownloadError::Defect(why)) => Some(why.clone()),
+            Ok(()) | Err(DownloadError::Failed(_)) => None,
+        };
+        self.with(move |p, _| p.tiered.get_or_insert_default().restore_defect = defect).await?;
+
+        done.map_err(|(DownloadError::Defect(why) | DownloadError::Failed(why))| why)
+    }
+
+    async fn download_from(&self, head: &Head, log_end: Offset) -> Result<(), DownloadError> {
         let (folder, start) = (Folder::of(self.key, head), head.start);
         let from = log_end.max(start);
         for segment in self.tier.segments_of(&folder, head, from).await.map_err(text)? {
             let offsets = start..segment.sum().end;
             match self.download_segment(&folder, &segment, from, offsets.clone()).await? {
                 Ok(()) => {}
-                Err(e @ StoreError::Failed(..)) => return Err(text(e)),
+                Err(e @ StoreError::Failed(..)) => return Err(text(e).into()),
                 Err(e) if head.skips_defects => tracing::error!(
                     "Restoring without the records from there to offset {}: {e}",
                     offsets.end - 1
                 ),
-                Err(e) => return Err(format!("{e}: put it back, or {SKIP_DEFECTS}")),
+                Err(e) => {
+                    let why = format!("{e}: put it back, or {SKIP_DEFECTS}");
+                    return Err(DownloadError::Defect(why));
+                }
             }
             self.with(move |p, now| p.skip_restored(offsets, now)).await?.map_err(text)?;
         }
         let end = head.end();
-        self.with(move |p, now| p.skip_restored(start..end, now)).await?.map_err(text)
+        Ok(self.with(move |p, now| p.skip_restored(start..end, now)).await?.map_err(text)?)
+    }
+}
+
+/// Why a backup was not copied into a log.
+enum DownloadError {
+    /// An object is missing or corrupt: only the operator can decide to go on without it.
+    Defect(String),
+    /// Another attempt may succeed.
+    Failed(String),
+}
+
+impl From<String> for DownloadError {
+    fn from(why: String) -> Self {
+        Self::Failed(why)
     }
 }

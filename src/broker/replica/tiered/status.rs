@@ -147,6 +147,16 @@ impl ReplicaTable {
         Coverage { topics: topics.into_iter().map(topic).collect() }
     }
 
+    /// For each topic whose restore has stopped at a missing or corrupt object, one such object.
+    pub(crate) fn restore_defects(&self, image: &Image) -> BTreeMap<Arc<str>, String> {
+        let defect = |slot: Arc<Slot>| {
+            let partition = slot.try_lock().ok().filter(|p| p.leads() && p.awaits_tier())?;
+            let why = partition.tiered.as_ref()?.restore_defect.as_ref()?;
+            Some((Arc::clone(&slot.topic), format!("{}: {why}", slot.id())))
+        };
+        self.tiered_slots(image).into_iter().filter_map(defect).collect()
+    }
+
     /// By topic. Takes the lock of each tiered partition in turn.
     pub fn tier_status(&self, image: &Image) -> BTreeMap<Arc<str>, TopicStatus> {
         let (mut all, now) = (BTreeMap::<_, TopicStatus>::new(), self.clock.now().mono);

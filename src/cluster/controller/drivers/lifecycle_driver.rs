@@ -365,15 +365,12 @@ impl Life {
                     tracing::info!(epoch, "Successfully registered with the controller");
                     return Some(epoch);
                 }
-                Err(why)
-                    if why.starts_with(ErrorCode::DuplicateBrokerRegistration.name())
-                        && began.elapsed() < OLD_SESSION_MAX =>
-                {
+                Err(Unregistered::IdInUse(why)) if began.elapsed() < OLD_SESSION_MAX => {
                     if !std::mem::replace(&mut warned, true) {
                         tracing::warn!("Retrying the registration: {why}");
                     }
                 }
-                Err(why) if why != self.said => {
+                Err(Unregistered::IdInUse(why) | Unregistered::Other(why)) if why != self.said => {
                     tracing::error!("Failed to register with the controller: {why}");
                     self.said = why;
                 }
@@ -386,7 +383,7 @@ impl Life {
     }
 
     /// `None` if the node shuts down.
-    async fn register_once(&mut self, left: Duration) -> Option<Result<i64, String>> {
+    async fn register_once(&mut self, left: Duration) -> Option<Result<i64, Unregistered>> {
         let submitted = self.client.submit(self.registration(), left);
         let mut wished = self.wished.clone();
         let answer = tokio::select! {
@@ -395,7 +392,7 @@ impl Life {
         };
         let reply = match answer {
             Ok(reply) => reply,
-            Err(e) => return Some(Err(self.client.explain(&e))),
+            Err(e) => return Some(Err(Unregistered::Other(self.client.explain(&e)))),
         };
         let (error, message) = match reply.reply {
             Some(SubmitBody::RegisterBroker(b)) if (reply.error, b.error) == (0, 0) => {
@@ -404,8 +401,20 @@ impl Life {
             Some(SubmitBody::RegisterBroker(b)) if reply.error == 0 => (b.error, b.error_message),
             _ => (reply.error, reply.error_message),
         };
-        Some(Err(format!("{} {}", named(error).name(), message.unwrap_or_default())))
+
+        let why = format!("{} {}", named(error).name(), message.unwrap_or_default());
+        Some(Err(match named(error) {
+            ErrorCode::DuplicateBrokerRegistration => Unregistered::IdInUse(why),
+            _ => Unregistered::Other(why),
+        }))
     }
+}
+
+/// Why a registration failed, with the text for the log.
+enum Unregistered {
+    /// The session of the previous process may not have expired yet.
+    IdInUse(String),
+    Other(String),
 }
 
 pub(super) fn endpoint_to_pb(e: &Endpoint) -> pb::Endpoint {

@@ -33,7 +33,7 @@ use crate::{
         rpc::{
             network::{
                 Caller, DIVERGED, INCONSISTENT_CLUSTER_ID, INCONSISTENT_HISTORY, MESSAGE_BYTES_MAX,
-                said,
+                refusal_code, said,
             },
             stranger::{self, Suspects},
         },
@@ -327,19 +327,23 @@ impl Follower {
                 continue;
             }
             let said = end.to_string();
-            let is_foreign = said.starts_with(INCONSISTENT_HISTORY) || said.starts_with(DIVERGED);
+            let code = match &end {
+                StreamEnd::Refused(status) => refusal_code(status),
+                _ => "",
+            };
+            let is_foreign = [INCONSISTENT_HISTORY, DIVERGED].contains(&code);
             if is_foreign {
                 self.publisher.lineage.note_conflict(&said);
                 pause = pause.max(STRANGER_PAUSE);
             }
-            if said.starts_with(DIVERGED) {
+            if code == DIVERGED {
                 self.publisher.lineage.diverge();
             }
             let before = complaints.insert(controller.clone(), said.clone());
             if before.as_ref() == Some(&said) {
                 tracing::debug!(controller, "The metadata stream ended: {said}");
             } else if is_foreign
-                || said.contains(INCONSISTENT_CLUSTER_ID)
+                || code == INCONSISTENT_CLUSTER_ID
                 || matches!(end, StreamEnd::Load(_))
             {
                 tracing::error!(controller, "{said}");

@@ -278,7 +278,7 @@ impl PeerLink {
         let refusals =
             [INCONSISTENT_CLUSTER_ID, INCONSISTENT_DIRECTORY_ID, INCONSISTENT_HISTORY, OTHER_NODE];
         let news = self.peers.failed(self.target, number, status);
-        if news && refusals.iter().any(|word| status.message().starts_with(word)) {
+        if news && refusals.contains(&refusal_code(status)) {
             tracing::error!(peer = self.target.0, "{}", status.message());
         }
         match status.code() {
@@ -338,6 +338,12 @@ impl PeerLink {
 pub(crate) fn said(status: &Status) -> String {
     let cause = std::error::Error::source(status).map(root).unwrap_or_default();
     if cause.is_empty() { status.message().to_owned() } else { cause }
+}
+
+/// The code of a refusal, such as [`NOT_LEADER`]. Nodes of all versions send it as the first word of
+/// the status message; the rest is for people.
+pub(crate) fn refusal_code(status: &Status) -> &str {
+    status.message().split([':', ' ']).next().unwrap_or_default()
 }
 
 fn root(e: &(dyn std::error::Error + 'static)) -> String {

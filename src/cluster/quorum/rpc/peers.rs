@@ -9,7 +9,7 @@ use std::{
 use tonic::{Status, transport::Channel};
 
 use super::{
-    network::{Caller, OTHER_NODE, said},
+    network::{Caller, OTHER_NODE, refusal_code, said},
     stranger::{self, Suspects},
 };
 use crate::{
@@ -186,7 +186,7 @@ impl Peers {
         }
         let news = self.note(id, Some(said(status)), suspect);
         let is_there = std::error::Error::source(status).is_none();
-        if !is_there || status.message().starts_with(OTHER_NODE) {
+        if !is_there || refusal_code(status) == OTHER_NODE {
             self.try_other(id, line);
         }
         news

@@ -29,7 +29,7 @@ use crate::{
         machine::Raft,
         observe::source::Publisher,
         rpc::{
-            network::{Caller, NOT_LEADER},
+            network::{Caller, NOT_LEADER, refusal_code},
             peers::Peers,
         },
         settings::{QuorumTimeouts, Voter},
@@ -299,5 +299,5 @@ impl LeaderWatch {
 }
 
 fn not_leader(status: &Status) -> bool {
-    status.message().starts_with(NOT_LEADER)
+    refusal_code(status) == NOT_LEADER
 }
