@@ -34,6 +34,8 @@ pub(crate) struct Access {
     lineage: Lineage,
     /// The source has not responded at some time since.
     was_away: bool,
+    /// Unless the source has said that it has none.
+    pub(crate) has_authorizer: bool,
 }
 
 impl Access {
@@ -68,6 +70,7 @@ impl Access {
         }
         self.lineage = Lineage::of(&source.metadata());
         self.was_away &= !is_described;
+        self.has_authorizer = !is_disabled;
 
         let rules = match described {
             Ok(()) => self.copy_rules(rules, here).await,

@@ -16,10 +16,12 @@ use super::{
     plan::{self, NewTopic},
     promotion::Promotion,
     remote::{self, Remote, SourceError},
-    replicas, schemas, source,
-    state::{self, SOURCE_ID, STOPPED, UNSEEN, answered},
+    replicas, schemas,
+    shortfalls::Shortfalls,
+    source,
+    state::{self, SOURCE_ID, answered},
     transactions::Origins,
-    view::{Gap, View},
+    view::View,
 };
 use crate::{
     admin::partitions::Offsets,
@@ -30,7 +32,7 @@ use crate::{
         partitions::{LATEST, TopicPartition, leaders},
     },
     base::ErrorCode,
-    config::mirror::{CAUGHT_UP, LATE, Mirror, ORIGIN, Origin},
+    config::mirror::{CAUGHT_UP, Mirror, ORIGIN, Origin},
     net::Credentials,
     wire::api::{
         cluster::InitProducerIdRequest,
@@ -79,14 +81,7 @@ struct Progress {
     /// Two successive looks at the source's end offsets. A transaction with a marker below the first has
     /// all its records below the second.
     awaited: Option<[Offsets; 2]>,
-    /// The value of `LATE`, once it is known.
-    left_out: Option<String>,
-    /// What the last look at the topics could not see.
-    topic_gaps: Vec<Gap>,
-    /// The same for the groups.
-    group_gaps: Vec<Gap>,
-    /// Why schema ids would be given out twice.
-    schema_collision: Option<String>,
+    shortfalls: Shortfalls,
     /// How often replicas could not be added.
     replica_failures: usize,
 }
@@ -112,10 +107,7 @@ impl Copier {
                 auditor: Auditor::default(),
                 complete: Offsets::new(),
                 awaited: None,
-                left_out: None,
-                topic_gaps: Vec::new(),
-                group_gaps: Vec::new(),
-                schema_collision: None,
+                shortfalls: Shortfalls::default(),
                 replica_failures: 0,
             };
             Ok::<_, AdminError>(Self {
@@ -143,7 +135,7 @@ impl Copier {
         let progress = &mut self.progress;
         let mut told = Ok(());
         if matches!(error, SourceError::Replaced(_)) {
-            told = progress.publish_left_out(vec![format!("{STOPPED}{why}")]).await;
+            told = progress.shortfalls.publish_stop(&mut progress.here, &why).await;
         } else if promoting {
             told = progress.promotion.wait(&mut progress.here, &why).await;
         }
@@ -191,32 +183,24 @@ pub fn pin(copier: &mut Copier, id: Option<String>) {
     copier.pinned = id;
 }
 
+/// Between two rounds: stores at once if partitions at the source have become degraded.
+///
+/// # Errors
+/// One line. The next round reports a source that was replaced or does not respond.
+pub async fn check_source(copier: &mut Copier) -> Result<(), String> {
+    // Before that, it would erase what the previous broker has stored.
+    if !copier.progress.shortfalls.has_published() {
+        return Ok(());
+    }
+
+    let pinned = copier.pinned.as_deref().or(copier.adopted.as_deref());
+    let source = copier.source.view(pinned).await.map_err(|e| e.to_string())?;
+
+    let Progress { shortfalls, here, .. } = &mut copier.progress;
+    shortfalls.publish(&source, here).await.map(drop).map_err(|e| e.to_string())
+}
+
 impl Progress {
-    /// Stores what is not mirrored and why, for `status` and for a `failover`, which cannot ask the
-    /// source.
-    async fn publish_left_out(&mut self, left_out: Notes) -> Result<(), AdminError> {
-        let lines = state::report(left_out.into_iter());
-        let stored = match self.left_out.take() {
-            Some(stored) => stored,
-            None => state::settings(&mut self.here).await?.remove(LATE).unwrap_or_default(),
-        };
-        if stored != lines {
-            let value = Some(lines.clone()).filter(|lines| !lines.is_empty());
-            state::change(&mut self.here, [(LATE, value)]).await?;
-        }
-        self.left_out = Some(lines);
-        Ok(())
-    }
-
-    /// What the last looks at the source have found missing, beside whole topics.
-    fn shortfalls(&self) -> Notes {
-        let unseen = self.topic_gaps.iter().chain(&self.group_gaps).filter_map(|gap| match gap {
-            Gap::Failure(line) => Some(format!("{UNSEEN}{line}")),
-            Gap::Unchecked(_) => None,
-        });
-        unseen.chain(self.schema_collision.clone()).collect()
-    }
-
     async fn copy(
         &mut self,
         source: &mut View<'_>,
@@ -243,21 +227,26 @@ impl Progress {
         for topics in plan::portions(plan.create) {
             self.create(topics, source, here, &mut left_out).await?;
         }
-        left_out.extend(self.shortfalls());
-        notes.extend_from_slice(&left_out);
-        self.publish_left_out(left_out).await?;
+        self.shortfalls.left_out = left_out;
+        notes.extend(self.shortfalls.publish(source, &mut self.here).await?);
         if !plan.grow.is_empty() {
             self.grow(plan.grow, notes).await?;
         }
 
         copies.retain(|name| !plan.others.contains(name));
         if is_news || promoting || self.rounds.is_multiple_of(SETTINGS_EVERY) {
-            self.topic_gaps.clear();
+            self.shortfalls.topic_gaps.clear();
             if let Err(e) = self.settings(source, notes).await {
                 notes.push(format!("failed to copy topic configs: {e}"));
             }
-            let gaps = &mut self.topic_gaps;
-            notes.extend(self.access.copy(source, &mut self.here, promoting, gaps).await?);
+            let gaps = &mut self.shortfalls.topic_gaps;
+            self.shortfalls.failures =
+                self.access.copy(source, &mut self.here, promoting, gaps).await?;
+            // `promote` looks for them itself.
+            if !promoting {
+                let has_authorizer = self.access.has_authorizer;
+                self.shortfalls.find_hidden_topics(source, &self.topics, has_authorizer).await;
+            }
             if let Err(e) = copy_resource_configs(source, &mut self.here).await {
                 notes.push(format!("failed to copy group configs: {e}"));
             }
@@ -280,8 +269,8 @@ impl Progress {
             self.groups = Groups::default();
         }
         if is_whole || self.rounds.is_multiple_of(GROUPS_EVERY) {
-            self.group_gaps.clear();
-            self.groups.copy(source, &mut self.here, &partitions, &mut self.group_gaps).await?;
+            self.groups.copy(source, &mut self.here, &partitions, &mut self.shortfalls).await?;
+            self.shortfalls.publish(source, &mut self.here).await?;
         }
         if is_whole {
             let here = &mut self.here;
@@ -479,6 +468,7 @@ impl Progress {
             .filter_map(|t| t.name.clone());
         let names: Vec<String> = names.filter(|name| copies.contains(name)).collect();
         if names.is_empty() {
+            self.shortfalls.note_configs(&BTreeMap::new());
             return Ok(());
         }
 
@@ -486,12 +476,14 @@ impl Progress {
         let defaults = configs::common_defaults(&brokers)?;
         let own = configs::describe(&mut self.here, &names).await?;
         let names = names.into_iter().collect();
-        let described = source.topic_configs(&names).await?.noting(&mut self.topic_gaps);
+        // `Shortfalls` finds the degraded partitions in each later response, too.
+        let described = source.topic_configs(&names).await?.noting(&mut Vec::new());
+        self.shortfalls.note_configs(&described);
 
         // `promote` reports it if the mirror's user may not read the configs of the cluster.
         let theirs = source.broker_configs().await.map(|seen| seen.noting(&mut Vec::new()));
         let theirs = theirs.unwrap_or_default();
-        self.schema_collision =
+        self.shortfalls.schema_collision =
             schemas::collision(theirs.values(), brokers.values(), (&there, &here), &names);
         let is_held = source.client().holds_deletion().await.unwrap_or(false);
         source.confirm().await?;

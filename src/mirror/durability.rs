@@ -2,10 +2,12 @@
 //!
 //! Every replica in the cluster must be a safe copy, so also those of the coordinators' topics, which
 //! hold the copied offsets. The metadata needs nothing: the quorum syncs a change before it commits.
+//!
+//! ACLs shorten the caller's list of topics without an error, so it is checked against the disks.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::named;
+use super::{named, view::View};
 use crate::admin::{
     Admin, AdminError,
     partitions::TopicPartition,
@@ -18,17 +20,27 @@ const CATCH_UP: Duration = Duration::from_secs(10);
 /// Syncs all replicas of this cluster. Returns a line for each reason why some are not safe copies.
 pub async fn sync(here: &mut Admin) -> Result<Vec<String>, AdminError> {
     let nodes = here.describe_cluster(true).await?.brokers;
+    let mut view = View::of_copy(here).await?;
+    let metadata = view.metadata();
+    // The partitions of a broker that is down are reported below.
+    let hidden = match view.hidden_topics(|_| Ok(true)).await {
+        Ok(hidden) => hidden.noting(&mut Vec::new()),
+        Err(e) => {
+            return Ok(vec![format!("it is unknown whether all topics are synced here: {e}")]);
+        }
+    };
+
     let mut names = Vec::new();
     let mut partitions = Vec::new();
-    for topic in here.metadata(None).await?.topics {
-        let name = topic.name.unwrap_or_default();
-        for p in topic.partitions {
-            names.push(TopicPartition::new(name.as_str(), p.partition_index));
+    for topic in &metadata.topics {
+        let name = topic.name.as_deref().unwrap_or_default();
+        for p in &topic.partitions {
+            names.push(TopicPartition::new(name, p.partition_index));
             partitions.push(Replicas {
                 topic_id: topic.topic_id,
                 partition: p.partition_index,
                 leader: p.leader_id,
-                brokers: p.replica_nodes,
+                brokers: p.replica_nodes.clone(),
             });
         }
     }
@@ -53,5 +65,9 @@ pub async fn sync(here: &mut Admin) -> Result<Vec<String>, AdminError> {
         let partitions: Vec<_> = partitions.iter().map(ToString::to_string).collect();
         format!("not every replica of {} is synced here: {why}", named(&partitions))
     };
-    Ok(reasons.into_iter().map(line).collect())
+    let unsynced = (!hidden.is_empty()).then(|| {
+        let topics = named(&Vec::from_iter(hidden));
+        format!("{topics} are not synced here: this user needs Describe on them")
+    });
+    Ok(reasons.into_iter().map(line).chain(unsynced).collect())
 }

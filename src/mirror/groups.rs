@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::view::{Gap, View};
+use super::{shortfalls::Shortfalls, view::View};
 use crate::{
     admin::partitions::{Offsets, found},
     admin::share_groups::{alter, starts},
@@ -11,6 +11,7 @@ use crate::{
         groups::{Committed, StableOffsets},
         partitions::{LATEST, TopicPartition},
     },
+    base::ErrorCode,
     wire::api::groups::ListedGroup,
 };
 
@@ -27,9 +28,12 @@ impl Groups {
         source: &mut View<'_>,
         here: &mut Admin,
         partitions: &BTreeSet<TopicPartition>,
-        gaps: &mut Vec<Gap>,
+        shortfalls: &mut Shortfalls,
     ) -> Result<(), AdminError> {
-        let groups = source.groups().await?.noting(gaps);
+        let groups = source.groups().await?;
+        shortfalls.group_gaps.clear();
+        shortfalls.denied_groups.clear();
+        let groups = groups.noting(&mut shortfalls.group_gaps);
         if groups.is_empty() || partitions.is_empty() {
             return Ok(());
         }
@@ -38,6 +42,10 @@ impl Groups {
             let id = &group.group_id;
             let wanted = match positions(source.client(), &group).await {
                 Ok(positions) => within(positions, &ends),
+                Err(e) if e.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
+                    shortfalls.denied_groups.push(id.clone());
+                    continue;
+                }
                 // One group must not hold up the others. `promote` reports it.
                 Err(AdminError::Refused { .. } | AdminError::Unsupported(_)) => continue,
                 Err(e) => return Err(e),

@@ -11,7 +11,7 @@
 //!   [`durability`] syncs the copy.
 //! * [`ending`]: how a copy becomes a cluster of its own. [`transactions`] ends what is open.
 //! * [`watch`]: what remains to do afterwards.
-//! * [`state`]: its state in the brokers' configs.
+//! * [`state`]: its state in the brokers' configs. [`shortfalls`] stores there what the copy lacks.
 //!
 //! # Mirroring
 //! 1. `vltava mirror create` (`tools/mirror`) writes cluster-wide broker configs (`config/mirror`):
@@ -52,6 +52,7 @@ mod reads;
 mod remote;
 mod replicas;
 pub mod schemas;
+mod shortfalls;
 pub mod source;
 pub mod state;
 mod transactions;

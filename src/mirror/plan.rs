@@ -125,6 +125,11 @@ pub fn portions(topics: Vec<NewTopic>) -> Vec<Vec<NewTopic>> {
     portions
 }
 
+/// Whether a topic of this name would be mirrored.
+pub(crate) fn is_selected(name: &str, pattern: &TopicPattern) -> Result<bool, String> {
+    Ok(!name.starts_with("__") && pattern.is_match(name)?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

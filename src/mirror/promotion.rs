@@ -80,6 +80,8 @@ impl Traffic {
 pub struct Promotion {
     /// The end offsets at the source, and since when they are the same.
     seen: Option<(Ends, Instant)>,
+    /// Whether they have changed during this attempt.
+    has_grown: bool,
     /// What the source has beyond them.
     gaps: Vec<Gap>,
     /// The differences of the last round: one that passes at once is replication lag.
@@ -166,6 +168,7 @@ impl Promotion {
     ) -> Result<Option<String>, AdminError> {
         self.gaps.clear();
         let ends = source.ends(all).await?.noting(&mut self.gaps);
+        self.has_grown |= self.seen.as_ref().is_some_and(|(before, _)| *before != ends);
         let known = self.seen.take().filter(|(before, _)| *before == ends);
         let is_new = known.is_none();
         let (ends, since) = self.seen.insert(known.unwrap_or_else(|| (ends, Instant::now())));
@@ -187,8 +190,12 @@ impl Promotion {
         }
         let quiet = options.quiet_seconds.map_or(QUIET, Duration::from_secs);
         if is_new || since.elapsed() < quiet {
+            let advice = match self.has_grown {
+                true => "stop all producers, or use --fence",
+                false => "none has arrived so far, and a slow source needs a longer --timeout",
+            };
             return Ok(Some(format!(
-                "the source must receive no records for {} s: stop all producers, or use --fence",
+                "the source must receive no records for {} s: {advice}",
                 quiet.as_secs()
             )));
         }

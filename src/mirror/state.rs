@@ -16,6 +16,8 @@ use crate::{
 pub const STOPPED: &str = "stopped: ";
 /// Starts a line of `LATE` about what a failure at the source hides.
 pub const UNSEEN: &str = "unseen: ";
+/// Starts a line of `LATE` about something that the source has, and that cannot be copied.
+pub const NOT_COPIED: &str = "not copied: ";
 
 /// The longest report, in bytes: a config value holds 32767.
 const REPORT_BYTES_MAX: usize = 30_000;

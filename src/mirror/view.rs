@@ -31,6 +31,7 @@ use crate::{
     base::ErrorCode,
     wire::api::{
         cluster::DescribeLogDirsRequest,
+        configs::DescribeConfigsResourceResult,
         groups::{ListGroupsRequest, ListedGroup},
         metadata::{MetadataRequest, MetadataResponse, MetadataResponsePartition},
     },
@@ -286,20 +287,51 @@ impl<'a> View<'a> {
         Ok(Seen { value: described, gaps })
     }
 
+    /// The degraded partitions of the topics in `min_isr`, by the metadata alone. A request to the
+    /// broker that has failed would take until its timeout.
+    pub(crate) fn degraded(&self, min_isr: &BTreeMap<String, usize>) -> Vec<Gap> {
+        let wanted = |tp: &TopicPartition, p: &MetadataResponsePartition| {
+            min_isr.get(&tp.topic).map(|wanted| (p.leader_id >= 0).then_some(*wanted))
+        };
+        failures(&self.metadata, wanted, self.side).collect()
+    }
+
     /// The configs of each broker.
     pub(crate) async fn broker_configs(&mut self) -> Result<Seen<Brokers>, AdminError> {
         let value = of_brokers(self.admin, &self.metadata).await?;
         Ok(Seen { value, gaps: self.unasked("the configs of") })
     }
 
-    /// The topics on the brokers' disks. DescribeLogDirs lists them whatever the ACLs of topics are.
-    pub(crate) async fn stored_topics(&mut self) -> Result<Seen<BTreeSet<String>>, AdminError> {
-        let mut value = BTreeSet::new();
+    /// The topics that `is_wanted` selects and that ACLs hide from Metadata. DescribeLogDirs lists
+    /// them all the same.
+    pub(crate) async fn hidden_topics(
+        &mut self,
+        is_wanted: impl Fn(&str) -> Result<bool, String>,
+    ) -> Result<Seen<BTreeSet<String>>, AdminError> {
+        let mut stored = BTreeSet::new();
         for address in addresses(&self.metadata).values() {
             let request = DescribeLogDirsRequest { topics: None };
             let dirs = self.admin.ask_node(address, &request).await?;
             AdminError::check(dirs.error_code, None)?;
-            value.extend(dirs.results.into_iter().flat_map(|dir| dir.topics).map(|t| t.name));
+            stored.extend(dirs.results.into_iter().flat_map(|dir| dir.topics).map(|t| t.name));
+        }
+        for name in self.metadata.topics.iter().filter_map(|topic| topic.name.as_ref()) {
+            stored.remove(name);
+        }
+
+        let mut unlisted = BTreeSet::new();
+        for name in &stored {
+            if is_wanted(name).map_err(AdminError::Usage)? {
+                unlisted.insert(name.as_str());
+            }
+        }
+
+        // The others were just created or deleted.
+        let mut value = BTreeSet::new();
+        if !unlisted.is_empty() {
+            let asked = self.admin.metadata(Some(&unlisted)).await?.topics.into_iter();
+            let denied = asked.filter(|t| t.error_code == ErrorCode::TopicAuthorizationFailed);
+            value.extend(denied.filter_map(|topic| topic.name));
         }
         Ok(Seen { value, gaps: self.unasked("topics that ACLs hide, on") })
     }
@@ -330,46 +362,61 @@ fn coordinator_gaps(
     COORDINATOR_TOPICS.into_iter().filter_map(gap).collect()
 }
 
+/// The `min.insync.replicas` among a topic's configs. If it is hidden, every replica counts.
+pub(crate) fn min_isr(entries: &[DescribeConfigsResourceResult]) -> usize {
+    let wanted = holders::value(entries, "min.insync.replicas");
+    wanted.and_then(|count| count.parse().ok()).unwrap_or(usize::MAX)
+}
+
+/// The partitions that can hide records. `min_isr` gives `None` for one that is of no interest, and
+/// `Some(None)` for one without a leader that responds.
+fn failures(
+    metadata: &MetadataResponse,
+    min_isr: impl Fn(&TopicPartition, &MetadataResponsePartition) -> Option<Option<usize>>,
+    side: &str,
+) -> impl Iterator<Item = Gap> {
+    let mut failures: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (tp, p) in each_partition(metadata) {
+        let why = match min_isr(&tp, p) {
+            Some(None) => "have no leader that responds",
+            Some(Some(wanted)) if p.isr_nodes.len() < wanted.min(p.replica_nodes.len()) => {
+                "are below min.insync.replicas"
+            }
+            Some(Some(_)) | None => continue,
+        };
+        failures.entry(why).or_default().push(tp.to_string());
+    }
+
+    failures.into_iter().map(move |(why, partitions)| {
+        Gap::Failure(format!(
+            "partitions {side} {why}, so their newest records are not visible: {}. Start their \
+             replicas",
+            named(&partitions)
+        ))
+    })
+}
+
 /// The partitions of the `described` topics that can hide records, and the configs that are missing.
 fn partition_gaps(
     metadata: &MetadataResponse,
     described: &BTreeMap<String, Described>,
     side: &str,
 ) -> Vec<Gap> {
-    let mut failures: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for (tp, p) in each_partition(metadata) {
-        let Some(topic) = described.get(&tp.topic) else { continue };
-        let why = match topic.by_broker.get(&p.leader_id) {
-            None => "have no leader that responds",
-            Some(entries) => {
-                let wanted = holders::value(entries, "min.insync.replicas");
-                let wanted = wanted.and_then(|count| count.parse().ok()).unwrap_or(usize::MAX);
-                if p.isr_nodes.len() >= wanted.min(p.replica_nodes.len()) {
-                    continue;
-                }
-                "are below min.insync.replicas"
-            }
-        };
-        failures.entry(why).or_default().push(tp.to_string());
-    }
+    let wanted = |tp: &TopicPartition, p: &MetadataResponsePartition| {
+        let of_leader = described.get(&tp.topic)?.by_broker.get(&p.leader_id);
+        Some(of_leader.map(|entries| min_isr(entries)))
+    };
 
     let mut missing: BTreeMap<i32, Vec<String>> = BTreeMap::new();
     for (name, topic) in described {
         topic.missing.iter().for_each(|id| missing.entry(*id).or_default().push(name.clone()));
     }
-
-    let failures = failures.into_iter().map(|(why, partitions)| {
-        Gap::Failure(format!(
-            "partitions {side} {why}, so their newest records are not visible: {}. Start their \
-             replicas",
-            named(&partitions)
-        ))
-    });
     let missing = missing.into_iter().map(|(id, topics)| {
         let topics = named(&topics);
         Gap::Unchecked(format!("topic configs on broker {id} {side}, which is down ({topics})"))
     });
-    failures.chain(missing).collect()
+
+    failures(metadata, wanted, side).chain(missing).collect()
 }
 
 #[cfg(test)]

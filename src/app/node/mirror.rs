@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 use tokio::{
     sync::watch,
     task::JoinSet,
-    time::{Instant, sleep},
+    time::{Instant, sleep, sleep_until},
 };
 
 use vltava_mirror::{
@@ -45,7 +45,11 @@ pub(super) fn start(tasks: &mut JoinSet<()>, broker: &Arc<Broker>, terms: FetchT
 
 /// Lets the clusters rest after a look that began at `begun`: one at thousands of topics is work.
 async fn rest(begun: Instant) {
-    sleep(PAUSE.max(begun.elapsed().saturating_mul(PAUSE_SHARE).min(SILENCE_MAX))).await;
+    sleep(pause_after(begun)).await;
+}
+
+fn pause_after(begun: Instant) -> Duration {
+    begun.elapsed().saturating_mul(PAUSE_SHARE).clamp(PAUSE, SILENCE_MAX)
 }
 
 /// The cluster's mirror. There is none under Apache Kafka's controllers, which let anybody with
@@ -268,11 +272,33 @@ async fn look_after(broker: Arc<Broker>) {
             Ok(notes) => notes.iter().for_each(|note| tracing::warn!("mirror: {note}")),
             Err(e) => tracing::warn!("Failed to synchronize the mirror, retrying: {e}"),
         }
-        match stage {
-            Stage::Copying => rest(looked).await,
+        match (stage, &mut care) {
+            (Stage::Copying, Some((_, Care::Copying(copier)))) => {
+                rest_watching(&broker, copier, looked).await;
+            }
+            (Stage::Copying, _) => rest(looked).await,
             // Somebody waits.
-            Stage::Promoting | Stage::Ending => sleep(PAUSE).await,
+            (Stage::Promoting | Stage::Ending, _) => sleep(PAUSE).await,
         }
+    }
+}
+
+/// As [`rest`], but it notices a source that becomes degraded, and ends for a promotion.
+async fn rest_watching(broker: &Broker, copier: &mut Copier, begun: Instant) {
+    let end = Instant::now() + pause_after(begun);
+    let mut pause = PAUSE;
+    loop {
+        sleep_until(end.min(Instant::now() + pause)).await;
+        let is_copying = mirror(broker).is_some_and(|mirror| mirror.stage == Stage::Copying);
+        if Instant::now() >= end || !is_copying || !is_first(broker) {
+            return;
+        }
+
+        let checked = Instant::now();
+        if let Err(e) = copier::check_source(copier).await {
+            tracing::debug!("Failed to check the mirror's source: {e}");
+        }
+        pause = pause_after(checked);
     }
 }
 

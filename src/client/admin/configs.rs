@@ -13,6 +13,7 @@ use crate::{
         policy::Policies,
     },
     metadata::hold,
+    wire::Request,
     wire::api::configs::{
         AlterConfigsResourceResponse, ConfigResource, DescribeConfigsRequest,
         DescribeConfigsResource, DescribeConfigsResourceResult, IncrementalAlterConfigsRequest,
@@ -66,8 +67,7 @@ impl Admin {
             include_synonyms,
             include_documentation: false,
         };
-        self.turn_to_resource(kind, name).await?;
-        let answer = self.ask(&request, |_| ErrorCode::None).await?;
+        let answer = self.ask_about(kind, name, &request, |_| ErrorCode::None).await?;
         let mut values = Vec::new();
         for result in answer.results {
             AdminError::check(result.error_code, result.error_message)?;
@@ -119,10 +119,9 @@ impl Admin {
                 config_operation: i8::from(value.is_none()),
                 value,
             };
-            self.turn_to_resource(kind, &name).await?;
             let resource = IncrementalAlterConfigsResource {
                 resource_type: kind.code(),
-                resource_name: name,
+                resource_name: name.clone(),
                 configs: changes.into_iter().map(change).collect(),
             };
             let request =
@@ -130,7 +129,7 @@ impl Admin {
             let first = |list: &[AlterConfigsResourceResponse]| {
                 list.first().map_or(ErrorCode::None, |r| r.error_code)
             };
-            let answer = self.ask(&request, |r| first(&r.responses)).await?;
+            let answer = self.ask_about(kind, &name, &request, |r| first(&r.responses)).await?;
             for r in answer.responses {
                 AdminError::check(r.error_code, r.error_message)?;
             }
@@ -153,17 +152,28 @@ impl Admin {
         Ok(names)
     }
 
-    async fn turn_to_resource(&mut self, kind: Kind, name: &str) -> Result<(), AdminError> {
-        let own = matches!(kind, Kind::Broker | Kind::BrokerLogger) && !name.is_empty();
-        if !own || self.speaks_to_controllers() {
-            return Ok(());
-        }
+    /// Only a broker itself takes requests about its own configs, so those go to no other.
+    async fn ask_about<R: Request>(
+        &mut self,
+        kind: Kind,
+        name: &str,
+        request: &R,
+        error: impl Fn(&R::Response) -> ErrorCode,
+    ) -> Result<R::Response, AdminError> {
+        let is_own = matches!(kind, Kind::Broker | Kind::BrokerLogger) && !self.controllers;
+        let Some(id) = name.parse::<i32>().ok().filter(|_| is_own) else {
+            return self.ask(request, error).await;
+        };
+
         let brokers = self.describe_cluster(false).await?.brokers;
-        if let Some(broker) = brokers.iter().find(|b| b.broker_id.to_string() == name) {
-            let (host, port) = address(broker)?;
-            self.turn_to(&host, port);
-        }
-        Ok(())
+        let Some(broker) = brokers.iter().find(|broker| broker.broker_id == id) else {
+            let message = format!("broker {id} is down or does not exist: start it, and retry");
+            return Err(AdminError::Refused {
+                code: ErrorCode::InvalidRequest,
+                message: Some(message),
+            });
+        };
+        self.persist(super::Route::Node(&address(broker)?), request, error).await
     }
 }
 

@@ -396,7 +396,9 @@ impl Admin {
         match (route, &self.open, self.next_node()) {
             (Route::Node((host, port)), ..) => format!("{host}:{port}"),
             (_, None, (host, port)) => format!("{host}:{port}"),
-            (_, Some(_), _) => "a response".to_owned(),
+            (_, Some(Connection { address: (host, port), .. }), _) => {
+                format!("a response from {host}:{port}")
+            }
         }
     }
 

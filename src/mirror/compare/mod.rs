@@ -99,7 +99,8 @@ pub(super) async fn compare(
     let has_authorizer = acls.err().and_then(|e| e.code()) != Some(ErrorCode::SecurityDisabled);
     let mut hidden = BTreeSet::new();
     if has_authorizer {
-        let found = topics::hidden(source, pattern, &mut gaps).await;
+        let found = source.hidden_topics(|name| plan::is_selected(name, pattern)).await;
+        let found = found.map(|hidden| hidden.noting(&mut gaps));
         hidden = out.checked("topics that ACLs hide", found)?.unwrap_or_default();
     }
 

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
-use vltava_client::pattern::TopicPattern;
 
 use super::{
     Comparison, Effort,
@@ -21,31 +20,8 @@ use crate::{
     promotion::WAITING,
     replicas::factor,
     state,
-    view::{Gap, View},
     wire::api::metadata::{MetadataResponse, MetadataResponseTopic},
 };
-
-/// The topics that match `pattern` and that the source's ACLs hide from Metadata.
-pub(super) async fn hidden(
-    source: &mut View<'_>,
-    pattern: &TopicPattern,
-    gaps: &mut Vec<Gap>,
-) -> Result<BTreeSet<String>, AdminError> {
-    let there = source.metadata();
-    let mut stored = source.stored_topics().await?.noting(gaps);
-    there.topics.iter().filter_map(|t| t.name.as_ref()).for_each(|name| _ = stored.remove(name));
-    let unlisted = stored.iter().map(String::as_str).filter(|name| !name.starts_with("__"));
-    let unlisted = pattern.select(unlisted).map_err(AdminError::Usage)?;
-    if unlisted.is_empty() {
-        return Ok(unlisted);
-    }
-    // The others were just created or deleted.
-    let asked =
-        source.client().metadata(Some(&unlisted.iter().map(String::as_str).collect())).await?;
-    let denied = asked.topics.into_iter();
-    let denied = denied.filter(|topic| topic.error_code == ErrorCode::TopicAuthorizationFailed);
-    Ok(denied.filter_map(|topic| topic.name).collect())
-}
 
 fn by_name(cluster: &MetadataResponse) -> BTreeMap<&String, &MetadataResponseTopic> {
     cluster.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?, topic))).collect()

@@ -96,6 +96,7 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
     let hold = client.holds_deletion().await;
     let hold = hold.map(|is_on| is_on.then(|| Finding::new(hold::NOTICE, hold::FIX)));
     Check { subject: "the deletion hold", needs }.record(hold, out);
+    Check { subject: "the mirror", needs }.record(super::mirror::examine(client).await, out);
 
     let needs = "DescribeConfigs on the cluster and on the topics";
     let policies = Box::pin(super::policies::examine(client)).await;

@@ -6,6 +6,7 @@ mod bundle;
 mod cluster;
 mod listeners;
 mod log_ends;
+mod mirror;
 mod node;
 mod outcome;
 mod policies;

@@ -89,7 +89,7 @@ struct Create {
     #[arg(long, value_name = "REGEX", default_value = "")]
     topics: String,
     /// Do not add the schema registry's topic to --topics.
-    #[arg(long)]
+    #[arg(long, requires = "topics")]
     without_schemas: bool,
 }
 
@@ -151,8 +151,8 @@ fn carry_out(action: &Action) -> Result<String, AdminError> {
                 // Its own connections: the question may be abandoned halfway.
                 let loss = status::loss(&mut servers.admin(None)?).await;
                 set_stage(&mut here, Stage::Ending, None).await?;
-                note(&loss);
-                let report = await_end(&mut here, None).await?;
+                note(&loss.notice);
+                let report = loss.differences + &await_end(&mut here, None).await?;
                 verdict::conclude(&mut here, report, Switch::Failover).await
             }
             Action::Delete(a) => delete(&mut here, a.execute).await,
@@ -292,7 +292,11 @@ async fn promote(here: &mut Admin, a: &Promote) -> Result<String, AdminError> {
         set_stage(here, Stage::Promoting, Some(options)).await?;
         await_end(here, Some(timeout)).await
     };
-    let done = done.await;
+    let mut signals = Timeout::new(Duration::MAX)?;
+    let done = tokio::select! {
+        done = done => done,
+        error = signals.abandoned() => Err(error),
+    };
     // Without a response from this cluster the promotion may still happen, so the fence stays.
     if let (Err(AdminError::Usage(_) | AdminError::Refused { .. }), Some(fence)) =
         (&done, &mut fence)

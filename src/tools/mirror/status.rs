@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    task::{Context, Waker},
+    task::{Context, Poll, Waker},
     time::Duration,
 };
 
@@ -15,7 +15,7 @@ use vltava_mirror::{
     copier::{copies, partitions, topic_values},
     freshness::{STALE_NOTICE, is_marked_stale},
     promotion::{DIFFERS, WAITING},
-    state::{STOPPED, UNSEEN, answered, change, settings},
+    state::{NOT_COPIED, STOPPED, UNSEEN, answered, change, settings},
 };
 
 use crate::{
@@ -28,11 +28,18 @@ use crate::{
     new_offsets::Offsets,
     output::{note, print},
     table::{Cell, Table, Width},
-    wire::api::{cluster::DescribeLogDirsRequest, metadata::MetadataResponse},
+    wire::{
+        api::{cluster::DescribeLogDirsRequest, metadata::MetadataResponse},
+        frame::ApiKey,
+    },
 };
 
 /// From one look to the next.
 const PAUSE: Duration = Duration::from_millis(500);
+/// How long the brokers here may take to say why a promotion waits.
+const REASON_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long an interrupted command tries to withdraw its request.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn lines(report: Option<&String>) -> String {
     report.into_iter().flat_map(|text| text.lines()).map(|line| format!("{line}\n")).collect()
@@ -177,6 +184,19 @@ impl Timeout {
         })
     }
 
+    /// Returns some time after a signal, if the cluster has kept the command waiting even so.
+    pub(super) async fn abandoned(&mut self) -> AdminError {
+        let signalled = |context: &mut Context<'_>| {
+            let has_come = self.signals.iter_mut().any(|s| s.poll_recv(context).is_ready());
+            if has_come { Poll::Ready(()) } else { Poll::Pending }
+        };
+        std::future::poll_fn(signalled).await;
+        tokio::time::sleep(WITHDRAWAL_TIMEOUT).await;
+
+        let last = "interrupted, and the promotion could not be withdrawn".to_owned();
+        AdminError::NoNode { call: ApiKey::IncrementalAlterConfigs, last }
+    }
+
     fn is_over(&mut self, waited: Duration) -> bool {
         let mut context = Context::from_waker(Waker::noop());
         if self.signals.iter_mut().any(|signal| signal.poll_recv(&mut context).is_ready()) {
@@ -186,11 +206,22 @@ impl Timeout {
     }
 }
 
+/// What a failover gives up.
+pub(super) struct Loss {
+    /// For the operator to read before it ends.
+    pub(super) notice: String,
+    /// The lines for its report: what the copy lacked while the source was well.
+    pub(super) differences: String,
+}
+
 /// What a failover is about to give up, as far as the brokers tell it at once.
-pub(super) async fn loss(here: &mut Admin) -> String {
+pub(super) async fn loss(here: &mut Admin) -> Loss {
     let late = settings(here).await.ok().and_then(|mut set| set.remove(LATE)).unwrap_or_default();
-    let (doubts, left_out): (Vec<_>, Vec<_>) =
+    let (doubts, lacking): (Vec<_>, Vec<_>) =
         late.lines().partition(|line| line.starts_with(STOPPED) || line.starts_with(UNSEEN));
+    let differences = lacking.iter().map(|line| format!("{DIFFERS}{line}\n")).collect();
+    let (not_copied, left_out): (Vec<_>, Vec<_>) =
+        lacking.into_iter().partition(|line| line.starts_with(NOT_COPIED));
 
     let asked = async {
         let known = here.metadata(None).await?;
@@ -198,7 +229,7 @@ pub(super) async fn loss(here: &mut Admin) -> String {
     };
     let behind = tokio::time::timeout(PAUSE * 2, asked).await.ok().and_then(Result::ok);
     // Before the first topic is created here, nothing is known.
-    let behind = behind.filter(|all| !all.is_empty() && doubts.is_empty());
+    let behind = behind.filter(|all| !all.is_empty() && doubts.is_empty() && not_copied.is_empty());
     let records = match behind.and_then(|all| all.into_values().sum::<Option<i64>>()) {
         _ if !left_out.is_empty() => format!(
             "whole topics are missing here ({}), and perhaps records of others",
@@ -209,14 +240,15 @@ pub(super) async fn loss(here: &mut Admin) -> String {
     };
 
     let doubts: String = doubts.iter().map(|line| format!("{line}\n")).collect();
-    format!(
+    let notice = format!(
         "{doubts}{records}. Groups resume from the offsets last copied; a group that was not \
          copied yet has none. \
          Records were not compared: a source that went back to older disks can have \
          other records at the same offsets, and one that compacted under a temporary config while \
          the mirror was stopped has deleted keys that the copy keeps. \
          Schema validation is not copied: set it again on the topics that had it"
-    )
+    );
+    Loss { notice, differences }
 }
 
 /// Waits until clients may write, and returns the brokers' report. If `timeout` ends first, the copy goes on as before.
@@ -227,6 +259,7 @@ pub(super) async fn await_end(
     let (begun, mut told) = (Instant::now(), String::new());
     let mut ends = Offsets::new();
     let mut has_seen = false;
+    let mut inspector = here.manager().silent();
     loop {
         let set = settings(here).await?;
         let report = set.get(REPORT);
@@ -253,7 +286,7 @@ pub(super) async fn await_end(
                 "the clusters differ: resolve each difference, or add --accept-differences"
                     .to_owned()
             }
-            _ => reason(here, &mut ends).await?.unwrap_or_else(|| {
+            _ => timely_reason(&mut inspector, &mut ends).await?.unwrap_or_else(|| {
                 let waiting = report.and_then(|report| report.strip_prefix(WAITING));
                 waiting.unwrap_or("waiting for the mirror to catch up").to_owned()
             }),
@@ -279,6 +312,15 @@ pub(super) async fn await_end(
         }
         tokio::time::sleep(PAUSE).await;
     }
+}
+
+/// As [`reason`], which asks every broker: a frozen one must not hold up the timeout.
+async fn timely_reason(here: &mut Admin, ends: &mut Offsets) -> Result<Option<String>, AdminError> {
+    tokio::time::timeout(REASON_TIMEOUT, reason(here, ends)).await.unwrap_or_else(|_| {
+        // Its connection may still owe a response.
+        *here = here.manager().silent();
+        Ok(Some("a broker of this cluster does not respond in time: see vltava doctor".to_owned()))
+    })
 }
 
 /// Why a mirror does not end yet, and what to do about it. `ends`: where logs ended at the last look.

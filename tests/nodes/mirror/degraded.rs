@@ -84,6 +84,8 @@ fn records_above_the_high_watermark_of_the_source_are_a_difference() {
     eventually("status doubts BEHIND", || {
         done(copy, "mirror status").contains("unseen: partitions at the source are below")
     });
+    let (examined, _) = run(copy, "doctor");
+    assert!(examined.contains("is incomplete: unseen: partitions at the source"), "{examined}");
 
     clusters.node_mut(2).restart();
     let copy = clusters.node(3);

@@ -204,6 +204,25 @@ fn schema_ids_keep_their_meaning_after_a_mirror_of_selected_topics() {
 }
 
 #[test]
+fn schema_ids_are_not_given_again_after_a_failover_without_the_registrys_topic() {
+    let clusters = clusters(1, 1, "vltava.registry.listener=127.0.0.1:HTTP\n");
+    let [source, copy] = [1, 2].map(|id| clusters.node(id));
+    source.create("orders", 1);
+    register(source, "order");
+    done(
+        copy,
+        &format!("mirror create --topics orders --without-schemas --source {}", source.address()),
+    );
+    let cause = "topic _schemas is not mirrored";
+    eventually("status names it", || done(copy, "mirror status").contains(cause));
+
+    assert_line(&run(copy, "mirror failover").0, "differs: ", cause);
+    register(copy, "user");
+    let (_, first) = copy.get("/subjects/user/versions/1", "application/json").unwrap();
+    assert!(first.contains(r#""id":1000001"#), "{first}");
+}
+
+#[test]
 fn the_way_back_of_the_manual_saves_the_records_that_were_never_mirrored() {
     let mut clusters = clusters(1, 1, "");
     let [old, new] = [1, 2].map(|id| clusters.node(id));

@@ -150,6 +150,14 @@ fn what_the_source_filters_is_reported() {
     let told = refused(copy, "promote --quiet 1");
     assert_line(&told, "differs: ", "topic secret is not mirrored");
     assert_line(&told, "not compared: ", "delegation tokens");
+
+    // A failover cannot ask the source, so the mirror must have found it out before.
+    let hidden = "not copied: topics secret";
+    eventually("status names it", || done(copy, "mirror status").contains(hidden));
+    assert!(run(copy, "doctor").0.contains(hidden));
+    let (told, _) = run(copy, "mirror failover");
+    assert_line(&told, "differs: ", hidden);
+    assert!(!told.contains("Done"), "{told}");
 }
 
 #[test]
