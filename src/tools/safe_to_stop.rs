@@ -9,6 +9,7 @@ use std::{
 };
 
 use clap::Parser;
+use tokio::time::{Instant, sleep};
 
 use super::{
     admin::{
@@ -24,9 +25,9 @@ use crate::wire::api::{
     cluster::DescribeLogDirsRequest, metadata::DescribeClusterBroker, quorum::QuorumPartition,
 };
 
-/// A voter that has not asked the leader for so long, in milliseconds, is not counted on. Voters ask
-/// several times a second.
-const SILENCE_MAX_MS: i64 = 5_000;
+/// Voters have so long to be heard from, which happens several times a second.
+const VOTER_TIMEOUT: Duration = Duration::from_secs(3);
+const VOTER_POLL: Duration = Duration::from_millis(100);
 /// Followers have so long to fetch what their leader had when it was asked.
 const CATCH_UP: Duration = Duration::from_secs(2);
 /// Most partitions that are named.
@@ -142,7 +143,7 @@ fn harm(a: &Arguments) -> Result<Vec<Impact>, AdminError> {
                 format!("node {} does not exist: the cluster has {}", a.node, ids.join(", "));
             return Err(AdminError::Usage(text));
         }
-        let mut out: Vec<_> = without_majority(&quorum, a.node).into_iter().collect();
+        let mut out = Vec::from_iter(confirm_majority(&mut admin, &quorum, a.node).await?);
         let topics = topics::matching(&mut admin, None, false).await?;
         let names: Vec<String> = topics.keys().cloned().collect();
         let min_isr = if names.is_empty() {
@@ -254,18 +255,42 @@ fn lost(p: &Partition, node: i32) -> Option<Impact> {
     })
 }
 
-/// Whether the voters that are well would be no majority without `node`.
-fn without_majority(quorum: &QuorumPartition, node: i32) -> Option<Impact> {
+/// Waits until a majority without `node` has been heard from after `first` was described. One that
+/// was heard just before may have stopped since, as in a rolling restart.
+async fn confirm_majority(
+    admin: &mut Admin,
+    first: &QuorumPartition,
+    node: i32,
+) -> Result<Option<Impact>, AdminError> {
+    let deadline = Instant::now() + VOTER_TIMEOUT;
+    let mut asked = (first.leader_id, leader_time(first));
+    let mut impact = without_majority(first, node, asked.1);
+
+    while impact.as_ref().is_some_and(|i| i.kind == Kind::Avoidable) && Instant::now() < deadline {
+        sleep(VOTER_POLL).await;
+        let (now, _) = quorum::describe(admin).await?;
+        // Each leader has its own clock.
+        if now.leader_id != asked.0 {
+            asked = (now.leader_id, leader_time(&now));
+        }
+        impact = without_majority(&now, node, asked.1);
+    }
+    Ok(impact)
+}
+
+fn leader_time(quorum: &QuorumPartition) -> i64 {
+    let leader = quorum.current_voters.iter().find(|v| v.replica_id == quorum.leader_id);
+    leader.map_or(i64::MAX, |leader| leader.last_fetch_timestamp)
+}
+
+/// Whether the voters that were heard from since `since_ms` would be no majority without `node`.
+fn without_majority(quorum: &QuorumPartition, node: i32, since_ms: i64) -> Option<Impact> {
     let voters = &quorum.current_voters;
     if voters.iter().all(|v| v.replica_id != node) {
         return None;
     }
-    let leader = voters.iter().find(|v| v.replica_id == quorum.leader_id);
-    let now = leader.map_or(0, |leader| leader.last_fetch_timestamp);
-    let well = voters.iter().filter(|v| {
-        let is_silent = now.saturating_sub(v.last_fetch_timestamp) > SILENCE_MAX_MS;
-        v.replica_id != node && !is_silent
-    });
+
+    let well = voters.iter().filter(|v| v.replica_id != node && v.last_fetch_timestamp >= since_ms);
     let (well, needed) = (well.count(), voters.len() / 2 + 1);
     (well < needed).then(|| Impact {
         text: format!(
@@ -322,14 +347,17 @@ mod tests {
                 .collect(),
             ..Default::default()
         };
+        let without =
+            |fetched: &[(i32, i64)], node| without_majority(&quorum(fetched), node, 99_800);
         let well = [(1, 100_000), (2, 99_900), (3, 99_800)];
-        assert_eq!(without_majority(&quorum(&well), 1), None);
-        assert_eq!(without_majority(&quorum(&well), 9), None);
-        let one_is_gone = [(1, 100_000), (2, 99_900), (3, 60_000)];
-        let impact = without_majority(&quorum(&one_is_gone), 2).unwrap();
+        assert_eq!(without(&well, 1), None);
+        assert_eq!(without(&well, 9), None);
+
+        let one_has_just_stopped = [(1, 100_000), (2, 99_900), (3, 99_799)];
+        let impact = without(&one_has_just_stopped, 2).unwrap();
         assert!(impact.text.contains("1 of 3") && impact.kind == Kind::Avoidable);
-        assert_eq!(without_majority(&quorum(&one_is_gone), 3), None);
-        assert_eq!(without_majority(&quorum(&well[..1]), 1).unwrap().kind, Kind::Unavoidable);
-        assert_eq!(without_majority(&quorum(&well[..2]), 1).unwrap().kind, Kind::Unavoidable);
+        assert_eq!(without(&one_has_just_stopped, 3), None);
+        assert_eq!(without(&well[..1], 1).unwrap().kind, Kind::Unavoidable);
+        assert_eq!(without(&well[..2], 1).unwrap().kind, Kind::Unavoidable);
     }
 }

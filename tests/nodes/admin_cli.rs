@@ -230,8 +230,8 @@ fn a_controller_is_added_and_removed() {
     assert!(refusal.contains("Controller ID 2 is not currently registered"), "{refusal}");
 }
 
-#[test]
-fn the_removal_of_the_active_controller_succeeds_through_a_broker() {
+/// A dynamic quorum of three controllers, and the broker 4.
+fn three_voters_and_a_broker() -> Cluster {
     let roles = [Roles::Controller, Roles::Controller, Roles::Controller, Roles::Broker];
     let mut cluster = Cluster::unformatted(&roles);
     let all: Vec<_> = cluster.nodes[..3].iter().map(|node| node.controller_address()).collect();
@@ -245,16 +245,44 @@ fn the_removal_of_the_active_controller_succeeds_through_a_broker() {
         node.format(CLUSTER_ID, &[how]);
         node.restart();
     }
-    let servers = cluster.nodes[3].address();
-    let by = ["--bootstrap-server", &servers];
-    let with = |status: &str| Vec::from_iter(members(by).into_iter().filter(|m| m[2] == status));
-    eventually("three voters", || with("Follower").len() == 2);
+    eventually("three voters", || with_status(&cluster, "Follower").len() == 2);
+    cluster
+}
+
+fn with_status(cluster: &Cluster, status: &str) -> Vec<[String; 3]> {
+    let members = members(["--bootstrap-server", &cluster.nodes[3].address()]);
+    members.into_iter().filter(|member| member[2] == status).collect()
+}
+
+#[test]
+fn the_removal_of_the_active_controller_succeeds_through_a_broker() {
+    let cluster = three_voters_and_a_broker();
+    let by = ["--bootstrap-server", &cluster.nodes[3].address()];
     for _ in 0..2 {
-        eventually("a leader", || with("Leader").len() == 1);
-        let [id, directory, _] = &with("Leader")[0];
+        eventually("a leader", || with_status(&cluster, "Leader").len() == 1);
+        let [id, directory, _] = &with_status(&cluster, "Leader")[0];
         let remove = ["remove-controller", "-i", id, "-d", directory];
         run("kafka-metadata-quorum.sh", &[&by[..], &remove].concat());
     }
+}
+
+#[test]
+fn a_voter_that_has_just_died_does_not_count_for_a_removal_or_a_stop() {
+    let mut cluster = three_voters_and_a_broker();
+    let servers = cluster.nodes[3].address();
+    let by = ["--bootstrap-server", &servers];
+    let followers = with_status(&cluster, "Follower");
+    let [id, directory, _] = &followers[0];
+    cluster.node_mut(followers[1][0].parse().unwrap()).kill();
+
+    let asked = crate::healing::vltava(&format!("safe-to-stop {id} --bootstrap-server {servers}"));
+    assert!(asked.is_err(), "{asked:?}");
+    let remove = ["remove-controller", "-i", id, "-d", directory];
+    let told = refused("kafka-metadata-quorum.sh", &[&by[..], &remove].concat());
+    assert!(told.contains("the quorum would have no majority"), "{told}");
+
+    assert_eq!(with_status(&cluster, "Follower").len(), 2);
+    cluster.nodes[3].create("the-quorum-still-commits", 1);
 }
 
 #[test]

@@ -35,6 +35,8 @@ use crate::base::{NodeId, Uuid};
 const CAUGHT_UP_LAG: u64 = 8;
 /// A learner is looked at so often while it catches up.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// Many heartbeat intervals. Other changes wait meanwhile.
+const CONFIRMATION_MAX: Duration = Duration::from_secs(3);
 
 type Change = ChangeMembers<NodeId, Peer>;
 
@@ -196,7 +198,50 @@ impl VoterChanges {
             // Kafka's word for it (`RemoveVoterHandler`): no set of voters is without this one.
             return Err(VoterChangeError::OnlyVoter(key));
         }
+
+        let staying = members.voter_ids().filter(|id| *id != key.id).collect();
+        self.confirm_majority(key, staying, deadline.min(Instant::now() + CONFIRMATION_MAX))
+            .await?;
         self.commit(Change::RemoveVoters([key.id].into()), deadline).await
+    }
+
+    /// Waits until a majority of `staying` has answered a request that was sent after this call. The
+    /// removal takes effect when it is appended, so without that majority it could be neither
+    /// committed nor undone, and a voter that has just died still looks as if it were up.
+    async fn confirm_majority(
+        &self,
+        leaving: VoterKey,
+        staying: Vec<NodeId>,
+        deadline: Instant,
+    ) -> Result<(), VoterChangeError> {
+        let asked = <openraft::TokioInstant as openraft::Instant>::now();
+        let metrics = self.raft.metrics();
+
+        loop {
+            let silent: Vec<_> = {
+                let now = metrics.borrow_watched();
+                let Some(heard) = &now.heartbeat else {
+                    return Err(VoterChangeError::NotLeader { hint: now.current_leader });
+                };
+                let has_answered = |id: &NodeId| {
+                    let sent = heard.get(id).copied().flatten();
+                    *id == now.id || sent.is_some_and(|sent| *sent > asked)
+                };
+                staying.iter().filter(|id| !has_answered(id)).map(ToString::to_string).collect()
+            };
+            if silent.len() * 2 < staying.len() {
+                return Ok(());
+            }
+
+            if Instant::now() >= deadline {
+                return Err(VoterChangeError::TimedOut(format!(
+                    "without {leaving} the quorum would have no majority, as controllers {} do not \
+                     respond: start them, or remove them first",
+                    silent.join(", ")
+                )));
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
     }
 
     /// Records where `key`, a voter, listens.
