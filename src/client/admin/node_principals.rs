@@ -7,6 +7,9 @@
 //!   ClusterAction, so whoever has that by an ACL is then spared too.
 //! - The SCRAM user of a node that is down, older, Apache Kafka's or only a controller. No existing
 //!   password is then known to be safe to change.
+//!
+//! An ALLOW can take something too. With `allow.everyone.if.no.acl.found`, nodes that are no super
+//! users have ClusterAction only until the cluster gets its first ACL.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,6 +37,7 @@ use crate::{
 
 const RESPONSE_WITHIN: Duration = Duration::from_secs(5);
 const SUPER_USERS: &str = "super.users";
+const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 const MECHANISMS: [&str; 2] =
     ["sasl.mechanism.inter.broker.protocol", "sasl.mechanism.controller.protocol"];
 /// They stand for clients too, so only their ClusterAction is the nodes'.
@@ -56,6 +60,7 @@ struct Report {
     logins: Vec<NodeLogin>,
     /// `None` if they are hidden, as by Apache Kafka.
     super_users: Option<String>,
+    allows_everyone: bool,
 }
 
 /// What is known of the nodes' principals.
@@ -72,10 +77,17 @@ pub struct NodePrincipals {
     hidden_super_users: Option<String>,
     /// The users with ClusterAction; read only if `unnamed` is set.
     cluster_actors: Vec<String>,
+    /// While the cluster has no ACL and so is open to everyone: the named users of the nodes that
+    /// rely on that.
+    unprivileged: Option<BTreeSet<String>>,
+}
+
+fn is_cluster(resource: &Resource) -> bool {
+    resource.kind == ResourceKind::Cluster.code()
 }
 
 fn governs_cluster_action(resource: &Resource, entry: &Entry) -> bool {
-    resource.kind == ResourceKind::Cluster.code()
+    is_cluster(resource)
         && [Operation::ClusterAction.code(), Operation::All.code()].contains(&entry.operation)
 }
 
@@ -105,7 +117,8 @@ async fn ask_broker(admin: &Admin, broker: &DescribeClusterBroker) -> Result<Rep
         let is_scram = is_denied || MECHANISMS.iter().any(|key| value(key).starts_with("SCRAM"));
         logins.push(NodeLogin { user: String::new(), is_scram });
     }
-    Ok(Report { logins, super_users: (!is_hidden).then(|| value(SUPER_USERS)) })
+    let allows_everyone = value(ALLOW_EVERYONE).trim().eq_ignore_ascii_case("true");
+    Ok(Report { logins, super_users: (!is_hidden).then(|| value(SUPER_USERS)), allows_everyone })
 }
 
 impl NodePrincipals {
@@ -134,15 +147,57 @@ impl NodePrincipals {
             found.users.extend(stated.iter().map(|user| (user.clone(), reason.to_owned())));
         }
 
+        let allows_everyone = reports.values().flatten().any(|report| report.allows_everyone);
+        if found.unnamed.is_none() && !allows_everyone {
+            return Ok(found);
+        }
+        let mut rules = Rules::new();
+        match acls::describe(&mut admin, None, &mut rules).await {
+            Err(e) if e.code() == Some(ErrorCode::SecurityDisabled) => return Ok(found),
+            done => done?,
+        }
+
         if found.unnamed.is_some() {
-            let mut rules = Rules::new();
-            match acls::describe(&mut admin, None, &mut rules).await {
-                Err(e) if e.code() == Some(ErrorCode::SecurityDisabled) => {}
-                done => done?,
-            }
             found.add_cluster_actors(&rules);
         }
+        if allows_everyone && !rules.keys().any(is_cluster) {
+            let logins = reports.values().flatten().flat_map(|report| &report.logins);
+            let users = logins.map(|login| &login.user).chain(found.users.keys());
+            let users = users.filter(|user| !user.is_empty() && !found.super_users.contains(*user));
+            found.unprivileged = Some(users.cloned().collect());
+        }
         Ok(found)
+    }
+
+    /// Takes note of all `changes` that are to be made in one request.
+    pub fn note_planned<'a>(&mut self, changes: impl IntoIterator<Item = &'a Change>) {
+        for change in changes {
+            let Change::AddAcl(resource, entry) = change else { continue };
+            let grants = entry.permission == Permission::Allow.code()
+                && entry.host == "*"
+                && governs_cluster_action(resource, entry);
+
+            match entry.principal.strip_prefix("User:").filter(|_| grants) {
+                Some("*") => self.unprivileged = None,
+                Some(user) => _ = self.unprivileged.as_mut().map(|users| users.remove(user)),
+                None => {}
+            }
+        }
+    }
+
+    /// Why the cluster must not get its first ACL.
+    fn lockout(&self) -> Option<Objection> {
+        let cause = format!("the first ACL on the cluster ends {ALLOW_EVERYONE} for it");
+        let fix = format!("needs an ACL for ClusterAction with it, or a place in {SUPER_USERS}");
+        match (self.unprivileged.as_ref()?.first(), &self.unnamed) {
+            (Some(user), _) => {
+                Some(Objection::Spared(format!("{cause}, and the nodes' user {user} {fix}")))
+            }
+            (None, Some(why)) => {
+                Some(Objection::Unknown(format!("{cause}, the nodes' user {fix}, and {why}")))
+            }
+            (None, None) => None,
+        }
     }
 
     fn of(reports: &BTreeMap<i32, Result<Report, String>>) -> Self {
@@ -205,7 +260,9 @@ impl NodePrincipals {
     pub fn could_concern(change: &Change) -> bool {
         match change {
             Change::Password { .. } | Change::RemoveAcl(..) => true,
-            Change::AddAcl(_, entry) => entry.permission == Permission::Deny.code(),
+            Change::AddAcl(resource, entry) => {
+                entry.permission == Permission::Deny.code() || is_cluster(resource)
+            }
             Change::Quotas { entity, .. } => entity.get("user").is_some_and(Option::is_some),
             Change::CreateTopic { .. }
             | Change::AddPartitions { .. }
@@ -239,6 +296,10 @@ impl NodePrincipals {
                 let why = self.unnamed_scram.as_ref().or(hidden)?;
                 Some(Objection::Unknown(format!("{user} may be a user of the nodes: {why}")))
             }),
+            Change::AddAcl(resource, _) if is_cluster(resource) && self.lockout().is_some() => {
+                self.lockout()
+            }
+            Change::AddAcl(_, entry) if entry.permission == Permission::Allow.code() => None,
             Change::AddAcl(resource, entry) | Change::RemoveAcl(resource, entry) => {
                 let user = entry.principal.strip_prefix("User:")?;
                 let needed = || {
@@ -267,7 +328,7 @@ mod tests {
 
     fn report(user: &str, is_scram: bool) -> Result<Report, String> {
         let logins = vec![NodeLogin { user: user.into(), is_scram }];
-        Ok(Report { logins, super_users: Some("User:root; User:CN=a".into()) })
+        Ok(Report { logins, super_users: Some("User:root; User:CN=a".into()), ..Report::default() })
     }
 
     fn verdict(nodes: &NodePrincipals, change: &Change) -> &'static str {
@@ -298,6 +359,31 @@ mod tests {
             });
             assert_eq!(found, expected, "{nodes:?}");
         }
+    }
+
+    #[test]
+    fn the_first_acl_on_an_open_cluster_must_keep_cluster_action_for_the_nodes() {
+        let allow = |user: &str, operation: Operation| {
+            let kind = ResourceKind::Cluster.code();
+            let entry = Entry {
+                principal: format!("User:{user}"),
+                host: "*".into(),
+                operation: operation.code(),
+                permission: Permission::Allow.code(),
+            };
+            Change::AddAcl(Resource { kind, name: "kafka-cluster".into(), pattern: 3 }, entry)
+        };
+        let monitor = allow("monitor", Operation::Describe);
+        let mut nodes = NodePrincipals::of(&[(1, report("node", false))].into());
+        assert_eq!(verdict(&nodes, &monitor), "free");
+
+        nodes.unprivileged = Some(["node".to_owned()].into());
+        nodes.note_planned([&monitor, &allow("node", Operation::Describe)]);
+        assert_eq!(verdict(&nodes, &monitor), "spared");
+
+        let grant = allow("node", Operation::ClusterAction);
+        nodes.note_planned([&grant]);
+        assert_eq!([&monitor, &grant].map(|change| verdict(&nodes, change)), ["free"; 2]);
     }
 
     #[test]

@@ -157,7 +157,8 @@ async fn spare_nodes(call: &Call<'_>, needs: Operation, change: &Change) -> Resu
         return Ok(());
     }
     call.viewer.require(needs, ResourceKind::Cluster, CLUSTER)?;
-    let nodes = NodePrincipals::find(&mut call.node.admin()?, None).await?;
+    let mut nodes = NodePrincipals::find(&mut call.node.admin()?, None).await?;
+    nodes.note_planned([change]);
     match nodes.objection(change) {
         None => Ok(()),
         Some(Objection::Spared(why) | Objection::Suspected(why) | Objection::Unknown(why)) => {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use maud::html;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use vltava_registry::{
@@ -68,7 +69,7 @@ pub(super) const ACTIONS: &[Action] = &[
         fields: &[SUBJECT, optional("version", "Version", Line("all"))],
         danger: Some("Producers can no longer look them up. Records stay readable."),
         binding: Binding::None,
-        has_preview: false,
+        has_preview: true,
         command: |q| {
             format!("vltava schemas delete {}{}", q.word("subject"), q.option("", "version"))
         },
@@ -180,11 +181,33 @@ async fn configure(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
 
 async fn delete(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     let (subject, version) = (call.input.get("subject"), call.input.number::<i32>("version")?);
-    let path = format!(
-        "/subjects/{}{}",
-        escape(subject),
-        version.map(|n| format!("/versions/{n}")).unwrap_or_default()
-    );
+    let of_subject = format!("/subjects/{}", escape(subject));
+    let mut numbers: Vec<i32> =
+        call.registry("GET", format!("{of_subject}/versions"), String::new()).await?;
+    numbers.retain(|number| version.is_none_or(|wanted| wanted == *number));
+
+    // With its id, a version is not mistaken for a later one with its number.
+    let Some(&newest) = numbers.last() else {
+        return Err(AdminError::Usage(format!("{subject} has no such version.")));
+    };
+    let found =
+        json!([numbers, call.version(subject, newest).await.ok().map(|v| v.id)]).to_string();
+    match call.plan {
+        None => {
+            let shown =
+                html! { p { "This deletes version(s) " (json!(numbers)) " of " (subject) "." } };
+            return Ok(Outcome::Preview(shown, found));
+        }
+        Some(plan) if plan != found => {
+            return Err(AdminError::Usage(format!(
+                "Nothing was changed: the versions of {subject} have changed since the preview. \
+                 Preview it again."
+            )));
+        }
+        Some(_) => {}
+    }
+
+    let path = of_subject + &version.map(|n| format!("/versions/{n}")).unwrap_or_default();
     let gone: Value = call.registry("DELETE", path, String::new()).await?;
     Ok(Outcome::Done(
         format!("Soft-deleted version(s) {gone} of {subject}."),

@@ -21,7 +21,7 @@ const HELM: &str = "a Helm chart must be rendered: use helm template DIR | vltav
 
 /// Endings of documentation, pictures, schemas, scripts and clients' settings.
 const INERT_EXTENSIONS: &str =
-    "md txt rst adoc pdf png jpg jpeg gif svg avsc avdl proto sh bat ps1 properties";
+    "md rst adoc pdf png jpg jpeg gif svg avsc avdl proto sh bat ps1 properties";
 const INERT_NAMES: &str = "readme license notice changelog owners codeowners makefile dockerfile";
 /// By convention they say that a directory is empty on purpose.
 const PLACEHOLDERS: [&str; 2] = [".gitkeep", ".keep"];
@@ -47,6 +47,8 @@ enum Format {
     Resources,
     /// Resources or a schema.
     Json,
+    /// Notes, or resources that an editor or a download has renamed.
+    Text,
     Inert,
     Unknown,
 }
@@ -60,6 +62,7 @@ fn format_of_name(name: &str) -> Format {
     match name.to_lowercase().rsplit_once('.') {
         Some((_, "yaml" | "yml")) => Format::Resources,
         Some((_, "json")) => Format::Json,
+        Some((_, "txt")) => Format::Text,
         Some((_, extension)) if is_in(INERT_EXTENSIONS, extension) => Format::Inert,
         None if is_in(INERT_NAMES, &name.to_lowercase()) => Format::Inert,
         _ => Format::Unknown,
@@ -119,6 +122,13 @@ impl Scan {
                 self.skip(path, "this type of file is not read, and may be a template");
                 Ok(())
             }
+            Format::Text => {
+                let text = read_text(path, FILE_BYTES_MAX).unwrap_or_default();
+                if text.contains("apiVersion") {
+                    self.skip(path, "it seems to have resources: rename it to .yaml or .json");
+                }
+                Ok(())
+            }
             Format::Resources | Format::Json => self.file(path, format),
         };
         self.errors.extend(visited.err());
@@ -167,7 +177,7 @@ impl Scan {
                 self.visited.insert(canonical(path));
                 self.files.push((path.to_owned(), text));
             }
-            Format::Inert => {}
+            Format::Inert | Format::Text => {}
             Format::Json | Format::Unknown => self.skip(path, "the file is not valid JSON"),
         }
         Ok(())

@@ -29,6 +29,7 @@ use crate::{
     metadata::{acls::Operation, credentials::ScramMechanism},
     net::Credentials,
     security::scram,
+    wire::api::sasl::SaslHandshakeRequest,
     wire::{
         api::{
             configs::DescribeConfigsResourceResult,
@@ -383,15 +384,19 @@ async fn authenticates(
         mechanism: Mechanism::from_name(mechanism.name())?,
         ..Login::plain(user, password.expose())
     };
-    let credentials = Credentials {
-        login: Some(Arc::new(login)),
-        tls: own.tls.clone(),
-        ..Credentials::default()
+    let client = |login| {
+        let credentials = Credentials { login, tls: own.tls.clone(), ..Credentials::default() };
+        admin.with_properties(admin.properties().clone().coming_in(credentials))
     };
-    match admin.with_properties(admin.properties().clone().coming_in(credentials)).versions().await
-    {
+
+    match client(Some(Arc::new(login))).versions().await {
         Ok(_) => Some(true),
-        Err(AdminError::NotLetIn { why, .. }) if why.contains("invalid credentials") => Some(false),
+        Err(AdminError::NotLetIn { class: "SaslAuthentication", .. }) => {
+            // The listener also rejects the right password if it does not enable the mechanism.
+            let request = SaslHandshakeRequest { mechanism: mechanism.name().to_owned() };
+            let response = client(None).ask(&request, |_| ErrorCode::None).await.ok()?;
+            (response.error_code == ErrorCode::None).then_some(false)
+        }
         Err(_) => None,
     }
 }

@@ -1,16 +1,23 @@
 //! `vltava decommission`.
 
-use std::process::ExitCode;
+use std::{process::ExitCode, time::Duration};
 
 use clap::Parser;
+use tokio::time::timeout;
 
 use super::{rate, report, wait, when_reported};
 use crate::{
-    admin::{Admin, AdminError},
+    admin::{Admin, AdminError, partitions::address},
     bootstrap::Nodes,
     output::{fail, note, print},
+    wire::api::metadata::DescribeClusterBroker,
     wire::manage::{ManageRequest, ManageResponse, NodeRemoval, action},
 };
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Nobody knows where the logs of a broker that is down end.
+const UNLESS_CRASHED: &str = ", unless it crashed or was cut off while it led partitions: then only \
+    they may have its last acks=1 records, which vltava dump-log reads";
 
 /// Remove a node from the cluster: move its replicas away, remove it as a voter, and unregister it.
 /// The node may be running or dead.
@@ -46,11 +53,22 @@ fn find(status: &ManageResponse, node: i32) -> Option<&NodeRemoval> {
     status.decommissions.iter().find(|removal| removal.node == node)
 }
 
+/// Whether a broker that ran when the command began does so now.
+async fn still_runs(client: &Admin, broker: Option<DescribeClusterBroker>) -> bool {
+    // A controller is listed whether or not it runs.
+    let address = broker.filter(|_| !client.speaks_to_controllers()).map(|b| address(&b));
+    let Some(Ok(address)) = address else { return false };
+    let mut probe = client.scrub_client(address);
+    timeout(PROBE_TIMEOUT, probe.versions()).await.is_ok_and(|versions| versions.is_ok())
+}
+
 async fn decommission(a: &Arguments, mut client: Admin) -> Result<ExitCode, AdminError> {
     let Arguments { node, allow_fewer_racks, .. } = *a;
     let action = if a.cancel { action::CANCEL_DECOMMISSION } else { action::DECOMMISSION };
     let throttle = a.throttle.unwrap_or(0);
     let request = ManageRequest { action, node, throttle, allow_fewer_racks, ..Default::default() };
+    let running = client.describe_cluster(false).await?.brokers;
+    let running = running.into_iter().find(|broker| broker.broker_id == node);
     client.learn_nodes(node).await?;
     let mut status = when_reported(&mut client, &request).await?;
     if a.cancel {
@@ -59,6 +77,9 @@ async fn decommission(a: &Arguments, mut client: Admin) -> Result<ExitCode, Admi
              they are: `vltava balance run` evens them out.\n"
         )));
     }
+
+    let is_only_controller = status.brokers.iter().all(|broker| broker.id != node)
+        && find(&status, node).is_some_and(|removal| removal.is_voter);
     if !a.no_wait && find(&status, node).is_some_and(|removal| !removal.is_done) {
         note(&format!("Decommissioning node {node}: {}", report::remaining(&status)));
         status = wait(&mut client, status, |s| {
@@ -78,9 +99,13 @@ async fn decommission(a: &Arguments, mut client: Admin) -> Result<ExitCode, Admi
              undelete one of those {} topics.\n",
             status.deleted.len()
         )),
-        Some(removal) if removal.is_done => print(&format!(
-            "Node {node} is decommissioned. Stop its process; its disks are no longer needed.\n"
-        )),
+        Some(removal) if removal.is_done => {
+            let has_handed_over = is_only_controller || still_runs(&client, running).await;
+            print(&format!(
+                "Node {node} is decommissioned. Stop its process; its disks are no longer needed{}.\n",
+                if has_handed_over { "" } else { UNLESS_CRASHED }
+            ))
+        }
         Some(removal) => print(&report::removal(removal)),
     })
 }

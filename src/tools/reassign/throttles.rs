@@ -92,8 +92,9 @@ pub(super) async fn clear(
     let none = |keys: &[&str]| -> Vec<Change> {
         keys.iter().map(|key| ((*key).to_owned(), None)).collect()
     };
-    let mut brokers: BTreeSet<i32> = wanted.values().flatten().copied().collect();
-    brokers.extend(admin.describe_cluster(false).await?.brokers.iter().map(|b| b.broker_id));
+    let brokers = admin.describe_cluster(false).await?.brokers;
+    let brokers: BTreeSet<i32> = brokers.iter().map(|b| b.broker_id).collect();
+    let down: BTreeSet<_> = wanted.values().flatten().filter(|id| !brokers.contains(id)).collect();
     let plural = |n: usize| if n == 1 { "" } else { "s" };
     let (s, ids) = (plural(brokers.len()), args::joined(&brokers));
     print(&format!("Clearing broker-level throttles on broker{s} {ids}\n"));
@@ -107,7 +108,16 @@ pub(super) async fn clear(
     let replicas = [LEADER_REPLICAS, FOLLOWER_REPLICAS];
     admin
         .alter_configs(Kind::Topic, topics.iter().map(|t| ((*t).to_owned(), none(&replicas))))
-        .await
+        .await?;
+
+    if down.is_empty() {
+        return Ok(());
+    }
+    Err(AdminError::Usage(format!(
+        "The throttles of brokers {} were not cleared, as they are down: start them, and run \
+         --verify again.",
+        args::joined(down)
+    )))
 }
 
 fn copies(
