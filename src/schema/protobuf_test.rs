@@ -104,7 +104,8 @@ fn features_decide_how_records_are_read() {
     assert!(required.check(&[0]).unwrap_err().contains("the required field a is missing"));
 
     let delimited = edition(
-        "option features.message_encoding = DELIMITED; message M { M m = 1; E e = 2; } enum E { X = 0; }",
+        "option features.message_encoding = DELIMITED; \
+         message M { M m = 1; E e = 2; } enum E { X = 0; }",
     );
     assert_eq!(delimited.encode(br#"{"m":{"e":"X"}}"#, None).unwrap(), [0, 0x0b, 0x10, 0, 0x0c]);
 

@@ -16,8 +16,8 @@ use crate::{
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Nobody knows where the logs of a broker that is down end.
-const UNLESS_CRASHED: &str = ", unless it crashed or was cut off while it led partitions: then only \
-    they may have its last acks=1 records, which vltava dump-log reads";
+const UNLESS_CRASHED: &str = ", unless it crashed or was cut off while it led partitions: then \
+    only they may have its last acks=1 records, which vltava dump-log reads";
 
 /// Remove a node from the cluster: move its replicas away, remove it as a voter, and unregister it.
 /// The node may be running or dead.
@@ -101,9 +101,10 @@ async fn decommission(a: &Arguments, mut client: Admin) -> Result<ExitCode, Admi
         )),
         Some(removal) if removal.is_done => {
             let has_handed_over = is_only_controller || still_runs(&client, running).await;
+            let caveat = if has_handed_over { "" } else { UNLESS_CRASHED };
             print(&format!(
-                "Node {node} is decommissioned. Stop its process; its disks are no longer needed{}.\n",
-                if has_handed_over { "" } else { UNLESS_CRASHED }
+                "Node {node} is decommissioned. \
+                 Stop its process; its disks are no longer needed{caveat}.\n"
             ))
         }
         Some(removal) => print(&report::removal(removal)),

@@ -212,7 +212,9 @@ impl Node {
     pub(crate) fn get(&self, path: &str, accept: &str) -> Option<(u16, String)> {
         let mut stream = TcpStream::connect(("127.0.0.1", self.http)).ok()?;
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nAccept: {accept}\r\n\r\n");
+        // Or the registry keeps the connection, and the read below lasts until it is idle.
+        let headers = format!("Host: localhost\r\nAccept: {accept}\r\nConnection: close\r\n");
+        let request = format!("GET {path} HTTP/1.1\r\n{headers}\r\n");
         stream.write_all(request.as_bytes()).ok()?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer).ok()?;
