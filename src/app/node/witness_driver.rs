@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::{
-    sync::watch,
+    sync::{Notify, watch},
     task::{AbortHandle, JoinSet},
     time::{Instant, sleep, sleep_until},
 };
@@ -42,12 +42,27 @@ struct Peer {
     heard: watch::Receiver<Option<Instant>>,
     probed_since: Instant,
     task: AbortHandle,
+    redial: Arc<Notify>,
 }
 
-async fn probe(at: Endpoint, config: PeerConfig, heard: watch::Sender<Option<Instant>>) {
+async fn probe(
+    at: Endpoint,
+    config: PeerConfig,
+    heard: watch::Sender<Option<Instant>>,
+    redial: Arc<Notify>,
+) {
+    loop {
+        tokio::select! {
+            () = keep_probing(&at, &config, &heard) => {}
+            () = redial.notified() => {}
+        }
+    }
+}
+
+async fn keep_probing(at: &Endpoint, config: &PeerConfig, heard: &watch::Sender<Option<Instant>>) {
     let mut pause = PROBE_INTERVAL;
     loop {
-        if let Ok(mut peer) = PeerClient::connect(&at.host, at.port, &config).await {
+        if let Ok(mut peer) = PeerClient::connect(&at.host, at.port, config).await {
             let request = || encode_request(0, Some("witness"), &ApiVersionsRequest::default(), 0);
             while let Ok(frame) = request()
                 && peer.call(frame).await.is_ok()
@@ -90,10 +105,12 @@ impl Witness {
                     ..PeerConfig::default()
                 };
                 let (sender, heard) = watch::channel(None);
+                let redial = Arc::new(Notify::new());
                 Peer {
                     heard,
                     probed_since: Instant::now(),
-                    task: self.tasks.spawn(probe(at.clone(), config, sender)),
+                    task: self.tasks.spawn(probe(at.clone(), config, sender, Arc::clone(&redial))),
+                    redial,
                 }
             });
         }
@@ -107,6 +124,7 @@ pub(super) async fn run(broker: Arc<Broker>, unreachable: watch::Sender<Vec<Node
     let mut witness =
         Witness { broker: Arc::clone(&broker), peers: BTreeMap::new(), tasks: JoinSet::new() };
     let (mut next, mut awake_since) = (Instant::now(), Instant::now());
+    let mut was_alone = false;
     loop {
         sleep_until(next).await;
         let (now, image) = (Instant::now(), broker.image());
@@ -129,6 +147,13 @@ pub(super) async fn run(broker: Arc<Broker>, unreachable: watch::Sender<Vec<Node
         }
         broker.lifecycle.set_silent_brokers((!witness.peers.is_empty()).then_some(&silent));
         let is_alone = answered.borrow().is_some_and(|at| at + CUT_OFF + slack <= now);
+        // The old connections would wait for their timeouts. Meanwhile this broker would name healthy
+        // ones, and so keep the controller from fencing them early.
+        if std::mem::replace(&mut was_alone, is_alone) && !is_alone {
+            let stale = silent.iter().filter_map(|key| witness.peers.get(key));
+            stale.for_each(|peer| peer.redial.notify_one());
+        }
+
         let lost: Vec<_> = silent.iter().map(|(id, _)| *id).filter(|_| is_alone).collect();
         if *unreachable.borrow() != lost {
             unreachable.send_replace(lost);
