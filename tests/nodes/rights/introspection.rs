@@ -111,6 +111,14 @@ impl Provider {
                 claims["token_type"] = "Bearer".into();
                 claims["aud"] = "others".into();
             }
+            "bearer-to-refresh" => {
+                claims["token_type"] = "Bearer".into();
+                claims["token_use"] = "refresh_token".into();
+            }
+            "bearer-of-id" => {
+                claims["token_type"] = "Bearer".into();
+                claims["typ"] = "ID".into();
+            }
             "id" => claims["token_type"] = "ID".into(),
             "empty" => return (200, String::new()),
             "html" => return (200, "<html>".to_owned()),
@@ -252,7 +260,9 @@ async fn the_manuals_sample_admits_only_access_tokens_for_the_broker() {
     let by_flag = sample.replace(TYPE, "oauth.check.access.token.type=true");
     for settings in [&sample, &by_flag] {
         let node = guarded_with(settings);
-        for token in ["bearer", "bearer-for-others", "refresh", "id"] {
+        for token in
+            ["bearer", "bearer-for-others", "refresh", "id", "bearer-to-refresh", "bearer-of-id"]
+        {
             let (_, response) = present(&node, token).await.unwrap();
             assert_eq!(response.auth_bytes.is_empty(), token == "bearer", "{token}: {settings}");
         }

@@ -1,8 +1,12 @@
 //! The messages of token introspection (RFC 7662), by the rules of Strimzi's
 //! `OAuthIntrospectionValidator`. `net/fetch/introspection` carries them.
 
+use serde_json::Value;
+
 use super::{Bearer, Refused, claims, text};
 use crate::config::oauth::{TokenTerms, strimzi::Introspection};
+
+const OTHER_PURPOSES: [&str; 5] = ["refresh", "refresh_token", "offline", "id", "id_token"];
 
 /// The request's body.
 pub(crate) fn form(terms: &Introspection, token: &str) -> String {
@@ -26,8 +30,26 @@ pub(crate) fn validate(
         return Err(Refused::Claims("is not active"));
     }
     let expected = terms.introspection().and_then(|terms| terms.token_type.as_deref());
-    if expected.is_some_and(|expected| text(&claims, "token_type") != Some(expected)) {
+    // RFC 6749, 5.1: the value is case-insensitive.
+    if expected.is_some_and(|expected| !has(&claims, "token_type", expected)) {
         return Err(Refused::Claims("has another token_type than oauth.valid.token.type"));
     }
+
+    let checks_type = terms.strimzi.as_ref().is_some_and(|terms| terms.checks_token_type);
+    if (checks_type || expected.is_some()) && has_other_purpose(&claims, expected) {
+        return Err(Refused::Claims("is a refresh token or an ID token, by its token_use or typ"));
+    }
     claims::validate(&claims, terms, now_ms)
+}
+
+fn has(claims: &Value, name: &str, wanted: &str) -> bool {
+    text(claims, name).is_some_and(|value| value.eq_ignore_ascii_case(wanted))
+}
+
+/// `token_type` says how a token is presented, so some providers report Bearer for all their tokens.
+/// They name the purpose in `token_use` or in `typ`.
+fn has_other_purpose(claims: &Value, expected: Option<&str>) -> bool {
+    let is_other = |purpose: &&str| !expected.is_some_and(|e| e.eq_ignore_ascii_case(purpose));
+    let mut others = OTHER_PURPOSES.into_iter().filter(is_other);
+    others.any(|other| has(claims, "token_use", other) || has(claims, "typ", other))
 }
