@@ -13,7 +13,7 @@ use crate::{
     metadata::acls::{Acls, CLUSTER, Operation, ResourceKind},
     security::{
         audit,
-        authorizer::{Asker, Authorizer},
+        authorizer::{Asker, Authorizer, Why},
     },
     subject,
 };
@@ -67,6 +67,17 @@ impl User {
         self.acls.as_ref().is_none_or(|(authorizer, acls)| {
             let (kind, name) = resource(subject);
             right.iter().any(|op| authorizer.decide(acls, self.asker(), *op, kind, name).allowed)
+        })
+    }
+
+    /// Whether a DENY rule withholds `right`, as opposed to the lack of an ALLOW rule.
+    pub(crate) fn is_denied(&self, right: Right, subject: &str) -> bool {
+        self.acls.as_ref().is_some_and(|(authorizer, acls)| {
+            let (kind, name) = resource(subject);
+            right.iter().any(|op| {
+                let decision = authorizer.decide(acls, self.asker(), *op, kind, name);
+                !decision.allowed && matches!(decision.why, Why::Rule(_))
+            })
         })
     }
 

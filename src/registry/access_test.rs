@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::{
     User,
     api_test::Log,
-    base::Uuid,
+    base::{Principal, Uuid},
     metadata::{
         Delta, Image, Record,
         acls::{Acl, Operation, PatternKind, Permission, ResourceKind, ResourcePattern},
@@ -19,20 +19,26 @@ const DENIED: &str = "40301";
 
 /// A user with Read on this topic alone.
 fn reader_of(topic: &str) -> User {
-    let acl = Acl {
-        resource: ResourcePattern {
-            kind: ResourceKind::Topic,
-            pattern: PatternKind::Literal,
-            name: topic.into(),
-        },
-        principal: "User:reader".parse().unwrap(),
-        host: "*".into(),
-        operation: Operation::Read,
-        permission: Permission::Allow,
-    };
-    let principal = acl.principal.clone();
+    reader_with(&[(topic, Permission::Allow)])
+}
+
+fn reader_with(rules: &[(&str, Permission)]) -> User {
+    let principal: Principal = "User:reader".parse().unwrap();
     let mut delta = Delta::new(&Image::default());
-    delta.replay(&Record::Acl { id: Uuid([1; 16]), acl: Arc::new(acl) }, 0).unwrap();
+    for (id, &(topic, permission)) in (1..).zip(rules) {
+        let acl = Acl {
+            resource: ResourcePattern {
+                kind: ResourceKind::Topic,
+                pattern: PatternKind::Literal,
+                name: topic.into(),
+            },
+            principal: principal.clone(),
+            host: "*".into(),
+            operation: Operation::Read,
+            permission,
+        };
+        delta.replay(&Record::Acl { id: Uuid([id; 16]), acl: Arc::new(acl) }, 0).unwrap();
+    }
 
     let acls = (Arc::new(Authorizer::new("", false)), delta.image().acls().clone());
     User { principal, acls: Some(acls), ..User::unrestricted() }
@@ -108,4 +114,8 @@ fn a_subject_follows_a_topic_only_with_its_own_record_name() {
         ("GET /schemas/ids/4", "", DENIED),
         ("GET /schemas/ids/5", "", DENIED),
     ]);
+
+    let rules = [("orders", Permission::Allow), ("orders-shop.Order", Permission::Deny)];
+    log.user = Some(reader_with(&rules));
+    log.expect(&[("GET /schemas/ids/1", "", DENIED), ("GET /schemas/ids/2", "", "PROTOBUF")]);
 }

@@ -412,7 +412,7 @@ impl Registry {
             self.throttle.admit(user, || self.log.charge(user, bytes)).await?;
         }
 
-        let mut failure = unavailable("other writes took all the time; retry");
+        let mut failure = unavailable("checks and other writes took all the time; retry");
         let Ok(_turn) = timeout_at(deadline, self.writing.lock()).await else {
             return Err(failure);
         };

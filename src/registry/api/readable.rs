@@ -2,7 +2,8 @@
 //!
 //! Beside the versions of the subjects that their ACLs name, that takes:
 //! - A version of `TOPIC-NAME` whose record name is NAME, as TopicRecordNameStrategy registers it. The
-//!   name is checked, because `orders-eu-Order` may belong to the topic `orders-eu`.
+//!   name is checked, because `orders-eu-Order` may belong to the topic `orders-eu`. A DENY on
+//!   the subject's own name overrides this.
 //! - Each version that a readable one refers to. That reveals nothing: `format=resolved` and the
 //!   reasons of a compatibility check show it anyway, and only a reader can add a reference.
 //!
@@ -14,6 +15,7 @@ use super::Call;
 use crate::{
     access::READ,
     error::{Error, FORBIDDEN, fail},
+    metadata::acls::Operation,
     store::Version,
 };
 
@@ -43,6 +45,9 @@ impl<'a> Call<'a> {
         let subject = &version.subject;
         // These belong to one topic, whatever title a JSON schema has.
         if subject.ends_with("-value") || subject.ends_with("-key") {
+            return false;
+        }
+        if self.user.is_denied(&[Operation::Read], subject) {
             return false;
         }
 

@@ -54,7 +54,7 @@ pub(super) fn compile<'a>(
 }
 
 fn build(text: &str, bytes_max: usize) -> Result<Regex, Error> {
-    let mut builder = RegexBuilder::new(&with_ascii_classes(text));
+    let mut builder = RegexBuilder::new(&with_standard_classes(text));
     builder.backtrack_limit(BACKTRACKS_MAX).delegate_size_limit(bytes_max).build()
 }
 
@@ -73,9 +73,49 @@ fn explain(text: &str, error: &Error) -> String {
     }
 }
 
-/// As in ECMAScript and Java. Unicode's classes would also be a hundred times as large.
-fn with_ascii_classes(pattern: &str) -> String {
-    let parts = pattern.split(r"\\");
-    let parts = parts.map(|part| part.replace(r"\d", "[0-9]").replace(r"\w", "[0-9A-Za-z_]"));
-    parts.collect::<Vec<_>>().join(r"\\")
+/// With `\d`, `\w` and `.` as in ECMAScript and Java. Unicode's classes would also be a hundred times
+/// as large.
+fn with_standard_classes(pattern: &str) -> String {
+    let keeps_dot = pattern.contains("(?s");
+    let mut out = String::with_capacity(pattern.len());
+    let mut is_in_class = false;
+
+    let mut rest = pattern.chars();
+    while let Some(next) = rest.next() {
+        match next {
+            '\\' => match rest.next() {
+                Some('d') => out.push_str("[0-9]"),
+                Some('w') => out.push_str("[0-9A-Za-z_]"),
+                other => out.extend(['\\'].into_iter().chain(other)),
+            },
+            '.' if !is_in_class && !keeps_dot => out.push_str(r"[^\n\r\x{2028}\x{2029}]"),
+            _ => {
+                is_in_class = next == '[' || (is_in_class && next != ']');
+                out.push(next);
+            }
+        }
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn classes_are_those_of_ecmascript() {
+        for (pattern, text, matches) in [
+            ("^.$", "\r", false),
+            ("^.$", "\u{2028}", false),
+            ("^.$", "ž", true),
+            ("(?s)^.$", "\r", true),
+            (r"^[.]\.$", "..", true),
+            (r"^[\].].$", "ab", false),
+            (r"^\d$", "٣", false),
+            (r"^\\d$", r"\d", true),
+        ] {
+            let regex = build(pattern, USUAL_BYTES_MAX).unwrap();
+            assert_eq!(regex.is_match(text).unwrap(), matches, "{pattern} on {text:?}");
+        }
+    }
 }
