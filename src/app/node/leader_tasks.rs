@@ -30,6 +30,7 @@ pub(super) fn start(tasks: &mut JoinSet<()>, broker: &Broker, stopping: &watch::
 
     let handovers = HandoverDriver {
         table: table(),
+        scrubber: Arc::clone(&broker.scrubber),
         client: broker.controller.clone(),
         epoch: lifecycle.watch_epoch(),
         listener: config.inter_broker_listener.to_string(),

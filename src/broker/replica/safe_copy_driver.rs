@@ -1,12 +1,16 @@
 //! Carries out VltavaSync: compares replicas with their leaders' log ends, and syncs those that
 //! have them. See `partition/safe_copy`.
 
-use std::{sync::Arc, thread};
+use std::{sync::Arc, thread, time::Duration};
 
 use futures::channel::oneshot;
-use tokio::sync::Semaphore;
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, sleep},
+};
 
 use super::{
+    integrity::{ReadBack, Scrubber},
     partition::{Refusal, safe_copy::LogEnd},
     table::{ReplicaTable, Slot},
 };
@@ -19,6 +23,10 @@ use crate::{
 /// Requests that load logs, each on its own thread: on the runtime's small blocking pool they would
 /// starve the quorum.
 static DISK_REQUESTS: Semaphore = Semaphore::const_new(8);
+
+/// A request waits so long for its read-backs. Most take less, and the leader repeats it for others.
+const READ_BACK_WAIT: Duration = Duration::from_millis(500);
+const READ_BACK_POLL: Duration = Duration::from_millis(10);
 
 /// The result for one replica, which may wait for a sync.
 #[derive(Debug)]
@@ -44,6 +52,33 @@ impl Inspection {
 /// # Errors
 /// `UnknownServerError` if the system refuses a thread.
 pub async fn sync(
+    table: &Arc<ReplicaTable>,
+    scrubber: &Arc<Scrubber>,
+    replicas: Vec<SyncReplica>,
+) -> Result<Vec<SyncResult>, ErrorCode> {
+    let mut results = sync_logs(table, replicas.clone()).await?;
+
+    let all = replicas.iter().zip(&mut results);
+    let (replicas, open): (Vec<_>, Vec<_>) =
+        all.filter(|(replica, result)| replica.reads_back && result.is_safe).unzip();
+    let deadline = Instant::now() + READ_BACK_WAIT;
+    let mut read_backs = scrubber.read_back(&replicas);
+    while read_backs.contains(&ReadBack::Running) && Instant::now() < deadline {
+        sleep(READ_BACK_POLL).await;
+        read_backs = scrubber.read_back(&replicas);
+    }
+
+    for (result, read_back) in open.into_iter().zip(read_backs) {
+        result.is_safe = read_back == ReadBack::Passed;
+        if let ReadBack::Failed(why) = read_back {
+            result.error_code = ErrorCode::KafkaStorageError;
+            result.error_message = Some(why);
+        }
+    }
+    Ok(results)
+}
+
+async fn sync_logs(
     table: &Arc<ReplicaTable>,
     replicas: Vec<SyncReplica>,
 ) -> Result<Vec<SyncResult>, ErrorCode> {

@@ -18,7 +18,7 @@ pub(super) async fn sync(broker: &Broker, _: &Caller, request: SyncRequest) -> S
         };
     }
 
-    match safe_copy_driver::sync(&broker.replicas, request.replicas).await {
+    match safe_copy_driver::sync(&broker.replicas, &broker.scrubber, request.replicas).await {
         Ok(replicas) => SyncResponse { replicas, ..SyncResponse::default() },
         Err(error_code) => SyncResponse { error_code, ..SyncResponse::default() },
     }

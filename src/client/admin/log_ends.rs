@@ -37,6 +37,7 @@ pub(super) async fn describe(
             found.unwrap_or(Err(ErrorCode::ReplicaNotAvailable))
         };
         SyncResult {
+            error_message: None,
             error_code: of(&log_ends).err().unwrap_or(ErrorCode::None),
             is_leader: of(&high_watermarks).is_ok(),
             is_safe: false,

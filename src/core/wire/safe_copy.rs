@@ -19,6 +19,10 @@ messages! {
         /// As in the leader's [`SyncResult`]. With -1 the replica only reports its own log end.
         log_end: i64, default -1;
         last_epoch: i32, default -1;
+        /// Also check the objects of the records that it has only in the bucket. Needs ClusterAction.
+        reads_back: bool;
+        /// With `reads_back`: also scrub its local log.
+        scrubs: bool;
     }
 
     /// Sent when the syncs have completed.
@@ -33,6 +37,8 @@ messages! {
     part SyncResult {
         /// CORRUPT_MESSAGE if the log has a known corrupt range.
         error_code: ErrorCode;
+        /// Why a read-back has failed.
+        error_message: Option<String>, null 0..;
         is_leader: bool;
         /// It has the requested log end, and has synced it.
         is_safe: bool;

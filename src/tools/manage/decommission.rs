@@ -3,21 +3,24 @@
 use std::{process::ExitCode, time::Duration};
 
 use clap::Parser;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{rate, report, wait, when_reported};
 use crate::{
     admin::{Admin, AdminError, partitions::address},
+    base::ErrorCode,
     bootstrap::Nodes,
     output::{fail, note, print},
-    wire::api::metadata::DescribeClusterBroker,
+    wire::api::{cluster::DescribeLogDirsRequest, metadata::DescribeClusterBroker},
     wire::manage::{ManageRequest, ManageResponse, NodeRemoval, action},
 };
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+const PROBE_PAUSE: Duration = Duration::from_millis(100);
 /// Nobody knows where the logs of a broker that is down end.
 const UNLESS_CRASHED: &str = ", unless it crashed or was cut off while it led partitions: then \
-    only they may have its last acks=1 records, which vltava dump-log reads";
+    only they may have its last acks=1 records, which vltava dump-log reads. It deletes them once \
+    it reaches a controller";
 
 /// Remove a node from the cluster: move its replicas away, remove it as a voter, and unregister it.
 /// The node may be running or dead.
@@ -53,13 +56,28 @@ fn find(status: &ManageResponse, node: i32) -> Option<&NodeRemoval> {
     status.decommissions.iter().find(|removal| removal.node == node)
 }
 
-/// Whether a broker that ran when the command began does so now.
-async fn still_runs(client: &Admin, broker: Option<DescribeClusterBroker>) -> bool {
+/// Whether a broker that ran when the command began reports that it has no replica left. It deletes
+/// them when it learns that they have moved, so one that still has any is down or cut off.
+async fn is_empty(client: &Admin, broker: Option<DescribeClusterBroker>) -> bool {
     // A controller is listed whether or not it runs.
     let address = broker.filter(|_| !client.speaks_to_controllers()).map(|b| address(&b));
     let Some(Ok(address)) = address else { return false };
-    let mut probe = client.scrub_client(address);
-    timeout(PROBE_TIMEOUT, probe.versions()).await.is_ok_and(|versions| versions.is_ok())
+
+    let mut probe = client.scrub_client(address.clone());
+    let request = DescribeLogDirsRequest { topics: None };
+    let emptied = async {
+        while let Ok(response) = probe.ask_node(&address, &request).await {
+            let mut dirs = response.results.iter();
+            if response.error_code == ErrorCode::None
+                && dirs.all(|dir| dir.error_code == ErrorCode::None && dir.topics.is_empty())
+            {
+                return true;
+            }
+            sleep(PROBE_PAUSE).await;
+        }
+        false
+    };
+    timeout(PROBE_TIMEOUT, emptied).await.unwrap_or(false)
 }
 
 async fn decommission(a: &Arguments, mut client: Admin) -> Result<ExitCode, AdminError> {
@@ -100,7 +118,7 @@ async fn decommission(a: &Arguments, mut client: Admin) -> Result<ExitCode, Admi
             status.deleted.len()
         )),
         Some(removal) if removal.is_done => {
-            let has_handed_over = is_only_controller || still_runs(&client, running).await;
+            let has_handed_over = is_only_controller || is_empty(&client, running).await;
             let caveat = if has_handed_over { "" } else { UNLESS_CRASHED };
             print(&format!(
                 "Node {node} is decommissioned. \

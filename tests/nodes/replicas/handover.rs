@@ -147,6 +147,7 @@ fn a_safe_copy_has_the_log_end_in_its_epoch() {
         partition,
         log_end,
         last_epoch,
+        ..Default::default()
     });
     let results = node.ask(&SyncRequest { replicas: replicas.to_vec() }, 0).replicas;
 

@@ -57,7 +57,11 @@ impl Node {
     }
 
     /// What this broker says of a partition.
-    fn partition(&self, topic: &str, partition: i32) -> Option<MetadataResponsePartition> {
+    pub(crate) fn partition(
+        &self,
+        topic: &str,
+        partition: i32,
+    ) -> Option<MetadataResponsePartition> {
         let topic =
             self.metadata()?.topics.into_iter().find(|t| t.name.as_deref() == Some(topic))?;
         topic.partitions.into_iter().find(|p| p.partition_index == partition)
@@ -72,7 +76,7 @@ impl Node {
     }
 
     /// Moves partition 0 of a topic to these replicas.
-    fn reassign(&self, topic: &str, replicas: &[i32]) {
+    pub(crate) fn reassign(&self, topic: &str, replicas: &[i32]) {
         let done = self.ask(&reassignment(topic, replicas), 0);
         assert_eq!(done.error_code, ErrorCode::None);
         assert_eq!(done.responses[0].partitions[0].error_code, ErrorCode::None, "{done:?}");

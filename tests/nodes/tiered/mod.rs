@@ -4,6 +4,7 @@ mod backup;
 mod faults;
 mod features;
 mod lists;
+mod moves;
 mod ownership;
 mod reports;
 mod restore;

@@ -23,7 +23,7 @@ use crate::{
     },
     net::{Credentials, PeerClient, PeerConfig},
     pb::controller as pb,
-    replica::{safe_copy_driver, table::ReplicaTable},
+    replica::{integrity::Scrubber, safe_copy_driver, table::ReplicaTable},
     wire::{
         frame::{decode_response, encode_request},
         safe_copy::{REPLICAS_MAX, SyncRequest, SyncResponse, SyncResult},
@@ -43,6 +43,7 @@ const DRAIN_POLL: Duration = Duration::from_millis(2);
 #[derive(Debug)]
 pub struct HandoverDriver {
     pub table: Arc<ReplicaTable>,
+    pub scrubber: Arc<Scrubber>,
     pub client: ControllerClient,
     /// This broker's epoch.
     pub epoch: watch::Receiver<i64>,
@@ -120,7 +121,7 @@ impl HandoverDriver {
     async fn sync(self: Arc<Self>, broker: NodeId, calls: Vec<SyncCall>) -> Peer {
         let request = SyncRequest { replicas: calls.iter().map(|c| c.replica.clone()).collect() };
         let results = match broker == self.table.node_id {
-            true => safe_copy_driver::sync(&self.table, request.replicas)
+            true => safe_copy_driver::sync(&self.table, &self.scrubber, request.replicas)
                 .await
                 .map_err(|code| code.to_string()),
             false => self.call(broker, &request).await,
@@ -137,7 +138,11 @@ impl HandoverDriver {
                     match result.error_code {
                         ErrorCode::None if result.is_safe => call.confirm(&self.table),
                         ErrorCode::None => {}
-                        code => warn(&format!("{code}. Check it with `vltava doctor`")),
+                        code => {
+                            warn(&result.error_message.unwrap_or_else(|| {
+                                format!("{code}. Check it with `vltava doctor`")
+                            }))
+                        }
                     }
                 }
             }

@@ -3,10 +3,12 @@
 //! connections to other replicas and the VltavaScrub API.
 
 mod peers_driver;
+mod read_back_driver;
 mod repair_driver;
 mod schedule;
 mod scrub_driver;
 mod service;
 
+pub(super) use read_back_driver::ReadBack;
 pub use schedule::ScrubSettings;
 pub use scrub_driver::{ScrubTotals, Scrubber, ScrubberInit};

@@ -10,7 +10,10 @@ use std::{
 
 use tokio::{runtime::Handle, sync::watch};
 
-use super::schedule::{ScrubSettings, Throttle};
+use super::{
+    read_back_driver::ReadBacks,
+    schedule::{ScrubSettings, Throttle},
+};
 use crate::{
     base::{Mono, TopicPartition},
     log::{
@@ -109,6 +112,7 @@ pub struct Scrubber {
     state: Mutex<State>,
     /// One repair at a time in each directory.
     pub(super) repairing: Vec<Mutex<()>>,
+    pub(super) read_backs: ReadBacks,
 }
 
 /// A replica's log, as long as it is neither deleted nor closed.
@@ -139,8 +143,13 @@ impl Scrubber {
     /// If the system refuses a thread.
     pub fn start(init: ScrubberInit) -> io::Result<Arc<Self>> {
         let repairing = init.table.dirs().iter().map(|_| Mutex::default()).collect();
-        let scrubber =
-            Arc::new(Self { init, runtime: Handle::current(), state: Mutex::default(), repairing });
+        let scrubber = Arc::new(Self {
+            init,
+            runtime: Handle::current(),
+            state: Mutex::default(),
+            repairing,
+            read_backs: ReadBacks::default(),
+        });
         for dir in 0..scrubber.repairing.len() {
             scrubber.spawn("log-repair", move |s| s.repair_until_stopped(dir))?;
             if scrubber.init.settings.enabled {
@@ -178,7 +187,7 @@ impl Scrubber {
         !self.is_stopping()
     }
 
-    fn spawn(
+    pub(super) fn spawn(
         self: &Arc<Self>,
         name: &str,
         work: impl FnOnce(&Self) + Send + 'static,
@@ -192,7 +201,12 @@ impl Scrubber {
     }
 
     /// Scrubs one replica; the error says why it was not checked completely.
-    fn scrub(&self, slot: &Slot, throttle: &mut Throttle, requested: bool) -> Result<(), String> {
+    pub(super) fn scrub(
+        &self,
+        slot: &Slot,
+        throttle: &mut Throttle,
+        requested: bool,
+    ) -> Result<(), String> {
         self.sleep_until(throttle.resume_at(PARTITION_BYTES, self.now()));
         let mut pace = |bytes| {
             let mut state = self.state();

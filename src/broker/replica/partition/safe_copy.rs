@@ -9,6 +9,7 @@
 //! - A log end is an offset and the epoch of the record before it. A follower that has yet to
 //!   truncate may have other records at those offsets, and they have another epoch.
 //! - A replica that cannot be asked is unknown, and never safe.
+//! - A move deletes a replica on this word, so it also has the copy read back (`integrity`).
 //!
 //! Rejected: syncing before a follower joins the ISR, which would slow every restart and still not
 //! cover members that are behind; and a field in Fetch, which tools could not use.

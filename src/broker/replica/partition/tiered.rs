@@ -101,6 +101,13 @@ impl Partition {
         self.tiered.is_some() && (self.log_start()..self.log.log_start_offset()).contains(&offset)
     }
 
+    /// This broker's bucket and the head, if some records are only there.
+    pub(in crate::replica) fn remote_part(&self) -> Option<(Option<Arc<Tier>>, Arc<Head>)> {
+        let head = self.head().filter(|head| head.has_segments())?;
+        let tier = self.tiered.as_ref()?.tier.clone();
+        self.is_remote(self.log_start()).then(|| (tier, Arc::clone(head)))
+    }
+
     fn remote(&self, from: Offset) -> Result<Remote<'_>, Refusal> {
         // This broker's metadata may be behind its log.
         let head = self

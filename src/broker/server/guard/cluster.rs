@@ -388,6 +388,9 @@ impl Guarded for SyncRequest {
             return Verdict::Pass;
         }
 
+        // Only a move needs that, and it costs much.
+        self.replicas.iter_mut().for_each(|replica| replica.reads_back = false);
+
         // This node may have the replica before its image has the topic.
         let may_describe = |replica: &SyncReplica| {
             let topic = access.image.topics().by_id(replica.topic_id);

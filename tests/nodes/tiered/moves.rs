@@ -1,0 +1,73 @@
+//! A move deletes a replica only if the one that stays can read all its records.
+
+use std::fs;
+
+use super::{Bucket, SEGMENT, TIERED, assert_reads, await_offset, start, tiered, write};
+use crate::harness::{Cluster, Node, Roles, eventually, requests};
+
+const WAITS: &str = "A reassignment waits for broker";
+
+fn replicas(node: &Node) -> Vec<i32> {
+    let mut replicas = node.partition("t", 0).unwrap().replica_nodes;
+    replicas.sort_unstable();
+    replicas
+}
+
+/// The topic `t` on broker 1, with two segments that are both uploaded and local.
+fn upload(node: &Node) {
+    node.make(&tiered(requests::place("t", &[&[1]]), &[("local.retention.bytes", "-2")]));
+    write(node, 0..2 * SEGMENT + 10);
+    await_offset(node, TIERED, 2 * SEGMENT - 1);
+}
+
+#[test]
+fn a_move_keeps_the_local_copy_of_a_segment_that_the_bucket_has_lost() {
+    let (cluster, bucket) = start(2, "");
+    let node = cluster.node(1);
+    upload(node);
+    let object = bucket.objects(".log").remove(0);
+    let saved = fs::read(&object).unwrap();
+    fs::remove_file(&object).unwrap();
+
+    node.reassign("t", &[2]);
+    node.await_log(WAITS);
+    assert!(node.said(WAITS)[0].contains(object.file_name().unwrap().to_str().unwrap()));
+    assert_eq!(replicas(node), [1, 2]);
+    assert_reads(&cluster, 0..2 * SEGMENT + 10);
+
+    fs::write(&object, saved).unwrap();
+    eventually("the move ends", || replicas(node) == [2]);
+    assert_reads(&cluster, 0..2 * SEGMENT + 10);
+}
+
+#[test]
+fn a_move_to_a_broker_with_another_bucket_does_not_end() {
+    let [own, other] = [(); 2].map(|()| Bucket::new());
+    let mut cluster = Cluster::with(&[Roles::Both], &own.settings());
+    cluster.add(2, Roles::Broker, &other.settings());
+    cluster.await_brokers();
+    let node = cluster.node(1);
+    upload(node);
+
+    node.reassign("t", &[2]);
+    node.await_log(WAITS);
+    assert_eq!(replicas(node), [1, 2]);
+    assert_reads(&cluster, 0..2 * SEGMENT + 10);
+}
+
+#[test]
+fn a_lower_replication_factor_repairs_the_replica_that_stays_first() {
+    let cluster = Cluster::of(2, "");
+    let node = cluster.node(1);
+    let small = [("internal.segment.bytes", "100000")];
+    node.make(&requests::with(requests::place("t", &[&[1, 2]]), &small));
+    write(node, 0..2 * SEGMENT);
+
+    let segment = node.data.join("t-0/00000000000000000000.log");
+    let file = fs::File::options().write(true).open(segment).unwrap();
+    std::os::unix::fs::FileExt::write_all_at(&file, &[0xff; 100], 5000).unwrap();
+
+    node.reassign("t", &[1]);
+    eventually("the move ends", || replicas(node) == [1]);
+    assert_reads(&cluster, 0..2 * SEGMENT);
+}
