@@ -83,19 +83,20 @@ fn a_hanging_transaction_is_named_and_a_legal_one_is_not() {
     await_well(cluster.node(2));
 }
 
-#[test]
-fn nodes_whose_user_was_deleted_are_named_while_their_connections_work() {
+/// Two brokers that authenticate to each other as the SCRAM user `node`.
+fn nodes_with_a_user(super_users: &str, controller_protocol: &str) -> Cluster {
     let jaas = "org.apache.kafka.common.security.scram.ScramLoginModule required username=node \
                 password=n;";
     let mut cluster = Cluster::unformatted(&[Roles::Both, Roles::Broker]);
     let settings = cluster.settings(&format!(
-        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT,SAFE:SASL_PLAINTEXT\n\
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:{controller_protocol},\
+         SAFE:SASL_PLAINTEXT\n\
          inter.broker.listener.name=SAFE\nsasl.enabled.mechanisms=SCRAM-SHA-256\n\
          sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256\n\
          sasl.mechanism.controller.protocol=SCRAM-SHA-256\n\
          listener.name.safe.scram-sha-256.sasl.jaas.config={jaas}\n\
          listener.name.controller.scram-sha-256.sasl.jaas.config={jaas}\n\
-         {AUTHORIZER}super.users=User:node;User:ANONYMOUS\n"
+         {AUTHORIZER}super.users={super_users}\n"
     ));
     for node in &mut cluster.nodes {
         let mut listeners = format!("PLAINTEXT://{},SAFE://127.0.0.1:HTTP", node.address());
@@ -108,6 +109,23 @@ fn nodes_whose_user_was_deleted_are_named_while_their_connections_work() {
     }
     cluster.nodes.iter().for_each(Node::await_listening);
     cluster.await_brokers();
+    cluster
+}
+
+#[test]
+fn brokers_whose_user_lacks_cluster_action_are_named() {
+    let cluster = nodes_with_a_user("User:ANONYMOUS", "PLAINTEXT");
+    let node = cluster.node(1);
+    assert_fails(tool(node, "doctor"), "to broker 2: their user lacks ClusterAction");
+
+    tool(node, "acls --add --allow-principal User:node --cluster --operation ClusterAction")
+        .unwrap();
+    await_well(node);
+}
+
+#[test]
+fn nodes_whose_user_was_deleted_are_named_while_their_connections_work() {
+    let cluster = nodes_with_a_user("User:node;User:ANONYMOUS", "SASL_PLAINTEXT");
     cluster.create("t", 2);
     let node = cluster.node(1);
     await_well(node);

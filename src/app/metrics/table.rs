@@ -241,7 +241,7 @@ metrics! {
         UNSTABLE: Gauge "vltava_topic_partition_unstable_records" ["topic", "partition"]
             for "kafka.cluster:type=Partition,name=LastStableOffsetLag";
         /// Records of a mirror topic not yet fetched from the source (`vltava mirror`); -1 while
-        /// the source is not responding.
+        /// the source sends no response, or errors.
         MIRROR_BEHIND: Gauge "vltava_mirror_records_behind" ["topic", "partition"];
         /// Number of replicas.
         PARTITION_REPLICAS: Gauge "kafka_topic_partition_replicas" ["topic", "partition"]

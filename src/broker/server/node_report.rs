@@ -1,5 +1,5 @@
-//! The checks of `vltava doctor` that a client cannot make: what ACLs hide from it, and whether this
-//! broker can still connect to the other nodes.
+//! The checks of `vltava doctor` that a client cannot make: what ACLs hide from it, the state of the
+//! CRLs, and whether this broker can still connect to the other nodes.
 //!
 //! Each probe opens a new connection. Those that exist outlive a deleted user or an expired
 //! certificate, so a cluster can work until its next restart with credentials that nobody accepts.
@@ -14,17 +14,20 @@ use super::{
     hanging,
 };
 use crate::{
-    base::NodeId,
+    base::{ErrorCode, NodeId},
+    config::oauth,
     metadata::{
         BrokerRegistration, Image,
         features::{RECORDS_VERSION, RELEASE_PREFIX},
     },
     net::{NetError, PeerClient, PeerConfig},
     quorum::{self, Voter},
+    security::tls::crl_health,
     wire::{
         Request,
         api::versions::ApiVersionsRequest,
         frame::{decode_response, encode_request},
+        schemas::SchemasRequest,
         scrub::{HangingTransaction, NodeReport, PeerReport},
     },
 };
@@ -37,6 +40,8 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) enum PeerError {
     #[error("{0}")]
     Rejected(String),
+    #[error("their user lacks ClusterAction on the cluster")]
+    Denied,
     #[error("{0}")]
     Failed(String),
     #[error("no response within {} s", PEER_TIMEOUT.as_secs())]
@@ -73,8 +78,19 @@ pub(super) async fn compile(broker: &Broker, caller: &Caller) -> NodeReport {
         peers,
         hanging: search.found,
         hanging_unknown: search.unknown,
+        token_warnings: oauth::warnings(&broker.settings),
         ..NodeReport::default()
     };
+
+    let now_s = u64::try_from(broker.clock.now().wall_ms / 1000).unwrap_or(0);
+    for (listener, crls) in crl_health(&broker.certificates) {
+        if crls.next_update.is_some_and(|at| at < now_s) {
+            report.expired_crls.push(listener.to_owned());
+        }
+        if crls.has_reload_failed {
+            report.unloaded_crls.push(listener.to_owned());
+        }
+    }
     hide_topics(&mut report, &image, caller);
     report
 }
@@ -119,7 +135,14 @@ pub(super) async fn call<R: Request>(
 
 async fn probe_broker(broker: &Broker, peer: &BrokerRegistration) -> PeerReport {
     let outcome = call(broker, peer, &ApiVersionsRequest::default()).await;
-    peer_report(peer.id, outcome.err().as_ref())
+    if let Err(failure) = outcome {
+        return peer_report(peer.id, Some(&failure));
+    }
+
+    // Any request for brokers only will do, and this one names no topic. Older versions lack it.
+    let privileged = call(broker, peer, &SchemasRequest::default()).await;
+    let is_denied = privileged.is_ok_and(|r| r.error_code == ErrorCode::ClusterAuthorizationFailed);
+    peer_report(peer.id, is_denied.then_some(&PeerError::Denied))
 }
 
 async fn probe_controller(broker: &Broker, image: &Image, voter: &Voter) -> PeerReport {
@@ -147,6 +170,7 @@ fn peer_report(id: NodeId, failure: Option<&PeerError>) -> PeerReport {
         id: id.0,
         failure: failure.map(ToString::to_string),
         is_rejected: matches!(failure, Some(PeerError::Rejected(_))),
+        is_denied: matches!(failure, Some(PeerError::Denied)),
         ..PeerReport::default()
     }
 }

@@ -107,6 +107,12 @@ messages! {
         hanging: Vec<HangingTransaction>;
         /// Why `hanging` may be incomplete.
         hanging_unknown: Option<String>, null 0..;
+        /// The listeners with a CRL that has expired.
+        expired_crls: Vec<String>;
+        /// The listeners whose CRL file cannot be loaded, or is older than the lists in force.
+        unloaded_crls: Vec<String>;
+        /// What its OAuth listeners leave unchecked, each with its fix.
+        token_warnings: Vec<String>;
     }
 
     /// The outcome of a new connection to a node.
@@ -119,6 +125,8 @@ messages! {
         failure: Option<String>, null 0..;
         /// The failure is one of SASL or TLS.
         is_rejected: bool;
+        /// The reporting broker has authenticated there, but lacks ClusterAction.
+        is_denied: bool;
     }
 
     /// A transaction that is open in a partition, and that no coordinator will end.

@@ -1,11 +1,12 @@
-//! What the cluster's mirror lacks or cannot see, as its brokers have stored that.
+//! What the cluster's mirror lacks or cannot see, as its brokers have stored that, and where it stalls.
 
-use vltava_mirror::state::settings;
+use vltava_mirror::{named, state::settings};
 
 use super::Finding;
 use crate::{
     admin::{Admin, AdminError},
-    config::mirror::{LATE, Mirror},
+    config::mirror::{LATE, Mirror, Stage},
+    mirror::stalled,
 };
 
 pub(super) async fn examine(client: &mut Admin) -> Result<Vec<Finding>, AdminError> {
@@ -18,5 +19,16 @@ pub(super) async fn examine(client: &mut Admin) -> Result<Vec<Finding>, AdminErr
         let what = format!("the mirror of {} is incomplete: {line}", mirror.source);
         Finding::new(what, "see vltava mirror status")
     };
-    Ok(set.get(LATE).into_iter().flat_map(|text| text.lines()).map(finding).collect())
+    let mut lines: Vec<_> =
+        set.get(LATE).into_iter().flat_map(|text| text.lines()).map(str::to_owned).collect();
+
+    if Mirror::of(&set).is_some_and(|mirror| mirror.stage != Stage::Ending) {
+        let stalled = stalled(client).await?;
+        lines.extend(
+            (!stalled.is_empty()).then(|| {
+                format!("the source sends no response, or errors, for {}", named(&stalled))
+            }),
+        );
+    }
+    Ok(lines.into_iter().map(finding).collect())
 }

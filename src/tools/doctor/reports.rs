@@ -1,5 +1,6 @@
 //! What the brokers report of themselves (`server/node_report`): hanging transactions, new connections
-//! between the nodes, versions, authorizers, and the topics that ACLs hide from this client.
+//! between the nodes, versions, authorizers, CRLs and token checks, and the topics that ACLs hide from
+//! this client.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -63,6 +64,7 @@ fn judge(mut reports: Reports) -> Vec<Finding> {
 
     out.extend(of_connections(&reports));
     out.extend(of_authorizers(&reports));
+    out.extend(reports.iter().flat_map(|(id, report)| of_listeners(*id, report)));
     out.extend(reports.iter().flat_map(|(id, report)| of_transactions(*id, report)));
     out.extend(of_hidden_topics(&reports));
     out
@@ -101,19 +103,38 @@ fn of_versions(reports: &Reports) -> Vec<Finding> {
     out
 }
 
+fn of_listeners(id: i32, report: &NodeReport) -> Vec<Finding> {
+    let expired = report.expired_crls.iter().map(|listener| {
+        Finding::new(
+            format!("a CRL of listener {listener} on broker {id} has expired"),
+            "replace the file of vltava.ssl.crl.location: later revocations are unknown until then",
+        )
+    });
+    let unloaded = report.unloaded_crls.iter().map(|listener| {
+        Finding::new(
+            format!("broker {id} has failed to reload the CRLs of listener {listener}"),
+            "replace the file of vltava.ssl.crl.location: the broker's log says what is wrong",
+        )
+    });
+    let tokens = report.token_warnings.iter().map(|what| {
+        Finding::new(format!("broker {id}: {what}"), "change that option, and restart the broker")
+    });
+    expired.chain(unloaded).chain(tokens).collect()
+}
+
 /// A finding for each node that some brokers cannot connect to, with the cause of the first.
 fn of_connections(reports: &Reports) -> Vec<Finding> {
     let mut failures: BTreeMap<_, (Vec<i32>, &str)> = BTreeMap::new();
     for (id, report) in reports {
         for peer in &report.peers {
             let Some(why) = &peer.failure else { continue };
-            let target = (peer.is_rejected, peer.is_controller, peer.id);
+            let target = (peer.is_rejected, peer.is_denied, peer.is_controller, peer.id);
             failures.entry(target).or_insert_with(|| (Vec::new(), why.as_str())).0.push(*id);
         }
     }
 
     let mut out = Vec::new();
-    for ((is_rejected, is_controller, id), (sources, why)) in failures {
+    for ((is_rejected, is_denied, is_controller, id), (sources, why)) in failures {
         let role = if is_controller { "controller" } else { "broker" };
         let (verb, fix) = match is_rejected {
             true => (
@@ -121,6 +142,11 @@ fn of_connections(reports: &Reports) -> Vec<Finding> {
                 "restore the nodes' user (vltava configs --alter --user NAME --add-config), \
                  password or certificate, and restart no node until then: open connections still \
                  work",
+            ),
+            false if is_denied => (
+                "send requests",
+                "add the brokers' user to super.users, or grant it ClusterAction (vltava acls \
+                 --add --cluster --operation ClusterAction): nothing is replicated until then",
             ),
             false => {
                 ("connect", "start that node, or check its advertised listener and the firewall")

@@ -38,6 +38,7 @@ use crate::{
 const PAUSE: Duration = Duration::from_millis(500);
 /// How long the brokers here may take to say why a promotion waits.
 const REASON_TIMEOUT: Duration = Duration::from_secs(3);
+const STALL_MIN: Duration = Duration::from_secs(3);
 /// How long an interrupted command tries to withdraw its request.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -82,6 +83,24 @@ async fn behind(here: &mut Admin, known: &MetadataResponse) -> Result<Behind, Ad
         }
     }
     Ok(behind)
+}
+
+/// The partitions that get no records from the source. One that has just begun has some seconds.
+pub(crate) async fn stalled(here: &mut Admin) -> Result<Vec<String>, AdminError> {
+    let began = Instant::now();
+    let mut stalled: Option<BTreeSet<TopicPartition>> = None;
+    loop {
+        let known = here.metadata(None).await?;
+        let unknown = behind(here, &known).await?.into_iter().filter(|(_, lag)| lag.is_none());
+        let mut now: BTreeSet<_> = unknown.map(|(tp, _)| tp).collect();
+        now.retain(|tp| stalled.as_ref().is_none_or(|before| before.contains(tp)));
+
+        if now.is_empty() || began.elapsed() >= STALL_MIN {
+            return Ok(now.iter().map(ToString::to_string).collect());
+        }
+        stalled = Some(now);
+        tokio::time::sleep(PAUSE).await;
+    }
 }
 
 /// What `status` prints.
@@ -130,8 +149,8 @@ pub(super) async fn describe(here: &mut Admin, as_json: bool) -> Result<String, 
             }
         }
         if mirror.stage != Stage::Ending && behind.values().any(Option::is_none) {
-            out += "\nBEHIND is - if a broker has no response from the source or the topic was \
-                 deleted there: see the broker's log\n";
+            out += "\nBEHIND is - if a broker gets no response or an error from the source, as \
+                 for a topic that was deleted there: see the broker's log\n";
         }
     }
     if as_json {

@@ -267,3 +267,18 @@ fn a_promoted_copy_survives_a_power_cut() {
 fn a_copy_survives_a_power_cut_after_a_failover() {
     survives_a_power_cut("mirror failover");
 }
+
+#[test]
+fn doctor_names_the_partitions_of_a_source_that_is_gone() {
+    let mut clusters = clusters(1, 1, "");
+    clusters.node(1).create("t", 1);
+    start_mirror(clusters.node(1), clusters.node(2), "t");
+    assert!(done(clusters.node(2), "doctor").contains("nothing is wrong"));
+
+    clusters.node_mut(1).kill();
+    eventually("doctor names it", || {
+        run(clusters.node(2), "doctor")
+            .0
+            .contains("the source sends no response, or errors, for t-0")
+    });
+}

@@ -13,6 +13,7 @@ use vltava_app::{
 };
 
 use super::registry::Http;
+use crate::healing::{assert_fails, tool};
 use crate::{
     harness::{
         CLUSTER_ID, Cluster, Node, Raw, Roles,
@@ -297,6 +298,7 @@ async fn an_older_crl_readmits_nobody_and_shows_in_the_metrics() {
     put(&node, "crl.pem", numbered(255, &[]), "is older than the one in force");
     assert!(alice.enter(node.http).await.is_err());
     assert_metric("reload_failed", 1).await;
+    assert_fails(tool(&node, "doctor"), "broker 1 has failed to reload the CRLs of listener SAFE");
 
     // Nor does a newer list beside it in the file.
     put(&node, "crl.pem", numbered(257, &[]) + &numbered(256, &[2]), "Reloaded the CRLs");
@@ -310,6 +312,7 @@ async fn an_older_crl_readmits_nobody_and_shows_in_the_metrics() {
     put(&node, "crl.pem", expired, "has expired");
     alice.enter(node.http).await.unwrap();
     assert_metric("expiry_timestamp_seconds", 1_577_836_800).await;
+    assert_fails(tool(&node, "doctor"), "a CRL of listener SAFE on broker 1 has expired");
 
     put(&node, "crl.pem", "", "Failed to reload the CRLs");
     assert_metric("reload_failed", 1).await;

@@ -67,7 +67,8 @@ impl Partition {
     /// How far the leader's high watermark is ahead of this log, in records; `None` before it said.
     #[must_use]
     pub fn lag(&self) -> Option<i64> {
-        let told_by = self.follower().filter(|f| f.fetches() || !self.leads())?;
+        let told_by =
+            self.follower().filter(|f| (f.fetches() && !f.is_refused) || !self.leads())?;
         let told = told_by.leader_high_watermark();
         (told >= 0).then(|| told.saturating_sub(self.log.log_end_offset()).max(0))
     }

@@ -121,13 +121,21 @@ pub struct Follower {
     leader_epoch: LeaderEpoch,
     phase: Phase,
     leader_high_watermark: Offset,
+    /// The leader's last response was an error.
+    pub(super) is_refused: bool,
 }
 
 impl Follower {
     /// A follower of `leader`, under `leader_epoch`; of nobody while the partition has no leader.
     #[must_use]
     pub fn new(leader: Option<NodeId>, leader_epoch: LeaderEpoch) -> Self {
-        Self { leader, leader_epoch, phase: Phase::Fetching, leader_high_watermark: -1 }
+        Self {
+            leader,
+            leader_epoch,
+            phase: Phase::Fetching,
+            leader_high_watermark: -1,
+            is_refused: false,
+        }
     }
 
     /// Whom it follows.
@@ -175,6 +183,7 @@ impl Follower {
                     };
                 }
                 self.leader_high_watermark = answer.high_watermark;
+                self.is_refused = false;
                 Verdict::Take
             }
             ErrorCode::OffsetOutOfRange => {
@@ -198,6 +207,7 @@ impl Follower {
     /// What a refusal of the leader means. A leader that knows a newer epoch is not asked again:
     /// metadata will tell. Everything else passes.
     pub(super) fn refused(&mut self, error: ErrorCode) -> Verdict {
+        self.is_refused = true;
         if error == ErrorCode::FencedLeaderEpoch {
             self.phase = Phase::Failed;
             return Verdict::Fail(error);
