@@ -317,6 +317,7 @@ fn zstd_window_bytes(bytes: &[u8]) -> u64 {
 /// and doubles, so that no more than twice the output is ever held.
 fn zstd_whole(bytes: &[u8], out: &mut Vec<u8>, room: usize) -> Result<usize, InflateError> {
     // zstd returns its error codes negated.
+    #[expect(clippy::as_conversions, reason = "an enum of C has no other way to its number")]
     const BUFFER_TOO_SMALL: usize =
         (zstd_safe::zstd_sys::ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall as usize).wrapping_neg();
 
