@@ -7,8 +7,10 @@
 //! * 4: commit `f7996ba`. Segments have summaries, and log directories a manifest.
 //! * 5: commit `f57ec69`. The metadata has a history, and a deleted topic that can be restored.
 //! * 6: commit `128f21b`. A topic is tiered, and its bucket is included.
-//! * 7: commit `2608cea`, which this build writes. The metadata keeps a transaction marker for a deleted topic,
-//!   and the bucket has a backup.
+//! * 7: commit `2608cea`. The metadata keeps a transaction marker for a deleted topic, and the bucket has a
+//!   backup.
+//! * 9: what this build writes. The same, with topic ids beside the offsets in the bucket. Format 8 is a
+//!   journal, whose sample its own tests open.
 //!
 //! `OLD=path/to/vltava FORMAT=N cargo test --test nodes formats::write -- --ignored` makes one.
 
@@ -38,7 +40,7 @@ use crate::{
     streams::join_streams_group,
 };
 
-const FORMATS: [u32; 7] = [1, 2, 3, 4, 5, 6, 7];
+const FORMATS: [u32; 8] = [1, 2, 3, 4, 5, 6, 7, 9];
 const SETTINGS: &str = "log.segment.bytes=1048576\nallow.everyone.if.no.acl.found=true\n\
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
 
@@ -213,8 +215,9 @@ fn data_of_every_format_opens_whole_and_takes_what_is_new() {
         node.start();
         node.await_listening();
         check(node);
-        // Format 4 differs in its logs only.
-        node.await_log(&format!("Metadata format level {}", if format == 4 { 3 } else { format }));
+        // Format 4 differs in its logs only, and 9 in its bucket.
+        let level = if format == 4 { 3 } else { format.min(7) };
+        node.await_log(&format!("Metadata format level {level}"));
         if format == 5 {
             tool(node, "undelete gone");
             assert_eq!(read(node.client(), "gone", 1, 10).len(), 10);
@@ -225,7 +228,9 @@ fn data_of_every_format_opens_whole_and_takes_what_is_new() {
             let plan = crate::healing::vltava(&format!("restore plan -c {}", node.config()));
             assert!(plan.unwrap().contains("1 ACLs, 1 SCRAM credentials, 1 quotas, 1 groups"));
         }
-        if format == 7 {
+        if format >= 7 {
+            let plan = crate::healing::vltava(&format!("restore plan -c {}", node.config()));
+            assert!(plan.unwrap().contains(" 1 groups"), "format {format}");
             tool(node, "undelete renamed");
             let mut committed = node.client();
             committed.set("isolation.level", "read_committed");

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use tokio::task::{JoinSet, spawn_blocking};
 
 use super::{
@@ -13,11 +14,12 @@ use super::{
     offsets_log::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
 };
 use crate::{
-    base::PartitionId,
+    base::{PartitionId, Uuid},
     config::{
         Layers, ServerConfig,
         tier::{BACKUP_AGE, Location, TierKeys, URL, backup_wait_ms},
     },
+    coordinator::group::standing::committed_by_id,
     metadata::{Image, ResourceType, tiers::is_tiered},
     net::bucket,
     pb::tier::{Backup, Commit, Config, Offsets},
@@ -161,9 +163,10 @@ fn shards(
 }
 
 fn offsets(broker: &Broker, image: &Image) -> [Shards; 2] {
-    let commit = |group: &str, topic: &str, partition, offset| Commit {
+    let commit = |group: &str, topic: &str, id: Uuid, partition, offset| Commit {
         group: group.to_owned(),
         topic: topic.to_owned(),
+        topic_id: if id.is_zero() { Bytes::new() } else { Bytes::copy_from_slice(&id.0) },
         partition,
         offset,
     };
@@ -171,7 +174,9 @@ fn offsets(broker: &Broker, image: &Image) -> [Shards; 2] {
         let mut all = Vec::new();
         for g in broker.groups.standing() {
             let shard = broker.groups.partition_of(&g.group);
-            all.extend(g.committed().map(|(t, p, offset)| (shard, commit(&g.group, t, p, offset))));
+            for (topic, id, partition, offset) in committed_by_id(&g) {
+                all.push((shard, commit(&g.group, topic, id, partition, offset)));
+            }
         }
         all
     };
@@ -179,7 +184,7 @@ fn offsets(broker: &Broker, image: &Image) -> [Shards; 2] {
         let each = broker.share_states.start_offsets().into_iter().filter_map(|(key, offset)| {
             let topic = &image.topics().by_id(key.topic)?.name;
             let shard = broker.share_states.partition_of(&key.to_string());
-            Some((shard, commit(&key.group, topic, key.partition, offset)))
+            Some((shard, commit(&key.group, topic, key.topic, key.partition, offset)))
         });
         each.collect()
     };

@@ -235,16 +235,20 @@ impl Plan {
     /// The `commits` of restored partitions, lowered to their ends.
     fn within(&mut self, commits: impl IntoIterator<Item = Commit>) -> GroupOffsets {
         let topics: BTreeMap<_, _> = self.backup.topics.iter().map(|t| (&t.name, t)).collect();
+        let by_id: BTreeMap<_, _> = self.backup.topics.iter().map(|t| (&t.id[..], t)).collect();
         let mut offsets = GroupOffsets::new();
         for commit in commits {
-            let Some(topic) =
-                topics.get(&commit.topic).filter(|topic| commit.partition < topic.partitions)
-            else {
+            // While a coordinator is down its offsets are not uploaded, and the name may change hands.
+            let topic = match commit.topic_id.is_empty() {
+                true => topics.get(&commit.topic),
+                false => by_id.get(&commit.topic_id[..]),
+            };
+            let Some(topic) = topic.filter(|topic| commit.partition < topic.partitions) else {
                 continue;
             };
             let end = head_of(topic, commit.partition).map_or(0, Head::end);
             self.lowered += usize::from(commit.offset > end);
-            let partition = TopicPartition::new(commit.topic, commit.partition);
+            let partition = TopicPartition::new(topic.name.clone(), commit.partition);
             offsets.entry(commit.group).or_default().insert(partition, commit.offset.min(end));
         }
         offsets

@@ -214,3 +214,26 @@ fn a_deleted_group_stays_deleted_and_a_deleted_topic_returns_on_request() {
     run(cluster.node(1), " --undelete t").unwrap();
     assert_reads(&cluster, 0..360);
 }
+
+#[test]
+fn an_offset_is_not_restored_to_a_topic_that_took_the_name_while_its_coordinator_was_down() {
+    let bucket = Bucket::new();
+    let mut old = Cluster::with(&[Roles::Both, Roles::Broker], &bucket.settings());
+    old.await_brokers();
+    let fill = |node: &Node| {
+        node.make(&tiered(requests::place("t", &[&[1]]), &[]));
+        write(node, 0..SEGMENT + 10);
+        await_offset(node, PENDING, SEGMENT);
+    };
+    let await_plan =
+        |node: &Node, part| eventually(part, || plan(node).is_ok_and(|plan| plan.contains(part)));
+    old.node(1).make(&requests::place("__consumer_offsets", &[&[2]]));
+    fill(old.node(1));
+    commit(&old, "t", 50);
+    await_plan(old.node(1), " 1 groups");
+
+    old.node_mut(2).stop();
+    tool(old.node(1), "topics --delete --topic t").unwrap();
+    fill(old.node(1));
+    await_plan(old.node(1), " 0 groups");
+}

@@ -14,7 +14,7 @@ use super::{
     streams::{member::StreamsMember, topology::Topology},
 };
 use crate::{
-    base::{Offset, PartitionId},
+    base::{Offset, PartitionId, Uuid},
     metadata::{Image, Topic},
 };
 
@@ -90,9 +90,17 @@ impl GroupStanding {
 
     /// Committed offsets by topic and partition, as readers see them.
     pub fn committed(&self) -> impl Iterator<Item = (&Arc<str>, PartitionId, Offset)> {
-        let live = self.committed.iter().filter(|((topic, _), _)| !is_kept(topic));
-        live.map(|((topic, partition), at)| (topic, *partition, at.offset))
+        committed_by_id(self).map(|(topic, _, partition, offset)| (topic, partition, offset))
     }
+}
+
+/// As [`GroupStanding::committed`], each with the id of the topic that it was committed to. That is
+/// zero if it is unknown.
+pub fn committed_by_id(
+    group: &GroupStanding,
+) -> impl Iterator<Item = (&Arc<str>, Uuid, PartitionId, Offset)> {
+    let live = group.committed.iter().filter(|((topic, _), _)| !is_kept(topic));
+    live.map(|((topic, partition), at)| (topic, at.topic_id, *partition, at.offset))
 }
 
 impl Shard {
