@@ -314,8 +314,35 @@ async fn an_older_crl_readmits_nobody_and_shows_in_the_metrics() {
     assert_metric("expiry_timestamp_seconds", 1_577_836_800).await;
     assert_fails(tool(&node, "doctor"), "a CRL of listener SAFE on broker 1 has expired");
 
+    let superseded = ca.crl_with(&[], |crl| {
+        crl.crl_number = 258.into();
+        crl.next_update = rcgen::date_time_ymd(2020, 1, 1);
+    });
+    let both = pem("X509 CRL", &superseded) + &numbered(259, &[]);
+    put(&node, "crl.pem", both, "Reloaded the CRLs");
+    assert!(!tool(&node, "doctor").unwrap_or_else(|text| text).contains("has expired"));
+
     put(&node, "crl.pem", "", "Failed to reload the CRLs");
     assert_metric("reload_failed", 1).await;
+}
+
+#[tokio::test]
+async fn an_older_crl_readmits_nobody_after_a_file_that_lacked_it() {
+    let [own, users] = ["nodes", "users"].map(Authority::new);
+    let with = |number: u64, serials: &[u64]| {
+        let list = users.crl_with(serials, |crl| crl.crl_number = number.into());
+        own.crl(&[]) + &pem("X509 CRL", &list)
+    };
+    let mut node = mutual(&own, &(own.pem.clone() + &users.pem), &with(2, &[7]), "");
+    start(&mut node);
+    let [alice, bob] = [(7, "alice"), (8, "bob")]
+        .map(|(serial, name)| Client::new(&node, name, &users.sign_numbered(serial, name, &[])));
+
+    put(&node, "crl.pem", own.crl(&[]), "Reloaded the CRLs");
+    assert!(bob.enter(node.http).await.is_err());
+    put(&node, "crl.pem", with(1, &[]), "is older than the one in force");
+    assert!(alice.enter(node.http).await.is_err());
+    bob.enter(node.http).await.unwrap();
 }
 
 #[test]

@@ -62,6 +62,8 @@ pub(super) enum Uncovered {
 /// The lists that are in force together.
 pub(super) struct Lists {
     all: Vec<Arc<List>>,
+    /// Of the series that an earlier file had, and these lack. They vouch for nobody.
+    absent: Vec<Arc<List>>,
     /// By the certificate of an issuer, in DER: that certificate and its lists.
     stores: Mutex<BTreeMap<Vec<u8>, Arc<X509Store>>>,
 }
@@ -100,7 +102,7 @@ impl fmt::Debug for List {
 impl Lists {
     /// One CRL in DER, or any number in PEM. An error is a predicate of the file.
     pub(super) fn parse(bytes: Vec<u8>) -> Result<Self, String> {
-        let of = |all| Self { all, stores: Mutex::default() };
+        let of = |all| Self { all, absent: Vec::new(), stores: Mutex::default() };
 
         // A SEQUENCE of more than 127 bytes, or one that begins with another SEQUENCE.
         if let [0x30, 0x81..=0x84, ..] | [0x30, _, 0x30, ..] = bytes[..] {
@@ -122,16 +124,29 @@ impl Lists {
             let mut editions = self.all.iter().filter(|new| new.series == known.series).peekable();
             editions.peek().is_some() && editions.all(|new| new.is_older_than(known))
         };
-        let kept: Vec<_> = old.all.iter().filter(is_rolled_back).cloned().collect();
+        let known = || old.all.iter().chain(&old.absent);
+        let kept: Vec<_> = known().filter(is_rolled_back).cloned().collect();
+
+        // Or a file without a series would let the next one bring an older edition.
+        let is_absent = |known: &&Arc<List>| self.all.iter().all(|new| new.series != known.series);
+        self.absent = known().filter(is_absent).cloned().collect();
 
         self.all.extend(kept.iter().cloned());
         self.stores = Mutex::default();
         kept.into_iter().next()
     }
 
-    /// The list that expires first, and when, in seconds since the Unix epoch.
+    /// The list that expires first, and when, in seconds since the Unix epoch. One that has
+    /// a successor does not count.
     pub(super) fn first_expiry(&self) -> Option<(&List, u64)> {
-        let expiries = self.all.iter().filter_map(|list| Some((&**list, list.next_update()?)));
+        let is_newest = |list: &&Arc<List>| {
+            !self.all.iter().any(|other| other.series == list.series && list.is_older_than(other))
+        };
+        let expiries = self
+            .all
+            .iter()
+            .filter(is_newest)
+            .filter_map(|list| Some((&**list, list.next_update()?)));
         expiries.min_by_key(|(_, at)| *at)
     }
 
