@@ -19,22 +19,18 @@ const DENIED: &str = "40301";
 
 /// A user with Read on this topic alone.
 fn reader_of(topic: &str) -> User {
-    reader_with(&[(topic, Permission::Allow)])
+    user_with(Operation::Read, PatternKind::Literal, &[(topic, Permission::Allow)])
 }
 
-fn reader_with(rules: &[(&str, Permission)]) -> User {
+fn user_with(operation: Operation, pattern: PatternKind, rules: &[(&str, Permission)]) -> User {
     let principal: Principal = "User:reader".parse().unwrap();
     let mut delta = Delta::new(&Image::default());
     for (id, &(topic, permission)) in (1..).zip(rules) {
         let acl = Acl {
-            resource: ResourcePattern {
-                kind: ResourceKind::Topic,
-                pattern: PatternKind::Literal,
-                name: topic.into(),
-            },
+            resource: ResourcePattern { kind: ResourceKind::Topic, pattern, name: topic.into() },
             principal: principal.clone(),
             host: "*".into(),
-            operation: Operation::Read,
+            operation,
             permission,
         };
         delta.replay(&Record::Acl { id: Uuid([id; 16]), acl: Arc::new(acl) }, 0).unwrap();
@@ -116,6 +112,29 @@ fn a_subject_follows_a_topic_only_with_its_own_record_name() {
     ]);
 
     let rules = [("orders", Permission::Allow), ("orders-shop.Order", Permission::Deny)];
-    log.user = Some(reader_with(&rules));
+    log.user = Some(user_with(Operation::Read, PatternKind::Literal, &rules));
     log.expect(&[("GET /schemas/ids/1", "", DENIED), ("GET /schemas/ids/2", "", "PROTOBUF")]);
+}
+
+#[test]
+fn the_contexts_that_a_tenant_has_emptied_count_against_their_limit() {
+    let mut log = Log::default();
+    log.user =
+        Some(user_with(Operation::All, PatternKind::Prefixed, &[(":.bo", Permission::Allow)]));
+    log.user_bytes_max = Some(8000);
+    let subject = |n: usize| format!("/subjects/:.bo{n}{}:s", "x".repeat(900));
+
+    for n in 0..4 {
+        log.expect(&[
+            (&format!("POST {}/versions", subject(n)), &record("R", "int"), "'id':1"),
+            (&format!("DELETE {}", subject(n)), "", "[1]"),
+            (&format!("DELETE {}?permanent=true", subject(n)), "", "[1]"),
+        ]);
+    }
+    log.user_bytes_max = Some(6000);
+    log.expect(&[(
+        &format!("POST {}/versions", subject(4)),
+        &record("R", "int"),
+        "user.max.bytes",
+    )]);
 }

@@ -13,6 +13,7 @@ pub(crate) struct Log {
     records: Vec<Record>,
     lineage: &'static str,
     bytes_max: Option<usize>,
+    pub(crate) user_bytes_max: Option<usize>,
     is_read_only: bool,
     /// Who sends the requests, if not the node itself.
     pub(crate) user: Option<User>,
@@ -48,8 +49,10 @@ impl Log {
             let (method, target) = line.split_once(' ').unwrap();
             let done = Request::parse(method, target).and_then(|mut request| {
                 request.body = body.replace('\'', "\"").into();
-                let limits =
-                    Limits { total: self.bytes_max.unwrap_or(usize::MAX), per_user: usize::MAX };
+                let limits = Limits {
+                    total: self.bytes_max.unwrap_or(usize::MAX),
+                    per_user: self.user_bytes_max.unwrap_or(usize::MAX),
+                };
                 let call = Call {
                     store: &self.store,
                     request: &request,
@@ -71,8 +74,7 @@ impl Log {
                 },
             );
             assert!(response.contains(&part.replace('\'', "\"")), "{line} {body}: {response}");
-            let counted = self.store.emptied().bytes() + self.store.bytes_of(|_| true);
-            assert_eq!(self.store.bytes(), counted, "{line}");
+            assert_eq!(self.store.bytes(), self.store.bytes_of(|_| true), "{line}");
         }
     }
 }
@@ -329,6 +331,8 @@ fn a_rule_that_clients_cannot_read_or_run_is_rejected() {
         ("domainRules", "'kind':'condition'", "must be one of TRANSFORM, CONDITION"),
         ("encodingRules", "'mode':'UPGRADE'", "42210"),
         ("migrationRules", "'kind':'TRANSFORM'", "it needs a mode"),
+        ("domainRule", "'mode':'WRITE'", "domainRule is no list of rules"),
+        ("domainRules", "'mode':'READ'},{'name':'r','type':'CEL'", "a name of its own"),
         ("domainRules", "'tags':'PII'", "tags must be an array"),
         ("domainRules", "'disabled':'no'", "true or false"),
         ("domainRules", "'kind':'CONDITION','mode':'WRITE','params':{'a':'b'}", "'version':1"),

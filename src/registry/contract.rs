@@ -1,5 +1,7 @@
 //! Metadata and rule sets. The registry stores, merges and hashes them; clients run the rules.
 
+use std::collections::BTreeSet;
+
 use md5::{Digest as _, Md5};
 use serde_json::Value;
 
@@ -52,7 +54,7 @@ pub(crate) fn merged(layers: [Option<&Value>; 3]) -> Option<Value> {
             (_, Value::Null) => {}
             (Value::Object(old), Value::Object(new)) => old.extend(new),
             (Value::Array(old), Value::Array(new)) => {
-                let names: std::collections::BTreeSet<_> =
+                let names: BTreeSet<_> =
                     new.iter().filter_map(|rule| rule["name"].as_str()).collect();
                 old.retain(|rule| rule["name"].as_str().is_none_or(|name| !names.contains(name)));
                 old.extend(new);
@@ -105,10 +107,26 @@ pub(crate) fn check_rules(rule_set: &Value) -> Result<(), Error> {
         return fail(INVALID_RULES, format!("The rule set is invalid: {why}."));
     }
 
+    // Other keys may be those of a newer client.
+    let is_misspelt = |key: &&String| {
+        let resembles =
+            |list: &&str| key.to_lowercase().starts_with(list.trim_end_matches("Rules"));
+        !RULE_LISTS.contains(&key.as_str()) && RULE_LISTS.iter().any(resembles)
+    };
+    if let Some(key) = rule_set.as_object().and_then(|all| all.keys().find(is_misspelt)) {
+        let lists = RULE_LISTS.join(", ");
+        return fail(INVALID_RULES, format!("{key:.100} is no list of rules: those are {lists}."));
+    }
+
     for list in RULE_LISTS {
+        let mut names = BTreeSet::from([""]);
         for rule in rule_set[list].as_array().into_iter().flatten() {
-            if let Err(why) = check_rule(rule, list == "migrationRules") {
-                let name = rule["name"].as_str().unwrap_or_default();
+            let name = rule["name"].as_str().unwrap_or_default();
+            let checked = match names.insert(name) {
+                true => check_rule(rule, list == "migrationRules"),
+                false => Err("it needs a name of its own".to_owned()),
+            };
+            if let Err(why) = checked {
                 return fail(
                     INVALID_RULES,
                     format!("The rule {name:.100} in {list} is invalid: {why}."),

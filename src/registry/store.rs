@@ -75,7 +75,10 @@ impl Store {
         let versions = self.versions.values().filter(|version| is_counted(&version.subject));
         let settings = self.settings.iter().filter(|((_, subject), _)| is_counted(subject));
         let settings = settings.map(|((_, subject), setting)| weigh_setting(subject, setting));
-        versions.map(|version| weigh_version(version)).chain(settings).sum()
+        // A counter outlives its subjects, and a right to any name in a context may be one to many.
+        let counters = self.counters.keys().filter(|context| is_counted(&format!("{context}_")));
+        let counters = counters.map(|context| weigh_counter(context));
+        versions.map(|version| weigh_version(version)).chain(settings).chain(counters).sum()
     }
 
     /// Returns a warning if the record gives an id to a second schema, as other registries have done.

@@ -73,8 +73,8 @@ fn explain(text: &str, error: &Error) -> String {
     }
 }
 
-/// With `\d`, `\w` and `.` as in ECMAScript and Java. Unicode's classes would also be a hundred times
-/// as large.
+/// Rewrites what ECMAScript and Java agree on, and this engine does not: `\d`, `\w`, their opposites,
+/// `.`, and the operators that only it has. Unicode's classes would also be a hundred times as large.
 fn with_standard_classes(pattern: &str) -> String {
     let keeps_dot = pattern.contains("(?s");
     let mut out = String::with_capacity(pattern.len());
@@ -86,9 +86,16 @@ fn with_standard_classes(pattern: &str) -> String {
             '\\' => match rest.next() {
                 Some('d') => out.push_str("[0-9]"),
                 Some('w') => out.push_str("[0-9A-Za-z_]"),
+                Some('D') => out.push_str("[^0-9]"),
+                Some('W') => out.push_str("[^0-9A-Za-z_]"),
+                Some(literal @ ('<' | '>')) => out.push(literal),
                 other => out.extend(['\\'].into_iter().chain(other)),
             },
             '.' if !is_in_class && !keeps_dot => out.push_str(r"[^\n\r\x{2028}\x{2029}]"),
+            '~' if is_in_class => out.push_str(r"\x7e"),
+            '-' if is_in_class && out.ends_with('-') && !out.ends_with(r"\-") => {
+                out.push_str(r"\x2d")
+            }
             _ => {
                 is_in_class = next == '[' || (is_in_class && next != ']');
                 out.push(next);
@@ -112,6 +119,14 @@ mod tests {
             (r"^[.]\.$", "..", true),
             (r"^[\].].$", "ab", false),
             (r"^\d$", "٣", false),
+            (r"^[\w\W]*$", "Dvořák", true),
+            (r"^[\d\D]$", "٣", true),
+            (r"^[^\W_]+$", "é", false),
+            (r"^[^\W_]+$", "e", true),
+            (r"^\<a\>$", "<a>", true),
+            ("^[a-z~~]$", "~", true),
+            ("^[+--]$", ",", true),
+            (r"^[a\--z]$", "b", true),
             (r"^\\d$", r"\d", true),
         ] {
             let regex = build(pattern, USUAL_BYTES_MAX).unwrap();
