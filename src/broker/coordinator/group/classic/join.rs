@@ -393,6 +393,8 @@ fn new_member_id(call: &JoinCall) -> Arc<str> {
     b[6] = (b[6] & 0x0f) | 0x40;
     b[8] = (b[8] & 0x3f) | 0x80;
     let mut id = String::from(&**call.instance_id.as_ref().unwrap_or(&call.client.id));
+    // Responses and records give a string's length in 16 bits.
+    id.truncate(id.floor_char_boundary(32_000));
     for (i, byte) in b.iter().enumerate() {
         if matches!(i, 0 | 4 | 6 | 8 | 10) {
             id.push('-');
