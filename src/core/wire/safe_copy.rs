@@ -19,10 +19,8 @@ messages! {
         /// As in the leader's [`SyncResult`]. With -1 the replica only reports its own log end.
         log_end: i64, default -1;
         last_epoch: i32, default -1;
-        /// Also check the objects of the records that it has only in the bucket. Needs ClusterAction.
+        /// Also scrub its log, and check its objects in the bucket. Needs ClusterAction.
         reads_back: bool;
-        /// With `reads_back`: also scrub its local log.
-        scrubs: bool;
     }
 
     /// Sent when the syncs have completed.

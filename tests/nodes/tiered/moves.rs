@@ -1,6 +1,6 @@
 //! A move deletes a replica only if the one that stays can read all its records.
 
-use std::fs;
+use std::{fs, os::unix::fs::FileExt as _};
 
 use super::{Bucket, SEGMENT, TIERED, assert_reads, await_offset, start, tiered, write};
 use crate::harness::{Cluster, Node, Roles, eventually, requests};
@@ -55,6 +55,37 @@ fn a_move_to_a_broker_with_another_bucket_does_not_end() {
     assert_reads(&cluster, 0..2 * SEGMENT + 10);
 }
 
+fn corrupt_first_segment(node: &Node) {
+    let segment = node.data.join("t-0/00000000000000000000.log");
+    fs::File::options()
+        .write(true)
+        .open(segment)
+        .unwrap()
+        .write_all_at(&[0xff; 100], 5000)
+        .unwrap();
+}
+
+#[test]
+fn a_move_repairs_a_new_replica_that_was_corrupted_after_it_was_fetched() {
+    let mut cluster =
+        Cluster::with(&[Roles::Controller, Roles::Broker, Roles::Broker, Roles::Broker], "");
+    let small = [("internal.segment.bytes", "100000")];
+    cluster.node(2).make(&requests::with(requests::place("t", &[&[2]]), &small));
+    write(cluster.node(2), 0..2 * SEGMENT);
+
+    // The move cannot end before broker 4 is back.
+    cluster.node_mut(4).stop();
+    let node = cluster.node(2);
+    node.reassign("t", &[3, 4]);
+    eventually("broker 3 has a copy", || node.partition("t", 0).unwrap().isr_nodes.contains(&3));
+    corrupt_first_segment(cluster.node(3));
+
+    cluster.node_mut(4).restart();
+    eventually("the move ends", || replicas(cluster.node(3)) == [3, 4]);
+    let first = |id| fs::read(cluster.node(id).data.join("t-0/00000000000000000000.log")).unwrap();
+    assert!(first(3)[..6000] == first(4)[..6000], "broker 3 still has the corrupt bytes");
+}
+
 #[test]
 fn a_lower_replication_factor_repairs_the_replica_that_stays_first() {
     let cluster = Cluster::of(2, "");
@@ -63,9 +94,7 @@ fn a_lower_replication_factor_repairs_the_replica_that_stays_first() {
     node.make(&requests::with(requests::place("t", &[&[1, 2]]), &small));
     write(node, 0..2 * SEGMENT);
 
-    let segment = node.data.join("t-0/00000000000000000000.log");
-    let file = fs::File::options().write(true).open(segment).unwrap();
-    std::os::unix::fs::FileExt::write_all_at(&file, &[0xff; 100], 5000).unwrap();
+    corrupt_first_segment(node);
 
     node.reassign("t", &[1]);
     eventually("the move ends", || replicas(node) == [1]);

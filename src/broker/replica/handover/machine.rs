@@ -72,7 +72,6 @@ impl fmt::Display for Lagging {
 #[derive(Debug)]
 struct Reassignment {
     required: Vec<NodeId>,
-    adds_replicas: bool,
     /// The target, in its order.
     staying: Vec<NodeId>,
 }
@@ -141,7 +140,6 @@ impl Handover {
     pub(in crate::replica) fn assign(&mut self, p: &PartitionRegistration) {
         self.reassignment = (!p.removing().is_empty()).then(|| Reassignment {
             required: required_copies(&p.replicas, p.adding(), p.removing()),
-            adds_replicas: !p.adding().is_empty(),
             staying: p.replicas.iter().copied().filter(|n| !p.removing().contains(n)).collect(),
         });
     }
@@ -173,11 +171,6 @@ impl Handover {
     /// Without one it can be dropped, once [`Handover::step`] has returned `None`.
     pub(in crate::replica) const fn has_reassignment(&self) -> bool {
         self.reassignment.is_some()
-    }
-
-    /// Whether a new replica has read the whole log, and so has verified it.
-    pub(in crate::replica) fn adds_replicas(&self) -> bool {
-        self.reassignment.as_ref().is_some_and(|reassignment| reassignment.adds_replicas)
     }
 
     /// `broker` has confirmed a safe copy up to `synced`, on a request of `partition_epoch`.
@@ -247,7 +240,7 @@ impl Handover {
             return Some(attempt(Vec::new(), Vec::new(), vec![successor]));
         }
 
-        let Reassignment { required, staying, .. } = self.reassignment.as_ref()?;
+        let Reassignment { required, staying } = self.reassignment.as_ref()?;
         if !required.iter().all(in_isr) {
             return None;
         }

@@ -147,7 +147,7 @@ impl Schedule {
 fn step(slot: &Slot, now: Now, requests: &mut Requests) -> Option<Mono> {
     let retry = Some(now.mono.after_ms(STALLED_PAUSE_MS));
     let Ok(mut partition) = slot.lock_for_io() else { return retry };
-    let scrubs = !partition.handover.as_ref()?.adds_replicas();
+    partition.handover.as_ref()?;
 
     let mut effects = Vec::new();
     let next = partition.step_handover(now, &mut effects).unwrap_or(retry);
@@ -161,7 +161,6 @@ fn step(slot: &Slot, now: Now, requests: &mut Requests) -> Option<Mono> {
                     log_end: end.offset,
                     last_epoch: end.last_epoch,
                     reads_back: true,
-                    scrubs,
                 },
                 partition_epoch: partition.partition_epoch,
             }),

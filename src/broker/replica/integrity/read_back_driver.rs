@@ -1,8 +1,7 @@
 //! Reads back what a replica vouches for, before a move deletes another replica on its word.
 //!
-//! A new replica has verified the records that it fetched, but not those that it skipped because they
-//! are in the bucket. And a move that only removes replicas has fetched nothing, so the log that stays
-//! may be corrupt without anybody knowing.
+//! Its log may be corrupt without anybody knowing. Even a new replica may have reused an old log, and
+//! the disk may have failed to keep what was fetched. Records in the bucket it has not read at all.
 //!
 //! A scrub can take longer than any request, so it runs in the background, and the leader asks again.
 //!
@@ -46,15 +45,12 @@ pub(in crate::replica) enum ReadBack {
     Failed(String),
 }
 
-/// A partition, and whether its local log is scrubbed.
-type Job = (Key, bool);
-
 /// Each with the time at which it is forgotten.
 #[derive(Debug, Default)]
-pub(super) struct ReadBacks(Mutex<BTreeMap<Job, (ReadBack, Mono)>>);
+pub(super) struct ReadBacks(Mutex<BTreeMap<Key, (ReadBack, Mono)>>);
 
 impl ReadBacks {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Job, (ReadBack, Mono)>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, (ReadBack, Mono)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -70,30 +66,27 @@ impl Scrubber {
         jobs.retain(|_, (_, until)| now < *until);
 
         let state_of = |replica: &&SyncReplica| {
-            let job = ((replica.topic_id, replica.partition), replica.scrubs);
+            let key = (replica.topic_id, replica.partition);
             let start = || {
-                self.runtime.spawn(Arc::clone(self).run_read_back(job));
+                self.runtime.spawn(Arc::clone(self).run_read_back(key));
                 (ReadBack::Running, Mono::NEVER)
             };
-            jobs.entry(job).or_insert_with(start).0.clone()
+            jobs.entry(key).or_insert_with(start).0.clone()
         };
         replicas.iter().map(state_of).collect()
     }
 
-    async fn run_read_back(self: Arc<Self>, job: Job) {
-        let (outcome, lifetime) = match self.check_copy(job).await {
+    async fn run_read_back(self: Arc<Self>, key: Key) {
+        let (outcome, lifetime) = match self.check_copy(key).await {
             Ok(()) => (ReadBack::Passed, PASSED_LIFETIME),
             Err(why) => (ReadBack::Failed(why), FAILED_LIFETIME),
         };
-        self.read_backs.lock().insert(job, (outcome, self.now().after(lifetime)));
+        self.read_backs.lock().insert(key, (outcome, self.now().after(lifetime)));
     }
 
-    async fn check_copy(self: &Arc<Self>, (key, scrubs): Job) -> Result<(), String> {
+    async fn check_copy(self: &Arc<Self>, key: Key) -> Result<(), String> {
         let slot = self.init.table.by_id(key.0, key.1).ok_or("it has no such replica")?;
         check_bucket(&slot).await.map_err(|why| format!("{}: {why}", slot.id()))?;
-        if !scrubs {
-            return Ok(());
-        }
 
         let _turn = SCRUBS.acquire().await;
         let (done, scrubbed) = oneshot::channel();

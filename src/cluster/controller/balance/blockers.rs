@@ -31,6 +31,13 @@ pub(super) struct Blocker {
     pub(super) text: String,
 }
 
+/// Whether a move has copied everything, and waits for the check before it removes a replica. For a
+/// large log that takes longer than any timeout.
+pub(super) fn is_read_back(p: &PartitionRegistration) -> bool {
+    let has_copied = p.adding().iter().all(|broker| p.isr.contains(broker));
+    has_copied && !p.removing().is_empty()
+}
+
 impl Blocker {
     pub(super) const fn general(text: String) -> Self {
         Self { nodes: Vec::new(), text }
@@ -190,7 +197,15 @@ impl Turn<'_> {
                     name(),
                     self.dir_name(broker, dir)
                 )
-            } else if progress.1.after_ms(IDLE_MS + pause_ms) <= self.now.mono {
+            } else if progress.1.after_ms(IDLE_MS + pause_ms) > self.now.mono {
+                return None;
+            } else if let Some(leader) = p.leader.filter(|_| is_read_back(p)) {
+                format!(
+                    "the move of {} waits until its new copy is synced and read back: if that \
+                     lasts, the log of broker {leader} says why",
+                    name()
+                )
+            } else {
                 let brokers: Vec<_> = receivers(m, p).iter().map(ToString::to_string).collect();
                 format!(
                     "the move of {} copies nothing: check the log and the disk of broker {}, and \
@@ -198,8 +213,6 @@ impl Turn<'_> {
                     name(),
                     brokers.join(", ")
                 )
-            } else {
-                return None;
             };
             Some(Blocker { nodes: p.replicas.to_vec(), text })
         });

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{
     blockers::Blocker,
+    blockers::is_read_back,
     capacity::{Capacity, bound},
     has_work,
     model::{Model, State},
@@ -133,8 +134,9 @@ impl Turn<'_> {
                 *progress = (copied, now);
             }
             // Another copy would wait for the same upgrade.
-            let is_stalled =
-                progress.1.after_ms(STALL_MS) <= now && self.cannot_confirm(&p).is_none();
+            let is_stalled = progress.1.after_ms(STALL_MS) <= now
+                && self.cannot_confirm(&p).is_none()
+                && !is_read_back(&p);
             let leaves =
                 |id: &NodeId| matches!(state_of(states, *id), State::Leaving | State::Dead);
             let is_lost = |id: &NodeId| leaves(id) || self.is_offline(&p, *id);
