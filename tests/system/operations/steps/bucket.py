@@ -26,6 +26,8 @@ SWEEP_SECONDS = 3
 class Bucket:
     def __init__(self, world: World) -> None:
         deployment, self.backs_up, self.lost_owner = world.deployment, False, False
+        #: The metadata is from before the bucket was taken back from a restored cluster.
+        self.lost_claim = False
         self.store = S3(deployment) if deployment.layout.store == "s3" else Directory(deployment.mount("bucket", 512))
         self.keys = self.store.keys | {"vltava.remote.storage.max.age.ms": "500"}
         for node in deployment.brokers():
@@ -69,9 +71,12 @@ def settle(world: World) -> None:
 
 
 def claim_if_advised(world: World) -> None:
-    """A deleted owner object is written again, unless a crash or old metadata comes between."""
+    """A deleted owner object is written again, unless a crash or old metadata comes between. Old metadata
+    also lacks a later claim."""
     if world.part(Bucket).lost_owner and "object was deleted, run `vltava bucket claim`" in world.tool("doctor").text:
         world.tool("bucket", "claim")
+    if world.part(Bucket).lost_claim and "take the bucket back with `vltava bucket claim`" in world.tool("doctor").text:
+        world.part(Bucket).lost_claim = not world.tool("bucket", "claim").is_ok
 
 
 def await_offload(world: World, partition: Partition) -> None:

@@ -9,7 +9,7 @@ from ..model import PROTECTED, Violation
 from ..script import Skip, step
 from ..world import World, now_ms
 from .access import restore_access
-from .bucket import claim_if_advised
+from .bucket import Bucket, claim_if_advised
 from .disks import Damage, clear, copy, repair
 from .placement import finish_moves
 from .producers import Producers
@@ -27,6 +27,7 @@ class Backup:
         self.path = world.deployment.scratch / "backup"
         #: The nodes that its metadata knows; none without a backup.
         self.nodes: set[int] = set()
+        self.lacks_claim = False
 
 
 @step("recovery", 4)
@@ -40,6 +41,7 @@ def back_up_metadata(world: World) -> None:
     copy(node.data, backup.path)
     world.start([node])
     backup.nodes = set(world.deployment.nodes)
+    backup.lacks_claim = False
 
 
 @step("recovery", 2, survivor=["backup", "backup", "node"])
@@ -61,6 +63,8 @@ def recover(world: World, survivor: str) -> None:
         if survivor == "backup" and node.id == 1:
             copy(backup.path, node.data)
         deployment.format(node)
+    if survivor == "backup" and backup.lacks_claim:
+        world.part(Bucket).lost_claim = True
     run_recovery(world)
 
 

@@ -28,6 +28,7 @@ from .bucket import (
 )
 from .mirror import Copy
 from .producers import TRANSACTIONAL, end_transaction, write
+from .recovery import Backup
 from .topics import printed_id
 
 
@@ -190,6 +191,7 @@ def restore_by_force(world: World, topic: str) -> None:
     checks.data(world)
     restored.discard()
     world.insist("claim", lambda: check("bucket", "claim", "--force"))
+    world.part(Backup).lacks_claim = True
 
     def resume() -> None:
         check("bucket", "clean", "--execute")
