@@ -96,6 +96,9 @@ async fn examine(
         Err(e) if e.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
             unchecked.push("hanging transactions: that needs Read on the topic".to_owned());
         }
+        Err(e) if e.code() == Some(ErrorCode::CoordinatorNotAvailable) => {
+            unchecked.push("hanging transactions: a transaction coordinator is down".to_owned());
+        }
         Err(e) => return Err(e),
     }
     Ok(match renamed_subjects(name, &deleted.name, configs) {

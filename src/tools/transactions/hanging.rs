@@ -22,6 +22,7 @@ use crate::{
 };
 
 const MINUTE_MS: i64 = 60_000;
+const STATE_TOPIC: &str = "__transaction_state";
 /// As in Kafka's tool.
 const PARTITIONS_PER_REQUEST: usize = 500;
 
@@ -154,6 +155,19 @@ async fn partitions(admin: &mut Admin, scope: &Scope) -> Result<Vec<TopicPartiti
     Ok(out)
 }
 
+/// The brokers that coordinate transactions; `None` if some transactions may have none just now.
+async fn coordinators(admin: &mut Admin) -> Result<Option<Vec<i32>>, AdminError> {
+    let topic = admin.metadata(Some(&[STATE_TOPIC].into())).await?.topics.pop().unwrap_or_default();
+    if topic.error_code == ErrorCode::TopicAuthorizationFailed {
+        let brokers = admin.describe_cluster(true).await?.brokers;
+        return Ok(brokers.iter().map(|b| (!b.is_fenced).then_some(b.broker_id)).collect());
+    }
+
+    let leaders: BTreeMap<_, _> =
+        topic.partitions.iter().map(|p| (p.partition_index, p.leader_id)).collect();
+    Ok(leaders.into_values().map(|id| (id >= 0).then_some(id)).collect())
+}
+
 /// Those of `open` that no coordinator has among its own.
 async fn without_coordinator(
     admin: &mut Admin,
@@ -168,6 +182,7 @@ async fn without_coordinator(
         ..Default::default()
     };
     let mut ids: BTreeMap<i64, String> = BTreeMap::new();
+    let before = coordinators(admin).await?;
     for broker in admin.describe_cluster(false).await?.brokers {
         let answer = admin.ask_node(&address(&broker)?, &request).await?;
         AdminError::check(answer.error_code, None)?;
@@ -175,6 +190,14 @@ async fn without_coordinator(
             answer.transaction_states.into_iter().map(|t| (t.producer_id, t.transactional_id)),
         );
     }
+
+    let is_any_unknown = open.iter().any(|(_, p)| !ids.contains_key(&p.producer_id));
+    if is_any_unknown && (before.is_none() || before != coordinators(admin).await?) {
+        let why = "it is unknown whether a transaction hangs, as a transaction coordinator is down \
+                   or has just moved: start all brokers, and try again";
+        AdminError::check(ErrorCode::CoordinatorNotAvailable, Some(why.to_owned()))?;
+    }
+
     let mut hanging = Vec::new();
     for (tp, producer) in open {
         let known = match ids.get(&producer.producer_id) {

@@ -11,7 +11,7 @@ use super::{
     hold::{back_up_metadata, recover_from_backup},
     tool,
 };
-use crate::harness::{Cluster, PATIENCE, eventually, read};
+use crate::harness::{Cluster, PATIENCE, Roles, eventually, read, requests};
 
 fn cluster(nodes: usize) -> Cluster {
     let cluster = Cluster::of(nodes, "vltava.topic.undelete.ms=3600000\n");
@@ -151,4 +151,26 @@ fn outcomes_that_a_recovery_lost_come_from_the_coordinator_or_are_named() {
     run(&cluster, "undelete t");
     assert_committed(&cluster, "t", &["committed"]);
     assert_fails(tool(cluster.node(1), "undelete u --timeout 2"), "u-0 has a hanging transaction");
+}
+
+#[test]
+fn a_transaction_whose_coordinator_is_down_is_not_called_hanging() {
+    let settings = "vltava.topic.undelete.ms=3600000\ntransaction.state.log.min.isr=1\n";
+    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker], settings);
+    cluster.node(1).make(&requests::place("__transaction_state", &[&[2], &[2], &[2]]));
+    cluster.node(1).make(&requests::place("t", &[&[1]]));
+    let producer = begin(&cluster, "x", "t", "kept");
+    cluster.node_mut(2).stop();
+
+    let address = cluster.node(1).address();
+    let find = "find-hanging --topic t --max-transaction-timeout 0";
+    let found = super::vltava(&format!("transactions --bootstrap-server {address} {find}"));
+    assert_fails(found, "it is unknown whether a transaction hangs");
+    run(&cluster, "topics --delete --topic t");
+    let told = tool(cluster.node(1), "undelete t").unwrap_or_else(|told| told);
+    assert!(told.contains("a transaction coordinator is down"), "{told}");
+
+    cluster.node_mut(2).restart();
+    end(&producer, true);
+    assert_committed(&cluster, "t", &["kept"]);
 }
