@@ -65,7 +65,11 @@ pub async fn accept(socket: TcpStream, tls: &Server) -> Result<Stream, Failure> 
 /// # Errors
 /// Why it does not come about.
 pub async fn connect(socket: TcpStream, host: &str, tls: &Client) -> Result<Stream, Failure> {
-    let (socket, session) = shake_hands(socket, tls.begin(host)?.into()).await?;
+    // Taken first: the lists may change during the handshake.
+    let checked = tls.crl_generation();
+    let (socket, mut session) = shake_hands(socket, tls.begin(host)?.into()).await?;
+    let shown = checked.zip(session.connection().peer_certificates());
+    session.server = shown.map(|(checked, shown)| (tls.admitted(shown), checked));
     Ok(Stream { socket, tls: Some(Box::new(session)) })
 }
 

@@ -17,7 +17,10 @@ use tokio::{
 
 use crate::{
     base::Principal,
-    security::tls::{Admitted, explain},
+    security::{
+        audit,
+        tls::{Admitted, explain},
+    },
 };
 
 /// Bytes that are read from a socket at most at a time: several records.
@@ -38,6 +41,8 @@ pub(super) struct Session {
     pub(super) principal: Principal,
     /// The client's certificate, where CRLs apply.
     pub(super) admitted: Option<Admitted>,
+    /// The same of a server, and the generation of the CRLs that it was last checked against.
+    pub(super) server: Option<(Admitted, u64)>,
     /// Decrypted bytes for which there was no room: no more than a record, and for a moment.
     left_over: BytesMut,
     /// The other side said that nothing follows.
@@ -52,6 +57,7 @@ impl Session {
             connection,
             principal: Principal::anonymous(),
             admitted: None,
+            server: None,
             left_over: BytesMut::new(),
             ended: false,
         }
@@ -129,6 +135,7 @@ impl Session {
         if self.ended {
             return Poll::Ready(Ok(true));
         }
+        self.check_server()?;
         let want = to.remaining().clamp(READ_BYTES_MIN, READ_BYTES_MAX);
         ENCRYPTED.with_borrow_mut(|buffer| {
             buffer.resize(buffer.len().max(want), 0);
@@ -138,6 +145,21 @@ impl Session {
             taken.map_err(|e| io::Error::new(io::ErrorKind::InvalidData, explain(&e)))?;
             Poll::Ready(Ok(encrypted.filled().is_empty()))
         })
+    }
+
+    /// Nothing is read from a server that was revoked since the handshake: it may not have the CRL,
+    /// and so would not close the connection. The chain is verified only when the CRLs change.
+    fn check_server(&mut self) -> io::Result<()> {
+        let Some((server, checked)) = &mut self.server else { return Ok(()) };
+        let generation = server.generation();
+        if generation != *checked
+            && let Some(subject) = server.revoked_subject()
+        {
+            let why = format!("the certificate of \"{}\" is revoked", audit::sanitize(&subject));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+        }
+        *checked = generation;
+        Ok(())
     }
 
     /// Encrypts `pieces`, all of them.

@@ -5,10 +5,12 @@ use std::{fs, time::Duration};
 use rcgen::{CrlDistributionPoint, CrlIssuingDistributionPoint, CrlScope};
 use tokio::time::{sleep, timeout};
 use vltava_app::{
+    base::ErrorCode,
     config::tls::Tls,
     net::{Credentials, NetError, PeerConfig},
     os::OsFs,
     security::tls,
+    testing::batches::Batch,
     wire::api::{metadata::MetadataRequest, versions::ApiVersionsRequest},
 };
 
@@ -20,7 +22,7 @@ use crate::{
         authority::{Authority, pem},
         eventually,
         ports::free_port,
-        requests::BROKER,
+        requests::{self, BROKER},
     },
     tls::HOSTS,
 };
@@ -368,6 +370,44 @@ async fn a_node_replaces_its_own_revoked_certificate() {
     put(&node, "node.pem", ca.sign_numbered(2, "node", &HOSTS), "is revoked");
     put(&node, "node.pem", ca.sign_numbered(3, "node", &HOSTS), "Reloaded the certificate of");
     node.create("t", 1);
+}
+
+#[test]
+fn a_follower_stops_fetching_from_a_revoked_leader_that_lacks_the_crl() {
+    let ca = Authority::new("ca");
+    let mut cluster = Cluster::unformatted(&[Roles::Both, Roles::Broker]);
+    let settings = cluster.settings(
+        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SAFE:SSL\n\
+         inter.broker.listener.name=SAFE\nssl.client.auth=required\n\
+         ssl.keystore.location=DIR/node.pem\nssl.truststore.location=DIR/ca.pem\n\
+         vltava.ssl.crl.location=DIR/crl.pem\n",
+    );
+    for (serial, node) in (1..).zip(&mut cluster.nodes) {
+        let own = ca.sign_numbered(serial, &format!("node-{serial}"), &HOSTS);
+        for (file, text) in [("ca.pem", &ca.pem), ("node.pem", &own), ("crl.pem", &ca.crl(&[]))] {
+            fs::write(node.dir.join(file), text).unwrap();
+        }
+        let mut listeners = format!("PLAINTEXT://{},SAFE://127.0.0.1:HTTP", node.address());
+        if node.is_controller() {
+            listeners += &format!(",CONTROLLER://{}", node.controller_address());
+        }
+        node.configure(&format!("{settings}listeners={listeners}\n"));
+        node.format(CLUSTER_ID, &[]);
+        node.restart();
+    }
+    cluster.await_brokers();
+    let (leader, follower) = (cluster.node(1), cluster.node(2));
+    leader.make(&requests::place("t", &[&[1, 2]]));
+    let write = requests::produce("t", &Batch::default(), None);
+    eventually("both have a record", || {
+        leader.ask(&write, 9).responses[0].partition_responses[0].error_code == ErrorCode::None
+    });
+
+    fs::write(follower.dir.join("next"), ca.crl(&[1])).unwrap();
+    fs::rename(follower.dir.join("next"), follower.dir.join("crl.pem")).unwrap();
+    eventually("its fetcher fails", || {
+        follower.said("Error in replica fetcher").iter().any(|line| line.contains("is revoked"))
+    });
 }
 
 #[test]

@@ -3,11 +3,22 @@
 use std::{net::Ipv4Addr, sync::Arc};
 
 use arc_swap::ArcSwap;
-use rustls::{ClientConfig, ClientConnection, client::Resumption, pki_types::ServerName};
+use rustls::{
+    ClientConfig, ClientConnection,
+    client::Resumption,
+    pki_types::{CertificateDer, ServerName, UnixTime},
+};
 
 use super::{
-    TlsError, chain::Trusted, no_suite, policy::Purpose, provider, revocation::Revocations, store,
-    trust::OfServers, versions,
+    TlsError,
+    chain::Trusted,
+    no_suite,
+    policy::Purpose,
+    provider,
+    revocation::{Admitted, Revocations},
+    store,
+    trust::OfServers,
+    versions,
 };
 use crate::{base::ports::Fs, config::tls::Tls};
 
@@ -66,6 +77,17 @@ impl Client {
     /// What verifies servers now.
     pub(super) fn trusted(&self) -> Arc<Trusted> {
         self.trusted.load_full()
+    }
+
+    /// Changes with the CRLs; `None` without any.
+    pub(crate) fn crl_generation(&self) -> Option<u64> {
+        Some(self.trusted.load().revocations()?.generation())
+    }
+
+    /// What is needed to notice that a server's certificate is revoked later.
+    pub(crate) fn admitted(&self, shown: &[CertificateDer<'static>]) -> Admitted {
+        let trusted = self.trusted();
+        Admitted { trusted, chain: shown.into(), at: UnixTime::now(), purpose: Purpose::Server }
     }
 
     /// One with the same certificates, and otherwise as `tls` says.

@@ -79,6 +79,10 @@ impl Revocations {
         self.lists.load_full()
     }
 
+    pub(super) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
     pub(super) fn health(&self) -> CrlHealth {
         CrlHealth {
             next_update: self.lists.load().first_expiry().map(|(_, at)| at),
@@ -191,18 +195,19 @@ pub(crate) struct Admitted {
     pub(super) chain: Arc<[CertificateDer<'static>]>,
     /// The time of the handshake: an expiry does not close a connection, nor hide a revocation.
     pub(super) at: UnixTime,
+    pub(super) purpose: Purpose,
 }
 
 impl Admitted {
     /// Changes with the lists, and is never 0.
     pub(crate) fn generation(&self) -> u64 {
-        self.trusted.revocations().map_or(1, |lists| lists.generation.load(Ordering::Acquire))
+        self.trusted.revocations().map_or(1, |lists| lists.generation())
     }
 
     /// The subject, if the certificate or one of its CAs is revoked. It verifies signatures.
     pub(crate) fn revoked_subject(&self) -> Option<String> {
         let (own, others) = self.chain.split_first()?;
-        let verified = self.trusted.verify(own, others, Purpose::Client, self.at);
+        let verified = self.trusted.verify(own, others, self.purpose, self.at);
         let is_revoked = matches!(verified, Err(CertificateError::Revoked));
         is_revoked.then(|| super::Certificate::read(own).map(|c| c.subject).unwrap_or_default())
     }

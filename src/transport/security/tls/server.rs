@@ -187,7 +187,12 @@ impl Server {
     /// What is needed to notice that a client's certificate is revoked later; `None` without CRLs.
     pub(crate) fn admitted(&self, shown: Option<&[CertificateDer<'static>]>) -> Option<Admitted> {
         let trusted = self.trusted()?;
-        Some(Admitted { trusted, chain: shown?.into(), at: UnixTime::now() })
+        Some(Admitted {
+            trusted,
+            chain: shown?.into(),
+            at: UnixTime::now(),
+            purpose: Purpose::Client,
+        })
     }
 
     /// Who showed these certificates, the own one first.
