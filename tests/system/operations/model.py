@@ -203,6 +203,8 @@ class Topic:
     is_deleted: bool = False
     #: Deleted, and nothing has happened that allows the cluster to purge it.
     must_be_restorable: bool = False
+    #: It was deleted when the metadata was recovered, so the operator sets them again after an undelete.
+    may_lack_configs: bool = False
 
     @property
     def is_compacted(self) -> bool:

@@ -30,6 +30,8 @@ def copy(source: Path, target: Path) -> None:
     """Replaces the content of `target`, which may be a mount point."""
     clear(target)
     subprocess.run(["cp", "-a", f"{source}/.", target], check=True)
+    # As docs/backup.md says: a power cut may follow.
+    subprocess.run(["sync", "-f", target], check=True)
 
 
 def clear(folder: Path) -> None:
@@ -107,6 +109,9 @@ def flip_bit(world: World, topic: str, partition: int, node: str, then: str) -> 
     time.sleep(UNCHECKED_SECONDS)
     for path in sorted(disk.glob(f"log-*/{target}/*.log")):
         try:
+            # A repair writes the segment anew (docs/integrity.md).
+            if path.stat().st_blocks * 512 > shutil.disk_usage(disk).free / 2:
+                raise Skip
             with open(path, "r+b") as segment:
                 if batch := next(batches(segment.read(1 << 20)), None):
                     segment.seek(len(batch) - 1)

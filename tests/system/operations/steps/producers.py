@@ -176,7 +176,8 @@ def produce_bulk(world: World, topic: str, percent: int) -> None:
     """Until live data takes this much of a disk. The rest of it is the cluster's to manage."""
     partitions, deployment = world.topic(topic).partitions, world.deployment
     moves = world.insist("metadata", world.client.reassignments)
-    if moves or world.leaving:
+    # A repair needs room for a second copy of its segment.
+    if moves or world.leaving or world.has_corruption:
         raise Skip
     # The disk of a replica that is away does not show what it has yet to fetch.
     world.await_replicas()

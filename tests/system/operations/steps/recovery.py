@@ -13,11 +13,10 @@ from .bucket import Bucket, claim_if_advised
 from .disks import Damage, clear, copy, repair
 from .placement import finish_moves
 from .producers import Producers
-from .topics import CONFIG_LAG_SECONDS, KINDS, configure_broker, remove_topics
+from .topics import CONFIG_LAG_SECONDS, TOPIC_KEYS, configure_broker, remove_topics
 
 #: The operator takes longer to check the configs than retention and the cleaner take to act on them.
 CHECKING_SECONDS = 2
-TOPIC_KEYS = sorted({"retention.ms", *(key for configs in KINDS.values() for key in configs)})
 
 
 class Backup:
@@ -122,6 +121,8 @@ def adopt_topics(world: World, metadata: Metadata) -> None:
 
 
 def restore_configs(world: World) -> None:
+    for topic in world.model.topics:
+        topic.may_lack_configs = topic.is_deleted
     for topic in world.model.live():
         configs = dict.fromkeys(TOPIC_KEYS) | topic.configs
         world.insist("configs", partial(world.client.alter_configs, TOPIC, topic.name, configs))

@@ -21,6 +21,7 @@ KINDS = {
     "rolling": ROLLING,
     "compacted": ROLLING | {"cleanup.policy": "compact", "delete.retention.ms": "500", "min.cleanable.dirty.ratio": "0.0"},
 }
+TOPIC_KEYS = sorted({"retention.ms", *(key for configs in KINDS.values() for key in configs)})
 #: A broker may describe a config this long before its logs apply it. Nothing shows when they do.
 CONFIG_LAG_SECONDS = 0.5
 
@@ -137,6 +138,9 @@ def undelete(world: World, topic: str) -> None:
         target.is_deleted, target.name = False, name
         world.topic(name)
         world.await_topics()
+        if target.may_lack_configs:
+            world.insist("configs", lambda: world.client.alter_configs(TOPIC, name, dict.fromkeys(TOPIC_KEYS) | target.configs))
+            target.may_lack_configs = False
         if not world.faults:
             world.await_replicas()
     elif not world.faults:
@@ -232,10 +236,11 @@ def delete_records(world: World, topic: str, partition: int) -> None:
         return before
 
     unprotect(world)
-    if (before := world.insist("delete-records", attempt)) < target.deleted_before:
+    # The console deletes the last record too.
+    if (before := world.insist("delete-records", attempt)) + 1 < target.deleted_before:
         raise Violation("lost", f"{target} ends at {before + 1}, below an earlier deletion")
-    target.deleted_before = before
-    target.may_undo_deletion = False
+    target.may_undo_deletion &= before < target.deleted_before
+    target.deleted_before = max(before, target.deleted_before)
 
 
 @step("compaction", 2)
