@@ -409,7 +409,9 @@ impl Registry {
             let user = &call.1.principal;
             let records = outcome.records.iter();
             let bytes = records.map(|(k, v)| k.len() + v.as_ref().map_or(0, String::len)).sum();
-            self.throttle.admit(user, || self.log.charge(user, bytes)).await?;
+            self.throttle
+                .admit(user, self.log.quota(user), || self.log.charge(user, bytes))
+                .await?;
         }
 
         let mut failure = unavailable("checks and other writes took all the time; retry");

@@ -88,6 +88,8 @@ pub trait SchemaLog: Send + Sync {
     fn lineage(&self) -> String;
     /// Milliseconds since the Unix epoch.
     fn now_ms(&self) -> i64;
+    /// The produce quota of `user`, in bytes per second; infinite without one.
+    fn quota(&self, user: &Principal) -> f64;
     /// Counts `bytes` against the produce quota of `user`, and returns how long they must pause.
     fn charge(&self, user: &Principal, bytes: usize) -> Duration;
 }

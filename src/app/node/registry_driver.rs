@@ -23,7 +23,7 @@ use crate::{
     net::{PeerClient, PeerConfig},
     pb::controller::{self as pb, submit_reply::Reply, submit_request::Command},
     replica::partition::Refusal,
-    security::quota::Limited,
+    security::quota::{Limited, rate_of},
     server::{
         Broker,
         api::produce_schemas::{Identity, SchemaValidator, Verdict},
@@ -475,6 +475,12 @@ impl SchemaLog for Log {
 
     fn now_ms(&self) -> i64 {
         self.broker().map_or(0, |broker| broker.clock.now().wall_ms)
+    }
+
+    fn quota(&self, user: &Principal) -> f64 {
+        let client = (&user.name, &Arc::from(CLIENT_ID));
+        let of = |broker: Arc<Broker>| rate_of(broker.image().quotas(), client, Limited::Produce);
+        self.broker().ok().and_then(of).unwrap_or(f64::INFINITY)
     }
 
     fn charge(&self, user: &Principal, bytes: usize) -> Duration {

@@ -173,6 +173,16 @@ pub struct Quotas {
     counted: Mutex<Counted>,
 }
 
+/// The limit that holds for a client, if any does.
+#[must_use]
+pub fn rate_of(
+    limits: &ClientQuotas,
+    (user, client): (&Arc<str>, &Arc<str>),
+    what: Limited,
+) -> Option<f64> {
+    limit_of(limits, what, user, client).map(|(_, rate)| rate)
+}
+
 /// Quotas that count controller mutations in a window of their own.
 #[must_use]
 pub fn with_mutation_window(window: Window, mutation_window: Window) -> Quotas {

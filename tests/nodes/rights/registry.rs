@@ -129,9 +129,12 @@ async fn the_produce_quota_applies_to_changes_of_the_registry() {
     let mut lab = Tenants::start("").await;
     let user =
         QuotaEntity { entity_type: "user".to_owned(), entity_name: Some("alice".to_owned()) };
-    let quota = QuotaOp { key: "producer_byte_rate".to_owned(), value: 100.0, remove: false };
-    let entries = vec![QuotaAlteration { entity: vec![user], ops: vec![quota] }];
-    lab.root.ask(&AlterClientQuotasRequest { entries, validate_only: false }, 1).await;
+    let set_quota = |value| {
+        let quota = QuotaOp { key: "producer_byte_rate".to_owned(), value, remove: false };
+        let entries = vec![QuotaAlteration { entity: vec![user.clone()], ops: vec![quota] }];
+        AlterClientQuotasRequest { entries, validate_only: false }
+    };
+    lab.root.ask(&set_quota(100.0), 1).await;
     assert_eq!(lab.register("root", 0).await.0, 200);
 
     // As in Kafka, the request that exceeds the quota is served, and the next one pays.
@@ -141,6 +144,11 @@ async fn the_produce_quota_applies_to_changes_of_the_registry() {
     assert_rejected(lab.register("alice", 3).await, 429, "producer_byte_rate");
     assert_eq!(lab.register("alice", served[0]).await.0, 200, "what writes nothing is served");
     assert_eq!(lab.register("node", 0).await.0, 200);
+
+    lab.root.ask(&set_quota(1e9), 1).await;
+    // Its response follows all earlier metadata.
+    lab.root.ask(&create("later", 1, 1), 7).await;
+    assert_eq!(lab.register("alice", 3).await.0, 200, "the advice of the error works");
 }
 
 #[tokio::test(flavor = "multi_thread")]
