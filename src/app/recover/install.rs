@@ -14,6 +14,7 @@ use crate::{
     config::{ServerConfig, meta_properties::METADATA_LOG},
     log::names::{Fate, doomed_dir},
     node::identity::RECOVERY_STAGING,
+    os::access::restrict_to_owner,
     quorum::{begin_with, read_at_rest, salvage},
     record::bootstrap::{FIRST_CHECKPOINT, encode_first},
 };
@@ -60,6 +61,8 @@ pub(crate) fn install(
     let (current, next) = (dir.join(METADATA_LOG), staging.join(METADATA_LOG));
     if !is_installed(fs, config, outcome) {
         fs.create_dir_all(&staging).and_then(|()| fs.sync_dir(dir)).map_err(at(&staging))?;
+        // The metadata has SCRAM credentials. The node warns at its start where this fails.
+        _ = restrict_to_owner(&staging);
         fs.remove_dir_all(&next).map_err(at(&next))?;
         begin_with(fs, &staging, config.node_id, &outcome.metadata, now_ms).map_err(at(&next))?;
         if let Some(voters) = &outcome.dynamic_voters {
@@ -69,6 +72,7 @@ pub(crate) fn install(
         if read_at_rest(fs, &staging).map_err(at(&next))? != outcome.metadata {
             return Err(at(&next)("the metadata read back differs from what was written"));
         }
+        _ = [&next, &current].map(|log| restrict_to_owner(log));
         if fs.stat(&current).map_err(at(&current))?.is_some() {
             let old = TopicPartition::new("__cluster_metadata", 0);
             let kept = dir.join(doomed_dir(&old, outcome.history.id, Fate::Stray));

@@ -29,6 +29,8 @@ pub(crate) fn recover_from_backup(node: &mut Node) -> String {
     fs::remove_dir_all(&meta).unwrap();
     fs::rename(node.dir.join("backup"), meta).unwrap();
     _ = ["plan", "run"].map(|step| recover(step, node, &surveys).unwrap());
+    let log = fs::metadata(node.dir.join("meta/__cluster_metadata-0")).unwrap();
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&log) & 0o077, 0, "it may have credentials");
     node.restart();
     tool(node, &format!("recover verify --dir {}", surveys.display())).unwrap()
 }
