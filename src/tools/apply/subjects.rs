@@ -416,6 +416,13 @@ impl<'a> Subjects<'a> {
         if let SchemaChange::Register(key) = change {
             self.numbers.insert(key.clone(), self.look_up(key)?);
         }
+
+        // A soft delete keeps the config, and an export would declare the subject again.
+        if let SchemaChange::Delete(subject) = change
+            && self.remote.find::<Value>(&config_path(subject))?.is_some()
+        {
+            self.remote.send::<Value>("DELETE", &config_path(subject), "")?;
+        }
         Ok(())
     }
 }

@@ -153,8 +153,8 @@ async fn examine_brokers(
             }
             None if broker.is_fenced => {
                 let what = format!("broker {id} is registered but not running");
-                let cure = "start it or, if it was removed permanently, run vltava decommission. If \
-                            it runs, its log says why no controller accepts it";
+                let cure = "start it or, if it was removed permanently, run vltava decommission. \
+                            If it runs, its log says why no controller accepts it";
                 out.push(Finding::new(what, cure));
                 out.push(Finding::failed(subject, "it is down"));
             }

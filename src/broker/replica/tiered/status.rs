@@ -150,7 +150,7 @@ impl ReplicaTable {
     /// For each topic whose restore has stopped at a missing or corrupt object, one such object.
     pub(crate) fn restore_defects(&self, image: &Image) -> BTreeMap<Arc<str>, String> {
         let defect = |slot: Arc<Slot>| {
-            let partition = slot.try_lock().ok().filter(|p| p.leads() && p.awaits_tier())?;
+            let partition = slot.try_lock().ok().filter(|p| p.awaits_tier())?;
             let why = partition.tiered.as_ref()?.restore_defect.as_ref()?;
             Some((Arc::clone(&slot.topic), format!("{}: {why}", slot.id())))
         };
