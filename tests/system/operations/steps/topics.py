@@ -3,6 +3,7 @@ import base64
 import shutil
 import time
 from collections.abc import Mapping
+from functools import partial
 
 from .. import checks
 from ..client import BROKER, LATEST, TOPIC, ok
@@ -119,6 +120,12 @@ def delete(world: World, topic: str) -> None:
     note_deletion(world, target)
 
 
+def replication_of(world: World, name: str) -> int:
+    if not (found := world.client.metadata().topics.get(name)):
+        raise Pending("undelete-refused", f"{name} is not in the metadata")
+    return len(found.partitions[0].replicas)
+
+
 @step("deletion", 5, topic=TOPICS)
 def undelete(world: World, topic: str) -> None:
     """Under the other name if its own is taken."""
@@ -137,6 +144,9 @@ def undelete(world: World, topic: str) -> None:
     if world.insist("undelete", attempt):
         target.is_deleted, target.name = False, name
         world.topic(name)
+        if target.may_lack_configs:
+            # As for live topics, a recovery assigns the replicas that it finds on disk.
+            target.replication = world.insist("metadata", partial(replication_of, world, name))
         world.await_topics()
         if target.may_lack_configs:
             world.insist("configs", lambda: world.client.alter_configs(TOPIC, name, dict.fromkeys(TOPIC_KEYS) | target.configs))
