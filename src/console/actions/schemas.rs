@@ -190,15 +190,20 @@ async fn delete(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     let Some(&newest) = numbers.last() else {
         return Err(AdminError::Usage(format!("{subject} has no such version.")));
     };
-    let found =
-        json!([numbers, call.version(subject, newest).await.ok().map(|v| v.id)]).to_string();
+    // Deleting needs no right to read, so the id may be unknown.
+    let id = call.version(subject, newest).await.ok().map(|version| version.id);
+    let is_as_planned = |plan: &str| {
+        serde_json::from_str::<(Vec<i32>, Option<i32>)>(plan).is_ok_and(|(planned, planned_id)| {
+            planned == numbers && planned_id.zip(id).is_none_or(|(then, now)| then == now)
+        })
+    };
     match call.plan {
         None => {
             let shown =
                 html! { p { "This deletes version(s) " (json!(numbers)) " of " (subject) "." } };
-            return Ok(Outcome::Preview(shown, found));
+            return Ok(Outcome::Preview(shown, json!([numbers, id]).to_string()));
         }
-        Some(plan) if plan != found => {
+        Some(plan) if !is_as_planned(plan) => {
             return Err(AdminError::Usage(format!(
                 "Nothing was changed: the versions of {subject} have changed since the preview. \
                  Preview it again."
