@@ -123,9 +123,14 @@ impl Scan {
                 Ok(())
             }
             Format::Text => {
-                let text = read_text(path, FILE_BYTES_MAX).unwrap_or_default();
-                if text.contains("apiVersion") {
-                    self.skip(path, "it seems to have resources: rename it to .yaml or .json");
+                match read_text(path, FILE_BYTES_MAX).map(|text| text.contains("apiVersion")) {
+                    Ok(false) => {}
+                    Ok(true) => {
+                        self.skip(path, "it seems to have resources: rename it to .yaml or .json");
+                    }
+                    Err(_) => {
+                        self.skip(path, "it is unreadable or too large, and may have resources")
+                    }
                 }
                 Ok(())
             }

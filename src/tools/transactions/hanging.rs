@@ -157,10 +157,17 @@ async fn partitions(admin: &mut Admin, scope: &Scope) -> Result<Vec<TopicPartiti
 
 /// The brokers that coordinate transactions; `None` if some transactions may have none just now.
 async fn coordinators(admin: &mut Admin) -> Result<Option<Vec<i32>>, AdminError> {
-    let topic = admin.metadata(Some(&[STATE_TOPIC].into())).await?.topics.pop().unwrap_or_default();
-    if topic.error_code == ErrorCode::TopicAuthorizationFailed {
-        let brokers = admin.describe_cluster(true).await?.brokers;
-        return Ok(brokers.iter().map(|b| (!b.is_fenced).then_some(b.broker_id)).collect());
+    let Some(topic) = admin.metadata(Some(&[STATE_TOPIC].into())).await?.topics.pop() else {
+        return Ok(None);
+    };
+    match topic.error_code {
+        // Without the topic no transaction has a coordinator.
+        ErrorCode::None | ErrorCode::UnknownTopicOrPartition => {}
+        ErrorCode::TopicAuthorizationFailed => {
+            let brokers = admin.describe_cluster(true).await?.brokers;
+            return Ok(brokers.iter().map(|b| (!b.is_fenced).then_some(b.broker_id)).collect());
+        }
+        _ => return Ok(None),
     }
 
     let leaders: BTreeMap<_, _> =
