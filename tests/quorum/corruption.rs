@@ -13,16 +13,17 @@ use tokio::time::{sleep, timeout};
 use vltava_app::{
     base::ports::Fs,
     config::meta_properties::MetaProperties,
-    os::OsFs,
+    log::LogDir,
+    os::{OsClock, OsFs},
     quorum::{
-        LogPolicy, METADATA_DIR_NAME, MetadataFinding, MetadataSource as _, Observer,
+        LogPolicy, METADATA_DIR_NAME, MetadataFinding, MetadataSource as _, Observer, Quorum,
         verify_at_rest,
     },
     record::batch::batches,
 };
 
 use super::{
-    cluster::{Cluster, LONG, Member, commit, leader, reaches, set, timeouts, together},
+    cluster::{self, Cluster, LONG, Member, commit, leader, reaches, set, timeouts, together},
     lost_logs::three,
 };
 
@@ -195,6 +196,26 @@ async fn a_sole_voter_recovers_fully_or_refuses_to_start() {
                 assert!(recovers(&cluster, 23, &case).await || only_copy, "{case}");
             }
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stopped_voter_holds_its_directory_no_longer() {
+    let (cluster, members) = formatted(1, small()).await;
+    stop(members).await;
+    // Some of these stop while a checkpoint is written.
+    for commits in 0..40 {
+        let (dir, _) = LogDir::open(Arc::new(OsFs), &cluster.dir(1), cluster::files()).unwrap();
+        let held = Arc::downgrade(&dir);
+        let quorum = Quorum::start(cluster.settings(1), dir, Arc::new(OsClock::new()));
+        let quorum = quorum.await.unwrap();
+        let epoch = quorum.leadership().wait_for(|l| l.is_self).await.unwrap().epoch;
+        for _ in 0..commits % 8 {
+            quorum.propose(epoch, &set("a", &"v".repeat(300))).await.unwrap();
+        }
+        quorum.shutdown().await;
+        drop(quorum);
+        assert_eq!(held.strong_count(), 0, "after {commits} starts");
     }
 }
 

@@ -49,7 +49,7 @@ use super::{
         checkpoint::CheckpointDir,
         disk::Disk,
         image_keeper::{Beside, ImageKeeper},
-        log_store::{LogStore, WriterThread},
+        log_store::{Loan, LogStore, WriterThread},
     },
     types::{self, Applied, LeaderId, Proposal},
     upkeep::{
@@ -75,6 +75,9 @@ use crate::{
 
 /// Who led waits so long for its successor's log, which tells what became of a proposal.
 const SUCCESSOR_HEARD: Duration = Duration::from_millis(500);
+
+/// A stop waits so long for Raft's own tasks. Only a request to a silent peer takes that long.
+const LOAN_RETURNED: Duration = Duration::from_secs(2);
 
 /// A running voter.
 #[derive(Debug)]
@@ -116,6 +119,7 @@ impl std::fmt::Debug for RaftHandle {
 struct Running {
     tasks: JoinSet<()>,
     writer: WriterThread,
+    loan: Loan,
 }
 
 impl Quorum {
@@ -165,13 +169,14 @@ impl Quorum {
         let fatal = |e: &dyn std::fmt::Display| QuorumError::Raft(e.to_string());
         let (log, writer) =
             LogStore::start(found.disk, policy.own_thread).map_err(|e| fatal(&e))?;
+        let (lent, loan) = log.lend();
         let beginning = Beginning {
             checkpoint: found.checkpoint,
             header: found.header,
             image: found.image,
             checkpoints: Arc::clone(&found.checkpoints),
             growth: Arc::new(Growth::new(policy.checkpoint_bytes)),
-            log: log.clone(),
+            log: lent.clone(),
             clock: Arc::clone(&clock),
         };
         let growth = Arc::clone(&beginning.growth);
@@ -188,7 +193,7 @@ impl Quorum {
         let suspect = Arc::clone(&log.disk().suspect);
         let network =
             Network { suspect, caller: caller.clone(), timeouts, peers: Arc::clone(&peers) };
-        let raft = match launch(&settings, config, network, log.clone(), machine).await {
+        let raft = match launch(&settings, config, network, lent.clone(), machine).await {
             Ok(raft) => raft,
             Err(e) => {
                 writer.stop().await;
@@ -216,7 +221,7 @@ impl Quorum {
         let (scrubs, requests) = mpsc::unbounded_channel();
         let scrubber = Scrubber {
             raft: raft.clone(),
-            log: log.clone(),
+            log: lent,
             growth: Arc::clone(&growth),
             place: found.place.clone(),
             identity: MetaProperties::new(&settings.cluster_id, id, directory),
@@ -250,7 +255,7 @@ impl Quorum {
         let mut tasks = quorum.tasks(leader_tx, growth, keeper);
         tasks.spawn(scrubber.run(requests));
         tasks.spawn(lineage.keep(fs, quorum.log.disk().folder.clone(), history));
-        let running = Some(Running { tasks, writer });
+        let running = Some(Running { tasks, writer, loan });
         *quorum.running.lock().unwrap_or_else(PoisonError::into_inner) = running;
         Ok(quorum)
     }
@@ -534,6 +539,8 @@ impl Quorum {
         }
         running.tasks.shutdown().await;
         running.writer.stop().await;
+        // After that the caller may open the directory again.
+        _ = tokio::time::timeout(LOAN_RETURNED, running.loan.returned()).await;
         self.publisher.close();
     }
 }

@@ -16,7 +16,7 @@ use openraft::{
     OptionalSend, RaftLogReader,
     storage::{IOFlushed, LogState, RaftLogStorage},
 };
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::disk::Disk;
 use crate::quorum::{
@@ -193,6 +193,18 @@ fn gone() -> io::Error {
 pub(crate) struct LogStore {
     shared: Arc<Shared>,
     io: Way,
+    /// See [`LogStore::lend`]. The last field, so that it is dropped after the directory.
+    _loan: Option<watch::Receiver<()>>,
+}
+
+/// Tells when a lent [`LogStore`] and all its clones are gone.
+#[derive(Debug)]
+pub(crate) struct Loan(watch::Sender<()>);
+
+impl Loan {
+    pub(crate) async fn returned(&self) {
+        self.0.closed().await;
+    }
 }
 
 /// The way to who writes.
@@ -261,7 +273,14 @@ impl LogStore {
             (Way::Here(Arc::new(writer)), None)
         };
         let thread = WriterThread { io: io.clone(), shared: Arc::clone(&shared), handle };
-        Ok((Self { shared, io }, thread))
+        Ok((Self { shared, io, _loan: None }, thread))
+    }
+
+    /// A clone for work that nobody joins: Raft's shutdown waits only for its core, and an aborted
+    /// task leaves its blocking work running. Both keep the directory locked, and may write to it.
+    pub(crate) fn lend(&self) -> (Self, Loan) {
+        let (lender, borrower) = watch::channel(());
+        (Self { _loan: Some(borrower), ..self.clone() }, Loan(lender))
     }
 
     /// Whether there is a vote file, and the entry that this member owed when it ended.
@@ -310,8 +329,13 @@ impl LogStore {
         if in_memory {
             return self.shared.read(from, to, max);
         }
-        let shared = Arc::clone(&self.shared);
-        tokio::task::spawn_blocking(move || shared.read(from, to, max))
+        let log = self.clone();
+        let read = move || {
+            // All of it, or the closure would capture `shared` without the loan.
+            let log = log;
+            log.shared.read(from, to, max)
+        };
+        tokio::task::spawn_blocking(read)
             .await
             .map_err(io::Error::other)?
             .inspect_err(|_| self.disk().suspect.notify_one())
