@@ -6,7 +6,7 @@ from pathlib import Path
 from .. import checks
 from ..model import Outcome, Pending, Topic, Violation
 from ..script import TOPICS, Skip, step
-from ..world import World
+from ..world import World, now_ms
 from .producers import Producers, abort_all
 
 PROGRAM = Path(__file__).parents[1] / "member.py"
@@ -49,6 +49,7 @@ def finish(world: World) -> None:
 
     def compare() -> None:
         delivered = group.delivered()
+        world.model.expire(now_ms())
         for partition in set(topic.partitions) - world.spoiled:
             for index, offset, number in delivered:
                 record = partition.records.get(number)
