@@ -305,6 +305,30 @@ groups:
         annotations:
           summary: 'A restore would lose records of {{ $labels.topic }} that are {{ $value | humanizeDuration }} old'
           description: 'That exceeds vltava.remote.storage.backup.age.ms. `vltava doctor` names the cause.'
+      - alert: RestorePointIsTooOld
+        expr: vltava_restore_point_age_seconds > vltava_remote_backup_age_seconds
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'By {{ $labels.instance }}, a restore can lack what is {{ $value | humanizeDuration }} old'
+          description: 'That exceeds vltava.remote.storage.backup.age.ms. `vltava backup status` names the cause.'
+      - alert: RestorePointsAreInexact
+        expr: vltava_restore_point_exact_age_seconds > 2 * vltava_remote_backup_age_seconds
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'By {{ $labels.instance }}, no restore point has been exact for {{ $value | humanizeDuration }}'
+          description: 'A restore could have parts of transactions. `vltava backup status` names the cause.'
+      - alert: RemoteLogFails
+        expr: vltava_remote_problems > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Uploads or reads of {{ $labels.topic }} have stopped on {{ $labels.instance }}'
+          description: '`vltava doctor` names the partition and the cause.'
       - alert: RemoteStorageFails
         expr: |
           rate(kafka_server_brokertopicmetrics_remotefetcherrors_total[3m])

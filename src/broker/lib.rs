@@ -8,6 +8,7 @@ pub use vltava_cluster::{
     base, config, controller, log, metadata, net, os, pb, quorum, record, security, telemetry, wire,
 };
 
+pub mod backup;
 pub mod coordinator;
 pub mod replica;
 pub mod server;

@@ -2,10 +2,11 @@
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=../../proto");
-    let files = ["metadata", "quorum", "controller", "tier"]
+    let files = ["metadata", "quorum", "controller", "tier", "backup"]
         .map(|name| format!("../../proto/{name}.proto"));
     let set = protox::compile(files, ["../../proto"])?;
     // Every command would otherwise be as large as a head.
-    tonic_prost_build::configure().bytes(".").boxed("ChangeTier.change").compile_fds(set)?;
+    let builder = tonic_prost_build::configure().bytes(".").boxed("ChangeTier.change");
+    builder.boxed("SubmitRequest.command.change_backup").compile_fds(set)?;
     Ok(())
 }

@@ -24,3 +24,7 @@ pub mod controller {
 pub mod tier {
     tonic::include_proto!("vltava.tier");
 }
+/// Restore points (`proto/backup.proto`).
+pub mod backup {
+    tonic::include_proto!("vltava.backup");
+}

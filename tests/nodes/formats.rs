@@ -9,8 +9,9 @@
 //! * 6: commit `128f21b`. A topic is tiered, and its bucket is included.
 //! * 7: commit `2608cea`. The metadata keeps a transaction marker for a deleted topic, and the bucket has a
 //!   backup.
-//! * 9: what this build writes. The same, with topic ids beside the offsets in the bucket. Format 8 is a
+//! * 9: commit `fea10623`. The same, with topic ids beside the offsets in the bucket. Format 8 is a
 //!   journal, whose sample its own tests open.
+//! * 10: what this build writes. The same, with restore points.
 //!
 //! `OLD=path/to/vltava FORMAT=N cargo test --test nodes formats::write -- --ignored` makes one.
 
@@ -40,7 +41,7 @@ use crate::{
     streams::join_streams_group,
 };
 
-const FORMATS: [u32; 8] = [1, 2, 3, 4, 5, 6, 7, 9];
+const FORMATS: [u32; 9] = [1, 2, 3, 4, 5, 6, 7, 9, 10];
 const SETTINGS: &str = "log.segment.bytes=1048576\nallow.everyone.if.no.acl.found=true\n\
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
 
@@ -216,7 +217,11 @@ fn data_of_every_format_opens_whole_and_takes_what_is_new() {
         node.await_listening();
         check(node);
         // Format 4 differs in its logs only, and 9 in its bucket.
-        let level = if format == 4 { 3 } else { format.min(7) };
+        let level = match format {
+            4 => 3,
+            9 => 7,
+            _ => format,
+        };
         node.await_log(&format!("Metadata format level {level}"));
         if format == 5 {
             tool(node, "undelete gone");

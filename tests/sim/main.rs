@@ -7,6 +7,7 @@
 
 #![expect(unreachable_pub, reason = "a test of many files has no outside")]
 
+mod backup;
 mod broker;
 mod clients;
 mod corruption;

@@ -99,6 +99,36 @@ fn every_planted_bug_is_found() {
     assert!(bad.is_empty(), "without a planted bug: {bad:?}");
 }
 
+/// Each with the first seed that met it, where the search begins.
+#[test]
+fn every_planted_bug_of_restore_points_is_found() {
+    let _alone = ONE_AT_A_TIME.lock().unwrap();
+    let bugs = [
+        (Mutant::SweepIgnoresNumbers, 1),
+        (Mutant::ChainIgnoresFork, 1),
+        (Mutant::CleanerIgnoresPoints, 1),
+        (Mutant::MergeUnchecked, 1),
+        (Mutant::CutIgnoresCommits, 1),
+        (Mutant::CutReadsEndsFirst, 1),
+        (Mutant::AgeIgnoresBehind, 1),
+        (Mutant::ExpiryByWallClock, 1),
+        (Mutant::TierIgnoresPoints, 1),
+        (Mutant::RestoreUnfenced, 1),
+        (Mutant::RestoreLeavesTransactionsOpen, 1),
+        (Mutant::KeeperSkipsWatch, 1),
+    ];
+    let is_missed = |(bug, first): &(Mutant, u64)| {
+        plant(Some(*bug));
+        let seeds = *first..first + number("SEEDS").unwrap_or(100);
+        let found =
+            seeds.into_iter().find_map(|seed| Some((seed, crate::backup::run(seed).err()?)));
+        plant(None);
+        println!("{bug:?}: {found:?}");
+        found.is_none_or(|(seed, _)| crate::backup::run(seed).is_err())
+    };
+    assert_eq!(bugs.into_iter().filter(is_missed).collect::<Vec<_>>(), [], "not found");
+}
+
 #[test]
 fn every_planted_bug_of_tiered_storage_is_found() {
     let _alone = ONE_AT_A_TIME.lock().unwrap();

@@ -52,7 +52,7 @@ enum Command {
 }
 
 #[derive(Debug, Args)]
-struct Cluster {
+pub(super) struct Cluster {
     /// A broker.
     #[arg(long, value_name = "HOST:PORT")]
     bootstrap_server: String,
@@ -71,7 +71,7 @@ struct Scope {
 }
 
 impl Cluster {
-    fn connect(&self) -> Result<Admin, AdminError> {
+    pub(super) fn connect(&self) -> Result<Admin, AdminError> {
         let properties = ClientProperties::read(self.command_config.as_deref());
         let servers = Bootstrap::Servers(self.bootstrap_server.clone());
         Admin::new(&servers, properties.map_err(AdminError::Usage)?)

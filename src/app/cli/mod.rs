@@ -2,6 +2,7 @@
 //! Kafka's scripts, or on the first word.
 
 mod accept_copy;
+mod backup;
 mod bucket;
 mod check;
 mod container;
@@ -83,9 +84,15 @@ const COMMANDS: &[Command] = &[
         run: recover::run,
     },
     Command {
+        words: "backup",
+        script: None,
+        arguments: "status|now|enable|expire …",
+        run: backup::run,
+    },
+    Command {
         words: "restore",
         script: None,
-        arguments: "plan|verify|run [-c FILE] …",
+        arguments: "list|plan|verify|run [-c FILE] …",
         run: restore::run,
     },
     Command {

@@ -9,13 +9,14 @@ use super::{args, container, fail, print};
 use crate::{
     config::{ServerConfig, describe::describe_topic},
     node::tier_driver::with_bucket,
-    restore::{self, Choices, Options, Plan, Target},
+    restore::{self, Choices, Options, Plan, PointChoice, Restored, Target},
     tools::server_file,
 };
 
 /// Restore topics, configs, ACLs, users and group offsets from the bucket. Stop the old cluster,
 /// start a newly formatted one with the same vltava.remote.storage.* keys, and run `plan`, then
 /// `run`. With vltava.remote.storage.read.only=true in the new cluster, the old one can go on.
+/// With --topic and --as, one topic is restored into the running cluster instead.
 #[derive(Debug, Parser)]
 #[command(name = "vltava restore", disable_help_subcommand = true)]
 struct Arguments {
@@ -25,6 +26,8 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// List the restore points, and the deleted topics that they still have.
+    List(File),
     /// Show where each partition would end, and what is not in the bucket. Changes nothing.
     Plan(Bucket),
     /// As `plan`, and read every record and check its checksum. Needs no cluster.
@@ -34,11 +37,30 @@ enum Command {
 }
 
 #[derive(Debug, Args)]
-struct Bucket {
+struct File {
     /// The server.properties of a broker of the new cluster. Without it, the configuration of
     /// `vltava container`.
     #[arg(short, long, value_name = "CONFIG")]
     config: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+struct Bucket {
+    #[command(flatten)]
+    file: File,
+    /// This restore point instead of the newest, or the last one up to a time such as
+    /// 2026-03-01T14:05:00Z.
+    #[arg(long, value_name = "NUMBER|TIME")]
+    point: Option<PointChoice>,
+    /// Only this topic, which may have been deleted.
+    #[arg(long, value_name = "NAME|ID", requires = "new_name", allow_hyphen_values = true)]
+    topic: Option<String>,
+    /// With --topic: the name that it gets.
+    #[arg(long = "as", value_name = "NAME", requires = "topic", conflicts_with = "undelete")]
+    new_name: Option<String>,
+    /// Restore the tiered topics as they are now, and the backup of 0.4.0, instead of a point.
+    #[arg(long, conflicts_with_all = ["point", "topic"])]
+    no_points: bool,
     /// Set retention.ms=-1 on topics whose records have all expired by now.
     #[arg(long)]
     keep_expired: bool,
@@ -70,13 +92,24 @@ struct Run {
     /// `vltava bucket claim` there.
     #[arg(long)]
     force: bool,
+    /// End the unfinished restore, and remove the topics that it has not completed.
+    #[arg(long)]
+    abort: bool,
 }
 
 impl Bucket {
     fn choices(&self) -> Choices {
-        Choices { undeleted: self.undelete.clone(), makes_tiered: self.tiered }
+        Choices {
+            undeleted: self.undelete.clone(),
+            makes_tiered: self.tiered,
+            point: self.point,
+            ignores_points: self.no_points,
+            copy: self.topic.clone().zip(self.new_name.clone()),
+        }
     }
+}
 
+impl File {
     fn load(&self) -> Result<ServerConfig, String> {
         let loaded = match &self.config {
             Some(file) => server_file::load(file, Vec::new()),
@@ -89,14 +122,14 @@ impl Bucket {
 }
 
 fn plan(bucket: &Bucket, verifies: bool) -> Result<String, String> {
-    let config = bucket.load()?;
+    let config = bucket.file.load()?;
     let defaults = describe_topic(&BTreeMap::new(), &config.layers).into_iter();
     let defaults = vec![defaults.filter_map(|entry| Some((entry.name, entry.value?))).collect()];
     let (plan, last) = with_bucket(&config, async |tier| {
         let (keeps_expired, now_ms) = (bucket.keep_expired, tier.clock.now().wall_ms);
         let target = Target { defaults, keeps_expired, now_ms };
         let mut plan = Box::pin(Plan::read(tier, &target, &bucket.choices())).await?;
-        let last = match (verifies, tier.is_read_only()) {
+        let last = match (verifies, tier.is_read_only() || bucket.topic.is_some()) {
             (true, _) => format!("verified: {}", restore::verify(tier, &mut plan).await?),
             (false, true) => "next step: run `vltava restore run`".to_owned(),
             (false, false) => {
@@ -121,22 +154,36 @@ fn restore(a: &Run) -> Result<String, String> {
         forces: a.force,
         choices: a.bucket.choices(),
     };
-    with_bucket(&a.bucket.load()?, async |tier| {
+    with_bucket(&a.bucket.file.load()?, async |tier| {
         let mut admin = Admin::new(&Bootstrap::Servers(a.bootstrap_server.clone()), properties)
             .map_err(|e| e.to_string())?;
-        let plan = Box::pin(restore::run(&mut admin, tier, &options)).await?;
-        let role = if tier.is_read_only() { "only reads" } else { "now owns" };
+        if a.abort {
+            return restore::watch::abort(&mut admin).await;
+        }
+
+        let done = match Box::pin(restore::run(&mut admin, tier, &options)).await? {
+            Restored::Planned(plan) => format!("{plan}restored: every partition has these offsets"),
+            Restored::Resumed(number) => {
+                format!("restored: every partition is as in point {number}")
+            }
+        };
+        let role = match tier.is_read_only() {
+            _ if a.bucket.topic.is_some() => "",
+            true => ", and this cluster only reads the bucket",
+            false => ", and this cluster now owns the bucket",
+        };
         let but = match a.ignore_problems {
             true => {
                 "\nnote: problems were ignored, so records may be missing: the brokers log which"
             }
             false => "",
         };
-        Ok(format!(
-            "{plan}restored: every partition has these offsets, and this cluster {role} the \
-             bucket{but}\n"
-        ))
+        Ok(format!("{done}{role}{but}\n"))
     })
+}
+
+fn list(file: &File) -> Result<String, String> {
+    with_bucket(&file.load()?, async |tier| restore::list(tier).await)
 }
 
 pub(super) fn run(words: &[String]) -> ExitCode {
@@ -144,6 +191,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         |code| code,
         |arguments: Arguments| {
             let done = match &arguments.command {
+                Command::List(file) => list(file),
                 Command::Plan(a) => plan(a, false),
                 Command::Verify(a) => plan(a, true),
                 Command::Run(a) => restore(a),

@@ -414,8 +414,25 @@ metrics! {
         REMOTE_UNSAVED_SECONDS: Gauge "vltava_remote_unsaved_seconds" ["topic"];
         /// Their objects that no list names, and that stay until `vltava bucket clean`.
         REMOTE_UNKNOWN_OBJECTS: Gauge "vltava_remote_unknown_objects" ["topic"];
+        /// Their uploads that have failed or stopped, and objects that are missing or corrupt; at most 10.
+        REMOTE_PROBLEMS: Gauge "vltava_remote_problems" ["topic"];
         /// `vltava.remote.storage.backup.age.ms` in seconds, if it is set.
         REMOTE_BACKUP_AGE_SECONDS: Gauge "vltava_remote_backup_age_seconds";
+    }
+    "Restore points" {
+        /// The number of the newest point that this broker has read; 0 if there is none.
+        POINT_NUMBER: Gauge "vltava_restore_point_number";
+        /// A restore from it lacks nothing that is older. Without one, the time since one was due;
+        /// ten years while a partition is in none.
+        POINT_AGE_SECONDS: Gauge "vltava_restore_point_age_seconds";
+        /// The same for the newest exact point.
+        POINT_EXACT_AGE_SECONDS: Gauge "vltava_restore_point_exact_age_seconds";
+        /// The partitions whose newest records the newest point lacks.
+        POINT_BEHIND: Gauge "vltava_restore_point_partitions_behind";
+        /// The partitions whose logs have lost records that a kept point has.
+        POINT_FORKED: Gauge "vltava_restore_point_partitions_forked";
+        /// For how long the last point delayed the commits of transactions on this broker.
+        POINT_COMMIT_DELAY_SECONDS: Gauge "vltava_restore_point_commit_delay_seconds";
     }
     "Log cleaner" {
         /// Compactions of a partition's log.

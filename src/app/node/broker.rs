@@ -204,6 +204,7 @@ pub(crate) async fn start(
     mirror::start(&mut tasks, &broker, terms.clone());
     let mut fetchers = Fetchers::new(Arc::clone(&replicas), terms, epoch, lost);
     fetchers.update(following, image.brokers());
+    let backup = crate::server::backup::service(&broker);
     let cleaning = cleaner_settings(&broker, &broker.image());
     let cleaner = Arc::new(CleanerDriver::start(Arc::clone(&replicas), cleaning)?);
     let (reconfigured, own) = (Arc::new(Notify::new()), Arc::clone(&broker));
@@ -244,7 +245,7 @@ pub(crate) async fn start(
     broker.share_states.serve();
     let listeners = sockets::open(config, bound, &broker, &watchers::requests(world));
     tasks.spawn(selftest::dial_back(Arc::clone(&broker)));
-    tier_driver::start(&mut tasks, &broker);
+    tier_driver::start(&mut tasks, &broker, backup);
     tasks.spawn(usage_driver::run(Arc::clone(&broker)));
     leader_tasks::watch_peers(&mut tasks, &broker);
     Ok(RunningBroker { broker, registry, listeners, stop, following, cleaner, tasks, fatal })

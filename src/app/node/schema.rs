@@ -76,6 +76,13 @@ pub(crate) fn partition_settings(
     if crate::config::tier::is_never_tiered(topic) || writers != Writers::Clients {
         log.backup_wait_ms = None;
     }
+    if crate::metadata::backup::Backups::of(image.tiers()).is_active() {
+        // Restore points have the records that the tier lacks.
+        log.backup_wait_ms = None;
+        log.tier
+            .iter_mut()
+            .for_each(|tier| tier.max_age_ms = layers.get(crate::config::tier::MAX_AGE));
+    }
     Arc::new(PartitionSettings {
         rules,
         log: Arc::new(if image.holds_deletion() { log.held() } else { log }),

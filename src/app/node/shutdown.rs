@@ -87,6 +87,10 @@ async fn stop_metadata(node: RunningNode) {
 
 async fn stop_broker(running: RunningBroker, dirs: &[Arc<LogDir>], signals: &mut Signals) {
     let RunningBroker { broker, listeners, stop, following, cleaner, mut tasks, .. } = running;
+    if let Some(backup) = crate::backup::Service::of(&broker.replicas) {
+        // It has a timeout of its own.
+        within(Duration::from_secs(3600), signals, Box::pin(backup.write_last())).await;
+    }
     if broker.settings.cluster.controlled_shutdown {
         leave(&broker, signals).await;
     } else {

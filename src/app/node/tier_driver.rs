@@ -14,22 +14,23 @@ use super::{
     offsets_log::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
 };
 use crate::{
+    backup::Service,
     base::{PartitionId, Uuid},
     config::{
         Layers, ServerConfig,
         tier::{BACKUP_AGE, Location, TierKeys, URL, backup_wait_ms},
     },
     coordinator::group::standing::committed_by_id,
-    metadata::{Image, ResourceType, tiers::is_tiered},
+    metadata::{Image, ResourceType, backup::Backups, tiers::is_tiered},
     net::bucket,
     pb::tier::{Backup, Commit, Config, Offsets},
     replica::{table::ReplicaTable, tiered::driver::is_janitor},
     server::{Broker, context},
     tier::{
         Settings, Tier,
-        backup_driver::{backup_of, inherited_retention},
+        backup_driver::{backup_of, inherited_retention, stamped},
+        configure_backup,
         owner_driver::WAITING,
-        ownership::Token,
     },
 };
 
@@ -116,12 +117,13 @@ pub(super) fn reconfigure(table: &ReplicaTable, layers: &Layers) {
         tier.copy_pace.set(keys.copy_bytes_per_second);
         tier.fetch_pace.set(keys.fetch_bytes_per_second);
         tier.delete_grace_ms.store(keys.delete_grace_ms, Relaxed);
-        tier.backup_age_ms.store(if keys.read_only { -1 } else { keys.backup_age_ms }, Relaxed);
+        let age_ms = if keys.read_only { -1 } else { keys.backup_age_ms };
+        configure_backup(tier, age_ms, keys.starts_with_points);
         tier.fetch_wait_ms.store(keys.fetch_wait_ms.unsigned_abs().into(), Relaxed);
     }
 }
 
-pub(super) fn start(tasks: &mut JoinSet<()>, broker: &Arc<Broker>) {
+pub(super) fn start(tasks: &mut JoinSet<()>, broker: &Arc<Broker>, backup: Option<Arc<Service>>) {
     let Some(tier) = broker.replicas.tiered.tier.get().cloned() else { return };
     tier.follow_epoch(broker.lifecycle.watch_epoch());
     let driver = broker.tier_driver(&tier);
@@ -131,6 +133,9 @@ pub(super) fn start(tasks: &mut JoinSet<()>, broker: &Arc<Broker>) {
         tasks.spawn(async move { broker.tier_keeper(&tier).run().await });
     }
     tasks.spawn(driver.run());
+    if let Some(backup) = backup {
+        tasks.spawn(backup.run());
+    }
 }
 
 /// The offsets in each partition of an internal topic that this broker coordinates.
@@ -200,7 +205,11 @@ async fn upload_changes(
     // from.
     let image = broker.image();
     let Some(token) = image.tiers().owner() else { return Ok(()) };
-    let lineage = Token::parse(token).lineage;
+    let backups = Backups::of(image.tiers());
+    if backups.is_incomplete() || (backups.is_active() && tier.backup_age_ms.load(Relaxed) >= 0) {
+        *uploaded = Uploaded::default();
+        return Ok(());
+    }
     if *uploaded.token != **token {
         *uploaded = Uploaded { token: token.to_string(), ..Uploaded::default() };
     }
@@ -224,12 +233,8 @@ async fn upload_changes(
     }
     if let Some(backup) = metadata.clone().filter(|_| metadata != uploaded.metadata) {
         check_owner().await?;
-        let (lineage, metadata_offset) = (lineage.to_owned(), image.position.offset);
-        let incarnations =
-            image.brokers().iter().map(|b| b.incarnation.0.to_vec().into()).collect();
-        tier.put_backup(&Backup { taken_ms, lineage, metadata_offset, incarnations, ..backup })
-            .await
-            .map_err(|e| e.to_string())?;
+        let backup = stamped(Backup { taken_ms, ..backup }, &image);
+        tier.put_backup(&backup).await.map_err(|e| e.to_string())?;
     }
     uploaded.metadata = metadata;
     let kinds = [OFFSETS_TOPIC, SHARE_STATE_TOPIC].into_iter().zip(offsets);

@@ -8,7 +8,7 @@ use std::{
 use futures::{StreamExt as _, stream};
 use vltava_client::admin::partitions::TopicPartition;
 
-use super::Target;
+use super::{PointChoice, Target, choice::choose, point_plan::Sources};
 use crate::{
     base::{Offset, PartitionId, Uuid, civil::Civil},
     config::tier::{BACKUP_AGE, ENCRYPTION_KEY, URL},
@@ -39,6 +39,12 @@ pub(crate) struct Choices {
     pub(crate) undeleted: Vec<String>,
     /// `--tiered`: backups that are not compacted stay in the bucket.
     pub(crate) makes_tiered: bool,
+    /// `--point`.
+    pub(crate) point: Option<PointChoice>,
+    /// `--no-points`.
+    pub(crate) ignores_points: bool,
+    /// `--topic` and `--as`.
+    pub(crate) copy: Option<(String, String)>,
 }
 
 /// See the file's header.
@@ -51,15 +57,17 @@ pub(crate) struct Plan {
     pub(super) offsets: GroupOffsets,
     pub(super) share_offsets: GroupOffsets,
     /// Topics that were neither tiered nor backed up.
-    unsaved: Vec<String>,
+    pub(super) unsaved: Vec<String>,
     /// Transactions that the end of a partition cuts, or may.
     pub(super) cuts: Vec<String>,
     /// Offsets that were beyond the end of their partition.
-    lowered: usize,
+    pub(super) lowered: usize,
     /// What is left out or changed.
     pub(super) notes: Vec<String>,
     /// Objects that are missing or truncated, and topics that would expire.
     pub(crate) problems: Vec<String>,
+    /// Only of a restore from points, whose heads merely say where the partitions start and end.
+    pub(super) sources: Option<Sources>,
 }
 
 pub(super) fn id_of(topic: &Topic) -> Uuid {
@@ -278,6 +286,24 @@ impl Plan {
         target: &Target,
         choices: &Choices,
     ) -> Result<Self, String> {
+        let chosen =
+            if choices.ignores_points { None } else { choose(tier, choices.point).await? };
+        match chosen {
+            Some(chosen) => Box::pin(Self::of_points(tier, chosen, target, choices)).await,
+            None if choices.copy.is_some() => Err(format!(
+                "--topic needs restore points, and {} has no complete one: see `vltava \
+                 backup status`",
+                tier.store.url("")
+            )),
+            None => Box::pin(Self::without_points(tier, target, choices)).await,
+        }
+    }
+
+    async fn without_points(
+        tier: &Tier,
+        target: &Target,
+        choices: &Choices,
+    ) -> Result<Self, String> {
         let (backup, skipped) = tier.newest_backup().await.map_err(|e| e.to_string())?;
         let problems: Vec<_> = skipped.iter().map(ToString::to_string).collect();
         let none = || {
@@ -329,6 +355,7 @@ impl fmt::Display for Plan {
         let count =
             |kind: fn(&Record) -> bool| self.records.iter().filter(|record| kind(record)).count();
         writeln!(f, "cluster {cluster_id}, with its metadata as of {}", date(*taken_ms))?;
+        self.sources.iter().try_for_each(|sources| writeln!(f, "{sources}"))?;
         writeln!(
             f,
             "{} topics, {} ACLs, {} SCRAM credentials, {} quotas, {} groups ({} offsets lowered \
@@ -349,7 +376,8 @@ impl fmt::Display for Plan {
         )?;
         for (partition, head) in self.heads() {
             let (partition, all) = (partition.to_string(), head.summary());
-            let newest = if head.has_segments() { date(all.newest_ms) } else { "-".to_owned() };
+            let has_time = head.has_segments() && all.newest_ms < i64::MAX;
+            let newest = if has_time { date(all.newest_ms) } else { "-".to_owned() };
             writeln!(
                 f,
                 "{partition:width$} {:>14} {:>14} {:>10}  {newest}",

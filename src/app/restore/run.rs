@@ -1,5 +1,5 @@
-//! Passes a plan to the new cluster. The cluster gets the bucket's token last: until then it
-//! uploads and deletes nothing, so a run that was interrupted can be repeated.
+//! Passes a plan to the cluster. Without points, the cluster gets the bucket's token last: until
+//! then it uploads and deletes nothing, so a run that was interrupted can be repeated.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,12 +16,12 @@ use vltava_client::admin::{
     scram, share_groups,
 };
 
-use super::{Choices, Plan, Target};
+use super::{Choices, Plan, PointChoice, Target, watch};
 use crate::{
     base::{ErrorCode, Uuid},
     config::tier::{READ_ONLY, URL},
-    metadata::{Record, record::encode_batch},
-    pb::tier::Backup,
+    metadata::{Record, backup::Restore, record::encode_batch},
+    pb::{backup::change, tier::Backup},
     tier::{Tier, owner_driver::CHECK_LASTS_MS, ownership::Liveness},
     wire::{
         api::metadata::MetadataRequest,
@@ -53,22 +53,28 @@ fn text(e: AdminError) -> String {
 }
 
 /// Fails unless the cluster can take `plan`. Returns its id.
-async fn check_cluster(admin: &mut Admin, tier: &Tier, plan: &Plan) -> Result<String, String> {
+async fn check_cluster(
+    admin: &mut Admin,
+    tier: &Tier,
+    plan: &Plan,
+    is_whole: bool,
+) -> Result<String, String> {
     let (states, url) = (admin.tier_states(false).await.map_err(text)?, tier.store.url(""));
     let brokers = states.len();
     for (id, state) in states {
         let state = state.map_err(|e| format!("broker {id}: {e}"))?;
         if state.url != url {
             return Err(format!("broker {id} has {URL}={}, but the backup is in {url}", state.url));
-        } else if state.is_read_only != tier.is_read_only() {
+        } else if is_whole && state.is_read_only != tier.is_read_only() {
             return Err(format!(
                 "broker {id} has {READ_ONLY}={}, unlike the file: give all brokers the same, and \
                  pass the file of one",
                 state.is_read_only
             ));
-        } else if state.is_owner {
+        } else if is_whole && state.is_owner {
             return Err(format!(
-                "this cluster already uses {url}: it is the old one, or was restored"
+                "this cluster already uses {url}: it is the old one, or was restored. To get one \
+                 topic back, pass --topic and --as"
             ));
         }
     }
@@ -77,7 +83,9 @@ async fn check_cluster(admin: &mut Admin, tier: &Tier, plan: &Plan) -> Result<St
     let ids: BTreeMap<_, Uuid> =
         metadata.topics.iter().filter_map(|t| Some((t.name.as_ref()?, t.topic_id))).collect();
     for topic in &plan.backup.topics {
-        if ids.get(&topic.name).is_some_and(|id| id.0[..] != topic.id) {
+        if !is_whole && ids.contains_key(&topic.name) {
+            return Err(format!("--as {}: this cluster has a topic of that name", topic.name));
+        } else if ids.get(&topic.name).is_some_and(|id| id.0[..] != topic.id) {
             return Err(format!(
                 "this cluster has another topic {}: delete it, or use a newly formatted cluster",
                 topic.name
@@ -154,9 +162,13 @@ async fn first_defect(admin: &mut Admin, skips: bool) -> String {
     }
 }
 
-/// Makes the bucket the new cluster's, and returns the token for it.
-async fn take_bucket(tier: &Tier, cluster_id: &str, forces: bool) -> Result<String, String> {
-    let (failed, mut is_announced) = (|e: crate::net::bucket::StoreError| e.to_string(), false);
+fn failed(error: crate::net::bucket::StoreError) -> String {
+    error.to_string()
+}
+
+/// Fails if the old cluster still runs.
+async fn await_silence(tier: &Tier, forces: bool) -> Result<(), String> {
+    let mut is_announced = false;
     // Older versions leave no heartbeat.
     let watches = !forces && tier.has_heartbeat().await.map_err(failed)?;
     while watches && let state = tier.watch_owner(0).await.map_err(failed)? {
@@ -175,6 +187,11 @@ async fn take_bucket(tier: &Tier, cluster_id: &str, forces: bool) -> Result<Stri
             Liveness::Unknown(_) => sleep(RETRY_PAUSE).await,
         }
     }
+    Ok(())
+}
+
+/// Makes the bucket the new cluster's, and returns the token for it.
+async fn take_bucket(tier: &Tier, cluster_id: &str) -> Result<String, String> {
     let token = tier.entropy.uuid().to_string();
     let before = tier.owners().await.map_err(failed)?.pop();
     let owner = tier.claim(before.as_ref(), cluster_id, &token).await.map_err(failed)?;
@@ -230,7 +247,76 @@ fn user_of(record: &Record) -> Option<&str> {
     }
 }
 
-pub(crate) async fn run(admin: &mut Admin, tier: &Tier, options: &Options) -> Result<Plan, String> {
+/// How a restore has ended.
+#[derive(Debug)]
+pub(crate) enum Restored {
+    Planned(Box<Plan>),
+    /// An earlier run has begun it, from this point.
+    Resumed(u64),
+}
+
+/// Waits for the restore that the cluster is carrying out, if there is one.
+async fn resume(admin: &mut Admin, options: &Options) -> Result<Option<u64>, String> {
+    // A cluster of 0.4.0 does not know the request. Other failures repeat in later requests.
+    let statuses = watch::statuses(admin).await.unwrap_or_default();
+    let Some((restore, topics)) = watch::unfinished(statuses) else { return Ok(None) };
+
+    let number = restore.source.map_or(0, |source| source.number);
+    let Choices { copy, point, .. } = &options.choices;
+    let is_same = match copy {
+        Some((_, name)) => !restore.is_whole && topics == [name.as_str()],
+        None => restore.is_whole,
+    };
+    if !is_same || matches!(point, Some(PointChoice::Number(other)) if *other != number) {
+        return Err(format!(
+            "another restore, from point {number}, is unfinished: wait for it, or pass --abort"
+        ));
+    }
+
+    eprintln!("Waiting for the restore from point {number}, which an earlier run has begun");
+    if options.ignores_problems && !restore.skips_defects {
+        watch::change(admin, change::Kind::SkipDefects(restore.id)).await?;
+    }
+    watch::wait(admin, restore.id).await.map(|()| Some(number))
+}
+
+/// Has the brokers restore from the points of `plan`, and waits for that.
+async fn from_points(
+    admin: &mut Admin,
+    tier: &Tier,
+    plan: &Plan,
+    options: &Options,
+) -> Result<(), String> {
+    let is_whole = options.choices.copy.is_none();
+    let mut restore = Restore {
+        id: tier.entropy.u64().max(1),
+        source: plan.sources.as_ref().map(|sources| sources.point.source()),
+        topics: plan.selections(),
+        is_whole,
+        skips_defects: options.ignores_problems,
+        next_producer_id: plan.backup.next_producer_id,
+        ..Restore::default()
+    };
+    if is_whole && !tier.is_read_only() {
+        restore.token = tier.entropy.uuid().to_string();
+        let owner = tier.owners().await.map_err(failed)?.pop();
+        restore.owner_generation = owner.map_or(0, |owner| owner.generation);
+    }
+
+    let id = restore.id;
+    watch::change(admin, change::Kind::Begin(restore)).await?;
+    watch::wait(admin, id).await?;
+    verify(admin, plan).await
+}
+
+pub(crate) async fn run(
+    admin: &mut Admin,
+    tier: &Tier,
+    options: &Options,
+) -> Result<Restored, String> {
+    if let Some(number) = resume(admin, options).await? {
+        return Ok(Restored::Resumed(number));
+    }
     let target = Target {
         defaults: defaults(admin).await.map_err(text)?,
         keeps_expired: options.keeps_expired,
@@ -253,28 +339,51 @@ pub(crate) async fn run(admin: &mut Admin, tier: &Tier, options: &Options) -> Re
             )),
         }
     };
-    let (first, mut manager) = (read().await?, admin.manager());
-    let cluster_id = check_cluster(admin, tier, &first).await?;
+    let (first, is_whole) = (read().await?, options.choices.copy.is_none());
+    let cluster_id = check_cluster(admin, tier, &first, is_whole).await?;
     if !options.ignores_problems {
         check_authorizer(admin, &first).await?;
     }
-    // An empty part fails if the cluster has been in use, or the caller lacks a permission.
-    send(&mut manager, &first, Backup::default()).await?;
-    let (token, mut plan) = match tier.is_read_only() {
-        true => (String::new(), first),
-        false => (take_bucket(tier, &cluster_id, options.forces).await?, read().await?),
-    };
+    if is_whole {
+        // An empty part fails if the cluster has been in use, or the caller lacks a permission.
+        send(&mut admin.manager(), &first, Backup::default()).await?;
+    }
+
+    let (mut plan, mut token) = (first, String::new());
+    if is_whole && !tier.is_read_only() {
+        await_silence(tier, options.forces).await?;
+        if plan.sources.is_none() {
+            token = take_bucket(tier, &cluster_id).await?;
+        }
+        // The old cluster may have written more meanwhile.
+        plan = read().await?;
+    }
     keep_passwords(admin, &mut plan).await?;
+    match plan.sources {
+        Some(_) => from_points(admin, tier, &plan, options).await?,
+        None => without_points(admin, &plan, token, options).await?,
+    }
+    Ok(Restored::Planned(Box::new(plan)))
+}
+
+/// Passes `plan` on, part by part.
+async fn without_points(
+    admin: &mut Admin,
+    plan: &Plan,
+    token: String,
+    options: &Options,
+) -> Result<(), String> {
+    let mut manager = admin.manager();
     // A user's credentials go together, as a repeated run leaves that user out.
     let is_same_user = |a: &Record, b: &Record| user_of(a).is_some() && user_of(a) == user_of(b);
     let runs: Vec<_> = plan.records.chunk_by(is_same_user).collect();
     // ACLs before topics, so that no topic is open to all meanwhile.
     for some in runs.chunks(RECORDS_MAX) {
         let records = encode_batch(&some.concat());
-        send(&mut manager, &plan, Backup { records, ..Backup::default() }).await?;
+        send(&mut manager, plan, Backup { records, ..Backup::default() }).await?;
     }
     for topic in &plan.backup.topics {
-        send(&mut manager, &plan, Backup { topics: vec![topic.clone()], ..Backup::default() })
+        send(&mut manager, plan, Backup { topics: vec![topic.clone()], ..Backup::default() })
             .await?;
     }
     if plan.heads().any(|(_, head)| head.is_restoring && head.has_segments()) {
@@ -282,7 +391,7 @@ pub(crate) async fn run(admin: &mut Admin, tier: &Tier, options: &Options) -> Re
     }
     let mut watcher = admin.manager();
     tokio::select! {
-        verified = verify(admin, &plan) => verified?,
+        verified = verify(admin, plan) => verified?,
         problem = first_defect(&mut watcher, options.ignores_problems) => return Err(problem),
     }
     for (group, offsets) in &plan.offsets {
@@ -299,5 +408,5 @@ pub(crate) async fn run(admin: &mut Admin, tier: &Tier, options: &Options) -> Re
         let done = share_groups::alter(admin, group, offsets).await;
         done.map_err(|e| format!("group {group}: {e}. Stop its consumers, and run this again"))?;
     }
-    send(&mut manager, &plan, Backup { owner: token, ..Backup::default() }).await.map(|()| plan)
+    send(&mut manager, plan, Backup { owner: token, ..Backup::default() }).await
 }

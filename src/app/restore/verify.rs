@@ -27,6 +27,9 @@ async fn read(tier: &Tier, folder: &Folder, segment: &Segment) -> Result<u64, St
 
 /// Adds what cannot be read to the problems of `plan`, and returns a line about what can.
 pub(crate) async fn verify(tier: &Tier, plan: &mut Plan) -> Result<String, String> {
+    if plan.sources.is_some() {
+        return plan.verify_points(tier).await;
+    }
     let (mut segments, mut records, mut bare) = (0, 0, 0);
     let mut problems = Vec::new();
     for (name, key, head) in plan.keyed_heads() {

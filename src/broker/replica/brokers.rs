@@ -5,7 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -34,6 +34,9 @@ pub struct Brokers {
     kept_markers: ArcSwap<KeptMarkers>,
     /// Local leaders that have yet to write theirs.
     lacking_markers: Mutex<BTreeSet<TopicPartition>>,
+    /// Whether restore points are expected, and whether they have replaced the older backup.
+    writes_points: AtomicBool,
+    has_points: AtomicBool,
     pub(super) handovers: schedule::Shared,
     pub(super) isolation: Isolation,
 }
@@ -51,6 +54,8 @@ impl Brokers {
             holding: Mutex::default(),
             kept_markers: ArcSwap::default(),
             lacking_markers: Mutex::default(),
+            writes_points: AtomicBool::default(),
+            has_points: AtomicBool::default(),
             handovers: schedule::Shared::default(),
             isolation: Isolation::default(),
         })
@@ -64,6 +69,22 @@ impl Brokers {
 
     pub(super) fn has_lease(&self, now: Mono) -> bool {
         now.0 < self.lease.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_writes_points(&self, writes: bool) {
+        self.writes_points.store(writes, Ordering::Release);
+    }
+
+    pub(super) fn writes_points(&self) -> bool {
+        self.writes_points.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_has_points(&self, has: bool) {
+        self.has_points.store(has, Ordering::Release);
+    }
+
+    pub(super) fn has_points(&self) -> bool {
+        self.has_points.load(Ordering::Acquire)
     }
 
     pub(super) fn note_holding(&self, tp: &TopicPartition) {

@@ -31,6 +31,7 @@
 //!   (`replica/partition/gaps`): it can skip a rejected batch when it moves to another broker, with
 //!   the same result. Other clients would spend their retries.
 
+pub(crate) mod backup;
 pub mod brokers;
 pub mod cleaner_driver;
 mod close_driver;

@@ -15,6 +15,7 @@ use super::{
 use crate::{
     base::{LeaderEpoch, NodeId, Now, PartitionId, TopicPartition, Uuid},
     log::{Log, gate::Reason},
+    metadata::backup::Backups,
     metadata::{Delta, Image, PartitionDiff, PartitionRegistration},
 };
 
@@ -226,8 +227,10 @@ impl ReplicaTable {
         let head = self.tiered.tiers.load().heads().get(&key).cloned();
         let (tier, has_head) =
             (head.as_ref().and_then(|_| self.tiered.tier.get()).cloned(), head.is_some());
+        let load = Backups::of(&self.tiered.tiers.load()).loads().get(&key).cloned();
         let applied = slot.update(move |partition| {
             partition.set_head(tier.as_ref(), head);
+            partition.set_load(load);
             let led = partition.leads();
             let news = led != leads || partition.leader_epoch() != registration.leader_epoch;
             let mut anew = led != leads;

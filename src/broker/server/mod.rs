@@ -9,6 +9,7 @@
 
 pub mod api;
 mod audit;
+pub mod backup;
 mod budget;
 pub mod client_metrics;
 pub mod context;

@@ -12,11 +12,12 @@ use prost::Message as _;
 use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{
-    Broker,
+    Broker, backup,
     context::{Admin, Caller},
     forward::Failure,
 };
 use crate::{
+    backup::Service,
     base::ErrorCode,
     config::tier::{TierKeys, URL},
     metadata::{
@@ -31,6 +32,7 @@ use crate::{
     },
     tier::{
         Tier,
+        hold::MAY_BE_IN_POINTS,
         keeper_driver::{Claim, Keeper},
         names,
         owner_driver::WAITING,
@@ -58,7 +60,11 @@ pub(super) async fn tier(broker: &Broker, caller: &Caller, request: TierRequest)
         }
         (action::REPAIR, Some(_)) if request.topic.is_empty() => Ok(topics_with_heads(broker)),
         (action::REPAIR | action::CLEAN, Some(_)) => Ok(order(broker, &request).await),
-        (action::CLAIM | action::REPAIR | action::CLEAN, None) => {
+        (action::BACKUP_STATUS..=action::BACKUP_STEP, Some(_)) => {
+            let backup = Box::pin(backup::respond(broker, request)).await;
+            backup.map(|backup| TierResponse { backup, ..Default::default() })
+        }
+        (action::CLAIM..=action::BACKUP_STEP, None) => {
             Err(format!("Broker {} has no {URL}.", broker.node_id))
         }
         (other, _) => Err(format!("Unknown action {other}.")),
@@ -97,7 +103,7 @@ impl Broker {
     #[must_use]
     pub fn tier_keeper<'a>(&'a self, tier: &'a Tier) -> Keeper<'a> {
         let interval_ms = TierKeys::read(|name| self.settings.layers.value(name)).interval_ms;
-        Keeper { tier, client: &self.controller, node: self.node_id, interval_ms }
+        Keeper { tier, metadata: &self.controller, node: self.node_id, interval_ms }
     }
 }
 
@@ -178,6 +184,12 @@ async fn clean_unknown_topics(
     tier.check_deleter(broker.image().tiers()).await?;
     let mut keys = headless(broker, tier).await?;
     keys.retain(|key| is_gone(&broker.image(), *key));
+    if let Some(service) = Service::of(&broker.replicas) {
+        if service.may_have_foreign_points() && !std::mem::take(&mut keys).is_empty() {
+            response.problems.push(format!("the bucket stays as it is: {MAY_BE_IN_POINTS}"));
+        }
+        response.notes.extend(service.clean_superseded(executes).await?);
+    }
     for key in keys {
         match (Worker { host: &host, tier, key }).clean_unknown(executes).await {
             Ok(line) => response.notes.push(line),
@@ -265,6 +277,7 @@ async fn status(broker: &Broker, caller: &Caller, request: &TierRequest) -> Tier
             checked.err().or_else(|| tier.read_failure()).or_else(round).unwrap_or_default();
         (response.url, response.is_read_only) = (tier.store.url(""), tier.is_read_only());
         response.backup_age_ms = tier.backup_age_ms.load(Ordering::Relaxed);
+        response.backup = backup::status_for(broker, caller);
     }
     let read = move || (table.tier_status(&image), table.restore_defects(&image));
     let (topics, mut defects) = spawn_blocking(read).await.unwrap_or_default();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message;
 
-use super::{Tier, names::METADATA};
+use super::{Tier, names::METADATA, ownership::Token};
 use crate::{
     base::{NodeId, PartitionId, Uuid},
     config::{
@@ -112,9 +112,21 @@ pub fn backup_of(image: &Image, layers: &Layers, cluster_id: &str, with_secrets:
     }
 }
 
+/// `backup` with what tells a keeper whether its own metadata is older.
+#[must_use]
+pub fn stamped(backup: Backup, image: &Image) -> Backup {
+    let lineage = image.tiers().owner().map_or("", |token| Token::parse(token).lineage);
+    Backup {
+        lineage: lineage.to_owned(),
+        metadata_offset: image.position.offset,
+        incarnations: image.brokers().iter().map(|b| b.incarnation.0.to_vec().into()).collect(),
+        ..backup
+    }
+}
+
 /// Why a sealed object cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ReadError {
+pub(crate) enum ReadError {
     /// It is encrypted and this node has no key, or the reverse.
     #[error(transparent)]
     Key(StoreError),
@@ -123,34 +135,38 @@ pub(super) enum ReadError {
 }
 
 impl ReadError {
-    fn into_store_error(self) -> StoreError {
+    pub(crate) fn into_store_error(self) -> StoreError {
         let (Self::Key(error) | Self::Store(error)) = self;
         error
     }
 }
 
 impl Tier {
-    pub(super) async fn put_sealed(
-        &self,
-        name: &str,
-        message: &impl Message,
-    ) -> Result<(), StoreError> {
+    /// The content of the object `name`, with a checksum or encrypted.
+    pub(crate) fn seal(&self, name: &str, message: &impl Message) -> Result<Vec<u8>, StoreError> {
         let plain = message.encode_to_vec();
-        let content = match &self.settings.encryption_key {
+        Ok(match &self.settings.encryption_key {
             None => [&[PLAIN][..], &crc32c(&plain).to_be_bytes(), &plain].concat(),
             Some(key) => {
                 let sealed = sealed::seal(key, name, &plain, &*self.entropy);
                 [vec![SEALED], sealed.ok_or_else(|| self.corrupt(name, "it is too long"))?].concat()
             }
-        };
-        self.store.put(name, content.into()).await
+        })
+    }
+
+    pub(super) async fn put_sealed(
+        &self,
+        name: &str,
+        message: &impl Message,
+    ) -> Result<(), StoreError> {
+        self.store.put(name, self.seal(name, message)?.into()).await
     }
 
     async fn get_sealed<M: Message + Default>(&self, name: &str) -> Result<M, ReadError> {
         self.unseal(name, &self.store.get(name, None).await?)
     }
 
-    pub(super) fn unseal<M: Message + Default>(
+    pub(crate) fn unseal<M: Message + Default>(
         &self,
         name: &str,
         content: &[u8],
@@ -226,6 +242,16 @@ impl Tier {
             }
         }
         Ok((None, problems))
+    }
+
+    /// The objects that restore points make needless.
+    pub(crate) async fn superseded_objects(&self) -> Result<Vec<String>, StoreError> {
+        let mut all = Vec::new();
+        for folder in [METADATA, OFFSETS, SHARE_OFFSETS, COVERAGE, DEFAULTS] {
+            let names = self.store.list(folder, &|_| true).await?;
+            all.extend(names.iter().map(|name| format!("{folder}/{name}")));
+        }
+        Ok(all)
     }
 
     /// Uploads the offsets in one partition of `__consumer_offsets`.

@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{
-        Arc, OnceLock,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
     },
 };
@@ -13,7 +13,10 @@ use tokio::{
     sync::{Semaphore, watch},
 };
 
-use super::{Pace, cache, failures::Failures, owner_driver, ownership::Watch, read_driver};
+use super::{
+    Pace, cache, failures::Failures, hold::Kept, owner_driver, ownership::Watch,
+    points_driver::Points, read_driver,
+};
 use crate::{
     base::{
         blocking,
@@ -98,6 +101,12 @@ pub struct Tier {
     pub clock: Arc<dyn Clock>,
     /// For ids.
     pub entropy: Arc<dyn Entropy>,
+    /// Whether the backup has been off at any time since the start.
+    pub(super) was_backup_off: AtomicBool,
+    /// `vltava.remote.storage.backup.start.with.points`.
+    pub(super) starts_with_points: AtomicBool,
+    pub(crate) kept: blocking::Mutex<Kept>,
+    pub(crate) backup: OnceLock<Weak<dyn Points>>,
     pub(super) settings: Settings,
     pub(super) runtime: Handle,
     pub(super) cache: blocking::Mutex<cache::Cache<read_driver::Item>>,
@@ -146,6 +155,10 @@ impl Tier {
             failures: blocking::Mutex::default(),
             delete_grace_ms: AtomicI64::default(),
             backup_age_ms: AtomicI64::new(-1),
+            was_backup_off: AtomicBool::default(),
+            starts_with_points: AtomicBool::default(),
+            kept: blocking::Mutex::default(),
+            backup: OnceLock::new(),
             read_only: AtomicBool::default(),
             round_failures: blocking::Mutex::default(),
             fetch_wait_ms: AtomicU64::default(),
@@ -166,6 +179,10 @@ impl Tier {
     #[doc(hidden)]
     pub fn is_read_only(&self) -> bool {
         self.read_only.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn cluster_id(&self) -> &str {
+        &self.settings.cluster_id
     }
 
     /// Whether backups are encrypted.

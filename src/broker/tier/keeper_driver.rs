@@ -1,17 +1,21 @@
 //! The keeper of a cluster's ownership: heartbeats, new tokens, and an operator's claim. The rules
-//! are in `ownership`.
+//! are in `ownership` and `keeper`.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tokio::{sync::watch, time::sleep};
 
 use super::{
     Tier,
     backup_driver::ReadError,
-    names::{Folder, METADATA},
+    keeper::{Action, Effect, Event, Step, Terms},
+    names::Folder,
     owner_driver::{Owner, owner_name, standing},
-    ownership::{Liveness, PERIOD_MS_MAX, Standing, Token, Watch, heartbeat, parse_heartbeat},
+    ownership::{
+        Liveness, PERIOD_MS_MAX, Standing, Token, TokenState, Watch, heartbeat, parse_heartbeat,
+    },
 };
 use crate::{
     base::{ErrorCode, Mono, NodeId, Uuid},
@@ -19,6 +23,7 @@ use crate::{
     controller::ControllerClient,
     metadata::{
         BrokerRegistration, Image, VersionRange,
+        backup::Backups,
         features::REMOTE_STORAGE,
         tiers::{TAKEN_OVER_OWNER, Tiers},
     },
@@ -91,25 +96,25 @@ impl Tier {
         token: Token<'_>,
         tiers: &Tiers,
         newest: Option<&Owner>,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, StoreError> {
         match standing(token, newest) {
             Standing::Lost => {
                 // The last heartbeat shows whose bucket it was when its owner object went.
-                if let Some(content) = self.read_heartbeat().await.map_err(text)? {
+                if let Some(content) = self.read_heartbeat().await? {
                     return Ok(parse_heartbeat(&content).is_some_and(|(last, _)| {
                         let is_earlier =
                             last.generation <= token.generation || token == token.of_recovery();
                         token.succeeds(&last) || (last.lineage == token.lineage && is_earlier)
                     }));
                 }
-                let backups = self.store.list(METADATA, &|_| true).await.map_err(text)?;
-                Ok(backups.is_empty() && !tiers.heads().values().any(|head| head.has_segments()))
+                let has_backup = self.has_any_backup().await?;
+                Ok(!has_backup && !tiers.heads().values().any(|head| head.has_segments()))
             }
             // After a rollback and a second takeover, the owner is this cluster's earlier life.
-            Standing::Foreign => Ok(token.id.is_empty()
+            Standing::Foreign => Ok(token.state() == TokenState::Initial
                 && token.lineage.starts_with(TAKEN_OVER_OWNER)
                 && newest.is_some_and(|owner| owner.cluster_id == self.settings.cluster_id)
-                && !self.was_owner(token).await.map_err(text)?),
+                && !self.was_owner(token).await?),
             Standing::Owner | Standing::Pending | Standing::Forked => Ok(false),
         }
     }
@@ -124,12 +129,42 @@ pub enum Claim {
     Watching,
 }
 
+/// A keeper's way to the controller.
+pub trait Metadata: Sync {
+    /// What this broker has applied.
+    fn image(&self) -> Arc<Image>;
+
+    /// After an error the command may have taken effect.
+    fn submit(&self, command: Command) -> BoxFuture<'_, Result<(), String>>;
+}
+
+impl Metadata for ControllerClient {
+    fn image(&self) -> Arc<Image> {
+        self.source().image()
+    }
+
+    fn submit(&self, command: Command) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(submit(self, command))
+    }
+}
+
+/// Why the ownership was not renewed.
+#[derive(Debug, thiserror::Error)]
+enum KeeperError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error("{0}")]
+    Controller(String),
+    #[error("{0}")]
+    NotOwner(String),
+}
+
 /// A broker's part in the ownership.
 pub struct Keeper<'a> {
     /// The bucket.
     pub tier: &'a Tier,
     /// The way to the controller, and to the metadata.
-    pub client: &'a ControllerClient,
+    pub metadata: &'a dyn Metadata,
     /// This broker.
     pub node: NodeId,
     /// `remote.log.manager.task.interval.ms`.
@@ -162,34 +197,39 @@ impl Keeper<'_> {
         self.tier.broker_epoch.get().map_or(-1, |epoch| *epoch.borrow())
     }
 
-    async fn commit(&self, image: &Image, token: Token<'_>) -> Result<(), String> {
+    async fn commit(&self, image: &Image, token: Token<'_>) -> Result<(), KeeperError> {
         let change = pb::ChangeBucketOwner {
             broker_id: self.node.0,
             broker_epoch: self.epoch(),
             previous: image.tiers().owner().map(ToString::to_string).unwrap_or_default(),
             token: token.to_string(),
         };
-        submit(self.client, Command::ChangeBucketOwner(change)).await
+        self.metadata
+            .submit(Command::ChangeBucketOwner(change))
+            .await
+            .map_err(KeeperError::Controller)
     }
 
-    async fn beat(&self, token: Token<'_>) -> Result<(), String> {
+    async fn beat(&self, token: Token<'_>) -> Result<(), KeeperError> {
         let content = heartbeat(&token.to_string(), self.period_ms(), self.tier.entropy.uuid());
-        self.tier.store.put(HEARTBEAT, content).await.map_err(text)
+        self.tier.store.put(HEARTBEAT, content).await.map_err(KeeperError::Store)
     }
 
     /// Creates the object of a committed `token`, which succeeds `previous`.
-    async fn publish(&self, token: Token<'_>, previous: Option<&Owner>) -> Result<(), String> {
+    async fn publish(&self, token: Token<'_>, previous: Option<&Owner>) -> Result<(), KeeperError> {
         let Tier { store, settings, .. } = self.tier;
         let content = format!("{token} {}\n", settings.cluster_id);
-        store.create(&owner_name(token.generation), content.into()).await.map_err(text)?;
-        let newest = self.tier.newest_owner().await.map_err(text)?;
+        store.create(&owner_name(token.generation), content.into()).await?;
+        let newest = self.tier.newest_owner().await?;
         if standing(token, newest.as_ref()) != Standing::Owner {
-            return Err(self.tier.refusal(token, newest.as_ref()).await);
+            return Err(KeeperError::NotOwner(self.tier.refusal(token, newest.as_ref()).await));
         }
         self.beat(token).await?;
         // One object of each lineage stays, so that a former owner is known as one.
         match previous.filter(|owner| Token::parse(&owner.token).lineage == token.lineage) {
-            Some(owner) => store.delete(vec![owner_name(owner.generation)]).await.map_err(text),
+            Some(owner) => {
+                store.delete(vec![owner_name(owner.generation)]).await.map_err(KeeperError::Store)
+            }
             None => Ok(()),
         }
     }
@@ -202,7 +242,7 @@ impl Keeper<'_> {
         old: Token<'_>,
         newest: Option<&Owner>,
         succeeded: Option<Token<'_>>,
-    ) -> Result<(), String> {
+    ) -> Result<(), KeeperError> {
         let unique = self.tier.entropy.uuid();
         let id = succeeded.map_or_else(|| unique.to_string(), |last| last.successor_id(unique));
         let generation = newest.map_or(0, |owner| owner.generation) + 1;
@@ -213,12 +253,12 @@ impl Keeper<'_> {
 
     /// Whether the backup has metadata that this cluster has never had. A broker epoch is the offset
     /// of a registration, and those since the restart follow all that was committed before it.
-    async fn is_behind(&self, image: &Image, token: Token<'_>) -> Result<bool, String> {
-        let backup = match self.tier.read_newest_backup().await {
-            Ok((backup, _)) => backup.filter(|backup| backup.lineage == token.lineage),
+    async fn is_behind(&self, image: &Image, token: Token<'_>) -> Result<bool, StoreError> {
+        let backup = match self.tier.newest_metadata().await {
+            Ok(backup) => backup.filter(|backup| backup.lineage == token.lineage),
             // A backup that this broker's key does not fit tells nothing, and must be replaced.
             Err(ReadError::Key(_)) => None,
-            Err(ReadError::Store(e)) => return Err(text(e)),
+            Err(ReadError::Store(e)) => return Err(e),
         };
         let restarted = image.brokers().alive().filter(|b| b.epoch > token.covers);
         // A keeper can fail between a backup that has the restart and the token that covers it.
@@ -229,58 +269,74 @@ impl Keeper<'_> {
     }
 
     /// Returns the milliseconds until the next step.
-    async fn step(&self, image: &Image, token: Token<'_>) -> Result<i64, String> {
-        let (tier, period) = (self.tier, self.period_ms());
-        let newest = tier.newest_owner().await.map_err(text)?;
-        let (newest, found) = (newest.as_ref(), standing(token, newest.as_ref()));
-        let is_ours = matches!(found, Standing::Owner | Standing::Pending);
-        if !is_ours && !tier.is_unclaimed(token, image.tiers(), newest).await? {
-            // Every broker's own check reports it.
-            return Ok(period);
+    async fn step(&self, image: &Image, token: Token<'_>) -> Result<i64, KeeperError> {
+        let (tier, period_ms) = (self.tier, self.period_ms());
+        let terms =
+            Terms { token, epoch: self.epoch(), newest_epoch: newest_epoch(image), period_ms };
+        let (mut step, mut effect) = Step::start(terms);
+        loop {
+            let newest = step.newest.as_ref();
+            let event = match effect {
+                Effect::Owner => Event::Owner(tier.newest_owner().await?),
+                Effect::Unclaimed => {
+                    Event::Unclaimed(tier.is_unclaimed(token, image.tiers(), newest).await?)
+                }
+                Effect::Liveness => Event::Liveness(tier.watch_owner(period_ms).await?),
+                Effect::Behind => Event::Behind(self.is_behind(image, token).await?),
+                Effect::Heartbeat => {
+                    let token_in = |content: Bytes| Some(parse_heartbeat(&content)?.0.to_string());
+                    Event::Heartbeat(tier.read_heartbeat().await?.map(token_in))
+                }
+                Effect::Act(action) => return self.act(action, image, token, newest).await,
+            };
+            effect = step.on(event);
         }
-        if self.epoch() > token.covers {
-            match tier.watch_owner(period).await.map_err(text)? {
-                Liveness::Unknown(ms) => return Ok(ms.min(period / 2)),
-                Liveness::Alive => {
-                    tracing::error!("{}", tier.refusal(token.of_copy(), newest).await);
-                    return self.commit(image, token.of_copy()).await.map(|()| period);
-                }
-                Liveness::Silent if self.is_behind(image, token).await? => {
-                    tracing::error!("{}", tier.refusal(token.of_old_metadata(), newest).await);
-                    return self.commit(image, token.of_old_metadata()).await.map(|()| period);
-                }
-                Liveness::Silent => {}
+    }
+
+    async fn act(
+        &self,
+        action: Action,
+        image: &Image,
+        token: Token<'_>,
+        newest: Option<&Owner>,
+    ) -> Result<i64, KeeperError> {
+        match action {
+            Action::Wait(ms) => return Ok(ms),
+            Action::Disown(state) => {
+                let is_copy = state == TokenState::Copy;
+                let token = if is_copy { token.of_copy() } else { token.of_old_metadata() };
+                tracing::error!("{}", self.tier.refusal(token, newest).await);
+                self.commit(image, token).await?;
             }
+            Action::Rotate { is_new_lineage, succeeded } => {
+                let lineage = is_new_lineage.then(|| {
+                    let url = self.tier.store.url("");
+                    tracing::warn!("The owner object in {url} was lost, and is written again");
+                    self.tier.entropy.uuid().to_string()
+                });
+                let like = lineage.as_deref().map_or(token, Token::parse);
+                self.rotate(image, like, newest, succeeded.as_deref().map(Token::parse)).await?;
+            }
+            Action::Publish => self.publish(token, newest).await?,
+            Action::Beat => self.beat(token).await?,
         }
-        let content = if is_ours { None } else { tier.read_heartbeat().await.map_err(text)? };
-        let last = content.as_deref().and_then(parse_heartbeat).map(|(last, _)| last);
-        // A keeper can fail between the commit of a lineage's first token and its object. Yet another
-        // lineage would then make this cluster a stranger to its own earlier metadata.
-        let is_first = token.generation == 1 && newest.is_none() && content.is_none();
-        let is_unpublished =
-            !is_ours && (is_first || last.is_some_and(|last| token.succeeds(&last)));
-        let is_next = token.generation == newest.map_or(0, |owner| owner.generation) + 1;
-        if !is_ours && !token.id.is_empty() && !is_unpublished {
-            // What has taken the owner object may have taken more. A new lineage has every broker
-            // survey its partitions.
-            tracing::warn!(
-                "The owner object in {} was lost, and is written again",
-                tier.store.url("")
-            );
-            let lineage = tier.entropy.uuid().to_string();
-            self.rotate(image, Token::parse(&lineage), newest, last).await?;
-        } else if (is_unpublished && (is_first || !is_next))
-            || token.id.is_empty()
-            || newest_epoch(image) > token.covers
-        {
-            self.rotate(image, token, newest, last).await?;
-        } else if is_unpublished || found == Standing::Pending {
-            // No new token for each attempt: the store may reject writes for long.
-            self.publish(token, newest).await?;
-        } else {
-            self.beat(token).await?;
+        Ok(self.period_ms())
+    }
+
+    /// Takes one step for a keeper that cannot reach the bucket. A commit names the token that it
+    /// replaces, so two keepers do no harm.
+    ///
+    /// # Errors
+    /// Why it has failed too.
+    pub async fn stand_in(&self) -> Result<(), String> {
+        let image = self.metadata.image();
+        let token = image.tiers().owner().map(|token| Token::parse(token));
+        match token.filter(|token| !token.is_copy() && !self.tier.is_read_only()) {
+            Some(token) if self.epoch() <= token.covers => {
+                self.step(&image, token).await.map(drop).map_err(text)
+            }
+            _ => Err("the token does not cover this broker".to_owned()),
         }
-        Ok(period)
     }
 
     /// Works until the task is dropped.
@@ -289,7 +345,7 @@ impl Keeper<'_> {
         let mut last = (String::new(), -1, Mono(0));
         while !self.tier.is_read_only() {
             sleep(LOOK_EVERY).await;
-            let image = self.client.source().image();
+            let image = self.metadata.image();
             let is_me = |b: &BrokerRegistration| (b.id, b.epoch) == (self.node, self.epoch());
             let token = image.tiers().owner().map(|token| Token::parse(token));
             let Some(token) =
@@ -330,7 +386,7 @@ impl Keeper<'_> {
     /// been replaced by a token that never got its object; topic ids and incarnations are random.
     async fn has_backup_of(&self, image: &Image, token: Token<'_>) -> bool {
         // What cannot be read proves nothing, and `--force` remains.
-        let Ok((Some(backup), _)) = self.tier.newest_backup().await else { return false };
+        let Ok(Some(backup)) = self.tier.newest_metadata().await else { return false };
 
         let is_known_topic = |id: &[u8]| {
             <[u8; 16]>::try_from(id).is_ok_and(|id| image.topics().by_id(Uuid(id)).is_some())
@@ -347,10 +403,16 @@ impl Keeper<'_> {
     /// # Errors
     /// Why not.
     pub async fn claim(&self, force: bool) -> Result<Claim, String> {
-        let (tier, image) = (self.tier, self.client.source().image());
+        let (tier, image) = (self.tier, self.metadata.image());
         let url = tier.store.url("");
         if tier.is_read_only() {
             return Err(format!("this broker has {READ_ONLY}=true: remove that on all brokers"));
+        }
+        if Backups::of(image.tiers()).is_incomplete() {
+            return Err(format!(
+                "this cluster's restore is unfinished or was aborted, so it must not write to \
+                 {url}: see `vltava backup status`"
+            ));
         }
         let token = Token::parse(image.tiers().owner().map_or("", |token| token));
         let newest = tier.newest_owner().await.map_err(text)?;
@@ -365,7 +427,7 @@ impl Keeper<'_> {
             let has_uploaded = image.tiers().heads().values().any(|head| head.has_segments());
             if !has_uploaded
                 && !tier.was_owner(token).await.map_err(text)?
-                && !tier.store.list(METADATA, &|_| true).await.map_err(text)?.is_empty()
+                && tier.has_any_backup().await.map_err(text)?
                 && !self.has_backup_of(&image, token).await
             {
                 return Err(format!(
@@ -384,7 +446,7 @@ impl Keeper<'_> {
             }
         }
         let lineage = tier.entropy.uuid().to_string();
-        self.rotate(&image, Token::parse(&lineage), newest.as_ref(), None).await?;
+        self.rotate(&image, Token::parse(&lineage), newest.as_ref(), None).await.map_err(text)?;
         tracing::warn!("An operator has claimed {url} for this cluster");
         Ok(Claim::Done(format!(
             "This cluster now owns {url}. Run `vltava doctor`: it names the partitions to which \

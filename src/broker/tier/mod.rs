@@ -48,6 +48,8 @@ mod driver;
 mod edit_driver;
 mod failures;
 pub mod foreign;
+pub(crate) mod hold;
+mod keeper;
 #[doc(hidden)]
 pub mod keeper_driver;
 pub mod list;
@@ -57,6 +59,7 @@ pub mod owner_driver;
 #[doc(hidden)]
 pub mod ownership;
 mod pace_driver;
+pub(crate) mod points_driver;
 mod probe_driver;
 mod read_driver;
 pub(crate) mod rebuild;
@@ -68,6 +71,7 @@ pub use self::{
     edit_driver::Edit,
     objects_driver::{Newest, SegmentIndex},
     pace_driver::Pace,
+    points_driver::configure_backup,
     read_driver::{Miss, Remote, RemoteRead},
 };
 

@@ -24,6 +24,8 @@ pub const PAGE: &str = "page";
 pub const LISTS: &str = "vltava/lists";
 /// The folder of the backups of the metadata.
 pub(super) const METADATA: &str = "vltava/metadata";
+/// The folder of the restore points.
+pub(crate) const POINTS: &str = "vltava/backup/points";
 
 /// Where the objects of one partition are.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -51,7 +51,7 @@ pub struct Newest {
 }
 
 impl Tier {
-    pub(super) fn corrupt(&self, name: &str, why: impl ToString) -> StoreError {
+    pub(crate) fn corrupt(&self, name: &str, why: impl ToString) -> StoreError {
         StoreError::Corrupt(self.store.url(name), why.to_string())
     }
 

@@ -3,7 +3,7 @@
 
 use super::{
     Tier,
-    ownership::{Standing, Token},
+    ownership::{Standing, Token, TokenState},
 };
 use crate::{
     base::Mono,
@@ -121,6 +121,10 @@ impl Tier {
         self.newest_owner().await
     }
 
+    pub(crate) async fn standing_of(&self, token: Token<'_>) -> Result<Standing, StoreError> {
+        Ok(standing(token, self.newest_owner().await?.as_ref()))
+    }
+
     /// Whether the bucket has had a token of this lineage.
     pub(super) async fn was_owner(&self, token: Token<'_>) -> Result<bool, StoreError> {
         let owners = self.owners().await?;
@@ -177,8 +181,9 @@ impl Tier {
             };
         };
         let token = Token::parse(text);
-        if !token.is_copy() && self.is_unclaimed(token, tiers, newest.as_ref()).await? {
-            if self.broker_epoch.get().is_some() || !token.id.is_empty() {
+        let is_unclaimed = self.is_unclaimed(token, tiers, newest.as_ref());
+        if !token.is_copy() && is_unclaimed.await.map_err(|e| e.to_string())? {
+            if self.broker_epoch.get().is_some() || token.state() != TokenState::Initial {
                 return Ok(Standing::Pending);
             }
             let claimed = self.claim(newest.as_ref(), &self.settings.cluster_id, text).await;

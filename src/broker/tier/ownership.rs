@@ -1,4 +1,4 @@
-//! One live writer for each bucket: the rules. `keeper_driver` and `owner_driver` apply them.
+//! One live writer for each bucket: the rules. `keeper` and `owner_driver` apply them.
 //!
 //! The owner is the cluster whose *token*, which is in its metadata, is in the newest object of
 //! `vltava/owner`. A copy of the cluster's disks has that token too, so it cannot be enough.
@@ -29,12 +29,27 @@ use crate::base::Mono;
 
 /// The longest period of a heartbeat.
 pub const PERIOD_MS_MAX: i64 = 10_000;
-/// The ids of tokens that name no object.
+/// The ids of tokens that name no object, as the metadata has them.
 const COPY: &str = "copy";
 const RECOVERED: &str = "recovered";
 const BEHIND: &str = "behind";
 /// In an id, between its unique part and that of the token which it succeeds.
 const SUCCEEDS: char = '~';
+
+/// What a cluster's token says of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TokenState {
+    /// No keeper has made it. It covers every broker.
+    Initial,
+    /// A keeper has made it, and it names an owner object.
+    Issued,
+    /// The cluster has seen another with its lineage alive.
+    Copy,
+    /// Its metadata was recovered, and may have missed any number of tokens.
+    Recovered,
+    /// Its metadata is older than its own backup. It stands as a fork.
+    Behind,
+}
 
 /// The parts of `TierRecord::Owner`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,28 +80,40 @@ impl<'a> Token<'a> {
         parts().unwrap_or(Self { lineage: text, generation: 0, id: "", covers: i64::MAX })
     }
 
-    /// That of a cluster which has seen another with its lineage alive.
+    /// See [`TokenState`].
+    #[must_use]
+    pub fn state(&self) -> TokenState {
+        match self.id {
+            "" => TokenState::Initial,
+            COPY => TokenState::Copy,
+            RECOVERED => TokenState::Recovered,
+            BEHIND => TokenState::Behind,
+            _ => TokenState::Issued,
+        }
+    }
+
+    /// See [`TokenState::Copy`].
     #[must_use]
     pub const fn of_copy(self) -> Self {
         Self { generation: 0, id: COPY, covers: -1, ..self }
     }
 
-    /// That of metadata that is older than its own backup. It stands as a fork.
+    /// See [`TokenState::Behind`].
     #[must_use]
     pub const fn of_old_metadata(self) -> Self {
         Self { id: BEHIND, ..self.of_copy() }
     }
 
-    /// That of recovered metadata, which may have missed any number of tokens.
+    /// That of recovered metadata. A copy stays one.
     #[must_use]
     pub fn of_recovery(self) -> Self {
         if self.is_copy() { self } else { Self { id: RECOVERED, ..self.of_copy() } }
     }
 
-    /// See [`Token::of_copy`].
+    /// See [`TokenState::Copy`].
     #[must_use]
     pub fn is_copy(&self) -> bool {
-        self.id == COPY
+        self.state() == TokenState::Copy
     }
 
     fn unique(&self) -> &'a str {
@@ -110,7 +137,8 @@ impl<'a> Token<'a> {
             return Standing::Lost;
         };
         let owner = Token::parse(text);
-        if owner == *self || (self.id == RECOVERED && owner.lineage == self.lineage) {
+        let is_recovered = self.state() == TokenState::Recovered;
+        if owner == *self || (is_recovered && owner.lineage == self.lineage) {
             Standing::Owner
         } else if generation + 1 == self.generation && owner.lineage == self.lineage {
             Standing::Pending

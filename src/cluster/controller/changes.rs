@@ -231,6 +231,9 @@ impl Changes {
                 (RECORDS_VERSION, crate::metadata::features::RECORDS_VERSION_KEPT_MARKERS) => {
                     Some("a backup, a restorable topic's transaction, or `undelete --as`".into())
                 }
+                (RECORDS_VERSION, crate::metadata::features::RECORDS_VERSION_POINTS) => {
+                    Some("restore points".to_owned())
+                }
                 (RECORDS_VERSION, _) => Some("a producer id reset".to_owned()),
                 (METADATA_VERSION | SHARE_VERSION | STREAMS_VERSION, _) => {
                     Some(format!("{name}={level}"))

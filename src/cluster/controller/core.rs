@@ -388,6 +388,7 @@ impl Turn<'_> {
             SubmitCommand::ReportUsage(c) => self.report_usage(c),
             SubmitCommand::ChangeTier(c) => self.change_tier(c),
             SubmitCommand::ChangeBucketOwner(c) => self.change_bucket_owner(c),
+            SubmitCommand::ChangeBackup(c) => self.change_backup(*c),
             SubmitCommand::KeepMarker(c) => self.keep_marker(c),
             SubmitCommand::Restore(c) => self.restore(&c),
             SubmitCommand::DescribeQuorum(_)

@@ -66,6 +66,18 @@ impl Civil {
     }
 }
 
+/// `ms` after the Unix epoch as `2026-11-23T03:41:16.000Z`.
+#[must_use]
+pub fn rfc3339(ms: i64) -> String {
+    format!("{:.3}", Timestamp::from_millisecond(ms).unwrap_or_default())
+}
+
+/// The milliseconds since the Unix epoch of a time with its offset from UTC, as in RFC 3339.
+#[must_use]
+pub fn parse_rfc3339(text: &str) -> Option<i64> {
+    text.parse().ok().map(Timestamp::as_millisecond)
+}
+
 impl fmt::Display for Civil {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(

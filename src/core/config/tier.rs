@@ -18,9 +18,13 @@ pub const READ_ONLY: &str = "vltava.remote.storage.read.only";
 /// Where Apache Kafka lists its remote segments.
 pub const KAFKA_METADATA_TOPIC: &str = "__remote_log_metadata";
 
+/// The key that bounds how long a record of a tiered topic waits for its upload.
+pub const MAX_AGE: &str = "vltava.remote.storage.max.age.ms";
 const ENDPOINT: &str = "vltava.remote.storage.endpoint";
 const ACCESS_KEY: &str = "vltava.remote.storage.access.key.id";
 const SECRET_KEY: &str = "vltava.remote.storage.secret.access.key";
+const SESSION_TOKEN: &str = "vltava.remote.storage.session.token";
+const VIRTUAL_HOSTED: &str = "vltava.remote.storage.s3.virtual.hosted";
 /// It is not stretched, so it must not be a word that can be guessed.
 const ENCRYPTION_KEY_CHARS_MIN: usize = 32;
 
@@ -117,6 +121,7 @@ impl Location {
                 .map(|(text, _)| Secret::new(text))
         };
         let (secret_access_key, encryption_key) = (secret(SECRET_KEY), secret(ENCRYPTION_KEY));
+        keys.session_token = secret(SESSION_TOKEN);
         let is_http = |url: &String| url.starts_with("http://") || url.starts_with("https://");
         let is_short = |key: &Secret| key.expose().chars().count() < ENCRYPTION_KEY_CHARS_MIN;
         let (has_id, is_s3) = (keys.access_key_id.is_some(), matches!(service, Service::S3(_)));
@@ -128,6 +133,10 @@ impl Location {
             (ACCESS_KEY, "is required with vltava.remote.storage.secret.access.key")
         } else if is_s3 && has_id && secret_access_key.is_none() {
             (SECRET_KEY, "is required with vltava.remote.storage.access.key.id")
+        } else if keys.session_token.is_some() && !(is_s3 && has_id) {
+            (SESSION_TOKEN, "applies only to s3:// with vltava.remote.storage.access.key.id")
+        } else if keys.s3_virtual_hosted && !is_s3 {
+            (VIRTUAL_HOSTED, "applies only to s3://: remove it")
         } else if has_id && matches!(service, Service::Google(_)) {
             (ACCESS_KEY, "does not apply to gs://: set vltava.remote.storage.credentials.file")
         } else if encryption_key.as_ref().is_some_and(is_short) {
@@ -188,7 +197,7 @@ impl TierConfig {
         let total = |limit: i64| if topic.cleanup.delete { limit } else { -1 };
         let local_ms = or(topic.local_retention_ms, -2, topic.retention_ms);
         let local_bytes = or(topic.local_retention_bytes, -2, topic.retention_bytes);
-        let own = Some(layers.get::<i64>("vltava.remote.storage.max.age.ms")).filter(|ms| *ms >= 0);
+        let own = Some(layers.get::<i64>(MAX_AGE)).filter(|ms| *ms >= 0);
         Self {
             retention_ms: total(topic.retention_ms),
             retention_bytes: total(topic.retention_bytes),

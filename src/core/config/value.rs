@@ -76,6 +76,12 @@ impl FromValue for String {
     }
 }
 
+impl FromValue for super::jaas::Secret {
+    fn from_value(value: Option<Value>) -> Self {
+        Self::new(&String::from_value(value))
+    }
+}
+
 impl FromValue for Vec<String> {
     fn from_value(value: Option<Value>) -> Self {
         match value {

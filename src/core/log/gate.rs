@@ -103,6 +103,8 @@ pub enum Reason {
     Cleaned,
     #[error("the topic is deleted, and cannot be restored any more")]
     TieredTopicDeleted,
+    #[error("the restore points before number {oldest} have expired")]
+    PointsExpired { oldest: u64 },
 
     #[error("a metadata snapshot covers the records")]
     MetadataSnapshot,

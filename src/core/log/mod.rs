@@ -84,7 +84,7 @@ pub use log::{
     flush::{FlushMark, FlushTicket},
     read::{FoundBatch, ReadSlices},
     retention::{DeletionReason, Expired},
-    tiered::{AbortEntry, Span},
+    tiered::{AbortEntry, Span, read_retained},
 };
 pub use producers::{
     AbortedTxn, OpenTxn, ProducerEntry,

@@ -10,11 +10,13 @@ use std::{
 use crate::base::{NodeId, PartitionId, Uuid};
 
 use super::{
+    backup::BackupRecord,
     brokers::BrokerRegistration,
     configs::ConfigResource,
     history::History,
     image::{Image, Position},
     record::Record,
+    tiers::TierRecord,
     topics::{PartitionRegistration, Topic},
 };
 
@@ -167,6 +169,9 @@ impl Delta {
         let (before, after) = (old.tiers.heads(), new.tiers.heads());
         let heads = before.keys().chain(after.keys());
         touched.heads.extend(heads.filter(|key| before.get(*key) != after.get(*key)));
+        let (before, after) = (old.tiers.backups.loads(), new.tiers.backups.loads());
+        let loads = before.keys().chain(after.keys());
+        touched.heads.extend(loads.filter(|key| before.get(*key) != after.get(*key)));
         for (resource, keys) in old.configs.iter() {
             if new.configs.get(resource) != Some(keys) {
                 touched.configs.insert(resource.clone());
@@ -296,7 +301,9 @@ impl Delta {
             Record::Tier(record) => {
                 next.tiers.replay(record);
                 touched.tiers = true;
-                if let super::tiers::TierRecord::Head(key, _) = record {
+                if let TierRecord::Head(key, _) | TierRecord::Backup(BackupRecord::Load(key, _)) =
+                    record
+                {
                     touched.heads.insert(*key);
                 }
             }
@@ -382,7 +389,7 @@ impl Delta {
         self.touched.management
     }
 
-    /// The tiered partitions whose heads may have changed.
+    /// The tiered partitions whose heads or loads may have changed.
     pub fn changed_heads(&self) -> impl Iterator<Item = (Uuid, PartitionId)> + '_ {
         self.touched.heads.iter().copied()
     }

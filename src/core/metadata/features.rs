@@ -38,6 +38,8 @@ pub const RECORDS_VERSION_TIERS: i16 = 4;
 /// heads of topics that are not tiered.
 #[doc(hidden)]
 pub const RECORDS_VERSION_KEPT_MARKERS: i16 = 5;
+/// Its level from which there may be restore points, and restores from them.
+pub const RECORDS_VERSION_POINTS: i16 = 6;
 /// A broker that has a bucket lists this among its features. It is never finalized.
 pub const REMOTE_STORAGE: &str = "vltava.remote.storage";
 /// From 0.5.0 on a controller lists this, followed by its version, among its features: clients cannot
@@ -238,7 +240,7 @@ pub fn oldest_release<'a>(levels: impl IntoIterator<Item = (&'a str, i16)>) -> R
 
 /// What nodes of this build tell each other that they support, `metadata.version` first.
 pub fn supported() -> impl Iterator<Item = (&'static str, VersionRange)> {
-    let records = VersionRange { min: 0, max: RECORDS_VERSION_KEPT_MARKERS };
+    let records = VersionRange { min: 0, max: RECORDS_VERSION_POINTS };
     supported_of_kafka().chain([(RECORDS_VERSION, records)])
 }
 
@@ -282,7 +284,9 @@ impl Features {
         let is_of_kafka_4_4 = self.level(METADATA_VERSION) > METADATA_VERSION_MAX_OF_FORMAT_2
             || self.level(SHARE_VERSION) > 1
             || self.level(STREAMS_VERSION) > 0;
-        if records >= RECORDS_VERSION_KEPT_MARKERS {
+        if records >= RECORDS_VERSION_POINTS {
+            10
+        } else if records >= RECORDS_VERSION_KEPT_MARKERS {
             7
         } else if records >= RECORDS_VERSION_TIERS {
             6

@@ -11,6 +11,7 @@
 //! | retention, in both tiers | `LogConfig::held` |
 //! | compaction | `replica/cleaner_driver` |
 //! | deletion of objects in the bucket | `replica/tiered` |
+//! | expiry of restore points | `backup/writer_driver` |
 //! | expiry of deleted topics | `controller/topics` |
 //! | expiry of committed offsets | `coordinator/group/offsets/expiry` |
 //! | the balancer's `auto` mode | `controller/balance` |

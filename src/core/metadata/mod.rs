@@ -7,6 +7,7 @@
 //! - Persistent maps (`imbl`) for the image.
 
 pub mod acls;
+pub mod backup;
 pub mod brokers;
 pub mod configs;
 pub mod credentials;

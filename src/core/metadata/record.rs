@@ -166,6 +166,7 @@ impl Record {
             Self::Management(record) => record.kind(),
             Self::Tier(TierRecord::Head(..)) => "TierHead",
             Self::Tier(TierRecord::Owner(_)) => "TierOwner",
+            Self::Tier(TierRecord::Backup(record)) => record.kind(),
         }
     }
 }

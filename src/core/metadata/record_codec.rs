@@ -11,6 +11,7 @@ use crate::pb::metadata as pb;
 use crate::pb::metadata::record::Kind;
 
 use super::{
+    backup::BackupRecord,
     brokers::{Endpoint, VersionRange},
     configs::{ConfigResource, ResourceType},
     management::ManagementRecord,
@@ -454,6 +455,9 @@ fn from_pb(record: pb::Record) -> Result<Record, RecordError> {
         Kind::RemoveDelegationToken(r) => Record::RemoveDelegationToken { id: r.token_id.into() },
         Kind::TierHead(r) => TierRecord::from_pb(r)?.into(),
         Kind::TierOwner(token) => TierRecord::Owner(token.into()).into(),
+        Kind::BackupState(state) => BackupRecord::State(state).into(),
+        Kind::Restore(restore) => BackupRecord::Restore(restore.into()).into(),
+        Kind::PartitionLoad(r) => BackupRecord::of_load(r)?.into(),
         Kind::BalanceRun(r) => ManagementRecord::BalanceRun(r.throttle).into(),
         Kind::ReplicaMove(r) => move_from_pb(r)?.into(),
         Kind::Decommission(r) => decommission_from_pb(r)?.into(),

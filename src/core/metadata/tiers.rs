@@ -7,6 +7,7 @@ use imbl::OrdMap;
 
 use super::{
     Record, RecordError,
+    backup::{BackupRecord, Backups},
     configs::Properties,
     features::{RECORDS_VERSION, RECORDS_VERSION_TIERS},
     record_codec::Check,
@@ -128,6 +129,7 @@ impl Head {
             is_paused: self.is_paused,
             is_restoring: self.is_restoring,
             skips_defects: self.skips_defects,
+            restored_epoch: self.restored_epoch,
             ..next
         }
     }
@@ -165,6 +167,9 @@ pub enum TierRecord {
     /// The token by which the bucket knows this cluster. A cluster id would not do: an empty
     /// cluster that is formatted with the old id would take the objects for its garbage.
     Owner(Arc<str>),
+    /// Restore points.
+    #[doc(hidden)]
+    Backup(BackupRecord),
 }
 
 impl TierRecord {
@@ -174,6 +179,7 @@ impl TierRecord {
                 Kind::TierHead(PartitionHead::of(*key, head.as_deref().cloned()))
             }
             Self::Owner(token) => Kind::TierOwner(token.to_string()),
+            Self::Backup(record) => record.to_pb(),
         }
     }
 
@@ -237,6 +243,7 @@ pub fn unsettled(image: &super::Image, state: State) -> Vec<Record> {
 pub struct Tiers {
     owner: Option<Arc<str>>,
     heads: OrdMap<Key, Arc<Head>>,
+    pub(super) backups: Backups,
 }
 
 impl Tiers {
@@ -262,11 +269,13 @@ impl Tiers {
             TierRecord::Head(key, Some(head)) => _ = self.heads.insert(*key, Arc::clone(head)),
             TierRecord::Head(key, None) => _ = self.heads.remove(key),
             TierRecord::Owner(token) => self.owner = Some(Arc::clone(token)),
+            TierRecord::Backup(record) => self.backups.replay(record),
         }
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = Record> + '_ {
         let heads = self.heads.iter().map(|(key, h)| TierRecord::Head(*key, Some(Arc::clone(h))));
-        self.owner.clone().map(TierRecord::Owner).into_iter().chain(heads).map(Record::Tier)
+        let own = self.owner.clone().map(TierRecord::Owner).into_iter().chain(heads);
+        own.map(Record::Tier).chain(self.backups.records())
     }
 }

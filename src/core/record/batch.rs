@@ -17,6 +17,7 @@ pub const CRC_FROM: usize = 21;
 /// Where the records section begins.
 pub const BATCH_BODY_AT: usize = BATCH_HEADER_BYTES;
 const MAX_TIMESTAMP_AT: usize = 35;
+const PRODUCER_ID_AT: usize = 43;
 
 /// The lower byte of the attributes, which has all flags.
 const ATTRIBUTES_LOW_AT: usize = 22;
@@ -272,6 +273,12 @@ pub fn stamp_append_time(batch: &mut [u8], now_ms: i64) {
 /// `batch` is exactly one batch.
 pub fn stamp_max_timestamp(batch: &mut [u8], max_timestamp: i64) {
     stamp(batch, false, max_timestamp);
+}
+
+/// Replaces the producer id, and recomputes the CRC. `batch` is exactly one batch.
+pub fn set_producer_id(batch: &mut [u8], producer_id: i64) {
+    put(batch, PRODUCER_ID_AT, producer_id.to_be_bytes());
+    seal(batch);
 }
 
 fn stamp(batch: &mut [u8], append_time: bool, max_timestamp: i64) {

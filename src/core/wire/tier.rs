@@ -23,13 +23,19 @@ pub mod action {
     /// Removes their unknown objects, or without a topic those of unknown topics.
     #[doc(hidden)]
     pub const CLEAN: i8 = 5;
+    /// The `Status` of restore points and of the last restore.
+    pub const BACKUP_STATUS: i8 = 6;
+    /// An operator's `Order`, and its `Report`.
+    pub const BACKUP_ORDER: i8 = 7;
+    /// Another broker's `Request`, and its `Response`.
+    pub const BACKUP_STEP: i8 = 8;
 }
 
 messages! {
     /// For one broker. Key 22094.
     request TierRequest(VltavaTier) => TierResponse {
         action: i8;
-        /// A `Backup` of `proto/tier.proto`.
+        /// A `Backup` of `proto/tier.proto`, or the action's message of `proto/backup.proto`.
         backup: Bytes;
         /// For REPAIR and CLEAN.
         topic: String = 0.., tag 0;
@@ -62,6 +68,8 @@ messages! {
         backup_age_ms: i64 = 0.., tag 3, default -1;
         /// Whether it has written the request's nonce.
         has_written: bool = 0.., tag 4;
+        /// The action's message of `proto/backup.proto`.
+        backup: Bytes = 0.., tag 5;
     }
 
     /// Sums over the partitions of a topic that the broker leads.

@@ -10,6 +10,7 @@ use super::{Check, Finding};
 use crate::{
     base::ports::Entropy as _,
     config::tier::{BACKUP_AGE, READ_ONLY},
+    metadata::backup::Status,
     os::OsEntropy,
     wire::{
         api::metadata::DescribeClusterBroker,
@@ -34,7 +35,10 @@ fn of_topic(broker: i32, state: &TierResponse, topic: &TieredTopic) -> Vec<Findi
              {lag_seconds} s for their upload"
         );
         out.push(Finding::new(what, SLOW_UPLOADS));
-    } else if (0..*unsaved_ms).contains(&state.backup_age_ms) && state.problem.is_empty() {
+    } else if (0..*unsaved_ms).contains(&state.backup_age_ms)
+        && state.problem.is_empty()
+        && Status::read(&state.backup).problems.is_empty()
+    {
         let what = format!(
             "a restore would lose records of topic {name} that are {} s old, although \
              {BACKUP_AGE}={}",
@@ -139,6 +143,9 @@ pub(super) async fn examine(client: &Admin, brokers: &[DescribeClusterBroker]) -
     }
     let notes = states.iter().flat_map(|(_, state)| &state.notes).chain(&writer.notes);
     out.extend(notes.collect::<BTreeSet<_>>().into_iter().map(Finding::note));
+    let points = Status::most_telling(states.iter().map(|(_, state)| Status::read(&state.backup)));
+    out.extend(points.problems.iter().map(|why| Finding::new("the backup needs attention", why)));
+    out.extend(points.notes.into_iter().map(Finding::note));
     out.extend(exposure(&states).into_iter().filter(|_| !is_reported));
     out
 }

@@ -43,6 +43,14 @@ pub fn open(secret: &Secret, name: &str, sealed: &[u8]) -> Option<Vec<u8>> {
     Some(plain.to_vec())
 }
 
+/// The SHA-256 digest of `content`, by which a sealed object vouches for one that is not.
+#[must_use]
+pub fn sha256(content: &[u8]) -> [u8; 32] {
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(ring::digest::digest(&ring::digest::SHA256, content).as_ref());
+    bytes
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,4 +1,4 @@
-//! Does `vltava.remote.storage.backup.age.ms` put everything into the bucket?
+//! Does the backup of 0.4.0, which upgraded clusters keep, put everything into the bucket?
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,8 @@ use rdkafka::Message as _;
 
 use super::*;
 
-const BACKUP: &str = "vltava.remote.storage.backup.age.ms=500\nlog.cleaner.backoff.ms=100\n";
+const BACKUP: &str = "vltava.remote.storage.backup.age.ms=500\nlog.cleaner.backoff.ms=100\n\
+                      vltava.remote.storage.backup.start.with.points=false\n";
 
 fn plain(node: &Node, replicas: &[i32], configs: &[(&str, &str)]) {
     let configs = [&[("internal.segment.bytes", "100000")], configs].concat();
@@ -93,7 +94,7 @@ fn a_compacted_topic_returns_with_its_last_values_and_its_backup_shrinks() {
 
 #[test]
 fn a_backup_outlives_its_switch_repairs_itself_and_can_become_the_remote_tier() {
-    let (cluster, bucket) = start(1, "");
+    let (cluster, bucket) = start(1, "vltava.remote.storage.backup.start.with.points=false\n");
     let node = cluster.node(1);
     let age =
         |ms| node.alter((requests::BROKER, ""), &[("vltava.remote.storage.backup.age.ms", ms)]);
@@ -137,6 +138,7 @@ fn a_backup_is_not_overwritten_by_a_log_that_has_lost_its_records() {
     copy(&old, &node.data);
     node.restart();
     await_doctor(node, "its backup has records up to offset 199 that the log has lost");
+    assert!(metric(node, "vltava_remote_problems") >= 1.0, "an alert fires");
     let drill = Cluster::of(1, &(bucket.settings() + "vltava.remote.storage.read.only=true\n"));
     run(drill.node(1), " --tiered").unwrap();
     assert_reads(&drill, 0..200);
@@ -184,7 +186,8 @@ fn a_backup_is_written_again_after_its_bucket_was_emptied() {
 #[test]
 fn doctor_knows_of_unsaved_records_before_the_next_round_of_uploads() {
     let slow = "vltava.remote.storage.backup.age.ms=36000000\nremote.log.manager.task.interval.ms=3600000\n";
-    let (cluster, _bucket) = start(1, slow);
+    let (cluster, _bucket) =
+        start(1, &format!("{slow}vltava.remote.storage.backup.start.with.points=false\n"));
     let node = cluster.node(1);
     plain(node, &[1], &[]);
     write(node, 0..3);

@@ -128,7 +128,8 @@ fn recover_from_before_tiering(
     (cluster, bucket)
 }
 
-const BACKUP: &str = "vltava.remote.storage.backup.age.ms=3600000\n";
+const BACKUP: &str = "vltava.remote.storage.backup.age.ms=3600000\n\
+                      vltava.remote.storage.backup.start.with.points=false\n";
 
 #[test]
 fn recover_finds_in_the_bucket_that_a_topic_was_tiered() {

@@ -6,6 +6,7 @@ mod features;
 mod lists;
 mod moves;
 mod ownership;
+mod points;
 mod reports;
 mod restore;
 

@@ -20,6 +20,8 @@ use vltava_app::{
 pub struct Weather {
     pub rng: Seeded,
     pub is_stormy: bool,
+    /// Requests take no time, as an oracle needs it.
+    pub is_instant: bool,
 }
 
 /// Runs `effect` as a request that may fail. After `None` it may have run, or may still.
@@ -27,8 +29,11 @@ pub async fn request<T: Send + 'static>(
     weather: &Mutex<Weather>,
     effect: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
+    if weather.lock().unwrap().is_instant {
+        return Some(effect());
+    }
     let (fate, before, after) = {
-        let Weather { rng, is_stormy } = &mut *weather.lock().unwrap();
+        let Weather { rng, is_stormy, .. } = &mut *weather.lock().unwrap();
         let longest = if *is_stormy && rng.one_in(30) { 4000 } else { 40 };
         let mut pause = || Duration::from_millis(rng.below(longest) as u64);
         let (before, after) = (pause(), pause());

@@ -53,6 +53,8 @@ impl Clock for Time {
 pub struct Controller {
     core: Core,
     loader: Loader,
+    /// Every batch that was written.
+    pub history: Vec<Vec<Record>>,
 }
 
 impl Controller {
@@ -84,6 +86,11 @@ impl Controller {
         }));
         let state = PartitionRegistration::new(&NODES, &[Uuid::ZERO; 3], &NODES);
         bootstrap.push(Record::Partition(PartitionRecord { topic_id: KEY.0, partition: 0, state }));
+        Self::of(bootstrap, &[], now)
+    }
+
+    /// One that has written `history`, or else begins with `bootstrap`.
+    pub fn of(bootstrap: Vec<Record>, history: &[Vec<Record>], now: Now) -> Self {
         let defaults = TopicDefaults {
             num_partitions: 1,
             replication_factor: 3,
@@ -103,7 +110,8 @@ impl Controller {
             schema: Arc::new(crate::schema::AnyKey),
             seed: [7; 32],
         });
-        let mut controller = Self { core, loader: Loader::default() };
+        let mut controller = Self { core, loader: Loader::default(), history: Vec::new() };
+        history.iter().for_each(|records| controller.write(records));
         let mut draft = Draft::new(controller.loader.image());
         controller.core.became_active(1, &mut draft, now);
         controller.write(draft.records());
@@ -117,12 +125,12 @@ impl Controller {
     pub fn write(&mut self, records: &[Record]) {
         let at = Position { offset: self.loader.image().position.offset + 1, epoch: 1 };
         self.core.committed(&self.loader.load_batch(at, records).unwrap().unwrap().delta);
+        self.history.push(records.to_vec());
     }
 
-    fn change(&mut self, change: ChangeTier, now: Now) -> Result<(), String> {
+    pub fn submit(&mut self, command: SubmitCommand, now: Now) -> Result<(), String> {
         let mut draft = Draft::new(self.loader.image());
-        let outcome =
-            self.core.handle(Command::Submit(SubmitCommand::ChangeTier(change)), &mut draft, now);
+        let outcome = self.core.handle(Command::Submit(command), &mut draft, now);
         self.write(draft.records());
         match outcome.settle(self.loader.image()) {
             Reply::Submit(reply) if reply.error == 0 => Ok(()),
@@ -184,7 +192,9 @@ impl Host for Broker {
             change: Some(PartitionHead::of(key, head).into()),
         };
         let Shared { controller, time, .. } = self.shared.clone();
-        let effect = move || controller.lock().unwrap().change(change, time.now());
+        let effect = move || {
+            controller.lock().unwrap().submit(SubmitCommand::ChangeTier(change), time.now())
+        };
         Box::pin(async { request(&self.shared.bucket.weather, effect).await.ok_or("timeout")? })
     }
 }

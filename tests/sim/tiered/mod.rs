@@ -1,9 +1,9 @@
 //! Tiered storage: three replicas of one partition, the controller and a bad bucket, on a paused
 //! clock. Transactions, kills, lost disks, stale leaders, and clean and unclean elections.
 
-mod bucket;
-mod cluster;
-mod oracle;
+pub mod bucket;
+pub mod cluster;
+pub mod oracle;
 
 use std::{
     collections::BTreeMap,
@@ -94,7 +94,7 @@ impl World {
         });
         let (time, weather) = (
             Arc::new(Time(Instant::now())),
-            Weather { rng: Seeded::new(rng.u64()), is_stormy: true },
+            Weather { rng: Seeded::new(rng.u64()), is_stormy: true, is_instant: false },
         );
         let bucket = Bucket { objects: Arc::default(), weather: Arc::new(weather.into()) };
         let shared = Shared {

@@ -201,6 +201,8 @@ def node_faults() -> Iterator[Scenario]:
 
     upload_lag = 'vltava_remote_copy_lag_seconds{topic="t"}'
     unsaved, backup_age = 'vltava_remote_unsaved_seconds{topic="t"}', {"vltava_remote_backup_age_seconds": since(0, 300)}
+    point_age, exact_age = "vltava_restore_point_age_seconds", "vltava_restore_point_exact_age_seconds"
+    problems = 'vltava_remote_problems{topic="t"}'
     corrupt = 'vltava_corrupt_range_info{topic="t",partition="0",file="0.log",offsets="3-9"}'
     repaired = "vltava_repair_segments_total"
     rebalances = 'vltava_consumergroup_rebalances_total{consumergroup="g",reason="join"}'
@@ -229,6 +231,9 @@ def node_faults() -> Iterator[Scenario]:
         ("SchemaRegistryNearlyFull", 5, {registry: since(0, 91)} | registry_max, {registry: since(0, 90)} | registry_max),
         ("RemoteUploadsBehind", 16, {upload_lag: lambda m: 60 * m}, {upload_lag: lambda m: 60 * (m % 5)}),
         ("BackupIsTooOld", 8, {unsaved: lambda m: 60 * m} | backup_age, {unsaved: lambda m: 60 * (m % 5)} | backup_age),
+        ("RestorePointIsTooOld", 8, {point_age: lambda m: 60 * m} | backup_age, {point_age: lambda m: 60 * (m % 5)} | backup_age),
+        ("RestorePointsAreInexact", 21, {exact_age: lambda m: 60 * m} | backup_age, {exact_age: lambda m: 60 * (m % 15)} | backup_age),
+        ("RemoteLogFails", 5, {problems: since(0, 1)}, {problems: lambda m: int(m < 3)}),
         ("RemoteStorageFails", 11, bucket_errors(lambda m: 2 * m), bucket_errors(since(3, 9))),
         ("MirrorIsSilent", 5, {behind: since(0, -1)}, {behind: since(0, 1000)}),
     ]

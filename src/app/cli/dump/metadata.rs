@@ -10,6 +10,7 @@ use crate::{
     config::{keys::Key, load::key_of},
     metadata::{
         Record, ResourceType,
+        backup::BackupRecord,
         brokers::{Endpoint, VersionRange},
         management::ManagementRecord,
         record::decode_batch,
@@ -283,6 +284,17 @@ fn one(record: &Record, version: i16) -> String {
             let o = o.maybe("sequence", head.as_ref().map(|head| head.sequence));
             let o = o.maybe("logStartOffset", head.as_ref().map(|head| head.start));
             ("TIER_HEAD", o.maybe("endOffset", head.as_ref().map(|head| head.end())))
+        }
+        Record::Tier(TierRecord::Backup(BackupRecord::State(state))) => {
+            ("BACKUP_STATE", Object::new().text("stage", state.stage().as_str_name()))
+        }
+        Record::Tier(TierRecord::Backup(BackupRecord::Restore(restore))) => {
+            let o = Object::new().text("stage", restore.stage().as_str_name());
+            ("RESTORE", o.maybe("point", restore.source.map(|source| source.number)))
+        }
+        Record::Tier(TierRecord::Backup(BackupRecord::Load((topic, partition), load))) => {
+            let o = Object::new().uuid("topicId", *topic).raw("partitionId", partition.to_string());
+            ("PARTITION_LOAD", o.maybe("endOffset", load.as_ref().map(|load| load.end)))
         }
         Record::Management(record) => management(record),
     };

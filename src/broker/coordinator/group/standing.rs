@@ -16,6 +16,7 @@ use super::{
 use crate::{
     base::{Offset, PartitionId, Uuid},
     metadata::{Image, Topic},
+    pb::backup::Commit,
 };
 
 /// A member's assignment, which is read after the shard's lock is released.
@@ -101,6 +102,23 @@ pub fn committed_by_id(
 ) -> impl Iterator<Item = (&Arc<str>, Uuid, PartitionId, Offset)> {
     let live = group.committed.iter().filter(|((topic, _), _)| !is_kept(topic));
     live.map(|((topic, partition), at)| (topic, at.topic_id, *partition, at.offset))
+}
+
+impl GroupStanding {
+    /// Its committed offsets, as a restore point has them.
+    pub(crate) fn saved(&self, image: &Image) -> Vec<Commit> {
+        let live = self.committed.iter().filter(|((topic, _), _)| !is_kept(topic));
+        let saved = live.filter_map(|((topic, partition), at)| {
+            let id = if at.topic_id.is_zero() { image.topics().id_of(topic)? } else { at.topic_id };
+            Some(Commit {
+                topic_id: id.0.to_vec().into(),
+                partition: *partition,
+                offset: at.offset,
+                metadata: at.metadata.to_string(),
+            })
+        });
+        saved.collect()
+    }
 }
 
 impl Shard {

@@ -13,6 +13,7 @@ use super::{
         AddCall, At, DescribedTxn, EndCall, InitCall, ListedTxn, Producer, TxnCall, TxnEffect,
         TxnReply,
     },
+    gate_driver::SharedGate,
     markers_driver::{self, Piece},
     ports::TxnBroker,
     records::TopicPartition,
@@ -44,6 +45,7 @@ pub struct TxnHost {
     loads: AtomicU64,
     /// To the task that writes markers. Holds at most a few pieces for each transaction that ends.
     pub(super) markers: mpsc::UnboundedSender<Piece>,
+    pub(super) gate: SharedGate,
 }
 
 impl Host for TxnHost {
@@ -112,6 +114,7 @@ impl Transactions {
             as_of: AtomicI64::new(0),
             loads: AtomicU64::new(0),
             markers,
+            gate: SharedGate::default(),
         };
         let shell = Self::around(host, log, clock, partitions, load_buffer_bytes);
         shell.spawn(markers_driver::run(shell.clone(), pieces));
@@ -163,6 +166,7 @@ impl Transactions {
     /// `InvalidRequest`, `InvalidProducerIdMapping`, `ProducerFenced`, `ConcurrentTransactions`,
     /// `InvalidTxnState`, `NotCoordinator`, `CoordinatorLoadInProgress`, `CoordinatorNotAvailable`.
     pub async fn end(&self, call: EndCall) -> Result<Producer, ErrorCode> {
+        let _passed = if call.commit { Some(self.pass_gate().await) } else { None };
         expect_reply!(self.ask_for_id(TxnCall::End(call)).await, TxnReply::Producer, Err)
     }
 

@@ -15,6 +15,8 @@ pub mod calls;
 mod deleted;
 mod deleted_driver;
 pub mod driver;
+pub mod gate;
+mod gate_driver;
 mod markers_driver;
 mod parked;
 pub mod ports;

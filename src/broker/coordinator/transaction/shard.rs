@@ -401,6 +401,15 @@ impl TxnShard {
         listed.filter(|t| keep(t)).collect()
     }
 
+    /// Since when the oldest commit that may lack a marker is under way.
+    pub(super) fn committing_since(&self) -> Option<Mono> {
+        let decided = self.txns.values().filter(|t| t.is_committing()).map(|t| t.busy_since);
+
+        // Its caller may have gone, but it is decided once there is a producer id.
+        let is_waiting = |(_, call): &(Token, TxnCall)| matches!(call, TxnCall::End(c) if c.commit);
+        decided.chain(self.waiting.iter().any(is_waiting).then_some(Mono::NEVER)).min()
+    }
+
     /// One transactional id in full; `None` if it is not known.
     #[must_use]
     pub fn describe(&self, id: &str) -> Option<DescribedTxn> {

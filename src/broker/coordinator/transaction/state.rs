@@ -93,6 +93,13 @@ impl Txn {
         self.pending.is_some() || self.value.state.is_prepared()
     }
 
+    /// Whether a commit is being decided, or lacks a marker.
+    pub(super) fn is_committing(&self) -> bool {
+        let is_commit = |value: &TxnValue| value.state == TxnState::PrepareCommit;
+        let next = self.pending.as_ref().and_then(|pending| pending.next.as_ref());
+        next.is_some_and(is_commit) || (is_commit(&self.value) && !self.unmarked.is_empty())
+    }
+
     const fn is_exhausted(&self) -> bool {
         self.value.producer_epoch >= EPOCH_LAST
     }

@@ -125,7 +125,13 @@ impl Partition {
 
     /// Aborts the open transactions, whose markers can no longer come.
     pub(super) fn abort_open(&mut self, now: Now) -> Result<(), Refusal> {
-        let open = self.log.producers(now)?.filter(|(_, p)| p.txn_first_offset.is_some());
+        self.abort_open_below(Offset::MAX, now)
+    }
+
+    /// The same for those that began below `end`.
+    pub(super) fn abort_open_below(&mut self, end: Offset, now: Now) -> Result<(), Refusal> {
+        let open = self.log.producers(now)?;
+        let open = open.filter(|(_, p)| p.txn_first_offset.is_some_and(|first| first < end));
         let open: Vec<_> = open.map(|(id, p)| (id, p.epoch, p.coordinator_epoch)).collect();
         for (id, epoch, coordinator_epoch) in open {
             let coordinator_epoch = coordinator_epoch.max(0);

@@ -6,6 +6,7 @@
 //! so that what is visible or acknowledged survives a power cut.
 
 mod answer;
+pub mod backup;
 mod follow;
 pub mod follower;
 mod gaps;
@@ -95,6 +96,7 @@ pub struct Partition {
     /// Kept here too, as a move to another directory replaces the log.
     pub(super) holds_tombstones: bool,
     pub(super) tiered: Option<Box<tiered::Tiered>>,
+    backup: Option<Box<backup::Backup>>,
     /// Only on a leader, while a move or an election waits for it.
     pub(super) handover: Option<Box<Handover>>,
 }
@@ -146,6 +148,7 @@ impl Partition {
             report_reason: None,
             holds_tombstones: true,
             tiered: None,
+            backup: None,
             handover: None,
         }
     }

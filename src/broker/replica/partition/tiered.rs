@@ -227,6 +227,7 @@ impl Partition {
     /// # Errors
     /// As `Log::delete_expired`.
     pub fn delete_expired(&mut self, now: Now) -> Result<Option<Expired>, LogError> {
+        let pinned = self.pinned_from(now.mono);
         let start = self.log_start().min(self.high_watermark);
         if start > self.log.log_start_offset() {
             self.log.delete_below(
@@ -239,7 +240,7 @@ impl Partition {
             _ if !self.is_tiered() || mutant(Mutant::TierDeletesEarly) => Offset::MAX,
             head => head.map_or(0, |head| head.end()),
         };
-        self.log.delete_expired(self.high_watermark.min(uploaded), now)
+        self.log.delete_expired(self.high_watermark.min(uploaded).min(pinned), now)
     }
 
     /// Whether the log has other records than the bucket at the remote end.
@@ -253,13 +254,8 @@ impl Partition {
                 .is_ok_and(|e| e.is_some_and(|e| e != head.end_epoch))
     }
 
-    /// Whether a new leader must wait for the driver. The bucket has only committed records, so it
-    /// wins over a log that is shorter or differs.
-    pub(super) fn defers_leading(
-        &mut self,
-        registration: &PartitionRegistration,
-        now: Now,
-    ) -> bool {
+    /// The bucket has only committed records, so it wins over a log that is shorter or differs.
+    fn waits_for_head(&mut self, registration: &PartitionRegistration, now: Now) -> bool {
         let head = self.any_head().filter(|head| !head.is_backup || head.is_restoring);
         let Some(head) = head.cloned().filter(|_| !mutant(Mutant::TierLogWins)) else {
             return false;
@@ -267,13 +263,22 @@ impl Partition {
         let end = self.log.log_end_offset();
         // Others are not loaded for this, which would slow every start.
         let is_suspect = registration.unclean_epoch().is_some();
-        let waits = self.tiered.as_ref().is_some_and(|tiered| tiered.elected.is_some())
+        self.tiered.as_ref().is_some_and(|tiered| tiered.elected.is_some())
             || head.state() == State::Recovered
             || end < head.end()
             || (is_suspect && !head.is_backup && self.diverges(&head, now))
             || (end == head.end()
                 && head.has_segments()
-                && self.log.open_transactions().next().is_some());
+                && self.log.open_transactions().next().is_some())
+    }
+
+    /// Whether a new leader must wait for the driver of the tier, or of a restore.
+    pub(super) fn defers_leading(
+        &mut self,
+        registration: &PartitionRegistration,
+        now: Now,
+    ) -> bool {
+        let waits = self.load().is_some() || self.waits_for_head(registration, now);
         if waits {
             self.stop_leading();
             self.leader_epoch = registration.leader_epoch;
@@ -348,7 +353,15 @@ impl Partition {
     /// # Errors
     /// A marker cannot be written.
     pub fn resume_leading(&mut self, now: Now) -> Result<(), Refusal> {
-        let Some(head) = self.any_head().cloned() else { return Ok(()) };
+        if self.load().is_some() {
+            return Ok(());
+        }
+        let Some(head) = self.any_head().cloned() else {
+            // An earlier leader has finished the load that this one was waiting for.
+            let elected = self.tiered.as_mut().and_then(|tiered| tiered.elected.take());
+            elected.inspect(|registration| self.begin_leading(registration, now));
+            return Ok(());
+        };
         let is_short = match head.is_backup {
             true => head.is_restoring && self.log.log_end_offset() < head.end(),
             false => self.must_restart(&head, now),

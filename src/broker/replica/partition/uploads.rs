@@ -99,10 +99,11 @@ impl Partition {
     /// The offset below which it may be compacted. What compaction removes before the backup has it
     /// would be missing from a restore: a key's only value there, a tombstone, or a marker.
     pub(in crate::replica) fn cleanable_below(&self) -> Offset {
-        match self.settings.log.backup_wait_ms {
-            Some(_) => self.high_watermark.min(self.any_head().map_or(0, |head| head.end())),
-            None => self.high_watermark,
-        }
+        let backed_up = match self.settings.log.backup_wait_ms {
+            Some(_) => self.any_head().map_or(0, |head| head.end()),
+            None => Offset::MAX,
+        };
+        self.high_watermark.min(backed_up).min(self.cleanable_for_points())
     }
 
     /// For how long the oldest record that the bucket lacks has waited. It is 0 only if there is
@@ -193,6 +194,7 @@ impl Partition {
             leader_epoch: self.leader_epoch,
             garbage_delay_ms: log.file_delete_delay_ms,
             is_held: log.is_held,
+            is_superseded: self.brokers.has_points(),
             becomes_tiered: is_backup && log.tier.is_some(),
             tombstone_ms: log.compact.then_some(log.delete_retention_ms),
             high_watermark: self.high_watermark,

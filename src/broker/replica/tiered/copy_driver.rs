@@ -23,6 +23,7 @@ use crate::{
     tier::{
         Edit,
         build::{Builder, CHUNK_BYTES, Facts},
+        hold::Hold,
         list::{Expiry, Summarized as _},
         names::{Folder, INDEXES, LOG, MANIFEST},
         ownership::Token,
@@ -48,6 +49,8 @@ pub struct Backlog {
     term: Option<(LeaderEpoch, String)>,
     /// The root and the released offset of the last step.
     known: (String, Offset),
+    /// What restore points kept then.
+    hold: Hold,
     pub(super) garbage: VecDeque<(Mono, Vec<String>)>,
     pub(super) attempts: Attempts,
     /// Whether the bucket is known to continue this log.
@@ -115,6 +118,15 @@ impl Worker<'_> {
         let is_leaving = view.config.is_none() && backlog.surveys > 0;
         if backlog.known != known || backlog.survey_at.is_none() || is_leaving {
             backlog.known = known;
+            backlog.survey_by(later());
+        }
+        let hold = self.hold(&head);
+        if hold != Hold::Nothing {
+            // Only a survey can tell what of it no point needs.
+            backlog.garbage.clear();
+        }
+        if backlog.hold != hold {
+            backlog.hold = hold;
             backlog.survey_by(later());
         }
         if !backlog.is_surveyed {

@@ -25,8 +25,8 @@ use crate::{
         tiers::{Head, Key, Tiers},
     },
     pb::{controller as pb, controller::submit_request::Command, tier::PartitionHead},
-    replica::{table::ReplicaTable, upkeep_driver::write_recovery_points_in},
-    tier::{Tier, keeper_driver::submit, owner_driver::WAITING},
+    replica::table::ReplicaTable,
+    tier::{Tier, hold::Hold, keeper_driver::submit, owner_driver::WAITING},
 };
 
 /// Steps that run at a time in each lane.
@@ -81,14 +81,7 @@ impl Host for TierDriver {
 
     fn settle(&self, key: Key) -> BoxFuture<'_, ()> {
         let table = Arc::clone(&self.table);
-        let settle = move || {
-            let slot = table.by_id(key.0, key.1)?;
-            if slot.lock_for_io().ok()?.log.checkpoint_due() {
-                write_recovery_points_in(&table, slot.dir());
-            }
-            let flush = table.look_after(&slot, &mut *slot.lock_for_io().ok()?, table.clock.now());
-            flush.then(|| table.flush(&slot))
-        };
+        let settle = move || table.settle(key);
         Box::pin(async { _ = spawn_blocking(settle).await })
     }
 
@@ -164,7 +157,9 @@ impl TierDriver {
         } else if head.gone_ms == 0 {
             self.commit(key, -1, head.sequence, Some(Head { gone_ms: now_ms, ..head.again() }))
                 .await
-        } else if head.gone_ms.saturating_add(grace_ms) <= now_ms {
+        } else if head.gone_ms.saturating_add(grace_ms) <= now_ms
+            && worker.hold(head) == Hold::Nothing
+        {
             worker.purge(head).await
         } else {
             Ok(())
@@ -214,11 +209,16 @@ impl TierDriver {
     /// The partitions that have work in some lane, each with whether that may be the first two.
     fn round(&self) -> Vec<(Key, bool)> {
         let image = self.client.source().image();
+        // A first head would begin the backup of earlier versions.
+        if self.tier.awaits_points(&image) {
+            return Vec::new();
+        }
         let has_work = |slot: &Arc<crate::replica::table::Slot>| {
             slot.try_lock().is_ok_and(|p| {
                 // The cluster's first head starts its backups, also if nothing is written.
                 let is_used = p.any_head().is_some() || p.log.is_on_disk() || slot.partition == 0;
-                p.awaits_tier() || (p.leads() && is_used)
+                let is_in_bucket = p.is_uploaded() || p.any_head().is_some();
+                is_in_bucket && (p.awaits_tier() || (p.leads() && is_used))
             })
         };
         let slots = self.table.tiered_slots(&image).into_iter().filter(has_work);

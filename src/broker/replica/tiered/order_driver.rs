@@ -11,7 +11,12 @@ use crate::{
     log::gate::Reason,
     metadata::tiers::Head,
     pb::tier::Segment,
-    tier::{Tier, list::Summarized as _, rebuild::skipped},
+    tier::{
+        Tier,
+        hold::{Hold, MAY_BE_IN_POINTS},
+        list::Summarized as _,
+        rebuild::skipped,
+    },
 };
 
 /// An operator's command for one partition.
@@ -118,6 +123,9 @@ impl Worker<'_> {
         executes: bool,
     ) -> Result<Outcome, String> {
         let (names, mut outcome) = (&survey.unlisted.unknown, Outcome::default());
+        if !names.is_empty() && self.hold(head) == Hold::Everything {
+            return Err(MAY_BE_IN_POINTS.to_owned());
+        }
         let is_off =
             head.is_backup && !view.becomes_tiered && !view.config.is_some_and(|c| c.copies);
         let mut next = head.again();

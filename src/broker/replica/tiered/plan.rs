@@ -52,6 +52,8 @@ pub struct View {
     pub now_ms: i64,
     /// The head is, or is to be, that of a backup.
     pub(in crate::replica) is_backup: bool,
+    /// Restore points have replaced such backups, which stay as they are.
+    pub(in crate::replica) is_superseded: bool,
     /// The topic has a backup, but is tiered now.
     pub(in crate::replica) becomes_tiered: bool,
     /// `delete.retention.ms`, if the topic is compacted.
@@ -216,7 +218,8 @@ impl View {
         if !is_on && !self.becomes_tiered && !head.is_paused {
             return Some(Head { is_paused: true, ..head.again() });
         }
-        let follows = self.local_start > head.start && !self.is_held && !self.becomes_tiered;
+        let stays = self.is_held || self.becomes_tiered || self.is_superseded;
+        let follows = self.local_start > head.start && !stays;
         let decided = if head.is_unexplored() { 0 } else { self.local_start };
         follows.then(|| Self::starting_at(head, self.local_start, decided))
     }

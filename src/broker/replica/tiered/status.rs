@@ -14,6 +14,7 @@ use crate::{
     base::blocking,
     metadata::{
         Delta, Image,
+        backup::Backups,
         tiers::{Key, Tiers, is_tiered},
     },
     pb::tier::{Coverage, coverage},
@@ -93,12 +94,20 @@ impl ReplicaTable {
     /// Gives changed heads to the replicas that exist.
     pub(in crate::replica) fn publish_heads(&self, delta: &Delta, image: &Image) {
         self.tiered.tiers.store(Arc::new(image.tiers().clone()));
+        let backups = Backups::of(image.tiers());
+        self.brokers.set_has_points(backups.is_active());
         for key in delta.changed_heads() {
             let Some(slot) = self.by_id(key.0, key.1) else { continue };
             let (tier, head) =
                 (self.tiered.tier.get().cloned(), image.tiers().heads().get(&key).cloned());
+            let (load, now) = (backups.loads().get(&key).cloned(), self.clock.now());
             let awaits = slot.update(move |partition| {
                 partition.set_head(tier.as_ref(), head);
+                partition.set_load(load);
+                if partition.any_head().is_none() {
+                    // Without a head it writes nothing, and cannot fail.
+                    _ = partition.resume_leading(now);
+                }
                 partition.awaits_tier()
             });
             if awaits == Some(true) {
@@ -162,7 +171,8 @@ impl ReplicaTable {
         let (mut all, now) = (BTreeMap::<_, TopicStatus>::new(), self.clock.now().mono);
         for slot in self.tiered_slots(image) {
             let Ok(partition) = slot.try_lock() else { continue };
-            if !partition.is_uploaded() && partition.any_head().is_none() {
+            let is_in_points = partition.is_in_points() && self.brokers.has_points();
+            if !partition.is_uploaded() && partition.any_head().is_none() && !is_in_points {
                 continue;
             }
             let tiered = partition.tiered.as_deref();
@@ -180,7 +190,10 @@ impl ReplicaTable {
             let status = all.entry(Arc::clone(&slot.topic)).or_default();
             status.problems.extend(problems.into_iter().take(PROBLEMS_MAX - status.problems.len()));
             if partition.leads() {
-                status.unsaved_ms = status.unsaved_ms.max(partition.unsaved_ms(now));
+                status.unsaved_ms = status.unsaved_ms.max(match is_in_points {
+                    true => partition.unsaved_by_points_ms(now),
+                    false => partition.unsaved_ms(now),
+                });
                 status.unknown_objects += tiered.map_or(0, |tiered| tiered.unknown_objects);
                 let remote = partition.any_head().map(|head| head.summary()).unwrap_or_default();
                 let lag = tiered.map(|tiered| tiered.lag).unwrap_or_default();

@@ -7,18 +7,20 @@ use std::collections::BTreeSet;
 use super::{
     Backlog,
     plan::View,
-    verdict::{Evidence, Sorted},
+    verdict::{Evidence, Needed, Sorted},
     worker_driver::{Worker, text},
 };
 use crate::{
     base::{Mutant, mutant},
     log::gate::Reason,
     metadata::tiers::Head,
+    net::bucket::StoreError,
     pb::tier::List,
     record::batch::{BatchHeader, batches},
     tier::{
         Edit,
         adopt::Candidate,
+        hold::Hold,
         list::{self, Summarized as _},
         names::{self, Folder},
         rebuild_driver::{Found, Wanted, key_of},
@@ -102,6 +104,30 @@ impl Worker<'_> {
         Ok(Found { list, root: None, inventory, problems: Vec::new() })
     }
 
+    /// `None` if no restore point needs anything that `head` does not.
+    async fn needed(&self, head: &Head, folder: &Folder) -> Result<Option<Needed>, String> {
+        let oldest = match self.hold(head) {
+            Hold::Nothing => return Ok(None),
+            Hold::Everything => return Ok(Some(Needed::default())),
+            Hold::Since(oldest) => oldest,
+        };
+        let mut needed = Needed {
+            above: oldest.released().min(oldest.start),
+            from_sequence: oldest.sequence + 1,
+            lists: BTreeSet::new(),
+        };
+        if oldest.has_segments() {
+            match self.tier.load_list(folder, &oldest.root).await {
+                Ok(root) => needed.lists.extend(root.pages.into_iter().map(|page| page.name)),
+                Err(failed @ StoreError::Failed(..)) => return Err(text(failed)),
+                // Its pages are unknown.
+                Err(_) => needed.from_sequence = 0,
+            }
+            needed.lists.insert(oldest.root);
+        }
+        Ok(Some(needed))
+    }
+
     /// Looks, and changes nothing.
     pub(super) async fn look(
         &self,
@@ -115,8 +141,9 @@ impl Worker<'_> {
         });
         let in_use = own.list.segments.iter().chain(backlog.rewritten()).map(key_of).collect();
         let (inventory, lists) = (&own.inventory, roots.collect());
+        let needed = self.needed(head, &inventory.folder).await?;
         let mut evidence =
-            Evidence { head, inventory, lists, segments: in_use, described: Vec::new() };
+            Evidence { head, inventory, lists, segments: in_use, described: Vec::new(), needed };
         let described = self.tier.describe(inventory, evidence.to_describe(view.from)).await;
         evidence.described = described.map_err(text)?.into_iter().map(|(c, _)| c).collect();
         let url = self.tier.store.url(&inventory.folder.segments());
@@ -267,6 +294,7 @@ impl Worker<'_> {
         if !deletes || view.is_held {
             return Ok(false);
         }
+        let is_off = is_off && self.hold(head) == Hold::Nothing;
         let goes = (is_off && !head.has_segments()) || mutant(Mutant::TierSweepsUnfenced);
         let rest = if goes { &unknown[..] } else { &[] };
         if released.is_empty() && failed.is_empty() && rest.is_empty() {

@@ -44,6 +44,17 @@ pub(super) struct Evidence<'a> {
     pub(super) segments: BTreeSet<SegmentKey>,
     /// Of the segments that [`Evidence::to_describe`] has asked for, those with a manifest.
     pub(super) described: Vec<Candidate>,
+    pub(super) needed: Option<Needed>,
+}
+
+/// What restore points may name of a partition's objects.
+#[derive(Debug, Default)]
+pub(super) struct Needed {
+    /// The segments that end above this offset.
+    pub(super) above: Offset,
+    /// The lists from this sequence on, and `lists`.
+    pub(super) from_sequence: u64,
+    pub(super) lists: BTreeSet<String>,
 }
 
 /// Uploads that can reach beyond an offset are among the last so many that begin at or below it.
@@ -58,13 +69,18 @@ impl Evidence<'_> {
         self.inventory.segments.keys().copied().filter(|key| !self.segments.contains(key))
     }
 
+    /// The offset up to which segments may be deleted.
+    fn deletable(&self) -> Offset {
+        self.head.released().min(self.needed.as_ref().map_or(Offset::MAX, |needed| needed.above))
+    }
+
     /// The segments whose manifests matter: not all, which would cost a request each in every round
     /// of a partition that has forked. The next upload begins at `from`.
     pub(super) fn to_describe(&self, from: Offset) -> Vec<SegmentKey> {
         let complete = || self.unlisted().filter(|key| self.inventory.is_complete(*key));
         let before =
             |offset| complete().rev().filter(move |key| key.0 <= offset).take(STRADDLING_MAX);
-        let released = complete().filter(|key| key.0 < self.head.released());
+        let released = complete().filter(|key| key.0 < self.deletable());
         let all = released.chain(before(from)).chain(before(self.head.start - 1));
         all.chain(complete().next_back()).collect::<BTreeSet<_>>().into_iter().collect()
     }
@@ -72,7 +88,12 @@ impl Evidence<'_> {
     /// The segments that reach beyond the list, and are not released.
     pub(super) fn beyond(&self) -> impl Iterator<Item = &Candidate> {
         let end = self.head.end().max(self.head.released());
-        self.described.iter().filter(move |candidate| end_of(candidate) > end)
+        // A restore from a point has left the old cluster's later uploads behind on purpose.
+        let restored = self.head.restored_epoch;
+        let is_current = move |Candidate { described, .. }: &&Candidate| {
+            restored == 0 || described.segment_leader_epochs.keys().any(|own| *own >= restored)
+        };
+        self.described.iter().filter(move |candidate| end_of(candidate) > end).filter(is_current)
     }
 
     /// Whether there are records below the log start that no decision has deleted.
@@ -94,9 +115,16 @@ impl Evidence<'_> {
     /// Sorts the unlisted objects. A fence precedes their deletion, so that the next sequence is
     /// superseded too.
     pub(super) fn sort(&self, attempts: &Attempts) -> Sorted {
-        let (mut sorted, released) = (Sorted::default(), self.head.released());
+        let (mut sorted, released) = (Sorted::default(), self.deletable());
         let ends: BTreeMap<_, _> = self.described.iter().map(|c| (c.id, end_of(c))).collect();
         for name in self.inventory.lists.iter().filter(|name| !self.lists.contains(name.as_str())) {
+            let is_needed = self.needed.as_ref().is_some_and(|needed| {
+                needed.lists.contains(name)
+                    || names::sequence_of(name).is_some_and(|n| n >= needed.from_sequence)
+            });
+            if is_needed {
+                continue;
+            }
             let is_old = names::sequence_of(name).is_some_and(|n| n <= self.head.sequence + 1);
             let kind = if is_old { &mut sorted.released } else { &mut sorted.unknown };
             kind.push(self.inventory.folder.list(name));
@@ -106,6 +134,8 @@ impl Evidence<'_> {
                 _ if base < released && ends.get(&id).is_none_or(|end| *end <= released) => {
                     &mut sorted.released
                 }
+                // Also an attempt: its commit may have succeeded although the response was lost.
+                _ if self.needed.is_some() && base < self.head.released() => continue,
                 // A complete segment beyond the list can be adopted by a restore or a later leader.
                 Some(end) if end.is_none_or(|end| end <= self.head.end()) => &mut sorted.failed,
                 Some(_) => continue,
@@ -152,6 +182,7 @@ mod tests {
             lists: BTreeSet::new(),
             segments: BTreeSet::new(),
             described: vec![Candidate { id: Uuid::ONE, bytes: 1, described }],
+            needed: None,
         };
         let sorted = evidence.sort(&own.iter().map(|end| (Uuid::ONE, *end)).collect());
         let kinds = [(b'r', sorted.released), (b'f', sorted.failed), (b'u', sorted.unknown)];

@@ -7,14 +7,17 @@ use futures::{channel::oneshot, future::BoxFuture};
 
 use super::plan::View;
 use crate::{
-    base::{LeaderEpoch, NodeId, Now, Offset},
+    base::{LeaderEpoch, Mutant, NodeId, Now, Offset, mutant},
     config::tier::URL,
     log::{ProducerEntry, gate::Reason},
-    metadata::tiers::{Head, Key, State, Tiers},
+    metadata::{
+        backup::Backups,
+        tiers::{Head, Key, State, Tiers},
+    },
     net::bucket::StoreError,
     pb::tier::Epoch,
     replica::partition::Partition,
-    tier::{Edit, Tier, adopt, names::Folder},
+    tier::{Edit, Tier, adopt, hold::Hold, names::Folder},
 };
 
 /// A committed head reaches its leader within these pauses.
@@ -249,6 +252,19 @@ impl Worker<'_> {
             Edit::of(self.tier, folder, &empty, view.leader_epoch).await.map_err(text)?;
         edit.append(start, segments, &history);
         Ok(edit.finish().await.map_err(text)?.0)
+    }
+
+    /// What restore points keep of the partition, whose head is `current`.
+    pub(super) fn hold(&self, current: &Head) -> Hold {
+        let tiers = self.host.tiers();
+        let backups = Backups::of(&tiers);
+        if backups.state().is_none() || mutant(Mutant::TierIgnoresPoints) {
+            Hold::Nothing
+        } else if backups.is_incomplete() {
+            Hold::Everything
+        } else {
+            self.tier.kept.lock().hold(self.key, current)
+        }
     }
 
     pub(super) async fn check_owner(&self) -> Result<(), String> {

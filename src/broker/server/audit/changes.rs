@@ -304,7 +304,11 @@ impl Audited for ManageRequest {
 impl Audited for TierRequest {
     fn is_change(&self) -> bool {
         let is_listing = self.action == tier::action::REPAIR && self.topic.is_empty();
-        !is_listing && !matches!(self.action, tier::action::STATUS | tier::action::PROBE)
+        let is_poll = self.action == tier::action::BACKUP_ORDER
+            && crate::server::backup::describe_order(&self.backup).is_none();
+        let is_read = [tier::action::STATUS, tier::action::PROBE, tier::action::BACKUP_STATUS];
+        let is_own = self.action == tier::action::BACKUP_STEP;
+        !is_listing && !is_poll && !is_own && !is_read.contains(&self.action)
     }
 
     fn log(&self, response: Option<&Self::Response>, context: &Context) {
@@ -313,6 +317,9 @@ impl Audited for TierRequest {
             tier::action::CLAIM => format!("CLAIM force={execute}"),
             tier::action::REPAIR => format!("REPAIR topic={topic} skip={skip} execute={execute}"),
             tier::action::CLEAN => format!("CLEAN topic={topic} execute={execute}"),
+            tier::action::BACKUP_ORDER => {
+                crate::server::backup::describe_order(&self.backup).unwrap_or_default()
+            }
             _ => format!("RESTORE bytes={}", self.backup.len()),
         };
         let code = response.map(|r| r.error_code);

@@ -274,6 +274,8 @@ impl Guarded for TierRequest {
     fn guard(&mut self, access: &Arc<Access>) -> Verdict<TierResponse> {
         let needed: &[Operation] = match self.action {
             tier::action::STATUS | tier::action::PROBE => &[Operation::Describe],
+            // It names topics, as the brokers' own requests do.
+            tier::action::BACKUP_STATUS | tier::action::BACKUP_STEP => &[Operation::ClusterAction],
             _ => &[Operation::Alter, Operation::ClusterAction],
         };
         if needed.iter().all(|operation| access.cluster(*operation)) {

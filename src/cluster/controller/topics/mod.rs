@@ -8,6 +8,7 @@ pub(super) mod names;
 pub(super) mod policies;
 pub(super) mod protected;
 mod reclaim;
+mod restore;
 mod tiered;
 mod undelete;
 

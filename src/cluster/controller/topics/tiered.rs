@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::{
     base::{
         ErrorCode, LeaderEpoch, NodeId,
@@ -18,6 +20,7 @@ use crate::{
     },
     metadata::{
         ConfigResource, History, Record, ResourceType,
+        backup::Backups,
         configs::Properties,
         features::{RECORDS_VERSION_KEPT_MARKERS, RECORDS_VERSION_TIERS, REMOTE_STORAGE},
         record::decode_batch,
@@ -30,8 +33,14 @@ use crate::{
 const EPOCH_GAP: LeaderEpoch = 100_000;
 const PRODUCER_ID_GAP: i64 = 1_000_000_000;
 
-fn invalid(text: impl ToString) -> Refusal {
+pub(super) fn invalid(text: impl ToString) -> Refusal {
     Refusal::new(ErrorCode::InvalidRequest, text.to_string())
+}
+
+/// `refusal` with the name of the `topic` that it is about.
+pub(super) fn of_topic(topic: &tier::Topic, refusal: &Refusal) -> Refusal {
+    let why = refusal.message.as_deref().unwrap_or_default();
+    Refusal::new(refusal.code, format!("Cannot restore topic {}: {why}", topic.name))
 }
 
 pub(super) fn outcome(done: Result<(), Refusal>) -> Outcome {
@@ -69,7 +78,11 @@ impl Turn<'_> {
         let is_on = |configs: &Properties| {
             configs.get(BACKUP_AGE).is_some_and(|ms| !ms.trim().starts_with('-'))
         };
-        match self.broker_without_bucket().filter(|_| is_on(new) && !is_on(old)) {
+        if is_on(new) && !is_on(old) { self.check_buckets() } else { Ok(()) }
+    }
+
+    pub(super) fn check_buckets(&self) -> Result<(), Refusal> {
+        match self.broker_without_bucket() {
             Some(id) => Err(Refusal::new(
                 ErrorCode::InvalidConfig,
                 format!("{BACKUP_AGE} needs a bucket: set {URL} on broker {id}."),
@@ -181,10 +194,10 @@ impl Turn<'_> {
         outcome(self.try_restore(part))
     }
 
-    /// What is there already is skipped, so that a restore can be repeated.
-    fn try_restore(&mut self, part: &tier::Backup) -> Result<(), Refusal> {
-        let next =
-            part.next_producer_id.checked_add(PRODUCER_ID_GAP).filter(|next| *next < i64::MAX / 2);
+    /// The record that keeps the producer ids of a cluster that had used those below `used` from
+    /// being issued again.
+    pub(super) fn skip_producer_ids(&self, used: i64) -> Result<Option<Record>, Refusal> {
+        let next = used.checked_add(PRODUCER_ID_GAP).filter(|next| *next < i64::MAX / 2);
         let next = next.ok_or_else(|| invalid("The backup has no producer ids left."))?;
         let given_out = self.image().next_producer_id();
         // Brokers hold blocks of ids, and a second producer of an id would lose records as
@@ -194,24 +207,36 @@ impl Turn<'_> {
                 "Producers have used this cluster already: restore into a newly formatted one.",
             ));
         }
-        let mut records = Vec::new();
-        if given_out < next {
-            records.push(Record::ProducerIds { broker: NodeId(-1), epoch: -1, next });
+        Ok((given_out < next).then_some(Record::ProducerIds {
+            broker: NodeId(-1),
+            epoch: -1,
+            next,
+        }))
+    }
+
+    /// Writes the ACLs, users, quotas and configs of `batch`.
+    pub(super) fn restore_records(&mut self, batch: &Bytes) -> Result<(), Refusal> {
+        if batch.is_empty() {
+            return Ok(());
         }
-        self.write_tiered(records)?;
-        if !part.records.is_empty() {
-            for record in decode_batch(part.records.clone()).map_err(invalid)? {
-                if self.is_restored(&record)? {
-                    self.write_tiered(vec![record])?;
-                }
+        for record in decode_batch(batch.clone()).map_err(invalid)? {
+            if self.is_restored(&record)? {
+                self.write_tiered(vec![record])?;
             }
         }
+        Ok(())
+    }
+
+    /// What is there already is skipped, so that a restore can be repeated.
+    fn try_restore(&mut self, part: &tier::Backup) -> Result<(), Refusal> {
+        if Backups::of(self.image().tiers()).is_incomplete() {
+            return Err(invalid("A restore from a point is unfinished, or was aborted."));
+        }
+        let skipped = self.skip_producer_ids(part.next_producer_id)?;
+        self.write_tiered(skipped.into_iter().collect())?;
+        self.restore_records(&part.records)?;
         for topic in &part.topics {
-            let named = |e: Refusal| {
-                let why = e.message.clone().unwrap_or_default();
-                Refusal::new(e.code, format!("Cannot restore topic {}: {why}", topic.name))
-            };
-            self.restore_topic(topic).map_err(named)?;
+            self.restore_topic(topic).map_err(|e| of_topic(topic, &e))?;
         }
         match part.owner.as_str() {
             "" => Ok(()),
@@ -249,12 +274,23 @@ impl Turn<'_> {
             });
             return self.write_tiered(records.collect());
         }
+        let records = self.restored_topic(t)?;
+        self.write_tiered(records)
+    }
+
+    /// Fails unless `t` can be created. Returns its partition count, leader epoch and configs.
+    pub(super) fn check_restorable(
+        &self,
+        t: &tier::Topic,
+    ) -> Result<(usize, LeaderEpoch, Properties), Refusal> {
+        let id = uuid_of(&t.id);
         let is_taken = self.image().tiers().of_topic(id).next().is_some()
+            || self.image().topics().by_id(id).is_some()
             || self.image().management().deleted().contains_key(&id);
         let count =
             usize::try_from(t.partitions).ok().filter(|n| *n > 0 && !id.is_zero() && !is_taken);
         let count =
-            count.ok_or_else(|| invalid("it was deleted here, or has no id or partitions."))?;
+            count.ok_or_else(|| invalid("it is or was here, or has no id or partitions."))?;
         let epoch = t.leader_epoch.checked_add(EPOCH_GAP).filter(|e| (0..i32::MAX / 2).contains(e));
         let leader_epoch = epoch.ok_or_else(|| invalid("it has no leader epochs left."))?;
         self.check_name(&t.name, &Default::default())?;
@@ -262,6 +298,13 @@ impl Turn<'_> {
         let configs: Properties =
             t.configs.iter().map(|c| (c.key.clone(), c.value.clone())).collect();
         self.check_tiering(&configs, &Properties::new())?;
+        Ok((count, leader_epoch, configs))
+    }
+
+    /// The records that create `t`.
+    pub(super) fn restored_topic(&mut self, t: &tier::Topic) -> Result<Vec<Record>, Refusal> {
+        let id = uuid_of(&t.id);
+        let (count, leader_epoch, configs) = self.check_restorable(t)?;
         let placed = self.place(count, usize::try_from(t.replication_factor).unwrap_or(0))?;
         let mut records = vec![Record::Topic { name: t.name.as_str().into(), id }];
         records.extend(configs.into_iter().map(|(key, value)| Record::Config {
@@ -286,6 +329,6 @@ impl Turn<'_> {
                 _ => return Err(invalid("it has a remote log without a partition.")),
             }
         }
-        self.write_tiered(records)
+        Ok(records)
     }
 }

@@ -1,6 +1,7 @@
 //! Tiered storage.
 
 use super::row::keys;
+use crate::config::jaas::Secret;
 
 keys! {
     /// The bucket, and the work on it.
@@ -19,6 +20,8 @@ keys! {
     "vltava.remote.storage.access.key.id": string().broker() => access_key_id: Option<String>;
     /// The S3 secret access key, or the key of the Azure storage account.
     "vltava.remote.storage.secret.access.key": password().broker();
+    /// The session token of temporary S3 credentials. It is read once, at the start.
+    "vltava.remote.storage.session.token": password().broker() => session_token: Option<Secret>;
     /// The JSON file of a Google Cloud service account.
     "vltava.remote.storage.credentials.file": string().broker().path()
         => credentials_file: Option<String>;
@@ -35,6 +38,14 @@ keys! {
     /// Puts every topic into the bucket, compacted ones too, so that a restore lacks no record
     /// that is older than this many milliseconds. -1: only tiered topics are in the bucket.
     "vltava.remote.storage.backup.age.ms": long(-1).min(-1).cluster_wide() => backup_age_ms: i64;
+    /// How long, in milliseconds, a restore point is kept. A change applies to later points only.
+    /// The time does not count while no points are written.
+    "vltava.remote.storage.backup.retention.ms": long(259_200_000).min(0).cluster_wide()
+        => backup_retention_ms: i64;
+    /// Whether a cluster that has no backup yet starts with restore points, which ends rollback to
+    /// 0.4.0. Otherwise it starts with the backup of that version, until `vltava backup enable`.
+    "vltava.remote.storage.backup.start.with.points": boolean(true).broker()
+        => starts_with_points: bool;
     /// How long, in milliseconds, the objects of a deleted topic stay in the bucket. A cluster
     /// that was down while a copy of it deleted the topic has that long to return.
     "vltava.remote.storage.delete.grace.ms": long(86_400_000).min(0).cluster_wide()
@@ -44,6 +55,8 @@ keys! {
     "vltava.remote.storage.read.only": boolean(false).broker() => read_only: bool;
     /// Whether uploads to S3 carry a SHA-256 checksum, which Object Lock requires.
     "vltava.remote.storage.s3.checksum": boolean(false).broker() => s3_checksum: bool;
+    /// Whether the bucket's name is part of the host name (`BUCKET.HOST`), rather than of the path.
+    "vltava.remote.storage.s3.virtual.hosted": boolean(false).broker() => s3_virtual_hosted: bool;
     /// The id or ARN of the AWS KMS key with which S3 encrypts the objects (SSE-KMS).
     "vltava.remote.storage.s3.kms.key.id": string().broker() => s3_kms_key_id: Option<String>;
     /// Interval, in milliseconds, between checks for segments to upload and to expire.

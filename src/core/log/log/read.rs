@@ -129,6 +129,16 @@ impl Log {
         if deleted || from > self.end {
             return Err(self.out_of_range(from));
         }
+        self.read_stored(from, limits, now)
+    }
+
+    /// `from` is within a segment, or is the log end.
+    pub(super) fn read_stored(
+        &mut self,
+        from: Offset,
+        limits: Limits,
+        now: Now,
+    ) -> Result<ReadSlices, LogError> {
         self.load(now)?;
         let (upper, may_wait) = (limits.upper.min(self.end), limits.may_wait);
         let mut at = self.segment_at(from).unwrap_or(0);
@@ -436,7 +446,7 @@ impl Log {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Limits {
+pub(super) struct Limits {
     pos: u64,
     first_end: u64,
     upper: Offset,
@@ -447,7 +457,12 @@ struct Limits {
 }
 
 impl Limits {
-    const fn new(upper: Offset, max_bytes: usize, at_least_one: bool, may_wait: bool) -> Self {
+    pub(super) const fn new(
+        upper: Offset,
+        max_bytes: usize,
+        at_least_one: bool,
+        may_wait: bool,
+    ) -> Self {
         Self { pos: 0, first_end: 0, upper, max_bytes, at_least_one, may_wait, skips_empty: false }
     }
 }

@@ -99,6 +99,8 @@ impl Cause {
             || (self.has(&["list request"]) && self.has_code(&["NoSuchKey"]))
         {
             "check that vltava.remote.storage.endpoint names only the server, without the bucket"
+        } else if self.has(&["no progress for"]) {
+            "the server or the link has stalled: check them"
         } else if self.has(&["error sending request"]) {
             "the server is unreachable: check it, and vltava.remote.storage.endpoint"
         } else {

@@ -20,7 +20,7 @@ const PART_BYTES: usize = 8 << 20;
 /// The memory of one upload: a part on its way, and the next.
 pub const UPLOAD_BYTES_MAX: usize = 2 * PART_BYTES;
 /// The largest object that is read as a whole.
-const WHOLE_BYTES_MAX: u64 = 1 << 30;
+pub(super) const WHOLE_BYTES_MAX: u64 = 1 << 30;
 /// Linux's `NAME_MAX`.
 const FILE_NAME_BYTES_MAX: usize = 255;
 /// Before the retries of a conditional write that met another operation on its key.

@@ -11,7 +11,13 @@ use object_store::{
     local::LocalFileSystem,
 };
 
-use super::{Store, cloud::Cloud, read_only::ReadOnly, responses::Corrected};
+use super::{
+    Store,
+    cloud::Cloud,
+    progress::{Patient, STALL_TIMEOUT},
+    read_only::ReadOnly,
+    responses::Corrected,
+};
 use crate::{
     base::ports::Fs,
     config::tier::{Location, Service, URL},
@@ -28,13 +34,13 @@ impl HttpConnector for Connector {
     }
 }
 
-/// Short: callers try again, and should learn the cause soon.
+/// Short: callers try again, and should learn the cause soon. A stalled request is retried once.
 fn retries() -> RetryConfig {
     let (init_backoff, max_backoff) = (Duration::from_millis(100), Duration::from_secs(2));
     RetryConfig {
         backoff: BackoffConfig { init_backoff, max_backoff, base: 2.0 },
         max_retries: 4,
-        retry_timeout: Duration::from_secs(15),
+        retry_timeout: STALL_TIMEOUT + Duration::from_secs(15),
     }
 }
 
@@ -50,10 +56,23 @@ macro_rules! with {
     }};
 }
 
+/// `endpoint` with the bucket in its host name. The crate leaves that to its caller.
+fn virtual_hosted(endpoint: &str, bucket: &str) -> Result<String, Box<dyn std::error::Error>> {
+    let mut url: reqwest::Url = endpoint.parse()?;
+    let host = url
+        .domain()
+        .ok_or("vltava.remote.storage.s3.virtual.hosted needs an endpoint with a host name")?;
+    url.set_host(Some(&format!("{bucket}.{host}")))?;
+    Ok(url.as_str().trim_end_matches('/').to_owned())
+}
+
 fn client(at: &Location, fs: &dyn Fs) -> Result<Arc<dyn ObjectStore>, Box<dyn std::error::Error>> {
     let (keys, secret) = (&at.keys, at.secret_access_key.as_ref().map(|key| key.expose()));
     let endpoint = keys.endpoint.as_deref().map(|url| url.trim_end_matches('/').to_owned());
-    let http = || fetch::pooled_client(endpoint.as_deref(), fs);
+    let http = || {
+        let client = fetch::pooled_client(endpoint.as_deref(), fs)?;
+        Ok::<_, String>(Patient { client, stall_timeout: STALL_TIMEOUT })
+    };
     let connector = || http().map(HttpClient::new).map(Connector);
     let kms_key_id = keys.s3_kms_key_id.as_ref().filter(|id| !id.is_empty());
     if kms_key_id.is_some() && !matches!(at.service, Service::S3(_)) {
@@ -65,9 +84,15 @@ fn client(at: &Location, fs: &dyn Fs) -> Result<Arc<dyn ObjectStore>, Box<dyn st
         Service::S3(bucket) => {
             let builder =
                 if is_configured { AmazonS3Builder::new() } else { AmazonS3Builder::from_env() };
+            let endpoint = match &endpoint {
+                Some(url) if keys.s3_virtual_hosted => Some(virtual_hosted(url, bucket)?),
+                other => other.clone(),
+            };
             let builder = with!(
                 builder,
-                with_endpoint(&endpoint),
+                with_endpoint(endpoint),
+                with_virtual_hosted_style_request(keys.s3_virtual_hosted.then_some(true)),
+                with_token(keys.session_token.as_ref().map(|token| token.expose())),
                 with_region(&keys.region),
                 with_access_key_id(&keys.access_key_id),
                 with_secret_access_key(secret),
@@ -154,4 +179,18 @@ pub fn open(at: &Location, fs: &Arc<dyn Fs>) -> Result<Arc<dyn Store>, String> {
         listing: Default::default(),
     };
     Ok(if at.keys.read_only { Arc::new(ReadOnly(store)) } else { Arc::new(store) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_virtual_hosted_bucket_is_part_of_the_host_name() {
+        let url = |endpoint| virtual_hosted(endpoint, "b").map_err(|e| e.to_string());
+
+        assert_eq!(url("https://s3.example:9000/x").unwrap(), "https://b.s3.example:9000/x");
+        assert_eq!(url("http://localhost").unwrap(), "http://b.localhost");
+        assert!(url("http://127.0.0.1:9000").unwrap_err().contains("host name"));
+    }
 }

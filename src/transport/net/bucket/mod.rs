@@ -3,6 +3,7 @@
 mod causes;
 mod cloud;
 mod connect;
+mod progress;
 mod read_only;
 mod responses;
 

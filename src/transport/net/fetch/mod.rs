@@ -273,16 +273,16 @@ fn builder(url: &Url, mut tls: Tls, fs: &dyn Fs) -> Result<reqwest::ClientBuilde
     environment.apply_proxies(client, url)
 }
 
-/// A client for many and long requests, to `endpoint` or to a cloud provider.
+/// A client for many and long requests, to `endpoint` or to a cloud provider. Its caller times
+/// them out.
 pub(super) fn pooled_client(
     endpoint: Option<&str>,
     fs: &dyn Fs,
 ) -> Result<reqwest::Client, String> {
     let url = parse(endpoint.unwrap_or("https://provider"))?;
     let tls = Tls::of(&|_| None).map_err(|broken| format!("{broken:?}"))?;
-    // The read timeout also covers the sending of a part, until the response begins.
-    let client = builder(&url, tls, fs)?.connect_timeout(TIMEOUT / 4).read_timeout(TIMEOUT * 3 / 2);
-    client.timeout(TIMEOUT * 15).redirect(Policy::none()).http1_only().build().map_err(describe)
+    let client = builder(&url, tls, fs)?.connect_timeout(TIMEOUT / 4);
+    client.redirect(Policy::none()).http1_only().build().map_err(describe)
 }
 
 /// Whether the redirect to `next` may be followed after the requests to `previous`.

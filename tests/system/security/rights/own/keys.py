@@ -26,7 +26,7 @@ SCRUB, MANAGE, TIER = 22092, 22093, 22094
 DYNAMIC = {"vltava.balancer.mode": "off", "vltava.balancer.throttle.bytes.per.second": "102400",
            "vltava.balancer.dead.broker.ms": "1000", "vltava.topic.undelete.ms": "1",
            "vltava.remote.storage.max.age.ms": "1", "vltava.remote.storage.backup.age.ms": "-1",
-           "vltava.remote.storage.delete.grace.ms": "1", "vltava.deletion.hold": "false",
+           "vltava.remote.storage.backup.retention.ms": "1", "vltava.remote.storage.delete.grace.ms": "1", "vltava.deletion.hold": "false",
            "vltava.policy.mode": "log", "vltava.policy.topic.configs": "retention.ms:1..", "vltava.policy.topic.fixed": "segment.ms",
            **{f"vltava.policy.topic.{rule}": "1" for rule in ["name", "partitions", "replicas", "protected", "exempt"]}}
 
@@ -141,7 +141,7 @@ def manage_cases(node: SecuredNode) -> Results:
 def tier_cases(node: SecuredNode) -> Results:
     """The backup is no valid message and the node has no bucket, so nothing changes."""
     may_look = ["root", "all", "denied", "alterer", "deleter", "operator"]
-    for action in range(7):
+    for action in range(10):
         frame = struct.pack(">hhihx", TIER, 0, 7, -1) + struct.pack(">bBBx", action, 2, 0xff)
         for user in USERS:
             with node.enter(Asker(user, BROKER, user)) as line:

@@ -1,0 +1,141 @@
+//! `vltava backup`: the restore points of a running cluster.
+
+use std::process::ExitCode;
+
+use clap::{ArgGroup, Parser, Subcommand};
+use vltava_client::admin::{Admin, AdminError};
+
+use super::{args, bucket::Cluster, fail, print};
+use crate::{
+    config::tier::{BACKUP_AGE, URL},
+    pb::backup::{
+        Report, Status, change,
+        order::{Expire, Kind, Now},
+    },
+    restore::watch,
+};
+
+/// Write, check and expire the cluster's restore points. `vltava restore list` shows them.
+#[derive(Debug, Parser)]
+#[command(name = "vltava backup", disable_help_subcommand = true)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Show the newest point. Exits with 1 if it is too old, or a restore is unfinished.
+    Status(Cluster),
+    /// Write a point, and wait for it. Exits with 1 unless it is exact.
+    Now {
+        #[command(flatten)]
+        cluster: Cluster,
+        /// Upload again what may still have records that the logs have deleted.
+        #[arg(long)]
+        rewrite: bool,
+        /// First read the newest point, and upload again what is corrupt.
+        #[arg(long)]
+        verify: bool,
+    },
+    /// Replace the backup of 0.4.0 by restore points. This ends rollback to that version.
+    Enable(Cluster),
+    /// Print the history that goes if points are deleted before their retention ends.
+    #[command(group(ArgGroup::new("points").required(true)))]
+    Expire {
+        #[command(flatten)]
+        cluster: Cluster,
+        /// The points before this one.
+        #[arg(long, value_name = "NUMBER", group = "points")]
+        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        before: Option<u64>,
+        /// All points. The backup must be off.
+        #[arg(long, group = "points")]
+        all: bool,
+        /// Delete them permanently.
+        #[arg(long)]
+        execute: bool,
+    },
+}
+
+fn text(error: AdminError) -> String {
+    error.to_string()
+}
+
+/// What the brokers say. One that does not respond is a problem: it may be the one that knows.
+async fn status(admin: &mut Admin) -> Result<Report, String> {
+    let (mut report, mut all) = (Report::default(), Vec::new());
+    for (id, state) in admin.tier_states(false).await.map_err(text)? {
+        match state {
+            Err(why) => report.problems.push(format!("broker {id} does not respond: {why}")),
+            Ok(state) if state.url.is_empty() => {
+                report.problems.push(format!("broker {id} has no {URL}"));
+            }
+            Ok(state) => {
+                if !state.problem.is_empty() {
+                    report.problems.push(format!("broker {id}: {}", state.problem));
+                } else if state.backup_age_ms < 0 && !state.is_read_only {
+                    report.problems.push(format!("the backup is off: set {BACKUP_AGE}"));
+                }
+                all.push(Status::read(&state.backup));
+            }
+        }
+    }
+    report.problems.dedup();
+
+    let status = Status::most_telling(all);
+    report.lines = status.notes;
+    report.problems.extend(status.problems);
+    if report.lines.is_empty() && report.problems.is_empty() {
+        report.problems.push("the cluster writes no restore points".to_owned());
+    }
+    Ok(report)
+}
+
+async fn enable(admin: &mut Admin) -> Result<Report, String> {
+    let states = admin.tier_states(false).await.map_err(text)?;
+    if !states.iter().any(|(_, state)| state.as_ref().is_ok_and(|s| s.backup_age_ms >= 0)) {
+        return Err(format!("the backup is off: set {BACKUP_AGE} first"));
+    }
+    watch::change(admin, change::Kind::Start(change::Start { is_automatic: false })).await?;
+    eprintln!("Restore points are enabled. Waiting for the first, which uploads every topic");
+    watch::order(admin, Kind::Now(Now::default())).await
+}
+
+async fn execute(command: Command) -> Result<Report, String> {
+    let (Command::Status(cluster)
+    | Command::Enable(cluster)
+    | Command::Now { cluster, .. }
+    | Command::Expire { cluster, .. }) = &command;
+    let admin = &mut cluster.connect().map_err(text)?;
+    match command {
+        Command::Status(_) => status(admin).await,
+        Command::Enable(_) => enable(admin).await,
+        Command::Now { rewrite, verify, .. } => {
+            watch::order(admin, Kind::Now(Now { rewrites: rewrite, verifies: verify })).await
+        }
+        Command::Expire { before, execute, .. } => {
+            let expire = Expire { before: before.unwrap_or(0), executes: execute };
+            watch::order(admin, Kind::Expire(expire)).await
+        }
+    }
+}
+
+fn show(report: &Report) -> ExitCode {
+    let problems = report.problems.iter().map(|line| format!("problem: {line}"));
+    let lines = report.lines.iter().cloned().chain(problems);
+    let code = print(&lines.map(|line| line + "\n").collect::<String>());
+    match report.problems.len() {
+        0 => code,
+        count => fail(&format!("{count} problems remain")),
+    }
+}
+
+pub(super) fn run(words: &[String]) -> ExitCode {
+    let Arguments { command } = match args::parse(words) {
+        Ok(arguments) => arguments,
+        Err(code) => return code,
+    };
+    let done = vltava_client::admin::run(async { Ok(execute(command).await) });
+    done.unwrap_or_else(|e| Err(text(e))).map_or_else(|why| fail(&why), |report| show(&report))
+}

@@ -1,0 +1,153 @@
+//! Orders to the brokers' backup, and the wait for a restore that they carry out.
+
+use std::time::Duration;
+
+use prost::Message as _;
+use tokio::time::{Instant, sleep};
+use vltava_client::admin::{Admin, AdminError, partitions::address};
+
+use crate::{
+    metadata::backup::{Restore, Stage},
+    pb::backup::{Change, Order, Report, Status, change, order},
+    tier::SKIP_DEFECTS,
+    wire::tier::{TierRequest, action},
+};
+
+const POLL_PAUSE: Duration = Duration::from_millis(100);
+const REPORT_EVERY: Duration = Duration::from_secs(5);
+/// Longer than a failover, and than the store's retries.
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+
+fn text(error: impl ToString) -> String {
+    error.to_string()
+}
+
+/// Has one broker carry out `kind`, and waits for the end.
+pub(crate) async fn order(admin: &mut Admin, kind: order::Kind) -> Result<Report, String> {
+    // One that responds: an order is not repeated elsewhere, as it may have begun.
+    let states = admin.tier_states(false).await.map_err(text)?;
+    let brokers = admin.describe_cluster(false).await.map_err(text)?.brokers;
+    let is_fit = |id: i32| {
+        states.iter().any(|(other, state)| {
+            *other == id && state.as_ref().is_ok_and(|state| state.problem.is_empty())
+        })
+    };
+    let broker = brokers.iter().max_by_key(|broker| (is_fit(broker.broker_id), -broker.broker_id));
+    let address = address(broker.ok_or("the cluster has no live broker")?).map_err(text)?;
+
+    let (mut manager, mut kind) = (admin.manager(), kind);
+    loop {
+        let backup = Order { kind: Some(kind) }.encode_to_vec().into();
+        let request = TierRequest { action: action::BACKUP_ORDER, backup, ..Default::default() };
+        let response = manager.ask_node(&address, &request).await.map_err(text)?;
+        if let Err(refused) = AdminError::check(response.error_code, response.error_message.clone())
+        {
+            return Err(response.error_message.unwrap_or_else(|| text(refused)));
+        }
+        match Report::decode(response.backup).map_err(text)? {
+            report @ Report { ticket: 0, .. } => return Ok(report),
+            Report { ticket, .. } => kind = order::Kind::Poll(ticket),
+        }
+    }
+}
+
+pub(crate) async fn change(admin: &mut Admin, kind: change::Kind) -> Result<(), String> {
+    order(admin, order::Kind::Change(Change { kind: Some(kind) })).await.map(drop)
+}
+
+/// Of the brokers that respond; at least one.
+pub(super) async fn statuses(admin: &mut Admin) -> Result<Vec<Status>, String> {
+    let request = TierRequest { action: action::BACKUP_STATUS, ..Default::default() };
+    let (mut all, mut failure) = (Vec::new(), "the cluster has no live broker".to_owned());
+    for (id, response) in admin.tier_of_all(&request).await.map_err(text)? {
+        match response {
+            Ok(response) => all.push(Status::decode(response.backup).map_err(text)?),
+            Err(why) => failure = format!("broker {id}: {why}"),
+        }
+    }
+    if all.is_empty() { Err(failure) } else { Ok(all) }
+}
+
+/// The restore that any broker knows to be unfinished, with its topics.
+pub(super) fn unfinished(statuses: Vec<Status>) -> Option<(Restore, Vec<String>)> {
+    let restores = statuses.into_iter().filter_map(|status| Some((status.restore?, status.topics)));
+    restores
+        .into_iter()
+        .find(|(restore, _)| !matches!(restore.stage(), Stage::Done | Stage::Aborted))
+}
+
+/// `None` once all brokers that respond know that the restore `id` is done.
+fn progress(id: u64, statuses: &[Status]) -> Result<Option<String>, String> {
+    let own =
+        || statuses.iter().filter_map(|s| Some((s.restore.as_ref().filter(|r| r.id == id)?, s)));
+    if let Some((restore, _)) = own().find(|(restore, _)| restore.stage() == Stage::Aborted) {
+        let why = if restore.failure.is_empty() { "by an operator" } else { &restore.failure };
+        return Err(format!("the restore was aborted: {why}"));
+    }
+    if own().filter(|(restore, _)| restore.stage() == Stage::Done).count() == statuses.len() {
+        return Ok(None);
+    }
+
+    let mut blocked =
+        own().filter(|(restore, s)| !restore.skips_defects && !s.restore_defect.is_empty());
+    if let Some((_, status)) = blocked.next() {
+        return Err(format!(
+            "{}: put it back, or {SKIP_DEFECTS} or --abort",
+            status.restore_defect
+        ));
+    }
+
+    let mib = statuses.iter().map(|status| status.loaded_bytes).sum::<u64>() >> 20;
+    let line = match own().max_by_key(|(restore, _)| restore.stage).map(|(r, s)| (r.stage(), s)) {
+        Some((Stage::Claiming, _)) | None => "taking the bucket".to_owned(),
+        Some((Stage::Creating, _)) => "creating topics, ACLs and group offsets".to_owned(),
+        Some((_, status)) => format!("{mib} MiB copied, {} partitions left", status.loading),
+    };
+    Ok(Some(line))
+}
+
+/// Waits for the end of the restore `id`, and prints its progress.
+pub(super) async fn wait(admin: &mut Admin, id: u64) -> Result<(), String> {
+    let (mut last, mut changed_at, mut reported_at) =
+        (String::new(), Instant::now(), Instant::now());
+    loop {
+        let problem = match statuses(admin).await {
+            Ok(all) => {
+                let Some(line) = progress(id, &all)? else { return Ok(()) };
+                if line != last {
+                    (last, changed_at) = (line, Instant::now());
+                }
+                all.into_iter().map(|status| status.restore_problem).find(|why| !why.is_empty())
+            }
+            Err(why) => Some(why),
+        };
+
+        let line = problem.map_or_else(|| last.clone(), |why| format!("{last} ({why})"));
+        if changed_at.elapsed() > STALL_TIMEOUT {
+            return Err(format!(
+                "the restore has made no progress for {} s: {line}. The brokers keep trying: see \
+                 `vltava doctor`, and run this again to wait, or with --abort",
+                STALL_TIMEOUT.as_secs()
+            ));
+        } else if reported_at.elapsed() > REPORT_EVERY {
+            eprintln!("Restoring: {line}");
+            reported_at = Instant::now();
+        }
+        sleep(POLL_PAUSE).await;
+    }
+}
+
+/// `vltava restore run --abort`.
+pub(crate) async fn abort(admin: &mut Admin) -> Result<String, String> {
+    let (restore, _) = unfinished(statuses(admin).await?).ok_or("no restore is under way")?;
+    let abort = change::Abort { restore: restore.id, failure: String::new() };
+    change(admin, change::Kind::Abort(abort)).await?;
+    Ok(match restore.is_whole {
+        true => {
+            "aborted: the unfinished topics are removed, and the points are as they were. This \
+                 cluster writes no backup: restore into a newly formatted one\n"
+        }
+        false => "aborted: the unfinished topic is removed\n",
+    }
+    .to_owned())
+}

@@ -1,0 +1,235 @@
+//! What `vltava backup` and `vltava restore` have a broker do. An order can outlast any request, so
+//! it runs as a task, and the command polls for it by a ticket.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::{sleep, timeout};
+
+use super::{
+    Bucket, Service,
+    point::is_exact,
+    schedule,
+    sweep::{Keep, Swept},
+    writer_driver::{Occasion, Written, first_needed},
+};
+use crate::{
+    base::civil::rfc3339,
+    config::tier::BACKUP_AGE,
+    log::gate::Reason,
+    metadata::backup::Backups,
+    pb::backup::{
+        Order, Report, change,
+        order::{Expire, Kind, Now},
+    },
+};
+
+/// A request waits so long for its order.
+const POLL_WAIT: Duration = Duration::from_secs(5);
+const POLL_EVERY: Duration = Duration::from_millis(10);
+/// Longer than another broker's round should take, and than the wait after a restart of all.
+const PATIENCE: Duration = Duration::from_secs(300);
+/// Orders that run, or whose reports nobody has fetched.
+const ORDERS_MAX: usize = 16;
+
+fn text(error: impl ToString) -> String {
+    error.to_string()
+}
+
+impl Service {
+    /// Carries out `order`, or begins to.
+    ///
+    /// # Errors
+    /// What the operator is told.
+    pub async fn obey(self: &Arc<Self>, order: Order) -> Result<Report, String> {
+        let ticket = match order.kind.ok_or("the order is unknown to this version")? {
+            Kind::Change(change) => {
+                // The others are the brokers' own.
+                return match change.kind {
+                    Some(
+                        change::Kind::Start(_)
+                        | change::Kind::Begin(_)
+                        | change::Kind::SkipDefects(_)
+                        | change::Kind::Abort(_),
+                    ) => self.host.submit(change).await.map(|()| Report::default()),
+                    _ => Err("this change cannot be ordered".to_owned()),
+                };
+            }
+            Kind::Poll(ticket) => ticket,
+            Kind::Now(now) => {
+                let service = Arc::clone(self);
+                self.begin(async move { service.back_up_now(now).await })?
+            }
+            Kind::Expire(expire) => {
+                let service = Arc::clone(self);
+                self.begin(async move { service.expire(expire).await })?
+            }
+        };
+
+        let ended = async {
+            loop {
+                let found = self.memory.lock().orders.get(&ticket).cloned();
+                match found {
+                    None => return Err("the broker has restarted: run this again".to_owned()),
+                    Some(None) => sleep(POLL_EVERY).await,
+                    Some(Some(report)) => return report,
+                }
+            }
+        };
+        timeout(POLL_WAIT, ended).await.unwrap_or(Ok(Report { ticket, ..Report::default() }))
+    }
+
+    fn begin(
+        self: &Arc<Self>,
+        order: impl Future<Output = Result<Report, String>> + Send + 'static,
+    ) -> Result<u64, String> {
+        let ticket = self.tier.entropy.u64().max(1);
+        {
+            let orders = &mut self.memory.lock().orders;
+            if orders.len() >= ORDERS_MAX {
+                orders.retain(|_, report| report.is_none());
+            }
+            if orders.len() >= ORDERS_MAX {
+                return Err(format!("{ORDERS_MAX} backup commands are running: wait for them"));
+            }
+            orders.insert(ticket, None);
+        }
+
+        let service = Arc::clone(self);
+        self.spawn(async move {
+            let report = order.await;
+            service.memory.lock().orders.insert(ticket, Some(report));
+        });
+        Ok(ticket)
+    }
+
+    /// Writes points until one is complete, or one has uploaded nothing.
+    async fn back_up_now(self: &Arc<Self>, order: Now) -> Result<Report, String> {
+        self.check_enabled(&self.host.image()).map_err(text)?;
+        let mut report = Report::default();
+        if let Some(point) = self.refresh().await.map_err(text)?.point.filter(|_| order.verifies) {
+            let number = point.header.number;
+            for (key, defects) in self.audit(&point, true).await.map_err(text)? {
+                let name = self.name_of(key);
+                report.lines.extend(defects.first().map(|defect| {
+                    format!(
+                        "{name} is uploaded again. Point {number}, and perhaps earlier ones, \
+                         cannot restore it: {defect}"
+                    )
+                }));
+            }
+        }
+
+        let mut occasion = if order.rewrites { Occasion::Rewrite(None) } else { Occasion::Asked };
+        let mut behind_before = usize::MAX;
+        let (point, overdue) = loop {
+            let written = self.write_now(occasion, PATIENCE).await.map_err(text)?;
+            let Written { point, uploaded_bytes } = written.ok_or("no point was written")?;
+            let overdue = if order.rewrites { point.overdue() } else { 0 };
+            let behind = overdue + point.header.behind as usize;
+
+            // Partitions that are offline stay behind, however much the others upload.
+            let is_blocked = !point.body.doubts.is_empty() && behind >= behind_before;
+            if behind == 0 || uploaded_bytes == 0 || is_blocked {
+                break (point, overdue);
+            }
+            behind_before = behind;
+            if order.rewrites {
+                occasion = Occasion::Rewrite(Some(point.body.erase_before_ms));
+            }
+        };
+
+        let header = &point.header;
+        let (number, time) = (header.number, rfc3339(header.taken_ms));
+        let kind = if is_exact(header) { "an exact" } else { "an inexact" };
+        report.lines.push(format!("wrote {kind} restore point: number {number}, as of {time}"));
+        report.problems = super::status::flaws(&point);
+        if overdue > 0 {
+            report.problems.push(format!("{overdue} partitions are not rewritten: run this again"));
+            report.problems.extend(point.body.doubts.iter().filter(|_| is_exact(header)).cloned());
+        } else if order.rewrites {
+            report.lines.push(format!(
+                "it has no record that the logs have deleted. To erase those from the bucket, run \
+                 `vltava backup expire --before {number}`"
+            ));
+        }
+        Ok(report)
+    }
+
+    /// For `vltava bucket clean`: the metadata and offsets of the backup before the points. With the
+    /// backup off they are written again, for the tiered topics.
+    pub(crate) async fn clean_superseded(&self, executes: bool) -> Result<Option<String>, String> {
+        let is_active = Backups::of(self.host.image().tiers()).is_active();
+        let is_replaced = self.newest().is_some_and(|point| point.header.was_complete);
+        if !is_active || !is_replaced || self.check_enabled(&self.host.image()).is_err() {
+            return Ok(None);
+        }
+
+        let names = self.tier.superseded_objects().await.map_err(text)?;
+        if executes && !names.is_empty() {
+            self.tier.delete_objects("backup", &names, Reason::Cleaned).await.map_err(text)?;
+        }
+        let (verb, count) = (if executes { "removed" } else { "would remove" }, names.len());
+        Ok((count > 0).then(|| format!("{verb} {count} objects of the backup before the points")))
+    }
+
+    async fn expire(self: &Arc<Self>, order: Expire) -> Result<Report, String> {
+        let image = self.host.image();
+        let bucket = Bucket(&self.tier);
+        self.tier.check_deleter(image.tiers()).await?;
+        if Backups::of(image.tiers()).state().is_none() {
+            return Err("this cluster has no restore points".to_owned());
+        }
+        if order.before == 0 && self.memory.lock().on_since.is_some() {
+            return Err(format!("--all needs the backup to be off: remove {BACKUP_AGE} first"));
+        }
+
+        let mut numbers = bucket.numbers().await.map_err(text)?;
+        if order.before > 0 {
+            // It is what will be left.
+            let kept = bucket.point(order.before).await.map_err(|e| {
+                format!("point {} cannot be kept: {e}. See `vltava restore list`", order.before)
+            })?;
+            let defects = bucket.audit(&kept.body.partitions, false).await.map_err(text)?;
+            if let Some(defect) = defects.values().flatten().next() {
+                return Err(format!("point {} is not whole: {defect}", order.before));
+            }
+            numbers.retain(|number| *number < order.before);
+        }
+        let needed = first_needed(&image).filter(|first| numbers.last() >= Some(first));
+        if needed.is_some() || Backups::of(image.tiers()).is_incomplete() {
+            return Err("an unfinished restore needs these points: wait for it".to_owned());
+        }
+
+        let mut report = Report::default();
+        let ends: Vec<_> = numbers.first().into_iter().chain(numbers.last()).copied().collect();
+        let times = bucket.headers(&ends).await.into_iter();
+        let times =
+            times.map(|header| header.map_or("an unknown time".into(), |h| rfc3339(h.taken_ms)));
+        let history = match (&ends[..], &times.collect::<Vec<_>>()[..]) {
+            ([first, last], [from, to]) => {
+                format!(
+                    "{} points ({first} to {last}): the history from {from} to {to}",
+                    numbers.len()
+                )
+            }
+            _ => "no point".to_owned(),
+        };
+        if !order.executes {
+            report.lines.push(format!("would delete {history}"));
+            report.lines.push("To do that, add --execute.".to_owned());
+            return Ok(report);
+        }
+
+        let keep = if order.before == 0 { Keep::None } else { Keep::From(order.before) };
+        let Swept { objects, .. } = self.sweep(keep).await?;
+        // So that their tiers stop waiting for those points.
+        self.announce(&schedule::members(&image), 0, 0).await;
+
+        let left = bucket.numbers().await.map_err(text)?;
+        if let Some(number) = left.iter().find(|number| numbers.binary_search(number).is_ok()) {
+            return Err(format!("point {number} is still in the bucket: run this again"));
+        }
+        report.lines.push(format!("deleted {history}, and {objects} objects with records"));
+        Ok(report)
+    }
+}

@@ -1,0 +1,256 @@
+//! What metrics, `vltava backup status` and `vltava doctor` say of the points. It all comes from the
+//! newest point that was written, and never from what is under way.
+
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+
+use super::{
+    Service,
+    load_driver::LoadError,
+    names,
+    point::{Point, UNKNOWN_AGE_MS, is_exact},
+    restore,
+};
+use crate::{
+    base::civil::rfc3339,
+    config::tier::BACKUP_AGE,
+    metadata::{
+        Image,
+        backup::{Backups, Restore, Stage},
+    },
+    pb::backup::{Partition, Status},
+};
+
+/// Partitions that one line names.
+const NAMES_MAX: usize = 5;
+
+/// The numbers of a broker that expects points.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Gauges {
+    /// Of the newest point; 0 if there is none.
+    pub number: u64,
+    /// A restore from it lacks nothing that is older. Without one: for how long there has been none.
+    pub age_ms: u64,
+    /// The same of the newest exact point.
+    pub exact_age_ms: u64,
+    /// Its partitions that are behind.
+    pub behind: u64,
+    /// The partitions whose logs have lost records that a kept point has.
+    pub forked: u64,
+    /// For how long the last round delayed commits here.
+    pub commit_delay: Duration,
+}
+
+/// The name of `entry` in `point`.
+#[must_use]
+pub fn name_in(point: &Point, entry: &Partition) -> String {
+    let topic = point.topics().iter().find(|topic| topic.id == entry.topic_id);
+    let id = || names::uuid(&entry.topic_id).to_string();
+    format!("{}-{}", topic.map_or_else(id, |topic| topic.name.clone()), entry.index)
+}
+
+/// Why `point` is not exact; empty if it is.
+#[must_use]
+pub fn flaws(point: &Point) -> Vec<String> {
+    let header = &point.header;
+    if is_exact(header) {
+        return Vec::new();
+    }
+
+    let mut lines = Vec::new();
+    if header.behind > 0 {
+        let behind = point.body.partitions.iter().filter(|entry| entry.is_behind);
+        let named: Vec<_> = behind.take(NAMES_MAX).map(|entry| name_in(point, entry)).collect();
+        lines.push(format!(
+            "{} partitions lack their newest records, such as {}",
+            header.behind,
+            named.join(", ")
+        ));
+    }
+    lines
+        .push("a transaction may be restored in part, and offsets may not match the output".into());
+    lines.extend(point.body.doubts.iter().cloned());
+    lines
+}
+
+fn fork_notes(point: &Point) -> impl Iterator<Item = String> {
+    let forked = point.body.partitions.iter().filter(|entry| entry.forked_after > 0);
+    forked.take(NAMES_MAX).map(|entry| {
+        let (name, number) = (name_in(point, entry), entry.forked_after);
+        let topic = name.rsplit_once('-').map_or("", |(topic, _)| topic);
+        format!(
+            "the log of {name} has lost records that restore point {number} has. Until that \
+             expires, `vltava restore run --point {number} --topic {topic} --as NAME` gets them"
+        )
+    })
+}
+
+fn describe_restore(image: &Image, restore: &Restore, status: &mut Status) {
+    let number = restore.source.map_or(0, |source| source.number);
+    let topics = restore.topics.iter().filter_map(|selection| selection.topic.as_ref());
+    status.topics = topics.map(|topic| topic.name.clone()).collect();
+    status.loading = restore::loading(image, restore.id).count() as u32;
+    status.restore = Some(Restore { topics: Vec::new(), token: String::new(), ..restore.clone() });
+
+    let what = match (restore.is_whole, status.topics.first()) {
+        (false, Some(topic)) => format!("the restore of topic {topic} from point {number}"),
+        _ => format!("the restore from point {number}"),
+    };
+    match restore.stage() {
+        Stage::Done => {}
+        Stage::Aborted if !restore.is_whole => {}
+        Stage::Aborted => {
+            let why = if restore.failure.is_empty() { "by an operator" } else { &restore.failure };
+            status.problems.push(format!(
+                "{what} was aborted ({why}), so this cluster is incomplete and writes no backup: \
+                 restore into a newly formatted one"
+            ));
+        }
+        Stage::Claiming | Stage::Creating | Stage::Loading => status.problems.push(format!(
+            "{what} is unfinished, and goes on by itself: repeat `vltava restore run` to watch it, \
+             or add --abort"
+        )),
+    }
+}
+
+impl Service {
+    /// `None` unless this broker expects points.
+    #[must_use]
+    pub fn gauges(&self) -> Option<Gauges> {
+        let now = self.now().mono;
+        let timeline = Backups::of(self.host.image().tiers()).state()?.timeline;
+        let memory = self.memory.lock();
+        let waited_ms = super::writer_driver::millis(now.since(memory.on_since?));
+        let mut gauges = Gauges {
+            number: 0,
+            age_ms: waited_ms,
+            exact_age_ms: waited_ms,
+            behind: 0,
+            forked: 0,
+            commit_delay: memory.commit_delay,
+        };
+
+        // A point from before a restore says nothing of what has been written since.
+        let known = memory.known.as_ref();
+        let point = known.and_then(|known| known.point.as_ref());
+        if let Some((known, point)) = known.zip(point.filter(|p| p.body.timeline == timeline)) {
+            let age_ms = known.age_ms(now);
+            gauges.number = point.header.number;
+            gauges.age_ms = age_ms.saturating_add(point.behind_ms());
+            gauges.exact_age_ms = age_ms.saturating_add(point.header.last_exact_ms);
+            gauges.behind = point.header.behind.into();
+            gauges.forked =
+                point.body.partitions.iter().filter(|p| p.forked_after > 0).count() as u64;
+        }
+        Some(gauges)
+    }
+
+    /// By what this broker has last read of the bucket.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        let image = self.host.image();
+        let backups = Backups::of(image.tiers());
+        let mut status = Status {
+            state: backups.state(),
+            loaded_bytes: self.loaded_bytes.load(Relaxed),
+            ..Status::default()
+        };
+        if let Some(restore) = backups.last_restore() {
+            describe_restore(&image, restore, &mut status);
+        }
+        self.describe_loads(&mut status);
+        if !backups.is_incomplete() && !self.tier.is_read_only() {
+            self.describe_points(&image, &mut status);
+        }
+        status
+    }
+
+    fn describe_loads(&self, status: &mut Status) {
+        let (problem, errors) = {
+            let restoring = &self.memory.lock().restoring;
+            (restoring.problem.clone(), restoring.load_errors.clone())
+        };
+        status.restore_problem = problem.unwrap_or_default();
+        for (key, error) in errors.into_iter().rev() {
+            let line = format!("{}: {error}", self.name_of(key));
+            match error {
+                LoadError::Defect(_) => status.restore_defect = line,
+                LoadError::Failed(_) => status.restore_problem = line,
+            }
+        }
+    }
+
+    fn describe_points(&self, image: &Image, status: &mut Status) {
+        let settings = self.host.settings();
+        let point = self.newest();
+        let (failure, chores_failure) = {
+            let memory = self.memory.lock();
+            (memory.failure.clone(), memory.chores_failure.clone())
+        };
+
+        let Some(gauges) = self.gauges() else {
+            if status.state.is_none() && self.tier.awaits_points(image) {
+                status
+                    .problems
+                    .extend(failure.map(|why| format!("the backup cannot start: {why}")));
+            } else if status.state.is_none() && settings.is_on() {
+                status.notes.push(
+                    "the backup follows deletions, and has no history. `vltava backup enable` \
+                     replaces it by restore points, which ends rollback to 0.4.0"
+                        .to_owned(),
+                );
+            } else if point.is_some() {
+                status.notes.push(format!(
+                    "restore points do not expire while {BACKUP_AGE} is off, and keep the tier \
+                     from deleting: `vltava backup expire --all` removes them"
+                ));
+            }
+            return;
+        };
+
+        let point = point.filter(|point| point.header.number == gauges.number);
+        let flaws = point.as_deref().map(flaws).unwrap_or_default();
+        let is_late = |ms: u64| settings.is_on() && ms > settings.age_ms.unsigned_abs().max(1000);
+        let cause = || {
+            let all: Vec<_> = failure.iter().chain(&flaws).map(String::as_str).collect();
+            let unknown = "no point has been written since: see the brokers' logs";
+            if all.is_empty() { unknown.to_owned() } else { all.join("; ") }
+        };
+        if gauges.age_ms >= UNKNOWN_AGE_MS {
+            status.problems.push(format!("no restore point is complete yet: {}", cause()));
+        } else if is_late(gauges.age_ms) {
+            status.problems.push(format!(
+                "a restore can lack what is up to {} s old, although {BACKUP_AGE}={}: {}",
+                gauges.age_ms.div_ceil(1000),
+                settings.age_ms,
+                cause()
+            ));
+        } else if is_late(gauges.exact_age_ms / 2) {
+            let seconds = gauges.exact_age_ms / 1000;
+            status
+                .problems
+                .push(format!("no restore point has been exact for {seconds} s: {}", cause()));
+        }
+        status.problems.extend(
+            chores_failure.map(|why| format!("restore points are not checked or expired: {why}")),
+        );
+
+        status.notes.push(match &point {
+            None => "there is no restore point yet".to_owned(),
+            Some(point) => format!(
+                "the newest restore point is number {}, as of {}, and is {}",
+                point.header.number,
+                rfc3339(point.header.taken_ms),
+                if is_exact(&point.header) { "exact" } else { "not exact" }
+            ),
+        });
+        status.notes.extend(point.as_deref().into_iter().flat_map(fork_notes));
+
+        let has_old =
+            image.tiers().heads().values().any(|head| head.is_backup && head.has_segments());
+        if has_old && Backups::of(image.tiers()).is_active() {
+            let note =
+                "the backup from before the restore points stays until `vltava bucket clean`";
+            status.notes.push(note.to_owned());
+        }
+    }
+}

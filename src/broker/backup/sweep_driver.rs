@@ -1,0 +1,243 @@
+//! The chores beside the rounds: sweeps, the search for lost objects, and telling the tier what the
+//! kept points need of it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::{
+    Bucket, Service,
+    chain::is_page,
+    names::{self, DATA, ObjectId},
+    point::{self, Point},
+    sweep::{Effect, Input, Keep, Sweep, Swept},
+};
+use crate::{
+    base::Mono,
+    log::gate::Reason,
+    metadata::{backup::Backups, tiers::Key},
+    net::bucket::StoreError,
+    pb::backup::{Link, Partition},
+    tier::{backup_driver::ReadError, hold::Kept, names::Folder, rebuild_driver::Wanted},
+};
+
+/// Partitions that are looked at together.
+const CONCURRENCY: usize = 8;
+/// Lost objects are looked for every so many intervals: hourly by default.
+const AUDIT_INTERVALS: i64 = 24;
+const AUDIT_MS_MAX: i64 = 3_600_000;
+
+/// The objects of each partition that are missing, truncated or corrupt.
+pub type Defects = BTreeMap<Key, Vec<StoreError>>;
+
+/// What the chores remember.
+#[derive(Debug, Default)]
+pub(super) struct Chores {
+    /// The oldest point of the last sweep that has ended.
+    swept: u64,
+    audited: Option<Mono>,
+    /// The point whose heads the tier has.
+    kept: Option<u64>,
+}
+
+/// Fails only if a request did. A bad object becomes one of the `defects`.
+fn unless_bad<T>(
+    result: Result<T, StoreError>,
+    defects: &mut Vec<StoreError>,
+) -> Result<Option<T>, StoreError> {
+    match result {
+        Err(failed @ StoreError::Failed(..)) => Err(failed),
+        other => Ok(other.map_err(|defect| defects.push(defect)).ok()),
+    }
+}
+
+impl Bucket<'_> {
+    async fn named_by(self, number: u64) -> Result<BTreeSet<ObjectId>, StoreError> {
+        let point = self.point(number).await?;
+        let mut named = BTreeSet::new();
+        let chains = point.body.partitions.iter().flat_map(|p| p.chain.iter().chain(&p.next));
+        for chain in chains.collect::<Vec<_>>() {
+            named.extend(self.links(chain).await?.iter().map(names::object_of));
+        }
+        Ok(named)
+    }
+
+    async fn defects_of(
+        self,
+        entry: &Partition,
+        sizes: &BTreeMap<ObjectId, u64>,
+        reads: bool,
+    ) -> Result<Vec<StoreError>, StoreError> {
+        let mut defects = Vec::new();
+        for chain in entry.chain.iter().chain(&entry.next) {
+            let links = unless_bad(self.links(chain).await, &mut defects)?.unwrap_or_default();
+            let is_needed = |link: &&Link| !is_page(link) && link.end > point::floor(entry);
+            for link in links.iter().filter(is_needed) {
+                let name = names::object(names::object_of(link));
+                match sizes.get(&names::object_of(link)) {
+                    None => defects.push(StoreError::Missing(self.0.store.url(&name))),
+                    Some(size) if *size < link.position.saturating_add(link.length) => {
+                        let why = format!("it is truncated to {size} bytes");
+                        defects.push(self.0.corrupt(&name, why));
+                    }
+                    Some(_) if reads => _ = unless_bad(self.content(link).await, &mut defects)?,
+                    Some(_) => {}
+                }
+            }
+        }
+        Ok(defects)
+    }
+
+    /// What the chains of `entries` lack, as far as a listing shows, or with `reads` their content.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub async fn audit(self, entries: &[Partition], reads: bool) -> Result<Defects, StoreError> {
+        let sizes = self.0.store.sizes(DATA, &|_| true).await?.into_iter();
+        let sizes = sizes.filter_map(|(name, size)| Some((names::parse_object(&name)?, size)));
+        let sizes: &BTreeMap<_, _> = &sizes.collect();
+
+        let audit = |at: usize| async move {
+            let defects = self.defects_of(&entries[at], sizes, reads).await?;
+            Ok::<_, StoreError>((point::key_of(&entries[at]), defects))
+        };
+        let all = stream::iter(0..entries.len()).map(audit).buffered(CONCURRENCY);
+        let mut all: Defects = all.try_collect().await?;
+        all.retain(|_, defects| !defects.is_empty());
+        Ok(all)
+    }
+
+    /// What the tiered segments of `entry` lack, as far as a listing shows.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub async fn audit_tier(self, entry: &Partition) -> Result<Vec<StoreError>, StoreError> {
+        let Some(head) = entry.head.as_ref().filter(|head| head.has_segments()) else {
+            return Ok(Vec::new());
+        };
+        let found = self.0.find(&Folder::of(point::key_of(entry), head), Wanted::of(head)).await?;
+        let segments = found.list.segments.iter();
+        Ok(segments.filter_map(|segment| self.0.defect(&found.inventory, segment)).collect())
+    }
+}
+
+impl Service {
+    /// Deletes the points that `keep` leaves out, and what only they name.
+    pub(super) async fn sweep(&self, keep: Keep) -> Result<Swept, String> {
+        let store = &self.tier.store;
+        let (mut sweep, mut effect) = Sweep::start(keep);
+        loop {
+            let input = match effect {
+                Effect::List(folder) => store.list(folder, &|_| true).await.map(Input::Listed),
+                Effect::Read(number) => Bucket(&self.tier).named_by(number).await.map(Input::Named),
+                Effect::Delete(names) => {
+                    self.tier.check_deleter(self.host.image().tiers()).await?;
+                    let oldest = if let Keep::From(oldest) = keep { oldest } else { u64::MAX };
+                    let reason = Reason::PointsExpired { oldest };
+                    self.tier
+                        .delete_objects("backup", &names, reason)
+                        .await
+                        .map(|()| Input::Deleted)
+                }
+                Effect::End(result) => return result.map_err(|e| e.to_string()),
+            };
+            effect = sweep.step(input.unwrap_or_else(Input::Failed));
+        }
+    }
+
+    /// Has the next round replace the chains of `point` that lack an object. Returns those.
+    pub(super) async fn audit(&self, point: &Point, reads: bool) -> Result<Defects, StoreError> {
+        let defects = Bucket(&self.tier).audit(&point.body.partitions, reads).await?;
+        // A sweep may have taken what only this point named.
+        if !defects.is_empty() {
+            let exists = Bucket(&self.tier).hashed_header(point.header.number).await;
+            exists.map_err(ReadError::into_store_error)?;
+        }
+
+        if let Some((key, defect)) = defects.iter().find_map(|(key, all)| Some((key, all.first()?)))
+        {
+            tracing::error!(
+                "Restore point {} lacks records of {} partitions, which are uploaded again. \
+                 Earlier points may lack them too. {}: {defect}",
+                point.header.number,
+                defects.len(),
+                self.name_of(*key)
+            );
+        }
+        self.memory.lock().defective.extend(defects.keys());
+        Ok(defects)
+    }
+
+    /// What the writer of `point` does besides.
+    pub(super) async fn writers_chores(
+        &self,
+        point: &Point,
+        chores: &mut Chores,
+    ) -> Result<(), String> {
+        let now = self.now().mono;
+        let every_ms = self.host.settings().interval_ms().saturating_mul(AUDIT_INTERVALS);
+        let is_due = chores.audited.is_none_or(|at| at.after_ms(every_ms.min(AUDIT_MS_MAX)) <= now);
+        let audited = match is_due {
+            true => self.audit(point, false).await.map(|_| chores.audited = Some(now)),
+            false => Ok(()),
+        };
+
+        // Again with each audit, for the uploads that have landed late.
+        let oldest = point.header.oldest;
+        if (oldest > chores.swept || is_due) && !self.host.image().holds_deletion() {
+            chores.swept = 0;
+            self.sweep(Keep::From(oldest)).await?;
+            chores.swept = oldest;
+        }
+        match audited {
+            // It has expired meanwhile.
+            Err(StoreError::Missing(_)) => Ok(()),
+            audited => audited.map_err(|e| e.to_string()),
+        }
+    }
+
+    /// Tells the tier the heads of the oldest kept point.
+    pub(super) async fn update_kept(&self, chores: &mut Chores) -> Result<(), StoreError> {
+        let image = self.host.image();
+        if image.tiers().heads().values().all(|head| head.is_backup) {
+            return Ok(());
+        }
+        let bucket = Bucket(&self.tier);
+        let newest = self.newest();
+        let stated = newest.as_ref().map_or(0, |point| point.header.oldest);
+        if let Some(kept) = chores.kept.filter(|kept| *kept >= stated) {
+            match bucket.hashed_header(kept).await {
+                // An operator has expired it.
+                Err(ReadError::Store(StoreError::Missing(_))) => {}
+                found => return found.map(drop).map_err(ReadError::into_store_error),
+            }
+        }
+
+        chores.kept = None;
+        let numbers = bucket.numbers().await?;
+        let Some(oldest) = numbers.into_iter().find(|number| *number >= stated) else {
+            self.set_kept(if self.host.settings().is_on() { Kept::Unknown } else { Kept::None });
+            return Ok(());
+        };
+        let timeline = Backups::of(image.tiers()).state().map(|state| state.timeline);
+        let is_one_timeline = newest.is_some_and(|point| {
+            Some(point.body.timeline) == timeline && oldest >= point.body.timeline_first
+        });
+        if !is_one_timeline {
+            self.set_kept(Kept::Unknown);
+            return Ok(());
+        }
+
+        let heads = bucket.point(oldest).await?.heads();
+        self.set_kept(Kept::Since(Arc::new(heads)));
+        chores.kept = Some(oldest);
+        Ok(())
+    }
+
+    pub(super) fn set_kept(&self, kept: Kept) {
+        *self.tier.kept.lock() = kept;
+    }
+}

@@ -1,0 +1,217 @@
+//! One step of the keeper, as a state machine: what it reads of the bucket, and what it then does.
+//! `keeper_driver` does the reading and the writing.
+
+use super::{
+    owner_driver::{Owner, standing},
+    ownership::{Liveness, Standing, Token, TokenState},
+};
+use crate::base::{Mutant, mutant};
+
+/// What a step is begun with.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Terms<'a> {
+    pub(super) token: Token<'a>,
+    /// This broker's epoch, and the highest of all.
+    pub(super) epoch: i64,
+    pub(super) newest_epoch: i64,
+    pub(super) period_ms: i64,
+}
+
+/// The answer to the [`Effect`] of the same name.
+#[derive(Debug)]
+pub(super) enum Event {
+    Owner(Option<Owner>),
+    Unclaimed(bool),
+    Liveness(Liveness),
+    Behind(bool),
+    /// Its token, unless it is corrupt; `None` if there is no heartbeat.
+    Heartbeat(Option<Option<String>>),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Effect {
+    /// Read the newest owner.
+    Owner,
+    /// Find out whether the bucket is nobody's.
+    Unclaimed,
+    /// Watch the heartbeat.
+    Liveness,
+    /// Find out whether the backup has metadata that this cluster has never had.
+    Behind,
+    /// Read the heartbeat.
+    Heartbeat,
+    /// The last effect.
+    Act(Action),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    /// Do nothing for so many milliseconds.
+    Wait(i64),
+    /// Record that this cluster must not write.
+    Disown(TokenState),
+    /// Replace the token by one that covers every broker. It names the token `succeeded`.
+    Rotate {
+        is_new_lineage: bool,
+        succeeded: Option<String>,
+    },
+    /// Create the object of the committed token.
+    Publish,
+    Beat,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    ReadingOwner,
+    Vetting,
+    Watching,
+    Comparing,
+    ReadingHeartbeat,
+}
+
+#[derive(Debug)]
+pub(super) struct Step<'a> {
+    terms: Terms<'a>,
+    phase: Phase,
+    pub(super) newest: Option<Owner>,
+}
+
+impl<'a> Step<'a> {
+    pub(super) const fn start(terms: Terms<'a>) -> (Self, Effect) {
+        (Self { terms, phase: Phase::ReadingOwner, newest: None }, Effect::Owner)
+    }
+
+    fn standing(&self) -> Standing {
+        standing(self.terms.token, self.newest.as_ref())
+    }
+
+    fn is_ours(&self) -> bool {
+        matches!(self.standing(), Standing::Owner | Standing::Pending)
+    }
+
+    fn ask(&mut self, phase: Phase, effect: Effect) -> Effect {
+        self.phase = phase;
+        effect
+    }
+
+    pub(super) fn on(&mut self, event: Event) -> Effect {
+        let period_ms = self.terms.period_ms;
+        match (self.phase, event) {
+            (Phase::ReadingOwner, Event::Owner(newest)) => {
+                self.newest = newest;
+                match self.is_ours() {
+                    true => self.check_cover(),
+                    false => self.ask(Phase::Vetting, Effect::Unclaimed),
+                }
+            }
+            // Every broker's own check reports it.
+            (Phase::Vetting, Event::Unclaimed(false)) => Effect::Act(Action::Wait(period_ms)),
+            (Phase::Vetting, Event::Unclaimed(true)) => self.check_cover(),
+
+            (Phase::Watching, Event::Liveness(Liveness::Unknown(ms))) => {
+                Effect::Act(Action::Wait(ms.min(period_ms / 2)))
+            }
+            (Phase::Watching, Event::Liveness(Liveness::Alive)) => {
+                Effect::Act(Action::Disown(TokenState::Copy))
+            }
+            (Phase::Watching, Event::Liveness(Liveness::Silent)) => {
+                self.ask(Phase::Comparing, Effect::Behind)
+            }
+            (Phase::Comparing, Event::Behind(true)) => {
+                Effect::Act(Action::Disown(TokenState::Behind))
+            }
+            (Phase::Comparing, Event::Behind(false)) => self.renew(),
+
+            (Phase::ReadingHeartbeat, Event::Heartbeat(last)) => Effect::Act(self.reclaim(last)),
+            (phase, event) => unreachable!("{event:?} while {phase:?}"),
+        }
+    }
+
+    /// A broker that the token does not cover may be part of a copy.
+    fn check_cover(&mut self) -> Effect {
+        let is_covered = self.terms.epoch <= self.terms.token.covers;
+        match is_covered || mutant(Mutant::KeeperSkipsWatch) {
+            true => self.renew(),
+            false => self.ask(Phase::Watching, Effect::Liveness),
+        }
+    }
+
+    fn needs_new_token(&self) -> bool {
+        let Terms { token, newest_epoch, .. } = self.terms;
+        token.state() == TokenState::Initial || newest_epoch > token.covers
+    }
+
+    fn renew(&mut self) -> Effect {
+        match self.standing() {
+            _ if !self.is_ours() => self.ask(Phase::ReadingHeartbeat, Effect::Heartbeat),
+            _ if self.needs_new_token() => {
+                Effect::Act(Action::Rotate { is_new_lineage: false, succeeded: None })
+            }
+            // No new token for each attempt: the store may reject writes for long.
+            Standing::Pending => Effect::Act(Action::Publish),
+            _ => Effect::Act(Action::Beat),
+        }
+    }
+
+    /// The bucket is nobody's, and its last heartbeat is `heartbeat`.
+    fn reclaim(&self, heartbeat: Option<Option<String>>) -> Action {
+        let token = self.terms.token;
+        // A keeper can fail between the commit of a lineage's first token and its object. Yet another
+        // lineage would then make this cluster a stranger to its own earlier metadata.
+        let is_first = token.generation == 1 && self.newest.is_none() && heartbeat.is_none();
+        let succeeded = heartbeat.flatten();
+        let is_successor =
+            succeeded.as_ref().is_some_and(|last| token.succeeds(&Token::parse(last)));
+        let is_next = token.generation == self.newest.as_ref().map_or(0, |o| o.generation) + 1;
+
+        if !is_first && !is_successor {
+            // What has taken the owner object may have taken more. A new lineage has every broker
+            // survey its partitions.
+            Action::Rotate { is_new_lineage: token.state() != TokenState::Initial, succeeded }
+        } else if is_first || !is_next || self.needs_new_token() {
+            Action::Rotate { is_new_lineage: false, succeeded }
+        } else {
+            Action::Publish
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The action of a keeper in `epoch`, if the newest owner object has `newest`.
+    fn action(token: &str, epoch: i64, newest: &str, more: Vec<Event>) -> Effect {
+        let token = Token::parse(token);
+        let (mut step, _) =
+            Step::start(Terms { token, epoch, newest_epoch: epoch, period_ms: 1000 });
+        let generation = Token::parse(newest).generation;
+        let owner = Owner { generation, cluster_id: String::new(), token: newest.to_owned() };
+        let first = step.on(Event::Owner(Some(owner).filter(|_| !newest.is_empty())));
+        more.into_iter().fold(first, |_, event| step.on(event))
+    }
+
+    #[test]
+    fn a_restarted_keeper_replaces_the_token_only_after_silence() {
+        let after = |events| action("a.3.x.7", 9, "a.3.x.7", events);
+        let silent = |is_behind| vec![Event::Liveness(Liveness::Silent), Event::Behind(is_behind)];
+        let rotate = Action::Rotate { is_new_lineage: false, succeeded: None };
+
+        assert_eq!(action("a.3.x.7", 7, "a.3.x.7", vec![]), Effect::Act(Action::Beat));
+        assert_eq!(after(vec![]), Effect::Liveness);
+        assert_eq!(after(silent(false)), Effect::Act(rotate));
+        assert_eq!(after(silent(true)), Effect::Act(Action::Disown(TokenState::Behind)));
+        let alive = vec![Event::Liveness(Liveness::Alive)];
+        assert_eq!(after(alive), Effect::Act(Action::Disown(TokenState::Copy)));
+    }
+
+    #[test]
+    fn a_lost_owner_object_begins_one_new_lineage() {
+        let last = || Some("a.3.x.7".to_owned());
+        let lost = || vec![Event::Unclaimed(true), Event::Heartbeat(Some(last()))];
+        let rotate = Action::Rotate { is_new_lineage: true, succeeded: last() };
+
+        assert_eq!(action("a.3.x.7", 7, "", lost()), Effect::Act(rotate));
+        assert_eq!(action("b.1.y~x.7", 7, "", lost()), Effect::Act(Action::Publish));
+    }
+}

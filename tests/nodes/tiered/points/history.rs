@@ -1,0 +1,226 @@
+//! Do points keep what a mistake or a fork has taken from the logs, and only for their retention?
+
+use super::*;
+
+#[test]
+fn a_wrong_retention_is_undone_in_the_running_cluster() {
+    let (cluster, _bucket, before) = saved("", &[], 200);
+    let node = cluster.node(1);
+    std::thread::sleep(std::time::Duration::from_millis(5));
+    let mistake = vltava_app::base::civil::rfc3339(now_ms());
+
+    assert_eq!(alter(node, &[("retention.ms", "1")]), None);
+    await_offset(node, EARLIEST, 200);
+    let after = point(node);
+
+    run(node, &format!(" --point {mistake} --topic t --as by-time")).unwrap();
+    run(node, &format!(" --point {before} --topic t --as by-number")).unwrap();
+    run(node, " --topic t --as newest").unwrap();
+    assert_eq!(offsets_of(&cluster, "by-time"), all(0..200));
+    assert_eq!(offsets_of(&cluster, "by-number"), all(0..200));
+    assert_eq!(offsets_of(&cluster, "newest"), all(0..0));
+
+    assert_fails(run(node, " --topic t --as newest"), "has a topic of that name");
+    assert_fails(run(node, " --topic typo --as x"), "no such topic");
+    assert_fails(
+        run(node, &format!(" --point {} --topic t --as x", after + 9)),
+        "has the points 1 to",
+    );
+    assert_fails(
+        run(node, " --point 2001-01-01T00:00:00Z --topic t --as x"),
+        "the oldest point is",
+    );
+    assert_fails(run(node, ""), "pass --topic and --as");
+    assert_eq!(restore(node, "list").unwrap().matches(" exact").count() as u64, after);
+}
+
+#[test]
+fn a_deleted_topic_returns_with_all_partitions_although_its_name_was_reused() {
+    let (cluster, _bucket) = start(1, POINTS);
+    let node = cluster.node(1);
+    let id = node.make(&requests::create("t", 3, 1));
+    await_first_point(node);
+    write(node, 0..30);
+    point(node);
+    tool(node, "topics --delete --topic t").unwrap();
+    node.create("t", 1);
+    write(node, 0..10);
+    point(node);
+
+    assert!(restore(node, "list").unwrap().contains(&format!("topic t (id {id})")));
+    let live = restore(node, "plan --topic t --as x").unwrap();
+    assert!(live.contains(&format!("pass --topic {id}")), "{live}");
+    run(node, &format!(" --topic {id} --as old")).unwrap();
+
+    assert_eq!(offsets_of(&cluster, "old"), all(0..30));
+    assert_eq!(crate::healing::placement(node, "old").len(), 3);
+    assert_eq!(offsets_of(&cluster, "t"), all(0..10));
+}
+
+/// The log loses its end, and then gets other records at those offsets, up to within a batch.
+#[test]
+fn a_log_that_has_forked_starts_a_new_chain_and_the_old_one_stays() {
+    let dirs = "log.dirs=DIR/data\nmetadata.log.dir=DIR/metadata\n";
+    let (mut cluster, _bucket, _) = saved(dirs, &[], 100);
+    let node = cluster.node_mut(1);
+    node.stop();
+    let old = node.dir.join("old");
+    copy(&node.data, &old);
+    node.restart();
+    write(node, 100..200);
+    point(node);
+    node.stop();
+    copy(&old, &node.data);
+    node.restart();
+
+    let values = vec![b"other".to_vec(); 133];
+    send(node, 0, &Batch { values, timestamp: now_ms(), ..Batch::default() });
+    point(node);
+
+    let doctor = tool(node, "doctor").unwrap_or_else(|said| said);
+    let advice = doctor.split_once("`vltava restore run").unwrap_or_else(|| panic!("{doctor}")).1;
+    run(node, &advice.split('`').next().unwrap().replace("NAME", "lost")).unwrap();
+    run(node, " --topic t --as now").unwrap();
+    assert_eq!(metric(node, "vltava_restore_point_partitions_forked"), 1.0);
+    assert_eq!(offsets_of(&cluster, "lost"), all(0..200));
+    let now = read(cluster.client(), "now", 1, 233);
+    assert!(now[100..].iter().all(|record| record.payload() == Some(b"other")));
+}
+
+#[test]
+fn a_clean_stop_writes_a_point() {
+    let (mut old, bucket, _) = saved("", &[], 10);
+    write(old.node(1), 10..110);
+    await_doctor(old.node(1), "a restore would lose");
+    old.node_mut(1).stop();
+
+    let new = Cluster::of(1, &(bucket.settings() + READ_ONLY));
+    run(new.node(1), "").unwrap();
+    assert_eq!(offsets_of(&new, "t"), all(0..110));
+}
+
+#[test]
+fn the_age_grows_while_no_point_is_written() {
+    let (cluster, bucket) = start(1, OFTEN);
+    let node = cluster.node(1);
+    plain(node, &[1], &[]);
+    await_first_point(node);
+    write(node, 0..10);
+    await_saved(node, "t-0", 10);
+
+    bucket.unmount();
+    write(node, 10..20);
+    eventually("the age is shown", || metric(node, "vltava_restore_point_age_seconds") >= 3.0);
+    assert!(metric(node, "vltava_remote_unsaved_seconds") >= 2.0);
+    assert_fails(tool(node, "backup status"), "a restore can lack");
+    assert_fails(tool(node, "backup now"), "does not exist");
+
+    bucket.mount();
+    await_saved(node, "t-0", 20);
+    eventually("all is well", || tool(node, "backup status").is_ok());
+}
+
+#[test]
+fn deleted_records_leave_the_bucket_with_the_retention_of_the_points() {
+    let short = format!("{OFTEN}vltava.remote.storage.backup.retention.ms=2000\n");
+    let (cluster, bucket) = start(1, &short);
+    let node = cluster.node(1);
+    plain(node, &[1], &[]);
+    write(node, 0..100);
+    await_saved(node, "t-0", 100);
+    assert!(bucket.has_bytes(&value(5)));
+
+    tool(node, "topics --delete --topic t").unwrap();
+    eventually("they are gone", || !bucket.has_bytes(&value(5)));
+    assert!(bucket.of_points("points").len() < 12);
+}
+
+#[test]
+fn an_operator_erases_records_at_once_and_is_told_what_history_goes() {
+    let (cluster, bucket, first) = saved("", &[], 100);
+    let node = cluster.node(1);
+    delete_records(node, 50);
+    point(node);
+    assert!(bucket.has_bytes(&value(5)));
+
+    let clean = number_in(&tool(node, "backup now --rewrite").unwrap());
+    let dry = tool(node, &format!("backup expire --before {clean}")).unwrap();
+    assert!(dry.contains("would delete") && dry.contains("the history from"), "{dry}");
+    restore(node, &format!("verify --point {first}")).unwrap();
+
+    tool(node, &format!("backup expire --before {clean} --execute")).unwrap();
+    assert!(!bucket.has_bytes(&value(5)));
+    assert_fails(restore(node, &format!("verify --point {first}")), "the bucket has the points");
+    assert_fails(tool(node, "backup expire --all --execute"), "needs the backup to be off");
+    run(node, " --topic t --as kept").unwrap();
+    assert_eq!(offsets_of(&cluster, "kept"), all(50..100));
+}
+
+#[test]
+fn the_tier_keeps_what_a_point_names_until_that_has_expired() {
+    let (cluster, bucket) = start(1, POINTS);
+    let node = cluster.node(1);
+    create(node, &[]);
+    write(node, 0..400);
+    await_offset(node, LOCAL, 360);
+    let before = point(node);
+
+    delete_records(node, 400);
+    write(node, 400..600);
+    await_offset(node, TIERED, 539);
+    let after = point(node);
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    run(node, &format!(" --point {before} --topic t --as back")).unwrap();
+    assert_eq!(offsets_of(&cluster, "back"), all(0..400));
+
+    let first = bucket.objects(".log").into_iter();
+    let first = first.filter(|path| path.to_str().unwrap().contains("/t-")).min().unwrap();
+    tool(node, &format!("backup expire --before {after} --execute")).unwrap();
+    eventually("the tier has deleted them", || !first.exists());
+    restore(node, "verify").unwrap();
+}
+
+#[test]
+fn points_go_on_after_delete_records_under_a_hold() {
+    let (cluster, _bucket, _) = saved("", &[], 100);
+    let node = cluster.node(1);
+    node.alter((requests::BROKER, ""), &[("vltava.deletion.hold", Some("true"))]);
+    write(node, 100..300);
+    delete_records(node, 200);
+
+    point(node);
+    assert!(restore(node, "verify").unwrap().contains("verified: 100 records"));
+}
+
+#[test]
+fn every_point_has_the_local_records_while_tiering_is_turned_off() {
+    let (cluster, _bucket) = start(1, POINTS);
+    let node = cluster.node(1);
+    create(node, &[]);
+    write(node, 0..400);
+    await_offset(node, LOCAL, 360);
+    let before = point(node);
+
+    let off = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+    assert_eq!(alter(node, &off), None);
+    let during = point(node);
+    await_offset(node, EARLIEST, 360);
+    let after = point(node);
+
+    for (number, start) in [(before, 0), (during, 360), (after, 360)] {
+        run(node, &format!(" --point {number} --topic t --as at-{number}")).unwrap();
+        assert!(offsets_of(&cluster, &format!("at-{number}")).ends_with(&all(start..400)));
+    }
+}
+
+#[test]
+fn a_broker_whose_file_lacks_the_age_takes_part() {
+    let bucket = Bucket::new();
+    let mut cluster = Cluster::of(1, &(bucket.settings() + OFTEN));
+    cluster.add(2, Roles::Broker, &bucket.settings());
+    cluster.await_brokers();
+    plain(cluster.node(1), &[2], &[]);
+
+    write(cluster.node(2), 0..10);
+    await_saved(cluster.node(1), "t-0", 10);
+}

@@ -1,0 +1,102 @@
+//! Is an object that is lost or corrupt noticed, and replaced?
+
+use super::*;
+
+fn flip(path: &Path) {
+    let mut content = fs::read(path).unwrap();
+    let at = content.len() / 2;
+    content[at] ^= 1;
+    fs::write(path, content).unwrap();
+}
+
+#[test]
+fn a_corrupt_piece_fails_the_check_and_is_uploaded_again() {
+    let (cluster, bucket, _) = saved("", &[], 100);
+    let node = cluster.node(1);
+    flip(&bucket.of_points("data")[0]);
+    assert_fails(restore(node, "verify"), "is corrupt");
+
+    assert!(tool(node, "backup now --verify").unwrap().contains("t-0 is uploaded again"));
+    assert!(restore(node, "verify").unwrap().contains("verified: 100 records"));
+}
+
+#[test]
+fn lost_objects_are_noticed_and_written_again() {
+    let (cluster, bucket) = start(1, OFTEN);
+    let node = cluster.node(1);
+    plain(node, &[1], &[]);
+    write(node, 0..100);
+    commit(node, "g", 7);
+
+    for folder in ["data", "points"] {
+        eventually("all is saved", || {
+            let is_whole = |said: String| said.contains("100 records") && said.contains("1 groups");
+            restore(node, "verify").is_ok_and(is_whole)
+        });
+        node.freeze();
+        bucket.of_points(folder).iter().for_each(|path| fs::remove_file(path).unwrap());
+        assert!(plan(node).is_err(), "without {folder}");
+        node.thaw();
+    }
+    await_saved(node, "t-0", 100);
+    restore(node, "verify").unwrap();
+}
+
+#[test]
+fn a_corrupt_newest_point_is_not_passed_over_in_silence() {
+    let (cluster, bucket, number) = saved("", &[], 100);
+    let node = cluster.node(1);
+    write(node, 100..110);
+    point(node);
+    flip(bucket.of_points("points").last().unwrap());
+
+    assert_fails(plan(node), &format!("Pass --point {number}"));
+    restore(node, &format!("verify --point {number}")).unwrap();
+}
+
+#[test]
+fn a_new_encryption_key_leaves_nothing_stale_in_a_restore() {
+    let key = |c: &str| format!("vltava.remote.storage.encryption.key={}\n", c.repeat(32));
+    let (mut cluster, bucket, _) = saved(&key("a"), &[], 100);
+    commit(cluster.node(1), "g", 7);
+    let settings = cluster.settings(&(bucket.settings() + POINTS + &key("b")));
+    let node = cluster.node_mut(1);
+    node.stop();
+    node.configure(&settings);
+    assert_fails(plan(node), "encryption.key");
+
+    node.restart();
+    point(node);
+    let verified = restore(node, "verify").unwrap();
+    assert!(verified.contains("100 records") && verified.contains("1 groups"), "{verified}");
+}
+
+#[test]
+fn a_compacted_topic_returns_with_the_values_of_each_point() {
+    let compact = [
+        ("cleanup.policy", "compact"),
+        ("min.cleanable.dirty.ratio", "0"),
+        ("delete.retention.ms", "1"),
+    ];
+    let (cluster, _bucket, _) = saved("", &compact, 0);
+    let node = cluster.node(1);
+    let put = |key: u8, value: u8| {
+        let (key, values) = (Some(vec![key]), vec![vec![value; 10_000]]);
+        send(node, 0, &Batch { key, values, timestamp: now_ms(), ..Batch::default() });
+    };
+    let mut points = Vec::new();
+    for value in 0..3 {
+        (0..40).for_each(|n| put(n % 4, value));
+        points.push(point(node));
+    }
+    eventually("it is compacted", || read(cluster.client(), "t", 1, 4).len() < 30);
+    points.push(point(node));
+
+    for (number, value) in points.into_iter().zip([0, 1, 2, 2]) {
+        run(node, &format!(" --point {number} --topic t --as at-{number}")).unwrap();
+        let records = read(cluster.client(), &format!("at-{number}"), 1, 4);
+        let last = records.iter().map(|r| (r.key().unwrap()[0], r.payload().unwrap()[0]));
+        let state: std::collections::BTreeMap<_, _> = last.collect();
+        assert_eq!(state, (0..4).map(|key| (key, value)).collect());
+    }
+}

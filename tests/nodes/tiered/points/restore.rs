@@ -1,0 +1,175 @@
+//! Does a restore of the whole cluster end right, whatever interrupts it?
+
+use super::*;
+
+/// The bucket of a cluster that is gone, with 30 records in three pieces and the group `g`.
+fn left_behind() -> Bucket {
+    let (old, bucket, _) = saved("", &[], 10);
+    for end in [20, 30] {
+        write(old.node(1), end - 10..end);
+        commit(old.node(1), "g", 7);
+        point(old.node(1));
+    }
+    bucket
+}
+
+/// Hides the second piece, so that a restore stops there. Returns its path and content.
+fn spoil(bucket: &Bucket) -> (PathBuf, Vec<u8>) {
+    let path = bucket.of_points("data").remove(1);
+    let content = fs::read(&path).unwrap();
+    fs::write(&path, vec![0; content.len()]).unwrap();
+    (path, content)
+}
+
+#[test]
+fn all_returns_on_every_replica_and_the_new_cluster_goes_on_with_the_points() {
+    let (old, bucket) = start(3, POINTS);
+    let node = old.node(1);
+    plain(node, &[1, 2, 3], &[("max.message.bytes", "123456")]);
+    await_first_point(node);
+    write(node, 0..200);
+    delete_records(node, 15);
+    commit(node, "g", 123);
+    node.alter((requests::GROUP, "s"), &[("share.auto.offset.reset", Some("earliest"))]);
+    tool(node, "console-share-consumer --topic t --group s --max-messages 185").unwrap();
+    let last = point(node);
+    drop(old);
+
+    let mut new = Cluster::of(3, &(bucket.settings() + POINTS));
+    let said = run(new.node(1), "").unwrap();
+    assert!(said.contains("exact") && said.contains("now owns the bucket"), "{said}");
+    assert_fails(run(new.node(1), ""), "already uses");
+    let node = new.node(1);
+    assert!(tool(node, "configs --describe --topic t").unwrap().contains("=123456"));
+    assert_eq!(committed(node, "g"), Some(123));
+    assert!(tool(node, "share-groups --describe --group s").unwrap().contains(" 200 "));
+
+    let leader = crate::healing::placement(node, "t")[0].0;
+    write(new.node(leader), 200..210);
+    assert!(point(node) > last);
+    assert!(restore(node, "verify").unwrap().contains("records in"));
+    restore(node, &format!("verify --point {last}")).unwrap();
+    new.node_mut(leader).kill();
+    bucket.unmount();
+    assert_reads(&new, 15..210);
+}
+
+#[test]
+fn a_tiered_topic_returns_as_of_the_point_although_the_tier_went_on() {
+    let (old, bucket) = start(1, POINTS);
+    let node = old.node(1);
+    create(node, &[]);
+    write(node, 0..200);
+    await_offset(node, LOCAL, 180);
+    let wanted = point(node);
+    write(node, 200..500);
+    await_offset(node, TIERED, 449);
+    let later = point(node);
+    drop(old);
+
+    let new = Cluster::of(1, &(bucket.settings() + POINTS));
+    let node = new.node(1);
+    run(node, &format!(" --point {wanted}")).unwrap();
+    assert_eq!(offsets_of(&new, "t"), all(0..200));
+
+    write(node, 200..400);
+    eventually("uploads go on", || offset(node, TIERED) >= 359);
+    point(node);
+    assert_fails(tool(node, "bucket clean --execute"), "restore points from before a restore");
+    assert!(restore(node, &format!("verify --point {later}")).unwrap().contains("500 records"));
+    assert!(restore(node, "verify").unwrap().contains("400 records"));
+}
+
+#[test]
+fn an_unfinished_restore_survives_a_crash_and_nothing_harms_its_bucket() {
+    let bucket = left_behind();
+    let (path, content) = spoil(&bucket);
+    let mut new = Cluster::of(1, &(bucket.settings() + OFTEN));
+    assert_fails(run(new.node(1), ""), &format!("{} is corrupt", path.display()));
+    let points = bucket.of_points("points");
+
+    let node = new.node_mut(1);
+    node.kill_and_restart();
+    node.await_listening();
+    await_doctor(node, "is unfinished, and goes on by itself");
+    assert_fails(tool(node, "bucket claim --force"), "restore is unfinished");
+    assert_fails(tool(node, "backup now"), "restore of this cluster is unfinished");
+    assert!(offset(node, LATEST) < 0, "the partition is closed");
+    assert_eq!(bucket.of_points("points"), points);
+
+    fs::write(&path, content).unwrap();
+    eventually("it ends by itself", || offset(node, LATEST) == 30);
+    assert_eq!(committed(node, "g"), Some(7));
+    assert_eq!(offsets_of(&new, "t"), all(0..30));
+}
+
+#[test]
+fn a_restore_goes_on_without_a_corrupt_piece_only_if_the_operator_says_so() {
+    let bucket = left_behind();
+    spoil(&bucket);
+    let new = Cluster::of(1, &(bucket.settings() + POINTS));
+
+    assert_fails(run(new.node(1), ""), "--ignore-problems");
+    assert!(run(new.node(1), " --ignore-problems").unwrap().contains("records may be missing"));
+    assert_eq!(offsets_of(&new, "t"), [all(0..10), all(20..30)].concat());
+}
+
+#[test]
+fn after_an_abort_another_cluster_can_restore() {
+    let bucket = left_behind();
+    let (path, content) = spoil(&bucket);
+    let first = Cluster::of(1, &(bucket.settings() + OFTEN));
+    run(first.node(1), "").unwrap_err();
+
+    run(first.node(1), " --abort").unwrap();
+    assert_eq!(tool(first.node(1), "topics --list --exclude-internal").unwrap().trim(), "");
+    assert_fails(run(first.node(1), " --abort"), "no restore is under way");
+    assert_fails(tool(first.node(1), "backup status"), "was aborted");
+
+    fs::write(&path, content).unwrap();
+    let second = Cluster::of(1, &(bucket.settings() + POINTS));
+    run(second.node(1), "").unwrap();
+    assert_eq!(committed(second.node(1), "g"), Some(7));
+}
+
+#[test]
+fn of_two_overlapping_restores_only_one_succeeds() {
+    let bucket = left_behind();
+    let (path, content) = spoil(&bucket);
+    let [first, second] = [(); 2].map(|()| Cluster::of(1, &(bucket.settings() + POINTS)));
+    run(first.node(1), "").unwrap_err();
+
+    assert_fails(run(second.node(1), ""), "is running");
+    run(second.node(1), " --force").unwrap_err();
+    fs::write(&path, content).unwrap();
+
+    await_doctor(first.node(1), "was aborted (another cluster has taken");
+    eventually("the second ends", || offset(second.node(1), LATEST) == 30);
+}
+
+#[test]
+fn a_broker_without_access_to_the_bucket_stops_neither_points_nor_heartbeats() {
+    let bucket = Bucket::new();
+    let mut cluster = Cluster::unformatted(&[Roles::Both; 3]);
+    let link = bucket.0.path().join("link");
+    std::os::unix::fs::symlink(bucket.path(), &link).unwrap();
+    let settings = cluster.settings(&(bucket.settings() + OFTEN));
+    for node in &mut cluster.nodes {
+        let own = settings.replace("/bucket\n", if node.id == 1 { "/link\n" } else { "/bucket\n" });
+        node.configure(&own);
+        node.format(crate::harness::CLUSTER_ID, &[]);
+        node.start();
+    }
+    cluster.nodes.iter().for_each(Node::await_listening);
+    cluster.await_brokers();
+    let node = cluster.node(2);
+    plain(node, &[2, 3], &[]);
+    await_first_point(node);
+
+    fs::remove_file(link).unwrap();
+    write(node, 0..10);
+    let holds = |said: String| said.lines().any(|l| l.starts_with("t-0 ") && l.contains(" 10 "));
+    eventually("a point has them", || holds(plan(node).unwrap_or_else(|said| said)));
+    let new = Cluster::of(1, &(bucket.settings() + POINTS));
+    assert_fails(run(new.node(1), " --ignore-problems --max-replication-factor 1"), "is running");
+}
