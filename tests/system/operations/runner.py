@@ -72,7 +72,7 @@ class Runner:
                         world.log("skipped")
                     world.check_processes()
                 log("end")
-                steps.end(world)
+                steps.end(world, features)
             except Violation as violation:
                 result.violation = violation
                 world.log_state()

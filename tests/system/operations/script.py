@@ -57,6 +57,9 @@ class Layout:
     offsets_replicas: int = 3
     #: What a follower fetches at a time. With 1, a few records keep it behind for a while.
     fetch_kib: int = 1024
+    #: If a step needs a bucket. `old`: as after an upgrade from 0.4.0. `often`: a restore point every second.
+    #: `rare`: only those that a step or a stop asks for.
+    backup: str = "old"
 
 
 @dataclass(frozen=True)

@@ -38,6 +38,7 @@ def layouts(draw: st.DrawFn, enabled: Collection[str | None]) -> Layout:
         secured=int("access" in enabled),
         offsets_replicas=draw(st.sampled_from([3, 3, 1])),
         fetch_kib=draw(st.sampled_from([1024, 1, 1])),
+        backup=draw(st.sampled_from(["rare", "often", "old"])) if "bucket" in enabled else "old",
     )
 
 

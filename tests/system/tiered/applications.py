@@ -148,11 +148,3 @@ class Worker:
 
     def configs(self) -> dict[str, dict[str, str]]:
         return {name: self.call("GET", f"/connectors/{name}/config") for name in self.call("GET", "/connectors")}
-
-    def rewind(self, connector: str, offsets: list[dict[str, object]]) -> None:
-        at = f"/connectors/{connector}"
-        self.call("PUT", f"{at}/stop")
-        until(lambda: self.call("GET", f"{at}/status")["connector"]["state"] == "STOPPED" and not self.call("GET", f"{at}/tasks"),
-              60, f"the stop of {connector}", pause=0.5)
-        self.call("PATCH", f"{at}/offsets", {"offsets": offsets})
-        self.call("PUT", f"{at}/resume")

@@ -168,6 +168,17 @@ class S3(Double):
         self.has_object_lock = self.is_full = self.denies_kms = self.archives_segments = False
         #: A bucket policy denies uploads without this KMS key.
         self.kms_key: str | None = None
+        #: Every request must have it.
+        self.session_token: str | None = None
+        #: So many of the next listings get a 400 RequestTimeout, and so many after them are cut short.
+        self.timeouts = self.cuts = 0
+
+    def page(self, query: dict[str, str]) -> Response:
+        status, headers, body = super().page(query)
+        if self.cuts:
+            self.cuts -= 1
+            return status, headers | {"Content-Length": str(len(body)), "Connection": "close"}, body[:len(body) // 2]
+        return status, headers, body
 
     def version_headers(self, key: str) -> dict[str, str]:
         self.written.add(key)
@@ -176,6 +187,11 @@ class S3(Double):
     def admit(self, request: Request) -> None:
         if f"Credential={KEY}/" not in request.headers.get("Authorization", ""):
             raise Rejection(403, "InvalidAccessKeyId")
+        if request.headers["x-amz-security-token"] != self.session_token:
+            raise Rejection(400, "InvalidToken")
+        if self.timeouts and request.method == "GET" and not request.key:
+            self.timeouts -= 1
+            raise Rejection(400, "RequestTimeout", "Your socket connection to the server was not read from or written to.")
         if request.method == "GET" and self.archives_segments and request.key.endswith(".log"):
             raise Rejection(403, "InvalidObjectState", "The operation is not valid for the object's storage class")
         if "uploads" in request.query or (request.method == "PUT" and "uploadId" not in request.query):
@@ -259,7 +275,7 @@ def listening(double: Double) -> Iterator[int]:
                 raise ConnectionError
             status, headers, body = double.respond(bucket, request)
             self.send_response_only(status)
-            for name, value in (headers | {"Content-Length": str(len(body))}).items():
+            for name, value in ({"Content-Length": str(len(body))} | headers).items():
                 self.send_header(name, value)
             self.end_headers()
             self.wfile.write(b"" if self.command == "HEAD" else body)

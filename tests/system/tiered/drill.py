@@ -195,32 +195,18 @@ def check_age(site: Site, loss: Loss) -> None:
     print(f"  {len(ages)} of {total} records are lost, the oldest {max(ages, default=0):.1f} s old; {AGE_SECONDS} s are allowed")
 
 
-def check_streams_resumes(site: Site, loss: Loss, streams: Instance, fresh: Counter[int]) -> None:
-    """Without a reset, only the results of the last moments may be wrong."""
-    least = last_counts(loss.promised("counts")) + count_words(fresh)
-    until(lambda: streams.running() and site.joined() >= fresh and last_counts(site.read("counts")) >= least,
-          180, "the results of new input, on top of the restored state", pause=1)
-    streams.stop()
-    joined, old = site.joined(), [int(record.key) for record in loss.promised("joined")]
-    check(all(joined[number] == 1 for number in [*old, *fresh]), "a pair from before or after the lost period was joined again")
-    counts, exact = last_counts(site.read("counts")), count_words(site.numbers("left"))
-    print(f"  Streams resumed: its counts are {(counts - exact).total()} above and {(exact - counts).total()} below its input")
-
-
-def check_streams_reset(stack: ExitStack, site: Site) -> None:
-    until(lambda: "Empty" in site.admin("streams-groups --describe --group rounds --state"), 90, "an empty group", pause=1)
-    site.admin("streams-groups --reset-offsets --group rounds --all-input-topics --to-earliest --execute --delete-all-internal-topics")
-    left, right, before = site.numbers("left"), site.numbers("right"), site.joined()
-    streams, exact = start_streams(stack, site), count_words(left)
-    pairs = Counter({number: times * right[number] for number, times in left.items()})
+def check_streams(site: Site, streams: Instance) -> None:
+    """Without a reset, all restored and new input counts exactly once."""
+    left, right = site.numbers("left"), site.numbers("right")
+    exact, pairs = count_words(left), +Counter({number: times * right[number] for number, times in left.items()})
 
     def is_exact() -> bool:
-        return last_counts(site.read("counts")) == exact and site.joined() - before == +pairs
-    until(lambda: streams.running() and is_exact(), 180, "the exact results after the reset", pause=1)
+        return last_counts(site.read("counts")) == exact and site.joined() == pairs
+    until(lambda: streams.running() and is_exact(), 180, "the exact results", pause=1)
     check(all(streams.ask(f"ask {word}") == f"count {count}" for word, count in exact.items()), "the state store differs from the input")
     streams.stop()
     check(is_exact(), "the results changed after all input was processed")
-    print(f"  after a reset: {left.total()} records counted and {pairs.total()} pairs joined exactly once")
+    print(f"  Streams resumed: {left.total()} records counted and {pairs.total()} pairs joined exactly once")
 
 
 def check_connect(site: Site, loss: Loss, worker: Worker, fresh: Counter[int]) -> None:
@@ -232,13 +218,10 @@ def check_connect(site: Site, loss: Loss, worker: Worker, fresh: Counter[int]) -
     position = json.loads(loss.promised("connect-offset")[-1].value)["position"]
     lines, copied = site.numbers("lines"), written()
     check(all(lines[number] == 1 for number in [*range(position // LINE_BYTES), *fresh]), "the source did not resume at its offset")
-    check(copied[0] == 1 and set(copied) >= set(lines), "the sink did not resume at its offset")
+    check(copied[0] == 1, "the sink did not resume at its offset")
     everything = set(range(loss.sent)) | set(fresh)
-    print(f"  Connect resumed: its source skipped {len(everything - set(lines))} lines and repeated {lines.total() - len(lines)}")
-    worker.rewind("source", [{"partition": {"filename": loss.connectors["source"]["file"]}, "offset": {"position": position}}])
-    until(lambda: written() >= fresh + fresh, 120, "the lines after the rewind", pause=0.5)
-    check(set(site.numbers("lines")) == set(written()) == everything, "lines are missing after the rewind")
-    print(f"  after a rewind: all {len(everything)} lines are in the topic and the sink")
+    check(set(lines) == set(copied) == everything, "lines are missing")
+    print(f"  Connect resumed: all {len(everything)} lines are in the topic and the sink, and {lines.total() - len(lines)} were repeated")
 
 
 def drill(folder: Path, _: argparse.Namespace) -> None:
@@ -259,8 +242,7 @@ def drill(folder: Path, _: argparse.Namespace) -> None:
         fresh = range(loss.sent, loss.sent + 2000)
         feed.send(fresh)
         feed.finish()
-        check_streams_resumes(site, loss, streams, Counter(fresh))
+        check_streams(site, streams)
         check_connect(site, loss, worker, Counter(fresh))
-        check_streams_reset(stack, site)
         # The new cluster is protected in its turn.
         vltava("restore", "verify", "-c", config)

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from harness.cluster import Cluster
+from harness.cluster import Cluster, find_program
 from harness.node import until
 
 from .common import attempt, await_remote, check, digest, produce, running, tool
@@ -145,11 +145,24 @@ def read_only(folder: Path) -> None:
         check(set(double.methods) <= {"GET", "HEAD"}, f"it sent {set(double.methods)}")
 
 
+def retries(folder: Path) -> None:
+    """Also with temporary credentials."""
+    double = S3()
+    double.session_token = "temporary"
+    with node_on(folder, double, {"session.token": "temporary"}) as cluster:
+        upload(cluster, "events", 20)
+        cluster.node(1).kill()
+        double.timeouts = double.cuts = 2
+        done = subprocess.run([find_program(), "restore", "plan", "-c", cluster.node(1).config], capture_output=True, text=True, check=False)
+        check(done.returncode == 0 and double.timeouts == double.cuts == 0, f"{done.stdout}{done.stderr}")
+
+
 CASES: dict[str, Callable[[Path], None]] = {
     "409 on a root": partial(conflict, ".root", "OperationAborted"),
     "409 on an index": partial(conflict, ".indexes", "OperationAborted"),
     "409 on the first claim": partial(conflict, "vltava/owner/", "ConditionalRequestConflict"),
     "409 of an unknown kind on the first claim": partial(conflict, "vltava/owner/", "Conflict"),
+    "a timeout and a cut listing": retries,
     "error codes in keys": error_codes_in_keys,
     "Object Lock": object_lock,
     "SSE-KMS": kms,

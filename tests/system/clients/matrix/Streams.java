@@ -1,11 +1,13 @@
 import java.time.Duration;
 import java.time.Instant;
+import java.util.List;
 import java.util.Properties;
 import java.util.Scanner;
 import org.apache.kafka.clients.consumer.ConsumerConfig;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.KeyQueryMetadata;
+import org.apache.kafka.streams.KeyValue;
 import org.apache.kafka.streams.StoreQueryParameters;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.StreamsConfig;
@@ -20,6 +22,7 @@ import org.apache.kafka.streams.state.QueryableStoreTypes;
 /**
  * One instance of a Kafka Streams application, for `scripts/streams-rounds`: counts the numbers of `left` by
  * their rest to 20 into `counts`, and joins `left` with `right` by the number into `joined`.
+ * With the setting `topology=bank` it posts transfers instead.
  *
  * <p>Arguments: bootstrap servers, state directory, port of `application.server`, then key=value settings.
  * It prints `state NEW MS` at each change of state, with the milliseconds since the start, and answers lines
@@ -40,17 +43,9 @@ public class Streams {
         p.put(StreamsConfig.consumerPrefix(ConsumerConfig.AUTO_OFFSET_RESET_CONFIG), "earliest");
         for (int i = 3; i < args.length; i++) p.put(args[i].split("=", 2)[0], args[i].split("=", 2)[1]);
 
-        var text = Serdes.String();
         var builder = new StreamsBuilder();
-        var left = builder.stream("left", Consumed.with(Serdes.ByteArray(), text));
-        left.groupBy((k, v) -> "" + Integer.parseInt(v) % 20, Grouped.with(text, text))
-            .count(Materialized.as("counts"))
-            .toStream().mapValues(n -> "" + n).to("counts", Produced.with(text, text));
-        var right = builder.stream("right", Consumed.with(Serdes.ByteArray(), text)).selectKey((k, v) -> v);
-        left.selectKey((k, v) -> v)
-            .join(right, (a, b) -> a + b, JoinWindows.ofTimeDifferenceWithNoGrace(Duration.ofHours(12)),
-                StreamJoined.with(text, text, text))
-            .to("joined", Produced.with(text, text));
+        if ("bank".equals(p.remove("topology"))) bank(builder);
+        else countAndJoin(builder);
 
         var app = new KafkaStreams(builder.build(), p);
         app.setStateListener((now, before) ->
@@ -69,6 +64,31 @@ public class Streams {
         }
         app.close(Duration.ofSeconds(30));
         say("closed");
+    }
+
+    static void countAndJoin(StreamsBuilder builder) {
+        var text = Serdes.String();
+        var left = builder.stream("left", Consumed.with(Serdes.ByteArray(), text));
+        left.groupBy((k, v) -> "" + Integer.parseInt(v) % 20, Grouped.with(text, text))
+            .count(Materialized.as("counts"))
+            .toStream().mapValues(n -> "" + n).to("counts", Produced.with(text, text));
+        var right = builder.stream("right", Consumed.with(Serdes.ByteArray(), text)).selectKey((k, v) -> v);
+        left.selectKey((k, v) -> v)
+            .join(right, (a, b) -> a + b, JoinWindows.ofTimeDifferenceWithNoGrace(Duration.ofHours(12)),
+                StreamJoined.with(text, text, text))
+            .to("joined", Produced.with(text, text));
+    }
+
+    /** Posts each `NUMBER FROM TO CENTS` of `transfers` to two `balances`, and copies it to `applied`. */
+    static void bank(StreamsBuilder builder) {
+        var text = Serdes.String();
+        var transfers = builder.stream("transfers", Consumed.with(text, text));
+        transfers.to("applied", Produced.with(text, text));
+        transfers.mapValues(line -> line.split(" "))
+            .flatMap((k, v) -> List.of(KeyValue.pair(v[1], "-" + v[3]), KeyValue.pair(v[2], v[3])))
+            .groupByKey(Grouped.with(text, text))
+            .reduce((a, b) -> "" + (Long.parseLong(a) + Long.parseLong(b)), Materialized.as("balances"))
+            .toStream().to("balances", Produced.with(text, text));
     }
 
     static String answer(KafkaStreams app, String what, String key) {

@@ -20,6 +20,7 @@ from . import (
     nodes,
     outages,
     placement,
+    points,
     producers,
     recovery,
     restores,
@@ -29,7 +30,7 @@ from . import (
 
 #: Importing a module registers its steps.
 MODULES = [access, all_clear, bucket, console, consumers, declared, disks, forks, load, members, mirror, nodes, outages, placement,
-           producers, recovery, restores, schemas, topics]
+           points, producers, recovery, restores, schemas, topics]
 
 
 def begin(world: World, features: Collection[str | None]) -> None:
@@ -42,7 +43,7 @@ def begin(world: World, features: Collection[str | None]) -> None:
     world.await_replicas()
 
 
-def end(world: World) -> None:
+def end(world: World, features: Collection[str | None]) -> None:
     """Everything that was begun comes to an end, and then all promises hold."""
     checks.fault_is_reported(world)
     world.heal()
@@ -64,3 +65,5 @@ def end(world: World) -> None:
     scans = {partition: checks.records(world, partition) for partition in world.model.partitions()}
     history.check({partition: scan for partition, scan in scans.items() if scan}, world.deployment.folder / "history.jsonl")
     checks.healthy(world)
+    if "bucket" in features:
+        points.finish(world)

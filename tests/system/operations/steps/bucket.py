@@ -16,6 +16,7 @@ from .producers import abort_all, write
 from .topics import ROLLING, configure_broker, printed_id, unprotect
 
 BACKUP_AGE = "vltava.remote.storage.backup.age.ms"
+BACKUPS = {"old": {"vltava.remote.storage.backup.start.with.points": "false"}, "often": {BACKUP_AGE: "2000"}, "rare": {BACKUP_AGE: "3600000"}}
 TIERED = ROLLING | {"remote.storage.enable": "true", "local.retention.ms": "500"}
 #: Longer than `segment.ms`.
 ROLL_SECONDS = 0.7
@@ -25,11 +26,12 @@ SWEEP_SECONDS = 3
 
 class Bucket:
     def __init__(self, world: World) -> None:
-        deployment, self.backs_up, self.lost_owner = world.deployment, False, False
+        deployment, self.lost_owner = world.deployment, False
+        self.backs_up = self.has_points = deployment.layout.backup != "old"
         #: The metadata is from before the bucket was taken back from a restored cluster.
         self.lost_claim = False
         self.store = S3(deployment) if deployment.layout.store == "s3" else Directory(deployment.mount("bucket", 512))
-        self.keys = self.store.keys | {"vltava.remote.storage.max.age.ms": "500"}
+        self.keys = self.store.keys | {"vltava.remote.storage.max.age.ms": "500"} | BACKUPS[deployment.layout.backup]
         for node in deployment.brokers():
             deployment.configure(node, dict(self.keys))
 
@@ -114,6 +116,8 @@ def planned_ends(world: World) -> tuple[dict[str, int], str]:
 
 def await_uploads(world: World, partitions: list[Partition]) -> None:
     def check() -> None:
+        if world.deployment.layout.backup == "rare":
+            world.tool("backup", "now")
         ends, text = planned_ends(world)
         for partition in partitions:
             end = world.client.scan(partition.topic.name, partition.index).end
@@ -148,6 +152,8 @@ def reject_uploads(world: World) -> None:
 
 @step("bucket", 2)
 def back_up(world: World) -> None:
+    if world.part(Bucket).has_points:
+        raise Skip
     configure_broker(world, "", {BACKUP_AGE: "2000"})
     world.part(Bucket).backs_up = True
 

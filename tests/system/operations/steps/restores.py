@@ -103,6 +103,8 @@ def restore(world: World, source: str, lost: str) -> None:
 def restore_without_segment(world: World, topic: str, objects: str) -> None:
     """A copy of the bucket lacks objects of the newest segment. That costs no other records, then or later."""
     restored = spare(world)
+    if world.part(Bucket).has_points:
+        raise Skip
     offloaded(world, topic)
     partition = offloaded(world, topic)
     await_uploads(world, saved(world))
@@ -131,7 +133,7 @@ def restore_without_segment(world: World, topic: str, objects: str) -> None:
 def restore_in_transaction(world: World, topic: str, producer: str, how: str) -> None:
     """The bucket gets the first segment of a transaction, and not the second. A restore shows none of it, and says so."""
     restored, live = spare(world), world.part(Bucket).store
-    if not isinstance(live, S3):
+    if not isinstance(live, S3) or world.part(Bucket).has_points:
         raise Skip
     partition = offloaded(world, topic)
     await_uploads(world, saved(world))
