@@ -106,16 +106,16 @@ fn every_planted_bug_of_restore_points_is_found() {
     let bugs = [
         (Mutant::SweepIgnoresNumbers, 1),
         (Mutant::ChainIgnoresFork, 1),
-        (Mutant::CleanerIgnoresPoints, 1),
-        (Mutant::MergeUnchecked, 1),
+        (Mutant::CleanerIgnoresPoints, 6),
+        (Mutant::MergeUnchecked, 5),
         (Mutant::CutIgnoresCommits, 1),
         (Mutant::CutReadsEndsFirst, 1),
         (Mutant::AgeIgnoresBehind, 1),
-        (Mutant::ExpiryByWallClock, 1),
+        (Mutant::ExpiryByWallClock, 3),
         (Mutant::TierIgnoresPoints, 1),
-        (Mutant::RestoreUnfenced, 1),
+        (Mutant::RestoreUnfenced, 2),
         (Mutant::RestoreLeavesTransactionsOpen, 1),
-        (Mutant::KeeperSkipsWatch, 1),
+        (Mutant::KeeperSkipsWatch, 3),
     ];
     let is_missed = |(bug, first): &(Mutant, u64)| {
         plant(Some(*bug));

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{ArgGroup, Parser, Subcommand};
+use futures::StreamExt as _;
 use vltava_client::admin::{Admin, AdminError};
 
 use super::{args, bucket::Cluster, fail, print};
@@ -13,6 +14,10 @@ use crate::{
         order::{Expire, Kind, Now},
     },
     restore::watch,
+    wire::{
+        api::metadata::DescribeClusterBroker,
+        tier::{TierResponse, action},
+    },
 };
 
 /// Write, check and expire the cluster's restore points. `vltava restore list` shows them.
@@ -65,9 +70,11 @@ fn text(error: AdminError) -> String {
 /// What the brokers say. One that does not respond is a problem: it may be the one that knows.
 async fn status(admin: &mut Admin) -> Result<Report, String> {
     let (mut report, mut all) = (Report::default(), Vec::new());
-    for (id, state) in admin.tier_states(false).await.map_err(text)? {
+    let mut states: Vec<_> = watch::ask_each(admin, action::PROBE).await?.collect().await;
+    states.sort_by_key(|(broker, _)| broker.broker_id);
+    for (DescribeClusterBroker { broker_id: id, .. }, state) in states {
         match state {
-            Err(why) => report.problems.push(format!("broker {id} does not respond: {why}")),
+            Err(why) => report.problems.push(format!("broker {id}: {why}")),
             Ok(state) if state.url.is_empty() => {
                 report.problems.push(format!("broker {id} has no {URL}"));
             }
@@ -93,8 +100,10 @@ async fn status(admin: &mut Admin) -> Result<Report, String> {
 }
 
 async fn enable(admin: &mut Admin) -> Result<Report, String> {
-    let states = admin.tier_states(false).await.map_err(text)?;
-    if !states.iter().any(|(_, state)| state.as_ref().is_ok_and(|s| s.backup_age_ms >= 0)) {
+    let states = watch::ask_each(admin, action::STATUS).await?.map(|(_, state)| state);
+    let is_off =
+        |state: &Result<TierResponse, _>| state.as_ref().is_ok_and(|s| s.backup_age_ms < 0);
+    if states.collect::<Vec<_>>().await.iter().all(is_off) {
         return Err(format!("the backup is off: set {BACKUP_AGE} first"));
     }
     watch::change(admin, change::Kind::Start(change::Start { is_automatic: false })).await?;

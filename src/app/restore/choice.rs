@@ -61,6 +61,11 @@ fn no_points(tier: &Tier) -> String {
     )
 }
 
+/// Forgets the deleted topics whose last point is not among `numbers`.
+fn drop_expired(point: &mut Point, numbers: &[u64]) {
+    point.body.departed.retain(|gone| numbers.binary_search(&gone.last_point).is_ok());
+}
+
 /// The wall clock can step back, so the search goes by number, from the newest.
 async fn number_at(tier: &Tier, numbers: &[u64], ms: i64) -> Result<u64, String> {
     let mut oldest_ms = ms;
@@ -82,7 +87,7 @@ pub(super) async fn choose(
     choice: Option<PointChoice>,
 ) -> Result<Option<Chosen>, String> {
     let Newest { mut numbers, point, problems } = Bucket(tier).newest().await.map_err(text)?;
-    let Some(newest) = point else {
+    let Some(mut newest) = point else {
         return match (problems.first(), choice) {
             (Some(why), _) => Err(format!("no restore point can be read: {why}")),
             (None, Some(_)) => Err(no_points(tier)),
@@ -91,6 +96,7 @@ pub(super) async fn choose(
     };
     // A sweep may be deleting the others.
     numbers.retain(|number| *number >= newest.header.oldest);
+    drop_expired(&mut newest, &numbers);
 
     let number = match choice {
         Some(PointChoice::Number(number)) if numbers.contains(&number) => number,
@@ -101,7 +107,8 @@ pub(super) async fn choose(
         Some(PointChoice::Time(ms)) => number_at(tier, &numbers, ms).await?,
         None => return choose_newest(tier, newest, &problems).await,
     };
-    let point = Bucket(tier).point(number).await.map_err(text)?;
+    let mut point = Bucket(tier).point(number).await.map_err(text)?;
+    drop_expired(&mut point, &numbers);
     let is_named = matches!(choice, Some(PointChoice::Number(_)));
     Ok(Some(Chosen { point, is_named, newest, problems: Vec::new() }))
 }
@@ -133,8 +140,9 @@ async fn choose_newest(
 /// The output of `vltava restore list`.
 pub(crate) async fn list(tier: &Tier) -> Result<String, String> {
     let Newest { mut numbers, point, problems } = Bucket(tier).newest().await.map_err(text)?;
-    let newest = point.ok_or_else(|| problems.first().map_or_else(|| no_points(tier), text))?;
+    let mut newest = point.ok_or_else(|| problems.first().map_or_else(|| no_points(tier), text))?;
     numbers.retain(|number| *number >= newest.header.oldest);
+    drop_expired(&mut newest, &numbers);
 
     let mut out = format!("{:>8}  {:24}  {:>10}  STATE\n", "POINT", "TIME", "MIB");
     for (number, header) in numbers.iter().zip(Bucket(tier).headers(&numbers).await) {

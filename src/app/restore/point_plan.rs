@@ -31,6 +31,8 @@ use crate::{
     tier::Tier,
 };
 
+const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
+
 /// Where the topics of a plan come from.
 #[derive(Debug)]
 pub(super) struct Sources {
@@ -92,6 +94,10 @@ impl Plan {
         let later = newest.topics().iter().find(|other| id_of(other) == source);
         topic.leader_epoch = topic.leader_epoch.max(later.map_or(0, |other| other.leader_epoch));
 
+        if topic.heads.is_empty() {
+            self.notes
+                .push(format!("topic {} was a mirror topic, and is restored empty", topic.name));
+        }
         if let Some(sources) = &mut self.sources {
             sources.topics.insert(id_of(&topic), (Arc::clone(point), source));
         }
@@ -189,6 +195,7 @@ impl Plan {
 
         let mut plan = Self { notes, ..Self::of_point(&point, problems) };
         plan.backup.omitted_credentials = 0;
+        plan.backup.denies_by_default = false;
         let source = id_of(&topic);
         if point.partitions_of(source).iter().any(|entry| entry.is_behind) {
             plan.note_flaws(&point, is_named);
@@ -197,7 +204,11 @@ impl Plan {
         // The schema registry's own topic is a plain one under another name.
         let mut copy =
             Topic { name: name.to_owned(), id: tier.entropy.uuid().0.to_vec().into(), ..topic };
-        copy.configs.retain(|config| config.key != PROTECTION);
+        copy.configs
+            .retain(|config| config.key != PROTECTION && !RETENTION.contains(&&*config.key));
+        // Its oldest records are often the ones that are wanted.
+        copy.configs.extend(RETENTION.map(|key| Config { key: key.into(), value: "-1".into() }));
+        plan.notes.push(format!("{name} gets {}=-1 and {}=-1", RETENTION[0], RETENTION[1]));
         plan.add_topic(&point, source, copy, &newest);
         Ok(plan)
     }

@@ -213,9 +213,25 @@ async fn defaults(admin: &mut Admin) -> Result<Vec<BTreeMap<String, String>>, Ad
     Ok(all)
 }
 
+/// Fails if the new cluster would allow what the old one denied.
 async fn check_authorizer(admin: &mut Admin, plan: &Plan) -> Result<(), String> {
-    if !plan.records.iter().any(|record| matches!(record, Record::Acl { .. })) {
+    const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+    let was_closed = plan.backup.denies_by_default;
+    if !was_closed && !plan.records.iter().any(|record| matches!(record, Record::Acl { .. })) {
         return Ok(());
+    }
+
+    let brokers = admin.describe_cluster(false).await.map_err(text)?.brokers;
+    for id in brokers.iter().map(|broker| broker.broker_id).filter(|_| was_closed) {
+        let entries = admin.configs(Kind::Broker, &id.to_string(), false).await.map_err(text)?;
+        let value =
+            entries.iter().find(|e| e.name == ALLOW_EVERYONE).and_then(|e| e.value.as_ref());
+        if value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
+            return Err(format!(
+                "the old cluster denied access to topics without ACLs, but broker {id} has \
+                 {ALLOW_EVERYONE}=true: remove that, or pass --ignore-problems"
+            ));
+        }
     }
     acls::describe(admin, None, &mut Default::default()).await.map_err(|e| match e {
         AdminError::Refused { code: ErrorCode::SecurityDisabled, .. } => {
@@ -305,8 +321,7 @@ async fn from_points(
 
     let id = restore.id;
     watch::change(admin, change::Kind::Begin(restore)).await?;
-    watch::wait(admin, id).await?;
-    verify(admin, plan).await
+    watch::wait(admin, id).await
 }
 
 pub(crate) async fn run(

@@ -2,18 +2,24 @@
 
 use std::time::Duration;
 
+use futures::{Stream, StreamExt as _, stream::FuturesUnordered};
 use prost::Message as _;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use vltava_client::admin::{Admin, AdminError, partitions::address};
 
 use crate::{
     metadata::backup::{Restore, Stage},
     pb::backup::{Change, Order, Report, Status, change, order},
     tier::SKIP_DEFECTS,
-    wire::tier::{TierRequest, action},
+    wire::{
+        api::metadata::DescribeClusterBroker,
+        tier::{TierRequest, TierResponse, action},
+    },
 };
 
 const POLL_PAUSE: Duration = Duration::from_millis(100);
+/// A broker waits 5 s for its bucket.
+const ASK_TIMEOUT: Duration = Duration::from_secs(6);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// Longer than a failover, and than the store's retries.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -22,18 +28,50 @@ fn text(error: impl ToString) -> String {
     error.to_string()
 }
 
+/// The responses of all live brokers to `action`, as they arrive. One that has just died or frozen is
+/// still listed, and must not hold up the others.
+pub(crate) async fn ask_each(
+    admin: &mut Admin,
+    action: i8,
+) -> Result<impl Stream<Item = (DescribeClusterBroker, Result<TierResponse, String>)> + use<>, String>
+{
+    let brokers = admin.describe_cluster(false).await.map_err(text)?.brokers;
+    let ask = |broker: DescribeClusterBroker| {
+        let mut manager = admin.manager();
+        async move {
+            let request = TierRequest { action, ..Default::default() };
+            let response = async {
+                let response = manager.ask_node(&address(&broker)?, &request).await?;
+                AdminError::check(response.error_code, response.error_message.clone())
+                    .map(|()| response)
+            };
+            let patience = if action == action::PROBE { 2 * ASK_TIMEOUT } else { ASK_TIMEOUT };
+            let response = match timeout(patience, response).await {
+                Ok(response) => response.map_err(text),
+                Err(_) => Err(format!("no response within {} s", patience.as_secs())),
+            };
+            (broker, response)
+        }
+    };
+    Ok(brokers.into_iter().map(ask).collect::<FuturesUnordered<_>>())
+}
+
 /// Has one broker carry out `kind`, and waits for the end.
 pub(crate) async fn order(admin: &mut Admin, kind: order::Kind) -> Result<Report, String> {
-    // One that responds: an order is not repeated elsewhere, as it may have begun.
-    let states = admin.tier_states(false).await.map_err(text)?;
-    let brokers = admin.describe_cluster(false).await.map_err(text)?.brokers;
-    let is_fit = |id: i32| {
-        states.iter().any(|(other, state)| {
-            *other == id && state.as_ref().is_ok_and(|state| state.problem.is_empty())
-        })
-    };
-    let broker = brokers.iter().max_by_key(|broker| (is_fit(broker.broker_id), -broker.broker_id));
-    let address = address(broker.ok_or("the cluster has no live broker")?).map_err(text)?;
+    // The first that responds: an order is not repeated elsewhere, as it may have begun.
+    let mut states = ask_each(admin, action::STATUS).await?;
+    let (mut chosen, mut failure) = (None, "the cluster has no live broker".to_owned());
+    while let Some((broker, state)) = states.next().await {
+        match state {
+            Ok(state) if state.problem.is_empty() && !state.backup.is_empty() => {
+                chosen = Some(broker);
+                break;
+            }
+            Ok(_) => chosen = Some(broker),
+            Err(why) => failure = format!("broker {}: {why}", broker.broker_id),
+        }
+    }
+    let address = address(&chosen.ok_or(failure)?).map_err(text)?;
 
     let (mut manager, mut kind) = (admin.manager(), kind);
     loop {
@@ -57,12 +95,12 @@ pub(crate) async fn change(admin: &mut Admin, kind: change::Kind) -> Result<(), 
 
 /// Of the brokers that respond; at least one.
 pub(super) async fn statuses(admin: &mut Admin) -> Result<Vec<Status>, String> {
-    let request = TierRequest { action: action::BACKUP_STATUS, ..Default::default() };
+    let responses: Vec<_> = ask_each(admin, action::BACKUP_STATUS).await?.collect().await;
     let (mut all, mut failure) = (Vec::new(), "the cluster has no live broker".to_owned());
-    for (id, response) in admin.tier_of_all(&request).await.map_err(text)? {
+    for (broker, response) in responses {
         match response {
             Ok(response) => all.push(Status::decode(response.backup).map_err(text)?),
-            Err(why) => failure = format!("broker {id}: {why}"),
+            Err(why) => failure = format!("broker {}: {why}", broker.broker_id),
         }
     }
     if all.is_empty() { Err(failure) } else { Ok(all) }

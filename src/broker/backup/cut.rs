@@ -104,12 +104,13 @@ impl Cut {
         confirmed: Result<(), String>,
         reports: &mut Reports,
     ) -> Self {
+        let is_confirmed = confirmed.is_ok();
         let mut cut = Self {
             image: Arc::clone(&image),
             partitions: BTreeMap::new(),
             groups: Vec::new(),
             unread_shards: BTreeSet::new(),
-            is_consistent: confirmed.is_ok(),
+            is_consistent: is_confirmed,
             doubts: confirmed.err().map(Doubt::Unconfirmed).into_iter().collect(),
             retention: reports.prepared.values().map(|p| p.retention.clone()).collect(),
         };
@@ -149,6 +150,10 @@ impl Cut {
                     cut.is_consistent &= !is_internal;
                 }
                 match share {
+                    // A deposed leader lacks what its successor has acknowledged.
+                    Share::Led(broker) if !is_internal && !is_confirmed => {
+                        cut.partitions.insert(key, Share::Unsettled(broker));
+                    }
                     _ if !is_internal => _ = cut.partitions.insert(key, share),
                     Share::Led(broker) | Share::Unsettled(broker) if has_groups => {
                         readers.insert((broker, is_share, index));

@@ -41,6 +41,7 @@
 
 mod chain;
 mod cut;
+mod evidence_driver;
 mod expiry;
 mod load_driver;
 mod member_driver;

@@ -21,6 +21,7 @@ use crate::{
         Order, Report, change,
         order::{Expire, Kind, Now},
     },
+    tier::points_driver::too_old,
 };
 
 /// A request waits so long for its order.
@@ -50,7 +51,13 @@ impl Service {
                         | change::Kind::Begin(_)
                         | change::Kind::SkipDefects(_)
                         | change::Kind::Abort(_),
-                    ) => self.host.submit(change).await.map(|()| Report::default()),
+                    ) => match too_old(&self.host.image()) {
+                        Some(node) => Err(format!(
+                            "restore points need Vltava 0.5.0 on all nodes: upgrade node {node}, \
+                             or unregister it if it is gone"
+                        )),
+                        None => self.host.submit(change).await.map(|()| Report::default()),
+                    },
                     _ => Err("this change cannot be ordered".to_owned()),
                 };
             }
@@ -106,9 +113,9 @@ impl Service {
     async fn back_up_now(self: &Arc<Self>, order: Now) -> Result<Report, String> {
         self.check_enabled(&self.host.image()).map_err(text)?;
         let mut report = Report::default();
-        if let Some(point) = self.refresh().await.map_err(text)?.point.filter(|_| order.verifies) {
+        if let Some(point) = self.refresh().await.map_err(text)?.point {
             let number = point.header.number;
-            for (key, defects) in self.audit(&point, true).await.map_err(text)? {
+            for (key, defects) in self.audit(&point, order.verifies).await.map_err(text)? {
                 let name = self.name_of(key);
                 report.lines.extend(defects.first().map(|defect| {
                     format!(
@@ -148,9 +155,11 @@ impl Service {
             report.problems.extend(point.body.doubts.iter().filter(|_| is_exact(header)).cloned());
         } else if order.rewrites {
             report.lines.push(format!(
-                "it has no record that the logs have deleted. To erase those from the bucket, run \
-                 `vltava backup expire --before {number}`"
+                "to erase deleted records from the bucket, run `vltava backup expire --before \
+                 {number}`"
             ));
+            let unerased = self.unerased(&point).await.map_err(text)?;
+            report.problems.extend(unerased.iter().map(|line| format!("not erased: {line}")));
         }
         Ok(report)
     }
@@ -214,6 +223,15 @@ impl Service {
             }
             _ => "no point".to_owned(),
         };
+        let last_exact = self.refresh().await.map_err(text)?.point.map(|p| p.header.last_exact);
+        if last_exact.is_some_and(|number| (1..order.before).contains(&number)) {
+            report.lines.push("note: none of the later points is exact".to_owned());
+        }
+        if image.tiers().heads().values().any(|head| !head.is_backup) {
+            let tier =
+                "note: the tiered segments that only they name follow after file.delete.delay.ms";
+            report.lines.push(tier.to_owned());
+        }
         if !order.executes {
             report.lines.push(format!("would delete {history}"));
             report.lines.push("To do that, add --execute.".to_owned());
@@ -222,8 +240,10 @@ impl Service {
 
         let keep = if order.before == 0 { Keep::None } else { Keep::From(order.before) };
         let Swept { objects, .. } = self.sweep(keep).await?;
-        // So that their tiers stop waiting for those points.
-        self.announce(&schedule::members(&image), 0, 0).await;
+        // So that no broker waits for those points, or advises them. The next regular one does too.
+        if self.write_now(Occasion::Asked, POLL_WAIT).await.is_err() {
+            self.announce(&schedule::members(&image), 0, 0).await;
+        }
 
         let left = bucket.numbers().await.map_err(text)?;
         if let Some(number) = left.iter().find(|number| numbers.binary_search(number).is_ok()) {

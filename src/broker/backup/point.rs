@@ -12,11 +12,16 @@ use super::{
 use crate::{
     base::{Mutant, NodeId, Offset, Uuid, mutant},
     config::topic::keeping_most,
-    metadata::tiers::{Head, Key},
+    metadata::{
+        Image,
+        backup::Backups,
+        tiers::{Head, Key},
+    },
     pb::{
         backup::{self as pb, Departed, Group, Hash, Header, Partition, Source},
         tier::{Backup, Config, PartitionHead, Topic},
     },
+    tier::ownership::Token,
 };
 
 /// So many reasons are kept in a point, and named to the operator.
@@ -122,6 +127,19 @@ impl Point {
         others.chain(own).collect()
     }
 
+    /// Whether the metadata `image` is a later state of its own, as far as the tier is concerned.
+    pub(super) fn is_continued_by(&self, image: &Image) -> bool {
+        let tiers = image.tiers();
+        let lineage = tiers.owner().map_or("", |token| Token::parse(token).lineage);
+        let is_known = |(key, head): (&Key, &Head)| {
+            let is_void = !head.has_segments() || head.gone_ms > 0;
+            is_void || tiers.heads().get(key).is_some_and(|now| now.sequence >= head.sequence)
+        };
+        Backups::of(tiers).state().is_some_and(|state| state.timeline == self.body.timeline)
+            && self.body.metadata.as_ref().is_some_and(|metadata| metadata.lineage == lineage)
+            && self.heads().iter().all(is_known)
+    }
+
     /// Whether a restore from it would get what one from `other` does.
     pub(super) fn has_nothing_beyond(&self, other: &Self) -> bool {
         let bounds = |p: &Partition| (key_of(p), end(p));
@@ -143,7 +161,7 @@ pub(super) struct Draft<'a> {
     pub(super) parent: Option<&'a Point>,
     /// The newest point that can be read. It is the parent, if there is one.
     pub(super) ancestor: Option<&'a Point>,
-    /// The lowest number of any point in the bucket, or else its own.
+    /// The lowest number of any point at the last listing, or else its own.
     pub(super) lowest: u64,
     /// How long before this cut that of the ancestor was, at most.
     pub(super) since_ms: u64,
@@ -167,7 +185,9 @@ impl Draft<'_> {
         let Header { number, clock_ms, .. } = self.header;
         let mut line = match self.ancestor {
             Some(point) => {
-                Line { oldest: point.header.oldest, generations: point.body.generations.clone() }
+                // An operator may have expired more.
+                let oldest = point.header.oldest.max(self.lowest.min(number));
+                Line { oldest, generations: point.body.generations.clone() }
             }
             // Points that cannot be read, as with another key, get a whole retention more.
             None => Line { oldest: self.lowest, generations: Vec::new() },
@@ -266,7 +286,7 @@ impl Draft<'_> {
     /// that after it.
     pub(super) fn finish(
         mut self,
-        before: &crate::metadata::Image,
+        before: &Image,
         mut metadata: Backup,
         mut collected: Collected,
     ) -> (Header, pb::Point) {
@@ -294,15 +314,15 @@ impl Draft<'_> {
             others.map(|(key, head)| PartitionHead::of(*key, Some(Head::clone(head))));
 
         let number = self.header.number;
-        let continued = self.ancestor.filter(|old| self.is_continued(old));
-        let first_of_timeline = if self.lowest == number { 0 } else { number };
+        let continued = self.ancestor.filter(|old| old.is_continued_by(image));
+        let first_own = if self.lowest == number { 0 } else { number };
         let body = pb::Point {
             departed: self.departed(&metadata, oldest),
             metadata: Some(metadata),
             other_heads: other_heads.collect(),
             erase_before_ms: self.erase_before_ms,
             timeline: self.timeline,
-            timeline_first: continued.map_or(first_of_timeline, |old| old.body.timeline_first),
+            own_from: continued.map_or(first_own, |old| old.body.own_from),
             doubts: doubts(&collected),
             partitions,
             groups,

@@ -197,16 +197,6 @@ impl Service {
         }
     }
 
-    /// Whether points may be kept that another cluster wrote before this one was restored.
-    pub(crate) fn may_have_foreign_points(&self) -> bool {
-        let Some(state) = Backups::of(self.host.image().tiers()).state() else { return false };
-        let is_own = |point: Arc<Point>| {
-            point.body.timeline == state.timeline
-                && point.header.oldest >= point.body.timeline_first
-        };
-        state.timeline != 0 && !self.newest().is_some_and(is_own)
-    }
-
     pub(super) fn now(&self) -> Now {
         self.tier.clock.now()
     }
@@ -230,7 +220,9 @@ impl Service {
     }
 
     pub(super) fn note_invited(&self, until: Mono) {
-        self.memory.lock().invited_until = until;
+        if !self.host.settings().is_on() {
+            self.memory.lock().invited_until = until;
+        }
         self.follow_settings();
     }
 
@@ -307,10 +299,15 @@ impl Service {
         self.chores.notify_one();
     }
 
-    /// Whether the bucket still has `point`, and none after it.
+    /// Whether the bucket still has `point` and its oldest, and none after it.
     async fn is_newest(&self, point: &Point) -> Result<bool, StoreError> {
         let bucket = Bucket(&self.tier);
         let number = point.header.number;
+        match bucket.hashed_header(point.header.oldest).await {
+            Err(ReadError::Store(StoreError::Missing(_))) => return Ok(false),
+            Err(ReadError::Store(failed @ StoreError::Failed(..))) => return Err(failed),
+            _ => {}
+        }
         // In this order: the successor cannot have expired while this point exists.
         match bucket.hashed_header(number + 1).await {
             Err(ReadError::Store(StoreError::Missing(_))) => {}

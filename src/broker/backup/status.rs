@@ -12,9 +12,9 @@ use super::{
 };
 use crate::{
     base::civil::rfc3339,
-    config::tier::BACKUP_AGE,
+    config::{mirror::ORIGIN, tier::BACKUP_AGE},
     metadata::{
-        Image,
+        Image, ResourceType,
         backup::{Backups, Restore, Stage},
     },
     pb::backup::{Partition, Status},
@@ -22,6 +22,7 @@ use crate::{
 
 /// Partitions that one line names.
 const NAMES_MAX: usize = 5;
+const HIDDEN: &str = "the details need Describe on all topics";
 
 /// The numbers of a broker that expects points.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,9 +145,9 @@ impl Service {
         Some(gauges)
     }
 
-    /// By what this broker has last read of the bucket.
+    /// By what this broker has last read of the bucket. Without `names_topics` it has no details.
     #[must_use]
-    pub fn status(&self) -> Status {
+    pub fn status(&self, names_topics: bool) -> Status {
         let image = self.host.image();
         let backups = Backups::of(image.tiers());
         let mut status = Status {
@@ -157,9 +158,14 @@ impl Service {
         if let Some(restore) = backups.last_restore() {
             describe_restore(&image, restore, &mut status);
         }
-        self.describe_loads(&mut status);
+        if names_topics {
+            self.describe_loads(&mut status);
+        } else {
+            status.topics.clear();
+            status.problems.fill(format!("a restore is unfinished or was aborted: {HIDDEN}"));
+        }
         if !backups.is_incomplete() && !self.tier.is_read_only() {
-            self.describe_points(&image, &mut status);
+            self.describe_points(&image, names_topics, &mut status);
         }
         status
     }
@@ -179,7 +185,7 @@ impl Service {
         }
     }
 
-    fn describe_points(&self, image: &Image, status: &mut Status) {
+    fn describe_points(&self, image: &Image, names_topics: bool, status: &mut Status) {
         let settings = self.host.settings();
         let point = self.newest();
         let (failure, chores_failure) = {
@@ -213,7 +219,11 @@ impl Service {
         let cause = || {
             let all: Vec<_> = failure.iter().chain(&flaws).map(String::as_str).collect();
             let unknown = "no point has been written since: see the brokers' logs";
-            if all.is_empty() { unknown.to_owned() } else { all.join("; ") }
+            match all[..] {
+                [] => unknown.to_owned(),
+                _ if !names_topics => HIDDEN.to_owned(),
+                _ => all.join("; "),
+            }
         };
         if gauges.age_ms >= UNKNOWN_AGE_MS {
             status.problems.push(format!("no restore point is complete yet: {}", cause()));
@@ -235,7 +245,7 @@ impl Service {
         );
 
         status.notes.push(match &point {
-            None => "there is no restore point yet".to_owned(),
+            None => "this cluster has written no restore point yet".to_owned(),
             Some(point) => format!(
                 "the newest restore point is number {}, as of {}, and is {}",
                 point.header.number,
@@ -243,7 +253,12 @@ impl Service {
                 if is_exact(&point.header) { "exact" } else { "not exact" }
             ),
         });
-        status.notes.extend(point.as_deref().into_iter().flat_map(fork_notes));
+        status
+            .notes
+            .extend(point.as_deref().filter(|_| names_topics).into_iter().flat_map(fork_notes));
+        if image.configs().of_kind(ResourceType::Topic).any(|(_, keys)| keys.contains_key(ORIGIN)) {
+            status.notes.push("mirror topics are in no point until they are promoted".to_owned());
+        }
 
         let has_old =
             image.tiers().heads().values().any(|head| head.is_backup && head.has_segments());

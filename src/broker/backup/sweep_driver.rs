@@ -18,7 +18,7 @@ use super::{
 use crate::{
     base::Mono,
     log::gate::Reason,
-    metadata::{backup::Backups, tiers::Key},
+    metadata::tiers::Key,
     net::bucket::StoreError,
     pb::backup::{Link, Partition},
     tier::{backup_driver::ReadError, hold::Kept, names::Folder, rebuild_driver::Wanted},
@@ -203,12 +203,17 @@ impl Service {
     pub(super) async fn update_kept(&self, chores: &mut Chores) -> Result<(), StoreError> {
         let image = self.host.image();
         if image.tiers().heads().values().all(|head| head.is_backup) {
+            chores.kept = None;
             return Ok(());
         }
         let bucket = Bucket(&self.tier);
         let newest = self.newest();
         let stated = newest.as_ref().map_or(0, |point| point.header.oldest);
-        if let Some(kept) = chores.kept.filter(|kept| *kept >= stated) {
+        let is_valid = |kept: &u64| {
+            let is_told = matches!(*self.tier.kept.lock(), Kept::Since(_));
+            is_told && *kept >= stated && !self.has_foreign_points(*kept)
+        };
+        if let Some(kept) = chores.kept.filter(is_valid) {
             match bucket.hashed_header(kept).await {
                 // An operator has expired it.
                 Err(ReadError::Store(StoreError::Missing(_))) => {}
@@ -222,11 +227,7 @@ impl Service {
             self.set_kept(if self.host.settings().is_on() { Kept::Unknown } else { Kept::None });
             return Ok(());
         };
-        let timeline = Backups::of(image.tiers()).state().map(|state| state.timeline);
-        let is_one_timeline = newest.is_some_and(|point| {
-            Some(point.body.timeline) == timeline && oldest >= point.body.timeline_first
-        });
-        if !is_one_timeline {
+        if newest.is_none() || self.has_foreign_points(oldest) {
             self.set_kept(Kept::Unknown);
             return Ok(());
         }

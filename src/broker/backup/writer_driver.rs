@@ -275,7 +275,7 @@ impl Service {
             },
             parent,
             ancestor,
-            lowest: known.lowest.unwrap_or(number),
+            lowest: known.lowest.unwrap_or(if ancestor.is_some() { 0 } else { number }),
             since_ms: known.age_ms(cut_at.mono),
             erase_before_ms,
             timeline,

@@ -1,10 +1,11 @@
 //! Restore points on a broker: what `backup::Service` needs of it, and its actions of VltavaTier.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message as _;
+use tokio::time::timeout;
 
 use super::{
     Broker,
@@ -27,6 +28,7 @@ use crate::{
         controller::submit_request::Command,
         tier::{Backup, Config},
     },
+    replica::tiered::driver::is_janitor,
     tier::{
         Tier,
         backup_driver::{backup_of, inherited_retention, stamped},
@@ -47,6 +49,7 @@ use crate::{
 };
 
 const SUBMIT_TIMEOUT_MS: i32 = 10_000;
+const EXAMINE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The first version of OffsetCommit with topic ids.
 const OFFSET_COMMIT_VERSION: i16 = 10;
 
@@ -80,26 +83,26 @@ pub(super) async fn respond(broker: &Broker, request: TierRequest) -> Result<Byt
         action::BACKUP_ORDER => {
             service.obey(Order::decode(request.backup).map_err(text)?).await?.encode_to_vec()
         }
-        _ => service.status().encode_to_vec(),
+        _ => service.status(true).encode_to_vec(),
     };
     Ok(content.into())
 }
 
-/// The status for `doctor` and the console. Its lines can name any topic.
-pub(super) fn status_for(broker: &Broker, caller: &Caller) -> Bytes {
+/// The status for `doctor` and the console. If that `probes`, one broker reads the newest point too.
+pub(super) async fn status_for(broker: &Broker, caller: &Caller, probes: bool) -> Bytes {
     let Some(service) = Service::of(&broker.replicas) else { return Bytes::new() };
-    let mut status = service.status();
-    let is_hidden = |name: &str| !caller.may(Operation::Describe, ResourceKind::Topic, name);
-    let is_privileged =
-        caller.may(Operation::ClusterAction, ResourceKind::Cluster, "kafka-cluster");
-    if !is_privileged && broker.image().topics().iter().any(|topic| is_hidden(&topic.name)) {
-        let hidden = "there is a problem, which `vltava backup status` tells a super user";
-        let problem = (!status.problems.is_empty()).then(|| hidden.to_owned());
-        status = crate::pb::backup::Status {
-            state: status.state,
-            problems: problem.into_iter().collect(),
-            ..Default::default()
-        };
+    let image = broker.image();
+    let may_describe = |name: &str| caller.may(Operation::Describe, ResourceKind::Topic, name);
+    let mut status = service.status(image.topics().iter().all(|topic| may_describe(&topic.name)));
+
+    if probes && is_janitor(&image, broker.node_id) {
+        match timeout(EXAMINE_TIMEOUT, Box::pin(service.examine())).await {
+            Ok(Ok(defects)) => status.problems.extend(defects),
+            Ok(Err(why)) => status.problems.push(format!("the newest point cannot be read: {why}")),
+            Err(_) => status.notes.push(
+                "its objects are too many to be checked now: run `vltava restore plan`".to_owned(),
+            ),
+        }
     }
     status.encode_to_vec().into()
 }

@@ -146,6 +146,12 @@ async fn order(broker: &Broker, request: &TierRequest) -> TierResponse {
         image.topics().partition(key.0, key.1).is_some_and(|p| p.leader == Some(broker.node_id))
     };
     let keys: Vec<_> = heads.map(|(key, _)| *key).filter(leads).collect();
+    let cleans = request.action == action::CLEAN && !keys.is_empty();
+    if let Some(service) = Service::of(&broker.replicas).filter(|_| cleans)
+        && let Err(why) = service.hold_for_foreign_points().await
+    {
+        return failed(ErrorCode::InvalidRequest, why.to_string());
+    }
     let each: Vec<_> = keys
         .iter()
         .map(|key| timeout(ORDER_TIMEOUT, broker.replicas.tiered.order(*key, order)))
@@ -185,7 +191,8 @@ async fn clean_unknown_topics(
     let mut keys = headless(broker, tier).await?;
     keys.retain(|key| is_gone(&broker.image(), *key));
     if let Some(service) = Service::of(&broker.replicas) {
-        if service.may_have_foreign_points() && !std::mem::take(&mut keys).is_empty() {
+        let is_held = service.hold_for_foreign_points().await.map_err(|e| e.to_string())?;
+        if is_held && !std::mem::take(&mut keys).is_empty() {
             response.problems.push(format!("the bucket stays as it is: {MAY_BE_IN_POINTS}"));
         }
         response.notes.extend(service.clean_superseded(executes).await?);
@@ -277,7 +284,7 @@ async fn status(broker: &Broker, caller: &Caller, request: &TierRequest) -> Tier
             checked.err().or_else(|| tier.read_failure()).or_else(round).unwrap_or_default();
         (response.url, response.is_read_only) = (tier.store.url(""), tier.is_read_only());
         response.backup_age_ms = tier.backup_age_ms.load(Ordering::Relaxed);
-        response.backup = backup::status_for(broker, caller);
+        response.backup = backup::status_for(broker, caller, request.action == action::PROBE).await;
     }
     let read = move || (table.tier_status(&image), table.restore_defects(&image));
     let (topics, mut defects) = spawn_blocking(read).await.unwrap_or_default();

@@ -108,6 +108,8 @@ pub fn backup_of(image: &Image, layers: &Layers, cluster_id: &str, with_secrets:
         deleted: deleted.collect(),
         records: encode_batch(&image.to_records().filter(is_kept).collect::<Vec<_>>()),
         omitted_credentials: if with_secrets { 0 } else { image.scram().iter().count() as u32 },
+        denies_by_default: !layers.get::<String>("authorizer.class.name").is_empty()
+            && !layers.get::<bool>("allow.everyone.if.no.acl.found"),
         ..Backup::default()
     }
 }

@@ -9,8 +9,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use crate::metadata::tiers::{Head, Key};
 
 /// Why unknown objects are not removed.
-pub(crate) const MAY_BE_IN_POINTS: &str = "restore points from before a restore may need its \
-     unknown objects: wait until those have expired, or run `vltava backup expire`";
+pub(crate) const MAY_BE_IN_POINTS: &str = "restore points from before a restore, a claim or a \
+     recovery may need its unknown objects: wait until those have expired, or run `vltava backup \
+     now` and `vltava backup expire`";
 
 /// What a broker knows of the kept points.
 #[derive(Debug, Clone, Default)]

@@ -12,6 +12,7 @@ use super::{
     names::{METADATA, POINTS},
 };
 use crate::{
+    base::NodeId,
     metadata::{
         Image,
         backup::Backups,
@@ -35,11 +36,22 @@ pub fn configure_backup(tier: &Tier, age_ms: i64, starts_with_points: bool) {
     tier.backup_age_ms.store(age_ms, Relaxed);
 }
 
+/// A node that does not know restore points.
+pub(crate) fn too_old(image: &Image) -> Option<NodeId> {
+    let brokers = image.brokers().iter().map(|broker| (broker.id, &broker.features));
+    let mut all =
+        brokers.chain(image.brokers().controllers().map(|node| (node.id, &node.features)));
+    let found = all.find(|(_, features)| {
+        features.get(RECORDS_VERSION).is_none_or(|range| range.max < RECORDS_VERSION_POINTS)
+    });
+    found.map(|(id, _)| id)
+}
+
 impl Tier {
     /// Whether the cluster is about to begin its first backup, and can do so with points. One that
     /// had a backup before its upgrade keeps that, so that it can roll back.
     pub(crate) fn awaits_points(&self, image: &Image) -> bool {
-        let (tiers, brokers) = (image.tiers(), image.brokers());
+        let tiers = image.tiers();
         let is_wanted = self.backup_age_ms.load(Relaxed) >= 0
             && self.starts_with_points.load(Relaxed)
             && Backups::of(tiers).state().is_none();
@@ -48,10 +60,8 @@ impl Tier {
                 && !tiers.heads().values().any(|head| head.is_backup)
         };
         let is_possible = || {
-            let features = brokers.iter().map(|broker| &broker.features);
-            let mut all = features.chain(brokers.controllers().map(|node| &node.features));
-            all.all(|of| of.get(RECORDS_VERSION).is_some_and(|r| r.max >= RECORDS_VERSION_POINTS))
-                && brokers.iter().all(|broker| broker.features.contains_key(REMOTE_STORAGE))
+            too_old(image).is_none()
+                && image.brokers().iter().all(|b| b.features.contains_key(REMOTE_STORAGE))
         };
         is_wanted && is_first() && is_possible()
     }

@@ -81,6 +81,13 @@ impl Load {
         self.values.fetch_add(4, Relaxed) + 1
     }
 
+    /// One record for the leader, without waiting.
+    pub fn append(&self, cluster: &Cluster, key: Key) {
+        let batch = records::keyed_batch(self.value(), &[(cluster.below(12), false)], -1, -1, -1);
+        let slot = cluster.leader(key).unwrap();
+        _ = slot.lock().produce(&batch, false, 11, cluster.time.now(), &mut Scratch::default());
+    }
+
     async fn transact(&self, cluster: &Cluster) {
         let value = self.value();
         let mut commits = cluster.below(5) > 0;

@@ -49,6 +49,8 @@ struct World {
     /// One in so many steps has a fault, and one in so many seconds a bad bucket and network.
     calm_steps: usize,
     calm_seconds: usize,
+    /// When which partition elects which replica uncleanly.
+    fork: Option<(i64, Key, NodeId)>,
 }
 
 fn submit(cluster: &Cluster, kind: change::Kind) {
@@ -70,7 +72,7 @@ impl World {
         cluster.create_topics();
         let (calm_steps, calm_seconds) = ([15, 40, 100][rng.below(3)], [2, 8, 30][rng.below(3)]);
         let (load, oracle) = Default::default();
-        Self { rng, cluster, load, oracle, checked_ms: 0, calm_steps, calm_seconds }
+        Self { rng, cluster, load, oracle, checked_ms: 0, calm_steps, calm_seconds, fork: None }
     }
 
     fn beside(&mut self, name: &'static str, disks: Option<cluster::Disks>) -> Arc<Cluster> {
@@ -119,17 +121,30 @@ impl World {
         }
     }
 
+    /// Elects a replica that is still out of sync, whose log may then grow past the lost end at once.
+    fn fork_if_due(&mut self) {
+        let cluster = self.cluster.clone();
+        let Some((_, key, id)) = self.fork.take_if(|(ms, ..)| *ms <= cluster.time.ms()) else {
+            return;
+        };
+        if !cluster.state(key).unwrap().isr.contains(&id) {
+            cluster.change(key, Some(id), vec![id], Some(LeaderRecoveryState::Recovering));
+            self.note_fork(key);
+            (0..self.rng.below(40)).for_each(|_| self.load.append(&cluster, key));
+            self.oracle.observe(&cluster);
+        }
+    }
+
     fn strike(&mut self) {
         let (cluster, id) = (self.cluster.clone(), NODES[self.rng.below(3)]);
         match self.rng.below(10) {
             0 | 1 => {
                 let key = [FORKING, COMPACTED][self.rng.below(2)];
-                if !cluster.state(key).unwrap().isr.contains(&id) {
-                    cluster.change(key, Some(id), vec![id], Some(LeaderRecoveryState::Recovering));
-                    self.note_fork(key);
-                } else if let Some(other) = NODES.into_iter().find(|other| *other != id) {
-                    self.deafen(other);
-                    cluster.change(key, Some(id), vec![id], None);
+                let state = cluster.state(key).unwrap();
+                if let Some(leader) = state.leader.filter(|leader| *leader != id) {
+                    self.deafen(id);
+                    cluster.change(key, Some(leader), vec![leader], None);
+                    self.fork = Some((cluster.time.ms() + self.rng.below(3000) as i64, key, id));
                 }
             }
             2 => {
@@ -172,6 +187,9 @@ impl World {
         if is_seen && self.rng.one_in(3) {
             self.cluster.tidy(NODES[self.rng.below(3)]);
         }
+        if is_seen && is_stormy {
+            self.fork_if_due();
+        }
         if is_seen && is_stormy && self.rng.one_in(self.calm_steps) {
             self.strike();
         }
@@ -203,7 +221,7 @@ impl World {
             let status = || {
                 NODES.map(|id| {
                     vltava_app::backup::Service::of(&self.cluster.broker(id).table)
-                        .map(|s| s.status())
+                        .map(|s| s.status(true))
                 })
             };
             assert!(

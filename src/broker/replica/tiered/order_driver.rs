@@ -133,7 +133,9 @@ impl Worker<'_> {
             let empty = Head::empty(&head.folder, view.local_start, next.sequence);
             next = head.followed_by(empty, head.end());
             let verb = if executes { "gave up" } else { "would give up" };
-            outcome.notes.push(format!("{verb} its old backup, as the backup is turned off"));
+            let why =
+                if view.is_superseded { "points replace it" } else { "the backup is turned off" };
+            outcome.notes.push(format!("{verb} its old backup, as {why}"));
         } else if head.is_backup && survey.fork.is_some() {
             next.is_paused = true;
             let verb = if executes { "is" } else { "would be" };

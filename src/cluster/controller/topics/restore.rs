@@ -10,6 +10,7 @@ use crate::{
         NodeId, Uuid,
         mutant::{Mutant, mutant},
     },
+    config::tier::is_never_tiered,
     controller::{
         command::{Outcome, Refusal},
         turn::{Turn, uuid_of},
@@ -106,6 +107,9 @@ impl Turn<'_> {
         self.check_buckets()?;
         let topics = || restore.topics.iter().filter_map(|selection| selection.topic.as_ref());
         for topic in topics() {
+            if is_never_tiered(&topic.name) {
+                return Err(invalid(format!("{} is the name of an internal topic.", topic.name)));
+            }
             self.check_restorable(topic).map_err(|e| super::tiered::of_topic(topic, &e))?;
         }
         let partitions = topics().map(|topic| usize::try_from(topic.partitions).unwrap_or(0)).sum();

@@ -55,6 +55,8 @@ fn a_deleted_topic_returns_with_all_partitions_although_its_name_was_reused() {
     assert_eq!(offsets_of(&cluster, "old"), all(0..30));
     assert_eq!(crate::healing::placement(node, "old").len(), 3);
     assert_eq!(offsets_of(&cluster, "t"), all(0..10));
+    assert!(tool(node, "configs --describe --topic old").unwrap().contains(" retention.ms=-1"));
+    assert_fails(run(node, " --topic t --as __share_group_state"), "an internal topic");
 }
 
 /// The log loses its end, and then gets other records at those offsets, up to within a batch.
@@ -73,6 +75,7 @@ fn a_log_that_has_forked_starts_a_new_chain_and_the_old_one_stays() {
     copy(&old, &node.data);
     node.restart();
 
+    let node = cluster.node(1);
     let values = vec![b"other".to_vec(); 133];
     send(node, 0, &Batch { values, timestamp: now_ms(), ..Batch::default() });
     point(node);
@@ -85,6 +88,9 @@ fn a_log_that_has_forked_starts_a_new_chain_and_the_old_one_stays() {
     assert_eq!(offsets_of(&cluster, "lost"), all(0..200));
     let now = read(cluster.client(), "now", 1, 233);
     assert!(now[100..].iter().all(|record| record.payload() == Some(b"other")));
+
+    tool(node, &format!("backup expire --before {} --execute", point(node))).unwrap();
+    assert!(!tool(node, "backup status").unwrap().contains("has lost records"));
 }
 
 #[test]
@@ -143,17 +149,20 @@ fn an_operator_erases_records_at_once_and_is_told_what_history_goes() {
     point(node);
     assert!(bucket.has_bytes(&value(5)));
 
+    delete_records(node, 55);
+    assert_fails(tool(node, "backup now --rewrite"), "offsets 50 to 54 of t-0 share a batch");
+    delete_records(node, 60);
     let clean = number_in(&tool(node, "backup now --rewrite").unwrap());
     let dry = tool(node, &format!("backup expire --before {clean}")).unwrap();
     assert!(dry.contains("would delete") && dry.contains("the history from"), "{dry}");
     restore(node, &format!("verify --point {first}")).unwrap();
 
     tool(node, &format!("backup expire --before {clean} --execute")).unwrap();
-    assert!(!bucket.has_bytes(&value(5)));
+    assert!(!bucket.has_bytes(&value(5)) && !bucket.has_bytes(&value(59)));
     assert_fails(restore(node, &format!("verify --point {first}")), "the bucket has the points");
     assert_fails(tool(node, "backup expire --all --execute"), "needs the backup to be off");
     run(node, " --topic t --as kept").unwrap();
-    assert_eq!(offsets_of(&cluster, "kept"), all(50..100));
+    assert_eq!(offsets_of(&cluster, "kept"), all(60..100));
 }
 
 #[test]

@@ -100,3 +100,48 @@ fn a_compacted_topic_returns_with_the_values_of_each_point() {
         assert_eq!(state, (0..4).map(|key| (key, value)).collect());
     }
 }
+
+#[test]
+fn no_command_vouches_for_a_point_that_the_bucket_has_lost() {
+    let (cluster, bucket, _) = saved("", &[], 100);
+    let node = cluster.node(1);
+    for folder in ["data", "points"] {
+        bucket.of_points(folder).iter().for_each(|path| fs::remove_file(path).unwrap());
+        assert_fails(tool(node, "backup status"), "cannot be restored");
+        assert_fails(tool(node, "doctor"), "cannot be restored");
+
+        point(node);
+        assert!(restore(node, "verify").unwrap().contains("verified: 100 records"));
+    }
+}
+
+#[test]
+fn after_a_start_from_old_disks_nothing_is_cleaned_that_a_point_needs() {
+    let (mut cluster, _bucket) = start(1, POINTS);
+    let node = cluster.node_mut(1);
+    create(node, &[]);
+    write(node, 0..100);
+    await_offset(node, LOCAL, 90);
+    node.stop();
+    let old = node.dir.join("old");
+    copy(&node.data, &old);
+    node.restart();
+    write(node, 100..400);
+    await_offset(node, LOCAL, 360);
+    let number = point(node);
+    node.kill();
+    copy(&old, &node.data);
+    node.restart();
+
+    await_doctor(node, "bucket claim");
+    tool(node, "bucket claim").unwrap();
+    for _ in 0..2 {
+        assert_fails(tool(node, "bucket clean --execute"), "restore points from before");
+        assert!(
+            restore(node, &format!("verify --point {number}")).unwrap().contains("400 records")
+        );
+        point(node);
+    }
+    tool(node, &format!("backup expire --before {} --execute", point(node))).unwrap();
+    eventually("it is cleaned", || tool(node, "bucket clean --execute").is_ok());
+}

@@ -173,3 +173,16 @@ fn a_broker_without_access_to_the_bucket_stops_neither_points_nor_heartbeats() {
     let new = Cluster::of(1, &(bucket.settings() + POINTS));
     assert_fails(run(new.node(1), " --ignore-problems --max-replication-factor 1"), "is running");
 }
+
+#[test]
+fn a_restore_does_not_open_topics_that_were_closed() {
+    let closed = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+                  super.users=User:ANONYMOUS\n";
+    let (_old, bucket, _) = saved(closed, &[], 10);
+    let new = |more: &str| Cluster::of(1, &(bucket.settings() + READ_ONLY + more));
+
+    assert_fails(run(new("").node(1), ""), "would let everyone in");
+    let open = format!("{closed}allow.everyone.if.no.acl.found=true\n");
+    assert_fails(run(new(&open).node(1), ""), "allow.everyone.if.no.acl.found=true: remove that");
+    run(new(closed).node(1), "").unwrap();
+}

@@ -1,4 +1,5 @@
 """Tiered storage and the backup: uploads, store errors, and lost objects."""
+import re
 from collections.abc import Collection
 
 from clients.reported import wire
@@ -30,6 +31,7 @@ class Bucket:
         self.backs_up = self.has_points = deployment.layout.backup != "old"
         #: The metadata is from before the bucket was taken back from a restored cluster.
         self.lost_claim = False
+        self.expired_before = 0
         self.store = S3(deployment) if deployment.layout.store == "s3" else Directory(deployment.mount("bucket", 512))
         self.keys = self.store.keys | {"vltava.remote.storage.max.age.ms": "500"} | BACKUPS[deployment.layout.backup]
         for node in deployment.brokers():
@@ -79,6 +81,14 @@ def claim_if_advised(world: World) -> None:
         world.tool("bucket", "claim")
     if world.part(Bucket).lost_claim and "take the bucket back with `vltava bucket claim`" in world.tool("doctor").text:
         world.part(Bucket).lost_claim = not world.tool("bucket", "claim").is_ok
+
+
+def expire_if_advised(world: World) -> None:
+    """Points keep what another owner has uploaded, until the operator gives that history up."""
+    if "`vltava backup expire`" in world.tool("bucket", "clean").text:
+        for number in re.findall(r"number (\d+)", world.tool("backup", "now").text):
+            world.part(Bucket).expired_before = int(number)
+            world.tool("backup", "expire", "--before", number, "--execute")
 
 
 def await_offload(world: World, partition: Partition) -> None:

@@ -88,7 +88,8 @@ def finish(world: World) -> None:
     mark_point(world)
     listed = run("restore", "list", "-c", world.sound_brokers()[0].config).text
     numbers, marks = [int(number) for number in re.findall(r"^ *(\d+)  ", listed, re.MULTILINE)], world.part(Marks).partitions
-    if missing := set(marks) - set(numbers):
+    missing = set(marks) - set(numbers)
+    if max(missing, default=-1) >= world.part(Bucket).expired_before:
         world.report(Violation("point-gone", f"{sorted(missing)} are not listed: {listed}"))
     if world.deployment.layout.backup != "rare":
         numbers = sorted({*marks, *numbers[::len(numbers) // SAMPLE + 1]} - missing)

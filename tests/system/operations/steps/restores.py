@@ -18,6 +18,7 @@ from .bucket import (
     Bucket,
     await_uploads,
     check_kept,
+    expire_if_advised,
     expires_soon,
     is_tiered,
     offloaded,
@@ -196,6 +197,7 @@ def restore_by_force(world: World, topic: str) -> None:
     world.part(Backup).lacks_claim = True
 
     def resume() -> None:
+        expire_if_advised(world)
         check("bucket", "clean", "--execute")
         if set(segments(store, partition)) - set(before):
             raise Pending("no-way-back", f"the segments that staging has added to {partition} stay")

@@ -1,0 +1,148 @@
+//! What a command reads of the bucket before it vouches for anything. A broker's memory of the newest
+//! point is enough for the next round, but not for an all-clear.
+
+use std::collections::BTreeSet;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::{
+    Bucket, Service, names,
+    point::{self, Point},
+    status::name_in,
+};
+use crate::{
+    base::Offset,
+    metadata::backup::Backups,
+    net::bucket::StoreError,
+    pb::backup::Partition,
+    record::batch::{BATCH_BODY_AT, BatchHeader},
+    tier::{hold::Kept, list::Summarized as _, names::Folder},
+};
+
+/// Partitions that are looked at together.
+const CONCURRENCY: usize = 16;
+/// So many partitions or topics are named.
+const LINES_MAX: usize = 10;
+
+impl Bucket<'_> {
+    /// The offsets of the oldest batch or tiered segment of `entry`, if its log start is within that.
+    async fn straddling(self, entry: &Partition) -> Result<Option<(Offset, Offset)>, StoreError> {
+        if entry.start == 0 || entry.start == point::end(entry) {
+            return Ok(None);
+        }
+
+        let first = if let Some(head) = entry.head.as_ref().filter(|head| head.has_segments()) {
+            let folder = Folder::of(point::key_of(entry), head);
+            let segments = self.0.segments_of(&folder, head, entry.start).await?;
+            segments.first().map(|segment| (segment.base, segment.sum().end))
+        } else if let Some(link) = entry.chain.as_ref().and_then(|chain| chain.links.first()) {
+            let Some(piece) = self.pieces_of(*link).await?.into_iter().next() else {
+                return Ok(None);
+            };
+            let range = piece.position..piece.position.saturating_add(BATCH_BODY_AT as u64);
+            let header =
+                self.0.store.get(&names::object(names::object_of(&piece)), Some(range)).await?;
+            BatchHeader::read(&header).ok().map(|header| (header.base_offset, header.next_offset()))
+        } else {
+            None
+        };
+        Ok(first.filter(|(base, _)| *base < entry.start))
+    }
+}
+
+impl Service {
+    /// What the bucket lacks of the newest point. Only the listing of its objects is read.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub async fn examine(&self) -> Result<Vec<String>, StoreError> {
+        let Some(known) = self.newest() else { return Ok(Vec::new()) };
+        if self.check_enabled(&self.host.image()).is_err() {
+            return Ok(Vec::new());
+        }
+        let (bucket, number) = (Bucket(&self.tier), known.header.number);
+
+        let mut defects = match bucket.point(number).await {
+            Err(failed @ StoreError::Failed(..)) => return Err(failed),
+            unreadable => Vec::from_iter(unreadable.err()),
+        };
+        defects.extend(bucket.audit(&known.body.partitions, false).await?.into_values().flatten());
+
+        // A sweep may have taken what only that point named.
+        let has_expired = self.newest().is_some_and(|newest| newest.header.oldest > number);
+        let line = |defect| {
+            format!("restore point {number} cannot be restored: {defect}. Run `vltava backup now`")
+        };
+        Ok(defects.first().filter(|_| !has_expired).map(line).into_iter().collect())
+    }
+
+    /// Whether kept points may name tiered objects that this cluster's metadata does not know, as
+    /// after a restore, a claim or a recovery.
+    pub(super) fn has_foreign_points(&self, oldest: u64) -> bool {
+        self.newest().is_some_and(|newest| {
+            !newest.is_continued_by(&self.host.image()) || oldest < newest.body.own_from
+        })
+    }
+
+    /// The same by the bucket as it is now. If so, the tier holds everything from now on.
+    ///
+    /// # Errors
+    /// A request failed.
+    pub(crate) async fn hold_for_foreign_points(&self) -> Result<bool, StoreError> {
+        if Backups::of(self.host.image().tiers()).state().is_none() {
+            return Ok(false);
+        }
+        let known = self.refresh().await?;
+        let Some(oldest) = Bucket(&self.tier).numbers().await?.first().copied() else {
+            return Ok(false);
+        };
+
+        let is_held =
+            known.point.is_none_or(|p| self.has_foreign_points(oldest.max(p.header.oldest)));
+        if is_held {
+            self.set_kept(Kept::Unknown);
+        }
+        Ok(is_held)
+    }
+
+    /// The deleted records that stay in the bucket even if only `point` is kept.
+    pub(super) async fn unerased(&self, point: &Point) -> Result<Vec<String>, StoreError> {
+        let entries = &point.body.partitions;
+        let line = |at: usize| async move {
+            let entry = &entries[at];
+            let found = Bucket(&self.tier).straddling(entry).await?;
+            Ok::<_, StoreError>(found.map(|(base, end)| {
+                format!(
+                    "offsets {base} to {} of {} share a batch or a tiered segment with later \
+                     records: delete the records before offset {end}, and run this again",
+                    entry.start - 1,
+                    name_in(point, entry)
+                )
+            }))
+        };
+        let lines = stream::iter(0..entries.len()).map(line).buffered(CONCURRENCY);
+        let mut lines: Vec<_> =
+            lines.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
+
+        let image = self.host.image();
+        let heads = image.tiers().heads();
+        if heads.values().any(|head| head.is_backup) {
+            let old = "the backup from before the points stays until `vltava bucket clean --execute` \
+                       and file.delete.delay.ms";
+            lines.insert(0, old.to_owned());
+        }
+        let gone = heads.iter().filter(|(key, _)| image.topics().by_id(key.0).is_none());
+        let gone: BTreeSet<_> = gone.map(|(_, head)| head.folder.clone()).collect();
+        lines.extend(gone.iter().map(|topic| {
+            format!(
+                "the tiered segments of the deleted topic {topic} stay while it can be undeleted, \
+                 for vltava.remote.storage.delete.grace.ms, and while an earlier point is kept"
+            )
+        }));
+
+        let more = lines.len().saturating_sub(LINES_MAX);
+        lines.truncate(LINES_MAX);
+        lines.extend((more > 0).then(|| format!("the same of {more} more partitions or topics")));
+        Ok(lines)
+    }
+}
