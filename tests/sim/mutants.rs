@@ -106,14 +106,14 @@ fn every_planted_bug_of_restore_points_is_found() {
     let bugs = [
         (Mutant::SweepIgnoresNumbers, 1),
         (Mutant::ChainIgnoresFork, 1),
-        (Mutant::CleanerIgnoresPoints, 6),
-        (Mutant::MergeUnchecked, 5),
+        (Mutant::CleanerIgnoresPoints, 8),
+        (Mutant::MergeUnchecked, 13),
         (Mutant::CutIgnoresCommits, 1),
-        (Mutant::CutReadsEndsFirst, 1),
+        (Mutant::CutReadsEndsFirst, 2),
         (Mutant::AgeIgnoresBehind, 1),
         (Mutant::ExpiryByWallClock, 3),
         (Mutant::TierIgnoresPoints, 1),
-        (Mutant::RestoreUnfenced, 2),
+        (Mutant::RestoreUnfenced, 9),
         (Mutant::RestoreLeavesTransactionsOpen, 1),
         (Mutant::KeeperSkipsWatch, 3),
     ];

@@ -128,8 +128,8 @@ async fn choose_newest(
     match tier.newest_backup().await.ok().and_then(|(backup, _)| backup) {
         Some(_) if !was_complete => return Ok(None),
         Some(backup) if backup.taken_ms > taken_ms => problems.push(format!(
-            "the cluster ran on after point {number}, until at least {}, with its backup turned \
-             off. {accept}, or --no-points for the tiered topics with all their records",
+            "the cluster ran on after point {number}, until at least {}, without restore \
+             points. {accept}, or --no-points for what it has uploaded since",
             rfc3339(backup.taken_ms)
         )),
         _ => {}

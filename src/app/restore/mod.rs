@@ -11,6 +11,7 @@
 //!   token in `vltava/owner` says whose bucket it is: clusters often share an id. Writers check it
 //!   every 2 s, which is no strict fence.
 
+mod access;
 mod choice;
 mod plan;
 mod point_plan;

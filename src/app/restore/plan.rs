@@ -23,6 +23,7 @@ use crate::{
         Tier,
         list::is_skipped,
         names::{self, Folder},
+        newest_after,
     },
 };
 
@@ -66,12 +67,20 @@ pub(crate) struct Plan {
     pub(super) notes: Vec<String>,
     /// Objects that are missing or truncated, and topics that would expire.
     pub(crate) problems: Vec<String>,
+    /// Whether the old cluster had ACLs.
+    pub(super) had_acls: bool,
+    /// Of a copy: the name of its original.
+    pub(super) original: Option<String>,
     /// Only of a restore from points, whose heads merely say where the partitions start and end.
     pub(super) sources: Option<Sources>,
 }
 
 pub(super) fn id_of(topic: &Topic) -> Uuid {
     topic.id[..].try_into().map_or(Uuid::ZERO, Uuid)
+}
+
+pub(super) fn has_acls(records: &[Record]) -> bool {
+    records.iter().any(|record| matches!(record, Record::Acl { .. }))
 }
 
 fn is_topic_tiered(topic: &Topic) -> bool {
@@ -106,7 +115,8 @@ async fn find(tier: &Tier, topic: &Topic, partition: PartitionId) -> Result<Foun
     let folder = Folder::of((id_of(topic), partition), &known);
     let start = if known.is_discarded { known.end() } else { known.start };
     let is_start_known = known.sequence > 0 && (known.is_discarded || !known.is_unexplored());
-    let newest = tier.newest_within(&folder, is_start_known.then_some(start..start)).await?;
+    let newest =
+        newest_after(tier, &folder, is_start_known.then_some(start..start), &known).await?;
     let sequence = newest.sequence.max(known.sequence) + 1;
     let mut problems: Vec<_> = newest.problems.iter().map(ToString::to_string).collect();
     let (head, segments) = match newest.found {
@@ -127,7 +137,11 @@ async fn find(tier: &Tier, topic: &Topic, partition: PartitionId) -> Result<Foun
     }
     // What the restore leaves out, it does not release.
     let released = known.released().min(start);
-    let head = Head { released_below: (released < head.start).then_some(released), ..head };
+    let head = Head {
+        released_below: (released < head.start).then_some(released),
+        restored: known.restored,
+        ..head
+    };
     let problems = problems.iter().map(|why| format!("{name}: {why}")).collect();
     Ok(Found { head: Some(head), problems })
 }
@@ -316,7 +330,8 @@ impl Plan {
         let backup = backup.ok_or_else(|| problems.first().cloned().unwrap_or_else(none))?;
         let records = decode_batch(backup.records.clone())
             .map_err(|e| format!("the backup cannot be read: {e}"))?;
-        let mut plan = Self { backup, records, problems, ..Self::default() };
+        let had_acls = has_acls(&records);
+        let mut plan = Self { backup, records, problems, had_acls, ..Self::default() };
         let listed = listed_topics(tier).await.map_err(|e| e.to_string())?;
         plan.add_unknown(tier, &listed).await.map_err(|e| e.to_string())?;
         plan.undelete(&choices.undeleted)?;

@@ -2,25 +2,25 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use bytes::Bytes;
-use futures::{StreamExt as _, future::BoxFuture, stream};
+use futures::{StreamExt as _, stream};
 use vltava_client::admin::partitions::TopicPartition;
 
 use super::{
     Choices, Plan, Target,
     choice::Chosen,
-    plan::{CONCURRENCY, id_of},
+    plan::{CONCURRENCY, has_acls, id_of},
 };
 use crate::{
     backup::{
-        Bucket, LoadError, Loader, Sink,
+        Bucket, Discard, LoadError, Loader,
         point::{self, Point, is_exact},
         restore::add_offsets,
         status::flaws,
     },
-    base::{Offset, Uuid, civil::rfc3339},
+    base::{Uuid, civil::rfc3339},
     config::registry::PROTECTION,
     metadata::{
+        Record,
         record::decode_batch,
         tiers::{ENABLE, Head, Summary},
     },
@@ -43,6 +43,12 @@ pub(super) struct Sources {
 
 fn text(error: impl ToString) -> String {
     error.to_string()
+}
+
+fn records_of(point: &Point) -> Result<Vec<Record>, String> {
+    let batch = point.body.metadata.as_ref().map(|metadata| metadata.records.clone());
+    decode_batch(batch.unwrap_or_default())
+        .map_err(|e| format!("the point's metadata cannot be read: {e}"))
 }
 
 fn is_meant(word: &str, name: &str, id: &[u8]) -> bool {
@@ -95,8 +101,7 @@ impl Plan {
         topic.leader_epoch = topic.leader_epoch.max(later.map_or(0, |other| other.leader_epoch));
 
         if topic.heads.is_empty() {
-            self.notes
-                .push(format!("topic {} was a mirror topic, and is restored empty", topic.name));
+            self.problems.push(format!("{} was a mirror topic, and would be empty", topic.name));
         }
         if let Some(sources) = &mut self.sources {
             sources.topics.insert(id_of(&topic), (Arc::clone(point), source));
@@ -132,8 +137,8 @@ impl Plan {
         let Chosen { point, is_named, newest, problems } = chosen;
         let point = Arc::new(point);
         let mut plan = Self::of_point(&point, problems);
-        plan.records = decode_batch(plan.backup.records.clone())
-            .map_err(|e| format!("the point's metadata cannot be read: {e}"))?;
+        plan.records = records_of(&point)?;
+        plan.had_acls = has_acls(&plan.records);
         let issued = newest.body.metadata.as_ref().map_or(0, |metadata| metadata.next_producer_id);
         plan.backup.next_producer_id = plan.backup.next_producer_id.max(issued);
         if !is_exact(&point.header) {
@@ -154,6 +159,15 @@ impl Plan {
                      `vltava restore run --topic {} --as NAME`",
                     id_of(&topic)
                 ));
+            }
+            let number = last.header.number;
+            plan.notes.push(format!(
+                "topic {} is as of point {number}, so transactions that span it may be partial",
+                topic.name
+            ));
+            if last.partitions_of(id_of(&topic)).iter().any(|entry| entry.is_behind) {
+                plan.problems
+                    .push(format!("point {number} lacks the newest records of {}", topic.name));
             }
             plan.lowered += add_offsets(&mut groups, &last, |id| id == topic.id);
             plan.add_topic(&last, id_of(&topic), topic, &newest);
@@ -195,17 +209,19 @@ impl Plan {
 
         let mut plan = Self { notes, ..Self::of_point(&point, problems) };
         plan.backup.omitted_credentials = 0;
-        plan.backup.denies_by_default = false;
+        plan.had_acls = has_acls(&records_of(&point)?);
+        plan.original = Some(topic.name.clone());
         let source = id_of(&topic);
-        if point.partitions_of(source).iter().any(|entry| entry.is_behind) {
+        let is_behind = point.partitions_of(source).iter().any(|entry| entry.is_behind);
+        if is_behind || !point.header.is_consistent {
             plan.note_flaws(&point, is_named);
         }
 
         // The schema registry's own topic is a plain one under another name.
         let mut copy =
             Topic { name: name.to_owned(), id: tier.entropy.uuid().0.to_vec().into(), ..topic };
-        copy.configs
-            .retain(|config| config.key != PROTECTION && !RETENTION.contains(&&*config.key));
+        let dropped = [PROTECTION, "remote.log.copy.disable", RETENTION[0], RETENTION[1]];
+        copy.configs.retain(|config| !dropped.contains(&&*config.key));
         // Its oldest records are often the ones that are wanted.
         copy.configs.extend(RETENTION.map(|key| Config { key: key.into(), value: "-1".into() }));
         plan.notes.push(format!("{name} gets {}=-1 and {}=-1", RETENTION[0], RETENTION[1]));
@@ -326,13 +342,5 @@ impl std::fmt::Display for Sources {
             false => "not exact",
         };
         write!(f, "restore point {}, as of {}, {kind}", header.number, rfc3339(header.taken_ms))
-    }
-}
-
-struct Discard;
-
-impl Sink for Discard {
-    fn take(&mut self, _: Bytes, _: std::ops::Range<Offset>) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async { Ok(()) })
     }
 }

@@ -116,8 +116,7 @@ mod tests {
     ) -> (String, usize) {
         let all = Some(Summary { segments: 1, newest_ms: 0, ..Summary::empty(9) });
         let head = Some(Head { all, first: all, root: "root".into(), ..Head::empty("t", 0, 1) });
-        let mut plan = Plan::default();
-        plan.records = records;
+        let mut plan = Plan { records, ..Plan::default() };
         plan.backup.retention = vec![Config { key: RETENTION_MS.into(), value: "100".into() }];
         let heads = vec![PartitionHead { head, ..Default::default() }];
         plan.backup.topics = vec![Topic { heads, ..Default::default() }];

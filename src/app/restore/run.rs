@@ -9,19 +9,22 @@ use std::{
 use prost::Message as _;
 use tokio::time::{Instant, sleep};
 use vltava_client::admin::{
-    Admin, AdminError, acls,
+    Admin, AdminError,
     configs::{Kind, topic_defaults},
     groups::Committed,
     partitions::{TopicPartition, found},
     scram, share_groups,
 };
 
-use super::{Choices, Plan, PointChoice, Target, watch};
+use super::{Choices, Plan, PointChoice, Target, access, watch};
 use crate::{
     base::{ErrorCode, Uuid},
     config::tier::{READ_ONLY, URL},
     metadata::{Record, backup::Restore, record::encode_batch},
-    pb::{backup::change, tier::Backup},
+    pb::{
+        backup::{Selection, change},
+        tier::Backup,
+    },
     tier::{Tier, owner_driver::CHECK_LASTS_MS, ownership::Liveness},
     wire::{
         api::metadata::MetadataRequest,
@@ -31,6 +34,7 @@ use crate::{
 
 /// Records in one request.
 const RECORDS_MAX: usize = 1000;
+const PROBLEMS_MAX: usize = 10;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Backups are copied into the replicas no slower than this.
 const DOWNLOAD_BYTES_PER_SECOND: u64 = 2 << 20;
@@ -213,36 +217,6 @@ async fn defaults(admin: &mut Admin) -> Result<Vec<BTreeMap<String, String>>, Ad
     Ok(all)
 }
 
-/// Fails if the new cluster would allow what the old one denied.
-async fn check_authorizer(admin: &mut Admin, plan: &Plan) -> Result<(), String> {
-    const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
-    let was_closed = plan.backup.denies_by_default;
-    if !was_closed && !plan.records.iter().any(|record| matches!(record, Record::Acl { .. })) {
-        return Ok(());
-    }
-
-    let brokers = admin.describe_cluster(false).await.map_err(text)?.brokers;
-    for id in brokers.iter().map(|broker| broker.broker_id).filter(|_| was_closed) {
-        let entries = admin.configs(Kind::Broker, &id.to_string(), false).await.map_err(text)?;
-        let value =
-            entries.iter().find(|e| e.name == ALLOW_EVERYONE).and_then(|e| e.value.as_ref());
-        if value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
-            return Err(format!(
-                "the old cluster denied access to topics without ACLs, but broker {id} has \
-                 {ALLOW_EVERYONE}=true: remove that, or pass --ignore-problems"
-            ));
-        }
-    }
-    acls::describe(admin, None, &mut Default::default()).await.map_err(|e| match e {
-        AdminError::Refused { code: ErrorCode::SecurityDisabled, .. } => {
-            "the old cluster had ACLs, but this one would let everyone in: set \
-             authorizer.class.name, or pass --ignore-problems"
-                .to_owned()
-        }
-        other => text(other),
-    })
-}
-
 /// Leaves out the users that the cluster has: an old password must not replace a new one, with
 /// which the brokers may authenticate.
 async fn keep_passwords(admin: &mut Admin, plan: &mut Plan) -> Result<(), String> {
@@ -263,6 +237,17 @@ fn user_of(record: &Record) -> Option<&str> {
     }
 }
 
+fn check_problems(plan: &Plan, options: &Options) -> Result<(), String> {
+    if options.ignores_problems || plan.problems.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "{}\n`vltava restore plan` lists all problems of the bucket: fix them, or pass \
+         --ignore-problems",
+        plan.problems[..plan.problems.len().min(PROBLEMS_MAX)].join("\n")
+    ))
+}
+
 /// How a restore has ended.
 #[derive(Debug)]
 pub(crate) enum Restored {
@@ -272,20 +257,30 @@ pub(crate) enum Restored {
 }
 
 /// Waits for the restore that the cluster is carrying out, if there is one.
-async fn resume(admin: &mut Admin, options: &Options) -> Result<Option<u64>, String> {
+async fn resume(
+    admin: &mut Admin,
+    tier: &Tier,
+    target: &Target,
+    options: &Options,
+) -> Result<Option<u64>, String> {
     // A cluster of 0.4.0 does not know the request. Other failures repeat in later requests.
     let statuses = watch::statuses(admin).await.unwrap_or_default();
-    let Some((restore, topics)) = watch::unfinished(statuses) else { return Ok(None) };
+    let Some((restore, names)) = watch::unfinished(statuses) else { return Ok(None) };
 
+    // Without --point the newest is meant, and there may be a newer one by now.
     let number = restore.source.map_or(0, |source| source.number);
-    let Choices { copy, point, .. } = &options.choices;
-    let is_same = match copy {
-        Some((_, name)) => !restore.is_whole && topics == [name.as_str()],
-        None => restore.is_whole,
-    };
-    if !is_same || matches!(point, Some(PointChoice::Number(other)) if *other != number) {
+    let point = options.choices.point.or(Some(PointChoice::Number(number)));
+    let plan = Plan::read(tier, target, &Choices { point, ..options.choices.clone() }).await;
+    let is_same = plan.is_ok_and(|plan| {
+        let origin = |selection: &Selection| (selection.source, selection.source_id.clone());
+        restore.is_whole == options.choices.copy.is_none()
+            && plan.selections().iter().map(origin).eq(restore.topics.iter().map(origin))
+            && plan.backup.topics.iter().map(|topic| &topic.name).eq(&names)
+    });
+    if !is_same {
         return Err(format!(
-            "another restore, from point {number}, is unfinished: wait for it, or pass --abort"
+            "another restore, from point {number}, is unfinished: repeat its command to wait for \
+             it, or pass --abort"
         ));
     }
 
@@ -329,16 +324,19 @@ pub(crate) async fn run(
     tier: &Tier,
     options: &Options,
 ) -> Result<Restored, String> {
-    if let Some(number) = resume(admin, options).await? {
-        return Ok(Restored::Resumed(number));
-    }
     let target = Target {
         defaults: defaults(admin).await.map_err(text)?,
         keeps_expired: options.keeps_expired,
         now_ms: tier.clock.now().wall_ms,
     };
-    let read = async || {
+    if let Some(number) = resume(admin, tier, &target, options).await? {
+        return Ok(Restored::Resumed(number));
+    }
+    let read = async |admin: &mut Admin| {
         let mut plan = Plan::read(tier, &target, &options.choices).await?;
+        let has_problems = !plan.problems.is_empty();
+        // First, so that nobody ignores it unseen for the sake of another.
+        plan.problems.splice(..0, access::problem(admin, &plan).await.map_err(text)?);
         for topic in &mut plan.backup.topics {
             topic.replication_factor = topic.replication_factor.min(options.replication_factor_max);
             let heads = topic.heads.iter_mut().filter_map(|h| h.head.as_mut());
@@ -346,19 +344,11 @@ pub(crate) async fn run(
                 head.skips_defects = head.is_restoring && options.ignores_problems
             });
         }
-        match plan.problems.first().filter(|_| !options.ignores_problems) {
-            None => Ok(plan),
-            Some(first) => Err(format!(
-                "{first}\n`vltava restore plan` lists all problems: fix them, or pass \
-                 --ignore-problems"
-            )),
-        }
+        if has_problems { check_problems(&plan, options).map(|()| plan) } else { Ok(plan) }
     };
-    let (first, is_whole) = (read().await?, options.choices.copy.is_none());
+    let (first, is_whole) = (read(admin).await?, options.choices.copy.is_none());
     let cluster_id = check_cluster(admin, tier, &first, is_whole).await?;
-    if !options.ignores_problems {
-        check_authorizer(admin, &first).await?;
-    }
+    check_problems(&first, options)?;
     if is_whole {
         // An empty part fails if the cluster has been in use, or the caller lacks a permission.
         send(&mut admin.manager(), &first, Backup::default()).await?;
@@ -371,7 +361,8 @@ pub(crate) async fn run(
             token = take_bucket(tier, &cluster_id).await?;
         }
         // The old cluster may have written more meanwhile.
-        plan = read().await?;
+        plan = read(admin).await?;
+        check_problems(&plan, options)?;
     }
     keep_passwords(admin, &mut plan).await?;
     match plan.sources {

@@ -24,17 +24,18 @@ const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// Longer than a failover, and than the store's retries.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
+type Answer = (DescribeClusterBroker, Result<TierResponse, String>);
+
 fn text(error: impl ToString) -> String {
     error.to_string()
 }
 
-/// The responses of all live brokers to `action`, as they arrive. One that has just died or frozen is
-/// still listed, and must not hold up the others.
+/// The responses of all live brokers to `action`, as they arrive. One that has just died or frozen
+/// is still listed, and must not hold up the others.
 pub(crate) async fn ask_each(
     admin: &mut Admin,
     action: i8,
-) -> Result<impl Stream<Item = (DescribeClusterBroker, Result<TierResponse, String>)> + use<>, String>
-{
+) -> Result<impl Stream<Item = Answer> + use<>, String> {
     let brokers = admin.describe_cluster(false).await.map_err(text)?.brokers;
     let ask = |broker: DescribeClusterBroker| {
         let mut manager = admin.manager();
@@ -122,6 +123,9 @@ fn progress(id: u64, statuses: &[Status]) -> Result<Option<String>, String> {
         let why = if restore.failure.is_empty() { "by an operator" } else { &restore.failure };
         return Err(format!("the restore was aborted: {why}"));
     }
+    if let Some((restore, _)) = own().find(|(restore, _)| !restore.failure.is_empty()) {
+        return Err(format!("the restore has ended, but {}", restore.failure));
+    }
     if own().filter(|(restore, _)| restore.stage() == Stage::Done).count() == statuses.len() {
         return Ok(None);
     }
@@ -185,7 +189,7 @@ pub(crate) async fn abort(admin: &mut Admin) -> Result<String, String> {
             "aborted: the unfinished topics are removed, and the points are as they were. This \
                  cluster writes no backup: restore into a newly formatted one\n"
         }
-        false => "aborted: the unfinished topic is removed\n",
+        false => "aborted: the unfinished topic is removed, with what clients wrote to it\n",
     }
     .to_owned())
 }

@@ -132,7 +132,8 @@ pub(super) fn adopt(chain: &mut Chain, log: &Noted, clock_ms: i64) {
         return;
     }
     chain.author = Some(log.author);
-    chain.is_compacted |= log.end.is_compacted;
+    // The policy may have been changed and changed back between two points.
+    chain.is_compacted |= log.end.is_compacted || log.end.cleaned > chain.cleaned.max(floor);
     chain.links.retain(|link| link.end > floor);
     chain.from = chain.links.first().map_or(floor, |first| first.from.min(floor)).max(chain.from);
 }
@@ -278,7 +279,7 @@ pub(super) fn next_upkeep(chain: &Chain, log: &Noted, terms: Terms) -> Option<Up
     let is_foldable = |link: &Link| !link.is_packed && !is_page(link) && link.from > floor;
     let size = terms.limits.page_links;
     let long = runs(links, is_foldable).into_iter().find(|run| run.len() >= size);
-    merge.or(long.map(|run| Upkeep::Fold(run.start..run.start + size)))
+    merge.or_else(|| long.map(|run| Upkeep::Fold(run.start..run.start + size)))
 }
 
 #[cfg(test)]

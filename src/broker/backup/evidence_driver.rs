@@ -1,12 +1,13 @@
 //! What a command reads of the bucket before it vouches for anything. A broker's memory of the newest
 //! point is enough for the next round, but not for an all-clear.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, future::BoxFuture, stream};
 
 use super::{
-    Bucket, Service, names,
+    Bucket, LoadError, Loader, Service, Sink, names,
     point::{self, Point},
     status::name_in,
 };
@@ -24,7 +25,41 @@ const CONCURRENCY: usize = 16;
 /// So many partitions or topics are named.
 const LINES_MAX: usize = 10;
 
+/// For a loader that only checks.
+#[derive(Debug)]
+pub struct Discard;
+
+impl Sink for Discard {
+    fn take(&mut self, _: Bytes, _: Range<Offset>) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+}
+
 impl Bucket<'_> {
+    /// What the tiered segments of `point` lack, by a listing, or with `reads` by their content.
+    /// Unlike a chain, they cannot be uploaded again.
+    pub(super) async fn tier_defects(
+        self,
+        point: &Point,
+        reads: bool,
+    ) -> Result<Vec<StoreError>, StoreError> {
+        let entries = &point.body.partitions;
+        let defects = |at: usize| async move {
+            let entry = &Partition { chain: None, next: None, ..entries[at].clone() };
+            if !reads {
+                return self.audit_tier(entry).await;
+            }
+            let loader = Loader { tier: self.0, entry, from: entry.start, skips_defects: true };
+            match loader.run(&mut Discard).await {
+                Ok(loaded) => Ok(loaded.skipped),
+                Err(LoadError::Defect(defect)) => Ok(vec![defect]),
+                Err(LoadError::Failed(why)) => Err(StoreError::Failed(self.0.store.url(""), why)),
+            }
+        };
+        let tiered: Vec<_> = (0..entries.len()).filter(|at| entries[*at].head.is_some()).collect();
+        stream::iter(tiered).map(defects).buffered(CONCURRENCY).try_concat().await
+    }
+
     /// The offsets of the oldest batch or tiered segment of `entry`, if its log start is within that.
     async fn straddling(self, entry: &Partition) -> Result<Option<(Offset, Offset)>, StoreError> {
         if entry.start == 0 || entry.start == point::end(entry) {
@@ -67,6 +102,8 @@ impl Service {
             unreadable => Vec::from_iter(unreadable.err()),
         };
         defects.extend(bucket.audit(&known.body.partitions, false).await?.into_values().flatten());
+
+        defects.extend(bucket.tier_defects(&known, false).await?);
 
         // A sweep may have taken what only that point named.
         let has_expired = self.newest().is_some_and(|newest| newest.header.oldest > number);
@@ -127,8 +164,8 @@ impl Service {
         let image = self.host.image();
         let heads = image.tiers().heads();
         if heads.values().any(|head| head.is_backup) {
-            let old = "the backup from before the points stays until `vltava bucket clean --execute` \
-                       and file.delete.delay.ms";
+            let old = "the backup from before the points stays until `vltava bucket clean \
+                       --execute` and file.delete.delay.ms";
             lines.insert(0, old.to_owned());
         }
         let gone = heads.iter().filter(|(key, _)| image.topics().by_id(key.0).is_none());

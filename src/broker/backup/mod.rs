@@ -65,6 +65,7 @@ use futures::future::BoxFuture;
 
 pub use self::{
     chain::Limits,
+    evidence_driver::Discard,
     load_driver::{LoadError, Loaded, Loader, Sink},
     service_driver::Service,
     status::Gauges,

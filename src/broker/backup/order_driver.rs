@@ -82,7 +82,9 @@ impl Service {
                 }
             }
         };
-        timeout(POLL_WAIT, ended).await.unwrap_or(Ok(Report { ticket, ..Report::default() }))
+        timeout(POLL_WAIT, ended)
+            .await
+            .unwrap_or_else(|_| Ok(Report { ticket, ..Report::default() }))
     }
 
     fn begin(
@@ -150,6 +152,11 @@ impl Service {
         let kind = if is_exact(header) { "an exact" } else { "an inexact" };
         report.lines.push(format!("wrote {kind} restore point: number {number}, as of {time}"));
         report.problems = super::status::flaws(&point);
+        let defects =
+            Bucket(&self.tier).tier_defects(&point, order.verifies).await.map_err(text)?;
+        report.problems.extend(defects.first().map(|defect| {
+            format!("it is not whole: {defect}. Put that back, or see `vltava bucket repair`")
+        }));
         if overdue > 0 {
             report.problems.push(format!("{overdue} partitions are not rewritten: run this again"));
             report.problems.extend(point.body.doubts.iter().filter(|_| is_exact(header)).cloned());
@@ -199,7 +206,8 @@ impl Service {
                 format!("point {} cannot be kept: {e}. See `vltava restore list`", order.before)
             })?;
             let defects = bucket.audit(&kept.body.partitions, false).await.map_err(text)?;
-            if let Some(defect) = defects.values().flatten().next() {
+            let of_tier = bucket.tier_defects(&kept, false).await.map_err(text)?;
+            if let Some(defect) = defects.values().flatten().chain(&of_tier).next() {
                 return Err(format!("point {} is not whole: {defect}", order.before));
             }
             numbers.retain(|number| *number < order.before);
@@ -212,8 +220,9 @@ impl Service {
         let mut report = Report::default();
         let ends: Vec<_> = numbers.first().into_iter().chain(numbers.last()).copied().collect();
         let times = bucket.headers(&ends).await.into_iter();
-        let times =
-            times.map(|header| header.map_or("an unknown time".into(), |h| rfc3339(h.taken_ms)));
+        let times = times.map(|header| {
+            header.map_or_else(|_| "an unknown time".into(), |h| rfc3339(h.taken_ms))
+        });
         let history = match (&ends[..], &times.collect::<Vec<_>>()[..]) {
             ([first, last], [from, to]) => {
                 format!(

@@ -118,6 +118,12 @@ impl Point {
         self.body.partitions.iter().filter(is_overdue).count()
     }
 
+    /// The topics whose records it does not have.
+    pub(super) fn mirror_topics(&self) -> Vec<Uuid> {
+        let ids = self.topics().iter().map(|topic| names::uuid(&topic.id));
+        ids.filter(|id| self.partitions_of(*id).is_empty()).collect()
+    }
+
     /// The heads of all tiered partitions.
     pub(super) fn heads(&self) -> BTreeMap<Key, Head> {
         let own = self.body.partitions.iter().filter_map(|p| Some((key_of(p), p.head.clone()?)));

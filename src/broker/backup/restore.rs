@@ -12,7 +12,7 @@ use super::{
     point::{self, Point},
 };
 use crate::{
-    base::{LeaderEpoch, Offset},
+    base::Offset,
     metadata::{
         Image,
         backup::{Backups, Load, Restore, Stage},
@@ -20,7 +20,7 @@ use crate::{
     },
     pb::{
         backup::{Commit, Group, Partition, PartitionLoad, Selection},
-        tier::{PartitionHead, Topic},
+        tier::{PartitionHead, Restored, Topic},
     },
 };
 
@@ -72,9 +72,14 @@ pub(super) fn is_copy(selection: &Selection) -> bool {
 fn head_of(selection: &Selection, topic: &Topic, entry: &Partition, sequence: u64) -> Head {
     let own = entry.head.clone().filter(|_| !is_copy(selection));
     let head = own.unwrap_or_else(|| Head::empty(&topic.name, entry.start, 0));
-    // The controller adds a gap to the topic's epoch.
-    let restored_epoch: LeaderEpoch = topic.leader_epoch.saturating_add(1);
-    Head { sequence: head.sequence.max(sequence) + 1, restored_epoch, gone_ms: 0, ..head }
+    let tip = entry.chain.as_ref().and_then(|chain| chain.tip).map_or(0, |tip| tip.epoch);
+    let restored = (!is_copy(selection)).then(|| Restored {
+        end: point::end(entry),
+        last_epoch: tip.max(head.end_epoch),
+        // The controller adds a gap to the topic's epoch.
+        first_epoch: topic.leader_epoch.saturating_add(1),
+    });
+    Head { sequence: head.sequence.max(sequence) + 1, restored, gone_ms: 0, ..head }
 }
 
 /// Whether the partitions of `topic` need heads.

@@ -371,7 +371,9 @@ impl Service {
             let opened =
                 table.with_partition(key, |partition, now| partition.open_loaded(offsets, now));
             table.settle(key);
-            opened.map_err(text)?.map_err(|refusal| refusal.message.unwrap_or(text(refusal.code)))
+            opened
+                .map_err(text)?
+                .map_err(|refusal| refusal.message.unwrap_or_else(|| text(refusal.code)))
         };
         self.tier.offload(open).await.map_err(LoadError::Failed)
     }

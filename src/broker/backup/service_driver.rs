@@ -25,8 +25,8 @@ use super::{
     writer_driver::{Occasion, WriteError, Written, millis},
 };
 use crate::{
-    base::{Mono, NodeId, Now, blocking::Mutex},
-    config::tier::is_never_tiered,
+    base::{Mono, NodeId, Now, Uuid, blocking::Mutex},
+    config::{mirror::ORIGIN, tier::is_never_tiered},
     metadata::{Image, backup::Backups, tiers::Key},
     net::bucket::{Call, StoreError},
     pb::backup::{Change, Empty, Report, change, request::Step},
@@ -57,12 +57,19 @@ pub(super) struct Known {
     /// When it was learned, and an upper bound for the age of its cut then.
     at: Mono,
     age_then_ms: u64,
+    mirror_topics: Vec<Uuid>,
 }
 
 impl Known {
     /// Without a point: for how long there has been none.
     pub(super) fn age_ms(&self, now: Mono) -> u64 {
         self.age_then_ms.saturating_add(millis(now.since(self.at)))
+    }
+
+    /// Whether a mirror topic has been promoted since the point, which has none of its records.
+    pub(super) fn lacks_promoted(&self, image: &Image) -> bool {
+        let mut topics = self.mirror_topics.iter().filter_map(|id| image.topics().by_id(*id));
+        topics.any(|topic| !image.configs().topic(&topic.name).contains_key(ORIGIN))
     }
 
     /// The point whose chains the next one may name.
@@ -272,6 +279,7 @@ impl Service {
             lowest: before.and_then(|known| known.lowest),
             at: self.now().mono,
             age_then_ms: self.age_of(&point),
+            mirror_topics: point.mirror_topics(),
             point: Some(point),
         };
         self.adopt(known).await;
@@ -363,8 +371,15 @@ impl Service {
         }
         let without = || on_since.map_or(0, |since| millis(now.since(since)));
         let age_then_ms = listed.point.as_ref().map_or_else(without, |point| self.age_of(point));
-        let known =
-            Known { point: listed.point.map(Arc::new), number, lowest, at: now, age_then_ms };
+        let mirror_topics = listed.point.as_ref().map(Point::mirror_topics).unwrap_or_default();
+        let known = Known {
+            mirror_topics,
+            point: listed.point.map(Arc::new),
+            number,
+            lowest,
+            at: now,
+            age_then_ms,
+        };
         self.adopt(known.clone()).await;
         Ok(known)
     }
@@ -376,8 +391,10 @@ impl Service {
             return Mono::NEVER;
         };
         let age_ms = match known.parent() {
-            Some(_) => i64::try_from(known.age_then_ms).unwrap_or(i64::MAX),
-            None => i64::MAX,
+            Some(_) if !known.lacks_promoted(image) => {
+                i64::try_from(known.age_then_ms).unwrap_or(i64::MAX)
+            }
+            _ => i64::MAX,
         };
         let interval_ms = self.host.settings().interval_ms();
         Turn { rank, interval_ms, learned_at: known.at, age_ms, failed_at }.due()

@@ -17,7 +17,7 @@ use crate::{
         Image, ResourceType,
         backup::{Backups, Restore, Stage},
     },
-    pb::backup::{Partition, Status},
+    pb::backup::{Partition, Selection, Status},
 };
 
 /// Partitions that one line names.
@@ -90,7 +90,9 @@ fn describe_restore(image: &Image, restore: &Restore, status: &mut Status) {
     let topics = restore.topics.iter().filter_map(|selection| selection.topic.as_ref());
     status.topics = topics.map(|topic| topic.name.clone()).collect();
     status.loading = restore::loading(image, restore.id).count() as u32;
-    status.restore = Some(Restore { topics: Vec::new(), token: String::new(), ..restore.clone() });
+    let bare = |selection: &Selection| Selection { topic: None, ..selection.clone() };
+    let topics = restore.topics.iter().map(bare).collect();
+    status.restore = Some(Restore { topics, token: String::new(), ..restore.clone() });
 
     let what = match (restore.is_whole, status.topics.first()) {
         (false, Some(topic)) => format!("the restore of topic {topic} from point {number}"),
@@ -225,6 +227,9 @@ impl Service {
                 _ => all.join("; "),
             }
         };
+        if self.memory.lock().known.as_ref().is_some_and(|known| known.lacks_promoted(image)) {
+            status.problems.push("promoted mirror topics are in no restore point yet".to_owned());
+        }
         if gauges.age_ms >= UNKNOWN_AGE_MS {
             status.problems.push(format!("no restore point is complete yet: {}", cause()));
         } else if is_late(gauges.age_ms) {

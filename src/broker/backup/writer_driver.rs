@@ -275,7 +275,7 @@ impl Service {
             },
             parent,
             ancestor,
-            lowest: known.lowest.unwrap_or(if ancestor.is_some() { 0 } else { number }),
+            lowest: known.lowest.unwrap_or_else(|| ancestor.map_or(number, |_| 0)),
             since_ms: known.age_ms(cut_at.mono),
             erase_before_ms,
             timeline,
@@ -302,7 +302,8 @@ impl Service {
         self.check_writer().await?;
         let bucket = Bucket(&self.tier);
         let overtaken = WriteError::Overtaken(point.header.number);
-        let point = bucket.create(point.header, point.body).await?.ok_or(overtaken.clone())?;
+        let point =
+            bucket.create(point.header, point.body).await?.ok_or_else(|| overtaken.clone())?;
 
         // A writer that stood still for long finds its number free again, as that has expired.
         match parent {

@@ -58,7 +58,7 @@ fn text(error: impl ToString) -> String {
 }
 
 fn describe(Failure { code, message }: Failure) -> String {
-    Option::from(message).unwrap_or_else(|| format!("the controller responded with {code}"))
+    message.unwrap_or_else(|| format!("the controller responded with {code}"))
 }
 
 /// The service of `broker`, if it has a bucket. It must be run.
@@ -175,11 +175,11 @@ impl OfBroker {
         group.commits.chunk_by(|a, b| a.topic_id == b.topic_id).filter_map(topic).collect()
     }
 
-    async fn commit_consumed(&self, group: &Group) -> Vec<ErrorCode> {
+    async fn commit_consumed(&self, group: &Group, has_metadata: bool) -> Vec<ErrorCode> {
         let partition = |commit: &Commit| OffsetCommitRequestPartition {
             partition_index: commit.partition,
             committed_offset: commit.offset,
-            committed_metadata: Some(commit.metadata.clone()),
+            committed_metadata: has_metadata.then(|| commit.metadata.clone()),
             ..Default::default()
         };
         let topics = self.by_topic(group).into_iter().map(|(topic_id, _, commits)| {
@@ -354,10 +354,18 @@ impl Host for OfBroker {
                 return Ok(false);
             }
 
-            let codes = match group.is_share {
+            let mut codes = match group.is_share {
                 true => self.commit_shared(group).await,
-                false => self.commit_consumed(group).await,
+                false => self.commit_consumed(group, true).await,
             };
+            if codes.contains(&ErrorCode::OffsetMetadataTooLarge) {
+                tracing::error!(
+                    group = %group.name,
+                    "Restoring offsets without their metadata, which exceeds \
+                     offset.metadata.max.bytes"
+                );
+                codes = self.commit_consumed(group, false).await;
+            }
             match codes.into_iter().find(|code| *code != ErrorCode::None) {
                 None => Ok(true),
                 Some(code @ (ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup)) => {

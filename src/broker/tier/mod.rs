@@ -73,6 +73,7 @@ pub use self::{
     pace_driver::Pace,
     points_driver::configure_backup,
     read_driver::{Miss, Remote, RemoteRead},
+    rebuild_driver::newest_after,
 };
 
 /// How the problem of a restored partition ends that only the operator can resolve.

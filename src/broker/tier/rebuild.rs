@@ -11,13 +11,60 @@ use std::{collections::BTreeMap, ops::Range};
 
 use super::{
     adopt::Candidate,
-    list::{Summarized as _, is_gap},
+    list::{Summarized as _, is_gap, total},
 };
 use crate::{
-    base::{Offset, Uuid},
-    metadata::tiers::Summary,
-    pb::tier::{Epoch, Extent, Segment},
+    base::{LeaderEpoch, Offset, Uuid},
+    metadata::tiers::{Head, Summary},
+    pb::tier::{Epoch, Extent, List, Restored, Segment},
 };
+
+/// Which lists and segments can be of a head's log. After a restore from a point, a folder has
+/// several histories with the same offsets, and the highest epochs need not be the head's.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct History {
+    restored: Option<Restored>,
+    /// An end, below which no epoch is higher than this one.
+    last: Option<(Offset, LeaderEpoch)>,
+}
+
+impl History {
+    /// What `head` has, and what may continue that.
+    pub(crate) const fn after(head: &Head) -> Self {
+        Self { restored: head.restored, last: None }
+    }
+
+    /// Exactly what `head` has.
+    pub(crate) fn of(head: &Head) -> Self {
+        let last = (head.end_epoch >= 0).then(|| (head.end(), head.end_epoch));
+        Self { last, ..Self::after(head) }
+    }
+
+    /// Whether the epochs that begin at `starts` can be part of it, up to `end`.
+    fn admits(self, starts: &[(LeaderEpoch, Offset)], end: Offset) -> bool {
+        let ends = starts.iter().skip(1).map(|(_, start)| *start).chain([end]);
+        starts.iter().zip(ends).filter(|((_, start), end)| start < end).all(
+            |(&(epoch, start), end)| {
+                let is_later = self.last.is_some_and(|(own, last)| start < own && epoch > last);
+                let is_abandoned = self.restored.is_some_and(|restored| {
+                    epoch < restored.first_epoch
+                        && (end > restored.end || epoch > restored.last_epoch)
+                });
+                !is_later && !is_abandoned
+            },
+        )
+    }
+
+    pub(crate) fn has_segment(self, Candidate { described, .. }: &Candidate) -> bool {
+        let starts = described.segment_leader_epochs.iter().map(|(epoch, start)| (*epoch, *start));
+        self.admits(&starts.collect::<Vec<_>>(), described.end_offset.saturating_add(1))
+    }
+
+    pub(super) fn has_root(self, root: &List) -> bool {
+        let starts: Vec<_> = root.epochs.iter().map(|e| (e.epoch, e.start)).collect();
+        self.admits(&starts, total(root).map_or(0, |all| all.end))
+    }
+}
 
 /// `known`, which holds below `known_end`, continued by the epochs of `all`.
 pub(super) fn history(known: &[Epoch], known_end: Offset, all: &[Candidate]) -> Vec<Epoch> {

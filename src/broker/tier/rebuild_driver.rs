@@ -16,7 +16,7 @@ use super::{
     list::{self, Summarized as _, is_gap, is_skipped},
     names::{self, Folder, INDEXES, LOG, MANIFEST, ROOT},
     objects_driver::CONCURRENCY,
-    rebuild,
+    rebuild::{self, History},
 };
 use crate::{
     base::{Offset, Uuid},
@@ -82,13 +82,20 @@ pub(crate) struct Wanted<'a> {
     pub(crate) is_open: bool,
     /// Without a root it begins with its first segment: nobody knows where the log started.
     pub(crate) is_start_unknown: bool,
+    pub(crate) history: History,
 }
 
 impl<'a> Wanted<'a> {
     /// Exactly what `head` has.
     pub(crate) fn of(head: &'a Head) -> Self {
         let offsets = head.start..head.end();
-        Self { root: &head.root, offsets, is_open: false, is_start_unknown: false }
+        Self {
+            root: &head.root,
+            offsets,
+            is_open: false,
+            is_start_unknown: false,
+            history: History::of(head),
+        }
     }
 }
 
@@ -222,12 +229,16 @@ impl Tier {
         &self,
         folder: &Folder,
         names: Vec<&str>,
+        wanted: &Wanted<'_>,
         problems: &mut Vec<StoreError>,
     ) -> Result<Option<(String, List, Vec<Segment>)>, StoreError> {
         for name in names {
             let Some(root) = unless_bad(self.load_list(folder, name).await, problems)? else {
                 continue;
             };
+            if name != wanted.root && !wanted.history.has_root(&root) {
+                continue;
+            }
             let mut segments = Vec::new();
             for page in &root.pages {
                 let page = unless_bad(self.load_list(folder, &page.name).await, problems)?;
@@ -246,6 +257,7 @@ impl Tier {
         inventory: &Inventory,
         offsets: Range<Offset>,
         listed_end: Offset,
+        history: History,
     ) -> Result<(), StoreError> {
         let lacking = rebuild::uncovered(&list.segments, offsets);
         let listed: BTreeSet<_> = list.segments.iter().map(key_of).collect();
@@ -254,7 +266,8 @@ impl Tier {
             inventory.segments.keys().copied().filter(|key| {
                 key.0 < until && !listed.contains(key) && inventory.is_complete(*key)
             });
-        let described = self.describe(inventory, unlisted.collect()).await?;
+        let mut described = self.describe(inventory, unlisted.collect()).await?;
+        described.retain(|(candidate, _)| history.has_segment(candidate));
         let positions: BTreeMap<_, _> = described.iter().map(|(c, at)| (c.id, *at)).collect();
         let all: Vec<_> = described.into_iter().map(|(candidate, _)| candidate).collect();
         list.epochs = rebuild::history(&list.epochs, listed_end, &all);
@@ -279,7 +292,7 @@ impl Tier {
         let others = lists.iter().rev().filter(|name| names::is_root(name) && *name != wanted.root);
         let roots = Some(wanted.root).filter(|name| !name.is_empty());
         let roots = roots.into_iter().chain(others.map(String::as_str)).collect();
-        let first = self.first_root(folder, roots, &mut problems).await?;
+        let first = self.first_root(folder, roots, &wanted, &mut problems).await?;
         let (name, root, mut listed) = first.unwrap_or_default();
         let topic = if name.is_empty() { &folder.topic } else { &root.folder }.clone();
         let inventory = self.inventory(Folder { topic, key: folder.key }, lists).await?;
@@ -293,7 +306,7 @@ impl Tier {
         let is_within = |segment: &&Segment| !is_gap(segment) && segment.sum().end <= limit;
         list.segments = listed.iter().filter(is_within).cloned().collect();
         let listed_end = list::total(&root).map_or(0, |all| all.end);
-        self.complete(&mut list, &inventory, start..limit, listed_end).await?;
+        self.complete(&mut list, &inventory, start..limit, listed_end, wanted.history).await?;
         // A bucket that was copied while the cluster ran can have a list without its last segment.
         while let Some(last) = list.segments.last().filter(|last| last.sum().end > end)
             && let Some(missing @ StoreError::Missing(_)) = self.defect(&inventory, last)
@@ -374,8 +387,17 @@ impl Tier {
         folder: &Folder,
         known: Option<Range<Offset>>,
     ) -> Result<Newest, StoreError> {
+        newest_after(self, folder, known, &Head::default()).await
+    }
+
+    async fn newest_in(
+        &self,
+        folder: &Folder,
+        known: Option<Range<Offset>>,
+        history: History,
+    ) -> Result<Newest, StoreError> {
         let (is_start_unknown, offsets) = (known.is_none(), known.unwrap_or(0..0));
-        let wanted = Wanted { root: "", offsets, is_open: true, is_start_unknown };
+        let wanted = Wanted { root: "", offsets, is_open: true, is_start_unknown, history };
         let Found { list, root, inventory, mut problems } = self.find(folder, wanted).await?;
         let sequence = inventory.sequence();
         // A list that is lost costs nothing.
@@ -399,4 +421,17 @@ impl Tier {
         });
         Ok(Newest { sequence, found, problems })
     }
+}
+
+/// As [`Tier::newest_within`], without the uploads that a restore of `head` has left behind.
+///
+/// # Errors
+/// A request failed.
+pub async fn newest_after(
+    tier: &Tier,
+    folder: &Folder,
+    known: Option<Range<Offset>>,
+    head: &Head,
+) -> Result<Newest, StoreError> {
+    tier.newest_in(folder, known, History::after(head)).await
 }

@@ -78,7 +78,7 @@ impl FromValue for String {
 
 impl FromValue for super::jaas::Secret {
     fn from_value(value: Option<Value>) -> Self {
-        Self::new(&String::from_value(value))
+        Self::new(String::from_value(value))
     }
 }
 

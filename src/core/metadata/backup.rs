@@ -73,7 +73,7 @@ impl From<BackupRecord> for Record {
 pub struct Backups {
     state: Option<State>,
     restore: Option<Arc<Restore>>,
-    /// A load outlives its restore while its topic is deleted, as an undelete would resume it.
+    /// A load outlives its restore while its topic is deleted, which keeps that from an undelete.
     loads: OrdMap<Key, Arc<Load>>,
 }
 

@@ -129,7 +129,7 @@ impl Head {
             is_paused: self.is_paused,
             is_restoring: self.is_restoring,
             skips_defects: self.skips_defects,
-            restored_epoch: self.restored_epoch,
+            restored: self.restored,
             ..next
         }
     }

@@ -78,6 +78,9 @@ pub struct Disks {
     logs: [SimFs; 3],
 }
 
+/// Dropping its tasks kills it.
+type Process = (Arc<Broker>, JoinSet<()>);
+
 pub struct Cluster {
     /// What its points have as the cluster id.
     pub name: &'static str,
@@ -88,7 +91,7 @@ pub struct Cluster {
     /// Of each group.
     pub offsets: Mutex<BTreeMap<String, Offset>>,
     controller: Mutex<Controller>,
-    brokers: Mutex<BTreeMap<NodeId, (Arc<Broker>, JoinSet<()>)>>,
+    brokers: Mutex<BTreeMap<NodeId, Process>>,
     rng: Mutex<Seeded>,
 }
 

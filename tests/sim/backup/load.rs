@@ -96,7 +96,7 @@ impl Load {
             commits &= write(cluster, key, batch).await.is_some();
         }
 
-        while commits {
+        while commits && cluster.committing.lock().unwrap().is_none() {
             let coordinator = cluster.broker(cluster.state(TRANSACTIONS).unwrap().leader.unwrap());
             let now = cluster.time.now().mono;
             if cluster.leader(TRANSACTIONS).is_some()
@@ -104,9 +104,9 @@ impl Load {
             {
                 *cluster.committing.lock().unwrap() = Some(now);
                 self.committed.lock().unwrap().push(value);
-                break;
+            } else {
+                pause(cluster, 10).await;
             }
-            pause(cluster, 10).await;
         }
         for key in [PLAIN, TIERED] {
             pause(cluster, if cluster.below(20) == 0 { 1500 } else { 60 }).await;

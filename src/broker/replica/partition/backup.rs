@@ -115,7 +115,7 @@ impl Partition {
     /// An upper bound for the age of the oldest record that the newest point lacks.
     pub(in crate::replica) fn unsaved_by_points_ms(&self, now: Mono) -> u64 {
         let saved = self.backup.as_ref().and_then(|backup| backup.saved);
-        let end = saved.map_or(Some(self.log.log_start_offset()), |saved| saved.end);
+        let end = saved.map_or_else(|| Some(self.log.log_start_offset()), |saved| saved.end);
         if end == Some(self.log.log_end_offset()) {
             return 0;
         }
@@ -127,7 +127,7 @@ impl Partition {
     pub(crate) fn backup_start(&self) -> Option<Start> {
         let leader = self.leader()?;
         let head = self.head().filter(|head| self.is_tiered() && !head.is_discarded).cloned();
-        let offset = head.as_ref().map_or(self.log.log_start_offset(), |head| head.start);
+        let offset = head.as_ref().map_or_else(|| self.log.log_start_offset(), |head| head.start);
         let is_settled = leader.epoch_start() <= self.high_watermark
             && head.as_ref().is_none_or(|head| head.is_settled());
         Some(Start { leader_epoch: self.leader_epoch, offset, head, is_settled })

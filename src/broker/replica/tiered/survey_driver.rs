@@ -23,6 +23,7 @@ use crate::{
         hold::Hold,
         list::{self, Summarized as _},
         names::{self, Folder},
+        rebuild::History,
         rebuild_driver::{Found, Wanted, key_of},
     },
 };
@@ -226,6 +227,7 @@ impl Worker<'_> {
             offsets: start..end,
             is_open: true,
             is_start_unknown: !head.has_segments(),
+            history: History::after(head),
         };
         let found = self.tier.find(&Folder::of(self.key, head), wanted).await.map_err(text)?;
         let Some(all) = list::total(&found.list) else { return Ok(false) };

@@ -20,6 +20,7 @@ use crate::{
     tier::{
         adopt::Candidate,
         names,
+        rebuild::History,
         rebuild_driver::{Inventory, SegmentKey},
     },
 };
@@ -88,12 +89,8 @@ impl Evidence<'_> {
     /// The segments that reach beyond the list, and are not released.
     pub(super) fn beyond(&self) -> impl Iterator<Item = &Candidate> {
         let end = self.head.end().max(self.head.released());
-        // A restore from a point has left the old cluster's later uploads behind on purpose.
-        let restored = self.head.restored_epoch;
-        let is_current = move |Candidate { described, .. }: &&Candidate| {
-            restored == 0 || described.segment_leader_epochs.keys().any(|own| *own >= restored)
-        };
-        self.described.iter().filter(move |candidate| end_of(candidate) > end).filter(is_current)
+        let history = History::after(self.head);
+        self.described.iter().filter(move |c| end_of(c) > end && history.has_segment(c))
     }
 
     /// Whether there are records below the log start that no decision has deleted.

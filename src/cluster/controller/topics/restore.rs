@@ -163,7 +163,12 @@ impl Turn<'_> {
             ],
             Stage::Creating => vec![recorded(at_stage(&restore, Stage::Loading))],
             Stage::Loading if self.loading_topics(restore.id).is_empty() => {
-                vec![recorded(at_stage(&restore, Stage::Done))]
+                let mut topics = restore.topics.iter().filter_map(|one| one.topic.as_ref());
+                let gone = topics.find(|t| self.image().topics().by_id(uuid_of(&t.id)).is_none());
+                let failure =
+                    gone.map(|topic| format!("topic {} was deleted meanwhile", topic.name));
+                let done = at_stage(&restore, Stage::Done);
+                vec![recorded(Restore { failure: failure.unwrap_or_default(), ..done })]
             }
             Stage::Loading => return Err(invalid("Partitions of the restore are still loading.")),
             Stage::Done | Stage::Aborted => Vec::new(),
@@ -176,6 +181,14 @@ impl Turn<'_> {
         let loads = self.backups().loads().iter().filter(|(_, load)| load.restore == restore);
         let ids = loads.map(|(key, _)| key.0);
         ids.filter(|id| self.image().topics().by_id(*id).is_some()).collect()
+    }
+
+    /// Nothing would keep the point for the loads of a deleted topic, nor report them.
+    pub(super) fn check_loaded(&self, id: Uuid) -> Result<(), Refusal> {
+        match self.backups().loads().range((id, 0)..=(id, i32::MAX)).next() {
+            Some(_) => Err(invalid("The topic was deleted during its restore: restore it again.")),
+            None => Ok(()),
+        }
     }
 
     fn skip_defects(&mut self, id: u64) -> Result<(), Refusal> {

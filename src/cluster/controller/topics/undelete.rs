@@ -68,6 +68,7 @@ impl Turn<'_> {
             let text = format!("Topic name '{name}' is reserved for an internal topic.");
             return Err(Refusal::new(ErrorCode::InvalidTopicException, text));
         }
+        self.check_loaded(id)?;
         self.check_name(name, &Default::default())?;
         self.check_partition_limit(name, kept.partitions.len(), 0)?;
         let old = TopicState {

@@ -70,7 +70,8 @@ impl HttpService for Corrected {
                 && (query == "delete" || query.starts_with("uploadId="));
             let response = self.0.exchange(request).await?;
             let status = response.status();
-            if !status.is_client_error() && !(repeats_keys && status.is_success()) {
+            let may_be_misread = status.is_client_error() || (repeats_keys && status.is_success());
+            if !may_be_misread {
                 return Ok(response);
             }
             let (mut head, body) = response.into_parts();

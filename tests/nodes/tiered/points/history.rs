@@ -233,3 +233,24 @@ fn a_broker_whose_file_lacks_the_age_takes_part() {
     write(cluster.node(2), 0..10);
     await_saved(cluster.node(1), "t-0", 10);
 }
+
+#[test]
+fn an_erasure_includes_what_a_compaction_between_two_points_has_removed() {
+    let (cluster, bucket, _) = saved("", &[("min.cleanable.dirty.ratio", "0")], 0);
+    let node = cluster.node(1);
+    let put = |value: &[u8]| {
+        let (key, values) = (Some(b"k".to_vec()), vec![value.repeat(10_000)]);
+        send(node, 0, &Batch { key, values, timestamp: now_ms(), ..Batch::default() });
+    };
+    put(b"secret");
+    // So that the piece is too large for a pack.
+    (0..75).for_each(|_| put(b"public"));
+    point(node);
+
+    alter(node, &[("cleanup.policy", "compact")]);
+    eventually("it is compacted", || read(cluster.client(), "t", 1, 1)[0].offset() > 0);
+    alter(node, &[("cleanup.policy", "delete")]);
+    let clean = number_in(&tool(node, "backup now --rewrite").unwrap());
+    tool(node, &format!("backup expire --before {clean} --execute")).unwrap();
+    assert!(!bucket.has_bytes(b"secret"));
+}

@@ -145,3 +145,21 @@ fn after_a_start_from_old_disks_nothing_is_cleaned_that_a_point_needs() {
     tool(node, &format!("backup expire --before {} --execute", point(node))).unwrap();
     eventually("it is cleaned", || tool(node, "bucket clean --execute").is_ok());
 }
+
+#[test]
+fn a_bad_tiered_segment_of_a_point_is_named() {
+    let (cluster, bucket) = start(1, POINTS);
+    let node = cluster.node(1);
+    create(node, &[]);
+    write(node, 0..200);
+    await_offset(node, LOCAL, 180);
+    let number = point(node);
+
+    let segment = bucket.objects(".log").remove(0);
+    flip(&segment);
+    assert_fails(tool(node, "backup now --verify"), "is corrupt");
+    fs::remove_file(segment).unwrap();
+    for command in ["status", "now", &format!("expire --before {number}")] {
+        assert_fails(tool(node, &format!("backup {command}")), "does not exist");
+    }
+}

@@ -56,20 +56,8 @@ fn all_returns_on_every_replica_and_the_new_cluster_goes_on_with_the_points() {
 
 #[test]
 fn a_tiered_topic_returns_as_of_the_point_although_the_tier_went_on() {
-    let (old, bucket) = start(1, POINTS);
-    let node = old.node(1);
-    create(node, &[]);
-    write(node, 0..200);
-    await_offset(node, LOCAL, 180);
-    let wanted = point(node);
-    write(node, 200..500);
-    await_offset(node, TIERED, 449);
-    let later = point(node);
-    drop(old);
-
-    let new = Cluster::of(1, &(bucket.settings() + POINTS));
+    let (new, _bucket, later) = restored_to_earlier();
     let node = new.node(1);
-    run(node, &format!(" --point {wanted}")).unwrap();
     assert_eq!(offsets_of(&new, "t"), all(0..200));
 
     write(node, 200..400);
@@ -185,4 +173,111 @@ fn a_restore_does_not_open_topics_that_were_closed() {
     let open = format!("{closed}allow.everyone.if.no.acl.found=true\n");
     assert_fails(run(new(&open).node(1), ""), "allow.everyone.if.no.acl.found=true: remove that");
     run(new(closed).node(1), "").unwrap();
+}
+
+/// The old cluster has tiered the offsets up to 450 after the first point, which ends at 200.
+fn restored_to_earlier() -> (Cluster, Bucket, u64) {
+    let (old, bucket) = start(1, POINTS);
+    let node = old.node(1);
+    create(node, &[]);
+    write(node, 0..200);
+    await_offset(node, LOCAL, 180);
+    let earlier = point(node);
+    write(node, 200..500);
+    await_offset(node, LOCAL, 450);
+    let later = point(node);
+    drop(old);
+
+    let new = Cluster::of(1, &(bucket.settings() + POINTS));
+    run(new.node(1), &format!(" --point {earlier}")).unwrap();
+    (new, bucket, later)
+}
+
+fn write_own(node: &Node, batches: usize) {
+    for _ in 0..batches {
+        let values = vec![vec![b'n'; 1000]; 10];
+        send(node, 0, &Batch { values, timestamp: now_ms(), ..Batch::default() });
+    }
+}
+
+#[test]
+fn a_recovery_does_not_adopt_what_the_restore_has_left_behind() {
+    let (mut new, _bucket, _) = restored_to_earlier();
+    let node = new.node_mut(1);
+    write_own(node, 1);
+    node.stop();
+    recover_stopped(node);
+    node.restart();
+
+    let records = read(new.client(), "t", 1, 210);
+    assert_eq!(records.len(), 210);
+    assert!(records[200..].iter().all(|record| record.payload().unwrap()[0] == b'n'));
+}
+
+#[test]
+fn without_its_lists_each_point_still_has_its_own_history() {
+    let (new, bucket, later) = restored_to_earlier();
+    let node = new.node(1);
+    write_own(node, 30);
+    eventually("they are tiered", || offset(node, LOCAL) >= 450);
+    let own = point(node);
+    fs::remove_dir_all(bucket.path().join("vltava/lists")).unwrap();
+
+    run(node, &format!(" --point {later} --topic t --as old")).unwrap();
+    run(node, &format!(" --point {own} --topic t --as own")).unwrap();
+    assert_eq!(offsets_of(&new, "old"), all(0..500));
+    let records = read(new.client(), "own", 1, 500);
+    assert!(records[200..].iter().all(|record| record.payload().unwrap()[0] == b'n'));
+}
+
+#[test]
+fn a_stuck_copy_is_not_taken_for_another() {
+    let (cluster, bucket, first) = saved("", &[], 10);
+    let node = cluster.node(1);
+    write(node, 10..20);
+    point(node);
+    spoil(&bucket);
+    run(node, " --topic t --as x").unwrap_err();
+
+    assert_fails(run(node, &format!(" --point {first} --topic t --as x")), "another restore");
+    assert_fails(run(node, " --topic t --as x"), "is corrupt");
+    run(node, " --abort").unwrap();
+    run(node, &format!(" --point {first} --topic t --as y")).unwrap();
+}
+
+#[test]
+fn a_copy_is_not_open_to_more_users_than_its_original() {
+    let open = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+                super.users=User:ANONYMOUS\nallow.everyone.if.no.acl.found=true\n";
+    let (cluster, bucket, _) = saved(open, &[], 10);
+    let node = cluster.node(1);
+    let allow =
+        |what: &str| tool(node, &format!("acls --add --operation Read --allow-principal {what}"));
+    allow("User:alice --topic t").unwrap();
+    allow("User:eve --topic tmp- --resource-pattern-type prefixed").unwrap();
+    point(node);
+
+    assert_fails(run(node, " --topic t --as x"), "it has no ACLs");
+    assert_fails(run(node, " --topic t --as tmp-x"), "it has (principal=User:eve");
+    allow("User:bob --topic x").unwrap();
+    run(node, " --topic t --as x").unwrap();
+
+    let staging = Cluster::of(1, &(bucket.settings() + READ_ONLY));
+    assert_fails(run(staging.node(1), " --topic t --as t"), "would let everyone in");
+    let said = run(staging.node(1), " --topic t --as t --ignore-problems").unwrap();
+    assert!(said.contains("would let everyone in"), "{said}");
+}
+
+#[test]
+fn a_copy_that_was_deleted_while_it_loaded_is_not_undeleted() {
+    let (cluster, bucket, _) = saved("vltava.topic.undelete.ms=600000\n", &[], 10);
+    let node = cluster.node(1);
+    write(node, 10..20);
+    point(node);
+    spoil(&bucket);
+    run(node, " --topic t --as x").unwrap_err();
+
+    tool(node, "topics --delete --topic x").unwrap();
+    eventually("the restore has ended", || tool(node, "backup status").is_ok());
+    assert_fails(tool(node, "undelete x"), "was deleted during its restore");
 }
