@@ -282,6 +282,8 @@ async fn a_replaced_disk_joins_by_itself() {
     c.up(2, &[]).await;
     c.up(3, &[]).await;
     c.voters_are(&[1, 2, 3]).await;
+    // A new voter is listed while its change still needs the old majority, which may be 1 and 3.
+    c.commit("after the change").await;
     c.kill(3).await;
     let (fresh, listener) = (Uuid([53; 16]), c.bind(3).await);
     c.start(3, fresh, &[], listener).await;

@@ -200,6 +200,11 @@ const ELSEWHERE: &[(&str, &str, &[&str])] = &[
         &["vltava.remote.storage.backup.age.ms"],
     ),
     (
+        "tests/nodes/tiered/points/history.rs",
+        "deleted_records_leave_the_bucket_with_the_retention_of_the_points",
+        &["vltava.remote.storage.backup.retention.ms"],
+    ),
+    (
         "tests/nodes/tiered/ownership.rs",
         "the_grace_period_of_a_deleted_topic_changes_at_runtime",
         &["vltava.remote.storage.delete.grace.ms"],

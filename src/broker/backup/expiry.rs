@@ -72,6 +72,7 @@ mod tests {
         assert!((1..=8).all(|number| oldest_at(number, 72 * HOUR) == 1));
         assert!((9..4 + 4 * 72).all(|number| oldest_at(number, 0) == 1));
         assert_eq!(oldest_at(4 + 4 * 72, 0), 5);
+        assert!((5 + 4 * 72..8 + 4 * 72).all(|number| oldest_at(number, 0) == 5));
         assert_eq!(oldest_at(8 + 4 * 72, 0), 8 + 4 * 72, "the newest stays");
     }
 

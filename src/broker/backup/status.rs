@@ -178,7 +178,10 @@ impl Service {
             (restoring.problem.clone(), restoring.load_errors.clone())
         };
         status.restore_problem = problem.unwrap_or_default();
-        for (key, error) in errors.into_iter().rev() {
+        // The errors of an aborted restore outlast it by a pause of the loader.
+        let image = self.host.image();
+        let loads = Backups::of(image.tiers()).loads();
+        for (key, error) in errors.into_iter().rev().filter(|(key, _)| loads.contains_key(key)) {
             let line = format!("{}: {error}", self.name_of(key));
             match error {
                 LoadError::Defect(_) => status.restore_defect = line,

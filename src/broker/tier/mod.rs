@@ -20,7 +20,8 @@
 //!    manifests, for readers, leaders and restores alike.
 //! 6. Every write and deletion checks the owner (`tier/owner_driver`). One broker, the *keeper*,
 //!    writes the heartbeat and renews the token; `tier/ownership` has the rules.
-//! 7. A topic that is not tiered can have a *backup*: a head that no reader uses
+//! 7. Restore points are in `backup`; `hold` keeps the segments that they name. Until they are
+//!    enabled, a topic that is not tiered can have a *backup*: a head that no reader uses
 //!    (`replica/tiered/backup_driver`). `node/tier_driver` uploads the metadata and group offsets.
 //!    `restore` reads all that, and passes it to a running cluster by VltavaTier (`wire/tier`),
 //!    whose leaders copy the backups into their logs.

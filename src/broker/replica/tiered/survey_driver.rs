@@ -327,7 +327,7 @@ impl Worker<'_> {
         }
         let (folder, store) = (Folder::of(self.key, head), &self.tier.store);
         let newest = store.list(&folder.lists(), &names::is_root).await.map_err(text)?.pop();
-        let start = match &newest {
+        let owner_start = match &newest {
             Some(name) if name == seen => return Ok(false),
             Some(name) => self.tier.load_list(&folder, name).await.map_or(0, |root| root.start),
             // All has expired, unless the lists are merely lost.
@@ -336,10 +336,16 @@ impl Worker<'_> {
             }
             None => 0,
         };
+        let mut start = owner_start;
+        // The owner keeps the segments of a restore point below its own start, until that expires.
+        if head.restored.is_some() && start > head.start {
+            let inventory = self.tier.inventory(folder, Vec::new()).await.map_err(text)?;
+            start = inventory.segments.keys().next().map_or(start, |(base, _)| start.min(*base));
+        }
         if start > head.start {
             self.commit(view, Some(View::starting_at(head, start.min(head.end()), 0))).await?;
         }
-        *seen = newest.unwrap_or_default();
+        *seen = newest.filter(|_| start == owner_start).unwrap_or_default();
         Ok(start > head.start)
     }
 }

@@ -128,9 +128,12 @@ fn the_age_grows_while_no_point_is_written() {
 
 #[test]
 fn deleted_records_leave_the_bucket_with_the_retention_of_the_points() {
-    let short = format!("{OFTEN}vltava.remote.storage.backup.retention.ms=2000\n");
-    let (cluster, bucket) = start(1, &short);
+    // The retention comes first: a point keeps the one that it was written with.
+    let retention = "vltava.remote.storage.backup.retention.ms";
+    let (cluster, bucket) = start(1, "");
     let node = cluster.node(1);
+    node.alter((requests::BROKER, ""), &[(retention, Some("2000"))]);
+    node.alter((requests::BROKER, ""), &[("vltava.remote.storage.backup.age.ms", Some("1000"))]);
     plain(node, &[1], &[]);
     write(node, 0..100);
     await_saved(node, "t-0", 100);
@@ -181,11 +184,16 @@ fn the_tier_keeps_what_a_point_names_until_that_has_expired() {
     std::thread::sleep(std::time::Duration::from_secs(1));
     run(node, &format!(" --point {before} --topic t --as back")).unwrap();
     assert_eq!(offsets_of(&cluster, "back"), all(0..400));
+    let drill = Cluster::of(1, &(bucket.settings() + READ_ONLY));
+    run(drill.node(1), &format!(" --point {before}")).unwrap();
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    assert_eq!(offsets_of(&drill, "t"), all(0..400), "the owner's later start is not the point's");
 
     let first = bucket.objects(".log").into_iter();
     let first = first.filter(|path| path.to_str().unwrap().contains("/t-")).min().unwrap();
     tool(node, &format!("backup expire --before {after} --execute")).unwrap();
     eventually("the tier has deleted them", || !first.exists());
+    eventually("the drill has noticed", || offset(drill.node(1), EARLIEST) > 0);
     restore(node, "verify").unwrap();
 }
 

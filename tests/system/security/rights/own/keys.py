@@ -148,4 +148,6 @@ def tier_cases(node: SecuredNode) -> Results:
                 line.sendall(struct.pack(">i", len(frame)) + frame)
                 response = exact(line, struct.unpack(">i", exact(line, 4))[0])
             allowed, code = (may_look, OK) if action < 2 else (["root", "all"], INVALID_REQUEST)
+            if action in (6, 8):  # Brokers send each other the backup's status and steps, and have only ClusterAction.
+                allowed = [*allowed, "node"]
             yield f"action {action}, {user}", code if user in allowed else CLUSTER_DENIED, struct.unpack_from(">h", response, 5)[0]
