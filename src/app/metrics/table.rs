@@ -358,7 +358,7 @@ metrics! {
         DIR_HELD: Gauge "vltava_log_directory_held_bytes" ["logDirectory", "kind"];
         /// Free space on the directory's disk, in bytes.
         DIR_FREE: Gauge "vltava_log_directory_free_bytes" ["logDirectory"];
-        /// Total size of the directory's disk, in bytes.
+        /// Size of the directory's disk, in bytes, without the blocks reserved for root.
         DIR_TOTAL: Gauge "vltava_log_directory_total_bytes" ["logDirectory"];
         /// 1 while I/O in the directory does not complete, else 0. Includes the metadata directory.
         DIR_STALLED: Gauge "vltava_log_directory_stalled" ["logDirectory"];

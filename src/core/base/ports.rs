@@ -206,7 +206,7 @@ pub struct DirEntry {
 /// Bytes of a file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Space {
-    /// Its size.
+    /// Its size, without the blocks that are reserved for root.
     pub total: u64,
     /// What this process may still use.
     pub usable: u64,

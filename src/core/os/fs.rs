@@ -301,11 +301,7 @@ impl Fs for OsFs {
 
     fn space(&self, path: &Path) -> io::Result<Space> {
         let s = rustix::fs::statvfs(path)?;
-        let unit = s.f_frsize;
-        Ok(Space {
-            total: s.f_blocks.saturating_mul(unit),
-            usable: s.f_bavail.saturating_mul(unit),
-        })
+        Ok(space_of(s.f_frsize, s.f_blocks, s.f_bfree, s.f_bavail))
     }
 
     fn volume(&self, path: &Path) -> Option<Box<dyn Volume>> {
@@ -342,11 +338,28 @@ impl Fs for OsFs {
     }
 }
 
+/// Blocks that are free but reserved for root do not count towards the size, as in the `Use%` of `df`.
+/// Otherwise a large reserve makes an empty disk look full, and deleted topics are purged for it.
+fn space_of(block_bytes: u64, blocks: u64, free: u64, available: u64) -> Space {
+    let reserved = free.saturating_sub(available);
+    Space {
+        total: blocks.saturating_sub(reserved).saturating_mul(block_bytes),
+        usable: available.saturating_mul(block_bytes),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::MetadataExt as _;
 
     use super::*;
+
+    #[test]
+    fn reserved_blocks_are_neither_used_nor_free() {
+        assert_eq!(space_of(4096, 252, 202, 30), Space { total: 80 * 4096, usable: 30 * 4096 });
+        assert_eq!(space_of(512, 100, 40, 40), Space { total: 100 * 512, usable: 40 * 512 });
+        assert_eq!(space_of(1, 100, 3, 0), Space { total: 97, usable: 0 });
+    }
 
     #[test]
     fn space_that_is_set_aside_shows_in_no_length_and_is_given_back() {
