@@ -94,6 +94,18 @@ pub fn detach() -> io::Result<()> {
     Ok(())
 }
 
+/// Has the kernel kill this process, even while it is stopped, when the thread that spawned it ends.
+///
+/// # Errors
+/// The system does not allow it, or the process `parent` has ended already.
+pub fn die_with_parent(parent: u32) -> io::Result<()> {
+    process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    if std::os::unix::process::parent_id() != parent {
+        return Err(io::Error::other(format!("the parent process {parent} has ended")));
+    }
+    Ok(())
+}
+
 /// The running processes of this user but this one, by id. Those that end meanwhile are left out.
 /// For root also those of other users, unless they run in a container.
 ///
