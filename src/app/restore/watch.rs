@@ -1,6 +1,6 @@
 //! Orders to the brokers' backup, and the wait for a restore that they carry out.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream::FuturesUnordered};
 use prost::Message as _;
@@ -23,6 +23,8 @@ const ASK_TIMEOUT: Duration = Duration::from_secs(6);
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// Longer than a failover, and than the store's retries.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// In one line of progress.
+const PROBLEMS_MAX: usize = 3;
 
 type Answer = (DescribeClusterBroker, Result<TierResponse, String>);
 
@@ -46,10 +48,10 @@ pub(crate) async fn ask_each(
                 AdminError::check(response.error_code, response.error_message.clone())
                     .map(|()| response)
             };
-            let patience = if action == action::PROBE { 2 * ASK_TIMEOUT } else { ASK_TIMEOUT };
-            let response = match timeout(patience, response).await {
+            let limit = if action == action::PROBE { 2 * ASK_TIMEOUT } else { ASK_TIMEOUT };
+            let response = match timeout(limit, response).await {
                 Ok(response) => response.map_err(text),
-                Err(_) => Err(format!("no response within {} s", patience.as_secs())),
+                Err(_) => Err(format!("no response within {} s", limit.as_secs())),
             };
             (broker, response)
         }
@@ -159,7 +161,9 @@ pub(super) async fn wait(admin: &mut Admin, id: u64) -> Result<(), String> {
                 if line != last {
                     (last, changed_at) = (line, Instant::now());
                 }
-                all.into_iter().map(|status| status.restore_problem).find(|why| !why.is_empty())
+                let problems = all.into_iter().map(|status| status.restore_problem);
+                let problems: BTreeSet<_> = problems.filter(|why| !why.is_empty()).collect();
+                problems.into_iter().take(PROBLEMS_MAX).reduce(|all, next| all + "; " + &next)
             }
             Err(why) => Some(why),
         };
@@ -189,7 +193,7 @@ pub(crate) async fn abort(admin: &mut Admin) -> Result<String, String> {
             "aborted: the unfinished topics are removed, and the points are as they were. This \
                  cluster writes no backup: restore into a newly formatted one\n"
         }
-        false => "aborted: the unfinished topic is removed, with what clients wrote to it\n",
+        false => "aborted: the unfinished topic is removed\n",
     }
     .to_owned())
 }

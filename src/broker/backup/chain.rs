@@ -181,7 +181,7 @@ fn has_overdue_values(chain: &Chain, erase_before_ms: i64) -> bool {
 /// One step that makes a chain shorter or smaller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Upkeep {
-    /// Upload the log anew.
+    /// Upload the whole log again.
     Replace,
     /// The first link is a page with expired pieces: put its pieces in its place.
     Unfold,

@@ -84,16 +84,10 @@ pub(super) struct Cut {
     pub(super) retention: Vec<Vec<Config>>,
 }
 
-/// Whether a restore is filling `topic`. Until it is whole, no point has it.
-pub(super) fn is_loading(image: &Image, topic: &Topic) -> bool {
-    let all = (topic.id, 0)..=(topic.id, PartitionId::MAX);
-    Backups::of(image.tiers()).loads().range(all).next().is_some()
-}
-
 fn has_records_saved(image: &Image, topic: &Topic) -> bool {
     !is_never_tiered(&topic.name)
         && !image.configs().topic(&topic.name).contains_key(ORIGIN)
-        && !is_loading(image, topic)
+        && !Backups::of(image.tiers()).is_loading(topic.id)
 }
 
 impl Cut {

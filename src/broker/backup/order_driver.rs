@@ -28,7 +28,7 @@ use crate::{
 const POLL_WAIT: Duration = Duration::from_secs(5);
 const POLL_EVERY: Duration = Duration::from_millis(10);
 /// Longer than another broker's round should take, and than the wait after a restart of all.
-const PATIENCE: Duration = Duration::from_secs(300);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Orders that run, or whose reports nobody has fetched.
 const ORDERS_MAX: usize = 16;
 
@@ -131,7 +131,7 @@ impl Service {
         let mut occasion = if order.rewrites { Occasion::Rewrite(None) } else { Occasion::Asked };
         let mut behind_before = usize::MAX;
         let (point, overdue) = loop {
-            let written = self.write_now(occasion, PATIENCE).await.map_err(text)?;
+            let written = self.write_now(occasion, WRITE_TIMEOUT).await.map_err(text)?;
             let Written { point, uploaded_bytes } = written.ok_or("no point was written")?;
             let overdue = if order.rewrites { point.overdue() } else { 0 };
             let behind = overdue + point.header.behind as usize;
@@ -205,10 +205,15 @@ impl Service {
             let kept = bucket.point(order.before).await.map_err(|e| {
                 format!("point {} cannot be kept: {e}. See `vltava restore list`", order.before)
             })?;
-            let defects = bucket.audit(&kept.body.partitions, false).await.map_err(text)?;
+            // The earlier points may have the only intact copy of a piece, which a listing cannot tell.
+            let reads = order.executes;
+            let defects = bucket.audit(&kept.body.partitions, reads).await.map_err(text)?;
             let of_tier = bucket.tier_defects(&kept, false).await.map_err(text)?;
             if let Some(defect) = defects.values().flatten().chain(&of_tier).next() {
-                return Err(format!("point {} is not whole: {defect}", order.before));
+                return Err(format!(
+                    "point {} is not whole: {defect}. Write another with `vltava backup now --verify`",
+                    order.before
+                ));
             }
             numbers.retain(|number| *number < order.before);
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     chain,
-    cut::{Cut, Share, is_loading},
+    cut::{Cut, Share},
     expiry::Line,
     names,
     round::Collected,
@@ -303,7 +303,8 @@ impl Draft<'_> {
 
         let image = &cut.image;
         let is_whole = |topic: &Topic| {
-            image.topics().by_id(names::uuid(&topic.id)).is_some_and(|t| !is_loading(image, t))
+            let id = names::uuid(&topic.id);
+            image.topics().by_id(id).is_some() && !Backups::of(image.tiers()).is_loading(id)
         };
         metadata.topics.retain(is_whole);
         metadata.topics.iter_mut().for_each(|topic| topic.heads.clear());

@@ -3,7 +3,8 @@
 //! tell the next step from its image, and a step that is repeated changes nothing.
 //!
 //! Topics are created with a *load* for each partition, which keeps it closed. Group offsets are
-//! committed before any load begins, so no consumer meets records without them.
+//! committed before any load begins, so no consumer meets records without them. Clients cannot write to a
+//! topic until its last load has ended, so an abort removes nothing that was acknowledged.
 
 use std::collections::BTreeMap;
 

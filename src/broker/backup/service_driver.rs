@@ -470,11 +470,11 @@ impl Service {
         }
     }
 
-    /// Writes a point out of turn, and waits for the rounds of others until `patience` has passed.
+    /// Writes a point out of turn, and waits for the rounds of others until `limit` has passed.
     pub(super) async fn write_now(
         self: &Arc<Self>,
         occasion: Occasion,
-        patience: Duration,
+        limit: Duration,
     ) -> Result<Option<Written>, WriteError> {
         let asked = self.now().mono;
         let _writing = self.writing.lock().await;
@@ -498,7 +498,7 @@ impl Service {
                 WriteError::NotOwner(why) => why == WAITING && occasion != Occasion::Shutdown,
                 _ => false,
             };
-            if !may_pass || asked.after(patience) <= self.now().mono {
+            if !may_pass || asked.after(limit) <= self.now().mono {
                 return Err(error);
             }
             // Random, so that two who collide do not do so again.

@@ -16,6 +16,7 @@ use crate::{
     metadata::{
         Image, ResourceType,
         backup::{Backups, Restore, Stage},
+        tiers::Key,
     },
     pb::backup::{Partition, Selection, Status},
 };
@@ -187,6 +188,22 @@ impl Service {
                 LoadError::Defect(_) => status.restore_defect = line,
                 LoadError::Failed(_) => status.restore_problem = line,
             }
+        }
+
+        let degraded = |key: &Key| {
+            let partition = image.topics().partition(key.0, key.1)?;
+            let replicas = partition.replicas.len();
+            let in_sync = if partition.leader.is_some() { partition.isr.len() } else { 0 };
+            (in_sync < replicas).then(|| {
+                format!(
+                    "{} has {in_sync} of {replicas} replicas in sync, and needs \
+                     min.insync.replicas: start the brokers that are down",
+                    self.name_of(*key)
+                )
+            })
+        };
+        if status.restore_problem.is_empty() {
+            status.restore_problem = loads.keys().find_map(degraded).unwrap_or_default();
         }
     }
 

@@ -12,9 +12,12 @@ use super::{
     tiers::{Key, TierRecord, Tiers},
 };
 pub use crate::pb::backup::{Load, Restore, State, Status, restore::Stage};
-use crate::pb::{
-    backup::{PartitionLoad, state},
-    metadata::record::Kind,
+use crate::{
+    base::Uuid,
+    pb::{
+        backup::{PartitionLoad, state},
+        metadata::record::Kind,
+    },
 };
 
 /// A change of [`Backups`].
@@ -97,6 +100,12 @@ impl Backups {
     #[must_use]
     pub fn is_active(&self) -> bool {
         self.state.is_some_and(|state| state.stage() == state::Stage::Active)
+    }
+
+    /// Whether a restore is filling `topic`. Until it is whole, no point has it and no client writes to it.
+    #[must_use]
+    pub fn is_loading(&self, topic: Uuid) -> bool {
+        !self.loads.is_empty() && self.loads.range((topic, 0)..=(topic, i32::MAX)).next().is_some()
     }
 
     /// The last restore, which may have ended.

@@ -9,7 +9,10 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{
     base::{ErrorCode, blocking, wake},
-    metadata::acls::{Operation, ResourceKind},
+    metadata::{
+        acls::{Operation, ResourceKind},
+        backup::Backups,
+    },
     record::batch::claims_transaction,
     replica::{
         partition::{Committed, Receipt, Refusal, lead::Producer},
@@ -168,6 +171,13 @@ impl Stage<'_> {
         if is_internal(&slot.topic) && &*self.caller.client_id != ADMIN_CLIENT_ID {
             return Err(ErrorCode::InvalidTopicException.into());
         }
+        // Its partitions open one by one, and an abort of the restore removes them all.
+        if Backups::of(self.broker.image.load().tiers()).is_loading(slot.topic_id) {
+            let why =
+                format!("Topic {} is being restored: see `vltava backup status`.", slot.topic);
+            return Err(Refusal { message: Some(why), ..ErrorCode::LeaderNotAvailable.into() });
+        }
+
         let now = self.broker.clock.now();
         let guard = self.admitted.remove(&(topic, partition)).unwrap_or(Ok(None))?;
         let producer = Producer { guard, ..self.producer };

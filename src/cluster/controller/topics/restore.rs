@@ -185,9 +185,9 @@ impl Turn<'_> {
 
     /// Nothing would keep the point for the loads of a deleted topic, nor report them.
     pub(super) fn check_loaded(&self, id: Uuid) -> Result<(), Refusal> {
-        match self.backups().loads().range((id, 0)..=(id, i32::MAX)).next() {
-            Some(_) => Err(invalid("The topic was deleted during its restore: restore it again.")),
-            None => Ok(()),
+        match self.backups().is_loading(id) {
+            true => Err(invalid("The topic was deleted during its restore: restore it again.")),
+            false => Ok(()),
         }
     }
 

@@ -21,6 +21,19 @@ fn a_corrupt_piece_fails_the_check_and_is_uploaded_again() {
 }
 
 #[test]
+fn history_is_not_expired_in_favor_of_a_corrupt_point() {
+    let (cluster, bucket, first) = saved("", &[], 100);
+    let node = cluster.node(1);
+    write(node, 100..200);
+    let second = point(node);
+    flip(bucket.of_points("data").last().unwrap());
+
+    assert_fails(tool(node, &format!("backup expire --before {second} --execute")), "is corrupt");
+    let said = restore(node, &format!("verify --point {first}")).unwrap();
+    assert!(said.contains("verified: 100 records"), "{said}");
+}
+
+#[test]
 fn lost_objects_are_noticed_and_written_again() {
     let (cluster, bucket) = start(1, OFTEN);
     let node = cluster.node(1);

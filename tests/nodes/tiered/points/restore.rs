@@ -281,3 +281,31 @@ fn a_copy_that_was_deleted_while_it_loaded_is_not_undeleted() {
     eventually("the restore has ended", || tool(node, "backup status").is_ok());
     assert_fails(tool(node, "undelete x"), "was deleted during its restore");
 }
+
+#[test]
+fn a_topic_takes_no_record_that_an_abort_would_remove() {
+    let (cluster, bucket) = start(1, POINTS);
+    let node = cluster.node(1);
+    node.make(&requests::place("t", &[&[1], &[1]]));
+    await_first_point(node);
+    for partition in [0, 1] {
+        write_at(node, partition, 0..10, now_ms());
+        point(node);
+    }
+    let (path, content) = spoil(&bucket);
+    assert_fails(run(node, " --topic t --as x"), "x-1");
+    let produce = || {
+        let request = requests::produce("x", &Batch::of(1, 10, -1), None);
+        node.ask(&request, 9).responses.remove(0).partition_responses.remove(0)
+    };
+
+    let end = || tool(node, "get-offsets --topic-partitions x:0");
+    eventually("x-0 is loaded", || end().is_ok_and(|said| said.contains("x:0:10")));
+    let rejected = produce();
+    assert_eq!(rejected.error_code, ErrorCode::LeaderNotAvailable);
+    assert!(rejected.error_message.unwrap().contains("is being restored"));
+
+    fs::write(path, content).unwrap();
+    eventually("the restore has ended", || tool(node, "backup status").is_ok());
+    assert_eq!(produce().base_offset, 10);
+}
