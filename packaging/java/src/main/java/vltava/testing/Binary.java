@@ -1,0 +1,135 @@
+package vltava.testing;
+
+import java.io.FileOutputStream;
+import java.io.IOException;
+import java.io.InputStream;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.nio.file.StandardCopyOption;
+import java.nio.file.attribute.PosixFilePermissions;
+
+/** Extracts the binary from its jar, into the user's cache or else into a private temporary directory. */
+final class Binary {
+    private static final String NAME = "vltava";
+
+    private static Path extracted;
+
+    private Binary() {
+    }
+
+    static synchronized String find() {
+        String chosen = System.getenv("VLTAVA_BINARY");
+        if (chosen != null && !chosen.isEmpty()) {
+            return chosen;
+        }
+
+        if (extracted == null || !Files.isExecutable(extracted)) {
+            extracted = extract(findResource());
+        }
+        return extracted.toString();
+    }
+
+    private static String findResource() {
+        String system = System.getProperty("os.name");
+        String machine = System.getProperty("os.arch");
+        String architecture = switch (machine) {
+            case "amd64", "x86_64" -> "amd64";
+            case "aarch64", "arm64" -> "arm64";
+            default -> null;
+        };
+        if (!system.equals("Linux") || architecture == null) {
+            throw new UnsupportedPlatformException("vltava-testing has no binary for " + system + " on " + machine
+                + ", only for Linux on amd64 and arm64.");
+        }
+
+        String loader = architecture.equals("amd64") ? "/lib64/ld-linux-x86-64.so.2" : "/lib/ld-linux-aarch64.so.1";
+        if (!Files.exists(Path.of(loader))) {
+            throw new UnsupportedPlatformException("The binary needs glibc 2.28 or later, and " + loader + " is missing.");
+        }
+
+        String resource = "/vltava/linux-" + architecture + "/" + NAME;
+        if (Binary.class.getResource(resource) == null) {
+            throw new VltavaException("The class path has no binary: add the artifact vltava:vltava-testing-linux-"
+                + architecture + ", or set VLTAVA_BINARY.");
+        }
+        return resource;
+    }
+
+    private static Path extract(String resource) {
+        try {
+            return extractToCache(resource);
+        } catch (IOException cacheError) {
+            try {
+                return extractToTemporaryDirectory(resource);
+            } catch (IOException error) {
+                throw new VltavaException("Failed to extract the binary to the cache (" + cacheError
+                    + ") and to java.io.tmpdir (" + error + "). Set XDG_CACHE_HOME to a writable directory on a file "
+                    + "system without noexec.", error);
+            }
+        }
+    }
+
+    private static Path extractToCache(String resource) throws IOException {
+        Path cache = cacheDirectory();
+        Path directory;
+        try (InputStream hash = Binary.class.getResourceAsStream(resource + ".sha256")) {
+            directory = cache.resolve(new String(hash.readAllBytes(), StandardCharsets.US_ASCII));
+        }
+        Path binary = directory.resolve(NAME);
+        if (Files.isExecutable(binary)) {
+            return binary;
+        }
+
+        // The directory is renamed, which fails if another process was first. Renaming the file would replace a
+        // binary that already runs, and that could then no longer start its nodes.
+        Path staging = Files.createTempDirectory(Files.createDirectories(cache), "extracting-");
+        try {
+            write(resource, staging.resolve(NAME));
+            Files.move(staging, directory, StandardCopyOption.ATOMIC_MOVE);
+        } catch (IOException error) {
+            Files.deleteIfExists(staging.resolve(NAME));
+            Files.delete(staging);
+            if (!Files.isExecutable(binary)) {
+                throw error;
+            }
+        }
+        return binary;
+    }
+
+    /** Not under a fixed name, where another user could put a program. */
+    private static Path extractToTemporaryDirectory(String resource) throws IOException {
+        Path directory = Files.createTempDirectory("vltava-binary-");
+        Path binary = directory.resolve(NAME);
+        directory.toFile().deleteOnExit();
+        binary.toFile().deleteOnExit();
+
+        write(resource, binary);
+        return binary;
+    }
+
+    private static Path cacheDirectory() throws IOException {
+        String configured = System.getenv("XDG_CACHE_HOME");
+        boolean isConfigured = configured != null && !configured.isEmpty();
+        Path caches = isConfigured ? Path.of(configured) : Path.of(System.getProperty("user.home"), ".cache");
+
+        // The home of a user without an entry in /etc/passwd is "?".
+        if (!caches.isAbsolute()) {
+            throw new IOException(caches + " is not an absolute path");
+        }
+        return caches.resolve(NAME);
+    }
+
+    private static void write(String resource, Path binary) throws IOException {
+        try (InputStream input = Binary.class.getResourceAsStream(resource);
+             FileOutputStream output = new FileOutputStream(binary.toFile())) {
+            input.transferTo(output);
+            output.getFD().sync();
+        }
+
+        Files.setPosixFilePermissions(binary, PosixFilePermissions.fromString("rwx------"));
+        if (!Files.isExecutable(binary)) {
+            throw new IOException(binary + " is on a file system with noexec");
+        }
+    }
+}

@@ -1,0 +1,10 @@
+package vltava.testing;
+
+/** The class path has no binary for the platform. */
+public final class UnsupportedPlatformException extends VltavaException {
+    private static final long serialVersionUID = 1L;
+
+    UnsupportedPlatformException(String reason) {
+        super(reason + " Run the container image `vltava` (docs/container.md), or set VLTAVA_BINARY to your own build.");
+    }
+}

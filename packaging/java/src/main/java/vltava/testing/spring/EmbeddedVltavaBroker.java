@@ -1,0 +1,238 @@
+package vltava.testing.spring;
+
+import java.time.Duration;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutionException;
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.CreateTopicsOptions;
+import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.Consumer;
+import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.KafkaFuture;
+import org.apache.kafka.common.TopicPartition;
+import org.springframework.kafka.test.EmbeddedKafkaBroker;
+import vltava.testing.VltavaCluster;
+
+/** Spring's {@link EmbeddedKafkaBroker} on a Vltava cluster. Declare it as a bean, or use {@link EmbeddedVltava}. */
+public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
+    /** The system property that gets the schema registry's URL. */
+    public static final String REGISTRY_URL_PROPERTY = "vltava.registry.url";
+
+    private static final Duration ASSIGNMENT_TIMEOUT = Duration.ofSeconds(60);
+
+    private final int count;
+    private final int partitions;
+    private final Set<String> topics = ConcurrentHashMap.newKeySet();
+    private final Map<String, String> properties = new HashMap<>();
+    private int[] ports = {};
+    private String brokerListProperty = "spring.kafka.bootstrap-servers";
+    private int adminTimeoutSeconds = DEFAULT_ADMIN_TIMEOUT;
+    private volatile VltavaCluster cluster;
+
+    /** Takes the arguments of {@code EmbeddedKafkaKraftBroker}. */
+    public EmbeddedVltavaBroker(int count, int partitions, String... topics) {
+        this.count = count;
+        this.partitions = partitions;
+        if (topics != null) {
+            this.topics.addAll(List.of(topics));
+        }
+        properties.put("num.partitions", Integer.toString(partitions));
+    }
+
+    /** Either 0 for free ports, or one port for each broker, 3 apart. */
+    @Override
+    public EmbeddedVltavaBroker kafkaPorts(int... ports) {
+        this.ports = ports.clone();
+        return this;
+    }
+
+    /** Of {@code listeners} and {@code port} only the port is used. Log directories are ignored. */
+    @Override
+    public EmbeddedVltavaBroker brokerProperties(Map<String, String> properties) {
+        this.properties.putAll(properties);
+        return this;
+    }
+
+    public EmbeddedVltavaBroker brokerProperty(String key, Object value) {
+        properties.put(key, value.toString());
+        return this;
+    }
+
+    @Override
+    public EmbeddedVltavaBroker brokerListProperty(String property) {
+        brokerListProperty = property;
+        return this;
+    }
+
+    @Override
+    public EmbeddedVltavaBroker adminTimeout(int seconds) {
+        adminTimeoutSeconds = seconds;
+        return this;
+    }
+
+    /** Starts the cluster, unless it runs. */
+    @Override
+    public synchronized void afterPropertiesSet() {
+        if (cluster != null) {
+            return;
+        }
+
+        cluster = BrokerProperties.translate(count, ports, properties).start();
+        try {
+            topics.forEach(topic -> cluster.createTopic(topic, partitions, count, Map.of()));
+        } catch (RuntimeException error) {
+            destroy();
+            throw error;
+        }
+
+        System.setProperty(SPRING_EMBEDDED_KAFKA_BROKERS, cluster.bootstrapServers());
+        System.setProperty(REGISTRY_URL_PROPERTY, cluster.registryUrl());
+        if (!brokerListProperty.isBlank()) {
+            System.setProperty(brokerListProperty, cluster.bootstrapServers());
+        }
+    }
+
+    @Override
+    public synchronized void destroy() {
+        if (cluster != null) {
+            cluster.close();
+            cluster = null;
+        }
+    }
+
+    /** The running cluster, with its registry, logs and broker failures. */
+    public VltavaCluster getCluster() {
+        VltavaCluster running = cluster;
+        if (running == null) {
+            throw new IllegalStateException(BROKER_NEEDED);
+        }
+        return running;
+    }
+
+    @Override
+    public String getBrokersAsString() {
+        return getCluster().bootstrapServers();
+    }
+
+    @Override
+    public Set<String> getTopics() {
+        return new HashSet<>(topics);
+    }
+
+    @Override
+    public int getPartitionsPerTopic() {
+        return partitions;
+    }
+
+    @Override
+    public void addTopics(String... names) {
+        addTopics(describe(names));
+    }
+
+    @Override
+    public void addTopics(NewTopic... newTopics) {
+        addTopicsWithResults(newTopics).forEach((topic, error) -> {
+            if (error != null) {
+                throw new KafkaException("Failed to create topic " + topic + ": " + error.getMessage(), error);
+            }
+        });
+    }
+
+    @Override
+    public Map<String, Exception> addTopicsWithResults(String... names) {
+        return addTopicsWithResults(describe(names));
+    }
+
+    /** Uses Kafka's client, because callers inspect its exceptions, and a topic may have a replica assignment. */
+    @Override
+    public Map<String, Exception> addTopicsWithResults(NewTopic... newTopics) {
+        Map<String, Exception> results = new HashMap<>();
+        try (Admin admin = Admin.create(getCluster().clientConfig())) {
+            CreateTopicsOptions options = new CreateTopicsOptions().timeoutMs(adminTimeoutSeconds * 1000);
+            admin.createTopics(List.of(newTopics), options).values()
+                .forEach((topic, created) -> results.put(topic, awaitFailure(created).orElse(null)));
+        }
+
+        // As in Spring's broker, also those that failed: the application may have created them first.
+        topics.addAll(results.keySet());
+        return results;
+    }
+
+    @Override
+    public void consumeFromAllEmbeddedTopics(Consumer<?, ?> consumer) {
+        consumeFromAllEmbeddedTopics(consumer, false);
+    }
+
+    @Override
+    public void consumeFromAllEmbeddedTopics(Consumer<?, ?> consumer, boolean seekToEnd) {
+        consumeFromEmbeddedTopics(consumer, seekToEnd, topics.toArray(String[]::new));
+    }
+
+    @Override
+    public void consumeFromAnEmbeddedTopic(Consumer<?, ?> consumer, String topic) {
+        consumeFromEmbeddedTopics(consumer, false, topic);
+    }
+
+    @Override
+    public void consumeFromAnEmbeddedTopic(Consumer<?, ?> consumer, boolean seekToEnd, String topic) {
+        consumeFromEmbeddedTopics(consumer, seekToEnd, topic);
+    }
+
+    @Override
+    public void consumeFromEmbeddedTopics(Consumer<?, ?> consumer, String... names) {
+        consumeFromEmbeddedTopics(consumer, false, names);
+    }
+
+    @Override
+    public void consumeFromEmbeddedTopics(Consumer<?, ?> consumer, boolean seekToEnd, String... names) {
+        for (String name : names) {
+            if (!topics.contains(name)) {
+                throw new IllegalStateException("Topic " + name + " is not in the embedded topic list " + topics
+                    + ": create it with addTopics");
+            }
+        }
+
+        consumer.subscribe(List.of(names));
+        long deadline = System.nanoTime() + ASSIGNMENT_TIMEOUT.toNanos();
+        // The first poll also gives up the partitions of an earlier subscription.
+        do {
+            if (System.nanoTime() - deadline > 0) {
+                throw new IllegalStateException("The consumer got no partition of " + List.of(names) + " within "
+                    + ASSIGNMENT_TIMEOUT.toSeconds() + " s: another member of its group may have them all");
+            }
+            consumer.poll(Duration.ofMillis(10));
+        } while (consumer.assignment().stream().noneMatch(partition -> List.of(names).contains(partition.topic())));
+
+        Set<TopicPartition> assigned = consumer.assignment();
+        if (seekToEnd) {
+            consumer.seekToEnd(assigned);
+        } else {
+            consumer.seekToBeginning(assigned);
+        }
+        // A seek is lazy: without this, the end would be looked up after the test has produced.
+        assigned.forEach(consumer::position);
+    }
+
+    private NewTopic[] describe(String... names) {
+        return Arrays.stream(names).distinct().map(name -> new NewTopic(name, partitions, (short) count)).toArray(NewTopic[]::new);
+    }
+
+    private static Optional<Exception> awaitFailure(KafkaFuture<Void> future) {
+        try {
+            future.get();
+            return Optional.empty();
+        } catch (ExecutionException error) {
+            return Optional.of(error);
+        } catch (InterruptedException error) {
+            Thread.currentThread().interrupt();
+            return Optional.of(error);
+        }
+    }
+}

@@ -1,0 +1,5 @@
+"""A real Kafka-compatible cluster for tests: `Cluster`, and the pytest fixtures `vltava` and `vltava_session`."""
+from ._cluster import Cluster, Node, User
+from ._errors import UnsupportedPlatformError, VltavaError
+
+__all__ = ["Cluster", "Node", "UnsupportedPlatformError", "User", "VltavaError"]

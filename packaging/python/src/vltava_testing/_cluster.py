@@ -1,0 +1,169 @@
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from ._control import Control
+from ._errors import VltavaError
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+#: The clusters of this process, whose logs the pytest plugin adds to a failure.
+running: list[Cluster] = []
+
+
+@dataclass(frozen=True)
+class Node:
+    id: int
+    bootstrap_server: str
+    log_file: Path
+
+
+@dataclass(frozen=True)
+class User:
+    mechanism: str
+    password: str = field(repr=False)
+
+
+class Cluster:
+    """A cluster on free loopback ports, ready when the constructor returns.
+
+    It ends with `close()`, with its `with` block, or with this process.
+    """
+
+    #: The value for a client's `bootstrap.servers`.
+    bootstrap_servers: str
+    registry_url: str
+    console_url: str
+    directory: Path
+    nodes: list[Node]
+    #: The Java client properties of the super user; empty unless `secure`.
+    client_config: dict[str, str]
+    #: The credentials of each user, by name.
+    users: dict[str, User]
+
+    def __init__(
+        self,
+        *,
+        nodes: int | None = None,
+        topics: Iterable[str] = (),
+        config: Mapping[str, str | int | float | bool] | None = None,
+        apply: str | os.PathLike[str] | None = None,
+        secure: bool = False,
+        directory: str | os.PathLike[str] | None = None,
+        port: int | None = None,
+    ) -> None:
+        """
+        :param nodes: The number of nodes; by default 1.
+        :param topics: Topics to create, with the broker's defaults.
+        :param config: Broker configs.
+        :param apply: A YAML file or directory with topics, users and schemas, as for `vltava apply`.
+        :param secure: Require authentication, and enforce ACLs.
+        :param directory: Keep data and logs here, instead of in a temporary directory.
+        :param port: The first node's port, instead of a free one.
+        """
+        if isinstance(topics, str):
+            raise TypeError(f"topics must be a list of names, such as [{topics!r}], not a string")
+
+        paths = {"apply": apply, "dir": directory}
+        options = [f"--{name}={os.fspath(path)}" for name, path in paths.items() if path is not None]
+        options += [f"--{name}={value}" for name, value in {"nodes": nodes, "port": port}.items() if value is not None]
+        options += [f"--config={key}={value}" for key, value in _format_configs(config).items()]
+        if secure:
+            options.append("--secure")
+
+        self._is_closed = False
+        self._control = Control(options)
+        try:
+            self._await_ready()
+            for topic in topics:
+                self.create_topic(topic)
+        except BaseException:
+            self._control.close()
+            raise
+        running.append(self)
+
+    def create_topic(
+        self,
+        name: str,
+        *,
+        partitions: int | None = None,
+        replication_factor: int | None = None,
+        configs: Mapping[str, str | int | float | bool] | None = None,
+    ) -> None:
+        """Returns when every partition has a leader."""
+        self._open().request("createTopic", name=name, partitions=partitions, replicationFactor=replication_factor,
+                             configs=_format_configs(configs))
+
+    def leader(self, topic: str, partition: int = 0) -> int:
+        """The id of the node that leads the partition."""
+        return int(self._open().request("leader", topic=topic, partition=partition)["node"])
+
+    def stop(self, node: int) -> None:
+        """Shuts the node down cleanly."""
+        self._open().request("stop", node=node)
+
+    def kill(self, node: int) -> None:
+        """Ends the node with SIGKILL."""
+        self._open().request("kill", node=node)
+
+    def pause(self, node: int) -> None:
+        """Freezes the node: its connections stay open, and it does not respond."""
+        self._open().request("pause", node=node)
+
+    def resume(self, node: int) -> None:
+        """Lets a paused node continue."""
+        self._open().request("resume", node=node)
+
+    def restart(self, node: int) -> None:
+        """Starts a running, stopped or killed node again, and returns when it is ready."""
+        self._open().request("restart", node=node)
+
+    def logs(self) -> str:
+        """The last lines of each node's log, or the reason why there are none."""
+        try:
+            logs: str = self._open().request("logs")["logs"]
+        except VltavaError as error:
+            return str(error)
+        return self._control.notes() + logs
+
+    def close(self) -> None:
+        """Ends all nodes, and removes the temporary directory."""
+        if not self._is_closed:
+            self._is_closed = True
+            running.remove(self)
+            self._control.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        try:
+            if kind is not None and issubclass(kind, Exception):
+                print(self.logs(), file=sys.stderr)
+        finally:
+            self.close()
+
+    def _open(self) -> Control:
+        if self._is_closed:
+            raise VltavaError("The cluster is closed")
+        return self._control
+
+    def _await_ready(self) -> None:
+        ready = self._control.await_ready()
+        self.bootstrap_servers = ready["bootstrapServers"]
+        self.registry_url = ready["registryUrl"]
+        self.console_url = ready["consoleUrl"]
+        self.directory = Path(ready["directory"])
+        self.nodes = [Node(node["id"], node["bootstrapServer"], Path(node["logFile"])) for node in ready["nodes"]]
+        self.client_config = ready["clientConfig"]
+        self.users = {name: User(user["mechanism"], user["password"]) for name, user in ready["users"].items()}
+
+
+def _format_configs(configs: Mapping[str, object] | None) -> dict[str, str]:
+    return {key: str(value).lower() if isinstance(value, bool) else str(value) for key, value in (configs or {}).items()}
