@@ -11,7 +11,7 @@ use std::{
 };
 
 use super::{
-    admin::{self, Admin, AdminError, Bootstrap},
+    admin::{self, Admin, AdminError, Bootstrap, ClientProperties},
     local_client::{NodeIdentity, Verification},
 };
 use crate::{
@@ -22,6 +22,7 @@ use crate::{
 
 /// How long the node may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
+const NO_CREDENTIALS: &str = "the node has no credentials for any of its listeners";
 
 /// Asks the node that `config` describes whether it takes part in its cluster.
 ///
@@ -105,8 +106,23 @@ pub fn create_topic(config: &ServerConfig, topic: &InitialTopic) -> Result<bool,
     }
 }
 
-/// A client of the node, if the node takes part in its cluster.
-fn connect(config: &ServerConfig) -> Result<Admin, String> {
+/// A silent client with the node's own credentials, which has not connected yet.
+///
+/// # Errors
+/// One line: the node has no credentials, or its keystore cannot be read.
+pub fn node_client(config: &ServerConfig, retry_backoff: Duration) -> Result<Admin, String> {
+    let identities = identities(config);
+    let identity = identities.first().ok_or(NO_CREDENTIALS)?;
+    let admin =
+        client(config, identity, Verification::OwnCertificate).map_err(|e| e.to_string())?;
+
+    let backoff = ("retry.backoff.ms".to_owned(), retry_backoff.as_millis().to_string());
+    let credentials = admin.properties().credentials().clone();
+    let properties = ClientProperties::of([backoff].into())?.coming_in(credentials);
+    Ok(admin.with_properties(properties).silent())
+}
+
+fn identities(config: &ServerConfig) -> Vec<NodeIdentity> {
     let listeners = config.listeners.iter().filter(|l| l.for_controllers != config.roles.broker);
     let identities = listeners.map(|listener| NodeIdentity::of(config, listener));
     let mut identities: Vec<_> = identities.filter(NodeIdentity::can_authenticate).collect();
@@ -114,8 +130,13 @@ fn connect(config: &ServerConfig) -> Result<Admin, String> {
     identities.sort_by_key(|i| {
         (i.listener.endpoint.protocol != SecurityProtocol::Plaintext, !i.is_internal)
     });
+    identities
+}
+
+/// A client of the node, if the node takes part in its cluster.
+fn connect(config: &ServerConfig) -> Result<Admin, String> {
     let mut rejection = None;
-    for identity in &identities {
+    for identity in &identities(config) {
         let address = &identity.address;
         let mut how = Verification::OwnCertificate;
         let mut outcome = is_member(config, identity, how);
@@ -136,8 +157,7 @@ fn connect(config: &ServerConfig) -> Result<Admin, String> {
             Err(e) => return Err(format!("{address}: {e}")),
         }
     }
-    Err(rejection
-        .unwrap_or_else(|| "the node has no credentials for any of its listeners".to_owned()))
+    Err(rejection.unwrap_or_else(|| NO_CREDENTIALS.to_owned()))
 }
 
 fn is_about_credentials(error: &AdminError) -> bool {

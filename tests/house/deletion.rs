@@ -74,7 +74,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("src/app/takeover/tiered.rs:replace_kafka_lists", "Kafka's list of remote segments, rebuilt"),
     ("src/app/cli/init/mod.rs:put", "a new config file"),
     ("src/tools/profile.rs:run", "a client profile"),
-    ("src/app/cli/dev.rs:run", "the temporary directory of `vltava dev`"),
+    ("src/app/cli/dev/directory.rs:remove", "the temporary directory of `vltava dev`"),
 ];
 
 /// Adds `FUNCTION` for each destructive call in `code`, which is in `function`. Tests are left out.

@@ -3,7 +3,7 @@
 
 use std::{io, path::Path};
 
-use super::{features::Levels, print, start_check};
+use super::{features::Levels, start_check};
 use crate::{
     base::{
         NodeId, Uuid,
@@ -32,6 +32,8 @@ pub(super) struct Formatting<'a> {
     pub(super) users: &'a [ScramUser],
     /// The first voters of a dynamic quorum; empty without one.
     pub(super) voters: &'a [DynamicVoter],
+    /// Takes the lines that Kafka's tool prints.
+    pub(super) say: fn(&str),
 }
 
 /// The voter set of `--standalone`: this node alone. Its directory id is the one that an earlier
@@ -162,7 +164,7 @@ pub(super) fn run(f: &Formatting<'_>) -> Result<(), String> {
         ));
     }
     for (dir, why) in ensemble.failed() {
-        print(&format!(
+        (f.say)(&format!(
             "I/O error trying to read log directory {}. Ignoring... ({why})\n",
             dir.display()
         ));
@@ -172,17 +174,17 @@ pub(super) fn run(f: &Formatting<'_>) -> Result<(), String> {
         if ensemble.formatted().next().is_none() {
             return Err("No available log directories to format.".to_owned());
         }
-        print("All of the log directories are already formatted.\n");
+        (f.say)("All of the log directories are already formatted.\n");
         return Ok(());
     }
     let records = super::features::records(f.levels);
-    print(&format!("Bootstrap metadata: {}\n", shown(&records, f.users, f.version.level)));
+    (f.say)(&format!("Bootstrap metadata: {}\n", shown(&records, f.users, f.version.level)));
     let mut used: Vec<Uuid> = ensemble.formatted().filter_map(|(_, m)| m.directory_id).collect();
     for dir in empty {
         let kind = Kind::of(&dir, f);
         let id = kind.directory_id(f).unwrap_or_else(|| fresh_id(&used, &OsEntropy));
         used.push(id);
-        print(&format!(
+        (f.say)(&format!(
             "Formatting {} {} with {METADATA_VERSION} {}.\n",
             kind.description(),
             dir.display(),

@@ -44,7 +44,7 @@ const COMMANDS: &[Command] = &[
     Command {
         words: "dev",
         script: None,
-        arguments: "[--nodes N] [--dir D] [--port P]",
+        arguments: "[--nodes N] [--dir D] [--port P] [--apply FILE] [--secure] [--control] …",
         run: dev::run,
     },
     Command {

@@ -27,11 +27,14 @@ const USAGE: &str =
 
 /// Told to the process that becomes the daemon; not for people.
 pub(super) const DETACHED: &str = "--detached";
+/// Followed by the id of the process with which this one dies; not for people either.
+pub(super) const PARENT: &str = "--parent=";
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Arguments {
     daemon: bool,
     detached: bool,
+    parent: Option<u32>,
     pub(super) file: PathBuf,
     pub(super) overrides: Vec<String>,
 }
@@ -72,6 +75,10 @@ pub(super) fn parse(words: &[String]) -> Result<Ask, String> {
             _ if word.starts_with("--override=") => {
                 out.overrides.extend(word.strip_prefix("--override=").map(str::to_owned));
             }
+            _ if let Some(id) = word.strip_prefix(PARENT) => {
+                let id = id.parse().map_err(|e| format!("{word}: not a process id: {e}"))?;
+                out.parent = Some(id);
+            }
             _ if word.starts_with('-') => return Err(format!("unknown option {word}\n{USAGE}")),
             _ if file.is_none() => file = Some(PathBuf::from(word)),
             _ => return Err(format!("Found non argument parameters: {word}\n{USAGE}")),
@@ -89,6 +96,9 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         Ok(Ask::Version) => return print(&version()),
         Err(e) => return fail(&e),
     };
+    if let Some(Err(e)) = args.parent.map(process::die_with_parent) {
+        return fail(&format!("cannot tie the node to its parent process: {e}"));
+    }
     let (config, warnings) = match check(&args) {
         Ok(found) => found,
         Err(e) => return fail(&e),

@@ -157,21 +157,31 @@ pub(super) fn format_for(
     cluster_id: &str,
     words: &[String],
 ) -> Result<(), String> {
+    format_telling(config, cluster_id, words, |text| _ = print(text))
+}
+
+/// As [`format_for`], with `say` in place of standard output.
+pub(super) fn format_telling(
+    config: &ServerConfig,
+    cluster_id: &str,
+    words: &[String],
+    say: fn(&str),
+) -> Result<(), String> {
     // The file is read already. With `=` a value may begin with a dash.
     let id = format!("--cluster-id={cluster_id}");
     let own = ["kafka-storage", "format", "--config=-", &id];
     let words = own.into_iter().chain(words.iter().map(String::as_str));
     match Arguments::try_parse_from(words).map_err(|e| e.to_string())?.command {
-        Command::Format(a) => format_directories(config, &a),
+        Command::Format(a) => format_directories(config, &a, say),
         _ => Ok(()),
     }
 }
 
 fn load_and_format(a: &Format) -> Result<(), String> {
-    format_directories(&server_file::load_for_storage(&a.file.config)?, a)
+    format_directories(&server_file::load_for_storage(&a.file.config)?, a, |text| _ = print(text))
 }
 
-fn format_directories(config: &ServerConfig, a: &Format) -> Result<(), String> {
+fn format_directories(config: &ServerConfig, a: &Format, say: fn(&str)) -> Result<(), String> {
     let dynamic = config.voters.is_empty();
     // Where controller.quorum.voters names this node alone, --standalone asks for what it says.
     let alone = a.quorum.standalone && matches!(&config.voters[..], [v] if v.id == config.node_id);
@@ -212,6 +222,7 @@ fn format_directories(config: &ServerConfig, a: &Format) -> Result<(), String> {
         version,
         users: &users,
         voters: &voters,
+        say,
     })
 }
 

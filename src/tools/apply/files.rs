@@ -62,6 +62,7 @@ pub(super) fn load(options: &Options) -> Result<(Manifest, Passwords), Vec<Strin
                 errors.push(format!("{place}: the password must be one line that is not empty"))
             }
             Ok(Some(text)) => _ = passwords.insert(credential.clone(), Secret::new(text)),
+            Ok(None) if options.generates_passwords => {}
             Ok(None) => errors
                 .extend(source.is_named.then(|| format!("{place}: {}", missing(&source.secret)))),
             Err(why) => errors.push(format!("{place}: {why}")),

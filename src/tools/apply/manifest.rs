@@ -52,6 +52,7 @@ pub(super) const ENTITIES: [(&str, &str); 3] =
 pub(super) const DEFAULT_ENTITY: &str = "<default>";
 /// The annotation of a topic that is created before the policies of the same run.
 pub(super) const PREDATES_POLICIES: &str = "vltava/predates-policies";
+pub(super) const NO_CERTIFICATE: &str = "no certificate is issued";
 const ACL_FIELDS: [&str; 6] = ["principal", "resource", "operations", "operation", "host", "type"];
 
 /// The principal comes first.
@@ -81,6 +82,13 @@ pub(super) struct PasswordSource {
     pub(super) is_named: bool,
     /// The user's.
     namespace: Option<String>,
+}
+
+impl PasswordSource {
+    /// The Secret that Strimzi would generate.
+    pub(super) fn generated(user: &str) -> Self {
+        Self { secret: (user.to_owned(), "password".to_owned()), is_named: false, namespace: None }
+    }
 }
 
 /// One value of a Secret in the files.
@@ -313,7 +321,7 @@ impl Manifest {
             name = format!("CN={name}");
             self.notes.extend(
                 (kind.text()? == "tls")
-                    .then(|| kind.error(format!("no certificate is issued: sign one for {name}"))),
+                    .then(|| kind.error(format!("{NO_CERTIFICATE}: sign one for {name}"))),
             );
         }
         if self.is_paused(metadata) {

@@ -16,6 +16,7 @@
 //! There is no state file and no mark of ownership in the cluster. Either could be stale after a
 //! restore or a mirror, and would then decide what is deleted.
 
+pub mod dev;
 mod execute;
 pub(crate) mod export;
 mod files;
@@ -109,6 +110,9 @@ struct Options {
     node_users: Option<Vec<String>>,
     #[arg(skip)]
     is_at_start: bool,
+    /// A missing password is no error.
+    #[arg(skip)]
+    generates_passwords: bool,
 }
 
 impl Target {
@@ -174,6 +178,17 @@ fn apply(
     say: &dyn Fn(&str),
 ) -> Result<(), String> {
     let (files, passwords) = files::load(options).map_err(|errors| report(errors, UNCHANGED))?;
+    apply_loaded(options, admin, remote, files, passwords, say)
+}
+
+fn apply_loaded(
+    options: &mut Options,
+    admin: Admin,
+    remote: Option<&Remote>,
+    files: Manifest,
+    passwords: Passwords,
+    say: &dyn Fn(&str),
+) -> Result<(), String> {
     files.notes.iter().for_each(|text| note(&format!("note: {text}")));
     if !files.unread.is_empty() && !options.prune.is_empty() {
         let why = "--prune needs all input to be understood: render or remove these, \

@@ -1,0 +1,205 @@
+//! What `dev` asks its running brokers. A test's client may turn to any of them, so a change counts
+//! only when each of them reports it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use tokio::time::sleep;
+use vltava_client::admin::{Admin, AdminError, KeyType};
+
+use super::{node::Node, protocol::NewTopic};
+use crate::{
+    base::ErrorCode,
+    tools::health_check,
+    wire::api::{
+        metadata::{MetadataResponse, MetadataResponsePartition},
+        topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest},
+    },
+};
+
+pub(super) const NO_QUORUM: &str =
+    "no majority of the controllers is running; restart or resume one";
+
+const POLL: Duration = Duration::from_millis(5);
+const CREATE_TIMEOUT_MS: i32 = 20_000;
+
+/// A client of each broker that runs. Its waits have no deadline.
+pub(super) struct Client {
+    /// By id; never empty.
+    brokers: BTreeMap<i32, Admin>,
+    /// What it waits for now, for the error after a timeout.
+    pub(super) awaited: String,
+}
+
+impl Client {
+    pub(super) fn new(nodes: &[Node]) -> Result<Self, String> {
+        let mut brokers = BTreeMap::new();
+        for node in nodes.iter().filter(|node| node.is_running() && node.config.roles.broker) {
+            brokers.insert(node.id(), health_check::node_client(&node.config, POLL)?);
+        }
+        if brokers.is_empty() {
+            return Err("no node is running: restart or resume one".to_owned());
+        }
+        Ok(Self { brokers, awaited: String::new() })
+    }
+
+    fn running(&self) -> BTreeSet<i32> {
+        self.brokers.keys().copied().collect()
+    }
+
+    /// The metadata of these topics, or of all, as each broker has it.
+    async fn views(
+        &mut self,
+        topics: Option<&BTreeSet<&str>>,
+    ) -> Result<Vec<MetadataResponse>, String> {
+        let mut views = Vec::new();
+        for (id, admin) in &mut self.brokers {
+            let awaited = std::mem::replace(&mut self.awaited, format!("node {id} to respond"));
+            views.push(admin.metadata(topics).await.map_err(|e| format!("node {id}: {e}"))?);
+            self.awaited = awaited;
+        }
+        Ok(views)
+    }
+
+    /// Waits until all brokers serve clients and know each other.
+    pub(super) async fn await_brokers(&mut self, cluster_id: &str) -> Result<(), String> {
+        loop {
+            let views = self.views(Some(&BTreeSet::new())).await?;
+            if views.iter().any(|view| view.cluster_id.as_deref() != Some(cluster_id)) {
+                let why = "another cluster has taken a node's port. Choose another with --port";
+                return Err(why.to_owned());
+            }
+
+            let is_listed = |id: &i32| {
+                views.iter().all(|view| view.brokers.iter().any(|broker| broker.node_id == *id))
+            };
+            let Some(id) = self.brokers.keys().find(|id| !is_listed(id)) else { return Ok(()) };
+            self.awaited = format!("node {id} to join the cluster");
+            sleep(POLL).await;
+        }
+    }
+
+    /// Waits until the running replicas are in sync wherever the leader runs, so that another node
+    /// can fail next.
+    pub(super) async fn await_in_sync(&mut self) -> Result<(), String> {
+        let running = self.running();
+        let lags = |partition: &MetadataResponsePartition| {
+            let mut replicas = partition.replica_nodes.iter().filter(|id| running.contains(id));
+            running.contains(&partition.leader_id)
+                && replicas.any(|id| !partition.isr_nodes.contains(id))
+        };
+
+        loop {
+            let views = self.views(None).await?;
+            let mut topics = views.iter().flat_map(|view| &view.topics);
+            let Some(topic) = topics.find(|topic| topic.partitions.iter().any(lags)) else {
+                return Ok(());
+            };
+            let name = topic.name.as_deref().unwrap_or_default();
+            self.awaited = format!("the replicas of topic {name} to catch up");
+            sleep(POLL * 4).await;
+        }
+    }
+
+    /// Has the cluster create `__consumer_offsets`, which a client would back off for.
+    pub(super) async fn await_group_coordinator(&mut self) -> Result<(), String> {
+        self.awaited = "__consumer_offsets to be created".to_owned();
+        for admin in self.brokers.values_mut() {
+            admin.coordinator(KeyType::Group, "vltava-dev").await.map_err(|e| e.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// Returns when each partition has a leader that runs.
+    pub(super) async fn create_topic(&mut self, topic: &NewTopic) -> Result<(), String> {
+        let name = topic.name.as_str();
+        let configs = topic.configs.iter().map(|(name, value)| CreatableTopicConfig {
+            name: name.clone(),
+            value: Some(value.clone()),
+        });
+        let request = CreateTopicsRequest {
+            topics: vec![CreatableTopic {
+                name: name.to_owned(),
+                num_partitions: topic.partitions.unwrap_or(-1),
+                replication_factor: topic.replication_factor.unwrap_or(-1),
+                assignments: Vec::new(),
+                configs: configs.collect(),
+            }],
+            timeout_ms: CREATE_TIMEOUT_MS,
+            ..Default::default()
+        };
+
+        self.awaited = format!("the controller to create topic {name}");
+        let failed = |e: AdminError| format!("cannot create topic {name}: {e}");
+        let admin = self.brokers.values_mut().next().ok_or("no node is running")?;
+        let response = admin
+            .ask(&request, |response| {
+                response.topics.first().map_or(ErrorCode::None, |topic| topic.error_code)
+            })
+            .await
+            .map_err(failed)?;
+        for result in response.topics {
+            AdminError::check(result.error_code, result.error_message).map_err(failed)?;
+        }
+
+        let running = self.running();
+        let is_led = |view: &MetadataResponse| {
+            let mut all = partitions(view).peekable();
+            all.peek().is_some() && all.all(|partition| running.contains(&partition.leader_id))
+        };
+        self.awaited = format!("a running leader for each partition of topic {name}");
+        while !self.views(Some(&BTreeSet::from([name]))).await?.iter().all(is_led) {
+            sleep(POLL).await;
+        }
+        Ok(())
+    }
+
+    /// The leader of a partition. If that has failed and `can_elect`, waits for the next.
+    pub(super) async fn leader(
+        &mut self,
+        topic: &str,
+        index: i32,
+        can_elect: bool,
+    ) -> Result<i32, String> {
+        let running = self.running();
+        self.awaited = format!("a running leader of {topic}-{index}");
+
+        loop {
+            let views = self.views(Some(&BTreeSet::from([topic]))).await?;
+            let found: Vec<_> = views
+                .iter()
+                .filter_map(|view| partitions(view).find(|p| p.partition_index == index))
+                .collect();
+            let Some(first) = found.first() else {
+                return Err(match views.iter().map(|view| partitions(view).count()).max() {
+                    None | Some(0) => format!("topic {topic} does not exist"),
+                    Some(count) => {
+                        format!("topic {topic} has no partition {index}, only 0 to {}", count - 1)
+                    }
+                });
+            };
+
+            let leader = first.leader_id;
+            let is_agreed = found.iter().all(|partition| partition.leader_id == leader);
+            if is_agreed && running.contains(&leader) {
+                return Ok(leader);
+            }
+            if !first.replica_nodes.iter().any(|id| running.contains(id)) {
+                let replicas = &first.replica_nodes;
+                return Err(format!(
+                    "{topic}-{index} has no leader: restart or resume a node of {replicas:?}"
+                ));
+            }
+            if is_agreed && !can_elect {
+                return Err(format!("{topic}-{index} has no leader: {NO_QUORUM}"));
+            }
+            sleep(POLL).await;
+        }
+    }
+}
+
+fn partitions(view: &MetadataResponse) -> impl Iterator<Item = &MetadataResponsePartition> {
+    view.topics.iter().flat_map(|topic| &topic.partitions)
+}

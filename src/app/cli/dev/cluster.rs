@@ -1,0 +1,271 @@
+//! The running cluster: its start, what can be done to it, and its end.
+
+use std::{convert::Infallible, path::Path, time::Duration};
+
+use futures::future::join_all;
+use tokio::{
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
+use vltava_tools::apply::dev::{self, User};
+
+use super::{
+    client::{Client, NO_QUORUM},
+    directory::Directory,
+    layout::SUPER_USER,
+    node::Node,
+    ports::Ports,
+    protocol::NewTopic,
+};
+use crate::{
+    preflight::Use,
+    tools::{
+        health_check::{self, Unapplied},
+        output::{note, print},
+    },
+};
+
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_BACKOFF: Duration = Duration::from_millis(5);
+const EXIT_POLL: Duration = Duration::from_millis(50);
+/// How long a node that stops alone may wait for the others.
+const STOP_PATIENCE: Duration = Duration::from_secs(2);
+/// The same when those are stopping too.
+const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(1);
+const LOG_LINES: usize = 100;
+
+pub(super) struct Cluster {
+    pub(super) id: String,
+    pub(super) nodes: Vec<Node>,
+    pub(super) registry_url: String,
+    /// The super user's, if the cluster is secure.
+    pub(super) password: Option<String>,
+    /// Those of `--apply`, if the cluster is secure.
+    pub(super) users: Vec<User>,
+    /// Whether a program reads standard output.
+    pub(super) is_controlled: bool,
+    pub(super) directory: Directory,
+    pub(super) _ports: Ports,
+}
+
+impl Cluster {
+    pub(super) fn bootstrap_servers(&self) -> String {
+        self.nodes.iter().filter_map(Node::bootstrap_server).collect::<Vec<_>>().join(",")
+    }
+
+    pub(super) fn console_url(&self) -> Option<String> {
+        let (host, port) = self.nodes.first()?.config.http_listener.as_ref()?;
+        Some(format!("http://{host}:{port}/"))
+    }
+
+    /// Starts all nodes, and returns when they are ready.
+    pub(super) async fn start(&mut self) -> Result<(), String> {
+        let ids: Vec<_> = self.nodes.iter().map(Node::id).collect();
+        for id in ids {
+            self.spawn(id)?;
+        }
+
+        let id = self.id.clone();
+        let configs: Vec<_> = self.nodes.iter().map(|node| node.config.clone()).collect();
+        self.ask(START_TIMEOUT, async |client| {
+            client.await_brokers(&id).await?;
+            client.awaited = "vltava.apply.dir to be applied".to_owned();
+            while configs.iter().any(Unapplied::exists) {
+                sleep(EXIT_POLL).await;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Makes the first consumer group as quick to join as later ones.
+    pub(super) async fn prepare_groups(&mut self) -> Result<(), String> {
+        const KEY: &str = "offsets.topic.replication.factor";
+        let count = self.nodes.len();
+        let mut factors = self.nodes.iter().map(|node| node.config.layers.get::<usize>(KEY));
+        if let Some(factor) = factors.find(|factor| *factor > count) {
+            return Err(format!(
+                "{KEY} is {factor}, so no group could work with {count} node(s): lower it, or pass \
+                 --nodes {factor}"
+            ));
+        }
+        self.ask(START_TIMEOUT, async |client| client.await_group_coordinator().await).await
+    }
+
+    pub(super) async fn apply(
+        &mut self,
+        files: &Path,
+        label: Option<String>,
+    ) -> Result<(), String> {
+        static THREAD: Semaphore = Semaphore::const_new(1);
+
+        let brokers: Vec<_> = self.nodes.iter().filter(|node| node.config.roles.broker).collect();
+        let first = brokers.first().ok_or("no node is a broker")?;
+        let target = dev::Target {
+            admin: health_check::node_client(&first.config, RETRY_BACKOFF)?,
+            brokers: i16::try_from(brokers.len()).unwrap_or(i16::MAX),
+            registry_url: self.registry_url.clone(),
+            super_user: self.password.clone().map(|password| (SUPER_USER.to_owned(), password)),
+        };
+        let say: fn(&str) = match self.is_controlled {
+            true => |text| text.lines().for_each(note),
+            false => |text| _ = print(text),
+        };
+
+        let files = files.to_owned();
+        let work = move || dev::apply(files, label, target, &say);
+        self.users = vltava_registry::worker_driver::run(&THREAD, work).await??;
+        Ok(())
+    }
+
+    pub(super) async fn stop(&mut self, id: i32) -> Result<(), String> {
+        self.node(id)?.stop(STOP_PATIENCE).await;
+        Ok(())
+    }
+
+    pub(super) async fn kill(&mut self, id: i32) -> Result<(), String> {
+        self.node(id)?.kill().await;
+        Ok(())
+    }
+
+    pub(super) async fn pause(&mut self, id: i32) -> Result<(), String> {
+        self.started_node(id)?.pause().await;
+        Ok(())
+    }
+
+    pub(super) async fn resume(&mut self, id: i32) -> Result<(), String> {
+        self.started_node(id)?.resume();
+        self.await_recovery().await
+    }
+
+    /// Returns the new process id.
+    pub(super) async fn restart(&mut self, id: i32) -> Result<Option<u32>, String> {
+        self.stop(id).await?;
+        self.spawn(id)?;
+        self.await_recovery().await?;
+        Ok(self.node(id)?.pid())
+    }
+
+    pub(super) async fn create_topic(&mut self, topic: &NewTopic) -> Result<(), String> {
+        if !self.has_quorum() {
+            return Err(format!("cannot create topic {}: {NO_QUORUM}", topic.name));
+        }
+        self.ask(REQUEST_TIMEOUT, async |client| client.create_topic(topic).await).await
+    }
+
+    pub(super) async fn leader(&mut self, topic: &str, partition: i32) -> Result<i32, String> {
+        let can_elect = self.has_quorum();
+        self.ask(REQUEST_TIMEOUT, async |client| client.leader(topic, partition, can_elect).await)
+            .await
+    }
+
+    pub(super) fn logs(&self) -> String {
+        let of_node = |node: &Node| {
+            let tail = node.log_tail(LOG_LINES);
+            let tail = tail.unwrap_or_else(|e| format!("cannot read the log: {e}\n"));
+            format!("--- node {} ---\n{tail}", node.id())
+        };
+        self.nodes.iter().map(of_node).collect()
+    }
+
+    /// Notes the nodes that have ended by themselves.
+    pub(super) fn note_exits(&mut self) {
+        self.nodes.iter_mut().filter_map(Node::exited).for_each(|why| note(&why));
+    }
+
+    pub(super) async fn report_exits(&mut self) -> Infallible {
+        loop {
+            self.note_exits();
+            sleep(EXIT_POLL * 4).await;
+        }
+    }
+
+    /// Ends all nodes, and removes a temporary directory.
+    pub(super) async fn shut_down(mut self) {
+        if self.directory.is_temporary() {
+            join_all(self.nodes.iter_mut().map(Node::kill)).await;
+        } else {
+            // The brokers first, as they need the controllers for a controlled shutdown.
+            self.nodes.iter_mut().for_each(Node::resume);
+            for is_controller in [false, true] {
+                let nodes = self.nodes.iter_mut();
+                let chosen = nodes.filter(|node| node.config.roles.controller == is_controller);
+                join_all(chosen.map(|node| node.stop(SHUTDOWN_PATIENCE))).await;
+            }
+        }
+
+        if self.nodes.iter().any(|node| Use::of(&node.config) != Use::Stopped) {
+            let dir = self.directory.path().display();
+            note(&format!("a node that was started by hand still runs in {dir}"));
+            self.directory.keep();
+        }
+    }
+
+    fn node(&mut self, id: i32) -> Result<&mut Node, String> {
+        let count = self.nodes.len();
+        let found = self.nodes.iter_mut().find(|node| node.id() == id);
+        found.ok_or_else(|| format!("there is no node {id}: the ids are 1 to {count}"))
+    }
+
+    fn started_node(&mut self, id: i32) -> Result<&mut Node, String> {
+        let node = self.node(id)?;
+        if node.pid().is_none() {
+            return Err(format!("node {id} is stopped: restart it first"));
+        }
+        Ok(node)
+    }
+
+    fn spawn(&mut self, id: i32) -> Result<(), String> {
+        let failed = |e: std::io::Error| format!("cannot start node {id}: {e}");
+        let stdin = self.directory.lifeline().map_err(failed)?;
+        let is_controlled = self.is_controlled;
+        self.node(id)?.start(stdin, is_controlled).map_err(failed)
+    }
+
+    fn has_quorum(&self) -> bool {
+        let controllers = || self.nodes.iter().filter(|node| node.config.roles.controller);
+        2 * controllers().filter(|node| node.is_running()).count() > controllers().count()
+    }
+
+    /// Waits until all running nodes are ready and in sync. Without a quorum none can be, and to wait
+    /// would block the request that brings the next controller back.
+    async fn await_recovery(&mut self) -> Result<(), String> {
+        if !self.has_quorum() {
+            return Ok(());
+        }
+        let id = self.id.clone();
+        self.ask(START_TIMEOUT, async |client| {
+            client.await_brokers(&id).await?;
+            client.await_in_sync().await
+        })
+        .await
+    }
+
+    /// Runs `question` with a client of the running nodes, until `limit` or until one of them exits.
+    async fn ask<T>(
+        &mut self,
+        limit: Duration,
+        question: impl AsyncFnOnce(&mut Client) -> Result<T, String>,
+    ) -> Result<T, String> {
+        let mut client = Client::new(&self.nodes)?;
+        let first_exit = async {
+            loop {
+                if let Some(why) = self.nodes.iter_mut().find_map(Node::exited) {
+                    return why;
+                }
+                sleep(EXIT_POLL).await;
+            }
+        };
+
+        let answer = tokio::select! {
+            answer = timeout(limit, Box::pin(question(&mut client))) => answer,
+            why = first_exit => return Err(why),
+        };
+        answer.unwrap_or_else(|_| {
+            let seconds = limit.as_secs();
+            let awaited = &client.awaited;
+            Err(format!("timed out after {seconds} s, waiting for {awaited}\n{}", self.logs()))
+        })
+    }
+}

@@ -1,0 +1,147 @@
+//! `vltava dev`: a cluster on loopback for trying things and for test suites, without a file or a
+//! format step. Each node is a child process with an ordinary `server.properties`, so that it can
+//! be killed and started by hand, or by the requests of `--control`.
+//!
+//! Invariants:
+//! - No node outlives this process: the kernel kills it (`node`). With `--control` this process
+//!   does not outlive its parent (`control`).
+//! - The temporary directory goes after the last node, however this process ends (`directory`).
+//!   `--dir` is never removed.
+//! - A port belongs to the cluster from its choice to the end, also while its node is down (`ports`).
+//! - With `--control`, standard output has only the lines of `protocol`.
+//!
+//! Nodes as threads of one process would start sooner, but could not be killed or paused alone.
+
+mod client;
+mod cluster;
+mod control;
+mod directory;
+mod layout;
+mod node;
+mod ports;
+mod prepare;
+mod protocol;
+mod welcome;
+
+use std::{io, path::PathBuf, process::ExitCode};
+
+use clap::Parser;
+use tokio::signal::unix::{SignalKind, signal};
+
+use self::{cluster::Cluster, control::Parent, directory::Directory};
+use super::{args, fail, print};
+
+const HOST: &str = "127.0.0.1";
+const NODES_MAX: u16 = 30;
+
+/// Start a cluster on this machine, with the web console and the schema registry. Ctrl-C stops it.
+#[derive(Debug, Parser)]
+#[command(name = "vltava dev")]
+struct Arguments {
+    /// Number of nodes. By default 1, or as many as --dir has.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
+    nodes: Option<u16>,
+    /// Directory in which to keep configuration, data and logs across runs. By default a temporary
+    /// directory, which is removed on exit.
+    #[arg(long, value_name = "DIRECTORY")]
+    dir: Option<PathBuf>,
+    /// The client port of the first node. Node N listens on PORT + 3 (N - 1) and the next two ports.
+    /// By default the one that --dir has, or 9092, or with --control free ports.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_000))]
+    port: Option<u16>,
+    /// The port of the schema registry. By default a free one, which for a cluster on port 9092
+    /// without --control is 8081 if possible.
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    registry_port: Option<u16>,
+    /// A broker config for all nodes, in this run. Can be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = layout::parse_config)]
+    config: Vec<String>,
+    /// A YAML file or directory to apply before the cluster is ready, as `vltava apply` does.
+    /// Replicas are capped at the number of nodes, and missing passwords are generated.
+    #[arg(long, value_name = "FILE|DIR")]
+    apply: Option<PathBuf>,
+    /// With --apply, skip resources whose label strimzi.io/cluster is another.
+    #[arg(long, value_name = "NAME", requires = "apply")]
+    cluster: Option<String>,
+    /// Require SASL/SCRAM authentication, and enforce ACLs.
+    #[arg(long)]
+    secure: bool,
+    /// Run for a program: print a line of JSON when ready, take requests on standard input, and stop
+    /// when that ends or the parent process does.
+    #[arg(long)]
+    control: bool,
+}
+
+/// Runs the command; returns when the cluster has stopped.
+pub(super) fn run(words: &[String]) -> ExitCode {
+    // First, as the parent may die at any time, and another process then takes its place.
+    let parent = Parent::current();
+    if let [flag, path] = words
+        && flag == directory::JANITOR
+    {
+        return directory::run_janitor(path.as_ref());
+    }
+    let arguments: Arguments = match args::parse(words) {
+        Ok(arguments) => arguments,
+        Err(code) => return code,
+    };
+
+    // All runs on the main thread: the kernel kills a node when the thread that spawned it ends.
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(e) => return fail(&format!("cannot start the async runtime: {e}")),
+    };
+    let done = runtime.block_on(Box::pin(run_cluster(&arguments, parent)));
+    // A thread may be blocked on standard output.
+    runtime.shutdown_background();
+
+    done.map_or_else(|why| fail(&why), |()| ExitCode::SUCCESS)
+}
+
+async fn run_cluster(arguments: &Arguments, parent: Parent) -> Result<(), String> {
+    let signalled = stop_signal().map_err(|e| format!("cannot handle signals: {e}"))?;
+    let directory = Directory::open(arguments.dir.as_deref())?;
+    let mut cluster = prepare::cluster(arguments, directory)?;
+
+    let served = tokio::select! {
+        biased;
+        () = signalled => Ok(()),
+        () = parent.ended(), if arguments.control => Ok(()),
+        served = Box::pin(serve(&mut cluster, arguments)) => served,
+    };
+
+    cluster.shut_down().await;
+    served
+}
+
+async fn serve(cluster: &mut Cluster, arguments: &Arguments) -> Result<(), String> {
+    cluster.start().await?;
+    if arguments.control {
+        cluster.prepare_groups().await?;
+    }
+    if let Some(files) = &arguments.apply {
+        cluster.apply(files, arguments.cluster.clone()).await.map_err(|why| {
+            format!("{why}\n--apply {}: failed, so the cluster is stopped", files.display())
+        })?;
+    }
+
+    if arguments.control {
+        return control::serve(cluster).await;
+    }
+    print(&welcome::text(cluster));
+    match cluster.report_exits().await {}
+}
+
+/// Handles the signals from now on, and completes with the first.
+fn stop_signal() -> io::Result<impl Future<Output = ()>> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut hangup = signal(SignalKind::hangup())?;
+    Ok(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+            _ = hangup.recv() => {}
+        }
+    })
+}

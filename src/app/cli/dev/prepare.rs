@@ -1,0 +1,257 @@
+//! Finds the cluster in a directory or creates one: ports, files, checks and formatting.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use super::{
+    Arguments, HOST, NODES_MAX,
+    cluster::Cluster,
+    directory::Directory,
+    layout::{self, Layout, MECHANISM, SUPER_USER, USER_INFO},
+    node::{self, Node},
+    ports::{DEFAULT_PORT, Ports},
+};
+use crate::{
+    base::ports::{Entropy as _, Fs as _},
+    cli::{start_check, storage},
+    config::{ServerConfig, Sources, registry},
+    os::{OsEntropy, OsFs, access},
+    preflight::{self, Use},
+    tools::{args, output::note, server_file::CONFIG_BYTES_MAX},
+};
+
+/// What a directory has, or is to get.
+struct Files {
+    is_new: bool,
+    /// The `server.properties` of each node.
+    texts: Vec<String>,
+    /// The super user's, if the cluster is secure.
+    password: Option<String>,
+}
+
+/// The cluster in `directory`, ready to be started. Nothing is written if a port is taken or a config
+/// is invalid.
+pub(super) fn cluster(arguments: &Arguments, directory: Directory) -> Result<Cluster, String> {
+    let dir = directory.path();
+    let mut ports = Ports::default();
+    let files = match read_files(dir)? {
+        Some(files) => files,
+        None => plan_files(arguments, dir, &mut ports)?,
+    };
+
+    let mut nodes = Vec::new();
+    for (id, text) in (1..).zip(&files.texts) {
+        nodes.push(load(arguments, layout::server_file(dir, id), text, id == 1)?);
+    }
+    if !files.is_new {
+        check_existing(arguments, dir, &files, &nodes)?;
+        // The preflight names the process that has taken one.
+        nodes.iter().flat_map(Node::ports).for_each(|port| _ = ports.reserve(port));
+    }
+    let registry_url = add_registry(arguments, &mut nodes, &mut ports)?;
+
+    if files.is_new {
+        write_files(dir, &files)?;
+    }
+    for node in &nodes {
+        check_can_start(node, dir)?;
+    }
+    let known = nodes
+        .iter()
+        .find_map(|node| start_check::ensemble(&node.config).cluster_id().map(str::to_owned));
+    let id = known.unwrap_or_else(|| OsEntropy.uuid().to_string());
+    for node in &nodes {
+        format(node, &id, files.password.as_deref())?;
+    }
+
+    Ok(Cluster {
+        id,
+        nodes,
+        registry_url,
+        password: files.password,
+        users: Vec::new(),
+        is_controlled: arguments.control,
+        directory,
+        _ports: ports,
+    })
+}
+
+fn exists(path: &Path) -> bool {
+    matches!(OsFs.stat(path), Ok(Some(_)))
+}
+
+fn read_files(dir: &Path) -> Result<Option<Files>, String> {
+    let paths = (1..=NODES_MAX).map(|id| layout::server_file(dir, id));
+    let texts: Vec<_> = paths
+        .take_while(|path| exists(path))
+        .map(|path| args::read_text(&path, CONFIG_BYTES_MAX))
+        .collect::<Result<_, _>>()?;
+    if texts.is_empty() {
+        return Ok(None);
+    }
+
+    let admin_file = layout::admin_file(dir);
+    let password = exists(&admin_file).then(|| read_password(&admin_file)).transpose()?;
+    Ok(Some(Files { is_new: false, texts, password }))
+}
+
+fn read_password(admin_file: &Path) -> Result<String, String> {
+    let properties = args::read_properties(admin_file)?;
+    let user_info = properties.get(USER_INFO).and_then(|pair| pair.split_once(':'));
+    user_info.map(|(_, password)| password.to_owned()).ok_or_else(|| {
+        format!("{}: {USER_INFO} must be {SUPER_USER}:PASSWORD", admin_file.display())
+    })
+}
+
+fn plan_files(arguments: &Arguments, dir: &Path, ports: &mut Ports) -> Result<Files, String> {
+    let first_port = arguments.port.or((!arguments.control).then_some(DEFAULT_PORT));
+    let ports = ports.for_nodes(arguments.nodes.unwrap_or(1), first_port)?;
+    let password = arguments.secure.then(|| OsEntropy.uuid().to_string());
+
+    let layout = Layout {
+        dir,
+        ports: &ports,
+        password: password.as_deref(),
+        is_for_tests: arguments.control,
+    };
+    Ok(Files { is_new: true, texts: layout.server_properties(), password })
+}
+
+fn write_files(dir: &Path, files: &Files) -> Result<(), String> {
+    let write = |path: PathBuf, text: &str| {
+        let parent = path.parent().unwrap_or(dir);
+        let attempt = || -> io::Result<()> {
+            OsFs.create_dir_all(parent)?;
+            if files.password.is_some() {
+                access::restrict_to_owner(parent)?;
+            }
+            OsFs.write_atomic(&path, text.as_bytes())
+        };
+        attempt().map_err(|e| format!("{}: {e}", path.display()))
+    };
+
+    if let Some(password) = &files.password {
+        write(layout::admin_file(dir), &layout::admin_properties(password))?;
+    }
+    // The first node's file last: it says that the cluster is there.
+    for (id, text) in (1..=NODES_MAX).zip(&files.texts).rev() {
+        write(layout::server_file(dir, id), text)?;
+    }
+    Ok(())
+}
+
+/// Loads the configuration as the node will.
+fn load(arguments: &Arguments, file: PathBuf, text: &str, warns: bool) -> Result<Node, String> {
+    let mut environment = args::environment();
+    environment.retain(|(name, _)| !(arguments.control && node::is_setting(name)));
+    let sources = Sources {
+        path: &file.display().to_string(),
+        text,
+        environment,
+        overrides: arguments.config.clone(),
+        files: Some(&OsFs),
+        container: None,
+    };
+
+    let by_option = |text: &str| text.replace("--override", "--config");
+    let (config, warnings) =
+        ServerConfig::load(&sources).map_err(|problems| by_option(&problems.to_string()))?;
+    // Otherwise only the log would say that a key is ignored.
+    for warning in warnings.iter().filter(|warning| warns && warning.contains("--override")) {
+        note(&format!("note: {}", by_option(warning)));
+    }
+    Ok(Node::new(file, config, arguments.config.clone()))
+}
+
+fn first_port(nodes: &[Node]) -> Option<u16> {
+    Some(nodes.first()?.config.advertised_listeners.first()?.port)
+}
+
+fn check_existing(
+    arguments: &Arguments,
+    dir: &Path,
+    files: &Files,
+    nodes: &[Node],
+) -> Result<(), String> {
+    let count = nodes.len();
+    let port = first_port(nodes).unwrap_or(0);
+    if arguments.nodes.is_some_and(|wanted| usize::from(wanted) != count)
+        || arguments.port.is_some_and(|wanted| wanted != port)
+    {
+        return Err(format!(
+            "{} has a cluster of {count} nodes on port {port}: omit --nodes and --port, or use \
+             another --dir",
+            dir.display()
+        ));
+    }
+    if arguments.secure && files.password.is_none() {
+        return Err(format!(
+            "{} has a cluster that was created without --secure: omit it, or use another --dir",
+            dir.display()
+        ));
+    }
+    nodes.iter().try_for_each(check_location)
+}
+
+/// The file holds absolute paths: in a copied or moved directory they name the original.
+fn check_location(node: &Node) -> Result<(), String> {
+    let home = node.file.parent();
+    let suffix = Path::new(&format!("node-{}", node.id())).join("data");
+    let real = |path: Option<&Path>| path.and_then(|path| path.canonicalize().ok());
+
+    let mut dirs = node.config.log_dirs.iter();
+    match dirs.find(|dir| dir.ends_with(&suffix) && real(dir.parent()) != real(home)) {
+        Some(dir) => Err(format!(
+            "{}: log.dirs is {}, not {}. The directory was copied or moved: correct log.dirs and \
+             vltava.log.file in each node's server.properties",
+            node.file.display(),
+            dir.display(),
+            node.file.with_file_name("data").display()
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Has the first node serve the registry, unless a file says otherwise, and returns its URL. The port
+/// is not stored, so that a later run does not fail for it.
+fn add_registry(
+    arguments: &Arguments,
+    nodes: &mut [Node],
+    ports: &mut Ports,
+) -> Result<String, String> {
+    let own = nodes.iter().find_map(|node| registry::address(&node.config));
+    if let Some((host, port)) = own.filter(|_| arguments.registry_port.is_none()) {
+        return Ok(format!("http://{host}:{port}"));
+    }
+
+    let prefers_default = !arguments.control && first_port(nodes) == Some(DEFAULT_PORT);
+    let port = ports.for_registry(arguments.registry_port, prefers_default)?;
+    if nodes.iter().flat_map(Node::ports).any(|used| used == port) {
+        return Err(format!("--registry-port {port}: a node listens there. Choose another"));
+    }
+    if let Some(first) = nodes.first_mut() {
+        first.overrides.push(format!("{}={HOST}:{port}", registry::LISTENER));
+    }
+    Ok(format!("http://{HOST}:{port}"))
+}
+
+fn check_can_start(node: &Node, dir: &Path) -> Result<(), String> {
+    if Use::of(&node.config) != Use::Stopped {
+        return Err(format!("node {} of {} is already running", node.id(), dir.display()));
+    }
+    preflight::ahead(&node.config, Use::Stopped, None).into_iter().next().map_or(Ok(()), Err)
+}
+
+fn format(node: &Node, cluster_id: &str, password: Option<&str>) -> Result<(), String> {
+    if start_check::ensemble(&node.config).unformatted().is_empty() {
+        return Ok(());
+    }
+
+    let mut words = vec!["--ignore-formatted".to_owned()];
+    if let Some(password) = password {
+        words.push(format!("--add-scram={MECHANISM}=[name={SUPER_USER},password={password}]"));
+    }
+    storage::format_telling(&node.config, cluster_id, &words, |_| ())
+}
