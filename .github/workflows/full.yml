@@ -17,7 +17,8 @@ jobs:
       parts: ${{ steps.plan.outputs.parts }}
       seed: ${{ steps.plan.outputs.seed }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
+      - uses: ./.github/actions/toolchains
       - id: plan
         env:
           SEED: ${{ inputs.seed }}
@@ -32,7 +33,7 @@ jobs:
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/test --full release-build
       # An artifact does not keep file modes.
       - run: find target/debug target/release -maxdepth 1 -type f -executable | tar -cf "$RUNNER_TEMP/build.tar" -T -
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: build
           path: ${{ runner.temp }}/build.tar
@@ -46,19 +47,18 @@ jobs:
       matrix:
         part: ${{ fromJSON(needs.build.outputs.parts) }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           # The upgrade tests build the last release.
           fetch-depth: 0
-      - uses: mamba-org/setup-micromamba@v2
-      - uses: actions/download-artifact@v4
+      - uses: ./.github/actions/toolchains
+      - uses: actions/download-artifact@v7
         with:
           name: build
           path: ${{ runner.temp }}
       - run: |
           tar -xf "$RUNNER_TEMP/build.tar" -C "$RUNNER_TEMP"
-          sudo apt-get update
-          sudo apt-get install -y debian-archive-keyring qemu-user-static libc6-arm64-cross
+          sudo apt-get install -y qemu-user-static libc6-arm64-cross
           rustup target add aarch64-unknown-linux-gnu
       # The tests mount disks and create network namespaces.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/test --full --part "$PART" --seed "$RUN_SEED"
@@ -70,7 +70,7 @@ jobs:
       - if: failure()
         run: sudo find /tmp/vltava-* -type f \( -name '*.txt' -o -name console.log -o -path '/tmp/vltava-test-*.log' \) ! -path '/tmp/vltava-clients/*' | sudo tar -czf "$RUNNER_TEMP/logs.tar.gz" -T -
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: logs-${{ strategy.job-index }}
           path: ${{ runner.temp }}/logs.tar.gz

@@ -10,8 +10,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
-      - uses: mamba-org/setup-micromamba@v2
-      - run: sudo apt-get install -y debian-archive-keyring
+      - uses: actions/checkout@v6
+      - uses: ./.github/actions/toolchains
       # The tests mount disks and create network namespaces.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run

@@ -2,6 +2,7 @@
 import json
 import os
 import subprocess
+import tomllib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -10,6 +11,9 @@ from harness import packages
 from harness.node import CACHE, ROOT
 
 SUITE = "bookworm"
+VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+#: Debian's and OCI's name of each architecture of a release, and the kernel's.
+MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 
 
 def call(*command: str | Path, **variables: str) -> str:

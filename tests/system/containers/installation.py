@@ -11,7 +11,8 @@ from harness import packages
 
 from .build import SUITE, call, debian_base
 
-SUITES = ["bullseye", "bookworm", "trixie"]
+#: Only supported releases: the mirrors drop the others. The archive's check covers older versions of glibc.
+SUITES = ["bookworm", "trixie"]
 #: Only nss-myhostname resolves it: a name below .localhost, without a line in /etc/hosts.
 MODULE_NAME = "broker.localhost"
 #: Its own network and process namespaces leave port 9092 free, and end the node with the shell.
