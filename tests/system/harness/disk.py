@@ -1,4 +1,4 @@
-"""An ext4 file system in a file, whose power can be cut and which can be filled. Needs root."""
+"""An ext4 or XFS file system in a file, whose power can be cut and which can be filled. Needs root."""
 import errno
 import fcntl
 import os
@@ -11,8 +11,10 @@ from pathlib import Path
 
 from .node import NotRun
 
-SHUTDOWN = 0x8004587D       # EXT4_IOC_SHUTDOWN
-WITHOUT_JOURNAL_FLUSH = 2   # EXT4_GOING_FLAGS_NOLOGFLUSH
+SHUTDOWN = 0x8004587D       # EXT4_IOC_SHUTDOWN, and XFS_IOC_GOINGDOWN
+WITHOUT_JOURNAL_FLUSH = 2   # EXT4_GOING_FLAGS_NOLOGFLUSH, which XFS shares
+# No blocks kept back for root: the nodes may be root.
+MKFS_OPTIONS = {"ext4": ["-F", "-m", "0"], "xfs": ["-f"]}
 
 
 def run(*command):
@@ -46,17 +48,17 @@ def runs(pid):
 class Disk:
     """Mounted at `root`, or at `folder/disk`, from the image `folder/disk.img`."""
 
-    def __init__(self, folder, size=3 << 30, root=None):
+    def __init__(self, folder, size=3 << 30, root=None, file_system="ext4"):
         self.image, self.root = folder / "disk.img", root or folder / "disk"
         if os.geteuid() != 0:
             raise NotRun("mounting needs root")
-        if shutil.which("mkfs.ext4") is None:
-            raise NotRun("mkfs.ext4 is not installed")
+        mkfs = f"mkfs.{file_system}"
+        if shutil.which(mkfs) is None:
+            raise NotRun(f"{mkfs} is not installed")
         self.root.mkdir(parents=True)
         with open(self.image, "wb") as image:
             image.truncate(size)
-        # No blocks kept back for root: the nodes may be root.
-        run("mkfs.ext4", "-q", "-F", "-m", "0", self.image)
+        run(mkfs, "-q", *MKFS_OPTIONS[file_system], self.image)
         self.mount()
 
     def mount(self):
