@@ -26,7 +26,7 @@ API_SERVICE = "10.96.0.1"
 CONTROLLERS = "statefulset,endpointslice,disruption,garbagecollector,root-ca-cert-publisher"
 
 
-def install(programs: list[str] = PROGRAMS) -> None:
+def install() -> None:
     """Puts the programs on PATH."""
     if shutil.which("micromamba"):
         prefix = CACHE / "-".join(["kubernetes", *(package.split("=")[1] for package in PACKAGES)])
@@ -36,7 +36,7 @@ def install(programs: list[str] = PROGRAMS) -> None:
                            "--override-channels", "-c", "conda-forge", *PACKAGES)
             packages.complete(prefix)
         os.environ["PATH"] = f"{prefix / 'bin'}:{os.environ['PATH']}"
-    if missing := [program for program in programs if not shutil.which(program)]:
+    if missing := [program for program in PROGRAMS if not shutil.which(program)]:
         raise NotRun(f"{', '.join(missing)} not found: put them on PATH, or install micromamba")
 
 
