@@ -5,6 +5,9 @@ const { fileURLToPath } = require('node:url');
 const { Control } = require('./control.js');
 const { VltavaError, UnsupportedPlatformError } = require('./errors.js');
 
+/** Vitest's default of 10 s is too short on a busy machine, where the start may still be under way. */
+const FINISH_TIMEOUT_MS = 120_000;
+
 class Cluster {
   #control;
 
@@ -120,7 +123,7 @@ async function clusterForTest(context, options) {
     await cluster?.close();
   };
   if (isVitest) {
-    context.onTestFinished(finish);
+    context.onTestFinished(finish, FINISH_TIMEOUT_MS);
   } else {
     context.after(finish);
   }

@@ -5,13 +5,10 @@ import sys
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Self
 
 from ._control import Control
 from ._errors import VltavaError
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 #: The clusters of this process, whose logs the pytest plugin adds to a failure.
 running: list[Cluster] = []

@@ -6,16 +6,20 @@ import org.springframework.util.ClassUtils;
 
 /** Prints the log of the context's brokers after a failed test. */
 final class FailureLogListener implements TestExecutionListener {
-    /** Spring loads this listener for every test. */
-    private static final boolean HAS_SPRING_KAFKA = ClassUtils.isPresent(
-        "org.springframework.kafka.test.EmbeddedKafkaBroker", FailureLogListener.class.getClassLoader());
+    private static final String BROKER_INTERFACE = "org.springframework.kafka.test.EmbeddedKafkaBroker";
 
     @Override
     public void afterTestMethod(TestContext test) {
-        if (HAS_SPRING_KAFKA && test.getTestException() != null && test.hasApplicationContext()) {
+        if (test.getTestException() != null && test.hasApplicationContext() && hasBrokerInterface()) {
             for (EmbeddedVltavaBroker broker : test.getApplicationContext().getBeansOfType(EmbeddedVltavaBroker.class).values()) {
                 System.err.println(broker.getCluster().logs());
             }
         }
+    }
+
+    /** Spring loads this listener for every test: also without spring-kafka-test, or with one before 3.1. */
+    private static boolean hasBrokerInterface() {
+        ClassLoader loader = FailureLogListener.class.getClassLoader();
+        return ClassUtils.isPresent(BROKER_INTERFACE, loader) && ClassUtils.resolveClassName(BROKER_INTERFACE, loader).isInterface();
     }
 }

@@ -1,0 +1,110 @@
+"""The Maven artifacts."""
+import contextlib
+import socket
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+from harness.node import free_ports
+
+from .project import (
+    BROKER_LOG,
+    IS_ROOT,
+    CheckFailed,
+    Project,
+    create_directory,
+    expect,
+)
+
+TESTS = "src/test/java"
+MAVEN = "mvn --batch-mode --no-transfer-progress"
+#: Without JUnit, Spring or Kafka.
+CLASS_PATH = '"$(find target/test-classes ~/.m2/repository/{vltava,com/grack} -name test-classes -o -name "*.jar" | paste -sd:)"'
+JAVA = f'java -XX:TieredStopAtLevel=1 -Djava.io.tmpdir="$TMPDIR" -cp {CLASS_PATH}'
+
+
+def install(project: Project) -> None:
+    project.run("mkdir -p ~/.m2")
+    project.run(project.examples("sh")[0])
+
+    project.copy_tests(into=TESTS)
+    pom = (project.directory / "pom.xml").read_text()
+    project.write("pom.xml", pom.replace("<!-- The README's dependency -->", project.examples("xml")[0]))
+
+
+@contextlib.contextmanager
+def reserve_adjacent_ports(count: int = 3) -> Iterator[int]:
+    """As `free_ports`, for a node with a fixed port. Returns the first."""
+    while True:
+        [first] = free_ports(1)
+        with contextlib.ExitStack() as held:
+            try:
+                for port in range(first + 1, first + count):
+                    reservation = held.enter_context(socket.socket())
+                    reservation.bind(("127.0.0.1", port))
+                    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            except (OSError, OverflowError):
+                continue
+            yield first
+            return
+
+
+def readme_examples_and_interface(project: Project) -> None:
+    for_junit, for_spring = project.examples("java")
+    project.write(f"{TESTS}/OrdersTest.java", for_junit)
+    project.write(f"{TESTS}/InvoicesTest.java", for_spring)
+
+    with reserve_adjacent_ports() as port:
+        output = project.run(f"{MAVEN} test", RESERVED_PORT=str(port))
+    names = ["OrdersTest", "InvoicesTest", "ClusterTest", "SpringBrokerTest", "FailureLogTest"]
+    expect(output, *[rf"Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0.* in {name}" for name in names])
+    for name in ["junit", "spring"]:
+        expect((project.directory / f"target/{name}-failure.log").read_text(), BROKER_LOG)
+
+
+def notices(project: Project) -> None:
+    jars = project.run("for jar in ~/.m2/repository/vltava/*-amd64/*/*.jar; do unzip -l $jar; done")
+    expect(jars, "META-INF/LICENSE", "META-INF/THIRD-PARTY-NOTICES")
+
+
+def processes_extract_at_once(project: Project) -> None:
+    cache = create_directory(project.cache / "shared, new")
+    project.run(f"{JAVA} Start & first=$!; {JAVA} Start; wait $first", XDG_CACHE_HOME=str(cache))
+
+    files = list(cache.glob("vltava/*/*"))
+    if [file.name for file in files] != ["vltava"] or "extracting" in str(files[0]):
+        raise CheckFailed(f"the cache has {files}")
+
+
+@contextlib.contextmanager
+def unusable_directory(path: Path) -> Iterator[Path]:
+    """On a file system with noexec where this user may mount one; otherwise read-only."""
+    path.mkdir(mode=0o555)
+    if IS_ROOT:
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "noexec,mode=1777", "tmpfs", path], check=True)
+    try:
+        yield path
+    finally:
+        if IS_ROOT:
+            subprocess.run(["umount", path], check=True)
+
+
+def an_unusable_cache_falls_back_or_explains(project: Project) -> None:
+    with unusable_directory(project.cache / "unusable") as unusable:
+        project.run(f"{JAVA} Start", XDG_CACHE_HOME=str(unusable))
+
+        read_only = project.directory / TESTS if IS_ROOT else unusable
+        output = project.run(f"{JAVA} Start", status=1, XDG_CACHE_HOME=str(unusable), TMPDIR=str(read_only))
+        expect(output, "Failed to extract the binary.*Set XDG_CACHE_HOME")
+
+
+def macos_gets_an_explanation(project: Project) -> None:
+    expect(project.run(f"{JAVA} '-Dos.name=Mac OS X' Start", status=1), "UnsupportedPlatformException.*Mac OS X.*container image")
+
+
+def the_cluster_ends_with_its_process(project: Project) -> None:
+    project.interrupt(f"{JAVA} Start sleep")
+
+
+CHECKS = [install, readme_examples_and_interface, notices, processes_extract_at_once,
+          an_unusable_cache_falls_back_or_explains, macos_gets_an_explanation, the_cluster_ends_with_its_process]

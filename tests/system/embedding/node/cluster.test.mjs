@@ -1,0 +1,71 @@
+// Runs in a project that has installed the packages.
+import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
+import { test } from 'node:test';
+import { Kafka } from 'kafkajs';
+import { VltavaError, clusterForTest, startCluster } from 'vltava-testing';
+/** @import {} from 'vltava-testing/jest' */
+
+test('options reach the broker, and concurrent requests get their own responses', async (t) => {
+  const cluster = await clusterForTest(t, { topics: ['orders'], config: { 'num.partitions': 4 } });
+  const [, , leader] = await Promise.all([
+    cluster.createTopic('prices', { partitions: 2, replicationFactor: 1, configs: { 'retention.ms': 1234 } }),
+    assert.rejects(cluster.kill(7), VltavaError),
+    cluster.leader('orders', 3),
+  ]);
+  assert.equal(leader, cluster.nodes[0].id);
+
+  const admin = new Kafka({ brokers: [cluster.nodes[0].bootstrapServer] }).admin();
+  assert.equal((await admin.fetchTopicMetadata({ topics: ['prices'] })).topics[0].partitions.length, 2);
+  const resources = [{ type: 2, name: 'prices', configNames: ['retention.ms'] }];
+  const described = await admin.describeConfigs({ resources, includeSynonyms: false });
+  assert.equal(described.resources[0].configEntries[0].configValue, '1234');
+  await admin.disconnect();
+});
+
+test('a paused node responds only after resume, and a stopped one not at all', async (t) => {
+  const cluster = await clusterForTest(t);
+  await cluster.pause(1);
+  await assert.rejects(fetch(cluster.consoleUrl, { signal: AbortSignal.timeout(300) }), { name: 'TimeoutError' });
+
+  await cluster.resume(1);
+  assert.deepEqual(await (await fetch(`${cluster.registryUrl}/subjects`)).json(), []);
+
+  await cluster.stop(1);
+  await assert.rejects(fetch(cluster.consoleUrl), /fetch failed/);
+});
+
+test('a user of a secure cluster sees only its topics', async (t) => {
+  const apply = new URL('users.yaml', import.meta.url);
+  const cluster = await clusterForTest(t, { secure: true, apply, topics: ['orders', 'salaries'] });
+  assert.equal(cluster.clientConfig['security.protocol'], 'SASL_PLAINTEXT');
+
+  const { password } = cluster.users.shop;
+  const admin = new Kafka({ brokers: cluster.brokers, sasl: { mechanism: 'scram-sha-512', username: 'shop', password } }).admin();
+  assert.deepEqual(await admin.listTopics(), ['orders']);
+  await admin.disconnect();
+});
+
+test('disposal removes the directory, and later requests fail', async () => {
+  const cluster = await startCluster();
+  assert.ok(existsSync(cluster.nodes[0].logFile));
+
+  await cluster[Symbol.asyncDispose]();
+  assert.ok(!existsSync(cluster.directory));
+  await assert.rejects(cluster.restart(1), /closed/);
+  assert.match(await cluster.logs(), /closed/);
+  await cluster.close();
+});
+
+test('a failed start names its cause', async (t) => {
+  await assert.rejects(startCluster({ config: { 'num.partitions': 'many' } }), /num\.partitions/);
+  // @ts-expect-error: the types reject it too.
+  await assert.rejects(startCluster({ brokers: 3 }), /Unknown option brokers/);
+
+  t.after(() => delete process.env.VLTAVA_BINARY);
+  process.env.VLTAVA_BINARY = './users.yaml';
+  await assert.rejects(startCluster(), /EACCES.*noexec/);
+});
+
+/** @type {typeof globalThis.vltava extends import('vltava-testing').Cluster ? true : never} */
+export const isJestGlobalDeclared = true;

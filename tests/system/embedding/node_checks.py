@@ -1,0 +1,81 @@
+"""The npm packages."""
+from .project import BROKER_LOG, Project, expect
+
+TOOLS = "jest@30.5.2 vitest@3.2.4 vite@6.4.1 typescript@5.9.3 @types/node@20.19.25"
+#: A timeout is the commonest failure of a test that waits for a record.
+HANGING = """
+import { test } from '%s';
+import { clusterForTest } from 'vltava-testing';
+test('hangs', { timeout: 500 }, async (context) => {
+  await clusterForTest(context);
+  await new Promise((resolve) => setTimeout(resolve, 1000));
+});
+"""
+HANGING_IN_JEST = """/** @jest-environment vltava-testing/jest */
+test('hangs', () => new Promise(() => {}), 100);
+"""
+START = "require('vltava-testing').startCluster()"
+
+
+def install(project: Project) -> None:
+    project.run("npm init --yes")
+    project.run(project.examples("sh")[0] + f"npm install --save-dev {TOOLS}", npm_config_ignore_scripts="true",
+                npm_config_audit="false", npm_config_prefer_offline="true")
+    project.run("npm ci --dry-run --audit=false")
+
+
+def readme_examples(project: Project) -> None:
+    for_node, for_jest = project.examples("js")
+    project.write("orders.test.mjs", for_node)
+    expect(project.run("node --test orders.test.mjs"), "pass 1")
+
+    project.write("leader.test.ts", project.examples("ts")[0])
+    expect(project.run("npx vitest run leader.test.ts"), "1 passed")
+
+    project.write("topics.test.js", for_jest)
+    expect(project.run("npx jest topics.test.js"), "1 passed")
+
+
+def interface(project: Project) -> None:
+    project.copy_tests()
+    project.run("node --test cluster.test.mjs")
+
+
+def types(project: Project) -> None:
+    """The tests use the whole interface, so this also compares the declarations with the code."""
+    project.run("npx tsc --noEmit --strict --skipLibCheck --module preserve --target es2022 --types node --allowJs "
+                "--checkJs leader.test.ts cluster.test.mjs")
+
+
+def a_failure_shows_the_log(project: Project) -> None:
+    project.write("node-hangs.test.mjs", HANGING % "node:test")
+    expect(project.run("node --test node-hangs.test.mjs", status=1), BROKER_LOG)
+
+    project.write("vitest-hangs.test.mjs", HANGING % "vitest")
+    expect(project.run("npx vitest run vitest-hangs", status=1), BROKER_LOG)
+
+    project.write("jest-hangs.test.js", HANGING_IN_JEST)
+    expect(project.run("npx jest jest-hangs", status=1), BROKER_LOG)
+
+
+def command_and_notices(project: Project) -> None:
+    expect(project.run("npx --no vltava topics --help"), "--bootstrap-server")
+    expect(project.run("ls node_modules/vltava-testing-linux-*/"), "LICENSE", "THIRD-PARTY-NOTICES")
+
+
+def macos_gets_an_explanation(project: Project) -> None:
+    project.write("mac.js", f"Object.defineProperty(process, 'platform', {{ value: 'darwin' }}); {START};")
+    expect(project.run("node mac.js", status=1), "UnsupportedPlatformError", "darwin.*container image")
+
+
+def the_cluster_ends_with_its_process(project: Project) -> None:
+    project.write("forgetting.js", f"{START}.then((cluster) => console.log(cluster.brokers));")
+    expect(project.run("node forgetting.js"), "127.0.0.1")
+    project.nothing_is_left()
+
+    project.write("sleeping.js", f"{START}.then(() => {{ console.log('ready'); setTimeout(() => {{}}, 600_000); }});")
+    project.interrupt("node sleeping.js")
+
+
+CHECKS = [install, readme_examples, interface, types, a_failure_shows_the_log, command_and_notices,
+          macos_gets_an_explanation, the_cluster_ends_with_its_process]

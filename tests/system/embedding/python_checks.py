@@ -1,0 +1,72 @@
+"""The wheel."""
+from .project import BROKER_LOG, Project, expect
+
+PINS = "pytest==9.2.0\npytest-xdist==3.8.0\nconfluent-kafka==2.16.1\nmypy==2.5.0\n"
+FAILING = """
+def test_fails(vltava):
+    assert not vltava.nodes
+"""
+FAILING_BLOCK = """
+from vltava_testing import Cluster
+with Cluster():
+    raise ValueError
+"""
+SLEEPING = """
+import time, vltava_testing
+cluster = vltava_testing.Cluster()
+print("ready", flush=True)
+time.sleep(600)
+"""
+
+
+def install(project: Project) -> None:
+    project.write("pins.txt", PINS)
+    project.run("python3 -m venv venv")
+    # pip reads 0 as "do not compile", which saves time.
+    project.run(project.examples("sh")[0], PIP_CONSTRAINT="pins.txt", PIP_NO_COMPILE="0")
+
+
+def readme_examples(project: Project) -> None:
+    test, block = project.examples("python")
+    project.write("test_orders.py", test)
+    expect(project.run("pytest"), "1 passed")
+
+    project.write("block.py", block)
+    project.run("python block.py")
+
+
+def interface_under_xdist(project: Project) -> None:
+    project.run("pip install --no-compile -r pins.txt")
+    project.copy_tests()
+    project.run("pytest -n 2 -W error test_cluster.py")
+
+
+def types(project: Project) -> None:
+    project.run("mypy --strict block.py test_cluster.py")
+
+
+def a_failure_shows_the_log(project: Project) -> None:
+    project.write("test_failing.py", FAILING)
+    expect(project.run("pytest test_failing.py", status=1), "Vltava at 127.0.0.1", BROKER_LOG)
+
+    project.write("failing.py", FAILING_BLOCK)
+    expect(project.run("python failing.py", status=1), BROKER_LOG)
+
+
+def command_and_notices(project: Project) -> None:
+    expect(project.run("vltava --version"), r"^vltava \d")
+    expect(project.run("pip show --files vltava-testing"), "licenses/LICENSE", "licenses/THIRD-PARTY-NOTICES")
+
+
+def macos_gets_an_explanation(project: Project) -> None:
+    project.run("pip install --no-index --find-links . --platform macosx_14_0_arm64 --no-deps --target mac vltava-testing")
+    expect(project.run("python block.py", status=1, PYTHONPATH="mac"), "UnsupportedPlatformError", "container image")
+
+
+def the_cluster_ends_with_its_process(project: Project) -> None:
+    project.write("sleeping.py", SLEEPING)
+    project.interrupt("python sleeping.py")
+
+
+CHECKS = [install, readme_examples, interface_under_xdist, types, a_failure_shows_the_log, command_and_notices,
+          macos_gets_an_explanation, the_cluster_ends_with_its_process]
