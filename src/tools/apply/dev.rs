@@ -115,9 +115,12 @@ fn cap_replicas(files: &mut Manifest, brokers: i16) {
 
     let mut capped_topics = Vec::new();
     for (name, At { value: topic, .. }) in &mut files.topics {
-        let replicas = topic.replicas.as_mut().filter(|replicas| replicas.value > brokers);
-        let has_too_many = replicas.map(|replicas| replicas.value = brokers).is_some();
-        if cap_config(&mut topic.configs, MIN_ISR, brokers) || has_too_many {
+        let mut is_capped = cap_config(&mut topic.configs, MIN_ISR, brokers);
+        if let Some(replicas) = topic.replicas.as_mut().filter(|count| count.value > brokers) {
+            replicas.value = brokers;
+            is_capped = true;
+        }
+        if is_capped {
             capped_topics.push(name.as_str());
         }
     }

@@ -1,5 +1,10 @@
 //! `vltava dev`, and what an operator finds in the logs and metrics of its nodes.
 
+mod control;
+mod files;
+mod lifetime;
+mod program;
+
 use std::{
     fs,
     io::{BufRead as _, BufReader},
@@ -36,6 +41,14 @@ fn kill(signal: &str, pid: &str) {
     Command::new("sh").args(["-c", &format!("kill {signal} {pid}")]).status().unwrap();
 }
 
+/// The first of nine free ports among the 1,000 from `start`, which no other test may name. They are
+/// below the ephemeral ports, which parallel tests get while a cluster is stopped.
+fn ports_in_a_row(start: u16) -> u16 {
+    let is_free =
+        |first: &u16| (*first..first + 9).all(|p| TcpListener::bind(("127.0.0.1", p)).is_ok());
+    (start..start + 990).step_by(9).find(is_free).unwrap()
+}
+
 fn tool(port: u16, words: &str) -> String {
     let words = format!("{words} --bootstrap-server 127.0.0.1:{port}");
     let output =
@@ -47,15 +60,16 @@ fn tool(port: u16, words: &str) -> String {
 #[test]
 fn a_cluster_starts_without_a_file_and_logs_what_happens() {
     let dir = tempfile::tempdir().unwrap();
-    // Below the ephemeral ports, which parallel tests get.
-    let is_free =
-        |first: &u16| (*first..first + 9).all(|p| TcpListener::bind(("127.0.0.1", p)).is_ok());
-    let port = (17_000..18_000).step_by(9).find(is_free).unwrap();
+    let port = ports_in_a_row(17_000);
     let log = |id| fs::read_to_string(dir.path().join(format!("node-{id}/server.log"))).unwrap();
     let logs = || (1..=3).map(log).collect::<String>();
 
     let (dev, told) = Dev::start(dir.path(), &format!("--nodes 3 --port {port}"));
     assert!(told.contains(&format!("http://127.0.0.1:{}/", port + 2)), "{told}");
+    let registry =
+        told.lines().find_map(|line| line.strip_prefix("  schema registry    ")).unwrap();
+    assert!(!registry.ends_with(":8081"), "only a cluster on port 9092 takes that");
+    assert!(control::http_get(registry, "/subjects", "").ends_with("[]"));
     tool(port, "topics --create --topic kept --replica-assignment 3:1:2");
     let diagnosis = tool(port, "doctor --strict");
     assert!(diagnosis.ends_with("nothing is wrong\n"), "{diagnosis}");

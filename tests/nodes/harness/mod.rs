@@ -19,7 +19,7 @@ mod node;
 pub(crate) mod ports;
 mod raw;
 pub(crate) mod requests;
-mod turn;
+pub(crate) mod turn;
 
 use std::{
     thread::sleep,

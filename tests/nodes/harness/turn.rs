@@ -14,10 +14,10 @@ static ENDED: Condvar = Condvar::new();
 static NEXT: Mutex<()> = Mutex::new(());
 
 /// Room for so many nodes, until it is dropped.
-pub(super) struct Turn(usize);
+pub(crate) struct Turn(usize);
 
 impl Turn {
-    pub(super) fn of(nodes: usize) -> Self {
+    pub(crate) fn of(nodes: usize) -> Self {
         let room = NODES_A_CORE * available_parallelism().map_or(1, usize::from);
         let nodes = nodes.min(room);
         let _next = NEXT.lock().unwrap();

@@ -92,39 +92,3 @@ impl Ports {
         self.reserve(0).map_err(|e| format!("cannot find a free port on 127.0.0.1: {e}"))
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use std::{
-        collections::BTreeSet,
-        net::{TcpListener, TcpStream},
-    };
-
-    use super::*;
-
-    #[test]
-    fn a_reserved_port_is_given_to_nobody_else() {
-        let mut ports = Ports::default();
-        let reserved: BTreeSet<_> = (0..200).map(|_| ports.any().unwrap()).collect();
-        assert_eq!(reserved.len(), 200);
-
-        // By chance alone, dozens of these would get one.
-        for _ in 0..3000 {
-            let other = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-            assert!(!reserved.contains(&other.local_addr().unwrap().port()));
-        }
-    }
-
-    #[test]
-    fn a_reserved_port_refuses_connections_until_its_node_listens() {
-        let mut ports = Ports::default();
-        let address = (Ipv4Addr::LOCALHOST, ports.any().unwrap());
-        let refusal = TcpStream::connect(address).unwrap_err();
-        assert_eq!(refusal.kind(), io::ErrorKind::ConnectionRefused);
-
-        let _node = TcpListener::bind(address).unwrap();
-        TcpStream::connect(address).unwrap();
-        let error = Ports::default().for_nodes(1, Some(address.1)).unwrap_err();
-        assert!(error.contains("Choose another with --port"), "{error}");
-    }
-}

@@ -2,7 +2,9 @@
 
 use std::{
     io,
+    panic::resume_unwind,
     path::{Path, PathBuf},
+    thread,
 };
 
 use super::{
@@ -62,9 +64,7 @@ pub(super) fn cluster(arguments: &Arguments, directory: Directory) -> Result<Clu
         .iter()
         .find_map(|node| start_check::ensemble(&node.config).cluster_id().map(str::to_owned));
     let id = known.unwrap_or_else(|| OsEntropy.uuid().to_string());
-    for node in &nodes {
-        format(node, &id, files.password.as_deref())?;
-    }
+    format_all(&nodes, &id, files.password.as_deref())?;
 
     Ok(Cluster {
         id,
@@ -106,7 +106,10 @@ fn read_password(admin_file: &Path) -> Result<String, String> {
 }
 
 fn plan_files(arguments: &Arguments, dir: &Path, ports: &mut Ports) -> Result<Files, String> {
-    let first_port = arguments.port.or((!arguments.control).then_some(DEFAULT_PORT));
+    let first_port = match arguments.port {
+        None if !arguments.control => Some(DEFAULT_PORT),
+        given => given,
+    };
     let ports = ports.for_nodes(arguments.nodes.unwrap_or(1), first_port)?;
     let password = arguments.secure.then(|| OsEntropy.uuid().to_string());
 
@@ -242,6 +245,19 @@ fn check_can_start(node: &Node, dir: &Path) -> Result<(), String> {
         return Err(format!("node {} of {} is already running", node.id(), dir.display()));
     }
     preflight::ahead(&node.config, Use::Stopped, None).into_iter().next().map_or(Ok(()), Err)
+}
+
+/// Side by side, as each waits for several syncs.
+fn format_all(nodes: &[Node], cluster_id: &str, password: Option<&str>) -> Result<(), String> {
+    thread::scope(|scope| {
+        let spawn = |node| {
+            thread::Builder::new().spawn_scoped(scope, move || format(node, cluster_id, password))
+        };
+        let threads: io::Result<Vec<_>> = nodes.iter().map(spawn).collect();
+
+        let mut threads = threads.map_err(|e| format!("cannot start a thread: {e}"))?.into_iter();
+        threads.try_for_each(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    })
 }
 
 fn format(node: &Node, cluster_id: &str, password: Option<&str>) -> Result<(), String> {

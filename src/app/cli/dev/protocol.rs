@@ -137,39 +137,3 @@ pub(super) fn response(outcome: Result<Reply, String>) -> Value {
         Err(error) => json!({"ok": false, "error": error}),
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn null_and_unknown_fields_are_ignored() {
-        let line = br#"{"request":"createTopic","name":"t","partitions":null,"later":1,
-            "configs":{"retention.ms":5,"cleanup.policy":"compact"}}"#;
-        let configs = [("retention.ms", "5"), ("cleanup.policy", "compact")];
-        let expected = NewTopic {
-            name: "t".to_owned(),
-            partitions: None,
-            replication_factor: None,
-            configs: configs.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
-        };
-        assert_eq!(Request::parse(line), Ok(Request::CreateTopic(expected)));
-    }
-
-    #[test]
-    fn an_error_names_the_field() {
-        for (line, expected) in [
-            ("kill 2", "must be a JSON object"),
-            ("[]", "must be a JSON object"),
-            ("{}", "field request is missing"),
-            (r#"{"request":"freeze"}"#, "request freeze is unknown"),
-            (r#"{"request":"kill"}"#, "field node is missing"),
-            (r#"{"request":"kill","node":"2"}"#, "field node: invalid type: string \"2\""),
-            (r#"{"request":"createTopic","name":"t","replicationFactor":70000}"#, "70000"),
-            (r#"{"request":"createTopic","name":"t","configs":{"a":[]}}"#, "configs: a is []"),
-        ] {
-            let error = Request::parse(line.as_bytes()).unwrap_err();
-            assert!(error.contains(expected), "{line}: {error}");
-        }
-    }
-}

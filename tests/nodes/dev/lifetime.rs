@@ -1,0 +1,88 @@
+//! However `vltava dev` or its parent ends, no node and no temporary directory stays.
+
+use std::{fs, os::unix::process::CommandExt as _, process::Command};
+
+use serde_json::json;
+
+use super::{
+    kill, ports_in_a_row,
+    program::{BINARY, Controlled, command, consume, failure, is_empty, produce, state_of},
+};
+use crate::harness::eventually;
+
+fn is_gone(dev: &Controlled) -> bool {
+    dev.pids().into_iter().all(|pid| state_of(pid).is_none()) && !dev.directory().exists()
+}
+
+#[test]
+fn the_end_of_input_and_sigterm_clean_up_before_the_exit() {
+    let parent = tempfile::tempdir().unwrap();
+    for (name, is_used) in [("a b'c", true), ("a,b", false)] {
+        let temporary = parent.path().join(name);
+        fs::create_dir(&temporary).unwrap();
+        let mut dev = Controlled::of(1, command("").env("TMPDIR", &temporary));
+        assert_eq!(dev.directory().starts_with(&temporary), is_used, "{}", dev.notes());
+
+        dev.on_node("pause", 1);
+        match is_used {
+            true => drop(dev.process.stdin.take()),
+            false => kill("-TERM", &dev.process.id().to_string()),
+        }
+        assert!(dev.ended().success());
+        assert!(is_gone(&dev) && is_empty(&temporary));
+    }
+}
+
+#[test]
+fn sigkill_of_its_process_group_leaves_nothing() {
+    let mut dev = Controlled::of(2, command("--nodes 2").process_group(0));
+    dev.on_node("pause", 2);
+
+    kill("-KILL", &format!("-{}", dev.process.id()));
+    eventually("the nodes and the directory are gone", || is_gone(&dev));
+}
+
+#[test]
+fn it_ends_with_its_parent_although_its_input_stays_open() {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", r#""$0" dev --control; exit"#, BINARY]);
+    let mut dev = Controlled::of(1, &mut shell);
+
+    dev.process.kill().unwrap();
+    eventually("the nodes and the directory are gone", || is_gone(&dev));
+}
+
+#[test]
+fn a_given_directory_keeps_its_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let in_dir = |words: &str| {
+        let mut command = command(words);
+        command.arg("--dir").arg(dir.path());
+        command
+    };
+
+    let port = ports_in_a_row(15_000);
+    let mut first = Controlled::of(1, &mut in_dir(&format!("--port {port}")));
+    assert_eq!(first.text("bootstrapServers"), format!("127.0.0.1:{port}"));
+    first.ok(json!({"request": "createTopic", "name": "t"}));
+    produce(first.client(), "t", "kept").unwrap();
+    assert!(failure(&mut in_dir("")).contains("is already running"));
+    let pid = first.pids()[0];
+    first.process.kill().unwrap();
+    drop(first);
+    // Its threads may outlast the first one, and they hold the lock.
+    eventually("the node is gone", || {
+        fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count) <= 1
+            && state_of(pid).is_none()
+    });
+
+    assert!(failure(&mut in_dir("--secure")).contains("created without --secure"));
+    let mut second = Controlled::of(1, &mut in_dir(""));
+    assert_eq!(consume(second.client(), "t", 1), ["kept"]);
+
+    second.on_node("pause", 1);
+    second.ok(json!({"request": "shutdown"}));
+    assert!(second.ended().success());
+    let log = fs::read_to_string(dir.path().join("node-1/server.log")).unwrap();
+    assert!(log.lines().last().unwrap().contains("stopped"), "{log}");
+}
