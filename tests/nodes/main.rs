@@ -20,6 +20,7 @@ mod integrity;
 mod large_requests;
 mod limits;
 mod logins;
+mod man_pages;
 mod metamorphic;
 mod metrics;
 mod mirror;

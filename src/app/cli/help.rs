@@ -123,6 +123,12 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
     ),
 ];
 
+/// What the command with these words does.
+pub(super) fn summary(words: &str) -> &'static str {
+    let mut rows = GROUPS.iter().flat_map(|(_, rows)| *rows);
+    rows.find(|(command, _)| *command == words).map_or("", |(_, summary)| summary)
+}
+
 pub(super) fn text() -> String {
     let mut out = "usage: vltava COMMAND [OPTIONS]\n".to_owned();
     for (group, commands) in GROUPS {

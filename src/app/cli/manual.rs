@@ -6,7 +6,7 @@ use std::{path::Path, process::ExitCode};
 use clap::Command;
 use clap_complete::Shell;
 
-use super::{commands, fail, print};
+use super::{commands, fail, help, print};
 use crate::{
     base::ports::Fs as _,
     os::OsFs,
@@ -16,6 +16,10 @@ use crate::{
 /// What `completions` takes.
 const SHELLS: [(&str, Shell); 3] =
     [("bash", Shell::Bash), ("zsh", Shell::Zsh), ("fish", Shell::Fish)];
+
+/// These read their arguments by hand, so asking them for their options would run them.
+const WITHOUT_CLAP: [&str; 7] =
+    ["server start", "server stop", "container", "config docs", "completions", "man", "tools"];
 
 /// Prints what a shell needs to complete the options of all tools, for `source`.
 pub(super) fn completions(words: &[String]) -> ExitCode {
@@ -34,7 +38,7 @@ pub(super) fn completions(words: &[String]) -> ExitCode {
     print(&String::from_utf8_lossy(&out))
 }
 
-/// Writes a man page for each tool, and one for the binary.
+/// Writes a man page for the binary, for each of its commands, and for each name of a script.
 pub(super) fn man(words: &[String]) -> ExitCode {
     let [dir] = words else {
         return fail("usage: vltava man DIR, for example: vltava man /usr/share/man/man1");
@@ -43,14 +47,34 @@ pub(super) fn man(words: &[String]) -> ExitCode {
     if let Err(e) = OsFs.create_dir_all(dir) {
         return fail(&format!("{}: {e}", dir.display()));
     }
-    let pages = named_tools().chain([("vltava".to_owned(), whole())]);
-    for (name, command) in pages {
-        let path = dir.join(format!("{name}.1"));
+    for command in pages() {
+        let path = dir.join(format!("{}.1", page_name(&command)));
         if let Err(e) = page(command).and_then(|text| OsFs.write_atomic(&path, &text)) {
             return fail(&format!("{}: {e}", path.display()));
         }
     }
     ExitCode::SUCCESS
+}
+
+/// A page refers to one for each of its subcommands.
+fn pages() -> Vec<Command> {
+    let mut pending: Vec<_> = named_tools().map(|(_, command)| command).chain([whole()]).collect();
+    for command in &mut pending {
+        *command = std::mem::take(command).disable_help_subcommand(true);
+        // It names each subcommand after its parents.
+        command.build();
+    }
+
+    let mut pages = Vec::new();
+    while let Some(command) = pending.pop() {
+        pending.extend(command.get_subcommands().filter(|inner| !inner.is_hide_set()).cloned());
+        pages.push(command);
+    }
+    pages
+}
+
+fn page_name(command: &Command) -> &str {
+    command.get_display_name().unwrap_or_else(|| command.get_name())
 }
 
 fn page(command: Command) -> std::io::Result<Vec<u8>> {
@@ -71,13 +95,15 @@ fn named_tools() -> impl Iterator<Item = (String, Command)> {
 fn whole() -> Command {
     let mut all = Command::new("vltava").about("A Kafka-compatible log cluster, and its tools");
     for row in commands() {
-        let known = tools::COMMANDS.iter().any(|tool| tool.words == row.words)
-            || ["config check", "doctor", "dev"].contains(&row.words);
-        let options = known.then(|| args::options(row.run)).flatten();
+        let options = (!WITHOUT_CLAP.contains(&row.words)).then(|| args::options(row.run));
+        let options = options.flatten().unwrap_or_else(|| {
+            let usage = format!("vltava {} {}", row.words, row.arguments);
+            Command::default().about(help::summary(row.words)).override_usage(usage)
+        });
         match row.words.split_once(' ') {
-            None => all = all.subcommand(options.unwrap_or_default().name(row.words)),
+            None => all = all.subcommand(options.name(row.words)),
             Some((first, second)) => {
-                let second = options.unwrap_or_default().name(second);
+                let second = options.name(second);
                 all = if all.find_subcommand(first).is_some() {
                     all.mut_subcommand(first, |group| group.subcommand(second))
                 } else {
