@@ -77,6 +77,23 @@ def week(folder: Path, args: argparse.Namespace) -> None:
     print(f"  {number:.0f} points of 1,000 partitions, where a week has {POINTS_IN_A_WEEK}: restored in {seconds:.0f} s at 25 ms a request")
 
 
+def slow_link(folder: Path, _: argparse.Namespace) -> None:
+    """Eight uploads share the link, so each outlasts the timeout of a request without progress."""
+    with s3(S3()) as store:
+        proxy = Proxy(store.port)
+        proxy.bytes_per_second = 10e6 / 8
+        with running(folder, 1, store.keys(proxy.port) | ON_REQUEST) as cluster:
+            tool(cluster.bootstrap, "topics --create --topic large --partitions 8")
+            produce(cluster.bootstrap, "large", 72_000, 1000)
+            tool(cluster.bootstrap, "backup enable")
+            began = time.monotonic()
+            tool(cluster.bootstrap, "backup now")
+            seconds = time.monotonic() - began
+            verified = vltava("restore", "verify", "-c", cluster.node(1).config)
+            check("verified: 72000 records" in verified, verified)
+    print(f"  72 MB in 8 partitions at 10 Mbit/s: a point after {seconds:.0f} s")
+
+
 def point_memory(folder: Path, _: argparse.Namespace) -> None:
     for partitions in [1000, 10_000]:
         with running(folder / str(partitions), 1, directory(folder / f"of-{partitions}")) as cluster:

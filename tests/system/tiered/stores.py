@@ -9,6 +9,7 @@ import random
 import socket
 import subprocess
 import threading
+import time
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -125,6 +126,8 @@ class Proxy:
         self.target, (self.port,) = target, free_ports(1)
         #: Seconds, and the parts of all requests.
         self.delay, self.dropped, self.refused = (0.0, 0.0), 0.0, 0.0
+        #: Of all requests together, and when the link is free again.
+        self.bytes_per_second, self.busy_until = float("inf"), 0.0
         threading.Thread(target=asyncio.run, args=[self.serve()], daemon=True).start()
         until(lambda: listens(self.port), 10, "the proxy")
 
@@ -144,6 +147,8 @@ class Proxy:
                     if random.random() < self.refused:
                         writer.write(b"HTTP/1.1 503 Slow Down\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
                         return
+                self.busy_until = max(self.busy_until, time.monotonic()) + len(data) / self.bytes_per_second
+                await asyncio.sleep(self.busy_until - time.monotonic())
                 store_writer.write(data)
                 await store_writer.drain()
 
