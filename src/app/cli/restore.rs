@@ -9,7 +9,7 @@ use super::{args, container, fail, print};
 use crate::{
     config::{ServerConfig, describe::describe_topic},
     node::tier_driver::with_bucket,
-    restore::{self, Choices, Options, Plan, PointChoice, Restored, Target},
+    restore::{self, Choices, Options, Origin, Plan, PointChoice, Target},
     tools::server_file,
 };
 
@@ -161,9 +161,10 @@ fn restore(a: &Run) -> Result<String, String> {
             return restore::watch::abort(&mut admin).await;
         }
 
-        let done = match Box::pin(restore::run(&mut admin, tier, &options)).await? {
-            Restored::Planned(plan) => format!("{plan}restored: every partition has these offsets"),
-            Restored::Resumed(number) => {
+        let restored = Box::pin(restore::run(&mut admin, tier, &options)).await?;
+        let done = match restored.origin {
+            Origin::Planned(plan) => format!("{plan}restored: every partition has these offsets"),
+            Origin::Resumed(number) => {
                 format!("restored: every partition is as in point {number}")
             }
         };
@@ -172,7 +173,7 @@ fn restore(a: &Run) -> Result<String, String> {
             true => ", and this cluster only reads the bucket",
             false => ", and this cluster now owns the bucket",
         };
-        let but = match a.ignore_problems {
+        let but = match restored.has_ignored_problems {
             true => {
                 "\nnote: problems were ignored, so records may be missing: the brokers log which"
             }

@@ -8,13 +8,54 @@ use vltava_client::admin::{
     rules::{Entry, Resource, Rules},
 };
 
-use super::Plan;
+use super::{Plan, plan::id_of};
 use crate::{
-    base::ErrorCode,
-    metadata::acls::{PatternKind, Permission, ResourceKind},
+    base::{ErrorCode, Uuid},
+    metadata::{
+        Record,
+        acls::{PatternKind, Permission, ResourceKind},
+    },
+    pb::tier::Topic,
+    wire::api::metadata::MetadataRequest,
 };
 
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+
+/// A topic whose records are restored without its ACLs.
+#[derive(Debug)]
+pub(super) struct Original {
+    id: Uuid,
+    name: String,
+    /// The name that its records get.
+    copy: String,
+    /// The ACLs in its point.
+    rules: Rules,
+}
+
+impl Original {
+    pub(super) fn new(topic: &Topic, copy: &str, records: &[Record]) -> Self {
+        let mut rules = Rules::new();
+        add_rules(&mut rules, records);
+        Self { id: id_of(topic), name: topic.name.clone(), copy: copy.to_owned(), rules }
+    }
+}
+
+fn add_rules(rules: &mut Rules, records: &[Record]) {
+    for record in records {
+        let Record::Acl { acl, .. } = record else { continue };
+        let resource = Resource {
+            kind: acl.resource.kind.code(),
+            name: acl.resource.name.to_string(),
+            pattern: acl.resource.pattern.code(),
+        };
+        rules.entry(resource).or_default().insert(Entry {
+            principal: acl.principal.to_string(),
+            host: acl.host.to_string(),
+            operation: acl.operation.code(),
+            permission: acl.permission.code(),
+        });
+    }
+}
 
 /// The ACLs of the topic `name`.
 fn entries<'a>(rules: &'a Rules, name: &str) -> BTreeSet<&'a Entry> {
@@ -26,13 +67,14 @@ fn entries<'a>(rules: &'a Rules, name: &str) -> BTreeSet<&'a Entry> {
     topics.filter(|(resource, _)| covers(resource)).flat_map(|(_, entries)| entries).collect()
 }
 
-/// ACLs go by name, so a copy does not have those of its original.
+/// ACLs go by name, so a copy does not have those of its original, which are `old`.
 fn wider_access(
     rules: &Rules,
-    (original, copy): (&str, &str),
+    old: &BTreeSet<&Entry>,
+    copy: &str,
     allows_everyone: bool,
 ) -> Option<String> {
-    let (old, new) = (entries(rules, original), entries(rules, copy));
+    let new = entries(rules, copy);
     let is_denial = |entry: &Entry| entry.permission == Permission::Deny.code();
     // Whoever has added an ACL for this very name means it.
     let is_meant = |entry: &Entry| {
@@ -46,7 +88,7 @@ fn wider_access(
         (allows_everyone || new.iter().any(|entry| !is_denial(entry)))
             .then(|| format!("it lacks {entry}"))
     } else {
-        let added = new.difference(&old).find(|entry| !is_denial(entry) && !is_meant(entry));
+        let added = new.difference(old).find(|entry| !is_denial(entry) && !is_meant(entry));
         added.map(|entry| format!("it has {entry}"))
     }
 }
@@ -67,7 +109,7 @@ async fn open_broker(admin: &mut Admin) -> Result<Option<i32>, AdminError> {
 /// How the cluster would allow more than before, and the fix.
 pub(super) async fn problem(admin: &mut Admin, plan: &Plan) -> Result<Option<String>, AdminError> {
     let was_closed = plan.backup.denies_by_default;
-    if !was_closed && !plan.had_acls && plan.original.is_none() {
+    if !was_closed && !plan.had_acls && plan.originals.is_empty() {
         return Ok(None);
     }
 
@@ -88,9 +130,22 @@ pub(super) async fn problem(admin: &mut Admin, plan: &Plan) -> Result<Option<Str
              {ALLOW_EVERYONE}=true: remove that"
         )));
     }
-    let names = plan.original.as_deref().zip(plan.backup.topics.first().map(|copy| &*copy.name));
-    Ok(names.and_then(|names @ (original, copy)| {
-        let why = wider_access(&rules, names, open.is_some())?;
-        Some(format!("more users could read {copy} than {original}, as {why}: add its ACLs first"))
+
+    add_rules(&mut rules, &plan.records);
+    let topics = admin.ask(&MetadataRequest::default(), |_| ErrorCode::None).await?.topics;
+    Ok(plan.originals.iter().find_map(|original| {
+        let Original { id, name, copy, .. } = original;
+        let wider_than = |old| wider_access(&rules, &old, copy, open.is_some());
+
+        // The cluster's ACLs of that name say little about a topic that it does not have.
+        let is_here = topics.iter().any(|topic| topic.topic_id == *id);
+        let former = entries(&original.rules, name);
+        let was_restricted = was_closed || !former.is_empty();
+        let former = (was_restricted && !is_here).then_some(former);
+
+        let why = wider_than(entries(&rules, name)).or_else(|| former.and_then(wider_than))?;
+        Some(format!(
+            "more users could read {copy} than {name} before, as {why}: add its ACLs first"
+        ))
     }))
 }

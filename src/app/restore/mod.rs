@@ -25,6 +25,6 @@ pub(crate) use self::{
     choice::{PointChoice, list},
     plan::{Choices, Plan},
     retention::Target,
-    run::{Options, Restored, run},
+    run::{Options, Origin, run},
     verify::verify,
 };

@@ -8,7 +8,7 @@ use std::{
 use futures::{StreamExt as _, stream};
 use vltava_client::admin::partitions::TopicPartition;
 
-use super::{PointChoice, Target, choice::choose, point_plan::Sources};
+use super::{PointChoice, Target, access::Original, choice::choose, point_plan::Sources};
 use crate::{
     base::{Offset, PartitionId, Uuid, civil::Civil},
     config::tier::{BACKUP_AGE, ENCRYPTION_KEY, URL},
@@ -69,8 +69,8 @@ pub(crate) struct Plan {
     pub(crate) problems: Vec<String>,
     /// Whether the old cluster had ACLs.
     pub(super) had_acls: bool,
-    /// Of a copy: the name of its original.
-    pub(super) original: Option<String>,
+    /// Of a copy, and of undeleted topics: those return without their ACLs.
+    pub(super) originals: Vec<Original>,
     /// Only of a restore from points, whose heads merely say where the partitions start and end.
     pub(super) sources: Option<Sources>,
 }

@@ -7,6 +7,7 @@ use vltava_client::admin::partitions::TopicPartition;
 
 use super::{
     Choices, Plan, Target,
+    access::Original,
     choice::Chosen,
     plan::{CONCURRENCY, has_acls, id_of},
 };
@@ -169,6 +170,9 @@ impl Plan {
                 plan.problems
                     .push(format!("point {number} lacks the newest records of {}", topic.name));
             }
+            let records = records_of(&last)?;
+            plan.had_acls |= has_acls(&records);
+            plan.originals.push(Original::new(&topic, &topic.name, &records));
             plan.lowered += add_offsets(&mut groups, &last, |id| id == topic.id);
             plan.add_topic(&last, id_of(&topic), topic, &newest);
         }
@@ -209,8 +213,9 @@ impl Plan {
 
         let mut plan = Self { notes, ..Self::of_point(&point, problems) };
         plan.backup.omitted_credentials = 0;
-        plan.had_acls = has_acls(&records_of(&point)?);
-        plan.original = Some(topic.name.clone());
+        let records = records_of(&point)?;
+        plan.had_acls = has_acls(&records);
+        plan.originals.push(Original::new(&topic, name, &records));
         let source = id_of(&topic);
         let is_behind = point.partitions_of(source).iter().any(|entry| entry.is_behind);
         if is_behind || !point.header.is_consistent {

@@ -147,7 +147,11 @@ async fn verify(admin: &mut Admin, plan: &Plan) -> Result<(), String> {
             }
         };
         if Instant::now() >= deadline {
-            return Err(format!("{why}: see `vltava doctor`, and run this again"));
+            let advice = match plan.sources {
+                Some(_) => "The restore has ended: see `vltava doctor`, and restore what is lost",
+                None => "See `vltava doctor`, and run this again",
+            };
+            return Err(format!("{why}. {advice}"));
         }
         sleep(RETRY_PAUSE).await;
     }
@@ -250,10 +254,25 @@ fn check_problems(plan: &Plan, options: &Options) -> Result<(), String> {
 
 /// How a restore has ended.
 #[derive(Debug)]
-pub(crate) enum Restored {
+pub(crate) struct Restored {
+    pub(crate) origin: Origin,
+    /// By this run or another, so records may be missing.
+    pub(crate) has_ignored_problems: bool,
+}
+
+/// Which run has begun a restore.
+#[derive(Debug)]
+pub(crate) enum Origin {
     Planned(Box<Plan>),
-    /// An earlier run has begun it, from this point.
+    /// An earlier one, from this point.
     Resumed(u64),
+}
+
+/// Waits for the restore `id`, and compares its result with `plan`: a partition that was loaded
+/// early may have been lost since. Returns whether it has ignored problems.
+async fn finish(admin: &mut Admin, id: u64, plan: &Plan) -> Result<bool, String> {
+    let has_ignored_problems = watch::wait(admin, id).await?;
+    verify(admin, plan).await.map(|()| has_ignored_problems)
 }
 
 /// Waits for the restore that the cluster is carrying out, if there is one.
@@ -262,7 +281,7 @@ async fn resume(
     tier: &Tier,
     target: &Target,
     options: &Options,
-) -> Result<Option<u64>, String> {
+) -> Result<Option<Restored>, String> {
     // A cluster of 0.4.0 does not know the request. Other failures repeat in later requests.
     let statuses = watch::statuses(admin).await.unwrap_or_default();
     let Some((restore, names)) = watch::unfinished(statuses) else { return Ok(None) };
@@ -271,33 +290,34 @@ async fn resume(
     let number = restore.source.map_or(0, |source| source.number);
     let point = options.choices.point.or(Some(PointChoice::Number(number)));
     let plan = Plan::read(tier, target, &Choices { point, ..options.choices.clone() }).await;
-    let is_same = plan.is_ok_and(|plan| {
+    let same = plan.ok().filter(|plan| {
         let origin = |selection: &Selection| (selection.source, selection.source_id.clone());
         restore.is_whole == options.choices.copy.is_none()
             && plan.selections().iter().map(origin).eq(restore.topics.iter().map(origin))
             && plan.backup.topics.iter().map(|topic| &topic.name).eq(&names)
     });
-    if !is_same {
+    let Some(plan) = same else {
         return Err(format!(
             "another restore, from point {number}, is unfinished: repeat its command to wait for \
              it, or pass --abort"
         ));
-    }
+    };
 
     eprintln!("Waiting for the restore from point {number}, which an earlier run has begun");
     if options.ignores_problems && !restore.skips_defects {
         watch::change(admin, change::Kind::SkipDefects(restore.id)).await?;
     }
-    watch::wait(admin, restore.id).await.map(|()| Some(number))
+    let has_ignored_problems = finish(admin, restore.id, &plan).await?;
+    Ok(Some(Restored { origin: Origin::Resumed(number), has_ignored_problems }))
 }
 
-/// Has the brokers restore from the points of `plan`, and waits for that.
+/// Has the brokers restore from the points of `plan`, and continues as [`finish`].
 async fn from_points(
     admin: &mut Admin,
     tier: &Tier,
     plan: &Plan,
     options: &Options,
-) -> Result<(), String> {
+) -> Result<bool, String> {
     let is_whole = options.choices.copy.is_none();
     let mut restore = Restore {
         id: tier.entropy.u64().max(1),
@@ -316,7 +336,7 @@ async fn from_points(
 
     let id = restore.id;
     watch::change(admin, change::Kind::Begin(restore)).await?;
-    watch::wait(admin, id).await
+    finish(admin, id, plan).await
 }
 
 pub(crate) async fn run(
@@ -329,8 +349,8 @@ pub(crate) async fn run(
         keeps_expired: options.keeps_expired,
         now_ms: tier.clock.now().wall_ms,
     };
-    if let Some(number) = resume(admin, tier, &target, options).await? {
-        return Ok(Restored::Resumed(number));
+    if let Some(restored) = resume(admin, tier, &target, options).await? {
+        return Ok(restored);
     }
     let read = async |admin: &mut Admin| {
         let mut plan = Plan::read(tier, &target, &options.choices).await?;
@@ -365,11 +385,13 @@ pub(crate) async fn run(
         check_problems(&plan, options)?;
     }
     keep_passwords(admin, &mut plan).await?;
-    match plan.sources {
+    let has_ignored_problems = match plan.sources {
         Some(_) => from_points(admin, tier, &plan, options).await?,
-        None => without_points(admin, &plan, token, options).await?,
-    }
-    Ok(Restored::Planned(Box::new(plan)))
+        None => {
+            without_points(admin, &plan, token, options).await.map(|()| options.ignores_problems)?
+        }
+    };
+    Ok(Restored { origin: Origin::Planned(Box::new(plan)), has_ignored_problems })
 }
 
 /// Passes `plan` on, part by part.

@@ -150,14 +150,17 @@ fn progress(id: u64, statuses: &[Status]) -> Result<Option<String>, String> {
     Ok(Some(line))
 }
 
-/// Waits for the end of the restore `id`, and prints its progress.
-pub(super) async fn wait(admin: &mut Admin, id: u64) -> Result<(), String> {
+/// Waits for the end of the restore `id`, and prints its progress. Returns whether any run has
+/// allowed it to skip objects.
+pub(super) async fn wait(admin: &mut Admin, id: u64) -> Result<bool, String> {
     let (mut last, mut changed_at, mut reported_at) =
         (String::new(), Instant::now(), Instant::now());
     loop {
         let problem = match statuses(admin).await {
             Ok(all) => {
-                let Some(line) = progress(id, &all)? else { return Ok(()) };
+                let Some(line) = progress(id, &all)? else {
+                    return Ok(all.iter().flat_map(|s| &s.restore).any(|r| r.skips_defects));
+                };
                 if line != last {
                     (last, changed_at) = (line, Instant::now());
                 }

@@ -291,6 +291,7 @@ mod tests {
             author: Author { process: 1, leader_epoch: 5 },
             start: Start { leader_epoch: 5, offset: floor, head: None, is_settled: true },
             end: End {
+                has_uncommitted: false,
                 high_watermark: end,
                 log_end: end,
                 bytes: 1 << 30,

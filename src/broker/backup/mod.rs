@@ -25,7 +25,8 @@
 //! - In an exact point every transaction is whole or absent, and no group offset is ahead of what
 //!   its application had written.
 //! - Points age by the monotonic time between them, and keep the retention that they were written
-//!   with (`expiry`). No config, deletion or clock step shortens it.
+//!   with (`expiry`). No config, deletion or clock step shortens it. They expire only in favor of a
+//!   point that has every partition.
 //! - A restore is a metadata record. Any broker may repeat any of its steps (`restore`).
 //!
 //! # Decisions

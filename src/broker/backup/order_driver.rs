@@ -10,7 +10,7 @@ use super::{
     point::is_exact,
     schedule,
     sweep::{Keep, Swept},
-    writer_driver::{Occasion, Written, first_needed},
+    writer_driver::{Occasion, Written},
 };
 use crate::{
     base::civil::rfc3339,
@@ -205,22 +205,31 @@ impl Service {
             let kept = bucket.point(order.before).await.map_err(|e| {
                 format!("point {} cannot be kept: {e}. See `vltava restore list`", order.before)
             })?;
+            if !kept.is_complete() {
+                return Err(format!(
+                    "point {} lacks partitions or group offsets that earlier ones may have: {}. \
+                     Keep a later one, once `vltava backup now` succeeds",
+                    order.before,
+                    super::status::flaws(&kept).join("; ")
+                ));
+            }
             // The earlier points may have the only intact copy of a piece, which a listing cannot tell.
             let reads = order.executes;
             let defects = bucket.audit(&kept.body.partitions, reads).await.map_err(text)?;
             let of_tier = bucket.tier_defects(&kept, false).await.map_err(text)?;
             if let Some(defect) = defects.values().flatten().chain(&of_tier).next() {
                 return Err(format!(
-                    "point {} is not whole: {defect}. Write another with `vltava backup now --verify`",
+                    "point {} is not whole: {defect}. Write another with `vltava backup now \
+                     --verify`",
                     order.before
                 ));
             }
             numbers.retain(|number| *number < order.before);
         }
-        let needed = first_needed(&image).filter(|first| numbers.last() >= Some(first));
-        if needed.is_some() || Backups::of(image.tiers()).is_incomplete() {
-            return Err("an unfinished restore needs these points: wait for it".to_owned());
-        }
+        let keep = if order.before == 0 { Keep::None } else { Keep::From(order.before) };
+        // A restore may have begun during that check.
+        self.host.catch_up().await?;
+        self.check_unneeded(keep)?;
 
         let mut report = Report::default();
         let ends: Vec<_> = numbers.first().into_iter().chain(numbers.last()).copied().collect();
@@ -252,7 +261,6 @@ impl Service {
             return Ok(report);
         }
 
-        let keep = if order.before == 0 { Keep::None } else { Keep::From(order.before) };
         let Swept { objects, .. } = self.sweep(keep).await?;
         // So that no broker waits for those points, or advises them. The next regular one does too.
         if self.write_now(Occasion::Asked, POLL_WAIT).await.is_err() {

@@ -107,6 +107,12 @@ impl Point {
         all.fold(self.body.groups_behind_ms, u64::max)
     }
 
+    /// Whether it has some state of every partition and group. After a restore, it can lack those
+    /// that have been offline ever since, which only the points from before the restore then have.
+    pub(super) fn is_complete(&self) -> bool {
+        self.behind_ms() < UNKNOWN_AGE_MS
+    }
+
     /// The number of partitions that may still hold records which were deleted before the last
     /// rewrite, or more than a week ago.
     pub(super) fn overdue(&self) -> usize {
@@ -187,7 +193,7 @@ impl Draft<'_> {
         point.body.timeline == self.timeline
     }
 
-    fn line(&mut self) -> Line {
+    fn line(&mut self, is_complete: bool) -> Line {
         let Header { number, clock_ms, .. } = self.header;
         let mut line = match self.ancestor {
             Some(point) => {
@@ -199,11 +205,13 @@ impl Draft<'_> {
             None => Line { oldest: self.lowest, generations: Vec::new() },
         };
         self.header.expires_ms = line.add(number, clock_ms, self.retention_ms);
-        line.expire(clock_ms, self.needed.min(number));
+        if is_complete {
+            line.expire(clock_ms, self.needed.min(number));
+        }
         line
     }
 
-    fn partitions(&self, collected: &mut Collected, oldest: u64) -> Vec<Partition> {
+    fn partitions(&self, collected: &mut Collected) -> Vec<Partition> {
         let mut reported = BTreeMap::<(NodeId, Key), Partition>::new();
         for (broker, upload) in &mut collected.uploads {
             let entries = upload.iter_mut().flat_map(|upload| upload.partitions.drain(..));
@@ -235,9 +243,6 @@ impl Draft<'_> {
             let before_ms = parent.map_or(UNKNOWN_AGE_MS, |_| old.map_or(0, |old| old.behind_ms));
             let behind_ms = before_ms.saturating_add(self.since_ms);
             entry.behind_ms = if entry.is_behind { behind_ms } else { 0 };
-            if entry.forked_after < oldest {
-                entry.forked_after = 0;
-            }
             entry
         };
         collected.cut.partitions.iter().map(entry).collect()
@@ -296,10 +301,15 @@ impl Draft<'_> {
         mut metadata: Backup,
         mut collected: Collected,
     ) -> (Header, pb::Point) {
-        let Line { oldest, generations } = self.line();
-        let partitions = self.partitions(&mut collected, oldest);
+        let mut partitions = self.partitions(&mut collected);
         let (groups, groups_behind_ms) = self.groups(&mut collected.cut);
         let cut = &collected.cut;
+
+        let mut ages = partitions.iter().map(|entry| entry.behind_ms).chain([groups_behind_ms]);
+        let Line { oldest, generations } = self.line(ages.all(|ms| ms < UNKNOWN_AGE_MS));
+        for entry in partitions.iter_mut().filter(|entry| entry.forked_after < oldest) {
+            entry.forked_after = 0;
+        }
 
         let image = &cut.image;
         let is_whole = |topic: &Topic| {

@@ -196,8 +196,8 @@ impl Service {
             let in_sync = if partition.leader.is_some() { partition.isr.len() } else { 0 };
             (in_sync < replicas).then(|| {
                 format!(
-                    "{} has {in_sync} of {replicas} replicas in sync, and needs \
-                     min.insync.replicas: start the brokers that are down",
+                    "{} has {in_sync} of {replicas} replicas in sync, and cannot finish below \
+                     min.insync.replicas",
                     self.name_of(*key)
                 )
             })

@@ -14,11 +14,12 @@ use super::{
     names::{self, DATA, ObjectId},
     point::{self, Point},
     sweep::{Effect, Input, Keep, Sweep, Swept},
+    writer_driver::first_needed,
 };
 use crate::{
     base::Mono,
     log::gate::Reason,
-    metadata::tiers::Key,
+    metadata::{backup::Backups, tiers::Key},
     net::bucket::StoreError,
     pb::backup::{Link, Partition},
     tier::{backup_driver::ReadError, hold::Kept, names::Folder, rebuild_driver::Wanted},
@@ -125,6 +126,21 @@ impl Bucket<'_> {
 }
 
 impl Service {
+    /// Fails if a restore needs a point that `keep` leaves out.
+    pub(super) fn check_unneeded(&self, keep: Keep) -> Result<(), String> {
+        let image = self.host.image();
+        let is_left_out = |number: u64| match keep {
+            Keep::From(oldest) => number < oldest,
+            Keep::None => true,
+        };
+        if first_needed(&image).is_some_and(is_left_out)
+            || Backups::of(image.tiers()).is_incomplete()
+        {
+            return Err("an unfinished restore needs these points: wait for it".to_owned());
+        }
+        Ok(())
+    }
+
     /// Deletes the points that `keep` leaves out, and what only they name.
     pub(super) async fn sweep(&self, keep: Keep) -> Result<Swept, String> {
         let store = &self.tier.store;
@@ -135,6 +151,7 @@ impl Service {
                 Effect::Read(number) => Bucket(&self.tier).named_by(number).await.map(Input::Named),
                 Effect::Delete(names) => {
                     self.tier.check_deleter(self.host.image().tiers()).await?;
+                    self.check_unneeded(keep)?;
                     let oldest = if let Keep::From(oldest) = keep { oldest } else { u64::MAX };
                     let reason = Reason::PointsExpired { oldest };
                     self.tier

@@ -184,7 +184,10 @@ impl Uploader {
             let end = partition.chain.as_ref().map(|chain| chain.end);
             let is_current =
                 *round == self.round && !partition.is_stale && end == Some(log.target());
-            Some(Partition { is_behind: !is_current, ..partition.clone() })
+            Some(Partition {
+                is_behind: !is_current || log.end.has_uncommitted,
+                ..partition.clone()
+            })
         };
         Uploaded {
             is_running: false,
@@ -225,6 +228,12 @@ impl Work<'_> {
         match pass {
             Pass::First => {
                 self.save(&entry);
+                if self.log.end.has_uncommitted {
+                    self.service.progress.lock().fail(format!(
+                        "{} is below min.insync.replicas, so its newest records are not committed",
+                        self.service.name_of(self.key)
+                    ));
+                }
                 self.extend(&mut entry).await.map(drop)
             }
             Pass::Backlog => {

@@ -21,6 +21,8 @@ pub(in crate::replica) struct Backup {
     /// Retention leaves the segments from this offset on, until that time.
     pin: Option<(Offset, Mono)>,
     saved: Option<Saved>,
+    /// A compaction that a change of the policy has cut short leaves no other trace.
+    was_compacted: bool,
     load: Option<Arc<Load>>,
 }
 
@@ -57,6 +59,8 @@ impl Start {
 pub(crate) struct End {
     pub(crate) high_watermark: Offset,
     pub(crate) log_end: Offset,
+    /// Whether records with `acks=1` wait above the high watermark, as the ISR is below its minimum.
+    pub(crate) has_uncommitted: bool,
     pub(crate) bytes: u64,
     pub(crate) is_compacted: bool,
     /// The cleaner's position.
@@ -84,6 +88,13 @@ impl Partition {
         match self.is_in_points() && !mutant(Mutant::CleanerIgnoresPoints) {
             true => self.backup.as_ref().map_or(0, |backup| backup.cleanable_below),
             false => Offset::MAX,
+        }
+    }
+
+    /// To be called before the settings change.
+    pub(super) fn note_policy(&mut self) {
+        if self.settings.log.compact && self.is_in_points() {
+            self.backup.get_or_insert_default().was_compacted = true;
         }
     }
 
@@ -139,11 +150,16 @@ impl Partition {
             // The newest point may be of a longer log.
             backup.cleanable_below = backup.cleanable_below.min(self.high_watermark);
         }
+        let log_end = self.log.log_end_offset();
+        let needed = self.settings.min_insync_replicas;
+        let is_degraded = self.leader().is_some_and(|led| led.isr().len() < led.min_isr(needed));
         End {
             high_watermark: self.high_watermark,
-            log_end: self.log.log_end_offset(),
+            log_end,
+            has_uncommitted: is_degraded && self.high_watermark < log_end,
             bytes: self.log.size(),
-            is_compacted: self.settings.log.compact,
+            is_compacted: self.settings.log.compact
+                || self.backup.as_ref().is_some_and(|backup| backup.was_compacted),
             cleaned: self.log.first_dirty().unwrap_or(0),
         }
     }

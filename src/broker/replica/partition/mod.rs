@@ -179,6 +179,7 @@ impl Partition {
 
     /// Takes over changed settings.
     pub fn configure(&mut self, settings: Arc<PartitionSettings>) {
+        self.note_policy();
         self.log.set_config(Arc::clone(&settings.log));
         if let Some(copy) = &self.future {
             copy.lock().set_config(Arc::clone(&settings.log));

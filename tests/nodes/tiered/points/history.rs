@@ -93,6 +93,61 @@ fn a_log_that_has_forked_starts_a_new_chain_and_the_old_one_stays() {
     assert!(!tool(node, "backup status").unwrap().contains("has lost records"));
 }
 
+/// The second log ends within a batch of the first, which is then elected again.
+#[test]
+fn each_point_between_unclean_elections_has_the_log_that_was_served() {
+    let bucket = Bucket::new();
+    let settings = format!("{}{POINTS}offsets.topic.replication.factor=1\n", bucket.settings());
+    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker, Roles::Broker], &settings);
+    plain(cluster.node(1), &[2, 3], &[("unclean.leader.election.enable", "true")]);
+    await_first_point(cluster.node(1));
+    write(cluster.node(2), 0..100);
+    cluster.node_mut(3).stop();
+    write(cluster.node(2), 100..200);
+    point(cluster.node(1));
+
+    cluster.node_mut(2).stop();
+    cluster.node_mut(3).restart();
+    let values = vec![b"other".to_vec(); 33];
+    send(cluster.node(3), 0, &Batch { values, timestamp: now_ms(), ..Batch::default() });
+    let shorter = point(cluster.node(1));
+
+    cluster.node_mut(3).stop();
+    cluster.node_mut(2).restart();
+    write(cluster.node(2), 200..210);
+    point(cluster.node(1));
+
+    cluster.node_mut(3).restart();
+    cluster.await_brokers();
+    run(cluster.node(1), " --topic t --as newest").unwrap();
+    run(cluster.node(1), &format!(" --point {shorter} --topic t --as between")).unwrap();
+    assert_eq!(offsets_of(&cluster, "newest"), all(0..210));
+    let between = read(cluster.client(), "between", 1, 133);
+    assert_eq!(between.len(), 133);
+    assert!(between[100..].iter().all(|record| record.payload() == Some(b"other")));
+}
+
+#[test]
+fn the_records_of_a_lost_disk_stay_when_retention_passes_their_offsets() {
+    let dirs = "log.dirs=DIR/data\nmetadata.log.dir=DIR/metadata\n";
+    let (mut cluster, _bucket, before) = saved(dirs, &[], 100);
+    let node = cluster.node_mut(1);
+    node.stop();
+    fs::remove_dir_all(&node.data).unwrap();
+    node.format(crate::harness::CLUSTER_ID, &["--ignore-formatted"]);
+    node.restart();
+
+    let node = cluster.node(1);
+    tool(node, "leader-election --election-type unclean --topic t --partition 0").unwrap();
+    write(node, 0..400);
+    assert_eq!(alter(node, &[("retention.bytes", "1")]), None);
+    eventually("retention has passed them", || offset(node, EARLIEST) > 100);
+    point(node);
+
+    run(node, &format!(" --point {before} --topic t --as lost")).unwrap();
+    assert_eq!(offsets_of(&cluster, "lost"), all(0..100));
+}
+
 #[test]
 fn a_clean_stop_writes_a_point() {
     let (mut old, bucket, _) = saved("", &[], 10);
@@ -244,7 +299,13 @@ fn a_broker_whose_file_lacks_the_age_takes_part() {
 
 #[test]
 fn an_erasure_includes_what_a_compaction_between_two_points_has_removed() {
-    let (cluster, bucket, _) = saved("", &[("min.cleanable.dirty.ratio", "0")], 0);
+    erase_after_compaction("");
+    // So slow that the change of the policy ends it midway.
+    erase_after_compaction("log.cleaner.io.max.bytes.per.second=2000000\n");
+}
+
+fn erase_after_compaction(settings: &str) {
+    let (cluster, bucket, _) = saved(settings, &[("min.cleanable.dirty.ratio", "0")], 0);
     let node = cluster.node(1);
     let put = |value: &[u8]| {
         let (key, values) = (Some(b"k".to_vec()), vec![value.repeat(10_000)]);

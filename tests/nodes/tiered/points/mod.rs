@@ -1,6 +1,8 @@
 //! Restore points. `tests/sim/backup` has their rounds, chains and expiry under faults.
 
+mod access;
 mod cut;
+mod degraded;
 mod history;
 mod objects;
 mod restore;
@@ -78,6 +80,14 @@ impl Bucket {
             self.of_points("data").into_iter().filter_map(|path| fs::read(path).ok());
         contents.any(|content| content.windows(wanted.len()).any(|window| window == wanted))
     }
+}
+
+/// Hides the second piece, so that a restore stops there. Returns its path and content.
+fn spoil(bucket: &Bucket) -> (PathBuf, Vec<u8>) {
+    let path = bucket.of_points("data").remove(1);
+    let content = fs::read(&path).unwrap();
+    fs::write(&path, vec![0; content.len()]).unwrap();
+    (path, content)
 }
 
 fn commit(node: &Node, group: &str, offset: i64) {

@@ -1,5 +1,7 @@
 //! Does a restore of the whole cluster end right, whatever interrupts it?
 
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
+
 use super::*;
 
 /// The bucket of a cluster that is gone, with 30 records in three pieces and the group `g`.
@@ -11,14 +13,6 @@ fn left_behind() -> Bucket {
         point(old.node(1));
     }
     bucket
-}
-
-/// Hides the second piece, so that a restore stops there. Returns its path and content.
-fn spoil(bucket: &Bucket) -> (PathBuf, Vec<u8>) {
-    let path = bucket.of_points("data").remove(1);
-    let content = fs::read(&path).unwrap();
-    fs::write(&path, vec![0; content.len()]).unwrap();
-    (path, content)
 }
 
 #[test]
@@ -246,29 +240,6 @@ fn a_stuck_copy_is_not_taken_for_another() {
 }
 
 #[test]
-fn a_copy_is_not_open_to_more_users_than_its_original() {
-    let open = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
-                super.users=User:ANONYMOUS\nallow.everyone.if.no.acl.found=true\n";
-    let (cluster, bucket, _) = saved(open, &[], 10);
-    let node = cluster.node(1);
-    let allow =
-        |what: &str| tool(node, &format!("acls --add --operation Read --allow-principal {what}"));
-    allow("User:alice --topic t").unwrap();
-    allow("User:eve --topic tmp- --resource-pattern-type prefixed").unwrap();
-    point(node);
-
-    assert_fails(run(node, " --topic t --as x"), "it has no ACLs");
-    assert_fails(run(node, " --topic t --as tmp-x"), "it has (principal=User:eve");
-    allow("User:bob --topic x").unwrap();
-    run(node, " --topic t --as x").unwrap();
-
-    let staging = Cluster::of(1, &(bucket.settings() + READ_ONLY));
-    assert_fails(run(staging.node(1), " --topic t --as t"), "would let everyone in");
-    let said = run(staging.node(1), " --topic t --as t --ignore-problems").unwrap();
-    assert!(said.contains("would let everyone in"), "{said}");
-}
-
-#[test]
 fn a_copy_that_was_deleted_while_it_loaded_is_not_undeleted() {
     let (cluster, bucket, _) = saved("vltava.topic.undelete.ms=600000\n", &[], 10);
     let node = cluster.node(1);
@@ -308,4 +279,44 @@ fn a_topic_takes_no_record_that_an_abort_would_remove() {
     fs::write(path, content).unwrap();
     eventually("the restore has ended", || tool(node, "backup status").is_ok());
     assert_eq!(produce().base_offset, 10);
+}
+
+#[test]
+fn offsets_return_although_their_metadata_exceeds_the_new_limit() {
+    let (old, bucket, _) = saved("", &[], 10);
+    let mut offsets = rdkafka::TopicPartitionList::new();
+    let mut entry = offsets.add_partition("t", 0);
+    entry.set_offset(rdkafka::Offset::Offset(7)).unwrap();
+    entry.set_metadata("m".repeat(100));
+    let consumer: BaseConsumer = old.client().set("group.id", "g").create().unwrap();
+    consumer.commit(&offsets, CommitMode::Sync).unwrap();
+    point(old.node(1));
+
+    let new = Cluster::of(1, &(bucket.settings() + READ_ONLY + "offset.metadata.max.bytes=10\n"));
+    run(new.node(1), "").unwrap();
+    assert_eq!(committed(new.node(1), "g"), Some(7));
+    new.node(1).await_log("Restoring offsets without their metadata");
+}
+
+#[test]
+fn the_records_of_a_mirror_topic_are_saved_once_it_is_promoted() {
+    let source = Cluster::of(1, "");
+    plain(source.node(1), &[1], &[]);
+    write(source.node(1), 0..100);
+    let bucket = Bucket::new();
+    let mut copy = Cluster::unformatted(&[Roles::Both]);
+    let settings = copy.settings(&(bucket.settings() + POINTS));
+    copy.nodes[0].configure(&settings);
+    copy.nodes[0].format("AAAAAAAAAAAAAAAAAAAACA", &[]);
+    copy.nodes[0].restart();
+
+    let node = copy.node(1);
+    tool(node, &format!("mirror create --source {}", source.node(1).address())).unwrap();
+    await_first_point(node);
+    await_offset(node, LATEST, 100);
+    point(node);
+    assert_fails(restore(node, "verify"), "was a mirror topic");
+
+    tool(node, "mirror promote --quiet 1 --fence").unwrap();
+    await_saved(node, "t-0", 100);
 }

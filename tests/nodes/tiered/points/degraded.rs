@@ -1,0 +1,149 @@
+//! Do the backup's commands claim, and expire, only what a degraded cluster bears out?
+
+use std::{
+    io::{BufRead as _, BufReader, Lines},
+    process::{Child, ChildStderr, Command, Stdio},
+};
+
+use super::*;
+
+const TWO: [Roles; 2] = [Roles::Both, Roles::Broker];
+
+/// The topic `t` has two partitions, each with a piece of ten records.
+fn two_partitions(node: &Node) -> u64 {
+    node.make(&requests::place("t", &[&[1], &[1]]));
+    await_first_point(node);
+    write_at(node, 0, 0..10, now_ms());
+    point(node);
+    write_at(node, 1, 0..10, now_ms());
+    point(node)
+}
+
+#[test]
+fn no_history_expires_while_a_restored_partition_is_in_no_later_point() {
+    let short = "vltava.remote.storage.backup.retention.ms=0\n";
+    let (old, bucket) =
+        start(1, &format!("{POINTS}vltava.remote.storage.backup.retention.ms=3000\n"));
+    let first = two_partitions(old.node(1));
+    drop(old);
+
+    // Without the age it writes no point before the broker is gone.
+    let mut new = Cluster::with(&TWO, &(bucket.settings() + short));
+    run(new.node(1), " --force").unwrap();
+    new.node_mut(2).stop();
+    let node = new.node(1);
+    node.alter((requests::BROKER, ""), &[("vltava.remote.storage.backup.age.ms", Some("400"))]);
+
+    // Each point counts as at most 200 ms.
+    let later = first + 20;
+    let newest = || metric(node, "vltava_restore_point_number");
+    eventually("points are written", || tool(node, "backup status").is_err());
+    eventually("the retention has passed", || newest() >= later as f64);
+    let expire = format!("backup expire --before {later} --execute");
+    assert_fails(tool(node, &expire), "lacks partitions");
+    let said = restore(node, &format!("verify --point {first}")).unwrap();
+    assert!(said.contains("verified: 20 records"), "{said}");
+
+    new.node_mut(2).restart();
+    eventually("it expires", || restore(new.node(1), &format!("plan --point {first}")).is_err());
+}
+
+#[test]
+fn a_point_without_acknowledged_records_below_min_isr_is_not_exact() {
+    let bucket = Bucket::new();
+    let mut cluster = Cluster::with(&TWO, &(bucket.settings() + POINTS));
+    plain(cluster.node(1), &[1, 2], &[("min.insync.replicas", "2")]);
+    await_first_point(cluster.node(1));
+    write(cluster.node(1), 0..10);
+    cluster.node_mut(2).stop();
+    point(cluster.node(1));
+
+    let mut request = requests::produce("t", &Batch::of(20, 10, -1), None);
+    request.acks = 1;
+    let response = cluster.node(1).ask(&request, 9);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::None);
+    assert_fails(tool(cluster.node(1), "backup now"), "t-0 is below min.insync.replicas");
+
+    cluster.node_mut(2).restart();
+    await_offset(cluster.node(1), LATEST, 30);
+    point(cluster.node(1));
+}
+
+/// A `restore run` that has attached to the unfinished restore.
+struct Watcher {
+    child: Child,
+    progress: Lines<BufReader<ChildStderr>>,
+}
+
+impl Watcher {
+    fn attach(node: &Node, more: &str) -> Self {
+        let line = format!("restore run -c {}{more} --bootstrap-server", node.config());
+        let mut command = Command::new(env!("CARGO_BIN_EXE_vltava"));
+        command.args(line.split(' ')).arg(node.address());
+        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+
+        let progress = BufReader::new(child.stderr.take().unwrap()).lines();
+        let mut watcher = Self { child, progress };
+        watcher.await_line("Waiting for the restore");
+        watcher
+    }
+
+    fn await_line(&mut self, part: &str) {
+        assert!(self.progress.any(|line| line.unwrap().contains(part)), "{part}");
+    }
+
+    fn end(self) -> Result<String, String> {
+        let progress: String = self.progress.map(Result::unwrap).collect();
+        let output = self.child.wait_with_output().unwrap();
+        let said = progress + &String::from_utf8(output.stdout).unwrap();
+        if output.status.success() { Ok(said) } else { Err(said) }
+    }
+}
+
+#[test]
+fn a_run_that_only_watches_tells_that_problems_were_ignored() {
+    let bucket = Bucket::new();
+    let mut cluster = Cluster::with(&TWO, &(bucket.settings() + POINTS));
+    plain(cluster.node(1), &[1, 2], &[("min.insync.replicas", "2")]);
+    await_first_point(cluster.node(1));
+    for first in [0, 10, 20] {
+        write(cluster.node(1), first..first + 10);
+        point(cluster.node(1));
+    }
+    spoil(&bucket);
+    assert_fails(run(cluster.node(1), " --topic t --as x"), "is corrupt");
+
+    // Below the minimum ISR the restore cannot end.
+    cluster.node_mut(2).stop();
+    let ignoring = Watcher::attach(cluster.node(1), " --topic t --as x --ignore-problems");
+    cluster.node(1).await_log("Restoring without the records of");
+    let watching = Watcher::attach(cluster.node(1), " --topic t --as x");
+    cluster.node_mut(2).restart();
+
+    for said in [ignoring.end().unwrap(), watching.end().unwrap()] {
+        assert!(said.contains("records may be missing"), "{said}");
+    }
+}
+
+#[test]
+fn a_restore_fails_if_a_partition_is_lost_after_its_load() {
+    let (old, bucket) = start(1, POINTS);
+    two_partitions(old.node(1));
+    drop(old);
+    let (path, content) = spoil(&bucket);
+    let roles = [Roles::Controller, Roles::Broker, Roles::Broker, Roles::Broker];
+    let mut new = Cluster::with(&roles, &(bucket.settings() + READ_ONLY));
+    assert_fails(run(new.node(2), " --topic t --as t"), "t-1");
+
+    let topics = new.node(2).metadata().unwrap().topics;
+    let [lost, late] = [0, 1].map(|at| topics[0].partitions[at].replica_nodes[0]);
+    let spare = (2..=4).find(|id| ![lost, late].contains(id)).unwrap();
+    new.node_mut(late).stop();
+    fs::write(path, content).unwrap();
+    let mut watcher = Watcher::attach(new.node(spare), " --topic t --as t");
+    watcher.await_line("1 partitions left (t-1 has 0 of 1 replicas in sync");
+
+    new.node_mut(lost).stop();
+    new.node_mut(late).restart();
+    assert_fails(watcher.end(), "The restore has ended: see `vltava doctor`");
+}
