@@ -13,6 +13,12 @@ import vltava.testing.spring.EmbeddedVltavaBroker;
 /** {@code FirstRecord vltava|kafka NODES CLUSTERS}: the Java side of tests/bench/embedded-start. */
 final class FirstRecord {
     public static void main(String[] arguments) throws Exception {
+        // Kafka's server leaves threads behind, which would keep the JVM alive after a failure.
+        Thread.currentThread().setUncaughtExceptionHandler((thread, error) -> {
+            error.printStackTrace();
+            Runtime.getRuntime().halt(1);
+        });
+
         boolean isKafka = arguments[0].equals("kafka");
         int nodes = Integer.parseInt(arguments[1]);
 
@@ -21,7 +27,7 @@ final class FirstRecord {
             EmbeddedKafkaBroker broker = isKafka
                 ? new EmbeddedKafkaKraftBroker(nodes, 1, "orders")
                 : new EmbeddedVltavaBroker(nodes, 1, "orders");
-            broker.afterPropertiesSet();
+            broker.adminTimeout(60).afterPropertiesSet();
             try {
                 System.out.println("milliseconds " + (awaitFirstRecord(broker.getBrokersAsString()) - began) / 1_000_000);
             } finally {
@@ -29,7 +35,6 @@ final class FirstRecord {
             }
         }
 
-        // Kafka's server may leave threads behind.
         System.exit(0);
     }
 
