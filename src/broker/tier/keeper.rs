@@ -67,6 +67,7 @@ enum Phase {
     Watching,
     Comparing,
     ReadingHeartbeat,
+    ReadingOwnerAgain,
 }
 
 #[derive(Debug)]
@@ -74,11 +75,13 @@ pub(super) struct Step<'a> {
     terms: Terms<'a>,
     phase: Phase,
     pub(super) newest: Option<Owner>,
+    /// As in [`Event::Heartbeat`].
+    heartbeat: Option<Option<String>>,
 }
 
 impl<'a> Step<'a> {
     pub(super) const fn start(terms: Terms<'a>) -> (Self, Effect) {
-        (Self { terms, phase: Phase::ReadingOwner, newest: None }, Effect::Owner)
+        (Self { terms, phase: Phase::ReadingOwner, newest: None, heartbeat: None }, Effect::Owner)
     }
 
     fn standing(&self) -> Standing {
@@ -122,7 +125,18 @@ impl<'a> Step<'a> {
             }
             (Phase::Comparing, Event::Behind(false)) => self.renew(),
 
-            (Phase::ReadingHeartbeat, Event::Heartbeat(last)) => Effect::Act(self.reclaim(last)),
+            (Phase::ReadingHeartbeat, Event::Heartbeat(last)) => {
+                self.heartbeat = last;
+                self.ask(Phase::ReadingOwnerAgain, Effect::Owner)
+            }
+            // A claim creates its object and then its heartbeat. To act on that heartbeat without
+            // that object would replace the claim's token by one that the bucket never gets.
+            (Phase::ReadingOwnerAgain, Event::Owner(newest)) if newest != self.newest => {
+                Effect::Act(Action::Wait(0))
+            }
+            (Phase::ReadingOwnerAgain, Event::Owner(_)) => {
+                Effect::Act(self.reclaim(self.heartbeat.clone()))
+            }
             (phase, event) => unreachable!("{event:?} while {phase:?}"),
         }
     }
@@ -208,10 +222,24 @@ mod tests {
     #[test]
     fn a_lost_owner_object_begins_one_new_lineage() {
         let last = || Some("a.3.x.7".to_owned());
-        let lost = || vec![Event::Unclaimed(true), Event::Heartbeat(Some(last()))];
+        let lost =
+            || vec![Event::Unclaimed(true), Event::Heartbeat(Some(last())), Event::Owner(None)];
         let rotate = Action::Rotate { is_new_lineage: true, succeeded: last() };
 
         assert_eq!(action("a.3.x.7", 7, "", lost()), Effect::Act(rotate));
         assert_eq!(action("b.1.y~x.7", 7, "", lost()), Effect::Act(Action::Publish));
+    }
+
+    #[test]
+    fn a_claim_whose_object_lands_during_a_step_is_left_alone() {
+        let claim = "b.4.y.7";
+        let landed = Owner { generation: 4, cluster_id: String::new(), token: claim.to_owned() };
+        let events = vec![
+            Event::Unclaimed(true),
+            Event::Heartbeat(Some(Some(claim.to_owned()))),
+            Event::Owner(Some(landed)),
+        ];
+
+        assert_eq!(action(claim, 7, "a.3.x.7", events), Effect::Act(Action::Wait(0)));
     }
 }
