@@ -113,4 +113,4 @@ def requests(folder: Path, args: argparse.Namespace) -> None:
         counts = Counter(double.methods[first:]) + Counter(LIST=double.listings - listings)
     counts["GET"] -= counts["LIST"]
     dollars = scale * ((counts["PUT"] + counts["LIST"]) * WRITE_DOLLARS + counts["GET"] * READ_DOLLARS) / 1000
-    print(f"  an hour: {', '.join(f'{count * scale:.0f} {method}' for method, count in sorted(counts.items()))}; ${dollars:.2f}")
+    print(f"  an hour: {', '.join(f'{count * scale:.0f} {method}' for method, count in sorted(counts.items()))}; ${dollars:.3f}")

@@ -85,8 +85,8 @@ def slow_link(folder: Path, _: argparse.Namespace) -> None:
         with running(folder, 1, store.keys(proxy.port) | ON_REQUEST) as cluster:
             tool(cluster.bootstrap, "topics --create --topic large --partitions 8")
             produce(cluster.bootstrap, "large", 72_000, 1000)
-            tool(cluster.bootstrap, "backup enable")
             began = time.monotonic()
+            tool(cluster.bootstrap, "backup enable")
             tool(cluster.bootstrap, "backup now")
             seconds = time.monotonic() - began
             verified = vltava("restore", "verify", "-c", cluster.node(1).config)
