@@ -92,14 +92,15 @@ async function startCluster(options = {}) {
       .filter(([, value]) => value !== undefined)
       .map(([name, value]) => `--${name}=${value?.href ? fileURLToPath(value.href) : value}`),
     ...Object.entries(config).map(([key, value]) => `--config=${key}=${value}`),
+    ...topics.map((name) => `--topic=${name}`),
     ...(secure ? ['--secure'] : []),
   ]);
   try {
-    const cluster = new Cluster(control, await control.awaitReady());
-    for (const topic of topics) {
-      await cluster.createTopic(topic);
+    const ready = await control.awaitReady();
+    for (const warning of ready.warnings) {
+      process.emitWarning(warning, 'VltavaWarning');
     }
-    return cluster;
+    return new Cluster(control, ready);
   } catch (error) {
     await control.close();
     throw error;

@@ -171,3 +171,17 @@ fn a_failed_start_names_its_cause_and_leaves_nothing() {
     let error = failure(command("").env("TMPDIR", "/dev/null/tmp"));
     assert!(error.contains("Set TMPDIR to a writable directory"), "{error}");
 }
+
+#[test]
+fn configs_leave_a_secure_cluster_secure_and_ignored_ones_are_reported() {
+    for key in ["authorizer.class.name", "sasl.enabled.mechanisms"] {
+        let error = failure(&mut command(&format!("--secure --config {key}=")));
+        assert!(error.contains(&format!("--config {key}: a secure cluster sets it")), "{error}");
+    }
+
+    let words = "--secure --config super.users=User:shop --config auto.create.topic.enable=false";
+    let dev = Controlled::start(1, words);
+    let warnings = dev.ready["warnings"].as_array().unwrap();
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    assert!(warnings[0].as_str().unwrap().contains("auto.create.topics.enable"), "{warnings:?}");
+}

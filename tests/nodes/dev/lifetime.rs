@@ -86,3 +86,31 @@ fn a_given_directory_keeps_its_cluster() {
     let log = fs::read_to_string(dir.path().join("node-1/server.log")).unwrap();
     assert!(log.lines().last().unwrap().contains("stopped"), "{log}");
 }
+
+#[test]
+fn what_is_left_in_a_directory_is_not_taken_for_a_new_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let words = format!("--dir {}", dir.path().display());
+    drop(Controlled::start(2, &format!("--secure {words}")));
+
+    fs::remove_dir_all(dir.path().join("node-1")).unwrap();
+    let error = failure(&mut command(&format!("--nodes 2 {words}")));
+    assert!(error.contains("node-1/server.properties is missing, although"), "{error}");
+
+    fs::remove_dir_all(dir.path().join("node-2")).unwrap();
+    let error = failure(&mut command(&format!("--secure {words}")));
+    assert!(error.contains("secrets exists"), "{error}");
+}
+
+#[test]
+fn a_later_run_finds_its_topics_and_rejects_a_config_without_effect() {
+    let dir = tempfile::tempdir().unwrap();
+    let words = format!("--dir {} --topic t --config", dir.path().display());
+    for _run in 0..2 {
+        let mut dev = Controlled::start(1, &format!("{words} min.insync.replicas=1"));
+        assert_eq!(dev.leader("t"), 1);
+    }
+
+    let error = failure(&mut command(&format!("{words} min.insync.replicas=2")));
+    assert!(error.contains("min.insync.replicas=2 has no effect"), "{error}");
+}

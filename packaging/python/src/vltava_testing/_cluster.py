@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import os
 import sys
+import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -57,7 +58,7 @@ class Cluster:
     ) -> None:
         """
         :param nodes: The number of nodes; by default 1.
-        :param topics: Topics to create, with the broker's defaults.
+        :param topics: Topics to create unless they exist, with the broker's defaults.
         :param config: Broker configs.
         :param apply: A YAML file or directory with topics, users and schemas, as for `vltava apply`.
         :param secure: Require authentication, and enforce ACLs.
@@ -71,6 +72,7 @@ class Cluster:
         options = [f"--{name}={os.fspath(path)}" for name, path in paths.items() if path is not None]
         options += [f"--{name}={value}" for name, value in {"nodes": nodes, "port": port}.items() if value is not None]
         options += [f"--config={key}={value}" for key, value in _format_configs(config).items()]
+        options += [f"--topic={name}" for name in topics]
         if secure:
             options.append("--secure")
 
@@ -78,8 +80,6 @@ class Cluster:
         self._control = Control(options)
         try:
             self._await_ready()
-            for topic in topics:
-                self.create_topic(topic)
         except BaseException:
             self._control.close()
             raise
@@ -160,7 +160,12 @@ class Cluster:
         self.nodes = [Node(node["id"], node["bootstrapServer"], Path(node["logFile"])) for node in ready["nodes"]]
         self.client_config = ready["clientConfig"]
         self.users = {name: User(user["mechanism"], user["password"]) for name, user in ready["users"].items()}
+        for warning in ready["warnings"]:
+            warnings.warn(warning, stacklevel=3)
 
 
 def _format_configs(configs: Mapping[str, object] | None) -> dict[str, str]:
+    for key, value in (configs or {}).items():
+        if not isinstance(value, str | int | float):
+            raise TypeError(f"The config {key} is {value!r}, but must be a string, a number or a boolean")
     return {key: str(value).lower() if isinstance(value, bool) else str(value) for key, value in (configs or {}).items()}

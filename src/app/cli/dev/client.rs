@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::sleep;
-use vltava_client::admin::{Admin, AdminError, KeyType};
+use tokio::time::{Instant, sleep};
+use vltava_client::admin::{Admin, AdminError, KeyType, configs::Kind};
 
 use super::{node::Node, protocol::NewTopic};
 use crate::{
@@ -23,6 +23,10 @@ pub(super) const NO_QUORUM: &str =
     "no majority of the controllers is running; restart or resume one";
 
 const POLL: Duration = Duration::from_millis(5);
+/// A node that responds sooner is not what a request waits for.
+const SILENCE: Duration = Duration::from_secs(2);
+/// The sources of a broker's own dynamic configs, and of those of all brokers.
+const DYNAMIC_SOURCES: [i8; 2] = [2, 3];
 const CREATE_TIMEOUT_MS: i32 = 20_000;
 
 /// A client of each broker that runs. Its waits have no deadline.
@@ -31,6 +35,8 @@ pub(super) struct Client {
     brokers: BTreeMap<i32, Admin>,
     /// What it waits for now, for the error after a timeout.
     pub(super) awaited: String,
+    /// The node whose response is due, and since when.
+    asked: Option<(i32, Instant)>,
 }
 
 impl Client {
@@ -42,7 +48,15 @@ impl Client {
         if brokers.is_empty() {
             return Err("no node is running: restart or resume one".to_owned());
         }
-        Ok(Self { brokers, awaited: String::new() })
+        Ok(Self { brokers, awaited: String::new(), asked: None })
+    }
+
+    /// What it was waiting for when its time ran out.
+    pub(super) fn describe_wait(&self) -> String {
+        match self.asked {
+            Some((id, since)) if since.elapsed() > SILENCE => format!("node {id} to respond"),
+            _ => self.awaited.clone(),
+        }
     }
 
     fn running(&self) -> BTreeSet<i32> {
@@ -56,9 +70,9 @@ impl Client {
     ) -> Result<Vec<MetadataResponse>, String> {
         let mut views = Vec::new();
         for (id, admin) in &mut self.brokers {
-            let awaited = std::mem::replace(&mut self.awaited, format!("node {id} to respond"));
+            self.asked = Some((*id, Instant::now()));
             views.push(admin.metadata(topics).await.map_err(|e| format!("node {id}: {e}"))?);
-            self.awaited = awaited;
+            self.asked = None;
         }
         Ok(views)
     }
@@ -112,6 +126,44 @@ impl Client {
         Ok(())
     }
 
+    /// Fails if a broker has another dynamic value than `wanted`.
+    pub(super) async fn check_configs(
+        &mut self,
+        wanted: &BTreeMap<&str, &str>,
+    ) -> Result<(), String> {
+        self.awaited = "the brokers' configs".to_owned();
+        for (id, admin) in &mut self.brokers {
+            let entries = admin.configs(Kind::Broker, &id.to_string(), false).await;
+            let entries = entries.map_err(|e| format!("node {id}: {e}"))?;
+
+            for entry in entries.iter().filter(|e| DYNAMIC_SOURCES.contains(&e.config_source)) {
+                let key = entry.name.as_str();
+                let Some((given, actual)) = wanted.get(key).zip(entry.value.as_ref()) else {
+                    continue;
+                };
+                if !given.eq_ignore_ascii_case(actual) {
+                    return Err(format!(
+                        "--config {key}={given} has no effect: node {id} has the dynamic value \
+                         {actual}, from --apply or an earlier run. Omit it, and change that in the \
+                         files or with `vltava configs`"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn ensure_topic(&mut self, name: &str) -> Result<(), String> {
+        let views = self.views(Some(&BTreeSet::from([name]))).await?;
+        if views.iter().any(|view| partitions(view).next().is_some()) {
+            return self.await_leaders(name).await;
+        }
+        let name = name.to_owned();
+        let configs = BTreeMap::new();
+        self.create_topic(&NewTopic { name, partitions: None, replication_factor: None, configs })
+            .await
+    }
+
     /// Returns when each partition has a leader that runs.
     pub(super) async fn create_topic(&mut self, topic: &NewTopic) -> Result<(), String> {
         let name = topic.name.as_str();
@@ -143,7 +195,10 @@ impl Client {
         for result in response.topics {
             AdminError::check(result.error_code, result.error_message).map_err(failed)?;
         }
+        self.await_leaders(name).await
+    }
 
+    async fn await_leaders(&mut self, name: &str) -> Result<(), String> {
         let running = self.running();
         let is_led = |view: &MetadataResponse| {
             let mut all = partitions(view).peekable();

@@ -43,6 +43,8 @@ pub(super) struct Cluster {
     pub(super) password: Option<String>,
     /// Those of `--apply`, if the cluster is secure.
     pub(super) users: Vec<User>,
+    /// About the keys of `--config` that have no effect.
+    pub(super) warnings: Vec<String>,
     /// Whether a program reads standard output.
     pub(super) is_controlled: bool,
     pub(super) directory: Directory,
@@ -117,6 +119,21 @@ impl Cluster {
         let work = move || dev::apply(files, label, target, &say);
         self.users = vltava_registry::worker_driver::run(&THREAD, work).await??;
         Ok(())
+    }
+
+    /// Fails if a dynamic config, which outlasts a run, overrides one of `--config`.
+    pub(super) async fn check_configs(&mut self, pairs: &[String]) -> Result<(), String> {
+        if pairs.is_empty() {
+            return Ok(());
+        }
+        // The last of a key counts.
+        let wanted = pairs.iter().filter_map(|pair| pair.split_once('='));
+        let wanted = wanted.map(|(key, value)| (key.trim(), value.trim())).collect();
+        self.ask(REQUEST_TIMEOUT, async |client| client.check_configs(&wanted).await).await
+    }
+
+    pub(super) async fn ensure_topic(&mut self, name: &str) -> Result<(), String> {
+        self.ask(REQUEST_TIMEOUT, async |client| client.ensure_topic(name).await).await
     }
 
     pub(super) async fn stop(&mut self, id: i32) -> Result<(), String> {
@@ -264,8 +281,14 @@ impl Cluster {
         };
         answer.unwrap_or_else(|_| {
             let seconds = limit.as_secs();
-            let awaited = &client.awaited;
-            Err(format!("timed out after {seconds} s, waiting for {awaited}\n{}", self.logs()))
+            let awaited = client.describe_wait();
+            let down = self.nodes.iter().filter(|node| !node.is_running());
+            let down = down.map(|node| format!(". Node {} is paused or stopped", node.id()));
+            let down = down.collect::<Vec<_>>().concat();
+            Err(format!(
+                "timed out after {seconds} s, waiting for {awaited}{down}\n{}",
+                self.logs()
+            ))
         })
     }
 }

@@ -110,6 +110,7 @@ fn ready(cluster: &Cluster) -> Ready {
         nodes: cluster.nodes.iter().map(describe).collect(),
         client_config: cluster.password.as_deref().map(layout::client_config).unwrap_or_default(),
         users,
+        warnings: cluster.warnings.clone(),
     }
 }
 

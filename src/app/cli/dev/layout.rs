@@ -73,6 +73,22 @@ pub(super) fn parse_config(pair: &str) -> Result<String, String> {
     }
 }
 
+/// The values of `--config` for a secure cluster, which they must leave secure and manageable.
+pub(super) fn secure_overrides(pairs: &[String]) -> Result<Vec<String>, String> {
+    let own = security("");
+    let is_own =
+        |key: &str| own.lines().filter_map(|line| line.split_once('=')).any(|(k, _)| k == key);
+
+    let adapt = |pair: &String| match pair.split_once('=').map(|(key, value)| (key.trim(), value)) {
+        Some(("super.users", users)) => Ok(format!("super.users=User:{SUPER_USER};{users}")),
+        Some((key, _)) if is_own(key) => {
+            Err(format!("--config {key}: a secure cluster sets it itself. Omit it, or --secure"))
+        }
+        _ => Ok(pair.clone()),
+    };
+    pairs.iter().map(adapt).collect()
+}
+
 /// The properties with which a Java client is the super user.
 pub(super) fn client_config(password: &str) -> BTreeMap<&'static str, String> {
     let login = format!("{SCRAM_MODULE} username=\"{SUPER_USER}\" password=\"{password}\";");

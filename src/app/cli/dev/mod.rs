@@ -56,6 +56,9 @@ struct Arguments {
     /// A broker config for all nodes, in this run. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = layout::parse_config)]
     config: Vec<String>,
+    /// A topic to create with the broker's defaults, unless it exists. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    topic: Vec<String>,
     /// A YAML file or directory to apply before the cluster is ready, as `vltava apply` does.
     /// Replicas are capped at the number of nodes, and missing passwords are generated.
     #[arg(long, value_name = "FILE|DIR")]
@@ -123,6 +126,10 @@ async fn serve(cluster: &mut Cluster, arguments: &Arguments) -> Result<(), Strin
         cluster.apply(files, arguments.cluster.clone()).await.map_err(|why| {
             format!("{why}\n--apply {}: failed, so the cluster is stopped", files.display())
         })?;
+    }
+    cluster.check_configs(&arguments.config).await?;
+    for name in &arguments.topic {
+        cluster.ensure_topic(name).await?;
     }
 
     if arguments.control {

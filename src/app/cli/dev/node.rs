@@ -177,7 +177,14 @@ impl Node {
         }
         let log = self.log_tail(5).unwrap_or_default();
         let error = log.lines().rev().find(|line| line.contains(" ERROR "));
-        let error = error.map(|line| format!("\n{line}")).unwrap_or_default();
+        let error = match error {
+            Some(line) => format!("\n{line}"),
+            // It has ended before it opened its log.
+            None if status.code().is_some_and(|code| code != 0) => {
+                "\nThe cause is on standard error".to_owned()
+            }
+            None => String::new(),
+        };
 
         Some(format!("node {} exited ({status}). To restart it: {command}{error}", self.id()))
     }

@@ -1,6 +1,7 @@
 //! Finds the cluster in a directory or creates one: ports, files, checks and formatting.
 
 use std::{
+    collections::BTreeSet,
     io,
     panic::resume_unwind,
     path::{Path, PathBuf},
@@ -43,10 +44,19 @@ pub(super) fn cluster(arguments: &Arguments, directory: Directory) -> Result<Clu
         None => plan_files(arguments, dir, &mut ports)?,
     };
 
+    let overrides = match files.password {
+        Some(_) => layout::secure_overrides(&arguments.config)?,
+        None => arguments.config.clone(),
+    };
     let mut nodes = Vec::new();
+    let mut warnings = BTreeSet::new();
     for (id, text) in (1..).zip(&files.texts) {
-        nodes.push(load(arguments, layout::server_file(dir, id), text, id == 1)?);
+        let file = layout::server_file(dir, id);
+        nodes.push(load(arguments, &overrides, file, text, &mut warnings)?);
     }
+    // Otherwise only the log would say that a key is ignored.
+    warnings.iter().for_each(|warning| note(&format!("note: {warning}")));
+
     if !files.is_new {
         check_existing(arguments, dir, &files, &nodes)?;
         // The preflight names the process that has taken one.
@@ -72,6 +82,7 @@ pub(super) fn cluster(arguments: &Arguments, directory: Directory) -> Result<Clu
         registry_url,
         password: files.password,
         users: Vec::new(),
+        warnings: warnings.into_iter().collect(),
         is_controlled: arguments.control,
         directory,
         _ports: ports,
@@ -88,6 +99,17 @@ fn read_files(dir: &Path) -> Result<Option<Files>, String> {
         .take_while(|path| exists(path))
         .map(|path| args::read_text(&path, CONFIG_BYTES_MAX))
         .collect::<Result<_, _>>()?;
+
+    // What is left of a cluster must not be taken for a new one, which could be open to all.
+    let mut later = (1..=NODES_MAX).skip(texts.len()).map(|id| layout::server_file(dir, id));
+    let has_data = |file: &Path| exists(&file.with_file_name("data").join("meta.properties"));
+    if let Some(file) = later.find(|file| exists(file) || has_data(file)) {
+        return Err(format!(
+            "{} is missing, although {} exists: put it back, or use another --dir",
+            dir.join(format!("node-{}", texts.len() + 1)).join("server.properties").display(),
+            file.parent().unwrap_or(dir).display()
+        ));
+    }
     if texts.is_empty() {
         return Ok(None);
     }
@@ -106,6 +128,15 @@ fn read_password(admin_file: &Path) -> Result<String, String> {
 }
 
 fn plan_files(arguments: &Arguments, dir: &Path, ports: &mut Ports) -> Result<Files, String> {
+    let admin_file = layout::admin_file(dir);
+    if let Some(secrets) = admin_file.parent().filter(|secrets| arguments.secure && exists(secrets))
+    {
+        return Err(format!(
+            "{} exists, but a new secure cluster needs it for itself: use another --dir",
+            secrets.display()
+        ));
+    }
+
     let first_port = match arguments.port {
         None if !arguments.control => Some(DEFAULT_PORT),
         given => given,
@@ -145,15 +176,21 @@ fn write_files(dir: &Path, files: &Files) -> Result<(), String> {
     Ok(())
 }
 
-/// Loads the configuration as the node will.
-fn load(arguments: &Arguments, file: PathBuf, text: &str, warns: bool) -> Result<Node, String> {
+/// Loads the configuration as the node will, and adds to `ignored` what it says of `--config`.
+fn load(
+    arguments: &Arguments,
+    overrides: &[String],
+    file: PathBuf,
+    text: &str,
+    ignored: &mut BTreeSet<String>,
+) -> Result<Node, String> {
     let mut environment = args::environment();
     environment.retain(|(name, _)| !(arguments.control && node::is_setting(name)));
     let sources = Sources {
         path: &file.display().to_string(),
         text,
         environment,
-        overrides: arguments.config.clone(),
+        overrides: overrides.to_vec(),
         files: Some(&OsFs),
         container: None,
     };
@@ -161,11 +198,9 @@ fn load(arguments: &Arguments, file: PathBuf, text: &str, warns: bool) -> Result
     let by_option = |text: &str| text.replace("--override", "--config");
     let (config, warnings) =
         ServerConfig::load(&sources).map_err(|problems| by_option(&problems.to_string()))?;
-    // Otherwise only the log would say that a key is ignored.
-    for warning in warnings.iter().filter(|warning| warns && warning.contains("--override")) {
-        note(&format!("note: {}", by_option(warning)));
-    }
-    Ok(Node::new(file, config, arguments.config.clone()))
+    let own = warnings.iter().filter(|warning| warning.contains("--override"));
+    ignored.extend(own.map(|warning| by_option(warning)));
+    Ok(Node::new(file, config, overrides.to_vec()))
 }
 
 fn first_port(nodes: &[Node]) -> Option<u16> {

@@ -21,6 +21,7 @@ pub(super) struct Ready {
     pub(super) nodes: Vec<ReadyNode>,
     pub(super) client_config: BTreeMap<&'static str, String>,
     pub(super) users: BTreeMap<String, Credentials>,
+    pub(super) warnings: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]

@@ -129,3 +129,10 @@ def test_a_named_directory_keeps_the_data(tmp_path: Path) -> None:
     Cluster(directory=tmp_path / "my data", topics=["kept"]).close()
     with Cluster(directory=tmp_path / "my data") as cluster:
         assert cluster.leader("kept") == 1
+
+
+def test_a_misspelt_config_is_a_warning_and_a_list_an_error() -> None:
+    with pytest.warns(UserWarning, match="auto.create.topics.enable"):
+        Cluster(config={"auto.create.topic.enable": False}).close()
+    with pytest.raises(TypeError, match="log.cleanup.policy"):
+        Cluster(config={"log.cleanup.policy": ["compact"]})  # type: ignore[dict-item]

@@ -186,15 +186,18 @@ public final class VltavaCluster implements AutoCloseable {
             List<String> arguments = new ArrayList<>();
             options.forEach((name, value) -> arguments.add("--" + name + "=" + value));
             configs.forEach((key, value) -> arguments.add("--config=" + key + "=" + value));
+            topics.forEach(name -> arguments.add("--topic=" + name));
             if (isSecure) {
                 arguments.add("--secure");
             }
 
             Control control = new Control(arguments);
             try {
-                VltavaCluster cluster = new VltavaCluster(control, control.awaitReady());
-                topics.forEach(cluster::createTopic);
-                return cluster;
+                JsonObject ready = control.awaitReady();
+                for (Object warning : ready.getArray("warnings")) {
+                    System.getLogger(VltavaCluster.class.getName()).log(System.Logger.Level.WARNING, warning);
+                }
+                return new VltavaCluster(control, ready);
             } catch (RuntimeException error) {
                 control.close();
                 throw error;
