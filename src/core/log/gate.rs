@@ -1,8 +1,7 @@
 //! The one gate for deletion: nothing removes or truncates records without a [`Reason`].
 //!
-//! Records used to be deleted from a dozen places, some silently, and some because something was
-//! *absent* from the metadata, which may be old or restored. An operator who missed data could not
-//! tell which rule had taken it.
+//! An operator who misses data must be able to tell which rule has taken it. And no rule may rest
+//! on something being *absent* from the metadata, which may be old or restored.
 //!
 //! Invariants:
 //! - A [`Reason`] names the decision: a committed metadata record or config, a client's request, or
