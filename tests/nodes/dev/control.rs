@@ -185,3 +185,11 @@ fn configs_leave_a_secure_cluster_secure_and_ignored_ones_are_reported() {
     assert_eq!(warnings.len(), 1, "{warnings:?}");
     assert!(warnings[0].as_str().unwrap().contains("auto.create.topics.enable"), "{warnings:?}");
 }
+
+#[test]
+fn an_internal_topic_that_needs_more_nodes_fails_the_start() {
+    for topic in ["transaction.state.log", "share.coordinator.state.topic"] {
+        let error = failure(&mut command(&format!("--config {topic}.replication.factor=3")));
+        assert!(error.contains("could work with 1 node(s)"), "{error}");
+    }
+}

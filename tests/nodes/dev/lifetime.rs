@@ -114,3 +114,27 @@ fn a_later_run_finds_its_topics_and_rejects_a_config_without_effect() {
     let error = failure(&mut command(&format!("{words} min.insync.replicas=2")));
     assert!(error.contains("min.insync.replicas=2 has no effect"), "{error}");
 }
+
+#[test]
+fn a_foreign_file_does_not_make_an_open_cluster_pass_for_secure() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::create_dir(dir.path().join("secrets")).unwrap();
+    let foreign = "schema.registry.basic.auth.user.info=me:mine\n";
+    fs::write(dir.path().join("secrets/admin.properties"), foreign).unwrap();
+    let words = format!("--dir {}", dir.path().display());
+    drop(Controlled::start(1, &words));
+
+    let error = failure(&mut command(&format!("--secure {words}")));
+    assert!(error.contains("created without --secure"), "{error}");
+}
+
+#[test]
+fn a_dynamic_config_that_overrides_a_synonym_is_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let words = format!("--dir {}", dir.path().display());
+    let alter = "configs --alter --entity-type brokers --entity-default --add-config";
+    Controlled::start(1, &words).tool(&format!("{alter} log.retention.ms=1000"));
+
+    let error = failure(&mut command(&format!("{words} --config log.retention.hours=1")));
+    assert!(error.contains("the dynamic config log.retention.ms=1000"), "{error}");
+}

@@ -133,19 +133,25 @@ impl Client {
     ) -> Result<(), String> {
         self.awaited = "the brokers' configs".to_owned();
         for (id, admin) in &mut self.brokers {
-            let entries = admin.configs(Kind::Broker, &id.to_string(), false).await;
+            let entries = admin.configs(Kind::Broker, &id.to_string(), true).await;
             let entries = entries.map_err(|e| format!("node {id}: {e}"))?;
 
             for entry in entries.iter().filter(|e| DYNAMIC_SOURCES.contains(&e.config_source)) {
-                let key = entry.name.as_str();
-                let Some((given, actual)) = wanted.get(key).zip(entry.value.as_ref()) else {
+                let Some(actual) = &entry.value else { continue };
+                let name = &entry.name;
+                // Such as log.retention.hours for log.retention.ms.
+                let synonyms = entry.synonyms.iter().map(|synonym| &synonym.name);
+                let mut keys = [name].into_iter().chain(synonyms);
+                let Some((key, given)) = keys.find_map(|key| wanted.get_key_value(key.as_str()))
+                else {
                     continue;
                 };
-                if !given.eq_ignore_ascii_case(actual) {
+
+                if key != name || !given.eq_ignore_ascii_case(actual) {
                     return Err(format!(
-                        "--config {key}={given} has no effect: node {id} has the dynamic value \
-                         {actual}, from --apply or an earlier run. Omit it, and change that in the \
-                         files or with `vltava configs`"
+                        "--config {key}={given} has no effect: node {id} has the dynamic config \
+                         {name}={actual}, from --apply or an earlier run. Omit it, and change that \
+                         in the files or with `vltava configs`"
                     ));
                 }
             }

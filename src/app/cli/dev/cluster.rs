@@ -83,15 +83,6 @@ impl Cluster {
 
     /// Makes the first consumer group as quick to join as later ones.
     pub(super) async fn prepare_groups(&mut self) -> Result<(), String> {
-        const KEY: &str = "offsets.topic.replication.factor";
-        let count = self.nodes.len();
-        let mut factors = self.nodes.iter().map(|node| node.config.layers.get::<usize>(KEY));
-        if let Some(factor) = factors.find(|factor| *factor > count) {
-            return Err(format!(
-                "{KEY} is {factor}, so no group could work with {count} node(s): lower it, or pass \
-                 --nodes {factor}"
-            ));
-        }
         self.ask(START_TIMEOUT, async |client| client.await_group_coordinator().await).await
     }
 

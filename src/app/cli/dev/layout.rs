@@ -15,6 +15,7 @@ pub(super) const MECHANISM: &str = "SCRAM-SHA-512";
 pub(super) const USER_INFO: &str = "schema.registry.basic.auth.user.info";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const QUORUM_SIZE: u16 = 3;
 
 /// The keys that `--config` cannot set, each with what to use instead.
@@ -81,12 +82,19 @@ pub(super) fn secure_overrides(pairs: &[String]) -> Result<Vec<String>, String> 
 
     let adapt = |pair: &String| match pair.split_once('=').map(|(key, value)| (key.trim(), value)) {
         Some(("super.users", users)) => Ok(format!("super.users=User:{SUPER_USER};{users}")),
-        Some((key, _)) if is_own(key) => {
+        Some((key, _)) if is_own(key) || key.ends_with("sasl.enabled.mechanisms") => {
             Err(format!("--config {key}: a secure cluster sets it itself. Omit it, or --secure"))
         }
         _ => Ok(pair.clone()),
     };
-    pairs.iter().map(adapt).collect()
+    // Last, and so above the files and the environment.
+    let enforced = format!("authorizer.class.name={AUTHORIZER}");
+    pairs.iter().map(adapt).chain([Ok(enforced)]).collect()
+}
+
+/// Whether this text of a [`server_file`] is from a cluster that was created with `--secure`.
+pub(super) fn is_secure(text: &str) -> bool {
+    text.contains(&format!("user_{SUPER_USER}="))
 }
 
 /// The properties with which a Java client is the super user.
@@ -201,7 +209,7 @@ fn security(password: &str) -> String {
          listener.name.sasl_plaintext.plain.sasl.jaas.config={plain}\n\
          listener.name.controller.sasl.enabled.mechanisms=PLAIN\n\
          listener.name.controller.plain.sasl.jaas.config={plain}\n\
-         authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+         authorizer.class.name={AUTHORIZER}\n\
          super.users=User:{SUPER_USER}\n"
     )
 }

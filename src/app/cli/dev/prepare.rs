@@ -57,6 +57,7 @@ pub(super) fn cluster(arguments: &Arguments, directory: Directory) -> Result<Clu
     // Otherwise only the log would say that a key is ignored.
     warnings.iter().for_each(|warning| note(&format!("note: {warning}")));
 
+    check_internal_topics(arguments, &nodes)?;
     if !files.is_new {
         check_existing(arguments, dir, &files, &nodes)?;
         // The preflight names the process that has taken one.
@@ -114,8 +115,8 @@ fn read_files(dir: &Path) -> Result<Option<Files>, String> {
         return Ok(None);
     }
 
-    let admin_file = layout::admin_file(dir);
-    let password = exists(&admin_file).then(|| read_password(&admin_file)).transpose()?;
+    let is_secure = texts.iter().all(|text| layout::is_secure(text));
+    let password = is_secure.then(|| read_password(&layout::admin_file(dir))).transpose()?;
     Ok(Some(Files { is_new: false, texts, password }))
 }
 
@@ -201,6 +202,29 @@ fn load(
     let own = warnings.iter().filter(|warning| warning.contains("--override"));
     ignored.extend(own.map(|warning| by_option(warning)));
     Ok(Node::new(file, config, overrides.to_vec()))
+}
+
+/// A coordinator whose topic cannot be created only lets its clients time out.
+fn check_internal_topics(arguments: &Arguments, nodes: &[Node]) -> Result<(), String> {
+    let count = nodes.len();
+    for (topic, user) in [
+        ("offsets.topic", "group"),
+        ("transaction.state.log", "transaction"),
+        ("share.coordinator.state.topic", "share group"),
+    ] {
+        let key = format!("{topic}.replication.factor");
+        let is_given = arguments.config.iter().any(|pair| pair.trim_start().starts_with(&key));
+        let mut factors = nodes.iter().map(|node| node.config.layers.get::<usize>(&key));
+        let excess = factors.find(|factor| *factor > count);
+
+        if let Some(factor) = excess.filter(|_| arguments.control || is_given) {
+            return Err(format!(
+                "{key} is {factor}, so no {user} could work with {count} node(s): lower it, or pass \
+                 --nodes {factor}"
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn first_port(nodes: &[Node]) -> Option<u16> {
