@@ -33,6 +33,8 @@ class CheckFailed(Exception):
 
 @contextlib.contextmanager
 def create_projects(languages: list[str]) -> Iterator[list["Project"]]:
+    # A shell's background job ignores SIGINT, and the programs that get a Ctrl-C would inherit that.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     with tempfile.TemporaryDirectory(prefix="vltava-embedding-") as work:
         files = build_packages(Path(work), languages)
         try:
