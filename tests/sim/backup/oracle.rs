@@ -111,6 +111,21 @@ fn state<'a>(records: impl Iterator<Item = &'a Rec>) -> BTreeMap<u64, u64> {
     last.into_iter().filter(|(_, r)| !r.tombstone).map(|(key, r)| (key, r.value)).collect()
 }
 
+/// Whether `found` has the state of `branch` at `end`. It may lack a key that a replica has compacted
+/// in favor of a record which an unclean election has then truncated: the log has lost it too.
+fn has_state(found: &Records, branch: &Records, end: Offset, branches: &[Records]) -> bool {
+    let actual = state(found.values());
+    let is_lost = |key: u64| {
+        let last = branch.range(..end).rfind(|(_, record)| record.key == key).unwrap().0;
+        let mut later = branches.iter().flat_map(|other| other.range(last + 1..));
+        later.any(|(offset, record)| record.key == key && branch.get(offset) != Some(record))
+    };
+
+    let mut expected = state(branch.range(..end).map(|(_, record)| record));
+    expected.retain(|key, _| actual.contains_key(key) || !is_lost(*key));
+    actual == expected
+}
+
 /// The values of the committed transactions.
 fn committed<'a>(records: impl Iterator<Item = &'a Rec>) -> Vec<u64> {
     let (mut all, mut open) = (Vec::new(), Vec::new());
@@ -162,16 +177,17 @@ impl Oracle {
     fn check_partition(&self, tier: &Tier, point: &Point, key: Key) -> &Records {
         let (entry, found) = (point.partition(key).unwrap(), load(tier, point, key));
         let end = point::end(entry);
+        let branches = &self.histories[&key].branches;
         let is_it = |branch: &&Records| match key {
             _ if end == entry.start => true,
             _ if end > end_of(branch) => false,
             COMPACTED => {
                 found.iter().all(|(offset, record)| branch.get(offset) == Some(record))
-                    && state(found.values()) == state(branch.range(..end).map(|(_, r)| r))
+                    && has_state(&found, branch, end, branches)
             }
             _ => found.iter().eq(branch.range(entry.start..end)),
         };
-        let branch = self.histories[&key].branches.iter().find(is_it);
+        let branch = branches.iter().find(is_it);
         branch.unwrap_or_else(|| {
             panic!("point {} has a log that {key:?} never had", point.header.number)
         })
