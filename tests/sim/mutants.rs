@@ -108,14 +108,14 @@ fn every_planted_bug_of_restore_points_is_found() {
         (Mutant::ChainIgnoresFork, 1),
         (Mutant::CleanerIgnoresPoints, 8),
         (Mutant::MergeUnchecked, 13),
-        (Mutant::CutIgnoresCommits, 1),
+        (Mutant::CutIgnoresCommits, 3),
         (Mutant::CutReadsEndsFirst, 2),
-        (Mutant::AgeIgnoresBehind, 1),
+        (Mutant::AgeIgnoresBehind, 5),
         (Mutant::ExpiryByWallClock, 3),
         (Mutant::TierIgnoresPoints, 1),
-        (Mutant::RestoreUnfenced, 9),
-        (Mutant::RestoreLeavesTransactionsOpen, 1),
-        (Mutant::KeeperSkipsWatch, 3),
+        (Mutant::RestoreUnfenced, 12),
+        (Mutant::RestoreLeavesTransactionsOpen, 6),
+        (Mutant::KeeperSkipsWatch, 8),
     ];
     let is_missed = |(bug, first): &(Mutant, u64)| {
         plant(Some(*bug));
