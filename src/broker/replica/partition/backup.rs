@@ -232,6 +232,8 @@ impl Partition {
             true => self.high_watermark,
             false => self.log.last_stable_offset(self.high_watermark, now).ok()?,
         };
-        (self.leads() && stable >= end).then_some(self.leader_epoch)
+        // The high watermark begins at the log start, which the followers have to learn too.
+        let is_replicated = end == 0 || self.leader()?.rivals_end(0) >= end;
+        (self.leads() && stable >= end && is_replicated).then_some(self.leader_epoch)
     }
 }

@@ -147,3 +147,23 @@ fn a_restore_fails_if_a_partition_is_lost_after_its_load() {
     new.node_mut(late).restart();
     assert_fails(watcher.end(), "The restore has ended: see `vltava doctor`");
 }
+
+#[test]
+fn a_restore_of_an_emptied_partition_ends_only_when_its_followers_have_its_start() {
+    let bucket = Bucket::new();
+    let roles = [Roles::Controller, Roles::Broker, Roles::Broker];
+    let mut cluster = Cluster::with(&roles, &(bucket.settings() + POINTS));
+    plain(cluster.node(2), &[2, 3], &[]);
+    await_first_point(cluster.node(2));
+    write(cluster.node(2), 0..200);
+    assert_eq!(alter(cluster.node(2), &[("retention.ms", "1")]), None);
+    await_offset(cluster.node(2), EARLIEST, 200);
+    point(cluster.node(2));
+    tool(cluster.node(2), "topics --delete --topic t").unwrap();
+
+    run(cluster.node(2), " --topic t --as t").unwrap();
+    let topics = cluster.node(2).metadata().unwrap().topics;
+    let leader = topics[0].partitions[0].leader_id;
+    cluster.node_mut(leader).kill();
+    await_offset(cluster.node(5 - leader), LATEST, 200);
+}
