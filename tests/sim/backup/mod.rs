@@ -233,6 +233,15 @@ impl World {
     }
 
     async fn run_beside_clone(&mut self) {
+        // A keeper that still waits for a request of the storm cannot be told from a dead one.
+        let store = self.cluster.store.clone();
+        let heartbeat = || store.0.objects.lock().unwrap().get("vltava/heartbeat").cloned();
+        let before = heartbeat();
+        for _ in 0..10_000 / STEP_MS {
+            self.step(false).await;
+        }
+        assert_ne!(heartbeat(), before, "the keeper has stopped");
+
         let disks = self.cluster.disks();
         let clone = self.beside("clone", Some(disks));
         for _ in 0..120 {
