@@ -219,8 +219,8 @@ fn check_internal_topics(arguments: &Arguments, nodes: &[Node]) -> Result<(), St
 
         if let Some(factor) = excess.filter(|_| arguments.control || is_given) {
             return Err(format!(
-                "{key} is {factor}, so no {user} could work with {count} node(s): lower it, or pass \
-                 --nodes {factor}"
+                "{key} is {factor}, so no {user} could work with {count} node(s): lower it, or \
+                 pass --nodes {factor}"
             ));
         }
     }
