@@ -138,7 +138,9 @@ fn the_records_of_a_lost_disk_stay_when_retention_passes_their_offsets() {
     node.restart();
 
     let node = cluster.node(1);
-    tool(node, "leader-election --election-type unclean --topic t --partition 0").unwrap();
+    // The replica is offline until the controller has learned of its new directory.
+    let elect = "leader-election --election-type unclean --topic t --partition 0";
+    eventually("it is elected", || tool(node, elect).is_ok());
     write(node, 0..400);
     assert_eq!(alter(node, &[("retention.bytes", "1")]), None);
     eventually("retention has passed them", || offset(node, EARLIEST) > 100);
