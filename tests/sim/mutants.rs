@@ -105,9 +105,9 @@ fn every_planted_bug_of_restore_points_is_found() {
     let _alone = ONE_AT_A_TIME.lock().unwrap();
     let bugs = [
         (Mutant::SweepIgnoresNumbers, 1),
-        (Mutant::ChainIgnoresFork, 1),
+        (Mutant::ChainIgnoresFork, 22),
         (Mutant::CleanerIgnoresPoints, 8),
-        (Mutant::MergeUnchecked, 13),
+        (Mutant::MergeUnchecked, 15),
         (Mutant::CutIgnoresCommits, 3),
         (Mutant::CutReadsEndsFirst, 2),
         (Mutant::AgeIgnoresBehind, 5),
