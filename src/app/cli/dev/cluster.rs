@@ -30,9 +30,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_BACKOFF: Duration = Duration::from_millis(5);
 const EXIT_POLL: Duration = Duration::from_millis(50);
 /// How long a node that stops alone may wait for the others.
-const STOP_PATIENCE: Duration = Duration::from_secs(2);
+const STOP_WAIT: Duration = Duration::from_secs(2);
 /// The same when those are stopping too.
-const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(1);
+const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
 const LOG_LINES: usize = 100;
 
 pub(super) struct Cluster {
@@ -128,7 +128,7 @@ impl Cluster {
     }
 
     pub(super) async fn stop(&mut self, id: i32) -> Result<(), String> {
-        self.node(id)?.stop(STOP_PATIENCE).await;
+        self.node(id)?.stop(STOP_WAIT).await;
         Ok(())
     }
 
@@ -199,7 +199,7 @@ impl Cluster {
             for is_controller in [false, true] {
                 let nodes = self.nodes.iter_mut();
                 let chosen = nodes.filter(|node| node.config.roles.controller == is_controller);
-                join_all(chosen.map(|node| node.stop(SHUTDOWN_PATIENCE))).await;
+                join_all(chosen.map(|node| node.stop(SHUTDOWN_WAIT))).await;
             }
         }
 

@@ -139,9 +139,9 @@ impl Node {
         }
     }
 
-    /// A controlled shutdown. Each `patience` a further signal ends a wait of the node: first for
+    /// A controlled shutdown. Each `interval` a further signal ends a wait of the node: first for
     /// other replicas, then for the controller.
-    pub(super) async fn stop(&mut self, patience: Duration) {
+    pub(super) async fn stop(&mut self, interval: Duration) {
         self.resume();
         let began = Instant::now();
         let mut next_signal = Duration::ZERO;
@@ -151,7 +151,7 @@ impl Node {
                 return self.kill().await;
             }
             if began.elapsed() >= next_signal {
-                next_signal += patience;
+                next_signal += interval;
                 self.signal(Signal::TERM);
             }
             sleep(POLL).await;
