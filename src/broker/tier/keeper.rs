@@ -158,11 +158,12 @@ impl<'a> Step<'a> {
     fn renew(&mut self) -> Effect {
         match self.standing() {
             _ if !self.is_ours() => self.ask(Phase::ReadingHeartbeat, Effect::Heartbeat),
+            // An earlier request for this token's object may still land. A token that replaced it
+            // in the same generation would then find another's object there, as a copy does.
+            Standing::Pending => Effect::Act(Action::Publish),
             _ if self.needs_new_token() => {
                 Effect::Act(Action::Rotate { is_new_lineage: false, succeeded: None })
             }
-            // No new token for each attempt: the store may reject writes for long.
-            Standing::Pending => Effect::Act(Action::Publish),
             _ => Effect::Act(Action::Beat),
         }
     }
@@ -182,7 +183,7 @@ impl<'a> Step<'a> {
             // What has taken the owner object may have taken more. A new lineage has every broker
             // survey its partitions.
             Action::Rotate { is_new_lineage: token.state() != TokenState::Initial, succeeded }
-        } else if is_first || !is_next || self.needs_new_token() {
+        } else if !is_next {
             Action::Rotate { is_new_lineage: false, succeeded }
         } else {
             Action::Publish
@@ -217,6 +218,18 @@ mod tests {
         assert_eq!(after(silent(true)), Effect::Act(Action::Disown(TokenState::Behind)));
         let alive = vec![Event::Liveness(Liveness::Alive)];
         assert_eq!(after(alive), Effect::Act(Action::Disown(TokenState::Copy)));
+    }
+
+    #[test]
+    fn a_token_is_published_before_it_is_replaced() {
+        let silent = || vec![Event::Liveness(Liveness::Silent), Event::Behind(false)];
+        let publish = Effect::Act(Action::Publish);
+        assert_eq!(action("a.4.y.7", 9, "a.3.x.7", silent()), publish);
+
+        let mut first = vec![Event::Unclaimed(true)];
+        first.extend(silent());
+        first.extend([Event::Heartbeat(None), Event::Owner(None)]);
+        assert_eq!(action("a.1.x.7", 9, "", first), publish);
     }
 
     #[test]
