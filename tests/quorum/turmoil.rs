@@ -499,6 +499,22 @@ fn a_killed_leader_is_succeeded_before_any_timeout() {
     }
 }
 
+#[test]
+fn a_new_quorum_elects_a_leader_before_any_timeout() {
+    let took = |seed| {
+        let (mut sim, _storm, history) = world(seed, Work::Propose);
+        while history.lock().unwrap().leaders.is_empty() {
+            run(&mut sim, TICK);
+        }
+        sim.elapsed()
+    };
+
+    let mut times: Vec<_> = (1..=7).map(took).collect();
+    times.sort_unstable();
+    // The median, as the votes may be split again.
+    assert!(times[3] < timeouts().election * 3 / 4, "{times:?}");
+}
+
 /// Also where nothing is committed, and observers report more often than they are told anything.
 #[test]
 fn an_idle_quorum_keeps_its_observers() {

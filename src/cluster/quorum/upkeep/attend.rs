@@ -42,10 +42,10 @@ use crate::{
 const AGAIN: Duration = Duration::from_millis(20);
 /// Followers ask for votes one after the other, so far apart, lest they split the votes: longer
 /// than an election takes on a slow disk.
-const STAGGER: Duration = Duration::from_millis(150);
+pub(crate) const STAGGER: Duration = Duration::from_millis(150);
 /// Whether the others would vote for it is asked so often: they may notice later. The question alone
 /// changes nothing.
-const ASK_AGAIN: Duration = Duration::from_millis(50);
+pub(crate) const ASK_AGAIN: Duration = Duration::from_millis(50);
 /// Time for an election to end before the same follower begins another: the votes may be split.
 const ROUND: Duration = Duration::from_millis(400);
 /// A timer that fires so late shows that this process stood still, not the leader.

@@ -20,8 +20,8 @@ use crate::{
         rpc::{network::Caller, stranger},
         settings::{Address, QuorumSettings, QuorumTimeouts, Voter},
         storage::log_store::LogStore,
-        types::{self, BadMessage, Vote},
-        upkeep::attend::LeaderHeard,
+        types::{self, BadMessage, LogId, Vote},
+        upkeep::attend::{ASK_AGAIN, LeaderHeard, STAGGER},
     },
 };
 
@@ -62,12 +62,35 @@ impl Recall {
         }
         self.catch_up().await;
         self.raft.runtime_config().elect(true);
+        _ = timeout(self.timeouts.election, self.elect_first_leader()).await;
         // A leader that knows this node by an old address only cannot send it anything.
         loop {
             tokio::time::sleep(self.timeouts.fetch / 4).await;
             if !self.changes.is_dynamic() && self.is_forgotten() {
                 self.ask_all(&mut channels).await;
             }
+        }
+    }
+
+    /// Every voter of a new cluster begins with a vote for itself, so its first election has no
+    /// winner. They ask again in turn, rather than after the election timeout.
+    async fn elect_first_leader(&self) {
+        let voters = self.changes.voters();
+        let before = voters.iter().filter(|voter| voter.id < self.own.id).count();
+        if voters.len() < 2 || voters.iter().all(|voter| voter.id != self.own.id) {
+            return;
+        }
+
+        let is_new = || {
+            let vote = self.raft.server_metrics().borrow_watched().vote;
+            is_new(vote, self.own.id, self.raft.data_metrics().borrow_watched().last_log)
+        };
+        if is_new() {
+            tokio::time::sleep(STAGGER * u32::try_from(before).unwrap_or(0)).await;
+        }
+        // A pre-vote changes nothing while the others are still starting.
+        while is_new() && self.raft.trigger().elect(true).await.is_ok() {
+            tokio::time::sleep(ASK_AGAIN).await;
         }
     }
 
@@ -260,6 +283,11 @@ pub(crate) async fn keep_epoch(raft: &Raft) {
     }
 }
 
+/// Whether the member `id` has done nothing since Raft's first start.
+fn is_new(vote: Vote, id: NodeId, last: Option<LogId>) -> bool {
+    vote == Vote::new(1, id) && last.is_none_or(|last| types::term(&last) == 0)
+}
+
 fn tell_orphaned(partitions: usize) {
     tracing::error!(
         "No controller that responds has metadata, but the log directories contain {partitions} \
@@ -322,8 +350,7 @@ pub(crate) fn answer(
     let confirmed = data.replication.as_ref().and_then(|all| all.get(&caller)).copied().flatten();
     // Raft's first start votes for itself in epoch 1 without asking anyone. Reporting that as a promise
     // would make a second new voter wait for a leader that needs its vote.
-    let is_new = server.vote == Vote::new(1, server.id)
-        && data.last_log.is_none_or(|last| types::term(&last) == 0);
+    let is_new = is_new(server.vote, server.id, data.last_log);
     Ok(pb::RecallReply {
         node: server.id.0,
         votes: members.voter_ids().any(|id| id == server.id),
