@@ -14,7 +14,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from email.message import Message
-from functools import lru_cache
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import parse_qsl, unquote, urlsplit
@@ -53,10 +52,9 @@ def document(root: str, content: str, status: int = 200) -> Response:
     return status, {"Content-Type": "application/xml"}, f'<?xml version="1.0" encoding="UTF-8"?>\n<{root}>{content}</{root}>'.encode()
 
 
-# Each ranged read returns it.
-@lru_cache(maxsize=16)
 def etag(content: bytes) -> str:
-    return f'"{hashlib.md5(content).hexdigest()}"'
+    """Each ranged read returns it, so it must not read the whole object again: bytes keep their hash."""
+    return f'"{hash(content) % 2**128:032x}"'
 
 
 def sha256(content: bytes) -> str:
