@@ -98,6 +98,29 @@ fn each_fault_moves_the_leader_and_loses_no_record() {
 }
 
 #[test]
+fn after_a_restart_of_all_nodes_another_may_fail_at_once() {
+    let mut dev = Controlled::start(3, "--topic t");
+    produce(dev.client(), "t", "kept").unwrap();
+
+    for victim in 1..=3 {
+        for request in ["kill", "restart"] {
+            (1..=3).for_each(|node| _ = dev.on_node(request, node));
+        }
+        dev.on_node("kill", victim);
+        assert_ne!(dev.leader("t"), victim);
+    }
+    assert_eq!(consume(dev.client(), "t", 1), ["kept"]);
+}
+
+#[test]
+fn a_new_topic_avoids_a_node_that_was_just_paused() {
+    let mut dev = Controlled::start(2, "");
+    dev.on_node("pause", 2);
+    dev.ok(json!({"request": "createTopic", "name": "t", "partitions": 2, "replicationFactor": 1}));
+    assert_eq!(dev.leader("t"), 1);
+}
+
+#[test]
 fn the_ports_of_a_node_that_is_down_refuse_connections_and_go_to_nobody_else() {
     let mut dev = Controlled::start(1, "");
     dev.on_node("kill", 1);

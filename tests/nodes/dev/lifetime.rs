@@ -88,6 +88,18 @@ fn a_given_directory_keeps_its_cluster() {
 }
 
 #[test]
+fn a_directory_serves_one_run_at_a_time_even_while_no_node_runs() {
+    let dir = tempfile::tempdir().unwrap();
+    let words = format!("--dir {}", dir.path().display());
+    let mut first = Controlled::start(1, &words);
+    first.on_node("stop", 1);
+
+    let error = failure(&mut command(&words));
+    assert!(error.contains("its cluster is already running"), "{error}");
+    first.on_node("restart", 1);
+}
+
+#[test]
 fn what_is_left_in_a_directory_is_not_taken_for_a_new_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let words = format!("--dir {}", dir.path().display());

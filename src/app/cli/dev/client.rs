@@ -33,6 +33,8 @@ const CREATE_TIMEOUT_MS: i32 = 20_000;
 pub(super) struct Client {
     /// By id; never empty.
     brokers: BTreeMap<i32, Admin>,
+    /// The nodes that are paused or stopped.
+    down: BTreeSet<i32>,
     /// What it waits for now, for the error after a timeout.
     pub(super) awaited: String,
     /// The node whose response is due, and since when.
@@ -48,7 +50,8 @@ impl Client {
         if brokers.is_empty() {
             return Err("no node is running: restart or resume one".to_owned());
         }
-        Ok(Self { brokers, awaited: String::new(), asked: None })
+        let down = nodes.iter().filter(|node| !node.is_running()).map(Node::id).collect();
+        Ok(Self { brokers, down, awaited: String::new(), asked: None })
     }
 
     /// What it was waiting for when its time ran out.
@@ -95,14 +98,18 @@ impl Client {
         }
     }
 
-    /// Waits until the running replicas are in sync wherever the leader runs, so that another node
-    /// can fail next.
+    /// Waits until the running replicas are in sync, so that another node can fail next. A partition
+    /// without a leader may need a replica that is down, and then is not waited for.
     pub(super) async fn await_in_sync(&mut self) -> Result<(), String> {
         let running = self.running();
         let lags = |partition: &MetadataResponsePartition| {
-            let mut replicas = partition.replica_nodes.iter().filter(|id| running.contains(id));
-            running.contains(&partition.leader_id)
-                && replicas.any(|id| !partition.isr_nodes.contains(id))
+            let mut replicas = partition.replica_nodes.iter();
+            match running.contains(&partition.leader_id) {
+                true => {
+                    replicas.any(|id| running.contains(id) && !partition.isr_nodes.contains(id))
+                }
+                false => replicas.all(|id| running.contains(id)),
+            }
         };
 
         loop {
@@ -114,6 +121,19 @@ impl Client {
             let name = topic.name.as_deref().unwrap_or_default();
             self.awaited = format!("the replicas of topic {name} to catch up");
             sleep(POLL * 4).await;
+        }
+    }
+
+    /// Waits until the brokers that do not run are fenced, and so get no new leaders.
+    async fn await_fenced(&mut self) -> Result<(), String> {
+        loop {
+            let views = self.views(Some(&BTreeSet::new())).await?;
+            let mut listed = views.iter().flat_map(|view| &view.brokers).map(|b| b.node_id);
+            let Some(id) = listed.find(|id| self.down.contains(id)) else {
+                return Ok(());
+            };
+            self.awaited = format!("node {id} to be fenced");
+            sleep(POLL).await;
         }
     }
 
@@ -189,6 +209,7 @@ impl Client {
             ..Default::default()
         };
 
+        self.await_fenced().await?;
         self.awaited = format!("the controller to create topic {name}");
         let failed = |e: AdminError| format!("cannot create topic {name}: {e}");
         let admin = self.brokers.values_mut().next().ok_or("no node is running")?;

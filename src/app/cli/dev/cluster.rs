@@ -81,9 +81,13 @@ impl Cluster {
         .await
     }
 
-    /// Makes the first consumer group as quick to join as later ones.
-    pub(super) async fn prepare_groups(&mut self) -> Result<(), String> {
-        self.ask(START_TIMEOUT, async |client| client.await_group_coordinator().await).await
+    /// Lets a test inject a fault at once, and makes its first group as quick to join as later ones.
+    pub(super) async fn prepare_for_tests(&mut self) -> Result<(), String> {
+        self.ask(START_TIMEOUT, async |client| {
+            client.await_in_sync().await?;
+            client.await_group_coordinator().await
+        })
+        .await
     }
 
     pub(super) async fn apply(

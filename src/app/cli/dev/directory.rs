@@ -6,7 +6,7 @@
 //! are still in use.
 
 use std::{
-    fs::DirBuilder,
+    fs::{DirBuilder, File, TryLockError},
     io::{self, PipeWriter},
     os::unix::{fs::DirBuilderExt as _, process::CommandExt as _},
     path::{Path, PathBuf},
@@ -30,6 +30,8 @@ pub(super) struct Directory {
     path: PathBuf,
     /// There is one as long as the directory is to be removed.
     janitor: Option<Janitor>,
+    /// Of a `--dir`. The nodes' own locks would come too late for two runs that both create it.
+    _lock: Option<File>,
 }
 
 struct Janitor {
@@ -45,7 +47,15 @@ impl Directory {
 
         let path = std::path::absolute(given).map_err(|e| invalid(&e))?;
         check_fits_log_dirs(&path).map_err(|why| invalid(&why))?;
-        Ok(Self { path, janitor: None })
+
+        OsFs.create_dir_all(&path).map_err(|e| invalid(&e))?;
+        #[expect(clippy::disallowed_methods, reason = "the Fs port locks only files")]
+        let lock = File::open(&path).map_err(|e| invalid(&e))?;
+        // Any other error means a file system without such locks.
+        if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
+            return Err(invalid(&"its cluster is already running: stop it, or use another --dir"));
+        }
+        Ok(Self { path, janitor: None, _lock: Some(lock) })
     }
 
     fn temporary() -> Result<Self, String> {
@@ -62,7 +72,7 @@ impl Directory {
         let janitor = Janitor::spawn(&path).map_err(|e| {
             format!("cannot start the process that removes {}: {e}", path.display())
         })?;
-        let directory = Self { path, janitor: Some(janitor) };
+        let directory = Self { path, janitor: Some(janitor), _lock: None };
         DirBuilder::new().recursive(true).mode(0o700).create(&directory.path).map_err(|e| {
             format!(
                 "cannot create a directory in {}: {e}. Set TMPDIR to a writable directory, or pass \

@@ -120,7 +120,7 @@ async fn run_cluster(arguments: &Arguments, parent: Parent) -> Result<(), String
 async fn serve(cluster: &mut Cluster, arguments: &Arguments) -> Result<(), String> {
     cluster.start().await?;
     if arguments.control {
-        cluster.prepare_groups().await?;
+        cluster.prepare_for_tests().await?;
     }
     if let Some(files) = &arguments.apply {
         cluster.apply(files, arguments.cluster.clone()).await.map_err(|why| {
