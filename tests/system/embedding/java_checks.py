@@ -1,5 +1,6 @@
 """The Maven artifacts."""
 import contextlib
+import os
 import socket
 import subprocess
 from collections.abc import Iterator
@@ -56,9 +57,9 @@ def readme_examples_and_interface(project: Project) -> None:
 
     with reserve_adjacent_ports() as port:
         output = project.run(f"{MAVEN} test", RESERVED_PORT=str(port))
-    names = ["OrdersTest", "InvoicesTest", "ClusterTest", "SpringBrokerTest", "FailureLogTest"]
+    names = ["OrdersTest", "InvoicesTest", "ClusterTest", "SpringBrokerTest", "WithoutContextTest", "FailureLogTest"]
     expect(output, *[rf"Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0.* in {name}" for name in names])
-    for name in ["junit", "spring"]:
+    for name in ["junit", "factory", "spring"]:
         expect((project.directory / f"target/{name}-failure.log").read_text(), BROKER_LOG)
 
 
@@ -74,6 +75,20 @@ def processes_extract_at_once(project: Project) -> None:
     files = list(cache.glob("vltava/*/*"))
     if [file.name for file in files] != ["vltava"] or "extracting" in str(files[0]):
         raise CheckFailed(f"the cache has {files}")
+
+
+def a_cached_binary_that_may_be_wrong_is_not_run(project: Project) -> None:
+    cache = project.cache / "shared, new"
+    [binary] = cache.glob("vltava/*/vltava")
+    whole = binary.stat().st_size
+
+    for directory_mode, size in [(0o777, whole), (0o700, whole // 2)]:
+        binary.unlink()
+        binary.write_text("#!/bin/false\n")
+        os.truncate(binary, size)
+        binary.chmod(0o755)
+        binary.parent.chmod(directory_mode)
+        project.run(f"{JAVA} Start", XDG_CACHE_HOME=str(cache))
 
 
 @contextlib.contextmanager
@@ -106,5 +121,5 @@ def the_cluster_ends_with_its_process(project: Project) -> None:
     project.interrupt(f"{JAVA} Start sleep")
 
 
-CHECKS = [install, readme_examples_and_interface, notices, processes_extract_at_once,
+CHECKS = [install, readme_examples_and_interface, notices, processes_extract_at_once, a_cached_binary_that_may_be_wrong_is_not_run,
           an_unusable_cache_falls_back_or_explains, macos_gets_an_explanation, the_cluster_ends_with_its_process]

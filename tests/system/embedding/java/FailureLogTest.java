@@ -2,7 +2,9 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.fail;
 
 import java.io.PrintStream;
+import org.junit.jupiter.api.DynamicTest;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.TestFactory;
 import org.junit.platform.engine.discovery.DiscoverySelectors;
 import org.junit.platform.launcher.core.LauncherDiscoveryRequestBuilder;
 import org.junit.platform.launcher.core.LauncherFactory;
@@ -23,6 +25,17 @@ class FailureLogTest {
         }
     }
 
+    @Vltava
+    static class WithFactory {
+        @TestFactory
+        DynamicTest fails() {
+            return DynamicTest.dynamicTest("fails while interrupted", () -> {
+                Thread.currentThread().interrupt();
+                fail();
+            });
+        }
+    }
+
     @SpringJUnitConfig
     @EmbeddedVltava
     @DirtiesContext(classMode = DirtiesContext.ClassMode.AFTER_EACH_TEST_METHOD)
@@ -40,6 +53,11 @@ class FailureLogTest {
     @Test
     void junit() throws Exception {
         run(WithJunit.class, "target/junit-failure.log");
+    }
+
+    @Test
+    void factory() throws Exception {
+        run(WithFactory.class, "target/factory-failure.log");
     }
 
     @Test

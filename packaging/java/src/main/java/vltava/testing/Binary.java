@@ -5,13 +5,19 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
+import java.nio.file.LinkOption;
 import java.nio.file.Path;
 import java.nio.file.StandardCopyOption;
+import java.nio.file.attribute.PosixFilePermission;
 import java.nio.file.attribute.PosixFilePermissions;
+import java.util.Set;
 
 /** Extracts the binary from its jar, into the user's cache or else into a private temporary directory. */
 final class Binary {
     private static final String NAME = "vltava";
+    private static final Set<PosixFilePermission> PRIVATE = PosixFilePermissions.fromString("rwx------");
+    private static final int WRITABLE_BY_OTHERS = 0022;
+    private static final int STICKY = 01000;
 
     private static Path extracted;
 
@@ -71,19 +77,44 @@ final class Binary {
     }
 
     private static Path extractToCache(String resource) throws IOException {
-        Path cache = cacheDirectory();
+        Path cache = Files.createDirectories(cacheDirectory(), PosixFilePermissions.asFileAttribute(PRIVATE)).toRealPath();
+        checkPrivate(cache);
+
         Path directory;
         try (InputStream hash = Binary.class.getResourceAsStream(resource + ".sha256")) {
             directory = cache.resolve(new String(hash.readAllBytes(), StandardCharsets.US_ASCII));
         }
         Path binary = directory.resolve(NAME);
-        if (Files.isExecutable(binary)) {
-            return binary;
+        if (!Files.isExecutable(binary)) {
+            addToCache(resource, binary);
         }
 
+        checkPrivate(binary);
+        if (Files.size(binary) != Binary.class.getResource(resource).openConnection().getContentLengthLong()) {
+            throw new IOException(binary + " is incomplete");
+        }
+        return binary;
+    }
+
+    /** Fails if anybody but this user and root could have written or could replace the file or directory. */
+    private static void checkPrivate(Path path) throws IOException {
+        Object user = Files.getAttribute(Path.of("/proc/self"), "unix:uid");
+        for (Path part = path; part != null; part = part.getParent()) {
+            Object owner = Files.getAttribute(part, "unix:uid", LinkOption.NOFOLLOW_LINKS);
+            int mode = (Integer) Files.getAttribute(part, "unix:mode", LinkOption.NOFOLLOW_LINKS);
+
+            boolean isShared = (mode & WRITABLE_BY_OTHERS) != 0 && ((mode & STICKY) == 0 || part.equals(path));
+            if (isShared || !(owner.equals(user) || owner.equals(0))) {
+                throw new IOException("another user can change " + part);
+            }
+        }
+    }
+
+    private static void addToCache(String resource, Path binary) throws IOException {
         // The directory is renamed, which fails if another process was first. Renaming the file would replace a
         // binary that already runs, and that could then no longer start its nodes.
-        Path staging = Files.createTempDirectory(Files.createDirectories(cache), "extracting-");
+        Path directory = binary.getParent();
+        Path staging = Files.createTempDirectory(directory.getParent(), "extracting-");
         try {
             write(resource, staging.resolve(NAME));
             Files.move(staging, directory, StandardCopyOption.ATOMIC_MOVE);
@@ -94,7 +125,6 @@ final class Binary {
                 throw error;
             }
         }
-        return binary;
     }
 
     /** Not under a fixed name, where another user could put a program. */
@@ -127,7 +157,7 @@ final class Binary {
             output.getFD().sync();
         }
 
-        Files.setPosixFilePermissions(binary, PosixFilePermissions.fromString("rwx------"));
+        Files.setPosixFilePermissions(binary, PRIVATE);
         if (!Files.isExecutable(binary)) {
             throw new IOException(binary + " is on a file system with noexec");
         }

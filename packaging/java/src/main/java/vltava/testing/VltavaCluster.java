@@ -109,18 +109,27 @@ public final class VltavaCluster implements AutoCloseable {
         control.request("resume", Map.of("node", node));
     }
 
-    /** Starts a running, stopped or killed node again, and returns when it is ready. */
+    /**
+     * Starts a running, stopped or killed node again. Returns when it is ready, or at once if it must wait for a majority
+     * of the controllers.
+     */
     public void restart(int node) {
         control.request("restart", Map.of("node", node));
     }
 
     /** The last lines of each node's log, or the reason why there are none. */
     public String logs() {
+        // A test that has timed out may have left its thread interrupted.
+        boolean wasInterrupted = Thread.interrupted();
         try {
             String logs = control.request("logs", Map.of()).getString("logs");
             return control.notes() + logs;
         } catch (VltavaException error) {
             return error.getMessage();
+        } finally {
+            if (wasInterrupted) {
+                Thread.currentThread().interrupt();
+            }
         }
     }
 

@@ -5,8 +5,10 @@ import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
+import org.junit.jupiter.api.extension.DynamicTestInvocationContext;
 import org.junit.jupiter.api.extension.ExtensionConfigurationException;
 import org.junit.jupiter.api.extension.ExtensionContext;
+import org.junit.jupiter.api.extension.InvocationInterceptor;
 import org.junit.jupiter.api.extension.ParameterContext;
 import org.junit.jupiter.api.extension.ParameterResolutionException;
 import org.junit.jupiter.api.extension.ParameterResolver;
@@ -16,7 +18,7 @@ import vltava.testing.VltavaCluster;
 
 /** Implements {@link Vltava}. A context without the annotation finds its parent's cluster through the store. */
 final class VltavaExtension
-    implements BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback, ParameterResolver {
+    implements BeforeAllCallback, BeforeEachCallback, AfterEachCallback, AfterAllCallback, InvocationInterceptor, ParameterResolver {
 
     private static final ExtensionContext.Namespace NAMESPACE = ExtensionContext.Namespace.create(VltavaExtension.class);
     private static final String KEY = "cluster";
@@ -39,6 +41,18 @@ final class VltavaExtension
     @Override
     public void afterAll(ExtensionContext context) {
         finish(context);
+    }
+
+    /** The failure of a dynamic test does not reach the callbacks of its factory. */
+    @Override
+    public void interceptDynamicTest(Invocation<Void> invocation, DynamicTestInvocationContext test, ExtensionContext context)
+        throws Throwable {
+        try {
+            invocation.proceed();
+        } catch (Throwable error) {
+            printLogs(context, error);
+            throw error;
+        }
     }
 
     @Override
@@ -84,12 +98,15 @@ final class VltavaExtension
         return builder;
     }
 
-    private static void finish(ExtensionContext context) {
+    private static void printLogs(ExtensionContext context, Throwable error) {
         VltavaCluster cluster = find(context);
-        boolean hasFailed = context.getExecutionException().filter(e -> !(e instanceof TestAbortedException)).isPresent();
-        if (cluster != null && hasFailed) {
+        if (cluster != null && !(error instanceof TestAbortedException)) {
             System.err.println(cluster.logs());
         }
+    }
+
+    private static void finish(ExtensionContext context) {
+        context.getExecutionException().ifPresent(error -> printLogs(context, error));
 
         // Unlike get, remove does not look at the parent.
         VltavaCluster own = context.getStore(NAMESPACE).remove(KEY, VltavaCluster.class);

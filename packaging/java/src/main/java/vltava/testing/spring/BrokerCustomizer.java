@@ -27,7 +27,7 @@ record BrokerCustomizer(EmbeddedVltava options) implements ContextCustomizer {
         beans.registerDisposableBean(name, broker);
     }
 
-    private EmbeddedVltavaBroker configure(Environment environment) {
+    EmbeddedVltavaBroker configure(Environment environment) {
         String[] topics = Arrays.stream(options.topics()).map(environment::resolvePlaceholders).toArray(String[]::new);
         EmbeddedVltavaBroker broker = new EmbeddedVltavaBroker(options.count(), options.partitions(), topics)
             .kafkaPorts(options.ports())

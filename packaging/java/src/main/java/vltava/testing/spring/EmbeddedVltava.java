@@ -6,12 +6,15 @@ import java.lang.annotation.Inherited;
 import java.lang.annotation.Retention;
 import java.lang.annotation.RetentionPolicy;
 import java.lang.annotation.Target;
+import org.junit.jupiter.api.extension.ExtendWith;
 
 /**
- * Replaces {@code @EmbeddedKafka} on a test with a Spring context: it registers an {@link EmbeddedVltavaBroker} as the
- * bean {@code embeddedKafka}, and prints its log if a test fails. Topics and broker properties may have placeholders.
+ * Replaces {@code @EmbeddedKafka}: it starts an {@link EmbeddedVltavaBroker}, and prints its log if a test fails. With
+ * a Spring context that is the bean {@code embeddedKafka}, and without one a parameter of the test's methods. Topics
+ * and broker properties may have placeholders.
  */
 @Documented
+@ExtendWith(BrokerExtension.class)
 @Inherited
 @Retention(RetentionPolicy.RUNTIME)
 @Target(ElementType.TYPE)

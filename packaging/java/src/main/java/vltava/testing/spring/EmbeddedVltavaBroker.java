@@ -2,6 +2,7 @@ package vltava.testing.spring;
 
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.Collection;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
@@ -14,6 +15,7 @@ import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.CreateTopicsOptions;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.Consumer;
+import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.KafkaFuture;
 import org.apache.kafka.common.TopicPartition;
@@ -199,7 +201,11 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
             }
         }
 
-        consumer.subscribe(List.of(names));
+        // A consumer keeps its partitions during an incremental rebalance, so they do not show that it has ended.
+        AssignmentListener listener = new AssignmentListener();
+        listener.isCurrent = consumer.subscription().containsAll(List.of(names));
+        consumer.subscribe(List.of(names), listener);
+
         long deadline = System.nanoTime() + ASSIGNMENT_TIMEOUT.toNanos();
         // The first poll also gives up the partitions of an earlier subscription.
         do {
@@ -208,7 +214,8 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
                     + ASSIGNMENT_TIMEOUT.toSeconds() + " s: another member of its group may have them all");
             }
             consumer.poll(Duration.ofMillis(10));
-        } while (consumer.assignment().stream().noneMatch(partition -> List.of(names).contains(partition.topic())));
+        } while (!listener.isCurrent
+            || consumer.assignment().stream().noneMatch(partition -> List.of(names).contains(partition.topic())));
 
         Set<TopicPartition> assigned = consumer.assignment();
         if (seekToEnd) {
@@ -218,6 +225,20 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
         }
         // A seek is lazy: without this, the end would be looked up after the test has produced.
         assigned.forEach(consumer::position);
+    }
+
+    /** Called only within {@code poll}, on the caller's thread. */
+    private static final class AssignmentListener implements ConsumerRebalanceListener {
+        private boolean isCurrent;
+
+        @Override
+        public void onPartitionsAssigned(Collection<TopicPartition> partitions) {
+            isCurrent |= !partitions.isEmpty();
+        }
+
+        @Override
+        public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
+        }
     }
 
     private NewTopic[] describe(String... names) {

@@ -1,0 +1,70 @@
+package vltava.testing.spring;
+
+import java.util.List;
+import org.junit.jupiter.api.extension.AfterAllCallback;
+import org.junit.jupiter.api.extension.AfterEachCallback;
+import org.junit.jupiter.api.extension.BeforeAllCallback;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.api.extension.ExtensionContext;
+import org.junit.jupiter.api.extension.ParameterContext;
+import org.junit.jupiter.api.extension.ParameterResolver;
+import org.junit.platform.commons.support.AnnotationSupport;
+import org.springframework.core.env.StandardEnvironment;
+import org.springframework.kafka.test.EmbeddedKafkaBroker;
+import org.springframework.test.context.junit.jupiter.SpringExtension;
+
+/** Implements {@link EmbeddedVltava} for a JUnit test without a Spring context. */
+final class BrokerExtension implements BeforeAllCallback, AfterEachCallback, AfterAllCallback, ParameterResolver {
+    private static final ExtensionContext.Namespace NAMESPACE = ExtensionContext.Namespace.create(BrokerExtension.class);
+    private static final String KEY = "broker";
+
+    @Override
+    public void beforeAll(ExtensionContext context) {
+        if (hasSpringContext(context)) {
+            return;
+        }
+
+        AnnotationSupport.findAnnotation(context.getElement(), EmbeddedVltava.class).ifPresent(options -> {
+            EmbeddedVltavaBroker broker = new BrokerCustomizer(options).configure(new StandardEnvironment());
+            broker.afterPropertiesSet();
+            context.getStore(NAMESPACE).put(KEY, broker);
+        });
+    }
+
+    @Override
+    public void afterEach(ExtensionContext context) {
+        EmbeddedVltavaBroker broker = find(context);
+        if (broker != null && context.getExecutionException().isPresent()) {
+            System.err.println(broker.getCluster().logs());
+        }
+    }
+
+    @Override
+    public void afterAll(ExtensionContext context) {
+        // Unlike get, remove does not look at the parent.
+        EmbeddedVltavaBroker own = context.getStore(NAMESPACE).remove(KEY, EmbeddedVltavaBroker.class);
+        if (own != null) {
+            own.destroy();
+        }
+    }
+
+    @Override
+    public boolean supportsParameter(ParameterContext parameter, ExtensionContext context) {
+        return EmbeddedKafkaBroker.class.isAssignableFrom(parameter.getParameter().getType()) && find(context) != null;
+    }
+
+    @Override
+    public Object resolveParameter(ParameterContext parameter, ExtensionContext context) {
+        return find(context);
+    }
+
+    private static EmbeddedVltavaBroker find(ExtensionContext context) {
+        return context.getStore(NAMESPACE).get(KEY, EmbeddedVltavaBroker.class);
+    }
+
+    private static boolean hasSpringContext(ExtensionContext context) {
+        List<ExtendWith> extensions = AnnotationSupport.findRepeatableAnnotations(context.getElement(), ExtendWith.class);
+        return extensions.stream().anyMatch(extension -> List.of(extension.value()).contains(SpringExtension.class))
+            || context.getParent().filter(BrokerExtension::hasSpringContext).isPresent();
+    }
+}
