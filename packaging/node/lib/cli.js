@@ -4,6 +4,7 @@
 
 const { spawn } = require('node:child_process');
 const { constants } = require('node:os');
+const { isatty } = require('node:tty');
 const { findBinary } = require('./binary.js');
 
 function fail(error) {
@@ -18,8 +19,10 @@ try {
   child.on('exit', (status, signal) => process.exit(status ?? 128 + constants.signals[signal]));
 
   // The terminal sends Ctrl-C to the child too, and a second signal would hurry its shutdown.
-  process.on('SIGINT', () => {});
-  process.on('SIGTERM', () => child.kill('SIGTERM'));
+  process.on('SIGINT', () => [0, 1, 2].some(isatty) || child.kill('SIGINT'));
+  for (const signal of ['SIGTERM', 'SIGHUP']) {
+    process.on(signal, () => child.kill(signal));
+  }
 } catch (error) {
   fail(error);
 }

@@ -63,7 +63,10 @@ export interface Cluster extends AsyncDisposable {
   pause(node: number): Promise<void>;
   /** Lets a paused node continue. */
   resume(node: number): Promise<void>;
-  /** Starts a running, stopped or killed node again, and resolves when it is ready. */
+  /**
+   * Starts a running, stopped or killed node again. Resolves when it is ready, or at once if it must wait for a majority
+   * of the controllers.
+   */
   restart(node: number): Promise<void>;
   /** The last lines of each node's log, or the reason why there are none. */
   logs(): Promise<string>;

@@ -8,6 +8,9 @@ const { VltavaError, UnsupportedPlatformError } = require('./errors.js');
 /** Vitest's default of 10 s is too short on a busy machine, where the start may still be under way. */
 const FINISH_TIMEOUT_MS = 120_000;
 
+/** Clusters of finished tests, whose ports or directory the next may need. */
+const closing = new Set();
+
 class Cluster {
   #control;
 
@@ -87,9 +90,10 @@ async function startCluster(options = {}) {
     throw new TypeError(`topics must be an array of names, not ${JSON.stringify(topics)}`);
   }
 
+  await Promise.all(closing);
   const control = new Control([
     ...Object.entries({ nodes, apply, dir: directory, port })
-      .filter(([, value]) => value !== undefined)
+      .filter(([, value]) => value !== undefined && value !== null)
       .map(([name, value]) => `--${name}=${value?.href ? fileURLToPath(value.href) : value}`),
     ...Object.entries(config).map(([key, value]) => `--config=${key}=${value}`),
     ...topics.map((name) => `--topic=${name}`),
@@ -113,22 +117,47 @@ async function clusterForTest(context, options) {
     throw new TypeError('clusterForTest needs the test context of Vitest or node:test. In Jest, use vltava-testing/jest');
   }
 
-  // The hook is registered at once, because the test may time out during the start.
+  // The hooks are registered at once, because the test may time out during the start.
   const starting = startCluster(options);
-  const finish = async () => {
-    const cluster = await starting.catch(() => undefined);
-    const hasFailed = isVitest ? context.task.result?.state === 'fail' : context.passed === false;
-    if (cluster && hasFailed) {
-      console.error(await cluster.logs());
-    }
-    await cluster?.close();
-  };
+  const started = starting.catch(() => undefined);
   if (isVitest) {
-    context.onTestFinished(finish, FINISH_TIMEOUT_MS);
+    context.onTestFinished(async () => {
+      await printLogsIf(context.task.result?.state === 'fail', await started);
+      await (await started)?.close();
+    }, FINISH_TIMEOUT_MS);
   } else {
-    context.after(finish);
+    finishWithNodeTest(context, started);
   }
   return starting;
+}
+
+async function printLogsIf(hasFailed, cluster) {
+  if (cluster && hasFailed) {
+    console.error(await cluster.logs());
+  }
+}
+
+function finishWithNodeTest(context, started) {
+  // A parent counts its subtests' failures only after its hooks.
+  let hasFailedSubtest = false;
+  context.afterEach((subtest) => {
+    hasFailedSubtest ||= subtest.passed === false;
+  });
+
+  context.after(async () => {
+    const cluster = await started;
+    await printLogsIf(hasFailedSubtest || context.passed === false, cluster);
+    if (!cluster || context.signal.aborted) {
+      await cluster?.close();
+      return;
+    }
+
+    // The test's own hooks come after this one, and may use the cluster. The signal follows them all.
+    context.signal.addEventListener('abort', () => {
+      const closed = cluster.close().finally(() => closing.delete(closed));
+      closing.add(closed);
+    });
+  });
 }
 
 module.exports = { startCluster, clusterForTest, VltavaError, UnsupportedPlatformError };

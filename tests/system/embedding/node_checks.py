@@ -11,6 +11,14 @@ test('hangs', { timeout: 500 }, async (context) => {
   await new Promise((resolve) => setTimeout(resolve, 1000));
 });
 """
+FAILING_SUBTEST = """
+import { test } from 'node:test';
+import { clusterForTest } from 'vltava-testing';
+test('parent', async (context) => {
+  await clusterForTest(context);
+  await context.test('fails', () => Promise.reject(new Error()));
+});
+"""
 HANGING_IN_JEST = """/** @jest-environment vltava-testing/jest */
 test('hangs', () => new Promise(() => {}), 100);
 """
@@ -50,6 +58,9 @@ def types(project: Project) -> None:
 def a_failure_shows_the_log(project: Project) -> None:
     project.write("node-hangs.test.mjs", HANGING % "node:test")
     expect(project.run("node --test node-hangs.test.mjs", status=1), BROKER_LOG)
+
+    project.write("node-subtest.test.mjs", FAILING_SUBTEST)
+    expect(project.run("node --test node-subtest.test.mjs", status=1), BROKER_LOG)
 
     project.write("vitest-hangs.test.mjs", HANGING % "vitest")
     expect(project.run("npx vitest run vitest-hangs", status=1), BROKER_LOG)

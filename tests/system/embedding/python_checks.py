@@ -7,9 +7,16 @@ def test_fails(vltava):
     assert not vltava.nodes
 """
 FAILING_BLOCK = """
+import pytest
 from vltava_testing import Cluster
 with Cluster():
-    raise ValueError
+    pytest.fail()
+"""
+MARKED_SESSION = """
+import pytest
+@pytest.mark.vltava(secure=True)
+def test_marked(vltava_session):
+    pass
 """
 SLEEPING = """
 import time, vltava_testing
@@ -53,6 +60,11 @@ def a_failure_shows_the_log(project: Project) -> None:
     expect(project.run("python failing.py", status=1), BROKER_LOG)
 
 
+def a_marker_without_effect_is_an_error(project: Project) -> None:
+    project.write("test_marked.py", MARKED_SESSION)
+    expect(project.run("pytest test_marked.py", status=1), "cannot change the cluster of vltava_session")
+
+
 def command_and_notices(project: Project) -> None:
     expect(project.run("vltava --version"), r"^vltava \d")
     expect(project.run("pip show --files vltava-testing"), "licenses/LICENSE", "licenses/THIRD-PARTY-NOTICES")
@@ -68,5 +80,5 @@ def the_cluster_ends_with_its_process(project: Project) -> None:
     project.interrupt("python sleeping.py")
 
 
-CHECKS = [install, readme_examples, interface_under_xdist, types, a_failure_shows_the_log, command_and_notices,
-          macos_gets_an_explanation, the_cluster_ends_with_its_process]
+CHECKS = [install, readme_examples, interface_under_xdist, types, a_failure_shows_the_log, a_marker_without_effect_is_an_error,
+          command_and_notices, macos_gets_an_explanation, the_cluster_ends_with_its_process]

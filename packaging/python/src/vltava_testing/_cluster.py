@@ -118,7 +118,10 @@ class Cluster:
         self._open().request("resume", node=node)
 
     def restart(self, node: int) -> None:
-        """Starts a running, stopped or killed node again, and returns when it is ready."""
+        """Starts a running, stopped or killed node again.
+
+        Returns when it is ready, or at once if it must wait for a majority of the controllers.
+        """
         self._open().request("restart", node=node)
 
     def logs(self) -> str:
@@ -141,7 +144,8 @@ class Cluster:
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         try:
-            if kind is not None and issubclass(kind, Exception):
+            # pytest's failures and timeouts are not derived from Exception.
+            if kind is not None and not issubclass(kind, KeyboardInterrupt | SystemExit | GeneratorExit):
                 print(self.logs(), file=sys.stderr)
         finally:
             self.close()

@@ -34,6 +34,13 @@ def vltava_session() -> Iterator[Cluster]:
         yield cluster
 
 
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    fixtures = getattr(item, "fixturenames", ())
+    is_marked = any(marker.name == "vltava" for marker in item.own_markers)
+    if is_marked and "vltava_session" in fixtures and "vltava" not in fixtures:
+        pytest.fail("pytest.mark.vltava cannot change the cluster of vltava_session: use the fixture vltava", pytrace=False)
+
+
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport() -> Generator[None, Any, None]:
     outcome = yield

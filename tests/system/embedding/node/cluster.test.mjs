@@ -57,6 +57,18 @@ test('disposal removes the directory, and later requests fail', async () => {
   await cluster.close();
 });
 
+test("a test's own hooks run before its cluster ends", async (t) => {
+  let directory = '';
+  await t.test('with a hook', async (inner) => {
+    const cluster = await clusterForTest(inner);
+    directory = cluster.directory;
+    inner.after(() => cluster.createTopic('late'));
+  });
+
+  await clusterForTest(t);
+  assert.ok(!existsSync(directory));
+});
+
 test('a failed start names its cause', async (t) => {
   await assert.rejects(startCluster({ config: { 'num.partitions': 'many' } }), /num\.partitions/);
   // @ts-expect-error: the types reject it too.
