@@ -109,7 +109,8 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
 
     // Apache Kafka's brokers have these keys too.
     if let Some(broker) = responding.first().or_else(|| all.iter().find(|b| !b.is_fenced)) {
-        let internal = internal_topics(client, broker, &names, running.len()).await;
+        // New replicas are placed on fenced brokers too.
+        let internal = internal_topics(client, broker, &names, all.len()).await;
         Check { subject: "the creation of internal topics", needs }.record(internal, out);
     }
 
@@ -202,7 +203,7 @@ async fn internal_topics(
     client: &Admin,
     broker: &DescribeClusterBroker,
     names: &[String],
-    running: usize,
+    registered: usize,
 ) -> Result<Vec<Finding>, AdminError> {
     // Its own connection, so that the other checks stay with a broker that is known to work.
     let mut client = client.manager();
@@ -211,7 +212,7 @@ async fn internal_topics(
     let factors = broker_configs(&mut client, broker.broker_id, &keys).await?;
 
     let factor = |key: &str| factors.iter().find(|e| e.name == key)?.value.as_deref()?.parse().ok();
-    Ok(not_to_be_made(names, running, factor))
+    Ok(not_to_be_made(names, registered, factor))
 }
 
 /// `configs` is `None` if they could not be read, which is recorded already.
@@ -304,7 +305,7 @@ fn not_to_be_made(
     let finding = |(topic, key): &(&str, &str)| {
         let copies = factor(key).filter(|copies| *copies > brokers)?;
         let what =
-            format!("{topic} cannot be created: {key}={copies}, but running brokers: {brokers}");
+            format!("{topic} cannot be created: {key}={copies}, but registered brokers: {brokers}");
         let cure = format!("start more brokers, or set {key} to at most {brokers} and restart");
         Some(Finding::new(what, cure))
     };
@@ -364,7 +365,7 @@ mod tests {
         let found =
             not_to_be_made(&names, 1, |key| Some(if key.starts_with("share") { 1 } else { 3 }));
         let want = "__transaction_state cannot be created: \
-                    transaction.state.log.replication.factor=3, but running brokers: 1";
+                    transaction.state.log.replication.factor=3, but registered brokers: 1";
         assert_eq!(found.iter().map(|f| f.what.as_str()).collect::<Vec<_>>(), [want]);
     }
 

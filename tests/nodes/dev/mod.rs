@@ -80,6 +80,11 @@ fn a_cluster_starts_without_a_file_and_logs_what_happens() {
     eventually("the leader moves", || {
         tool(port, "topics --describe --topic kept").contains("Leader: 1")
     });
+    let mut doctor = Command::new(env!("CARGO_BIN_EXE_vltava"));
+    doctor.args(["doctor", "--bootstrap-server", &format!("127.0.0.1:{port}")]);
+    let diagnosis = String::from_utf8(doctor.output().unwrap().stdout).unwrap();
+    assert!(diagnosis.contains("broker 3 is registered but not running"), "{diagnosis}");
+    assert!(!diagnosis.contains("cannot be created"), "{diagnosis}");
     for text in [
         "Starting Vltava",
         "Deleted topic gone",
