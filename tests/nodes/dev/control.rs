@@ -87,6 +87,7 @@ fn each_fault_moves_the_leader_and_loses_no_record() {
     }
     dev.on_node("restart", 1);
     assert!(dev.error(json!({"request": "createTopic", "name": "u"})).contains("no majority"));
+    assert!(dev.error(json!({"request": "leader", "topic": "t"})).contains("no majority"));
     dev.on_node("restart", 2);
     dev.on_node("restart", 3);
     assert_eq!(consume(dev.client(), "t", 3), ["kill", "pause", "stop"]);

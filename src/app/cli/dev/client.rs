@@ -24,7 +24,7 @@ pub(super) const NO_QUORUM: &str =
 
 const POLL: Duration = Duration::from_millis(5);
 /// A node that responds sooner is not what a request waits for.
-const SILENCE: Duration = Duration::from_secs(2);
+pub(super) const SILENCE: Duration = Duration::from_secs(2);
 /// The sources of a broker's own dynamic configs, and of those of all brokers.
 const DYNAMIC_SOURCES: [i8; 2] = [2, 3];
 const CREATE_TIMEOUT_MS: i32 = 20_000;

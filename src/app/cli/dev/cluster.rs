@@ -10,7 +10,7 @@ use tokio::{
 use vltava_tools::apply::dev::{self, User};
 
 use super::{
-    client::{Client, NO_QUORUM},
+    client::{Client, NO_QUORUM, SILENCE},
     directory::Directory,
     layout::SUPER_USER,
     node::Node,
@@ -168,8 +168,17 @@ impl Cluster {
 
     pub(super) async fn leader(&mut self, topic: &str, partition: i32) -> Result<i32, String> {
         let can_elect = self.has_quorum();
-        self.ask(REQUEST_TIMEOUT, async |client| client.leader(topic, partition, can_elect).await)
-            .await
+        self.ask(REQUEST_TIMEOUT, async |client| {
+            let leader = client.leader(topic, partition, can_elect);
+            if can_elect {
+                return leader.await;
+            }
+            // A node that has started without a quorum does not respond.
+            let unknown =
+                || Err(format!("the leader of {topic}-{partition} is unknown: {NO_QUORUM}"));
+            timeout(SILENCE, leader).await.unwrap_or_else(|_| unknown())
+        })
+        .await
     }
 
     pub(super) fn logs(&self) -> String {

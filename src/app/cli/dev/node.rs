@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    os::unix::process::ExitStatusExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     time::Duration,
@@ -176,7 +177,9 @@ impl Node {
             command += &format!(" --override {}", quoted(pair));
         }
         let log = self.log_tail(5).unwrap_or_default();
-        let error = log.lines().rev().find(|line| line.contains(" ERROR "));
+        // After SIGKILL, an error in the log is not the cause.
+        let is_killed = status.signal() == Some(Signal::KILL.as_raw());
+        let error = log.lines().rev().find(|line| !is_killed && line.contains(" ERROR "));
         let error = match error {
             Some(line) => format!("\n{line}"),
             // It has ended before it opened its log.
