@@ -138,26 +138,26 @@ async function printLogsIf(hasFailed, cluster) {
 }
 
 function finishWithNodeTest(context, started) {
-  // A parent counts its subtests' failures only after its hooks.
+  // A parent counts its subtests' failures only after its signal.
   let hasFailedSubtest = false;
   context.afterEach((subtest) => {
     hasFailedSubtest ||= subtest.passed === false;
   });
 
-  context.after(async () => {
-    const cluster = await started;
-    await printLogsIf(hasFailedSubtest || context.passed === false, cluster);
-    if (!cluster || context.signal.aborted) {
-      await cluster?.close();
-      return;
-    }
-
-    // The test's own hooks come after this one, and may use the cluster. The signal follows them all.
-    context.signal.addEventListener('abort', () => {
-      const closed = cluster.close().finally(() => closing.delete(closed));
-      closing.add(closed);
-    });
-  });
+  // Not in a hook: the test's later hooks may use the cluster, and a failed one skips the rest. The signal follows them.
+  const finish = async () => {
+    await printLogsIf(hasFailedSubtest || context.passed === false, await started);
+    await (await started)?.close();
+  };
+  const onEnd = () => {
+    const closed = finish().finally(() => closing.delete(closed));
+    closing.add(closed);
+  };
+  if (context.signal.aborted) {
+    onEnd();
+  } else {
+    context.signal.addEventListener('abort', onEnd);
+  }
 }
 
 module.exports = { startCluster, clusterForTest, VltavaError, UnsupportedPlatformError };

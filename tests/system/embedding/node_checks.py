@@ -19,6 +19,15 @@ test('parent', async (context) => {
   await context.test('fails', () => Promise.reject(new Error()));
 });
 """
+FAILING_HOOK = """
+import { test } from 'node:test';
+import { clusterForTest } from 'vltava-testing';
+test('its hook fails', async (context) => {
+  context.after(() => Promise.reject(new Error()));
+  await clusterForTest(context, { directory: 'shared' });
+});
+test('the next', (context) => clusterForTest(context, { directory: 'shared' }));
+"""
 HANGING_IN_JEST = """/** @jest-environment vltava-testing/jest */
 test('hangs', () => new Promise(() => {}), 100);
 """
@@ -61,6 +70,9 @@ def a_failure_shows_the_log(project: Project) -> None:
 
     project.write("node-subtest.test.mjs", FAILING_SUBTEST)
     expect(project.run("node --test node-subtest.test.mjs", status=1), BROKER_LOG)
+
+    project.write("node-hook.test.mjs", FAILING_HOOK)
+    expect(project.run("node --test node-hook.test.mjs", status=1), BROKER_LOG, "pass 1")
 
     project.write("vitest-hangs.test.mjs", HANGING % "vitest")
     expect(project.run("npx vitest run vitest-hangs", status=1), BROKER_LOG)

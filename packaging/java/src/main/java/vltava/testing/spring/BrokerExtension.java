@@ -1,6 +1,7 @@
 package vltava.testing.spring;
 
 import java.util.List;
+import java.util.Optional;
 import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
@@ -8,27 +9,32 @@ import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.extension.ExtensionContext;
 import org.junit.jupiter.api.extension.ParameterContext;
 import org.junit.jupiter.api.extension.ParameterResolver;
+import org.junit.jupiter.api.extension.TestInstanceFactoryContext;
+import org.junit.jupiter.api.extension.TestInstancePreConstructCallback;
 import org.junit.platform.commons.support.AnnotationSupport;
 import org.springframework.core.env.StandardEnvironment;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
 import org.springframework.test.context.junit.jupiter.SpringExtension;
 
 /** Implements {@link EmbeddedVltava} for a JUnit test without a Spring context. */
-final class BrokerExtension implements BeforeAllCallback, AfterEachCallback, AfterAllCallback, ParameterResolver {
+final class BrokerExtension
+    implements BeforeAllCallback, TestInstancePreConstructCallback, AfterEachCallback, AfterAllCallback, ParameterResolver {
+
     private static final ExtensionContext.Namespace NAMESPACE = ExtensionContext.Namespace.create(BrokerExtension.class);
     private static final String KEY = "broker";
 
+    private record Started(String contextId, EmbeddedVltavaBroker broker) {
+    }
+
     @Override
     public void beforeAll(ExtensionContext context) {
-        if (hasSpringContext(context)) {
-            return;
-        }
+        start(context);
+    }
 
-        AnnotationSupport.findAnnotation(context.getElement(), EmbeddedVltava.class).ifPresent(options -> {
-            EmbeddedVltavaBroker broker = new BrokerCustomizer(options).configure(new StandardEnvironment());
-            broker.afterPropertiesSet();
-            context.getStore(NAMESPACE).put(KEY, broker);
-        });
+    /** With one instance for the class, its constructor comes before {@code beforeAll}. */
+    @Override
+    public void preConstructTestInstance(TestInstanceFactoryContext instance, ExtensionContext context) {
+        start(context);
     }
 
     @Override
@@ -42,9 +48,10 @@ final class BrokerExtension implements BeforeAllCallback, AfterEachCallback, Aft
     @Override
     public void afterAll(ExtensionContext context) {
         // Unlike get, remove does not look at the parent.
-        EmbeddedVltavaBroker own = context.getStore(NAMESPACE).remove(KEY, EmbeddedVltavaBroker.class);
+        Started own = context.getStore(NAMESPACE).remove(KEY, Started.class);
         if (own != null) {
-            own.destroy();
+            own.broker().destroy();
+            Optional.ofNullable(find(context)).ifPresent(EmbeddedVltavaBroker::setSystemProperties);
         }
     }
 
@@ -59,7 +66,21 @@ final class BrokerExtension implements BeforeAllCallback, AfterEachCallback, Aft
     }
 
     private static EmbeddedVltavaBroker find(ExtensionContext context) {
-        return context.getStore(NAMESPACE).get(KEY, EmbeddedVltavaBroker.class);
+        Started started = context.getStore(NAMESPACE).get(KEY, Started.class);
+        return started == null ? null : started.broker();
+    }
+
+    private static void start(ExtensionContext context) {
+        Started started = context.getStore(NAMESPACE).get(KEY, Started.class);
+        if (hasSpringContext(context) || (started != null && started.contextId().equals(context.getUniqueId()))) {
+            return;
+        }
+
+        AnnotationSupport.findAnnotation(context.getElement(), EmbeddedVltava.class).ifPresent(options -> {
+            EmbeddedVltavaBroker broker = new BrokerCustomizer(options).configure(new StandardEnvironment());
+            broker.afterPropertiesSet();
+            context.getStore(NAMESPACE).put(KEY, new Started(context.getUniqueId(), broker));
+        });
     }
 
     private static boolean hasSpringContext(ExtensionContext context) {

@@ -93,7 +93,10 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
             destroy();
             throw error;
         }
+        setSystemProperties();
+    }
 
+    synchronized void setSystemProperties() {
         System.setProperty(SPRING_EMBEDDED_KAFKA_BROKERS, cluster.bootstrapServers());
         System.setProperty(REGISTRY_URL_PROPERTY, cluster.registryUrl());
         if (!brokerListProperty.isBlank()) {
