@@ -65,7 +65,8 @@ def try_removal(client: Client, topic: Topic, how: str) -> bool:
         ok("DeleteRecords", response["Topics"][0]["Partitions"][0])
 
     def shorten() -> None:
-        client.alter_configs(TOPIC, topic.name, {"retention.ms": "1"})
+        # Less would be invalid beside a tiered topic's local.retention.ms, whatever the policy says.
+        client.alter_configs(TOPIC, topic.name, {"retention.ms": "500"})
 
     return is_rejected({"delete": delete, "empty": empty, "shorten": shorten}[how])
 
