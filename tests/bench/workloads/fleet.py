@@ -1,0 +1,81 @@
+"""The rows of tests/bench/capacity, and one timed window of `fleet.c`."""
+import json
+import subprocess
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from harness import packages
+from harness.node import binary
+
+from .brokers import Broker
+from .generator import Window
+from .rows import Setup
+
+VALUE_BYTES = 200
+LEAD_SECONDS = 1
+
+
+@dataclass(frozen=True)
+class Row:
+    name: str
+    title: str
+    setup: Setup
+    rate: int = 0
+    """Records a second; 0 for as many as the brokers take."""
+    partitions: int = 99
+    producers: int = 32
+    batches: int = 4
+    """In each request, with one record each."""
+    topic_configs: tuple[str, ...] = ()
+
+
+ROWS = [
+    Row("replicated", "three nodes, RF 3, saturated", "three"),
+    Row("paced", "three nodes, RF 3, 5,000 a second", "three", rate=5000),
+    Row("single", "one node, saturated", "one"),
+    Row("synced", "one node, `flush.messages=1`", "one", topic_configs=("flush.messages=1",)),
+    Row("connections", "one node, 1,000 connections", "one", producers=1000),
+    Row("partitions", "one node, 10,000 partitions", "one", partitions=10_000),
+    Row("tls", "one node, mutual TLS", "secure"),
+]
+
+
+def create_topic(broker: Broker, row: Row) -> None:
+    def run(tool: str, *words: str) -> None:
+        command = [binary(), tool, "--bootstrap-server", broker.bootstrap, "--topic", row.name, *words]
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+
+    configs = [word for config in row.topic_configs for word in ("--config", config)]
+    run("topics", "--create", "--partitions", str(row.partitions), "--replication-factor", str(len(broker.pids)), *configs)
+    if broker.client:
+        run("acls", "--add", "--allow-principal", "User:CN=client", "--operation", "All")
+
+
+class Fleet:
+    def __init__(self, folder: Path) -> None:
+        packages.openssl_headers()
+        self.program = folder / "fleet"
+        flags = ["-O2", "-march=native", "-Wall", "-Wextra", "-Werror"]
+        subprocess.run(["cc", *flags, "-o", self.program, Path(__file__).with_suffix(".c"), "-lssl", "-lcrypto"], check=True)
+
+    def run(self, broker: Broker, row: Row, seconds: float) -> Window:
+        host, port = broker.client.get("bootstrap.servers", broker.bootstrap).split(",")[0].split(":")
+        tls_files = [broker.client["ssl.truststore.location"], broker.client["ssl.keystore.location"]] if broker.client else []
+        load = [row.producers, row.batches, VALUE_BYTES, row.rate, LEAD_SECONDS, seconds]
+
+        with subprocess.Popen([self.program, host, port, row.name, *map(str, load), *tls_files], stdout=subprocess.PIPE) as process:
+            def next_line() -> bytes:
+                if not (line := process.stdout.readline() if process.stdout else b""):
+                    raise RuntimeError(f"the load generator failed on {broker.name}, in the row {row.name}")
+                return line
+
+            next_line()
+            before = broker.cpu()
+            began = time.monotonic()
+            next_line()
+            after = broker.cpu()
+            took = time.monotonic() - began
+
+            cpu, compiling = ((end - start) / took * 100 for start, end in zip(before, after, strict=True))
+            return Window(cpu, compiling, **json.loads(next_line()))
