@@ -167,8 +167,9 @@ fn a_first_token_without_its_object_keeps_its_lineage_and_gets_its_backup() {
     create(node, &[]);
     let lineage = || {
         eventually("the metadata is backed up", || own.join("metadata").exists());
-        let owner = fs::read_to_string(own.join("owner/0000000001")).unwrap();
-        owner.split('.').next().unwrap().to_owned()
+        // The restarted broker publishes the first token and then replaces it, with its object.
+        let heartbeat = fs::read_to_string(own.join("heartbeat")).unwrap();
+        heartbeat.split('.').next().unwrap().to_owned()
     };
     let first = lineage();
     node.stop();
