@@ -122,11 +122,13 @@ pub(super) fn append(
     let broker = Arc::clone(broker);
     let limit = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     Outcome::Later(Box::pin(async move {
-        let mut shown = broker.published.subscribe();
         await_all(&mut response, waits, limit).await;
-        let until = Instant::now() + SHOWN_WITHIN;
-        while point_to_leaders(&broker, &caller, &mut response) {
-            let Ok(Ok(())) = timeout_at(until, shown.changed()).await else { break };
+        if point_to_leaders(&broker, &caller, &mut response) {
+            let mut shown = broker.published.subscribe();
+            let until = Instant::now() + SHOWN_WITHIN;
+            while point_to_leaders(&broker, &caller, &mut response) {
+                let Ok(Ok(())) = timeout_at(until, shown.changed()).await else { break };
+            }
         }
         caller.chunks(&response)
     }))
