@@ -9,8 +9,8 @@
 //! * 6: commit `128f21b`. A topic is tiered, and its bucket is included.
 //! * 7: commit `2608cea`. The metadata keeps a transaction marker for a deleted topic, and the bucket has a
 //!   backup.
-//! * 9: commit `fea10623`. The same, with topic ids beside the offsets in the bucket. Format 8 is a
-//!   journal, whose sample its own tests open.
+//! * 9: commit `fea10623`. The same, with topic ids beside the offsets in the bucket. Formats 8
+//!   and 11 are files that a crash leaves, whose samples their own tests open.
 //! * 10: what this build writes. The same, with restore points.
 //!
 //! `OLD=path/to/vltava FORMAT=N cargo test --test nodes formats::write -- --ignored` makes one.

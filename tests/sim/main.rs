@@ -34,7 +34,7 @@ use std::{
     thread,
 };
 
-use plan::{BAD_DISK_SEEDS, MANAGED_SEEDS, Plan};
+use plan::{BAD_DISK_SEEDS, HOLDING_SEEDS, MANAGED_SEEDS, Plan};
 use world::{Summary, Violation, World};
 
 /// Runs one seed. A panic of the product is a violation too.
@@ -143,6 +143,13 @@ fn seeds_hold() {
 }
 
 #[test]
+fn seeds_with_held_appends_hold() {
+    let count = number("SEEDS").unwrap_or(300).div_ceil(3);
+    let bad = run_all(HOLDING_SEEDS + number("SEED").unwrap_or(1) % HOLDING_SEEDS, count, jobs());
+    assert!(bad.is_empty(), "{} of {count} seeds fail: {:?}", bad.len(), bad.first());
+}
+
+#[test]
 fn seeds_with_a_bad_disk_hold() {
     let count = number("SEEDS").unwrap_or(300).div_ceil(5);
     let bad = run_all(BAD_DISK_SEEDS + number("SEED").unwrap_or(1) % BAD_DISK_SEEDS, count, jobs());
@@ -158,7 +165,7 @@ fn seeds_of_a_cluster_that_manages_itself_hold() {
 
 #[test]
 fn the_same_seed_is_the_same_run() {
-    for seed in [3, 4, 5, BAD_DISK_SEEDS, MANAGED_SEEDS] {
+    for seed in [3, 4, 5, HOLDING_SEEDS, BAD_DISK_SEEDS, MANAGED_SEEDS] {
         let (a, b) = (run(seed, false), run(seed, false));
         assert_eq!(a, b, "seed {seed}");
     }

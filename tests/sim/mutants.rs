@@ -5,12 +5,16 @@ use std::{collections::BTreeSet, sync::Mutex};
 
 use vltava_app::base::mutant::{Mutant, plant};
 
-use crate::{jobs, number, plan::BAD_DISK_SEEDS, run_all, run_until_found};
+use crate::{
+    jobs, number,
+    plan::{BAD_DISK_SEEDS, HOLDING_SEEDS},
+    run_all, run_until_found,
+};
 
 /// Every bug that the simulation must find, and the first seed that met it when it was last looked for:
 /// the search begins there. That seed must hold without the bug: most lie beyond those that CI runs,
 /// so the same bug in the product would pass otherwise.
-const ALL: [(Mutant, u64); 38] = [
+const ALL: [(Mutant, u64); 40] = [
     (Mutant::AckBeforeIsr, 1),
     (Mutant::HighWatermarkIsLogEnd, 1),
     (Mutant::SkipEpochTruncation, 3),
@@ -46,14 +50,18 @@ const ALL: [(Mutant, u64); 38] = [
     (Mutant::VolumeSyncSkipped, 18),
     (Mutant::JournalUnsynced, 5),
     (Mutant::JournalEmptiedEarly, 2),
+    (Mutant::HeldUncommitted, HOLDING_SEEDS + 2),
+    (Mutant::HeldReleasedEarly, HOLDING_SEEDS + 2),
     (Mutant::CorruptionSkipped, BAD_DISK_SEEDS + 1),
     (Mutant::TxnIndexTrusted, BAD_DISK_SEEDS + 22),
     (Mutant::ShortReplicaElected, BAD_DISK_SEEDS + 14),
 ];
 
 /// Bugs that seeds rarely meet. `tests/planted-bugs` names the test that finds each.
-const RARE: [Mutant; 7] = [
+const RARE: [Mutant; 9] = [
     Mutant::JournalOutlivesSegment,
+    Mutant::HeldOutlivesSegment,
+    Mutant::HeldUnsynced,
     Mutant::LoadedUnseen,
     Mutant::LoadUncommitted,
     Mutant::AcceptStaleCoordinator,

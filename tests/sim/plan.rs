@@ -9,11 +9,17 @@ use crate::clients::{TOPIC, txn_clients::TXN_TOPIC};
 pub const MS: u64 = 1_000;
 /// A second of simulated time, in microseconds.
 pub const SECOND: u64 = 1_000_000;
+/// From this seed on, up to the next kind, brokers hold appends back. No topic is synced.
+pub const HOLDING_SEEDS: u64 = BAD_DISK_SEEDS / 2;
 /// From this seed on, one broker has a disk that corrupts files.
 pub const BAD_DISK_SEEDS: u64 = 1_000_000_000_000;
 
 /// From this seed on, the cluster manages itself (`management.rs`), and no disk is bad.
 pub const MANAGED_SEEDS: u64 = 2 * BAD_DISK_SEEDS;
+
+pub fn holds_appends(seed: u64) -> bool {
+    (HOLDING_SEEDS..BAD_DISK_SEEDS).contains(&seed)
+}
 
 /// Something that goes wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -130,7 +136,7 @@ impl Plan {
     pub fn of(seed: u64) -> Self {
         let mut r = Seeded::new(seed.wrapping_mul(0x2545_f491_4f6c_dd1d) ^ 0x5157);
         let brokers = 3 + r.below(3);
-        let durable = r.one_in(2);
+        let durable = r.one_in(2) && !holds_appends(seed);
         let min_isr = 1 + r.below(2);
         let min_isr = if std::env::var("RF1").is_ok() { 1 } else { min_isr };
         let factor = if std::env::var("RF1").is_ok() {

@@ -17,6 +17,7 @@ use crate::{
     },
     log::LogDir,
     log::LogError,
+    log::dir::held,
     metadata::{Endpoint, Position, Record, VersionRange, features, loader::image_of},
     metrics::Subject,
     net::{ListenerHandle, NetError},
@@ -30,6 +31,7 @@ use crate::{
         signals::Signals,
         sockets, watchers, witness_driver,
     },
+    os::mapping,
     os::{OsClock, OsEntropy, OsFs, limits, process},
     quorum::{
         Address, ControllerListener, DynamicVoters, Gate, LogPolicy, MetadataSource, Observer,
@@ -185,6 +187,7 @@ pub(crate) fn run_with(
         .max_blocking_threads(16 + 4 * config.log_dirs.len())
         .enable_all()
         .build()?;
+    let governor = super::workers::Governor::start(runtime.handle().clone())?;
     let ended = runtime.block_on(async move {
         let mut world = World {
             certificates: Arc::new(Certificates::open(&config, Arc::new(OsFs))?),
@@ -243,9 +246,18 @@ pub(crate) fn run_with(
         tracing::info!("stopped");
         ended
     });
+    drop(governor);
     // Threads that hang on a stalled disk cannot be joined.
     runtime.shutdown_timeout(Duration::from_secs(1));
     ended
+}
+
+/// A mapped write to a failed disk ends the process, which must not take other directories along.
+fn may_hold_appends(config: &ServerConfig, dir: &LogDir) -> bool {
+    config.roles.broker
+        && config.replica.hold_appends
+        && config.log_dirs.len() == 1
+        && mapping::is_safe_in(dir.path())
 }
 
 /// Fewer open files are worth a word.
@@ -288,6 +300,11 @@ pub(super) async fn begin(
     let log_dirs: Vec<_> = log_dirs.cloned().collect();
     let stall_timeout = Duration::from_millis(config.replica.dir_stall_timeout_ms as u64);
     log_dirs.iter().try_for_each(|dir| dir.start_monitor(stall_timeout))?;
+    if let [(_, _, dir, _)] = &dirs.logs[..]
+        && may_hold_appends(config, dir)
+    {
+        held::start(dir, held::Terms::new(mapping::map, entropy.u64()))?;
+    }
     let voters = voters(config, &**fs)?;
     identity::check_metadata_is_there(&dirs, &voters, config)?;
     identity::keep_metadata_private(&**fs, &config.metadata_log_dir);

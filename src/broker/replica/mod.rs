@@ -8,7 +8,7 @@
 //!    batches stay `Bytes`.
 //! 3. `replica/table` locks the partition. `record/validate` checks the batch, and `log/producers`
 //!    checks for duplicates and sequence gaps.
-//! 4. `log/log/append` writes once: a patched 16-byte prefix (base offset, length, leader epoch,
+//! 4. `log/log/append` writes once, or holds back: a patched 16-byte prefix (base offset, length, leader epoch,
 //!    all outside the CRC), then the rest from the request's buffer. The lock is released. So far
 //!    everything runs in connection order, on the thread that read the frame.
 //! 5. acks=0 completes, and acks=1 if the broker has its lease (`replica/lease`) and is not handing

@@ -8,6 +8,7 @@ pub mod durations;
 pub mod error_code;
 pub mod ids;
 pub mod limits;
+pub mod mapping;
 pub mod mutant;
 pub mod ports;
 pub mod principal;

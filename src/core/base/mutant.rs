@@ -151,6 +151,18 @@ pub enum Mutant {
     /// A copy of the cluster's disks takes the bucket without watching the heartbeat.
     #[doc(hidden)]
     KeeperSkipsWatch,
+    /// The ring's state does not include the records of held appends.
+    #[doc(hidden)]
+    HeldUncommitted,
+    /// A turn empties a half of the ring without writing out what is held.
+    #[doc(hidden)]
+    HeldReleasedEarly,
+    /// A power cut brings back the ring's records of a segment that was truncated.
+    #[doc(hidden)]
+    HeldOutlivesSegment,
+    /// A sync leaves out what is held.
+    #[doc(hidden)]
+    HeldUnsynced,
 }
 
 /// Whether that bug is planted.

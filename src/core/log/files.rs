@@ -73,6 +73,10 @@ impl FileCache {
         *at = FileRef::default();
     }
 
+    pub(super) const fn capacity(&self) -> usize {
+        self.capacity
+    }
+
     /// How many files the cache keeps open.
     #[must_use]
     pub fn open_files(&self) -> usize {

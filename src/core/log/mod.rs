@@ -31,7 +31,9 @@
 //!   logs that bypass it, three or more share a `syncfs` if little else is dirty
 //!   (`log/dir/flush_driver`). That reports a failed write only once, so after a failure each log's
 //!   files are synced individually.
-//! - Space is preallocated (`log/segment`: `fallocate` without changing the length, by the
+//! - A busy directory holds small appends back for a moment (`log/dir/held`), and preallocates for
+//!   those segments in the background.
+//! - For the others, space is preallocated (`log/segment`: `fallocate` without changing the length, by the
 //!   segment's current size, 16 MiB at most, within 2 % of the file system, unless that is over 80
 //!   % full): allocating blocks one by one took ext4 longer than the copy. The excess is freed when
 //!   the segment is closed, at a clean shutdown, and after a minute without appends. A call that

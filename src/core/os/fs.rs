@@ -153,8 +153,13 @@ impl FileLock for OsLock {}
 
 /// `syncfs` tells every failed write since Linux 5.17 only.
 const SYNCFS_SINCE: (u32, u32) = (5, 17);
-/// File systems that are known to sync all there is: ext4 and XFS, by their magic numbers.
-const SYNCED_WHOLE: [u64; 2] = [0xef53, 0x5846_5342];
+/// Their magic numbers.
+const EXT4_AND_XFS: [u64; 2] = [0xef53, 0x5846_5342];
+
+pub(super) fn is_ext4_or_xfs(path: &Path) -> bool {
+    let kind = rustix::fs::statfs(path).ok().and_then(|stat| u64::try_from(stat.f_type).ok());
+    kind.is_some_and(|kind| EXT4_AND_XFS.contains(&kind))
+}
 
 #[derive(Debug)]
 struct OsVolume {
@@ -168,8 +173,8 @@ impl OsVolume {
         let system = rustix::system::uname();
         let mut release = system.release().to_str().ok()?.split(['.', '-']).map(str::parse);
         let version = (release.next()?.ok()?, release.next()?.ok()?);
-        let kind = u64::try_from(rustix::fs::statfs(path).ok()?.f_type).ok()?;
-        if version < SYNCFS_SINCE || !SYNCED_WHOLE.contains(&kind) {
+        // Only these are known to sync all there is.
+        if version < SYNCFS_SINCE || !is_ext4_or_xfs(path) {
             return None;
         }
         let (dir, meminfo) = (fs::File::open(path).ok()?, fs::File::open("/proc/meminfo").ok()?);

@@ -2,8 +2,10 @@
 
 pub mod access;
 pub mod clock;
+pub mod cpu;
 pub mod fs;
 pub mod limits;
+pub mod mapping;
 pub mod patient;
 pub mod process;
 pub mod service;

@@ -65,6 +65,8 @@ struct State {
     handles: BTreeMap<usize, Arc<()>>,
     /// Bytes that may still be taken; `None` without bound.
     room: Option<u64>,
+    /// By file: up to where it grows without taking any.
+    allocated: BTreeMap<usize, u64>,
     now_ms: i64,
     trace: Vec<String>,
     writes: u64,
@@ -103,6 +105,7 @@ impl SimFs {
             locks: BTreeSet::new(),
             handles: BTreeMap::new(),
             room: None,
+            allocated: BTreeMap::new(),
             now_ms: 0,
             trace: Vec::new(),
             writes: 0,
@@ -341,9 +344,10 @@ impl File for SimFile {
         let struck = state.strike(Op::Write, &self.path);
         state.writes += 1;
         let (now_ms, room) = (state.now_ms, state.room);
+        let allocated = index(state.allocated.get(&self.node).copied().unwrap_or(0))?;
         let (data, _, modified_ms) = state.file(self.node)?;
         let from = index(pos)?;
-        let grown = (from + all.len()).saturating_sub(data.len()) as u64;
+        let grown = (from + all.len()).saturating_sub(data.len().max(allocated)) as u64;
         // A failing write leaves a part behind.
         let kept = match (&struck, room) {
             (Err(_), _) => all.len() / 2,
@@ -369,6 +373,7 @@ impl File for SimFile {
         state.strike(Op::SetLen, &self.path)?;
         let have = state.file(self.node)?.0.len() as u64;
         state.take_room(len.saturating_sub(have))?;
+        state.allocated.remove(&self.node);
         let now_ms = state.now_ms;
         let (data, _, modified_ms) = state.file(self.node)?;
         data.resize(index(len)?, 0);
@@ -390,8 +395,12 @@ impl File for SimFile {
         Ok(())
     }
 
-    fn reserve(&self, _: u64, _: u64) -> io::Result<()> {
-        self.fs.state().note("reserve", &self.path);
+    fn reserve(&self, pos: u64, len: u64) -> io::Result<()> {
+        let mut state = self.fs.state();
+        let have = state.allocated.get(&self.node).copied().unwrap_or(0);
+        state.take_room((pos + len).saturating_sub(have.max(pos)))?;
+        state.allocated.insert(self.node, have.max(pos + len));
+        state.note("reserve", &self.path);
         Ok(())
     }
 

@@ -6,4 +6,5 @@ pub mod corruption;
 pub mod fs;
 #[cfg(test)]
 mod fs_test;
+pub mod mapping;
 mod nodes;

@@ -50,6 +50,13 @@ pub fn runtime_builder() -> Builder {
     builder
 }
 
+/// Runs `work` while other workers can reach all tasks of this one, even those that have yielded.
+/// Only for a task of a multi-threaded runtime.
+pub fn with_tasks_shared(mut work: impl FnMut()) {
+    IS_WORKER.set(true);
+    call(&mut work);
+}
+
 fn call(work: &mut dyn FnMut()) {
     if !IS_WORKER.replace(false) {
         // Does nothing, except on a worker that has not parked yet.

@@ -7,7 +7,8 @@
 // each connection. The consumer uses fetch sessions, and fails on a missing or repeated offset. Latency counts from the
 // time when a record was due until it is consumed.
 //
-// Prints a line when the measurement begins, one when it ends, and then the result as JSON.
+// Prints a line when the measurement begins, one when it ends, and then the result as JSON. If it fails, it prints
+// "acknowledged PARTITION END_OFFSET" for each partition instead.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <netdb.h>
@@ -70,7 +71,7 @@ static SSL_CTX *tls_context;
 
 static Broker brokers[BROKERS_MAX];
 static int broker_count, partition_count;
-static int64_t *fetch_offsets;
+static int64_t *fetch_offsets, *acknowledged_ends;
 
 static bool is_measuring;
 static uint32_t latencies_us[SAMPLES_MAX];
@@ -79,6 +80,7 @@ static struct { int64_t records, requests, batch_bytes, fetches; } measured;
 static void fail(const char *what, long code) {
   fprintf(stderr, "fleet: %s: %ld\n", what, code);
   ERR_print_errors_fp(stderr);
+  for (int i = 0; acknowledged_ends && i < partition_count; i++) printf("acknowledged %d %ld\n", i, acknowledged_ends[i]);
   exit(1);
 }
 
@@ -271,6 +273,7 @@ static void find_leaders(Connection *bootstrap) {
   skip(1);  // is internal
   partition_count = get(4);
   fetch_offsets = allocate(partition_count, sizeof *fetch_offsets);
+  acknowledged_ends = allocate(partition_count, sizeof *acknowledged_ends);
   for (Broker *broker = brokers; broker < brokers + broker_count; broker++) {
     broker->partitions = allocate(partition_count, sizeof(int));
     broker->moved = allocate(partition_count, sizeof(int));
@@ -395,9 +398,11 @@ static void on_produced(Connection *connection) {
   skip(4);
   skip_string();
   for (int left = get(4); left--;) {
-    skip(4);
+    int partition = get_partition();
     get_no_error("Produce");
-    skip(24);  // base offset, append time, log start offset
+    int64_t end = get(8) + 1;
+    if (end > acknowledged_ends[partition]) acknowledged_ends[partition] = end;
+    skip(16);  // append time, log start offset
   }
 
   connection->in_flight--;

@@ -59,6 +59,21 @@ class Fleet:
         flags = ["-O2", "-march=native", "-Wall", "-Wextra", "-Werror"]
         subprocess.run(["cc", *flags, "-o", self.program, Path(__file__).with_suffix(".c"), "-lssl", "-lcrypto"], check=True)
 
+    def until_failure(self, bootstrap: str, row: Row, topic: str) -> subprocess.Popen[str]:
+        """Starts a load that goes on until a broker fails it."""
+        host, port = bootstrap.split(",")[0].split(":")
+        load = [row.producers, row.batches, VALUE_BYTES, row.rate, 3600, 1]
+        return subprocess.Popen([self.program, host, port, topic, *map(str, load)], stdout=subprocess.PIPE, text=True)
+
+    @staticmethod
+    def acknowledged(load: subprocess.Popen[str]) -> dict[int, int]:
+        """The end offset of each partition, once the load has failed."""
+        lines = [line.split() for line in load.communicate()[0].splitlines() if line.startswith("acknowledged ")]
+        ends = {int(partition): int(end) for _, partition, end in lines}
+        if not any(ends.values()):
+            raise RuntimeError("no record was acknowledged")
+        return ends
+
     def run(self, broker: Broker, row: Row, seconds: float) -> Window:
         host, port = broker.client.get("bootstrap.servers", broker.bootstrap).split(",")[0].split(":")
         tls_files = [broker.client["ssl.truststore.location"], broker.client["ssl.keystore.location"]] if broker.client else []

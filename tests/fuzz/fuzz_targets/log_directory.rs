@@ -35,6 +35,19 @@ fn page(payload: &[u8]) -> Vec<u8> {
     page
 }
 
+/// A ring of held appends without a salt, whose first half has `record` with a valid check.
+fn ring(record: &[u8]) -> Vec<u8> {
+    let name = record.first_chunk().map_or(0, |length| usize::from(u16::from_be_bytes(*length)));
+    let (head, batches) = record.split_at(record.len().min(name + 34));
+    let check = crc32c(head).rotate_left(16) ^ crc32c(batches);
+    let half = [&(record.len() as u32).to_be_bytes()[..], &check.to_be_bytes(), record].concat();
+
+    let used = (half.len() as u64).to_be_bytes();
+    let mut file = [&b"vltava-held-1\n\0\0"[..], &[0; 8], &used, &used].concat();
+    file.resize(4096, 0);
+    [file, half].concat()
+}
+
 fuzz_target!(|data: &[u8]| {
     let (fs, root) = (Arc::new(SimFs::new(0)), Path::new("/data"));
     fs.create_dir_all(&root.join("t-0")).unwrap();
@@ -45,6 +58,9 @@ fuzz_target!(|data: &[u8]| {
     let journal = [page(&[]), page(&[]), page(data.rsplit(|b| *b == b'|').next().unwrap())];
     fs.write_atomic(&root.join(".vltava_journal.0"), &journal.concat()).unwrap();
     fs.write_atomic(&root.join(".vltava_journal.1"), data).unwrap();
+    let last = data.rsplit(|b| *b == b'|').next().unwrap();
+    let held = if data.len().is_multiple_of(2) { ring(last) } else { last.to_vec() };
+    fs.write_atomic(&root.join("vltava-held-appends"), &held).unwrap();
     _ = ShelfMarks::parse(&format!("0 {:08x}\n{}", crc32c(data), String::from_utf8_lossy(data)));
     let (dir, state) = LogDir::open(fs, root, Arc::new(FileCache::new(8))).unwrap();
     let now = Now { mono: Mono(0), wall_ms: 0 };

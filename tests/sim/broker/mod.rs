@@ -5,6 +5,7 @@
 pub mod cleaner;
 pub mod follow;
 pub mod handover;
+pub mod holding;
 pub mod led_shards;
 pub mod led_shards_load;
 pub mod lifecycle;
@@ -89,6 +90,8 @@ pub enum BrokerEvent {
     LedShards,
     /// A share coordinator has not answered.
     ShareUnanswered { req: u64 },
+    /// It is time to write out held appends.
+    Turn,
     /// The cleaner of logs goes on.
     Clean,
     /// It is time to send a marker.
@@ -303,6 +306,7 @@ impl World {
             let first = self.between(UPKEEP_US, 2 * UPKEEP_US);
             self.at(first, Event::Broker { broker: b, life, event: BrokerEvent::Clean });
         }
+        self.begin_holding(b);
         self.announce(b, end);
         self.after_broker(b);
     }
@@ -425,6 +429,7 @@ impl World {
             BrokerEvent::Handover => self.handover_is_due(b),
             BrokerEvent::Load { kind, partition } => self.load(b, kind, partition),
             BrokerEvent::ShareUnanswered { req } => self.share_unanswered(b, req),
+            BrokerEvent::Turn => self.turn(b),
             BrokerEvent::Clean => self.clean(b),
             BrokerEvent::LedShards => self.look_after_led_shards(b),
             BrokerEvent::Mark { number, tick } => self.send_mark(b, number, tick),

@@ -16,7 +16,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use super::{LogDir, WHOLE_FROM, journal};
+use super::{LogDir, journal, volume::WHOLE_FROM};
 use crate::{
     base::{Durations, wake},
     log::{

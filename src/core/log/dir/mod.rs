@@ -9,6 +9,7 @@ pub(super) mod assigned;
 mod copy;
 pub mod flush_driver;
 mod future;
+pub mod held;
 pub(super) mod journal;
 pub(super) mod removal;
 mod room;
@@ -17,6 +18,7 @@ pub(super) mod space;
 mod stall;
 pub(super) mod state;
 mod tail;
+mod volume;
 
 use std::{
     collections::BTreeMap,
@@ -30,12 +32,13 @@ use std::{
 
 use self::{
     future::Futures,
+    held::Holds,
     journal::Journal,
     removal::Removals,
     room::Room,
     shelf::Shelf,
     space::Ledger,
-    stall::{Kind, Monitor, MonitoredFs},
+    stall::{Monitor, MonitoredFs},
     state::{CleanEntry, DirState, Leftover},
 };
 use super::{
@@ -48,7 +51,7 @@ use super::{
 };
 use crate::{
     base::{
-        Mono, Mutant, Offset, TopicPartition, Uuid, blocking, mutant,
+        Mono, Offset, TopicPartition, Uuid, blocking,
         ports::{FileLock, Fs, Space, Volume},
     },
     record::batch::crc32c,
@@ -59,11 +62,6 @@ pub(super) const CLEAN_MARKER: &str = ".kafka_cleanshutdown";
 pub(super) const CLEAN_LOGS: &str = ".vltava_clean_logs";
 /// The name of the metadata log's directory.
 pub const METADATA_LOG: &str = "__cluster_metadata-0";
-/// What may wait to be written, of whomever, for a sync of the whole file system: a fraction of a
-/// second for a disk.
-const QUIET_BYTES: u64 = 64 << 20;
-/// So many logs must wait for a sync of the file system as a whole.
-const WHOLE_FROM: usize = 3;
 /// Syncing the files of so many logs takes longer than whatever else waits to be written.
 const MANY_LOGS: usize = 256;
 /// Small files beside the logs: markers and `partition.metadata`.
@@ -114,6 +112,9 @@ pub struct LogDir {
     removals: blocking::Mutex<Removals>,
     ledger: Ledger,
     journal: Journal,
+    pub(super) holds: Holds,
+    /// Held while the manifest is written.
+    pub(super) manifest_turn: blocking::Mutex<()>,
     pub(super) futures: Mutex<Futures>,
     shelf: blocking::Mutex<Shelf>,
     next_log_id: AtomicU64,
@@ -123,7 +124,7 @@ pub struct LogDir {
 }
 
 impl LogDir {
-    /// Locks and reads the directory at `path`, which must exist, and replays its journal. Before
+    /// Locks and reads the directory at `path`, which must exist, and replays its journals. Before
     /// the first log is changed, [`LogDir::take_marker`] and [`LogDir::settle`] are to follow.
     ///
     /// # Errors
@@ -158,10 +159,13 @@ impl LogDir {
             stored: blocking::Mutex::default(),
             volume_syncing: blocking::Mutex::default(),
             journal: Journal::default(),
+            holds: Holds::default(),
+            manifest_turn: blocking::Mutex::default(),
             _lock: lock,
         });
         let state = dir.read_state()?;
         dir.replay_journal(state.clean)?;
+        dir.replay_ring(state.clean)?;
         state.partitions.iter().for_each(|found| dir.expect_quarantined(&found.tp));
         let strays = state.leftovers.iter().filter(|leftover| leftover.fate == Fate::Stray);
         strays.for_each(|stray| dir.note_stray(&stray.name));
@@ -249,30 +253,6 @@ impl LogDir {
         self.fs.space(&self.path).is_ok_and(|s| s.is_roomy())
     }
 
-    /// Whether [`LogDir::sync_volume`] may be used, and is the cheapest way for several logs: little
-    /// else waits to be written than what is to be synced here.
-    pub(super) fn is_volume_quiet(&self) -> bool {
-        let dirty = self.volume.as_ref().and_then(|v| v.dirty().ok());
-        !self.volume_failed.load(Ordering::Acquire) && dirty.is_some_and(|n| n <= QUIET_BYTES)
-    }
-
-    /// Whether one [`LogDir::sync_volume`] is cheaper than syncing the files of so many `logs`.
-    #[must_use]
-    pub fn prefers_volume_sync(&self, logs: usize) -> bool {
-        let is_usable = self.volume.is_some() && !self.volume_failed.load(Ordering::Acquire);
-        (logs >= MANY_LOGS && is_usable) || (logs >= WHOLE_FROM && self.is_volume_quiet())
-    }
-
-    /// Makes all durable that was written in the directory. False if a write failed, perhaps one of
-    /// another log or process: from then on only a log's own files tell whether it was struck.
-    #[must_use]
-    pub fn sync_volume(&self) -> bool {
-        let _alone = self.volume_syncing.lock();
-        let sync = || self.volume.as_ref().is_some_and(|v| v.sync().is_ok());
-        let synced = mutant(Mutant::VolumeSyncSkipped) || self.monitor.track(Kind::Sync, sync);
-        !self.volume_failed.fetch_or(!synced, Ordering::AcqRel) && synced
-    }
-
     /// A number that no other log of this directory has.
     pub(super) fn log_id(&self) -> u64 {
         self.next_log_id.fetch_add(1, Ordering::Relaxed)
@@ -326,6 +306,7 @@ impl LogDir {
         broker_epoch: i64,
         logs: &BTreeMap<TopicPartition, CleanEntry>,
     ) -> Result<(), LogError> {
+        self.close_ring()?;
         self.close_journal()?;
         self.mark_stopped()?;
         let seal = self.seal()?;

@@ -11,7 +11,7 @@ use std::{
 };
 
 use crate::{
-    base::{LeaderEpoch, Offset, TopicPartition, Uuid, ports::OpenMode},
+    base::{LeaderEpoch, Offset, TopicPartition, Uuid, blocking, ports::OpenMode},
     log::{
         CleanEntry, DirState, Log, LogConfig, LogDir, LogError, LogInit, Recovery, ShelfMarks,
         checkpoint::{CHECKPOINT_BYTES_MAX, checksummed, field, verified},
@@ -26,6 +26,14 @@ pub const MANIFEST: &str = ".vltava_manifest";
 
 /// Ends the line of a log whose segments all have summaries.
 const SUMMARIZED: &str = " summarized";
+
+/// Follows the id of the page cache while appends may be held back (`dir/held`). The id then matches
+/// no cache, as after a power cut, until a replay has completed the segments.
+const HELD: &str = " held";
+
+fn label(dir: &LogDir) -> &'static str {
+    if dir.holds.has_ring() { HELD } else { "" }
+}
 
 /// What a log must hold when it is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -209,7 +217,9 @@ impl Manifest {
         durable: bool,
     ) -> Result<(), LogError> {
         dir.check()?;
-        let mut body = format!("{}\n", dir.fs().cache_id(dir.path()).unwrap_or_default());
+        let _turn = blocking::lock(&dir.manifest_turn);
+        let cache_id = dir.fs().cache_id(dir.path()).unwrap_or_default();
+        let mut body = format!("{cache_id}{}\n", label(dir));
         for (TopicPartition { topic, partition }, entry) in logs {
             let ManifestEntry {
                 topic_id,
@@ -247,6 +257,19 @@ impl Manifest {
         written
             .and_then(|()| dir.fs().rename(&tmp, &path))
             .map_err(|e| dir.fault("writing", &path, e))
+    }
+
+    /// Records whether `dir` may hold appends back now.
+    pub(in crate::log) fn relabel(dir: &LogDir) -> Result<(), LogError> {
+        let _turn = blocking::lock(&dir.manifest_turn);
+        let path = dir.path().join(MANIFEST);
+        let text = dir.read_text(&path, CHECKPOINT_BYTES_MAX)?.unwrap_or_default();
+        let Some((first, logs)) = verified(&text).and_then(|body| body.split_once('\n')) else {
+            return Ok(());
+        };
+
+        let cache_id = first.strip_suffix(HELD).unwrap_or(first);
+        dir.write_atomic(&path, &checksummed(&format!("{cache_id}{}\n{logs}", label(dir))))
     }
 
     /// Durably removes `logs` from the manifest of `dir`.

@@ -1,7 +1,7 @@
 //! Appending: what a leader takes from producers, what a follower takes from its leader, and the
 //! roll to a new segment (`UnifiedLog.append`, `LocalLog.roll`).
 //!
-//! An append is one write. The leader's offset and epoch go out as a prefix of sixteen bytes in
+//! An append is one write, unless it is held back (`dir/held`). The leader's offset and epoch go out as a prefix of sixteen bytes in
 //! front of the request's own bytes, which are neither copied nor changed. Indexes, epochs and
 //! producer state stay in memory: recovery can make them anew.
 
@@ -9,6 +9,7 @@ use super::{Home, Log, Presence};
 use crate::{
     base::{LeaderEpoch, Now, Offset, ports::OpenMode},
     log::{
+        dir::held,
         error::LogError,
         names,
         producers::{Marker, snapshot, verification::Origin},
@@ -288,13 +289,17 @@ impl Log {
 
     fn write(&mut self, parts: &[&[u8]], is_awaited: bool) -> Result<(), LogError> {
         let home = Home::of(&self.dir, &self.tp);
-        match self.segments.last_mut() {
-            // Only a sync of the segment itself durably removes what a failed write left.
-            Some(active) => {
-                active.write(home, parts, is_awaited).inspect_err(|_| self.journaled = None)
-            }
-            None => Ok(()),
+        let Some(active) = self.segments.last_mut() else { return Ok(()) };
+
+        let is_small = parts.iter().map(|part| part.len()).sum::<usize>() <= held::APPEND_BYTES_MAX;
+        // A synced log has the journal, and a preallocated file's length is not its end.
+        let may_hold = is_small && self.config.flush_messages != 1 && !self.config.preallocate;
+        if may_hold && active.hold(home, parts)? {
+            return Ok(());
         }
+
+        // Only a sync of the segment itself durably removes what a failed write left.
+        active.write(home, parts, is_awaited).inspect_err(|_| self.journaled = None)
     }
 
     /// Counts a batch that was written to the end of the active segment.

@@ -118,6 +118,9 @@ impl LogDir {
         self.check()?;
         let mut folders: Vec<&Path> = folders.iter().map(PathBuf::as_path).collect();
         for Unsynced { path, file } in files {
+            if !mutant(Mutant::HeldUnsynced) {
+                self.holds.write_out(path).map_err(|e| self.fault("writing", path, e))?;
+            }
             let cached =
                 self.files().get(&mut file.clone(), || Err(io::ErrorKind::NotFound.into()));
             let file = match cached.or_else(|_| self.fs().open(path, OpenMode::ReadWrite)) {

@@ -2,6 +2,7 @@
 //! file; which segment an offset belongs to is for `log`.
 
 mod derived;
+mod holding;
 pub(super) mod holes;
 pub(super) mod index;
 pub(super) mod scan;
@@ -14,6 +15,7 @@ pub(super) mod window;
 use std::{ops::Range, sync::Arc};
 
 use self::{
+    holding::Holder,
     holes::Holes,
     index::{OffsetIndex, TimeIndex, offset_entry, read_offset_entry, read_time_entry, time_entry},
     summary::Contents,
@@ -59,6 +61,7 @@ pub(super) struct Segment {
     /// Bytes of whole batches: where the next append goes.
     pub(super) size: u64,
     file: FileRef,
+    holder: Option<Box<Holder>>,
     offsets: OffsetIndex,
     times: TimeIndex,
     /// Largest timestamp; `None` until it is looked up.
@@ -133,6 +136,7 @@ impl Segment {
             base,
             size,
             file: FileRef::default(),
+            holder: None,
             offsets: OffsetIndex::default(),
             times: TimeIndex::default(),
             max: None,
@@ -198,6 +202,9 @@ impl Segment {
 
     /// The file of batches, open.
     pub(super) fn log_file(&mut self, home: Home<'_>) -> Result<Arc<dyn File>, LogError> {
+        if let Some(file) = self.held_file() {
+            return Ok(file);
+        }
         let base = self.base;
         let open = || home.open(base, names::LOG, OpenMode::ReadWrite);
         let file = home.dir.files().get(&mut self.file, open);
@@ -259,7 +266,7 @@ impl Segment {
     ) -> Result<(), LogError> {
         let file = self.log_file(home)?;
         let end = self.size + parts.iter().map(|p| p.len() as u64).sum::<u64>();
-        if end > self.reserved {
+        if end > self.reserved && self.held_file().is_none() {
             self.reserve(home, &*file, end);
         }
         let write = if is_awaited { File::write_tail } else { File::write_all_at };
@@ -304,6 +311,7 @@ impl Segment {
         let (last_offset, size, max_timestamp) =
             (header.last_offset(), header.size, header.max_timestamp);
         let mut max = self.max_stamp(home)?;
+        self.anchor(header);
         self.contents.add(header);
         if max_timestamp > max.0 {
             max = (max_timestamp, last_offset);
@@ -493,6 +501,7 @@ impl Segment {
         permit
             .truncate(&*file, pos)
             .map_err(|e| home.fault("cutting", self.base, names::LOG, e))?;
+        self.stop_holding();
         self.size = pos;
         self.tail_dirty = false;
         (self.reserved, self.grant) = (0, None);
@@ -535,6 +544,7 @@ impl Segment {
 
     /// Lets go of the open files.
     pub(super) fn close_files(&mut self, files: &FileCache) {
+        self.stop_holding();
         files.forget(&mut self.file);
         self.offsets.close(files);
         self.times.close(files);

@@ -18,6 +18,8 @@ use crate::{
 
 pub(super) const PAGE_BYTES: usize = 4096;
 pub(super) const HEADER_PAGES: usize = 2;
+/// The segment and the anchor of an entry.
+const PLACE_BYTES: usize = 32;
 const PAGE_HEADER_BYTES: usize = 15;
 const PAYLOAD_BYTES: usize = PAGE_BYTES - PAGE_HEADER_BYTES;
 
@@ -45,15 +47,20 @@ impl Anchor {
 
 /// A batch that was appended behind `anchor`.
 #[derive(Debug)]
-pub(super) struct Entry<'a> {
+pub(in crate::log::dir) struct Entry<'a> {
     /// The name of the partition's directory.
-    pub(super) partition: &'a str,
-    pub(super) anchor: Anchor,
+    pub(in crate::log::dir) partition: &'a str,
+    pub(in crate::log::dir) anchor: Anchor,
     pub(super) header: BatchHeader,
     pub(super) batch: &'a [u8],
 }
 
-pub(super) fn push_entry(out: &mut Vec<u8>, partition: &str, anchor: &Anchor, batch: &[&[u8]]) {
+pub(in crate::log::dir) fn push_entry(
+    out: &mut Vec<u8>,
+    partition: &str,
+    anchor: &Anchor,
+    batch: &[&[u8]],
+) {
     out.extend_from_slice(&u16::try_from(partition.len()).unwrap_or(u16::MAX).to_be_bytes());
     out.extend_from_slice(partition.as_bytes());
     out.extend_from_slice(&anchor.segment.to_be_bytes());
@@ -68,21 +75,39 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     bytes.split_off(..N)?.try_into().ok()
 }
 
+/// The length of the entry at the start of `bytes`, without its batch.
+pub(in crate::log::dir) fn head_bytes(mut bytes: &[u8]) -> Option<usize> {
+    Some(2 + usize::from(u16::from_be_bytes(take(&mut bytes)?)) + PLACE_BYTES)
+}
+
+fn take_entry<'a>(bytes: &mut &'a [u8]) -> Option<Entry<'a>> {
+    let length = usize::from(u16::from_be_bytes(take(bytes)?));
+    let partition = str::from_utf8(bytes.split_off(..length)?).ok()?;
+    let anchor = Anchor {
+        segment: i64::from_be_bytes(take(bytes)?),
+        position: u64::from_be_bytes(take(bytes)?),
+        size: u32::from_be_bytes(take(bytes)?),
+        offset: i64::from_be_bytes(take(bytes)?),
+        crc: u32::from_be_bytes(take(bytes)?),
+    };
+    take_batch(bytes, partition, anchor)
+}
+
+fn take_batch<'a>(bytes: &mut &'a [u8], partition: &'a str, anchor: Anchor) -> Option<Entry<'a>> {
+    let header = BatchHeader::read(bytes).ok()?;
+    Some(Entry { partition, anchor, header, batch: bytes.split_off(..header.size)? })
+}
+
 /// The whole entries at the start of a commit.
 pub(super) fn entries(mut commit: &[u8]) -> impl Iterator<Item = Entry<'_>> {
-    std::iter::from_fn(move || {
-        let bytes = &mut commit;
-        let length = usize::from(u16::from_be_bytes(take(bytes)?));
-        let partition = str::from_utf8(bytes.split_off(..length)?).ok()?;
-        let anchor = Anchor {
-            segment: i64::from_be_bytes(take(bytes)?),
-            position: u64::from_be_bytes(take(bytes)?),
-            size: u32::from_be_bytes(take(bytes)?),
-            offset: i64::from_be_bytes(take(bytes)?),
-            crc: u32::from_be_bytes(take(bytes)?),
-        };
-        let header = BatchHeader::read(bytes).ok()?;
-        Some(Entry { partition, anchor, header, batch: bytes.split_off(..header.size)? })
+    std::iter::from_fn(move || take_entry(&mut commit))
+}
+
+/// An entry, and one for each batch that directly follows it.
+pub(in crate::log::dir) fn run(mut bytes: &[u8]) -> impl Iterator<Item = Entry<'_>> {
+    std::iter::successors(take_entry(&mut bytes), move |last| {
+        let anchor = Anchor::new(last.anchor.segment, last.anchor.end(), &last.header);
+        take_batch(&mut bytes, last.partition, anchor)
     })
 }
 

@@ -20,15 +20,12 @@
 //! - A clean shutdown removes the files, so Apache Kafka and older versions find everything.
 //! - While the files may have entries, a visible file says so (`marker`).
 //! - Locks are taken in the order partition, `upkeep`, `writer`, `state`.
-//!
-//! Holding batches back from their segments would save a write for each. But every reader of a
-//! segment would have to know of it, and after a mere kill the files would no longer be Kafka's.
 
-mod format;
+pub(super) mod format;
 #[cfg(test)]
 mod journal_test;
 mod marker;
-mod replay;
+pub(super) mod replay;
 mod state;
 
 use std::{
@@ -177,8 +174,10 @@ impl LogDir {
         Ok(())
     }
 
-    /// Makes sure that no entry refers to the file at `path`, or to one in that directory.
+    /// Makes sure that no entry, and no held append, refers to the file at `path` or to one in that
+    /// directory.
     pub(in crate::log) fn uncover(&self, path: &Path) -> Result<(), LogError> {
+        self.uncover_held(path)?;
         self.checkpoint_if(|state| state.covers(path) && !mutant(Mutant::JournalOutlivesSegment))
     }
 

@@ -24,6 +24,7 @@ use crate::{
     },
     log::{
         FileCache, LogDir, LogError,
+        dir::held::RING_FILE,
         error::{is_full, is_missing},
         log::flush::Unsynced,
         names,
@@ -34,16 +35,25 @@ use crate::{
     },
 };
 
+/// Where entries are from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::log::dir) enum Origin {
+    /// They were durable, and so is the name of their segment.
+    Journal,
+    /// Held appends (`dir/held`), which a power cut may lose.
+    Ring,
+}
+
 #[derive(Default)]
-struct Replayed<'a> {
+pub(in crate::log::dir) struct Replayed<'a> {
     /// Batches that were missing.
-    restored: usize,
+    pub(in crate::log::dir) restored: usize,
     /// Partitions with a batch whose predecessor is missing.
-    incomplete: BTreeSet<&'a str>,
+    pub(in crate::log::dir) incomplete: BTreeSet<&'a str>,
 }
 
 impl LogDir {
-    /// Replays the journal at `path`, if there is one. For tools that use the segments of a stopped
+    /// Replays the journal and the held appends at `path`. For tools that use the segments of a stopped
     /// node without opening its directories.
     ///
     /// # Errors
@@ -51,7 +61,7 @@ impl LogDir {
     #[doc(hidden)]
     pub fn complete_segments(fs: &Arc<dyn Fs>, path: &Path) -> Result<(), LogError> {
         let is_absent = |name: &str| matches!(fs.stat(&path.join(name)), Ok(None));
-        if FILES.into_iter().chain([MARKER]).all(is_absent) {
+        if FILES.into_iter().chain([MARKER, RING_FILE]).all(is_absent) {
             return Ok(());
         }
         Self::open(Arc::clone(fs), path, Arc::new(FileCache::new(1))).map(drop)
@@ -83,10 +93,11 @@ impl LogDir {
                 by_segment.entry((entry.partition, entry.anchor.segment)).or_default().push(entry);
             }
         }
-        let Replayed { restored, incomplete } = match self.restore_all(&by_segment) {
+        let Replayed { restored, incomplete } = match self.restore_all(&by_segment, Origin::Journal)
+        {
             Err(LogError::Full(_)) => {
                 files.iter().for_each(|(path, contents)| self.trim_journal(path, contents));
-                self.restore_all(&by_segment)
+                self.restore_all(&by_segment, Origin::Journal)
             }
             done => done,
         }?;
@@ -118,9 +129,10 @@ impl LogDir {
         _ = file.and_then(|file| file.set_len(contents.used_bytes as u64));
     }
 
-    fn restore_all<'a>(
+    pub(in crate::log::dir) fn restore_all<'a>(
         &self,
         by_segment: &BTreeMap<(&'a str, Offset), Vec<Entry<'_>>>,
+        origin: Origin,
     ) -> Result<Replayed<'a>, LogError> {
         let (mut out, mut segments) = (Replayed::default(), Vec::new());
         for (&(partition, base), entries) in by_segment {
@@ -129,12 +141,14 @@ impl LogDir {
             let bases: Vec<_> = self.segment_sizes(&tp)?.into_iter().map(|(b, _)| b).collect();
             if !bases.contains(&base) {
                 let last = entries.iter().map(|entry| entry.header.last_offset()).max();
-                tracing::error!(
-                    partition,
-                    base,
-                    last,
-                    "Cannot replay the journal: a segment is missing"
-                );
+                if origin == Origin::Journal {
+                    tracing::error!(
+                        partition,
+                        base,
+                        last,
+                        "Cannot replay the journal: a segment is missing"
+                    );
+                }
                 out.incomplete.insert(partition);
                 continue;
             }
@@ -150,7 +164,10 @@ impl LogDir {
             }
             segments.push(Unsynced::at(path));
         }
-        self.sync_segments(&segments).map(|()| out)
+        if origin == Origin::Journal {
+            self.sync_segments(&segments)?;
+        }
+        Ok(out)
     }
 }
 

@@ -75,7 +75,12 @@ impl LogDir {
         if !self.monitor.allows_preallocation() {
             return None;
         }
-        self.ledger.budget.take(bytes, self.fs.space(&self.path).ok()?)
+        self.grant_of(bytes, self.fs.space(&self.path).ok()?)
+    }
+
+    /// The same whatever the load, for a caller that no append waits for.
+    pub(in crate::log) fn grant_of(&self, bytes: u64, space: Space) -> Option<Grant> {
+        self.ledger.budget.take(bytes, space)
     }
 
     /// Whether its logs are to release what they have preallocated.

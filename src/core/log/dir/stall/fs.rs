@@ -1,5 +1,6 @@
 //! The file system of a log directory: reports every operation that can block to the monitor,
-//! connects its files to the tail cache, and has the journal release a path before it changes.
+//! connects its files to the tail cache, has the journal release a path before it changes, and
+//! writes out held appends before their path is read.
 
 use std::{
     io,
@@ -35,6 +36,10 @@ impl MonitoredFs {
     fn uncover(&self, path: &Path) -> io::Result<()> {
         self.dir.upgrade().map_or(Ok(()), |dir| dir.uncover(path).map_err(io::Error::other))
     }
+
+    fn write_out(&self, path: &Path) -> io::Result<()> {
+        self.dir.upgrade().map_or(Ok(()), |dir| dir.holds.write_out(path))
+    }
 }
 
 impl Fs for MonitoredFs {
@@ -42,6 +47,7 @@ impl Fs for MonitoredFs {
         if mode == OpenMode::Truncate {
             self.uncover(path)?;
         }
+        self.write_out(path)?;
         let file = self.monitor.track(Kind::Other, || self.monitor.fs.open(path, mode))?;
         let (monitor, cache) = (Arc::clone(&self.monitor), Arc::clone(&self.cache));
         Ok(Arc::new(MonitoredFile { file: Some(file), monitor, cache, tail: Mutex::default() }))
@@ -52,10 +58,12 @@ impl Fs for MonitoredFs {
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
+        self.write_out(path)?;
         self.monitor.track(Kind::Other, || self.monitor.fs.read_dir(path))
     }
 
     fn stat(&self, path: &Path) -> io::Result<Option<DirEntry>> {
+        self.write_out(path)?;
         self.monitor.track(Kind::Other, || self.monitor.fs.stat(path))
     }
 

@@ -1,0 +1,161 @@
+//! The thread that observes the runtime for `demand`. It is no task, as it must run when none does.
+
+use std::{
+    io,
+    sync::mpsc::{self, Receiver, RecvTimeoutError, Sender},
+    thread,
+    time::{Duration, Instant},
+};
+
+use tokio::runtime::{Handle, RuntimeMetrics};
+
+use super::{
+    demand::{Demand, Load, Tick},
+    dormant::Dormant,
+};
+use crate::os::cpu;
+
+/// Dropping it releases all dormant workers.
+#[derive(Debug)]
+pub(in crate::node) struct Governor {
+    _stop: Sender<()>,
+}
+
+impl Governor {
+    pub(in crate::node) fn start(runtime: Handle) -> io::Result<Self> {
+        let (stop, stopped) = mpsc::channel();
+        thread::Builder::new().name("workers".to_owned()).spawn(move || run(runtime, &stopped))?;
+        Ok(Self { _stop: stop })
+    }
+}
+
+/// Sums over all workers.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Activity {
+    parked: u64,
+    wake_ups: u64,
+    /// A worker adds to it when it parks, and after each batch of tasks.
+    busy: Duration,
+}
+
+impl Activity {
+    fn of(metrics: &RuntimeMetrics) -> Self {
+        let mut sum = Self::default();
+        for worker in 0..metrics.num_workers() {
+            let transitions = metrics.worker_park_unpark_count(worker);
+            sum.parked += transitions % 2;
+            sum.wake_ups += transitions / 2;
+            sum.busy += metrics.worker_total_busy_duration(worker);
+        }
+        sum
+    }
+}
+
+/// The counters at the start or end of a window.
+struct Reading {
+    at: Instant,
+    wake_ups: u64,
+    used: Duration,
+    idle: Option<Duration>,
+}
+
+impl Reading {
+    #[expect(clippy::disallowed_methods, reason = "only real threads are observed")]
+    fn now(activity: &Activity) -> Self {
+        Self {
+            at: Instant::now(),
+            wake_ups: activity.wake_ups,
+            used: cpu::used(),
+            idle: cpu::idle(),
+        }
+    }
+
+    fn since(&self, start: &Self) -> Load {
+        Load {
+            duration: self.at - start.at,
+            wake_ups: self.wake_ups.saturating_sub(start.wake_ups),
+            used: self.used.saturating_sub(start.used),
+            idle: self.idle.zip(start.idle).map(|(end, start)| end.saturating_sub(start)),
+        }
+    }
+}
+
+fn run(runtime: Handle, stopped: &Receiver<()>) {
+    let metrics = runtime.metrics();
+    let dormant = Dormant::new(runtime);
+    let mut demand = Demand::new(metrics.num_workers());
+    let mut last = Activity::of(&metrics);
+    let mut window_start = Reading::now(&last);
+
+    while stopped.recv_timeout(demand.pause()) == Err(RecvTimeoutError::Timeout) {
+        let activity = Activity::of(&metrics);
+        demand
+            .on_tick(Tick { is_any_parked: activity.parked > 0, has_progressed: activity != last });
+        last = activity;
+
+        if window_start.at.elapsed() >= demand.window() {
+            let window_end = Reading::now(&last);
+            demand.on_load(window_end.since(&window_start));
+            window_start = window_end;
+        }
+        dormant.set(demand.dormant());
+    }
+    dormant.set(0);
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::runtime::{Builder, Runtime};
+
+    use super::*;
+
+    fn four_workers() -> (Runtime, Arc<Dormant>) {
+        let runtime = Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap();
+        let dormant = Dormant::new(runtime.handle().clone());
+        (runtime, dormant)
+    }
+
+    #[test]
+    fn tasks_and_timers_run_while_workers_come_and_go() {
+        let (runtime, dormant) = four_workers();
+
+        for wanted in [3, 0, 2, 3, 1].repeat(60) {
+            let work = || async {
+                for _ in 0..20 {
+                    tokio::task::yield_now().await;
+                }
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            };
+            let tasks: Vec<_> = (0..10).map(|_| runtime.spawn(work())).collect();
+            dormant.set(wanted);
+            tasks.into_iter().for_each(|task| runtime.block_on(task).unwrap());
+        }
+        dormant.set(0);
+    }
+
+    #[test]
+    fn a_blocked_worker_shows_no_progress_and_dormant_ones_take_over() {
+        let (runtime, dormant) = four_workers();
+        let activity = || Activity::of(&runtime.metrics());
+        dormant.set(3);
+        while dormant.blocked() < 3 {
+            thread::yield_now();
+        }
+
+        let (begin, begun) = mpsc::channel();
+        let (end, ended) = mpsc::channel();
+        let blocked = runtime.spawn(async move { begin.send(()).map(|()| ended.recv()) });
+        begun.recv().unwrap();
+        let helper = runtime.spawn(async move { end.send(()) });
+
+        let before = activity();
+        thread::sleep(Duration::from_millis(20));
+        assert_eq!((before.parked, helper.is_finished()), (0, false));
+        assert_eq!(activity(), before);
+
+        dormant.set(0);
+        assert_eq!(runtime.block_on(blocked).unwrap(), Ok(Ok(())));
+    }
+}

@@ -1,0 +1,179 @@
+//! The bytes of the ring. Numbers are big-endian.
+//!
+//! ```text
+//! file   = magic:16 salt:u64 half_bytes:u64 state state padding half half     halves from byte 4,096
+//! state  = generation:u32 used:u32       of a half; the generation's parity tells which
+//! half   = record* unused
+//! record = length:u32 check:u32 entry batch*      an entry of `journal/format`, and further batches
+//! ```
+//!
+//! A record counts once its half's state includes it. After a power cut the state can be newer than
+//! the half. So the check depends on the generation, and on a salt that no client knows.
+
+use std::io;
+
+use crate::{
+    base::{Mutant, mapping::Mapping, mutant},
+    record::batch::crc32c,
+};
+
+const MAGIC: &[u8; 16] = b"vltava-held-1\n\0\0";
+const STATES_AT: usize = 32;
+const HEADER_BYTES: usize = 4096;
+const FRAME_BYTES: usize = 8;
+
+pub(super) const fn file_bytes(half_bytes: usize) -> usize {
+    HEADER_BYTES + 2 * half_bytes
+}
+
+pub(super) fn empty_file(salt: u64, half_bytes: usize) -> Vec<u8> {
+    let mut file = [&MAGIC[..], &salt.to_be_bytes(), &(half_bytes as u64).to_be_bytes()].concat();
+    file.resize(file_bytes(half_bytes), 0);
+    file
+}
+
+const fn half_of(generation: u32) -> usize {
+    generation as usize % 2
+}
+
+/// The checksum of a record's `head`, which ends with the anchor, and of its `batches`.
+pub(super) fn checksum(head: &[u8], batches: &[u8]) -> u32 {
+    crc32c(head).rotate_left(16) ^ crc32c(batches)
+}
+
+const fn check(checksum: u32, salt: u64, generation: u32) -> u32 {
+    checksum
+        ^ (salt.wrapping_add(generation as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32
+}
+
+fn pair(first: u32, second: u32) -> [u8; 8] {
+    (u64::from(first) << 32 | u64::from(second)).to_be_bytes()
+}
+
+fn take_pair(bytes: &mut &[u8]) -> Option<(u32, usize)> {
+    let word = take_word(bytes)?;
+    Some(((word >> 32) as u32, word as u32 as usize))
+}
+
+fn take_word(bytes: &mut &[u8]) -> Option<u64> {
+    Some(u64::from_be_bytes(bytes.split_off(..8)?.try_into().ok()?))
+}
+
+/// The ring of a running broker.
+#[derive(Debug)]
+pub(super) struct Ring {
+    mapping: Box<dyn Mapping>,
+    salt: u64,
+    half_bytes: usize,
+    /// Takes the records, and has so many bytes of them.
+    generation: u32,
+    used: usize,
+    /// Whether the generation before still has its records.
+    is_switched: bool,
+    /// Since [`Ring::take_appends`].
+    appends: u64,
+}
+
+impl Ring {
+    /// `mapping` is of an [`empty_file`].
+    pub(super) fn new(mapping: Box<dyn Mapping>, salt: u64, half_bytes: usize) -> Self {
+        assert!(u32::try_from(half_bytes).is_ok());
+        Self { mapping, salt, half_bytes, generation: 0, used: 0, is_switched: false, appends: 0 }
+    }
+
+    pub(super) const fn generation(&self) -> u32 {
+        self.generation
+    }
+
+    /// Whether a turn should come before its time.
+    pub(super) const fn is_nearly_full(&self) -> bool {
+        self.used > self.half_bytes / 4 * 3
+    }
+
+    pub(super) fn take_appends(&mut self) -> u64 {
+        std::mem::take(&mut self.appends)
+    }
+
+    /// Adds a record, unless the half lacks space for it.
+    pub(super) fn push(&mut self, head: &[u8], batches: &[u8], checksum: u32) -> io::Result<()> {
+        let length = head.len() + batches.len();
+        let used = self.used + FRAME_BYTES + length;
+        if used > self.half_bytes {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+
+        let half = half_of(self.generation);
+        let frame = pair(length as u32, check(checksum, self.salt, self.generation));
+        let pos = HEADER_BYTES + half * self.half_bytes + self.used;
+        self.mapping.write(pos, &[&frame, head, batches])?;
+        if !mutant(Mutant::HeldUncommitted) {
+            self.mapping.commit(STATES_AT + 8 * half, pair(self.generation, used as u32))?;
+        }
+
+        self.used = used;
+        self.appends += 1;
+        Ok(())
+    }
+
+    /// Has the other half take the records, unless that still has some.
+    pub(super) fn switch(&mut self) {
+        if !std::mem::replace(&mut self.is_switched, true) {
+            self.generation = self.generation.wrapping_add(1);
+            self.used = 0;
+        }
+    }
+
+    /// Empties the half that [`Ring::switch`] has left.
+    pub(super) fn release(&mut self) -> io::Result<()> {
+        assert!(self.is_switched);
+        let previous = self.generation.wrapping_sub(1);
+        self.mapping.commit(STATES_AT + 8 * half_of(previous), pair(previous, 0))?;
+        self.is_switched = false;
+        Ok(())
+    }
+}
+
+/// What a ring's file has.
+#[derive(Debug, Default)]
+pub(super) struct Contents<'a> {
+    /// Oldest first, without their frames.
+    pub(super) records: Vec<&'a [u8]>,
+    /// Whether these are all that its states name, as after a kill.
+    pub(super) is_whole: bool,
+}
+
+impl<'a> Contents<'a> {
+    /// `head_bytes` tells the length of a record's head.
+    pub(super) fn parse(file: &'a [u8], head_bytes: fn(&[u8]) -> Option<usize>) -> Self {
+        let mut contents = Self::default();
+        contents.is_whole = contents.read(file, head_bytes).is_some();
+        contents
+    }
+
+    fn read(&mut self, file: &'a [u8], head_bytes: fn(&[u8]) -> Option<usize>) -> Option<()> {
+        let header = &mut file.strip_prefix(MAGIC)?;
+        let salt = take_word(header)?;
+        let half_bytes = usize::try_from(take_word(header)?).ok()?;
+        let (first, second) = file.get(HEADER_BYTES..)?.split_at_checked(half_bytes)?;
+
+        let mut halves = [(take_pair(header)?, first), (take_pair(header)?, second)];
+        let [((first_generation, _), _), ((second_generation, _), _)] = halves;
+        if first_generation.wrapping_sub(second_generation).cast_signed() > 0 {
+            halves.reverse();
+        }
+
+        for ((generation, used), half) in halves {
+            let rest = &mut half.get(..used)?;
+            while !rest.is_empty() {
+                let (length, stored) = take_pair(rest)?;
+                let record = rest.split_off(..length as usize)?;
+                let (head, batches) = record.split_at_checked(head_bytes(record)?)?;
+                if check(checksum(head, batches), salt, generation) as usize != stored {
+                    return None;
+                }
+                self.records.push(record);
+            }
+        }
+        Some(())
+    }
+}

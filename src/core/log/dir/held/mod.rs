@@ -1,0 +1,228 @@
+//! Held-back appends: many small batches become one write to their segment.
+//!
+//! A `write` of 300 bytes costs more than all else that a broker does for the batch, on each replica.
+//! So in a directory that takes thousands of them a second, a busy segment collects its appends in
+//! memory (`file`), and readers get them from there. Each is also copied to a memory-mapped file, the
+//! *ring* (`format`), which survives `kill -9` as a write does. [`LogDir::open`] puts what the ring has
+//! into the segments (`replay`), so recovery knows nothing of it.
+//!
+//! The ring has two halves. A *turn* (`turn`), at least every 100 ms, lets the other half take the
+//! appends, writes out all held bytes, and empties the first. It also preallocates for these segments.
+//!
+//! Invariants:
+//! - A held byte is in the ring until it is in its segment.
+//! - Bytes are held only where the segment is preallocated, so a full disk cannot strand them.
+//! - Whatever reaches a segment by its path, such as a sync, writes out its held bytes first.
+//! - The ring is not synced, so a power cut can bring back old records. A segment that had any is
+//!   therefore not truncated, renamed or removed until the ring is durably free of them.
+//! - While there is a ring, the manifest does not claim that the segments alone survive a kill. A
+//!   start without the ring, or by another version, counts as a power cut.
+//! - A clean shutdown removes the ring.
+//! - Locks are taken in the order partition, `upkeep`, `files`, a file's own, `ring`.
+//!
+//! A `write` to the ring for each request, in place of the mapping, saves nothing at saturation.
+
+mod driver;
+mod file;
+mod format;
+#[cfg(test)]
+mod held_test;
+mod replay;
+mod turn;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt, io,
+    ops::Bound,
+    path::{Path, PathBuf},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
+        mpsc::SyncSender,
+    },
+    time::Duration,
+};
+
+pub(in crate::log) use self::file::{Appended, HeldFile};
+pub use self::{driver::start, turn::turn};
+use self::{format::Ring, turn::Upkeep};
+use super::LogDir;
+use crate::{
+    base::{Offset, TopicPartition, blocking::Mutex, mapping::Mapper, ports::File},
+    log::{log::Home, names},
+};
+
+/// Visible, so that `cp dir/*` takes it along.
+pub(super) const RING_FILE: &str = "vltava-held-appends";
+/// The longest time between two turns.
+const PERIOD: Duration = Duration::from_millis(100);
+/// For a larger append, the two copies cost about as much as they save.
+pub(in crate::log) const APPEND_BYTES_MAX: usize = 8 << 10;
+/// Each keeps a descriptor open.
+const FILES_MAX: usize = 1024;
+/// An idle driver looks at the rate after so many small appends.
+const WAKE_EVERY: u64 = 512;
+
+/// When appends are held, and how many.
+#[derive(Debug, Clone, Copy)]
+pub struct Terms {
+    /// The small appends a second from which the directory is busy.
+    pub busy_rate: u64,
+    /// How long it must be busy before it gets a ring.
+    pub busy_for: Duration,
+    /// The recent small appends from which a segment is busy: about twice those of a period.
+    pub busy_appends: u32,
+    /// The size of each half of the ring.
+    pub half_bytes: usize,
+    /// A segment holds at most so much.
+    pub write_bytes: usize,
+    /// Random, so that a record's value cannot pose as a record of the ring.
+    pub salt: u64,
+    /// Maps the ring.
+    pub mapper: Mapper,
+}
+
+impl Terms {
+    /// Those of a broker.
+    #[must_use]
+    pub const fn new(mapper: Mapper, salt: u64) -> Self {
+        Self {
+            busy_rate: 2000,
+            busy_for: Duration::from_secs(1),
+            busy_appends: 8,
+            half_bytes: 4 << 20,
+            write_bytes: 64 << 10,
+            salt,
+            mapper,
+        }
+    }
+}
+
+#[derive(Default)]
+struct Files {
+    /// Until they hold nothing, and the ring has no record of them.
+    registered: BTreeMap<PathBuf, Arc<HeldFile>>,
+    /// Those that the ring may have records of after a power cut. It includes `registered`.
+    covered: BTreeSet<PathBuf>,
+}
+
+impl Files {
+    /// The file at `path`, or those in that directory.
+    fn under<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = &'a Arc<HeldFile>> {
+        let from = self.registered.range::<Path, _>((Bound::Included(path), Bound::Unbounded));
+        from.take_while(move |(other, _)| other.starts_with(path)).map(|(_, file)| file)
+    }
+
+    fn covers(&self, path: &Path) -> bool {
+        let mut from = self.covered.range::<Path, _>((Bound::Included(path), Bound::Unbounded));
+        from.next().is_some_and(|other| other.starts_with(path))
+    }
+}
+
+/// The held appends of one log directory.
+#[derive(Default)]
+pub(in crate::log) struct Holds {
+    /// Unset where appends are never held.
+    terms: OnceLock<Terms>,
+    wake_driver: OnceLock<SyncSender<()>>,
+    /// From before the manifest says so, until after it has ceased to.
+    has_ring: AtomicBool,
+    /// The number of this period while the directory is busy, otherwise 0.
+    period: AtomicU32,
+    /// Small appends since the last turn that were not held.
+    direct_appends: AtomicU64,
+    /// Held during a turn.
+    upkeep: Mutex<Upkeep>,
+    files: Mutex<Files>,
+    ring: Mutex<Option<Ring>>,
+}
+
+impl fmt::Debug for Holds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Holds")
+    }
+}
+
+/// Lets `dir` hold appends from now on. The caller makes the turns; [`start`] has a thread for that.
+pub fn enable(dir: &LogDir, terms: Terms) {
+    dir.holds.terms.get_or_init(|| terms);
+}
+
+impl Holds {
+    pub(in crate::log) fn has_ring(&self) -> bool {
+        self.has_ring.load(Ordering::Acquire)
+    }
+
+    /// Counts a small append that is not held. While the directory is busy, returns the number of
+    /// the period, and the appends that make a segment busy.
+    pub(in crate::log) fn count_direct(&self) -> Option<(u32, u32)> {
+        let terms = self.terms.get()?;
+        let count = self.direct_appends.fetch_add(1, Ordering::Relaxed) + 1;
+
+        let period = self.period.load(Ordering::Relaxed);
+        if period == 0 && count.is_multiple_of(WAKE_EVERY) {
+            self.wake();
+        }
+        (period != 0).then_some((period, terms.busy_appends))
+    }
+
+    fn wake(&self) {
+        if let Some(driver) = self.wake_driver.get() {
+            // A full channel wakes it as well.
+            _ = driver.try_send(());
+        }
+    }
+
+    /// Writes out what the file at `path` holds, or all files in that directory.
+    pub(in crate::log) fn write_out(&self, path: &Path) -> io::Result<()> {
+        if !self.has_ring() {
+            return Ok(());
+        }
+        let files: Vec<_> = self.files.lock().under(path).cloned().collect();
+        files.iter().try_for_each(|file| file.write_out())
+    }
+
+    /// Wraps the active segment `base`, which has `size` bytes. Its owner must use only the result
+    /// from now on, until that has ended.
+    pub(in crate::log) fn admit(
+        &self,
+        home: Home<'_>,
+        base: Offset,
+        size: u64,
+        file: Arc<dyn File>,
+    ) -> Option<Arc<HeldFile>> {
+        let terms = self.terms.get()?;
+        let files_max = FILES_MAX.min(home.dir.files().capacity() / 2);
+        if self.files.lock().registered.len() >= files_max {
+            return None;
+        }
+
+        let path = home.path(base, names::LOG);
+        // A replay finds the segment by its partition, which a future replica is not named after.
+        let partition = home.tp.to_string();
+        if is_metadata(home.tp) || !path.parent()?.ends_with(&partition) {
+            return None;
+        }
+
+        // Operators link partitions to other disks, where preallocation may promise nothing.
+        if home.dir.fs.device(&path) != home.dir.fs.device(&home.dir.path) {
+            return None;
+        }
+
+        let mut files = self.files.lock();
+        if files.registered.len() >= files_max || files.registered.contains_key(&path) {
+            return None;
+        }
+
+        let monitor = Arc::clone(&home.dir.monitor);
+        let file = Arc::new(HeldFile::new(file, monitor, partition, size, terms.write_bytes));
+        files.covered.insert(path.clone());
+        files.registered.insert(path, Arc::clone(&file));
+        Some(file)
+    }
+}
+
+/// Its readers open the segments by other means.
+fn is_metadata(tp: &TopicPartition) -> bool {
+    super::METADATA_LOG.strip_suffix("-0") == Some(&*tp.topic)
+}
