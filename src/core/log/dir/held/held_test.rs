@@ -24,6 +24,7 @@ use crate::{
 
 const SEGMENT: &str = "/data/t-0/00000000000000000000.log";
 type Batches = Vec<(Offset, Vec<u8>)>;
+type Length<'a> = &'a dyn Fn(&dyn Fs) -> u64;
 
 fn config() -> LogConfig {
     LogConfig { segment_bytes: 20_000, index_interval_bytes: 500, ..LogConfig::default() }
@@ -128,7 +129,7 @@ fn an_idle_segment_is_let_go_and_the_turns_end() {
 #[test]
 fn whatever_reads_the_segment_by_its_path_finds_all_of_it() {
     let segment = Path::new(SEGMENT);
-    let lengths: [&dyn Fn(&dyn Fs) -> u64; 3] = [
+    let lengths: [Length<'_>; 3] = [
         &|fs| fs.stat(segment).unwrap().unwrap().len,
         &|fs| fs.open(segment, OpenMode::Read).unwrap().len().unwrap(),
         &|fs| fs.read_dir(segment.parent().unwrap()).unwrap().iter().map(|e| e.len).max().unwrap(),
