@@ -1,19 +1,16 @@
 //! [`Store`] over the `object_store` crate.
 
-use std::{
-    collections::BTreeMap, error::Error, io, ops::Range, path::PathBuf, sync::Arc, time::Duration,
-};
+use std::{collections::BTreeMap, error::Error, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, future::BoxFuture, stream};
 use object_store::{GetOptions, ObjectStore, PutMode, PutResult, buffered::BufWriter, path::Path};
-use tokio::{io::AsyncWriteExt as _, task::spawn_blocking};
+use tokio::io::AsyncWriteExt as _;
 
 use super::{
     Call, Store, StoreError, Upload,
     causes::{Cause, NO_CONDITIONAL_WRITES},
 };
-use crate::base::ports::Fs;
 
 /// S3 needs at least 5 MiB.
 const PART_BYTES: usize = 8 << 20;
@@ -21,8 +18,6 @@ const PART_BYTES: usize = 8 << 20;
 pub const UPLOAD_BYTES_MAX: usize = 2 * PART_BYTES;
 /// The largest object that is read as a whole.
 pub(super) const WHOLE_BYTES_MAX: u64 = 1 << 30;
-/// Linux's `NAME_MAX`.
-const FILE_NAME_BYTES_MAX: usize = 255;
 /// Before the retries of a conditional write that met another operation on its key.
 const CONFLICT_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(500)];
 const VERSIONED: &str = "the bucket is versioned, so it keeps deleted and expired records until a \
@@ -36,18 +31,14 @@ pub(super) struct Cloud {
     pub(super) prefix: String,
     /// Google Cloud gives every object a version, even in a bucket that keeps no old ones.
     pub(super) always_has_versions: bool,
-    /// The crate neither lists nor deletes the files that a killed upload leaves in a directory.
-    pub(super) directory: Option<(PathBuf, Arc<dyn Fs>)>,
-    /// A directory is read whole before it is filtered, so only one is at a time.
-    pub(super) listing: tokio::sync::Mutex<()>,
 }
 
-fn failed(url: String, error: &(dyn Error + 'static)) -> StoreError {
+pub(super) fn failed(url: String, error: &(dyn Error + 'static)) -> StoreError {
     StoreError::Failed(url, Cause::of(error).describe())
 }
 
 impl Cloud {
-    fn path(&self, name: &str) -> Result<Path, StoreError> {
+    pub(super) fn path(&self, name: &str) -> Result<Path, StoreError> {
         Path::parse(format!("{}{name}", self.prefix)).map_err(|e| failed(self.url(name), &e))
     }
 
@@ -70,7 +61,6 @@ impl Cloud {
 
     /// As [`Store::create`]. `None` if the object existed.
     async fn write_new(&self, name: &str, content: Bytes) -> Result<Option<PutResult>, StoreError> {
-        self.check_mounted(name).await?;
         let path = self.path(name)?;
         let mut pauses = CONFLICT_PAUSES.into_iter();
         let error = loop {
@@ -111,45 +101,6 @@ impl Cloud {
         // S3 has this version while versioning is suspended.
         Ok(written.and_then(|written| written.version).filter(|version| version != "null"))
     }
-
-    /// The crate would create a directory that is gone, and take its objects for missing.
-    async fn check_mounted(&self, name: &str) -> Result<(), StoreError> {
-        self.in_directory(name, |_, _| Ok(())).await.unwrap_or(Ok(()))
-    }
-
-    /// Runs `work` with the directory's path for `name`, if the store is a directory.
-    async fn in_directory<T: Send + 'static>(
-        &self,
-        name: &str,
-        work: impl FnOnce(&dyn Fs, PathBuf) -> io::Result<T> + Send + 'static,
-    ) -> Option<Result<T, StoreError>> {
-        let (root, fs) = self.directory.clone()?;
-        let path = root.join(format!("{}{name}", self.prefix));
-        let done = spawn_blocking(move || match fs.stat(&root)? {
-            Some(_) => work(&*fs, path),
-            None => Err(io::Error::other("the directory does not exist: mount it")),
-        });
-        Some(done.await.unwrap_or_else(|e| Err(e.into())).map_err(|e| failed(self.url(name), &e)))
-    }
-}
-
-fn files_below(fs: &dyn Fs, folder: PathBuf) -> io::Result<Vec<(String, u64)>> {
-    let entries = match fs.read_dir(&folder) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Vec::new(),
-        entries => entries?,
-    };
-    let mut names = Vec::new();
-    for entry in entries {
-        if entry.is_dir {
-            let below = files_below(fs, folder.join(&entry.name))?;
-            names.extend(
-                below.into_iter().map(|(name, len)| (format!("{}/{name}", entry.name), len)),
-            );
-        } else {
-            names.push((entry.name, entry.len));
-        }
-    }
-    Ok(names)
 }
 
 impl Store for Cloud {
@@ -164,9 +115,6 @@ impl Store for Cloud {
             }
             let options = GetOptions { range: range.clone().map(Into::into), ..Default::default() };
             let found = self.client.get_opts(&self.path(name)?, options).await;
-            if found.is_err() {
-                self.check_mounted(name).await?;
-            }
             let found = found.map_err(|e| self.error(name, &e))?;
             let size = found.meta.size;
             let corrupt = |why: String| Err(StoreError::Corrupt(self.url(name), why));
@@ -182,7 +130,6 @@ impl Store for Cloud {
 
     fn put<'a>(&'a self, name: &'a str, content: Bytes) -> Call<'a, ()> {
         Box::pin(async move {
-            self.check_mounted(name).await?;
             let (path, mode) = (self.path(name)?, PutMode::Overwrite);
             let written = self.client.put_opts(&path, content.into(), mode.into()).await;
             written.map(drop).map_err(|e| failed(self.url(name), &e))
@@ -195,7 +142,6 @@ impl Store for Cloud {
 
     fn upload<'a>(&'a self, name: &'a str) -> Call<'a, Box<dyn Upload>> {
         Box::pin(async move {
-            self.check_mounted(name).await?;
             let writer =
                 BufWriter::with_capacity(Arc::clone(&self.client), self.path(name)?, PART_BYTES);
             let writer = writer.with_max_concurrency(1);
@@ -209,11 +155,6 @@ impl Store for Cloud {
         wanted: &'a (dyn Fn(&str) -> bool + Sync),
     ) -> Call<'a, BTreeMap<String, u64>> {
         Box::pin(async move {
-            if self.directory.is_some() {
-                let _turn = self.listing.lock().await;
-                let files = self.in_directory(folder, files_below).await.transpose()?;
-                return Ok(files.into_iter().flatten().filter(|(name, _)| wanted(name)).collect());
-            }
             let (path, mut sizes) = (self.path(folder)?, BTreeMap::new());
             let (mut all, stem) = (self.client.list(Some(&path)), format!("{path}/"));
             while let Some(object) = all.next().await {
@@ -227,12 +168,6 @@ impl Store for Cloud {
 
     fn delete(&self, names: Vec<String>) -> Call<'_, ()> {
         Box::pin(async move {
-            if self.directory.is_some() {
-                for name in &names {
-                    self.in_directory(name, |fs, path| fs.remove_file(&path)).await.transpose()?;
-                }
-                return Ok(());
-            }
             let paths = names.iter().map(|name| self.path(name)).collect::<Result<Vec<_>, _>>()?;
             let mut all = self.client.delete_stream(stream::iter(paths).map(Ok).boxed());
             while let Some(done) = all.next().await {
@@ -257,14 +192,6 @@ impl Store for Cloud {
             Ok(is_versioned.then(|| VERSIONED.to_owned()).into_iter().collect())
         })
     }
-
-    fn name_part_bytes_max(&self) -> usize {
-        match self.directory {
-            // A directory's prefix has no slash, and is joined to the first part.
-            Some(_) => FILE_NAME_BYTES_MAX.saturating_sub(self.prefix.len()),
-            None => usize::MAX,
-        }
-    }
 }
 
 struct Parts {
@@ -274,17 +201,11 @@ struct Parts {
     is_whole: bool,
 }
 
-impl Parts {
-    fn lost_piece(&self) -> StoreError {
-        StoreError::Failed(self.url.clone(), "an earlier write of the upload failed".to_owned())
-    }
-}
-
 impl Upload for Parts {
     fn write(&mut self, piece: Bytes) -> Call<'_, ()> {
         Box::pin(async move {
             if !std::mem::take(&mut self.is_whole) {
-                return Err(self.lost_piece());
+                return Err(StoreError::lost_piece(&self.url));
             }
             self.writer.put(piece).await.map_err(|e| failed(self.url.clone(), &e))?;
             self.is_whole = true;
@@ -295,7 +216,7 @@ impl Upload for Parts {
     fn finish(mut self: Box<Self>) -> Call<'static, ()> {
         Box::pin(async move {
             if !self.is_whole {
-                let error = self.lost_piece();
+                let error = StoreError::lost_piece(&self.url);
                 self.abort().await;
                 return Err(error);
             }

@@ -14,6 +14,7 @@ use object_store::{
 use super::{
     Store,
     cloud::Cloud,
+    directory::Directory,
     progress::{Patient, STALL_TIMEOUT},
     read_only::ReadOnly,
     responses::Corrected,
@@ -150,8 +151,7 @@ fn client(at: &Location, fs: &dyn Fs) -> Result<Arc<dyn ObjectStore>, Box<dyn st
             if !fs.stat(path)?.is_some_and(|entry| entry.is_dir) {
                 return Err("there is no such directory: mount or create it".into());
             }
-            let directory = LocalFileSystem::new_with_prefix(path)?;
-            Arc::new(directory.with_fsync(true))
+            Arc::new(LocalFileSystem::new_with_prefix(path)?)
         }
     })
 }
@@ -162,23 +162,27 @@ fn client(at: &Location, fs: &dyn Fs) -> Result<Arc<dyn ObjectStore>, Box<dyn st
 /// Its settings cannot be used.
 pub fn open(at: &Location, fs: &Arc<dyn Fs>) -> Result<Arc<dyn Store>, String> {
     let client = client(at, &**fs).map_err(|e| format!("{URL}={}: {e}", at.url))?;
-    let (base, directory) = match &at.service {
-        Service::S3(bucket) => (format!("s3://{bucket}"), None),
-        Service::Google(bucket) => (format!("gs://{bucket}"), None),
-        Service::Azure(container) => (format!("az://{container}"), None),
-        Service::Directory(path) => {
-            (format!("file://{}", path.display()), Some((path.clone(), Arc::clone(fs))))
-        }
+    let base = match &at.service {
+        Service::S3(bucket) => format!("s3://{bucket}"),
+        Service::Google(bucket) => format!("gs://{bucket}"),
+        Service::Azure(container) => format!("az://{container}"),
+        Service::Directory(path) => format!("file://{}", path.display()),
     };
-    let store = Cloud {
+    let cloud = Cloud {
         client,
         base,
         prefix: at.prefix.clone(),
         always_has_versions: matches!(at.service, Service::Google(_)),
-        directory,
-        listing: Default::default(),
     };
-    Ok(if at.keys.read_only { Arc::new(ReadOnly(store)) } else { Arc::new(store) })
+
+    Ok(match &at.service {
+        Service::Directory(path) => share(Directory::new(path.clone(), Arc::clone(fs), cloud), at),
+        _ => share(cloud, at),
+    })
+}
+
+fn share(store: impl Store + 'static, at: &Location) -> Arc<dyn Store> {
+    if at.keys.read_only { Arc::new(ReadOnly(store)) } else { Arc::new(store) }
 }
 
 #[cfg(test)]

@@ -3,9 +3,11 @@
 mod causes;
 mod cloud;
 mod connect;
+mod directory;
 mod progress;
 mod read_only;
 mod responses;
+mod staged;
 
 use std::{collections::BTreeMap, fmt, ops::Range};
 
@@ -26,6 +28,12 @@ pub enum StoreError {
     /// Another attempt may succeed. A write may have taken place all the same, or may still.
     #[error("request for {0} failed: {1}")]
     Failed(String, String),
+}
+
+impl StoreError {
+    fn lost_piece(url: &str) -> Self {
+        Self::Failed(url.to_owned(), "an earlier write of the upload failed".to_owned())
+    }
 }
 
 /// A request.
