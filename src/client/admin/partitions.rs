@@ -148,6 +148,17 @@ impl Admin {
         request: impl Fn(&BTreeSet<TopicPartition>) -> R,
         results: impl Fn(R::Response) -> Vec<(TopicPartition, ErrorCode, A)>,
     ) -> Result<Answers<A>, AdminError> {
+        self.ask_leaders_retrying(partitions, None, request, results).await
+    }
+
+    /// As [`Self::ask_leaders`], and again while a partition gets the error `retried`.
+    async fn ask_leaders_retrying<R: Request, A>(
+        &mut self,
+        partitions: &BTreeSet<TopicPartition>,
+        retried: Option<ErrorCode>,
+        request: impl Fn(&BTreeSet<TopicPartition>) -> R,
+        results: impl Fn(R::Response) -> Vec<(TopicPartition, ErrorCode, A)>,
+    ) -> Result<Answers<A>, AdminError> {
         let deadline = Instant::now() + self.properties.api_timeout;
         let mut left = partitions.clone();
         let mut answers = Answers::new();
@@ -163,17 +174,21 @@ impl Admin {
                     continue;
                 };
                 for (tp, code, answer) in results(response) {
-                    let leads_no_more = code == ErrorCode::NotLeaderOrFollower;
-                    if !leads_no_more && left.remove(&tp) {
-                        answers.insert(tp, AdminError::check(code, None).map(|()| answer));
+                    if code == ErrorCode::NotLeaderOrFollower || !left.contains(&tp) {
+                        continue;
                     }
+                    if Some(code) != retried {
+                        left.remove(&tp);
+                    }
+                    answers.insert(tp, AdminError::check(code, None).map(|()| answer));
                 }
             }
             let again = Instant::now() + self.properties.retry_backoff;
             if again >= deadline {
                 let code = ErrorCode::LeaderNotAvailable;
-                let refused = || Err(AdminError::Refused { code, message: None });
-                answers.extend(left.iter().cloned().map(|tp| (tp, refused())));
+                for tp in left {
+                    answers.entry(tp).or_insert(Err(AdminError::Refused { code, message: None }));
+                }
                 break;
             }
             if !left.is_empty() {
@@ -230,7 +245,9 @@ impl Admin {
                 timeout_ms: 30_000,
             }
         };
-        self.ask_leaders(partitions, request, |answer| {
+        // Kafka sometimes gives this error at once for a search in tiered storage. Its client retries.
+        let retried = Some(ErrorCode::RequestTimedOut);
+        self.ask_leaders_retrying(partitions, retried, request, |answer| {
             let of = answer.topics.into_iter().flat_map(|t| {
                 let name = t.name;
                 t.partitions.into_iter().map(move |p| {
@@ -331,4 +348,105 @@ pub async fn delete_records(
             of.collect()
         })
         .await
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _},
+        net::TcpListener,
+    };
+
+    use super::*;
+    use crate::{
+        admin::{Bootstrap, ClientProperties},
+        wire::{
+            ApiKey, Reader,
+            api::{
+                metadata::{MetadataResponseBroker, MetadataResponsePartition},
+                offsets::{
+                    ListOffsetsPartitionResponse, ListOffsetsResponse, ListOffsetsTopicResponse,
+                },
+                versions::{ApiVersion, ApiVersionsResponse},
+            },
+            codec::to_bytes,
+            frame::{decode_request_header, encode_response},
+        },
+    };
+
+    fn versions() -> ApiVersionsResponse {
+        let served =
+            |api: ApiKey| ApiVersion { api_key: api.code(), min_version: 1, max_version: 7 };
+        let api_keys = [ApiKey::Metadata, ApiKey::ListOffsets].map(served).into();
+        ApiVersionsResponse { api_keys, ..Default::default() }
+    }
+
+    fn metadata(port: u16) -> MetadataResponse {
+        let host = "127.0.0.1".to_owned();
+        let broker = MetadataResponseBroker { node_id: 1, host, port: port.into(), rack: None };
+        let topic = MetadataResponseTopic {
+            name: Some("t".to_owned()),
+            partitions: vec![MetadataResponsePartition { leader_id: 1, ..Default::default() }],
+            ..Default::default()
+        };
+        MetadataResponse { brokers: vec![broker], topics: vec![topic], ..Default::default() }
+    }
+
+    fn offsets(error_code: ErrorCode) -> ListOffsetsResponse {
+        let partition =
+            ListOffsetsPartitionResponse { error_code, offset: 7, ..Default::default() };
+        let topic = ListOffsetsTopicResponse { name: "t".to_owned(), partitions: vec![partition] };
+        ListOffsetsResponse { topics: vec![topic], ..Default::default() }
+    }
+
+    /// Leads `t-0`, and responds to ListOffsets with each of `errors` in turn.
+    async fn serve(listener: TcpListener, mut errors: impl Iterator<Item = ErrorCode>) {
+        let port = listener.local_addr().unwrap().port();
+        while let Ok((mut stream, _)) = listener.accept().await {
+            while let Ok(len) = stream.read_u32().await {
+                let mut request = vec![0; len as usize];
+                stream.read_exact(&mut request).await.unwrap();
+                let header =
+                    decode_request_header(&mut Reader::new(&Bytes::from(request))).unwrap();
+
+                let id = header.correlation_id;
+                let version = header.version;
+                let response = match header.api().unwrap() {
+                    ApiKey::ApiVersions => encode_response(id, &versions(), version),
+                    ApiKey::Metadata => encode_response(id, &metadata(port), version),
+                    _ => encode_response(id, &offsets(errors.next().unwrap()), version),
+                };
+                stream.write_all(&to_bytes(&response.unwrap()).unwrap()).await.unwrap();
+            }
+        }
+    }
+
+    async fn offset_after(
+        errors: impl Iterator<Item = ErrorCode> + Send + 'static,
+        timeout_ms: u64,
+    ) -> Result<i64, AdminError> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let servers = Bootstrap::Servers(listener.local_addr().unwrap().to_string());
+        tokio::spawn(serve(listener, errors));
+
+        let properties = ClientProperties::read(None).unwrap().within(timeout_ms);
+        let mut admin = Admin::new(&servers, properties).unwrap();
+        let partition = TopicPartition::new("t", 0);
+        admin.offsets(&[partition.clone()].into(), 1).await.unwrap().remove(&partition).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_search_that_the_broker_times_out_is_retried_until_the_deadline() {
+        let once = [ErrorCode::RequestTimedOut, ErrorCode::None];
+        assert_eq!(offset_after(once.into_iter(), 60_000).await.unwrap(), 7);
+
+        for error in [ErrorCode::RequestTimedOut, ErrorCode::TopicAuthorizationFailed] {
+            let last = offset_after(std::iter::repeat(error), 3_000).await;
+            assert!(
+                matches!(last, Err(AdminError::Refused { code, .. }) if code == error),
+                "{last:?}"
+            );
+        }
+    }
 }
