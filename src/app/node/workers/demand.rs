@@ -6,6 +6,8 @@ use std::time::Duration;
 const TICK: Duration = Duration::from_millis(5);
 /// So many ticks without progress wake all workers.
 const STUCK_TICKS: u32 = 2;
+/// So many ticks in which no worker ran out of tasks, just after one became dormant, do the same.
+const STRANDED_TICKS: u32 = 3;
 /// The load is judged once in a window. Those with dormant workers are short, to notice a peak.
 const WINDOW: Duration = Duration::from_millis(100);
 const QUIET_WINDOW: Duration = Duration::from_millis(500);
@@ -28,6 +30,8 @@ const HOLD_MAX: Duration = Duration::from_secs(30);
 pub(super) struct Tick {
     /// Whether one waits for work.
     pub(super) is_any_parked: bool,
+    /// Whether one has run out of tasks since the last tick.
+    pub(super) has_parked: bool,
     /// Whether one has parked, woken or finished a batch of tasks since the last tick.
     pub(super) has_progressed: bool,
 }
@@ -65,6 +69,9 @@ pub(super) struct Demand {
     ticks: u32,
     busy_ticks: u32,
     stuck_ticks: u32,
+    /// The ticks since a worker became dormant, while its queue may still have tasks. Only a worker
+    /// that runs out of its own takes them.
+    stranded_ticks: Option<u32>,
     /// What remains of the hold, and the length of the next one.
     held: Duration,
     next_hold: Duration,
@@ -79,6 +86,7 @@ impl Demand {
             ticks: 0,
             busy_ticks: 0,
             stuck_ticks: 0,
+            stranded_ticks: None,
             held: Duration::ZERO,
             next_hold: HOLD_MIN,
         }
@@ -104,8 +112,13 @@ impl Demand {
 
         let is_stuck = !tick.is_any_parked && !tick.has_progressed;
         self.stuck_ticks = if is_stuck { self.stuck_ticks + 1 } else { 0 };
-        if self.stuck_ticks >= STUCK_TICKS {
+
+        let has_taken_tasks = tick.is_any_parked || tick.has_parked;
+        self.stranded_ticks = self.stranded_ticks.filter(|_| !has_taken_tasks).map(|n| n + 1);
+
+        if self.stuck_ticks >= STUCK_TICKS || self.stranded_ticks >= Some(STRANDED_TICKS) {
             self.active = self.workers;
+            self.stranded_ticks = None;
         }
     }
 
@@ -123,14 +136,21 @@ impl Demand {
 
         let needed = (load.cores(load.used) / PLANNED_CORES).ceil() as usize;
         let needs_all = self.is_quiet || !self.held.is_zero() || self.stuck_ticks >= STUCK_TICKS;
-        self.active = if needs_all { self.workers } else { needed.clamp(1, self.workers) };
+        let wanted = if needs_all { self.workers } else { needed.clamp(1, self.workers) };
+
+        if wanted >= self.active {
+            self.active = wanted;
+        } else if load.wake_ups > 0 {
+            self.active = wanted;
+            self.stranded_ticks.get_or_insert(0);
+        }
     }
 
     fn is_saturated(&self, load: Load) -> bool {
         let is_busy = f64::from(self.busy_ticks) >= SATURATED * f64::from(self.ticks);
         // On a full machine, workers are busy because they wait for a core.
         let has_spare_core = load.idle.is_none_or(|idle| load.cores(idle) >= SPARE_CORES);
-        // Only a worker that runs out of tasks takes those that a dormant one has left in its queue.
+        // Workers that never park may have been left with the tasks of a dormant one.
         is_busy && (has_spare_core || load.wake_ups == 0)
     }
 }
@@ -139,9 +159,10 @@ impl Demand {
 mod tests {
     use super::*;
 
-    const PARKED: Tick = Tick { is_any_parked: true, has_progressed: true };
-    const BUSY: Tick = Tick { is_any_parked: false, has_progressed: true };
-    const STUCK: Tick = Tick { is_any_parked: false, has_progressed: false };
+    const PARKED: Tick = Tick { is_any_parked: true, has_parked: true, has_progressed: true };
+    const BUSY: Tick = Tick { is_any_parked: false, ..PARKED };
+    const SWAMPED: Tick = Tick { has_parked: false, ..BUSY };
+    const STUCK: Tick = Tick { has_progressed: false, ..SWAMPED };
 
     fn load(used_cores: f64, idle_cores: f64) -> Load {
         let idle = Some(WINDOW.mul_f64(idle_cores));
@@ -189,6 +210,20 @@ mod tests {
         assert_eq!(demand.active, 8);
         assert_eq!(active_after(&mut demand, STUCK, load(0.3, 7.0)), 8);
         assert_eq!(active_after(&mut demand, PARKED, load(0.3, 7.0)), 1);
+    }
+
+    #[test]
+    fn tasks_that_a_dormant_worker_left_do_not_wait_for_the_window() {
+        let mut demand = with_one_active();
+        [SWAMPED; 3].into_iter().for_each(|tick| demand.on_tick(tick));
+        assert_eq!(demand.active, 8);
+
+        let never_parked = Load { wake_ups: 0, ..load(0.5, 0.0) };
+        assert_eq!(active_after(&mut demand, SWAMPED, never_parked), 8);
+
+        assert_eq!(active_after(&mut demand, BUSY, load(0.5, 0.0)), 1);
+        [SWAMPED, BUSY].into_iter().chain([SWAMPED; 9]).for_each(|tick| demand.on_tick(tick));
+        assert_eq!(demand.active, 1);
     }
 
     #[test]

@@ -49,6 +49,10 @@ impl Activity {
         }
         sum
     }
+
+    const fn parks(&self) -> u64 {
+        self.wake_ups + self.parked
+    }
 }
 
 /// The counters at the start or end of a window.
@@ -89,8 +93,11 @@ fn run(runtime: Handle, stopped: &Receiver<()>) {
 
     while stopped.recv_timeout(demand.pause()) == Err(RecvTimeoutError::Timeout) {
         let activity = Activity::of(&metrics);
-        demand
-            .on_tick(Tick { is_any_parked: activity.parked > 0, has_progressed: activity != last });
+        demand.on_tick(Tick {
+            is_any_parked: activity.parked > 0,
+            has_parked: activity.parks() > last.parks(),
+            has_progressed: activity != last,
+        });
         last = activity;
 
         if window_start.at.elapsed() >= demand.window() {
@@ -144,18 +151,26 @@ mod tests {
             thread::yield_now();
         }
 
-        let (begin, begun) = mpsc::channel();
-        let (end, ended) = mpsc::channel();
-        let blocked = runtime.spawn(async move { begin.send(()).map(|()| ended.recv()) });
-        begun.recv().unwrap();
-        let helper = runtime.spawn(async move { end.send(()) });
+        // More than one worker is active if a standby has replaced one that was descheduled on its
+        // way to becoming dormant.
+        let mut releases = Vec::new();
+        while releases.is_empty() || activity().parked > 0 {
+            let (begin, begun) = mpsc::channel();
+            let (release, released) = mpsc::channel::<()>();
+            runtime.spawn(async move { begin.send(()).map(|()| released.recv()) });
+            begun.recv().unwrap();
+            releases.push(release);
+            thread::sleep(Duration::from_millis(50));
+        }
 
+        let helper = runtime.spawn(async move { drop(releases) });
         let before = activity();
         thread::sleep(Duration::from_millis(20));
-        assert_eq!((before.parked, helper.is_finished()), (0, false));
-        assert_eq!(activity(), before);
+        let seen = (activity(), helper.is_finished());
 
+        // Before the assertion: a runtime with dormant workers cannot be dropped.
         dormant.set(0);
-        assert_eq!(runtime.block_on(blocked).unwrap(), Ok(Ok(())));
+        runtime.block_on(helper).unwrap();
+        assert_eq!(seen, (before, false));
     }
 }
