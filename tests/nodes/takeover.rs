@@ -115,6 +115,44 @@ fn the_metadata_of_another_cluster_is_refused() {
     );
 }
 
+/// Gives the node's files to another user, if this is root. Returns their owner.
+fn give_away(node: &Node) -> u32 {
+    let owner = || fs::metadata(node.data.join("meta.properties")).unwrap().uid();
+    if owner() == 0 {
+        let home = node.data.parent().unwrap();
+        for dir in home.ancestors().take_while(|dir| *dir != std::env::temp_dir()).take(2) {
+            fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        assert!(
+            Command::new("chown").args(["-R", "4321:4321"]).arg(home).status().unwrap().success()
+        );
+    }
+    owner()
+}
+
+#[test]
+fn a_plan_that_replays_held_appends_leaves_the_files_to_their_owner() {
+    let mut node = Node::alone("");
+    node.create("t", 2);
+    send(&node.client().create().unwrap());
+    eventually("there is a manifest", || node.data.join(".vltava_manifest").exists());
+    node.kill();
+
+    // A ring of format 11, with no record in its two halves.
+    let mut ring = [&b"vltava-held-1\n\0\0"[..], &[0; 8], &4096_u64.to_be_bytes()].concat();
+    ring.resize(3 * 4096, 0);
+    let ring_file = node.data.join("vltava-held-appends");
+    fs::write(&ring_file, ring).unwrap();
+    let owner = give_away(&node);
+
+    vltava(&format!("takeover plan -c {}", node.config())).output().unwrap();
+
+    assert!(!ring_file.exists());
+    for file in fs::read_dir(&node.data).unwrap().map(Result::unwrap) {
+        assert_eq!(file.metadata().unwrap().uid(), owner, "{file:?}");
+    }
+}
+
 #[test]
 fn new_files_get_the_owner_and_mode_of_the_old_ones() {
     let node = kafka();
@@ -128,16 +166,7 @@ fn new_files_get_the_owner_and_mode_of_the_old_ones() {
     let kept = node.data.join("__cluster_metadata-0/0-0.checkpoint.kafka");
     fs::write(&kept, "").unwrap();
     assert!(snapshots.chain([kept]).map(protect).count() > 1);
-    if fs::metadata(&meta).unwrap().uid() == 0 {
-        let home = node.data.parent().unwrap();
-        for dir in home.ancestors().take_while(|dir| *dir != std::env::temp_dir()).take(2) {
-            fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).unwrap();
-        }
-        assert!(
-            Command::new("chown").args(["-R", "4321:4321"]).arg(home).status().unwrap().success()
-        );
-    }
-    let owner = fs::metadata(&meta).unwrap().uid();
+    let owner = give_away(&node);
     takeover(&node, "run", 0);
     for name in ["meta.properties", "takeover.json", "__cluster_metadata-0/quorum-state"] {
         let found = fs::metadata(node.data.join(name)).unwrap();

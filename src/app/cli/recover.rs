@@ -10,7 +10,10 @@ use std::{
 use clap::{Args, Parser, Subcommand};
 use vltava_client::admin::{self, Admin, AdminError, Bootstrap, ClientProperties};
 
-use super::{args, container, fail, print, takeover::write_as_owner};
+use super::{
+    args, container, fail, print,
+    takeover::{lock_stopped, write_as_owner},
+};
 use crate::{
     base::ports::{Clock as _, Fs},
     config::ServerConfig,
@@ -18,7 +21,6 @@ use crate::{
     node::identity::check_recovery,
     os::{OsClock, OsFs, process},
     recover::{self, Outcome, Survey},
-    takeover::StoppedNode,
     tools::server_file,
 };
 
@@ -141,7 +143,7 @@ impl Node {
             })?,
         };
         let fs: Arc<dyn Fs> = Arc::new(OsFs);
-        let _locked = StoppedNode::lock(&fs, &config, now_ms()).map_err(|e| e.to_string())?;
+        let _locked = lock_stopped(&fs, &config)?;
         work(&fs, &config)
     }
 }

@@ -15,7 +15,10 @@ use std::{
 use clap::{Args, Parser, Subcommand};
 
 use self::{node::Node, zookeeper::Zookeeper};
-pub(super) use self::{node::write_as_owner, single::Claim};
+pub(super) use self::{
+    node::{lock_stopped, write_as_owner},
+    single::Claim,
+};
 use super::{args, container, fail, print, start_check};
 use crate::{
     base::Uuid,

@@ -7,6 +7,7 @@ use crate::{
     base::ports::{Clock as _, Fs},
     cli::{container, print, start_check},
     config::{ServerConfig, Sources, legacy::Release, load},
+    log::LogDir,
     os::{OsClock, OsFs},
     preflight::{self, Use},
     takeover::{
@@ -52,6 +53,18 @@ pub(in crate::cli) fn write_as_owner(config: &ServerConfig) -> std::io::Result<(
     owner.impersonate().map_err(|e| std::io::Error::other(preflight::cannot_switch(&e)))
 }
 
+/// As [`StoppedNode::lock`], but the files that a replay replaces stay those of the node's user.
+pub(in crate::cli) fn lock_stopped<'a>(
+    fs: &'a Arc<dyn Fs>,
+    config: &'a ServerConfig,
+) -> Result<StoppedNode<'a>, String> {
+    for dir in config.all_directories() {
+        // After a failure the lock replays again, and reports the cause.
+        _ = preflight::as_owner(config, || LogDir::complete_segments(fs, &dir));
+    }
+    StoppedNode::lock(fs, config, OsClock::new().now().wall_ms).map_err(text)
+}
+
 impl<'a> Node<'a> {
     pub(super) fn load(
         sources: &Sources<'_>,
@@ -81,9 +94,7 @@ impl<'a> Node<'a> {
 
     /// The directories, locked. Fails if the node runs.
     pub(super) fn stopped(&self) -> Result<StoppedNode<'_>, String> {
-        let node = StoppedNode::lock(&self.fs, &self.config, OsClock::new().now().wall_ms)
-            .map_err(text)?;
-        Ok(node.before_writing(write_as_owner))
+        Ok(lock_stopped(&self.fs, &self.config)?.before_writing(write_as_owner))
     }
 
     /// Gives `node` what ZooKeeper has now.
