@@ -101,7 +101,7 @@ keys! {
     /// completed; for reads and fsync the limit is 15 times as long. Its partitions return a
     /// retriable error and their leaders move until it responds again.
     "vltava.log.dir.stall.timeout.ms": int(2000).min(100) => dir_stall_timeout_ms: usize;
-    /// Whether a busy broker with one log directory combines small appends for up to 100 ms. They are
+    /// Whether a busy broker with one log directory combines small appends for about 100 ms. They are
     /// copied to a memory-mapped file meanwhile, and so survive `kill -9`.
     "vltava.log.hold.appends.enable": boolean(true).broker() => hold_appends: bool;
 }

@@ -272,6 +272,21 @@ fn a_start_without_the_whole_ring_counts_as_a_power_cut() {
 }
 
 #[test]
+fn a_full_disk_gets_the_space_of_the_ring_before_the_manifest_needs_any() {
+    let fs = sim(1);
+    let mut log = holding(&fs);
+    let entry = log.manifest_entry(1).unwrap();
+    Manifest::write(log.dir(), &[(TopicPartition::new("t", 0), entry)], false).unwrap();
+    log.flush(at(0)).unwrap();
+
+    fs.fail_next(Op::Write, "manifest", ErrorKind::StorageFull);
+    log.dir().mark_clean(1, &Default::default()).unwrap();
+
+    let manifest = fs.read(Path::new("/data/.vltava_manifest"), 1 << 20).unwrap();
+    assert!(!has_ring(&fs) && !String::from_utf8(manifest).unwrap().contains(" held"));
+}
+
+#[test]
 fn the_sample_of_format_11_is_replayed() {
     let fs = sim(1);
     let all = batches(&mut holding(&fs));

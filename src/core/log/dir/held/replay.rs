@@ -8,7 +8,6 @@ use crate::log::{
     LogDir, LogError,
     dir::journal::{format, replay::Origin},
     error::is_missing,
-    integrity::Manifest,
 };
 
 /// Far above what any version writes.
@@ -41,11 +40,7 @@ impl LogDir {
         }
 
         if contents.is_whole && replayed.incomplete.is_empty() {
-            // Without it the start counts as a power cut, which a full disk is worth.
-            match Manifest::relabel(self) {
-                Ok(()) | Err(LogError::Full(_)) => {}
-                Err(e) => return Err(e),
-            }
+            return self.retire_ring();
         }
         self.remove_ring()
     }

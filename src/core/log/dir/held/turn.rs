@@ -201,8 +201,23 @@ impl LogDir {
         *upkeep = Upkeep::Closed;
 
         self.holds.has_ring.store(false, Ordering::Release);
-        Manifest::relabel(self)?;
-        self.remove_ring()
+        self.retire_ring()
+    }
+
+    /// Removes a ring of which the segments have every record, and has the manifest say so.
+    pub(super) fn retire_ring(&self) -> Result<(), LogError> {
+        match Manifest::relabel(self) {
+            Ok(()) => return self.remove_ring(),
+            // The ring's space may be what the manifest lacks.
+            Err(LogError::Full(_)) => self.remove_ring()?,
+            Err(e) => return Err(e),
+        }
+
+        match Manifest::relabel(self) {
+            // With the old label, an unclean start only counts as a power cut.
+            Err(LogError::Full(_)) => Ok(()),
+            relabeled => relabeled,
+        }
     }
 
     /// Durably, or its records could come back after a truncation.
