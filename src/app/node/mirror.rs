@@ -161,6 +161,8 @@ async fn read(broker: Arc<Broker>, terms: FetchTerms) {
     let mut reader: Option<Reader> = None;
     loop {
         let looked = Instant::now();
+        let partitions = || broker.image().topics().partition_count();
+        let known = partitions();
         let Some(mirror) = mirror(&broker).filter(|m| m.stage != Stage::Ending) else {
             if let Some(reader) = reader.take() {
                 broker.replicas.mirror(&BTreeMap::new());
@@ -192,7 +194,13 @@ async fn read(broker: Arc<Broker>, terms: FetchTerms) {
             };
             tracing::warn!("The mirror's source {} {state}: {e}", reader.mirror.source);
         }
-        rest(looked).await;
+
+        // A new partition gets no records before the next look, so it ends a long pause.
+        let end = Instant::now() + pause_after(looked);
+        sleep(PAUSE).await;
+        while Instant::now() < end && partitions() == known {
+            sleep_until(end.min(Instant::now() + PAUSE)).await;
+        }
     }
 }
 
