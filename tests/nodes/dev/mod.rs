@@ -71,6 +71,8 @@ fn a_cluster_starts_without_a_file_and_logs_what_happens() {
     assert!(!registry.ends_with(":8081"), "only a cluster on port 9092 takes that");
     assert!(control::http_get(registry, "/subjects", "").ends_with("[]"));
     tool(port, "topics --create --topic kept --replica-assignment 3:1:2");
+    // Only node 1 is sure to know of it by now, and the doctor asks its leader once.
+    eventually("node 3 has the topic", || tool(port + 6, "topics --list").contains("kept"));
     let diagnosis = tool(port, "doctor --strict");
     assert!(diagnosis.ends_with("nothing is wrong\n"), "{diagnosis}");
     tool(port, "topics --create --topic gone");

@@ -14,6 +14,13 @@ fn plain(node: &Node, replicas: &[i32], configs: &[(&str, &str)]) {
     node.make(&requests::with(requests::place("t", &[replicas]), &configs));
 }
 
+/// Waits until the backup of `t` is committed up to `end`. A plan counts a segment before that.
+#[track_caller]
+fn await_committed(node: &Node, end: usize) {
+    let bytes = (end / 10 * BATCH_BYTES) as f64;
+    eventually("the upload is committed", || metric(node, "remotelogsizebytes") == bytes);
+}
+
 #[test]
 fn a_plain_topic_and_share_offsets_return_with_their_configs_on_every_replica() {
     let (old, bucket) = start(1, BACKUP);
@@ -101,7 +108,7 @@ fn a_backup_outlives_its_switch_repairs_itself_and_can_become_the_remote_tier() 
     plain(node, &[1], &[]);
     write(node, 0..200);
     assert_eq!(age(Some("500")).error_message, None);
-    await_saved(node, "t-0", 200);
+    await_committed(node, 200);
     age(None);
     eventually("it has stopped", || plan(node).is_ok_and(|plan| plan.contains("was turned off")));
     write(node, 200..300);
@@ -133,7 +140,7 @@ fn a_backup_is_not_overwritten_by_a_log_that_has_lost_its_records() {
     copy(&node.data, &old);
     node.restart();
     write(node, 20..200);
-    await_saved(node, "t-0", 200);
+    await_committed(node, 200);
     node.stop();
     copy(&old, &node.data);
     node.restart();
@@ -175,7 +182,8 @@ fn a_backup_is_written_again_after_its_bucket_was_emptied() {
         [bucket.path(), bucket.path().join("vltava")].iter().flat_map(|dir| dir.read_dir().unwrap())
     {
         let path = entry.unwrap().path();
-        if !path.ends_with("vltava") && !path.ends_with("heartbeat") {
+        // The heartbeat stays, and so does the next one if it is staged.
+        if path.is_dir() && !path.ends_with("vltava") {
             fs::remove_dir_all(path).unwrap();
         }
     }

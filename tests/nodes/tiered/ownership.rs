@@ -167,6 +167,8 @@ fn a_first_token_without_its_object_keeps_its_lineage_and_gets_its_backup() {
     create(node, &[]);
     let lineage = || {
         eventually("the metadata is backed up", || own.join("metadata").exists());
+        // Uploads may begin between the owner object and the first heartbeat.
+        eventually("there is a heartbeat", || own.join("heartbeat").exists());
         // The restarted broker publishes the first token and then replaces it, with its object.
         let heartbeat = fs::read_to_string(own.join("heartbeat")).unwrap();
         heartbeat.split('.').next().unwrap().to_owned()

@@ -136,6 +136,10 @@ def restore(folder: Path, args: argparse.Namespace) -> None:
             produce(old.bootstrap, "events", 4000, 10_000, "batch.size=200000")
             tool(old.bootstrap, "console-consumer --topic events --group readers --from-beginning --max-messages 1500")
             await_remote(old.bootstrap, "events")
+            # Offsets are uploaded apart from the records, and the nodes are about to be killed.
+            plan = [str(find_program()), "restore", "plan", "-c", str(old.node(1).config)]
+            until(lambda: " 1 groups " in subprocess.run(plan, capture_output=True, text=True, check=False).stdout,
+                  60, "the upload of the group's offsets", pause=0.3)
             before = digest(old.bootstrap, "events")
         shutil.rmtree(folder / "old")
         with running(folder / "new", nodes, keys) as new:

@@ -68,7 +68,7 @@ impl Staged {
 impl Drop for Staged {
     fn drop(&mut self) {
         if let Some(staging) = &self.staging {
-            // What stays is removed with the leftovers of killed uploads.
+            // A file that stays is no object, as after a kill.
             _ = fs::remove_file(staging);
         }
     }

@@ -160,6 +160,8 @@ fn a_restore_of_an_emptied_partition_ends_only_when_its_followers_have_its_start
     await_offset(cluster.node(2), EARLIEST, 200);
     point(cluster.node(2));
     tool(cluster.node(2), "topics --delete --topic t").unwrap();
+    // The restore may ask either broker whether the name is free.
+    eventually("the topic is gone", || cluster.brokers().all(|n| n.partition("t", 0).is_none()));
 
     run(cluster.node(2), " --topic t --as t").unwrap();
     let topics = cluster.node(2).metadata().unwrap().topics;
