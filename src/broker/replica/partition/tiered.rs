@@ -236,8 +236,11 @@ impl Partition {
                 now,
             )?;
         }
+        let is_elected = self.tiered.as_ref().is_some_and(|tiered| tiered.elected.is_some());
         let uploaded = match self.head().filter(|head| head.is_settled()) {
             _ if !self.is_tiered() || mutant(Mutant::TierDeletesEarly) => Offset::MAX,
+            // The bucket may have other records at these offsets, which only the local ones can show.
+            _ if is_elected => 0,
             head => head.map_or(0, |head| head.end()),
         };
         self.log.delete_expired(self.high_watermark.min(uploaded).min(pinned), now)
@@ -381,5 +384,90 @@ impl Partition {
         }
         self.begin_leading(&registration, now);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{path::Path, time::Duration};
+
+    use super::*;
+    use crate::{
+        base::{NodeId, TopicPartition, Uuid, ports::Fs as _},
+        config::tier::TierConfig,
+        log::{FileCache, Log, LogConfig, LogDir},
+        metadata::tiers::Summary,
+        record::Rules,
+        replica::{
+            brokers::Brokers,
+            quota::ThrottledReplicas,
+            settings::{PartitionSettings, Writers},
+        },
+        testing::{batches::Batch, fs::SimFs},
+    };
+
+    /// Has the offsets 0 to 8 of leader epoch 1, each in a segment that local retention would take.
+    fn replica() -> Partition {
+        let tier = TierConfig {
+            retention_ms: -1,
+            retention_bytes: -1,
+            local_ms: -1,
+            local_bytes: 1,
+            copies: true,
+            copy_lag_ms: 0,
+            copy_lag_bytes: 0,
+            max_age_ms: -1,
+        };
+        let config = Arc::new(LogConfig {
+            segment_bytes: 200,
+            retention_bytes: tier.local_bytes,
+            tier: Some(tier),
+            ..LogConfig::default()
+        });
+        let settings = PartitionSettings {
+            rules: Rules::default(),
+            log: Arc::clone(&config),
+            min_insync_replicas: 1,
+            lag_max: Duration::from_secs(30),
+            followers_serve: false,
+            writers: Writers::Clients,
+            unclean_leader_election: false,
+            throttled: ThrottledReplicas::default(),
+        };
+
+        let fs = SimFs::new(1);
+        fs.create_dir_all(Path::new("/d")).unwrap();
+        let dir =
+            LogDir::open(Arc::new(fs), Path::new("/d"), Arc::new(FileCache::new(16))).unwrap();
+        let id = TopicPartition::new("t", 0);
+        let mut log = Log::create(dir.0, id, Some(Uuid([1; 16])), config, Now::default());
+        for offset in 0..9 {
+            let batch = Batch::of(1, 100, 0).at(offset, 1);
+            log.append_follower(&batch.bytes(), 1, Now::default()).unwrap();
+        }
+        Partition::new(Brokers::new(NodeId(1)), log, Arc::new(settings), 9)
+    }
+
+    #[test]
+    fn local_retention_waits_until_a_recovered_log_was_compared_with_the_bucket() {
+        let now = Now::default();
+        let mut partition = replica();
+        let mut registration =
+            PartitionRegistration::new(&[NodeId(1)], &[Uuid::ZERO], &[NodeId(1)]);
+        registration.leader_epoch = 2;
+        let recovered = Head { state: State::Recovered.into(), ..Head::empty("t", 0, 1) };
+        partition.set_head(None, Some(recovered.into()));
+        partition.lead(&registration, now);
+
+        let found = Head {
+            root: "root".to_owned(),
+            end_epoch: 0,
+            all: Some(Summary::empty(7)),
+            ..Head::empty("t", 0, 2)
+        };
+        partition.set_head(None, Some(found.clone().into()));
+
+        assert!(partition.delete_expired(now).unwrap().is_none());
+        assert!(partition.must_restart(&found, now));
     }
 }
