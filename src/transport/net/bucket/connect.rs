@@ -176,7 +176,10 @@ pub fn open(at: &Location, fs: &Arc<dyn Fs>) -> Result<Arc<dyn Store>, String> {
     };
 
     Ok(match &at.service {
-        Service::Directory(path) => share(Directory::new(path.clone(), Arc::clone(fs), cloud), at),
+        Service::Directory(path) => {
+            let directory = Directory::new(path.clone(), Arc::clone(fs), cloud);
+            share(directory.map_err(|e| format!("{URL}={}: {e}", at.url))?, at)
+        }
         _ => share(cloud, at),
     })
 }

@@ -27,15 +27,22 @@ const FILE_NAME_BYTES_MAX: usize = 255;
 #[derive(Debug, Clone)]
 struct Root {
     path: PathBuf,
+    /// Where `path` led at the start, and where objects are still read.
+    target: PathBuf,
     fs: Arc<dyn Fs>,
 }
 
 impl Root {
     fn check_mounted(&self) -> io::Result<()> {
-        match self.fs.stat(&self.path)? {
-            Some(_) => Ok(()),
-            None => Err(io::Error::other("the directory does not exist: mount it")),
-        }
+        let why = match self.fs.canonical(&self.path) {
+            Ok(target) if target == self.target => return Ok(()),
+            Ok(_) => "its link now leads to another directory: restore it, or restart the node",
+            Err(e) if e.kind() == io::ErrorKind::NotFound => {
+                "the directory does not exist: mount it"
+            }
+            Err(e) => return Err(e),
+        };
+        Err(io::Error::other(why))
     }
 
     /// Runs `work` off the runtime, for the object at `url`. Its result counts only if the
@@ -67,8 +74,9 @@ pub(super) struct Directory {
 }
 
 impl Directory {
-    pub(super) fn new(path: PathBuf, fs: Arc<dyn Fs>, reader: Cloud) -> Self {
-        Self { root: Root { path, fs }, reader, listing: tokio::sync::Mutex::default() }
+    pub(super) fn new(path: PathBuf, fs: Arc<dyn Fs>, reader: Cloud) -> io::Result<Self> {
+        let root = Root { target: fs.canonical(&path)?, path, fs };
+        Ok(Self { root, reader, listing: tokio::sync::Mutex::default() })
     }
 
     fn file_name(&self, name: &str) -> String {
@@ -246,14 +254,14 @@ mod tests {
 
     fn bucket(parent: &Path) -> (Arc<dyn Store>, PathBuf) {
         let root = parent.join("bucket");
-        fs::create_dir(&root).unwrap();
+        fs::create_dir_all(&root).unwrap();
         let reader = Cloud {
             client: Arc::new(LocalFileSystem::new_with_prefix(&root).unwrap()),
             base: format!("file://{}", root.display()),
             prefix: "p-".to_owned(),
             always_has_versions: false,
         };
-        (Arc::new(Directory::new(root.clone(), Arc::new(OsFs), reader)), root)
+        (Arc::new(Directory::new(root.clone(), Arc::new(OsFs), reader).unwrap()), root)
     }
 
     async fn names(store: &dyn Store) -> Vec<String> {
@@ -286,6 +294,24 @@ mod tests {
         assert_eq!(store.get("a/b/created", None).await.unwrap(), "first");
         assert_eq!(fs::read(root.join("p-a/upload")).unwrap(), b"it finished");
         assert!(store.put("a/../../outside", Bytes::new()).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn nothing_is_written_where_it_would_not_be_read() {
+        let parent = tempfile::tempdir().unwrap();
+        let link_to = |name: &str| {
+            fs::create_dir(parent.path().join(name)).unwrap();
+            std::os::unix::fs::symlink(name, parent.path().join("bucket")).unwrap();
+        };
+        link_to("old");
+        let (store, root) = bucket(parent.path());
+        store.put("a/put", Bytes::new()).await.unwrap();
+
+        fs::remove_file(root).unwrap();
+        link_to("new");
+
+        let error = store.put("a/put", Bytes::new()).await.unwrap_err();
+        assert!(error.to_string().contains("another directory"), "{error}");
     }
 
     #[tokio::test]
