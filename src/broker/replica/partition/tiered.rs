@@ -22,6 +22,10 @@ use crate::{
 /// What a search returns while it waits for the bucket. It is not sent to clients.
 pub const AWAITS_BUCKET: ErrorCode = ErrorCode::ReplicaNotAvailable;
 
+/// `vltava recover` raises leader epochs by twice as much. Until the next upload, that shows a log
+/// which a restart may have kept from being compared with the bucket.
+const RECOVERY_EPOCHS_MIN: LeaderEpoch = 50_000;
+
 /// The tiered part of a [`Partition`].
 #[derive(Debug, Default)]
 pub(in crate::replica) struct Tiered {
@@ -227,6 +231,11 @@ impl Partition {
     /// # Errors
     /// As `Log::delete_expired`.
     pub fn delete_expired(&mut self, now: Now) -> Result<Option<Expired>, LogError> {
+        // The bucket may have other records at the same offsets, which only the local ones can show.
+        if self.is_tiered() && self.tiered.as_ref().is_some_and(|tiered| tiered.elected.is_some()) {
+            return Ok(None);
+        }
+
         let pinned = self.pinned_from(now.mono);
         let start = self.log_start().min(self.high_watermark);
         if start > self.log.log_start_offset() {
@@ -236,11 +245,8 @@ impl Partition {
                 now,
             )?;
         }
-        let is_elected = self.tiered.as_ref().is_some_and(|tiered| tiered.elected.is_some());
         let uploaded = match self.head().filter(|head| head.is_settled()) {
             _ if !self.is_tiered() || mutant(Mutant::TierDeletesEarly) => Offset::MAX,
-            // The bucket may have other records at these offsets, which only the local ones can show.
-            _ if is_elected => 0,
             head => head.map_or(0, |head| head.end()),
         };
         self.log.delete_expired(self.high_watermark.min(uploaded).min(pinned), now)
@@ -265,7 +271,9 @@ impl Partition {
         };
         let end = self.log.log_end_offset();
         // Others are not loaded for this, which would slow every start.
-        let is_suspect = registration.unclean_epoch().is_some();
+        let follows_recovery = head.end_epoch >= 0
+            && registration.leader_epoch.saturating_sub(head.end_epoch) >= RECOVERY_EPOCHS_MIN;
+        let is_suspect = registration.unclean_epoch().is_some() || follows_recovery;
         self.tiered.as_ref().is_some_and(|tiered| tiered.elected.is_some())
             || head.state() == State::Recovered
             || end < head.end()
@@ -448,26 +456,41 @@ mod tests {
         Partition::new(Brokers::new(NodeId(1)), log, Arc::new(settings), 9)
     }
 
+    fn recovered_leader() -> PartitionRegistration {
+        let registration = PartitionRegistration::new(&[NodeId(1)], &[Uuid::ZERO], &[NodeId(1)]);
+        PartitionRegistration { leader_epoch: 100_001, ..registration }
+    }
+
+    /// The bucket has the offsets 3 to 6, and the last is of `end_epoch`.
+    fn found(end_epoch: LeaderEpoch) -> Arc<Head> {
+        let all = Some(Summary::empty(7));
+        Arc::new(Head { root: "root".to_owned(), end_epoch, all, ..Head::empty("t", 3, 2) })
+    }
+
     #[test]
     fn local_retention_waits_until_a_recovered_log_was_compared_with_the_bucket() {
         let now = Now::default();
         let mut partition = replica();
-        let mut registration =
-            PartitionRegistration::new(&[NodeId(1)], &[Uuid::ZERO], &[NodeId(1)]);
-        registration.leader_epoch = 2;
         let recovered = Head { state: State::Recovered.into(), ..Head::empty("t", 0, 1) };
         partition.set_head(None, Some(recovered.into()));
-        partition.lead(&registration, now);
+        partition.lead(&recovered_leader(), now);
 
-        let found = Head {
-            root: "root".to_owned(),
-            end_epoch: 0,
-            all: Some(Summary::empty(7)),
-            ..Head::empty("t", 0, 2)
-        };
-        partition.set_head(None, Some(found.clone().into()));
+        partition.set_head(None, Some(found(0)));
+        partition.delete_expired(now).unwrap();
 
-        assert!(partition.delete_expired(now).unwrap().is_none());
-        assert!(partition.must_restart(&found, now));
+        assert_eq!(partition.log.log_start_offset(), 0);
+        assert!(partition.must_restart(&found(0), now));
+    }
+
+    #[test]
+    fn a_recovered_log_is_compared_although_the_broker_restarted_after_the_head_was_found() {
+        for (end_epoch, leads) in [(0, false), (1, true)] {
+            let mut partition = replica();
+            partition.set_head(None, Some(found(end_epoch)));
+
+            partition.lead(&recovered_leader(), Now::default());
+
+            assert_eq!(partition.leads(), leads, "{end_epoch}");
+        }
     }
 }
