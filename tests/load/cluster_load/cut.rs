@@ -91,6 +91,8 @@ pub(crate) fn cut(
             look(args, recorder, &reader, p, start - 1)?;
         }
     }
+    // Closing can block forever: librdkafka 2.12 deadlocks on an offset reset that is still pending.
+    std::mem::forget(reader);
     Ok(())
 }
 
