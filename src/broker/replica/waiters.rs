@@ -38,13 +38,17 @@ impl<T> Waiters<T> {
 
     /// Takes out all who wait for `offset` or one before it, in order of their offsets.
     pub fn reached(&mut self, offset: Offset) -> Vec<T> {
-        let Some(queue) = &mut self.0 else { return Vec::new() };
-        let count = queue.parked.iter().take_while(|(other, _)| *other <= offset).count();
-        let reached = queue.parked.drain(..count).map(|(_, waiter)| waiter).collect();
-        if queue.parked.is_empty() {
-            queue.parked.shrink_to(SWEEP_MIN);
+        std::iter::from_fn(|| self.next_reached(offset)).collect()
+    }
+
+    /// The first of [`Waiters::reached`], without an allocation.
+    pub(super) fn next_reached(&mut self, offset: Offset) -> Option<T> {
+        let parked = &mut self.0.as_mut()?.parked;
+        let (_, waiter) = parked.pop_front_if(|(other, _)| *other <= offset)?;
+        if parked.is_empty() {
+            parked.shrink_to(SWEEP_MIN);
         }
-        reached
+        Some(waiter)
     }
 
     /// Takes out everybody: the partition is lost to this broker.

@@ -370,11 +370,9 @@ impl Clients {
             caller.access = Some(access);
         }
         if let Some(broker) = self.broker.as_ref().filter(|_| !is_exempt(row.key)) {
-            let now = broker.clock.now().mono;
             let is_first_fetch = matches!(row.key, ApiKey::Fetch | ApiKey::ShareFetch)
                 && !std::mem::replace(&mut session.has_fetched, true);
-            caller.allowance =
-                Allowance::of(&broker.quotas, broker.image(), &caller, is_first_fetch, now);
+            caller.allowance = Allowance::of(broker, &caller, is_first_fetch);
             if let Some(allowance) = &caller.allowance {
                 if row.key == ApiKey::Produce {
                     allowance.spend(Limited::Produce, request.len());

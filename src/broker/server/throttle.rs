@@ -15,7 +15,7 @@ use crate::{
     metadata::Image,
     net::Payer,
     security::quota::{Limited, Quotas},
-    server::context::Caller,
+    server::context::{Broker, Caller},
 };
 
 /// A pause for the time of threads is never longer.
@@ -46,21 +46,16 @@ pub struct Allowance {
 
 impl Allowance {
     /// Of `caller`; `None` while nobody is limited.
-    pub(super) fn of(
-        quotas: &Arc<Quotas>,
-        image: Arc<Image>,
-        caller: &Caller,
-        is_first_fetch: bool,
-        now: Mono,
-    ) -> Option<Arc<Self>> {
+    pub(super) fn of(broker: &Broker, caller: &Caller, is_first_fetch: bool) -> Option<Arc<Self>> {
+        let image = broker.image.load();
         if image.quotas().is_empty() {
             return None;
         }
-        let came = (now, Instant::now());
+        let came = (broker.clock.now().mono, Instant::now());
         let used = Used { since: Some(came.1), ..Used::default() };
         Some(Arc::new(Self {
-            quotas: Arc::clone(quotas),
-            image,
+            quotas: Arc::clone(&broker.quotas),
+            image: Arc::clone(&image),
             user: Arc::clone(&caller.principal.name),
             client: Arc::clone(&caller.client_id),
             came,

@@ -205,7 +205,7 @@ impl<S: Service> Conn<'_, S> {
             tokio::select! {
                 biased;
                 response = owed::next(&mut self.owed), if may_take && !self.owed.is_empty() => {
-                    self.accept(response);
+                    self.accept_all(response);
                 }
                 ready = wr.writable(), if !self.writer.is_empty() => {
                     if let Err(e) = ready {
@@ -214,9 +214,7 @@ impl<S: Service> Conn<'_, S> {
                 }
                 read = read, if may_read => match read {
                     Ok(0) => return End::ByPeer,
-                    Ok(_) => {
-                        self.frame_at.get_or_insert_with(Instant::now);
-                    }
+                    Ok(_) => {}
                     Err(e) => return e.into(),
                 },
                 () = timer.as_mut() => {
@@ -245,12 +243,7 @@ impl<S: Service> Conn<'_, S> {
         }
         let reader = &mut self.reader;
         let socket = wr.as_ref();
-        let found = self.spin.wait(self.limits.spin, || reader.fill_now(socket));
-        if found {
-            // It may be a part of a frame, whose time begins now.
-            self.frame_at.get_or_insert_with(Instant::now);
-        }
-        found
+        self.spin.wait(self.limits.spin, || reader.fill_now(socket))
     }
 
     /// Dispatches the frames that are here and writes what can be written.
@@ -331,14 +324,25 @@ impl<S: Service> Conn<'_, S> {
         Ok(())
     }
 
-    fn accept(&mut self, response: Response) {
+    /// Accepts a response that was waited for, and those behind it that are ready, for one write.
+    fn accept_all(&mut self, first: Response) {
         self.active_at = Instant::now();
+        self.accept(first);
+
+        while self.writer.memory_bytes() < WAITING_BYTES_MAX
+            && let Some(response) = owed::take_ready(&mut self.owed)
+        {
+            self.accept(response);
+        }
+    }
+
+    fn accept(&mut self, response: Response) {
         self.writer.push(response.chunks);
         if response.payer.is_some() {
             self.payer = response.payer;
         }
         if !response.pause.is_zero() {
-            self.paused_until = Some(self.active_at + response.pause);
+            self.paused_until = Some(Instant::now() + response.pause);
         }
         if response.close_after {
             self.draining = true;
@@ -386,7 +390,7 @@ impl<S: Service> Conn<'_, S> {
     fn arm(&mut self, timer: Pin<&mut Sleep>) {
         if !self.reader.is_mid_frame() {
             self.frame_at = None;
-        } else if !self.may_read() {
+        } else if self.frame_at.is_none() || !self.may_read() {
             // The time in which we do not read is not the sender's.
             self.frame_at = Some(Instant::now());
         }

@@ -25,20 +25,23 @@ pub(super) async fn next(owed: &mut VecDeque<Slot>) -> Response {
     poll_fn(|cx| poll_next(owed, cx)).await
 }
 
+/// The first response, if the last poll has found it ready.
+pub(super) fn take_ready(owed: &mut VecDeque<Slot>) -> Option<Response> {
+    let Slot::Ready(response) = owed.front_mut()? else { return None };
+    let response = std::mem::take(response);
+    owed.pop_front();
+    Some(response)
+}
+
 fn poll_next(owed: &mut VecDeque<Slot>, cx: &mut Context<'_>) -> Poll<Response> {
-    for (index, slot) in owed.iter_mut().enumerate() {
+    for slot in &mut *owed {
         if let Slot::Pending(future, _) = slot
             && let Poll::Ready(response) = future.as_mut().poll(cx)
         {
             *slot = Slot::Ready(response);
         }
-        if let (0, Slot::Ready(response)) = (index, slot) {
-            let response = std::mem::take(response);
-            owed.pop_front();
-            return Poll::Ready(response);
-        }
     }
-    Poll::Pending
+    take_ready(owed).map_or(Poll::Pending, Poll::Ready)
 }
 
 #[cfg(test)]
@@ -81,5 +84,15 @@ mod tests {
         owed.push_back(Slot::Pending(second, None));
         assert_eq!((poll(&mut owed), count.0.load(SeqCst)), (Poll::Pending, 1));
         assert_eq!([poll(&mut owed), poll(&mut owed)], [Poll::Ready(false), Poll::Ready(true)]);
+    }
+
+    #[test]
+    fn one_poll_readies_all_responses_up_to_one_that_waits() {
+        let ready = || Slot::Pending(Box::pin(async { Response::default() }), None);
+        let waiting = Slot::Pending(Box::pin(std::future::pending()), None);
+        let mut owed = VecDeque::from([ready(), ready(), ready(), waiting, ready()]);
+
+        assert!(poll_next(&mut owed, &mut Context::from_waker(Waker::noop())).is_ready());
+        assert_eq!(std::iter::from_fn(|| take_ready(&mut owed)).count(), 2);
     }
 }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::channel::oneshot;
+use futures::{channel::oneshot, future::OptionFuture};
 use tokio::{
     sync::{mpsc, watch},
     time::sleep,
@@ -237,8 +237,7 @@ impl Fetcher {
             if let Err(end) = self.speak(peer).await {
                 return end;
             }
-            let now = self.table.clock.now().mono;
-            let delay = self.plan.next_deadline().map(|at| at.since(now));
+            let delay = self.plan.next_deadline().map(|at| at.since(self.table.clock.now().mono));
             tokio::select! {
                 frame = peer.receive(), if peer.in_flight() > 0 => {
                     let heard = frame.map_err(End::from).and_then(|f| self.hear(&f));
@@ -253,14 +252,16 @@ impl Fetcher {
                 },
                 // Only a new session tells the leader of partitions that are idle, too.
                 Ok(()) = epoch.changed() => return End::Moved,
-                () = sleep(delay.unwrap_or_default()), if delay.is_some() => {}
+                Some(()) = OptionFuture::from(delay.map(sleep)) => {}
             }
         }
     }
 
     /// Asks all that may be asked now.
     async fn speak(&mut self, peer: &mut PeerClient) -> Result<(), End> {
-        self.plan.wake_due(self.table.clock.now().mono);
+        if self.plan.next_deadline().is_some() {
+            self.plan.wake_due(self.table.clock.now().mono);
+        }
         self.settle().await;
         let asked: Vec<_> = std::mem::take(&mut self.out_of_range).into_values().collect();
         if !asked.is_empty() {

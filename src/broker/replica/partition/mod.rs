@@ -299,7 +299,7 @@ impl Partition {
     /// Tells who waits for the disk, leader or follower.
     pub(super) fn tell_flushed(&mut self) {
         let flushed = self.log.flushed_offset();
-        for waiter in self.flushed.reached(flushed) {
+        while let Some(waiter) = self.flushed.next_reached(flushed) {
             let _ = waiter.send(Ok(flushed));
         }
     }
@@ -341,7 +341,7 @@ impl Partition {
             return;
         }
         self.high_watermark = offset;
-        for waiter in self.committed.reached(offset) {
+        while let Some(waiter) = self.committed.next_reached(offset) {
             let _ = waiter.send(Ok(offset));
         }
         self.readers.wake();

@@ -8,7 +8,7 @@ use futures::channel::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    base::{ErrorCode, blocking, wake},
+    base::{ErrorCode, Now, blocking, wake},
     metadata::{
         acls::{Operation, ResourceKind},
         backup::Backups,
@@ -99,8 +99,15 @@ pub(super) fn append(
 ) -> Outcome {
     let may_skip_batches = caller.software.is_librdkafka();
     let producer = Producer { guard: None, acks, api_version: caller.version, may_skip_batches };
-    let (waits, flushes) = (Vec::new(), Vec::new());
-    let mut stage = Stage { broker, caller: &caller, producer, admitted, waits, flushes };
+    let mut stage = Stage {
+        broker,
+        caller: &caller,
+        producer,
+        admitted,
+        now: None,
+        waits: Vec::new(),
+        flushes: Vec::new(),
+    };
     let append_all = || request.topic_data.drain(..).enumerate().map(|t| stage.topic(t)).collect();
     let responses = wake::together(|| blocking::call(append_all));
     let mut response = ProduceResponse { responses, ..Default::default() };
@@ -139,6 +146,8 @@ struct Stage<'a> {
     caller: &'a Caller,
     producer: Producer,
     admitted: Admitted,
+    /// At the last append.
+    now: Option<Now>,
     waits: Vec<Wait>,
     flushes: Vec<Arc<Slot>>,
 }
@@ -164,6 +173,13 @@ impl Stage<'_> {
         TopicProduceResponse { name, topic_id, partition_responses }
     }
 
+    /// A request reads the clock once. But `acks=1` relies on the lease, which may have ended
+    /// while an earlier append waited for the disk.
+    fn now(&mut self) -> Now {
+        let known = self.now.filter(|_| self.producer.acks != Acks::Leader);
+        *self.now.insert(known.unwrap_or_else(|| self.broker.clock.now()))
+    }
+
     fn append(
         &mut self,
         slot: &Arc<Slot>,
@@ -180,7 +196,7 @@ impl Stage<'_> {
             return Err(Refusal { message: Some(why), ..ErrorCode::LeaderNotAvailable.into() });
         }
 
-        let now = self.broker.clock.now();
+        let now = self.now();
         let guard = self.admitted.remove(&(topic, partition)).unwrap_or(Ok(None))?;
         let producer = Producer { guard, ..self.producer };
         let (receipt, wait) =

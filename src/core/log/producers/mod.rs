@@ -164,7 +164,8 @@ pub struct OpenTxn {
 /// The producers of one log.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Producers {
-    by_id: BTreeMap<i64, ProducerEntry>,
+    /// Boxed: every append searches the tree, whose nodes would otherwise span 30 cache lines.
+    by_id: BTreeMap<i64, Box<ProducerEntry>>,
     /// Open transactions: first offset to producer.
     ongoing: BTreeMap<Offset, i64>,
     /// Ended transactions whose marker may not be replicated: first offset to marker.
@@ -177,7 +178,7 @@ pub(super) struct Producers {
 
 impl Producers {
     pub(super) fn iter(&self) -> impl Iterator<Item = (i64, &ProducerEntry)> {
-        self.by_id.iter().map(|(id, e)| (*id, e))
+        self.by_id.iter().map(|(id, e)| (*id, &**e))
     }
 
     pub(super) fn len(&self) -> usize {
@@ -185,7 +186,7 @@ impl Producers {
     }
 
     pub(super) fn get(&self, id: i64) -> Option<&ProducerEntry> {
-        self.by_id.get(&id)
+        self.by_id.get(&id).map(Box::as_ref)
     }
 
     pub(super) fn epoch_of(&self, id: i64) -> Option<i16> {
@@ -197,7 +198,7 @@ impl Producers {
         if let Some(first) = entry.txn_first_offset {
             self.ongoing.insert(first, id);
         }
-        self.by_id.insert(id, entry);
+        self.by_id.insert(id, Box::new(entry));
     }
 
     /// Whether a batch that a client or coordinator sent may be appended: `Some` tells the batch
@@ -209,7 +210,7 @@ impl Producers {
         asked: Option<&Verifications>,
     ) -> Result<Option<SeenBatch>, LogError> {
         let producer_id = h.producer_id;
-        let entry = self.by_id.get(&producer_id);
+        let entry = self.get(producer_id);
         let client = matches!(origin, Origin::Client(_)) && !h.is_control();
         if client && let Some((entry, seen)) = entry.and_then(|e| Some((e, e.find(h)?))) {
             // librdkafka reuses the sequence of a batch whose response was lost before an abort.
@@ -320,7 +321,7 @@ impl Producers {
         if h.is_control() {
             return self.end_txn(h, base_offset, marker?);
         }
-        let fresh = || ProducerEntry::new(h.producer_epoch, -1, h.max_timestamp);
+        let fresh = || Box::new(ProducerEntry::new(h.producer_epoch, -1, h.max_timestamp));
         let entry = self.by_id.entry(h.producer_id).or_insert_with(fresh);
         entry.set_epoch(h.producer_epoch);
         entry.last_timestamp = h.max_timestamp;
@@ -339,7 +340,7 @@ impl Producers {
 
     fn end_txn(&mut self, h: &BatchHeader, offset: Offset, marker: Marker) -> Option<CompletedTxn> {
         let producer_id = h.producer_id;
-        let fresh = || ProducerEntry::new(h.producer_epoch, -1, h.max_timestamp);
+        let fresh = || Box::new(ProducerEntry::new(h.producer_epoch, -1, h.max_timestamp));
         let entry = self.by_id.entry(producer_id).or_insert_with(fresh);
         entry.set_epoch(h.producer_epoch);
         entry.coordinator_epoch = marker.coordinator_epoch;
