@@ -19,7 +19,7 @@ jobs:
   files:
     needs: version
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v6
       - uses: ./.github/actions/toolchains
@@ -28,7 +28,7 @@ jobs:
           rustup target add aarch64-unknown-linux-gnu
       - run: >-
           sudo --preserve-env env "PATH=$PATH" "HOME=$HOME"
-          scripts/release --try --image "ghcr.io/$GITHUB_REPOSITORY" --output "$RUNNER_TEMP/files"
+          scripts/release --pgo --try --image "ghcr.io/$GITHUB_REPOSITORY" --output "$RUNNER_TEMP/files"
         env:
           DEBEMAIL: ${{ vars.DEBEMAIL }}
       - uses: actions/upload-artifact@v7

@@ -33,6 +33,8 @@ ROWS = [
     Row("peak", "keyed, 100 B, peak rate; CPU seconds per GB", 0, goal=3, settings={"value.bytes": 100}),
     Row("zstd", "keyed, zstd, 5,000/s", 5000, settings={"producer.compression.type": "zstd"}, goal=5),
     Row("gzip", "keyed, gzip, 3,000/s", 3000, settings={"producer.compression.type": "gzip"}, goal=5),
+    Row("lz4", "keyed, lz4, 5,000/s", 5000, settings={"producer.compression.type": "lz4"}),
+    Row("snappy", "keyed, snappy, 5,000/s", 5000, settings={"producer.compression.type": "snappy"}),
     Row("share", "share group, 10 partitions, 10,000/s", 10_000, settings={"share": 1, "partitions": 10}, goal=5),
     BULK,
     replace(BULK, name="neighbor", title="50 MB/s, beside a writer of 200 MB/s", goal=None, has_floor=False, neighbor="writer"),
