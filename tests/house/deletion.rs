@@ -56,6 +56,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("src/core/log/dir/assigned.rs:note_assigned", "its note"),
     ("src/core/log/dir/copy.rs:", "its marker, and the checkpoints of a copy"),
     ("src/core/log/dir/held/file.rs:set_len", "forwards the port"),
+    ("src/core/log/dir/held/replay.rs:trim_replayed", "the space behind the end of a file"),
     ("src/core/log/dir/held/turn.rs:create_ring", "a new ring"),
     ("src/core/log/dir/held/turn.rs:remove_ring", "copies of batches that the segments have"),
     ("src/core/log/dir/journal/marker.rs:remove_journal_marker", "its marker"),

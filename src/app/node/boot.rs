@@ -17,13 +17,12 @@ use crate::{
     },
     log::LogDir,
     log::LogError,
-    log::dir::held,
     metadata::{Endpoint, Position, Record, VersionRange, features, loader::image_of},
     metrics::Subject,
     net::{ListenerHandle, NetError},
     node::{
         broker::{self, RunningBroker},
-        certificates,
+        certificates, holding,
         identity::{self, Directories},
         issuers_driver,
         schema::Schema,
@@ -31,7 +30,6 @@ use crate::{
         signals::Signals,
         sockets, watchers, witness_driver,
     },
-    os::mapping,
     os::{OsClock, OsEntropy, OsFs, limits, process},
     quorum::{
         Address, ControllerListener, DynamicVoters, Gate, LogPolicy, MetadataSource, Observer,
@@ -242,22 +240,15 @@ pub(crate) fn run_with(
         };
         drop(registry);
         watchers::stopping(&world);
+        let log_dirs = node.log_dirs.clone();
         shutdown::stop(node, &mut signals).await;
         tracing::info!("stopped");
-        ended
+        ended.and_then(|()| Ok(holding::check_closed(&log_dirs)?))
     });
     drop(governor);
     // Threads that hang on a stalled disk cannot be joined.
     runtime.shutdown_timeout(Duration::from_secs(1));
     ended
-}
-
-/// A mapped write to a failed disk ends the process, which must not take other directories along.
-fn may_hold_appends(config: &ServerConfig, dir: &LogDir) -> bool {
-    config.roles.broker
-        && config.replica.hold_appends
-        && config.log_dirs.len() == 1
-        && mapping::is_safe_in(dir.path())
 }
 
 /// Fewer open files are worth a word.
@@ -300,10 +291,8 @@ pub(super) async fn begin(
     let log_dirs: Vec<_> = log_dirs.cloned().collect();
     let stall_timeout = Duration::from_millis(config.replica.dir_stall_timeout_ms as u64);
     log_dirs.iter().try_for_each(|dir| dir.start_monitor(stall_timeout))?;
-    if let [(_, _, dir, _)] = &dirs.logs[..]
-        && may_hold_appends(config, dir)
-    {
-        held::start(dir, held::Terms::new(mapping::map, entropy.u64()))?;
+    if let [(_, _, dir, _)] = &dirs.logs[..] {
+        holding::start(config, dir, entropy)?;
     }
     let voters = voters(config, &**fs)?;
     identity::check_metadata_is_there(&dirs, &voters, config)?;

@@ -8,6 +8,7 @@ mod certificates;
 mod dirs;
 #[cfg(test)]
 mod dynamic_test;
+mod holding;
 pub(crate) mod identity;
 mod isolation_driver;
 mod issuers_driver;

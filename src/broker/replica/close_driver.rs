@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     base::Now,
-    log::{CleanEntry, Closing, LogDir, LogError},
+    log::{CleanEntry, Closing, LogDir, LogError, dir::held},
 };
 
 /// Logs are closed side by side by at most so many threads, which mostly wait for the disk.
@@ -64,6 +64,10 @@ fn close_dir(table: &ReplicaTable, index: usize, broker_epoch: i64) {
     }
     for work in [Work::RecoveryPoints, Work::HighWatermarks, Work::LogStarts] {
         work.run_in(table, index);
+    }
+    if !clean {
+        // It needs no free space. A failure takes the directory offline, which logs it.
+        _ = held::close(&dir.log_dir);
     }
     if clean
         && dir.log_dir.offline_reason().is_none()

@@ -31,13 +31,12 @@
 //!   logs that bypass it, three or more share a `syncfs` if little else is dirty
 //!   (`log/dir/flush_driver`). That reports a failed write only once, so after a failure each log's
 //!   files are synced individually.
-//! - A busy directory holds small appends back for a moment (`log/dir/held`), and preallocates for
-//!   those segments in the background.
-//! - For the others, space is preallocated (`log/segment`: `fallocate` without changing the length, by the
-//!   segment's current size, 16 MiB at most, within 2 % of the file system, unless that is over 80
-//!   % full): allocating blocks one by one took ext4 longer than the copy. The excess is freed when
-//!   the segment is closed, at a clean shutdown, and after a minute without appends. A call that
-//!   waits for the device pauses preallocation (`log/dir/stall/congestion`).
+//! - A busy directory holds small appends back for a moment (`log/dir/held`). Only for those segments
+//!   is space preallocated, in the background, and without changing their length. The excess is freed
+//!   when the segment is closed, at a clean shutdown, and after a minute without appends.
+//! - Segments that are written directly get no preallocation, although it would save ext4 an eighth
+//!   of a large write. On a busy disk `fallocate` can wait half a second for the block bitmaps, and
+//!   on whichever thread it runs, it holds the lock that a write to the file needs.
 
 pub mod checkpoint;
 mod clean;

@@ -75,11 +75,11 @@ impl Disk {
         assert!(run("mount", &["-o", "loop", survivor.to_str().unwrap()], &self.0));
     }
 
-    fn freeze(&self) {
+    pub(super) fn freeze(&self) {
         assert!(run("fsfreeze", &["-f"], &self.0));
     }
 
-    fn thaw(&self) {
+    pub(super) fn thaw(&self) {
         assert!(run("fsfreeze", &["-u"], &self.0));
     }
 

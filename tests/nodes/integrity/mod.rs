@@ -3,6 +3,7 @@
 mod copies;
 pub(crate) mod disks;
 mod elections;
+mod holding;
 mod metadata;
 mod repair;
 mod restores;

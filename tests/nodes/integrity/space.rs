@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    os::unix::fs::{FileExt as _, MetadataExt as _},
+    os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
 };
 
@@ -27,7 +27,7 @@ const HTTP: &str = "vltava.http.listener=127.0.0.1:HTTP\nvltava.http.page=true\n
 const UNDELETE: &str = "vltava.topic.undelete.ms=3600000\n";
 const MIB: usize = 1 << 20;
 
-fn write(node: &Node, topic: &str, batches: usize, bytes: usize) {
+pub(super) fn write(node: &Node, topic: &str, batches: usize, bytes: usize) {
     for _ in 0..batches {
         let response = node.ask(&requests::produce(topic, &Batch::of(1, bytes, -1), None), 9);
         assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::None);
@@ -40,7 +40,7 @@ fn named(dir: &Path, part: &str) -> Vec<PathBuf> {
 }
 
 /// The bytes of one `kind` in all directories, by the metrics.
-fn held(node: &Node, kind: &str) -> u64 {
+pub(super) fn held(node: &Node, kind: &str) -> u64 {
     let (_, page) = node.get("/metrics", "*/*").unwrap();
     let samples = page.lines().filter(|line| {
         line.starts_with("vltava_log_directory_held_bytes{")
@@ -59,27 +59,6 @@ fn await_report(node: &Node, percent: i64) {
         let mut dirs = status(node).directories.into_iter();
         dirs.any(|d| d.path.ends_with(B) && d.free_bytes <= d.total_bytes * (100 - percent) / 100)
     });
-}
-
-#[test]
-fn preallocation_is_bounded_and_is_released_when_the_disk_fills() {
-    let Some((cluster, disks)) = start(&[Roles::Both], "") else { return };
-    let node = cluster.node(1);
-    let topics = ["a", "b", "c", "d", "e", "f"];
-    for topic in topics {
-        create(node, topic, B, &[1]);
-        write(node, topic, 4, MIB / 4);
-    }
-    let excess = || -> u64 {
-        let files = topics.map(|topic| named(&node.dir.join(B).join(format!("{topic}-0")), ".log"));
-        let sizes = files.iter().flatten().map(|file| file.metadata().unwrap());
-        sizes.map(|file| (file.blocks() * 512).saturating_sub(file.len())).sum()
-    };
-    let rounding = 64 << 10;
-    assert!((rounding..disks[0].space().total / 50 + rounding).contains(&excess()), "{}", excess());
-    assert!(excess().abs_diff(held(node, "preallocated")) < rounding);
-    disks[0].fill_to(83);
-    eventually("it is released", || excess() < rounding && held(node, "preallocated") == 0);
 }
 
 #[test]

@@ -154,6 +154,8 @@ class Deployment:
             "vltava.http.page": "true",
             "vltava.http.page.writes": "true",
         })
+        if self.layout.holds:
+            self.configure(node, {"vltava.log.hold.appends.min.rate": 0})
         node.row["replication_port"] = node.address[1]
         if not self.layout.secured:
             return

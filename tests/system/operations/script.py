@@ -52,6 +52,8 @@ class Layout:
     synced: int = 0
     #: Of the brokers' disks: `tmpfs`, or `ext4`, where a power cut loses what was not synced.
     fs: str = "tmpfs"
+    #: 1: appends are held back at any rate, which takes one log directory on ext4.
+    holds: int = 0
     #: 1: an authorizer, and SCRAM between the brokers. Steps and tools are super users.
     secured: int = 0
     offsets_replicas: int = 3

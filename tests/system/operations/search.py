@@ -2,6 +2,7 @@
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from random import Random
 
 from hypothesis import HealthCheck, Phase, find, given, seed, settings
@@ -27,7 +28,7 @@ def features() -> list[str]:
 def layouts(draw: st.DrawFn, enabled: Collection[str | None]) -> Layout:
     controllers, nodes = draw(st.sampled_from([(3, 3), (3, 4), (3, 4), (3, 5), (1, 4), (1, 4), (1, 5), (1, 6)]))
     stores = ["s3", "s3", "directory"] if "bucket" in enabled and "cuts" not in enabled else ["directory"]
-    return Layout(
+    layout = Layout(
         controllers,
         nodes,
         last_disk_mib=draw(st.sampled_from([48, 24])),
@@ -40,6 +41,7 @@ def layouts(draw: st.DrawFn, enabled: Collection[str | None]) -> Layout:
         fetch_kib=draw(st.sampled_from([1024, 1, 1])),
         backup=draw(st.sampled_from(["rare", "often", "old"])) if "bucket" in enabled else "old",
     )
+    return replace(layout, holds=int(layout.fs == "ext4" and layout.directories == 1))
 
 
 @st.composite

@@ -70,8 +70,7 @@ keys! {
         => flush_start_offset_checkpoint_interval_ms: i32;
     /// Delay, in milliseconds, before the files of a removed segment are deleted.
     "log.segment.delete.delay.ms": long(60_000).min(0).cluster_wide();
-    /// Whether to preallocate the full size of a new segment. Otherwise, unlike in Kafka, space is
-    /// preallocated as the segment grows, at most 16 MiB ahead.
+    /// Whether to preallocate the full size of a new segment.
     "log.preallocate": boolean(false).cluster_wide();
     /// Delay, in milliseconds, between startup and the first log maintenance tasks.
     "log.initial.task.delay.ms": long(30_000).min(0).broker().internal()

@@ -104,6 +104,9 @@ keys! {
     /// Whether a busy broker with one log directory combines small appends for about 100 ms. They are
     /// copied to a memory-mapped file meanwhile, and so survive `kill -9`.
     "vltava.log.hold.appends.enable": boolean(true).broker() => hold_appends: bool;
+    /// The small appends a second from which a broker combines them. With 0 it does so at any rate,
+    /// which costs CPU on a quiet broker, but shows the behavior in a test cluster.
+    "vltava.log.hold.appends.min.rate": int(2000).min(0).broker() => hold_appends_rate: usize;
 }
 
 /// What the class name of a replica selector ends with that picks by rack (KIP-392).

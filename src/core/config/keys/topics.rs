@@ -84,8 +84,7 @@ keys! {
     /// Minimum number of in-sync replicas required to acknowledge a write with acks=all.
     "min.insync.replicas": int(1).min(1).broker_key("min.insync.replicas")
         => min_insync_replicas: i32;
-    /// Whether to preallocate the full size of a new segment. Otherwise, unlike in Kafka, space is
-    /// preallocated as the segment grows, at most 16 MiB ahead.
+    /// Whether to preallocate the full size of a new segment.
     "preallocate": boolean(false).broker_key("log.preallocate") => preallocate: bool;
     /// Whether tiered storage is enabled for the topic.
     "remote.storage.enable": boolean(false) => remote_storage: bool;

@@ -21,7 +21,7 @@ mod tail;
 mod volume;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::{Path, PathBuf},
     sync::{
@@ -30,6 +30,7 @@ use std::{
     },
 };
 
+pub use self::journal::replay::unreplayed;
 use self::{
     future::Futures,
     held::Holds,
@@ -113,6 +114,8 @@ pub struct LogDir {
     ledger: Ledger,
     journal: Journal,
     pub(super) holds: Holds,
+    /// See [`unreplayed`].
+    unreplayed: blocking::Mutex<BTreeSet<TopicPartition>>,
     /// Held while the manifest is written.
     pub(super) manifest_turn: blocking::Mutex<()>,
     pub(super) futures: Mutex<Futures>,
@@ -160,6 +163,7 @@ impl LogDir {
             volume_syncing: blocking::Mutex::default(),
             journal: Journal::default(),
             holds: Holds::default(),
+            unreplayed: blocking::Mutex::default(),
             manifest_turn: blocking::Mutex::default(),
             _lock: lock,
         });

@@ -259,17 +259,29 @@ impl Manifest {
             .map_err(|e| dir.fault("writing", &path, e))
     }
 
+    /// The first line of the manifest of `dir`, and the others.
+    fn split(dir: &LogDir) -> Result<Option<(String, String)>, LogError> {
+        let text = dir.read_text(&dir.path().join(MANIFEST), CHECKPOINT_BYTES_MAX)?;
+        let parts = text.as_deref().and_then(verified).and_then(|body| body.split_once('\n'));
+        Ok(parts.map(|(first, logs)| (first.to_owned(), logs.to_owned())))
+    }
+
     /// Records whether `dir` may hold appends back now.
     pub(in crate::log) fn relabel(dir: &LogDir) -> Result<(), LogError> {
         let _turn = blocking::lock(&dir.manifest_turn);
-        let path = dir.path().join(MANIFEST);
-        let text = dir.read_text(&path, CHECKPOINT_BYTES_MAX)?.unwrap_or_default();
-        let Some((first, logs)) = verified(&text).and_then(|body| body.split_once('\n')) else {
-            return Ok(());
-        };
+        let Some((first, logs)) = Self::split(dir)? else { return Ok(()) };
 
-        let cache_id = first.strip_suffix(HELD).unwrap_or(first);
-        dir.write_atomic(&path, &checksummed(&format!("{cache_id}{}\n{logs}", label(dir))))
+        let cache_id = first.strip_suffix(HELD).unwrap_or(&first);
+        let text = checksummed(&format!("{cache_id}{}\n{logs}", label(dir)));
+        dir.write_atomic(&dir.path().join(MANIFEST), &text)
+    }
+
+    /// Whether the last run held appends back in these very files, and only its process has ended.
+    pub(in crate::log) fn was_killed_holding(dir: &LogDir) -> Result<bool, LogError> {
+        let Some(cache_id) = dir.fs().cache_id(dir.path()).filter(|_| !dir.is_copy()) else {
+            return Ok(false);
+        };
+        Ok(Self::split(dir)?.is_some_and(|(first, _)| first == cache_id + HELD))
     }
 
     /// Durably removes `logs` from the manifest of `dir`.

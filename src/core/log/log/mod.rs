@@ -449,7 +449,7 @@ impl Log {
         self.recent.clear();
         let home = Home::of(&self.dir, &self.tp);
         active.store_heavy(home)?;
-        if self.config.preallocate { Ok(()) } else { active.release(home) }
+        if self.config.preallocate { Ok(()) } else { active.trim(home) }
     }
 
     /// Lets go of every open file: before the directory is renamed or given up.
@@ -559,37 +559,3 @@ impl Drop for Log {
 // What an idle partition of one segment costs; its index and recent batches are bounded by
 // `Log::rest`.
 const _: () = assert!(size_of::<Log>() + size_of::<Segment>() <= 1024);
-
-#[cfg(test)]
-mod tests {
-    use crate::log::{
-        LogConfig, Recovery,
-        fixture::{append, at, dir, new_log, open, sim, small},
-    };
-    use crate::testing::batches::Batch;
-
-    #[test]
-    fn space_is_set_aside_while_appends_come() {
-        let fs = sim(1);
-        let config = LogConfig { segment_bytes: 1 << 30, ..small() };
-        let mut log = new_log(&fs, &config);
-        for _ in 0..3 {
-            append(&mut log, &Batch::of(1, 700_000, 0), 0).unwrap();
-        }
-        let file = "/data/t-0/00000000000000000000.log";
-        let reserved = format!("reserve {file}");
-        assert_eq!(fs.take_trace().iter().filter(|what| **what == reserved).count(), 1);
-        let left = fs.killed();
-        let recovery = Recovery::Unclean { recovery_point: 0 };
-        let mut recovered = open(&dir(&left), &config, recovery).unwrap();
-        _ = left.take_trace();
-        recovered.rest_if_idle(at(0)).unwrap();
-        assert_eq!(left.take_trace(), [format!("cut {file}")], "what a killed process left");
-        log.rest_if_idle(at(59_999)).unwrap();
-        assert!(fs.take_trace().is_empty(), "more may come");
-        log.rest_if_idle(at(60_000)).unwrap();
-        assert!(fs.take_trace().contains(&format!("cut {file}")));
-        log.rest_if_idle(at(60_001)).unwrap();
-        assert!(fs.take_trace().is_empty());
-    }
-}

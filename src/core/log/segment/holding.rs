@@ -81,7 +81,6 @@ impl Segment {
             self.holder.get_or_insert_default().file = Arc::downgrade(&file);
             // The directory preallocates for it now.
             self.tail_dirty = true;
-            self.grant = None;
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ pub(super) mod txn_index;
 pub(super) mod walk;
 pub(super) mod window;
 
-use std::{ops::Range, sync::Arc};
+use std::sync::Arc;
 
 use self::{
     holding::Holder,
@@ -23,7 +23,6 @@ use self::{
     walk::Item,
 };
 use super::{
-    dir::space::Grant,
     error::LogError,
     files::{FileCache, FileRef},
     gate::Permit,
@@ -39,9 +38,6 @@ use crate::{
     },
     record::{BatchHeader, batch::crc32c},
 };
-
-/// From this size on a segment has space set aside for it, as much as it has, up to this much.
-const RESERVE_BYTES: Range<u64> = 1 << 20..16 << 20;
 
 /// A timestamp and the last offset of the batch that has it; -1 if there is none.
 pub(super) type Stamp = (i64, Offset);
@@ -75,10 +71,6 @@ pub(super) struct Segment {
     pub(super) appended_ms: Option<i64>,
     /// The file may take more than `size`: a failed write, or space taken in advance.
     pub(super) tail_dirty: bool,
-    /// Up to this position nothing more is reserved.
-    reserved: u64,
-    /// Its part of the file system's budget for that.
-    grant: Option<Box<Grant>>,
     /// Index files changed since they were last durable.
     pub(super) index_unsynced: bool,
     has_txns: bool,
@@ -146,8 +138,6 @@ impl Segment {
             created_ms: now_ms,
             appended_ms: None,
             tail_dirty: false,
-            reserved: 0,
-            grant: None,
             index_unsynced: false,
             has_txns: false,
             last_abort: Offset::MAX,
@@ -265,40 +255,13 @@ impl Segment {
         is_awaited: bool,
     ) -> Result<(), LogError> {
         let file = self.log_file(home)?;
-        let end = self.size + parts.iter().map(|p| p.len() as u64).sum::<u64>();
-        if end > self.reserved && self.held_file().is_none() {
-            self.reserve(home, &*file, end);
-        }
         let write = if is_awaited { File::write_tail } else { File::write_all_at };
         if let Err(e) = write(&*file, parts, self.size) {
             // What got there lies behind the end: the next append overwrites it.
             self.tail_dirty = file.set_len(self.size).is_err();
-            (self.reserved, self.grant) = (0, None);
             return Err(home.fault("appending to", self.base, names::LOG, e));
         }
         Ok(())
-    }
-
-    /// Sets space aside for what comes after `end`, as much as there is already: blocks that are
-    /// found one by one cost more than the copy of the bytes. The directory bounds how much.
-    fn reserve(&mut self, home: Home<'_>, file: &dyn File, end: u64) {
-        if end < RESERVE_BYTES.start {
-            return;
-        }
-        let ahead = end.min(RESERVE_BYTES.end);
-        self.reserved = end + ahead;
-        // The last grant is used up, and must not count against the next.
-        self.grant = None;
-        self.grant = home.dir.grant(ahead).map(Box::new);
-        if self.grant.is_some() {
-            self.tail_dirty |= file.reserve(self.size, self.reserved - self.size).is_ok();
-        }
-    }
-
-    /// Gives back the space that was set aside, by this process or one that was killed.
-    pub(super) fn release(&mut self, home: Home<'_>) -> Result<(), LogError> {
-        self.reserved = 0;
-        self.trim(home)
     }
 
     /// Counts a batch that lies at the end, and indexes it.
@@ -377,14 +340,15 @@ impl Segment {
         self.write_summary(home)
     }
 
-    fn trim(&mut self, home: Home<'_>) -> Result<(), LogError> {
+    /// Frees what lies behind the last batch, such as space that this process, or one that was
+    /// killed, has preallocated.
+    pub(super) fn trim(&mut self, home: Home<'_>) -> Result<(), LogError> {
         if self.tail_dirty {
             self.log_file(home)?
                 .set_len(self.size)
                 .map_err(|e| home.fault("cutting", self.base, names::LOG, e))?;
             self.tail_dirty = false;
         }
-        self.grant = None;
         Ok(())
     }
 
@@ -504,7 +468,6 @@ impl Segment {
         self.stop_holding();
         self.size = pos;
         self.tail_dirty = false;
-        (self.reserved, self.grant) = (0, None);
         Ok(())
     }
 

@@ -203,7 +203,7 @@ impl HeldFile {
         }
         // The last grant must not count against the next.
         *grant = None;
-        *grant = space.and_then(|space| dir.grant_of(ahead, space));
+        *grant = space.and_then(|space| dir.grant(ahead, space));
         if grant.is_none() {
             return;
         }

@@ -21,9 +21,16 @@ const MAGIC: &[u8; 16] = b"vltava-held-1\n\0\0";
 const STATES_AT: usize = 32;
 const HEADER_BYTES: usize = 4096;
 const FRAME_BYTES: usize = 8;
+static ZEROS: [u8; 4096] = [0; 4096];
 
-pub(super) const fn file_bytes(half_bytes: usize) -> usize {
+const fn file_bytes(half_bytes: usize) -> usize {
     HEADER_BYTES + 2 * half_bytes
+}
+
+/// The largest halves, of whole pages, in a file of at most `file_bytes`.
+pub(super) fn half_bytes_in(file_bytes: u64) -> usize {
+    let pages = usize::try_from(file_bytes).unwrap_or(usize::MAX) / HEADER_BYTES;
+    pages.saturating_sub(1) / 2 * HEADER_BYTES
 }
 
 pub(super) fn empty_file(salt: u64, half_bytes: usize) -> Vec<u8> {
@@ -70,6 +77,10 @@ pub(super) struct Ring {
     used: usize,
     /// Whether the generation before still has its records.
     is_switched: bool,
+    /// The bytes of that generation.
+    used_before: usize,
+    /// Beyond so many bytes, each half has only zeros and the records of its current generation.
+    stale: [usize; 2],
     /// Since [`Ring::take_appends`].
     appends: u64,
 }
@@ -78,7 +89,17 @@ impl Ring {
     /// `mapping` is of an [`empty_file`].
     pub(super) fn new(mapping: Box<dyn Mapping>, salt: u64, half_bytes: usize) -> Self {
         assert!(u32::try_from(half_bytes).is_ok());
-        Self { mapping, salt, half_bytes, generation: 0, used: 0, is_switched: false, appends: 0 }
+        Self {
+            mapping,
+            salt,
+            half_bytes,
+            generation: 0,
+            used: 0,
+            is_switched: false,
+            used_before: 0,
+            stale: [0; 2],
+            appends: 0,
+        }
     }
 
     pub(super) const fn generation(&self) -> u32 {
@@ -119,7 +140,7 @@ impl Ring {
     pub(super) fn switch(&mut self) {
         if !std::mem::replace(&mut self.is_switched, true) {
             self.generation = self.generation.wrapping_add(1);
-            self.used = 0;
+            self.used_before = std::mem::take(&mut self.used);
         }
     }
 
@@ -129,7 +150,21 @@ impl Ring {
         let previous = self.generation.wrapping_sub(1);
         self.mapping.commit(STATES_AT + 8 * half_of(previous), pair(previous, 0))?;
         self.is_switched = false;
+
+        // Only what these records have not overwritten, which under a steady load is little.
+        let half = half_of(previous);
+        let stale = self.used_before..self.stale[half];
+        for pos in stale.clone().step_by(ZEROS.len()) {
+            let zeros = &ZEROS[..ZEROS.len().min(stale.end - pos)];
+            self.mapping.write(HEADER_BYTES + half * self.half_bytes + pos, &[zeros])?;
+        }
+        self.stale[half] = self.used_before;
         Ok(())
+    }
+
+    /// Whether the file has no bytes of any record.
+    pub(super) fn is_blank(&self) -> bool {
+        self.used == 0 && !self.is_switched && self.stale == [0; 2]
     }
 }
 

@@ -9,7 +9,8 @@ use crate::{
         ports::{Fs, OpenMode},
     },
     log::{
-        FileCache, Log, LogConfig, LogDir, LogError, Recovery,
+        DirState, FileCache, Log, LogConfig, LogDir, LogError, Recovery,
+        dir::unreplayed,
         fixture::{TOPIC_ID, append, at, dir, new_log, open, read_all, sim},
         gate::Reason,
         integrity::Manifest,
@@ -188,6 +189,42 @@ fn a_deleted_log_gets_nothing_into_its_successor() {
 }
 
 #[test]
+fn an_append_never_waits_for_a_preallocation() {
+    let fs = sim(1);
+    let mut log = new_log(&fs, &LogConfig::default());
+    for _ in 0..5 {
+        append(&mut log, &Batch::of(1, 700_000, 0), 0).unwrap();
+    }
+    assert!(!fs.take_trace().contains(&format!("reserve {SEGMENT}")));
+}
+
+#[test]
+fn preallocated_space_is_counted_and_freed_after_an_idle_minute_or_a_kill() {
+    let fs = sim(1);
+    let mut log = holding(&fs);
+    assert!(log.dir().account().preallocated > 0);
+    let cut = format!("cut {SEGMENT}");
+
+    let left = fs.killed();
+    let recovery = Recovery::Unclean { recovery_point: 0 };
+    let replayed = dir(&left);
+    assert!(left.take_trace().contains(&cut));
+    let mut recovered = open(&replayed, &config(), recovery).unwrap();
+    _ = left.take_trace();
+    recovered.rest_if_idle(at(0)).unwrap();
+    assert!(left.take_trace().contains(&cut));
+
+    _ = fs.take_trace();
+    log.rest_if_idle(at(59_999)).unwrap();
+    assert!(fs.take_trace().is_empty());
+    log.rest_if_idle(at(60_000)).unwrap();
+    assert!(fs.take_trace().contains(&cut));
+    assert_eq!(log.dir().account().preallocated, 0);
+    log.rest_if_idle(at(60_001)).unwrap();
+    assert!(fs.take_trace().is_empty());
+}
+
+#[test]
 fn nothing_is_held_that_a_full_disk_would_not_take() {
     let fs = sim(1);
     let mut log = holding(&fs);
@@ -233,15 +270,14 @@ fn a_clean_shutdown_leaves_no_ring() {
     assert_eq!(recover(&left), all);
 }
 
-#[test]
-fn a_start_without_the_whole_ring_counts_as_a_power_cut() {
+/// What a kill leaves of a log that holds appends, and that the manifest knows.
+fn killed_with_manifest() -> SimFs {
     let fs = sim(1);
     fs.set_cache_id(1);
     let mut log = new_log(&fs, &config());
     produce(&mut log, 1);
-    let tp = TopicPartition::new("t", 0);
     let entry = log.manifest_entry(1).unwrap();
-    Manifest::write(log.dir(), &[(tp.clone(), entry)], false).unwrap();
+    Manifest::write(log.dir(), &[(TopicPartition::new("t", 0), entry)], false).unwrap();
 
     enable(log.dir(), terms());
     for _ in 0..2 {
@@ -250,25 +286,84 @@ fn a_start_without_the_whole_ring_counts_as_a_power_cut() {
     }
     produce(&mut log, 5);
 
-    let ring = Path::new("/data").join(RING_FILE);
-    let writes_survived = |harm: &dyn Fn(&SimFs)| {
-        let left = fs.killed();
-        left.set_cache_id(1);
-        harm(&left);
+    let left = fs.killed();
+    left.set_cache_id(1);
+    left
+}
 
-        // A tool has opened the directory before the broker does.
-        drop(dir(&left));
-        let files = Arc::new(FileCache::new(16));
-        let (dir, state) = LogDir::open(Arc::new(left), Path::new("/data"), files).unwrap();
-        let manifest = Manifest::read(&dir, &state).unwrap();
-        manifest.plan(&state, &tp, Some(TOPIC_ID), None, Arc::new(config())).1.writes_survived
+fn try_open(fs: &SimFs) -> Result<(Arc<LogDir>, DirState), LogError> {
+    LogDir::open(Arc::new(fs.clone()), Path::new("/data"), Arc::new(FileCache::new(16)))
+}
+
+/// Whether a start takes the last end for a kill, after a tool has opened the directory.
+fn writes_survived(fs: &SimFs) -> bool {
+    drop(dir(fs));
+    let (dir, state) = try_open(fs).unwrap();
+    let manifest = Manifest::read(&dir, &state).unwrap();
+    let tp = TopicPartition::new("t", 0);
+    manifest.plan(&state, &tp, Some(TOPIC_ID), None, Arc::new(config())).1.writes_survived
+}
+
+fn corrupt_ring(fs: &SimFs) {
+    let file = fs.open(&Path::new("/data").join(RING_FILE), OpenMode::ReadWrite).unwrap();
+    file.write_all_at(&[b"x"], 4096 + 100).unwrap();
+}
+
+#[test]
+fn a_start_without_the_ring_counts_as_a_power_cut() {
+    assert!(writes_survived(&killed_with_manifest()));
+
+    let fs = killed_with_manifest();
+    fs.remove_file(&Path::new("/data").join(RING_FILE)).unwrap();
+    assert!(!writes_survived(&fs));
+}
+
+#[test]
+fn a_corrupt_ring_stops_the_start_after_a_kill_but_not_after_a_power_cut() {
+    let fs = killed_with_manifest();
+    corrupt_ring(&fs);
+    let error = try_open(&fs).unwrap_err().to_string();
+    assert!(error.contains(RING_FILE) && error.contains("corrupt"), "{error}");
+    assert!(has_ring(&fs));
+
+    fs.set_cache_id(2);
+    assert!(!writes_survived(&fs));
+}
+
+#[test]
+fn a_segment_that_is_lost_after_a_kill_is_reported_and_is_no_power_cut() {
+    let harms: [fn(&SimFs); 2] = [
+        |fs| fs.remove_dir_all(Path::new("/data/t-0")).unwrap(),
+        |fs| fs.open(Path::new(SEGMENT), OpenMode::ReadWrite).unwrap().set_len(0).unwrap(),
+    ];
+    for harm in harms {
+        let fs = killed_with_manifest();
+        harm(&fs);
+        assert_eq!(unreplayed(&dir(&fs)), [TopicPartition::new("t", 0)]);
+        assert!(writes_survived(&fs));
+
+        let fs = killed_with_manifest();
+        harm(&fs);
+        fs.set_cache_id(2);
+        assert!(unreplayed(&dir(&fs)).is_empty());
+    }
+}
+
+#[test]
+fn the_turns_end_only_once_the_ring_has_no_trace_of_a_record() {
+    let fs = sim(1);
+    let mut log = holding(&fs);
+    turn(log.dir(), PERIOD).unwrap();
+    produce(&mut log, 2);
+    let has_traces = || {
+        let ring = fs.read(&Path::new("/data").join(RING_FILE), 1 << 20).unwrap();
+        ring[4096..].iter().any(|byte| *byte != 0)
     };
-    assert!(writes_survived(&|_| ()));
-    assert!(!writes_survived(&|fs| fs.remove_file(&ring).unwrap()));
-    assert!(!writes_survived(&|fs| {
-        let file = fs.open(&ring, OpenMode::ReadWrite).unwrap();
-        file.write_all_at(&[b"x"], 4096 + 100).unwrap();
-    }));
+    assert!(has_traces());
+
+    log.dir().uncover(Path::new(SEGMENT)).unwrap();
+    assert!((0..9).any(|_| !turn(log.dir(), PERIOD).unwrap()));
+    assert!(!has_traces());
 }
 
 #[test]

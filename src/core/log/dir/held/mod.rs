@@ -17,7 +17,8 @@
 //!   therefore not truncated, renamed or removed until the ring is durably free of them.
 //! - While there is a ring, the manifest does not claim that the segments alone survive a kill. A
 //!   start without the ring, or by another version, counts as a power cut.
-//! - A clean shutdown removes the ring.
+//! - A shutdown removes the ring, unless the disk is stalled or has failed. The process then fails.
+//! - Released records are overwritten within a few turns, so that deleted data does not linger.
 //! - Locks are taken in the order partition, `upkeep`, `files`, a file's own, `ring`.
 //!
 //! A `write` to the ring for each request, in place of the mapping, saves nothing at saturation.
@@ -49,7 +50,7 @@ use self::{format::Ring, turn::Upkeep};
 use super::LogDir;
 use crate::{
     base::{Offset, TopicPartition, blocking::Mutex, mapping::Mapper, ports::File},
-    log::{log::Home, names},
+    log::{LogError, log::Home, names},
 };
 
 /// Visible, so that `cp dir/*` takes it along.
@@ -60,8 +61,8 @@ const PERIOD: Duration = Duration::from_millis(100);
 pub(in crate::log) const APPEND_BYTES_MAX: usize = 8 << 10;
 /// Each keeps a descriptor open.
 const FILES_MAX: usize = 1024;
-/// An idle driver looks at the rate after so many small appends.
-const WAKE_EVERY: u64 = 512;
+/// An idle driver looks at the rate after the small appends of a busy second, divided by this.
+const LOOKS_A_SECOND: u64 = 4;
 
 /// When appends are held, and how many.
 #[derive(Debug, Clone, Copy)]
@@ -72,7 +73,7 @@ pub struct Terms {
     pub busy_for: Duration,
     /// The recent small appends from which a segment is busy: about twice those of a period.
     pub busy_appends: u32,
-    /// The size of each half of the ring.
+    /// The size of each half of the ring, unless the file system is small.
     pub half_bytes: usize,
     /// A segment holds at most so much.
     pub write_bytes: usize,
@@ -94,6 +95,15 @@ impl Terms {
             write_bytes: 64 << 10,
             salt,
             mapper,
+        }
+    }
+
+    /// The same from `busy_rate` on. With 0, every segment that takes small appends holds them.
+    #[must_use]
+    pub const fn at_rate(self, busy_rate: u64) -> Self {
+        match busy_rate {
+            0 => Self { busy_rate, busy_for: Duration::ZERO, busy_appends: 1, ..self },
+            _ => Self { busy_rate, ..self },
         }
     }
 }
@@ -148,6 +158,20 @@ pub fn enable(dir: &LogDir, terms: Terms) {
     dir.holds.terms.get_or_init(|| terms);
 }
 
+/// Writes out what `dir` holds, and removes its ring. Its logs take no more appends.
+///
+/// # Errors
+/// `Io`, `Offline`: the ring stays for the next start.
+pub fn close(dir: &LogDir) -> Result<(), LogError> {
+    dir.close_ring()
+}
+
+/// The ring of `dir`, while it may have records that the segments lack. Does no I/O.
+#[must_use]
+pub fn ring_in_use(dir: &LogDir) -> Option<PathBuf> {
+    dir.holds.has_ring().then(|| dir.path.join(RING_FILE))
+}
+
 impl Holds {
     pub(in crate::log) fn has_ring(&self) -> bool {
         self.has_ring.load(Ordering::Acquire)
@@ -160,7 +184,7 @@ impl Holds {
         let count = self.direct_appends.fetch_add(1, Ordering::Relaxed) + 1;
 
         let period = self.period.load(Ordering::Relaxed);
-        if period == 0 && count.is_multiple_of(WAKE_EVERY) {
+        if period == 0 && count.is_multiple_of((terms.busy_rate / LOOKS_A_SECOND).max(1)) {
             self.wake();
         }
         (period != 0).then_some((period, terms.busy_appends))

@@ -1,13 +1,25 @@
 //! Writes what a crash left in the ring into the segments, by the rules of the journal's replay:
 //! only behind the batch that it followed, and never over another intact one.
+//!
+//! After a power cut, any part of the ring and of the segments may be missing. After a kill none
+//! may, so the same finding is damage. The manifest tells the two apart: were a power cut inferred
+//! from what the replay finds, one lost file would excuse the losses of the whole directory.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, io};
 
 use super::{RING_FILE, format::Contents};
-use crate::log::{
-    LogDir, LogError,
-    dir::journal::{format, replay::Origin},
-    error::is_missing,
+use crate::{
+    base::{Offset, ports::OpenMode},
+    log::{
+        LogDir, LogError,
+        dir::journal::{
+            format,
+            replay::{Origin, partition_named},
+        },
+        error::is_missing,
+        integrity::Manifest,
+        names,
+    },
 };
 
 /// Far above what any version writes.
@@ -17,12 +29,22 @@ impl LogDir {
     /// Replays the ring and removes it. A failure leaves it for the next start.
     pub(in crate::log::dir) fn replay_ring(&self, is_clean: bool) -> Result<(), LogError> {
         let path = self.path.join(RING_FILE);
+        let dir = self.path.display();
+        let was_killed = !is_clean && Manifest::was_killed_holding(self)?;
+
         let file = match self.fs.read(&path, FILE_BYTES_MAX) {
-            Err(e) if is_missing(&e) => return Ok(()),
+            Err(e) if is_missing(&e) => {
+                if was_killed {
+                    tracing::warn!(
+                        %dir,
+                        "{RING_FILE} is missing, so the last acknowledged records may be too. \
+                         This start counts as a power failure"
+                    );
+                }
+                return Ok(());
+            }
             read => read.map_err(|e| self.fault("reading", &path, e))?,
         };
-
-        let dir = self.path.display();
         if is_clean {
             tracing::warn!(%dir, "Discarding {RING_FILE}: another version has run here since");
             return self.remove_ring();
@@ -38,10 +60,34 @@ impl LogDir {
         if replayed.restored > 0 {
             tracing::info!(%dir, batches = replayed.restored, "Restored held-back appends");
         }
+        by_segment.keys().for_each(|(partition, base)| self.trim_replayed(partition, *base));
 
-        if contents.is_whole && replayed.incomplete.is_empty() {
-            return self.retire_ring();
+        if was_killed && !contents.is_whole {
+            let why = "it is corrupt, so the last acknowledged records may be missing. Check the \
+                       disk. To start without them, delete the file; other replicas then restore \
+                       what they have";
+            return Err(self.fault("replaying", &path, io::Error::other(why)));
         }
-        self.remove_ring()
+        if was_killed {
+            for partition in replayed.incomplete.into_iter().filter_map(partition_named) {
+                tracing::error!(
+                    %partition,
+                    "Cannot replay held-back appends: their segment is missing or truncated. Other \
+                     replicas restore what they have"
+                );
+                self.unreplayed.lock().insert(partition);
+            }
+        }
+
+        if contents.is_whole { self.retire_ring() } else { self.remove_ring() }
+    }
+
+    /// Frees what the last run has preallocated for a segment, as no budget counts it any more.
+    fn trim_replayed(&self, partition: &str, base: Offset) {
+        let Some(tp) = partition_named(partition) else { return };
+        let path = self.folder(&tp).join(names::file(base, names::LOG));
+        let file = self.fs.open(&path, OpenMode::ReadWrite);
+        // If it fails, the space is freed when the segment is closed or idle.
+        _ = file.and_then(|file| file.set_len(file.len()?));
     }
 }

@@ -14,7 +14,8 @@ use super::{
 use crate::{
     base::{
         Mutant, blocking, mutant,
-        ports::{File, OpenMode, Space},
+        ports::{File, OpenMode},
+        space::{PREALLOCATE_PERCENT, shortfall},
     },
     log::{LogDir, LogError, integrity::Manifest},
 };
@@ -73,20 +74,22 @@ pub fn turn(dir: &LogDir, elapsed: Duration) -> Result<bool, LogError> {
         dir.sync_ring(&**ring_file)?;
     }
 
+    let is_blank = holds.ring.lock().as_ref().is_none_or(Ring::is_blank);
     // A segment may have been admitted just before the period ended.
-    Ok(is_busy || appends > 0 || !holds.files.lock().registered.is_empty())
+    Ok(is_busy || appends > 0 || !is_blank || !holds.files.lock().registered.is_empty())
 }
 
 impl LogDir {
     fn open_ring(&self, terms: &Terms) -> Result<Upkeep, LogError> {
-        let bytes = format::file_bytes(terms.half_bytes);
-        let Space { total, usable } = self.space()?;
+        let space = self.space()?;
+        let half_bytes =
+            terms.half_bytes.min(format::half_bytes_in(space.total / FILE_SYSTEM_SHARE));
         // With less free, nothing is preallocated, and so nothing is held.
-        if usable < total / 5 || bytes as u64 > total / FILE_SYSTEM_SHARE {
+        if shortfall(space, PREALLOCATE_PERCENT) > 0 || half_bytes == 0 {
             return Ok(Upkeep::default());
         }
 
-        let (ring_file, ring) = match self.create_ring(terms) {
+        let (ring_file, ring) = match self.create_ring(&Terms { half_bytes, ..*terms }) {
             Ok(created) => created,
             Err(e) => {
                 tracing::warn!(

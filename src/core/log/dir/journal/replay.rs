@@ -44,6 +44,26 @@ pub(in crate::log::dir) enum Origin {
     Ring,
 }
 
+impl Origin {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Journal => "the journal",
+            Self::Ring => "held-back appends",
+        }
+    }
+}
+
+/// The partition of an entry, unless its name leads out of the directory.
+pub(in crate::log::dir) fn partition_named(name: &str) -> Option<TopicPartition> {
+    TopicPartition::from_dir_name(name).filter(|_| !name.contains(['/', '\0']))
+}
+
+/// The partitions of `dir` that have lost records which its journal or ring could not put back.
+#[must_use]
+pub fn unreplayed(dir: &LogDir) -> Vec<TopicPartition> {
+    dir.unreplayed.lock().iter().cloned().collect()
+}
+
 #[derive(Default)]
 pub(in crate::log::dir) struct Replayed<'a> {
     /// Batches that were missing.
@@ -136,8 +156,7 @@ impl LogDir {
     ) -> Result<Replayed<'a>, LogError> {
         let (mut out, mut segments) = (Replayed::default(), Vec::new());
         for (&(partition, base), entries) in by_segment {
-            let tp = TopicPartition::from_dir_name(partition);
-            let Some(tp) = tp.filter(|_| !partition.contains(['/', '\0'])) else { continue };
+            let Some(tp) = partition_named(partition) else { continue };
             let bases: Vec<_> = self.segment_sizes(&tp)?.into_iter().map(|(b, _)| b).collect();
             if !bases.contains(&base) {
                 let last = entries.iter().map(|entry| entry.header.last_offset()).max();
@@ -148,13 +167,14 @@ impl LogDir {
                         last,
                         "Cannot replay the journal: a segment is missing"
                     );
+                    self.unreplayed.lock().extend((!self.is_copy()).then_some(tp));
                 }
                 out.incomplete.insert(partition);
                 continue;
             }
             let next = bases.into_iter().filter(|other| *other > base).min();
             let path = self.folder(&tp).join(names::file(base, names::LOG));
-            let fault = |e| self.fault("replaying the journal into", &path, e);
+            let fault = |e| self.fault(&format!("replaying {} into", origin.name()), &path, e);
             let file = self.fs.open(&path, OpenMode::ReadWrite).map_err(fault)?;
             for entry in entries.iter().filter(|e| next.is_none_or(|n| e.header.base_offset < n)) {
                 match restore(&*file, entry).map_err(fault)? {

@@ -1,6 +1,6 @@
-//! The bound on preallocation. Each active segment may take up to 16 MiB ahead of its end, so a
-//! thousand partitions could hide 16 GiB. All directories of this process on one file system share
-//! one budget instead.
+//! The bound on preallocation. Each segment that holds appends back may take up to 16 MiB ahead of
+//! its end, so a thousand partitions could hide 16 GiB. All directories of this process on one file
+//! system share one budget instead.
 
 use std::{
     collections::BTreeMap,
@@ -70,16 +70,8 @@ impl Drop for Grant {
 }
 
 impl LogDir {
-    /// The right to preallocate `bytes`, if the budget, the free space and the load allow it.
-    pub(in crate::log) fn grant(&self, bytes: u64) -> Option<Grant> {
-        if !self.monitor.allows_preallocation() {
-            return None;
-        }
-        self.grant_of(bytes, self.fs.space(&self.path).ok()?)
-    }
-
-    /// The same whatever the load, for a caller that no append waits for.
-    pub(in crate::log) fn grant_of(&self, bytes: u64, space: Space) -> Option<Grant> {
+    /// The right to preallocate `bytes`, if the budget and the free `space` allow it.
+    pub(in crate::log) fn grant(&self, bytes: u64, space: Space) -> Option<Grant> {
         self.ledger.budget.take(bytes, space)
     }
 
@@ -101,7 +93,7 @@ impl Log {
     pub fn release_preallocated(&mut self) -> Result<(), LogError> {
         self.dir.check()?;
         let home = Home::of(&self.dir, &self.tp);
-        self.segments.last_mut().map_or(Ok(()), |active| active.release(home))
+        self.segments.last_mut().map_or(Ok(()), |active| active.trim(home))
     }
 }
 

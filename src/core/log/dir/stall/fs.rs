@@ -185,7 +185,7 @@ impl File for MonitoredFile {
     }
 
     fn reserve(&self, pos: u64, len: u64) -> io::Result<()> {
-        self.monitor.track_preallocation(|| self.file()?.reserve(pos, len))
+        self.monitor.track(Kind::Other, || self.file()?.reserve(pos, len))
     }
 
     fn sync(&self) -> io::Result<()> {

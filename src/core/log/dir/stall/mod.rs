@@ -1,7 +1,6 @@
 //! Stall detection for a log directory: `fs` reports operations to `detector`, and `monitor_driver`
-//! supplies time, probes and helper threads. `congestion` handles a disk that is merely busy.
+//! supplies time, probes and helper threads.
 
-mod congestion;
 mod detector;
 mod fs;
 mod monitor_driver;

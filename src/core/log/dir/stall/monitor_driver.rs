@@ -10,13 +10,10 @@ use std::{
         mpsc::{self, RecvTimeoutError},
     },
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use super::{
-    congestion::Congestion,
-    detector::{Detector, Kind, TIMEOUT_TICKS},
-};
+use super::detector::{Detector, Kind, TIMEOUT_TICKS};
 use crate::{
     base::{
         blocking::{self, CHECK_INTERVAL, Mutex, Replaceable},
@@ -60,7 +57,6 @@ pub(in crate::log::dir) struct Monitor {
     transitions: AtomicU64,
     detectors: [Shard; DETECTORS],
     jobs: Mutex<Jobs>,
-    congestion: Mutex<Congestion>,
 }
 
 impl fmt::Debug for Monitor {
@@ -77,7 +73,6 @@ impl Monitor {
             transitions: AtomicU64::new(0),
             detectors: Default::default(),
             jobs: Mutex::default(),
-            congestion: Mutex::default(),
         })
     }
 
@@ -95,22 +90,6 @@ impl Monitor {
         let result = blocking::call(operation);
         detector.lock().end(id);
         result
-    }
-
-    /// [`Monitor::track`], which also notes whether the disk is too busy for preallocation.
-    #[expect(clippy::disallowed_methods, reason = "only real disks are monitored")]
-    pub(super) fn track_preallocation<T>(&self, operation: impl FnMut() -> T) -> T {
-        let began = Instant::now();
-        let result = self.track(Kind::Other, operation);
-        if self.enabled.load(Ordering::Relaxed) {
-            self.congestion.lock().preallocated(began, Instant::now());
-        }
-        result
-    }
-
-    #[expect(clippy::disallowed_methods, reason = "only real disks are monitored")]
-    pub(in crate::log::dir) fn allows_preallocation(&self) -> bool {
-        self.congestion.lock().allows_preallocation(Instant::now())
     }
 
     /// Leaves `job` to the probe thread without prolonging a stall. Checkpoints resume as soon as the

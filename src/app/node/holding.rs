@@ -1,0 +1,46 @@
+//! Whether a broker's log directory holds appends back (`log/dir/held`), and still does at the end.
+
+use std::{io, sync::Arc};
+
+use crate::{
+    base::ports::Entropy,
+    config::ServerConfig,
+    log::{LogDir, LogError, dir::held},
+    os::mapping,
+};
+
+/// Lets `dir` hold appends, if the configuration and its file system allow that.
+pub(super) fn start(
+    config: &ServerConfig,
+    dir: &Arc<LogDir>,
+    entropy: &dyn Entropy,
+) -> io::Result<()> {
+    // A mapped write to a failed disk ends the process, which must not take other directories along.
+    if !config.roles.broker || !config.replica.hold_appends || config.log_dirs.len() != 1 {
+        return Ok(());
+    }
+
+    if !mapping::is_safe_in(dir.path()) {
+        tracing::info!(
+            dir = %dir.path().display(),
+            "Small appends are not combined, and cost more CPU: that needs ext4, or XFS without \
+             reflinks (vltava.log.hold.appends.enable)"
+        );
+        return Ok(());
+    }
+
+    let terms = held::Terms::new(mapping::map, entropy.u64());
+    held::start(dir, terms.at_rate(config.replica.hold_appends_rate as u64))
+}
+
+/// Fails if a shutdown has left records that only this version finds. Whoever rolls back or moves
+/// the data next must not take it for clean.
+pub(super) fn check_closed(dirs: &[Arc<LogDir>]) -> Result<(), LogError> {
+    let Some(ring) = dirs.iter().find_map(|dir| held::ring_in_use(dir)) else { return Ok(()) };
+
+    let why = "the disk is stalled or has failed, and this file may hold acknowledged records. The \
+               next start of this version restores them. Until then, do not start Apache Kafka or \
+               a version before 0.5.0 here, and move no partition";
+    let context = format!("the shutdown was not clean, and has left {}", ring.display());
+    Err(LogError::Io { context, source: io::Error::other(why) })
+}

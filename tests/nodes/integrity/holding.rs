@@ -1,0 +1,146 @@
+//! Do held-back appends survive a kill, and does their preallocation yield to a full disk?
+
+use std::{fs, os::unix::fs::MetadataExt as _, path::PathBuf};
+
+use super::{
+    disks::{B, Disk},
+    repair::offsets,
+    space::{held, write},
+};
+use crate::{
+    harness::{CLUSTER_ID, Cluster, Node, Roles, eventually},
+    healing::vltava,
+};
+
+const TOPICS: [&str; 8] = ["t", "b", "c", "d", "e", "f", "g", "h"];
+/// What a file system adds to the lengths of so many files.
+const ROUNDING_BYTES: u64 = 64 << 10;
+
+/// A node that holds appends at any rate, in a directory on its own disk.
+fn start() -> Option<(Cluster, Disk)> {
+    let mut cluster = Cluster::unformatted(&[Roles::Both]);
+    let disk = Disk::mount(cluster.node(1))?;
+    let settings = cluster.settings(&format!(
+        "log.dirs=DIR/{B}\nmetadata.log.dir=DIR/metadata\nvltava.http.listener=127.0.0.1:HTTP\n\
+         vltava.log.hold.appends.min.rate=0\n"
+    ));
+
+    let node = cluster.node_mut(1);
+    node.configure(&settings);
+    node.format(CLUSTER_ID, &[]);
+    node.start();
+    cluster.await_brokers();
+    TOPICS.iter().for_each(|topic| cluster.node(1).create(topic, 1));
+    Some((cluster, disk))
+}
+
+fn segment(node: &Node, topic: &str) -> fs::Metadata {
+    node.dir.join(B).join(format!("{topic}-0/00000000000000000000.log")).metadata().unwrap()
+}
+
+fn ring(node: &Node) -> PathBuf {
+    node.dir.join(B).join("vltava-held-appends")
+}
+
+fn await_ring(node: &Node) {
+    eventually("it holds appends", || {
+        write(node, "t", 1, 100);
+        has_held_manifest(node)
+    });
+}
+
+/// From then on, a start can tell a kill from a power cut.
+fn has_held_manifest(node: &Node) -> bool {
+    let manifest = fs::read_to_string(node.dir.join(B).join(".vltava_manifest"));
+    manifest.is_ok_and(|text| text.contains(" held\n"))
+}
+
+/// Writes to `t`, and kills the node, until a kill meets a held append. Returns the records.
+fn kill_while_holding(node: &mut Node) -> usize {
+    write(node, "t", 1, 100);
+    let batch_bytes = segment(node, "t").len();
+
+    let mut records = 1;
+    eventually("a kill meets a held append", || {
+        write(node, "t", 1, 100);
+        records += 1;
+        let is_holding = |node: &Node| segment(node, "t").len() < batch_bytes * records as u64;
+        if !is_holding(node) || !has_held_manifest(node) {
+            return false;
+        }
+
+        node.kill();
+        let has_met = is_holding(node);
+        if !has_met {
+            restart(node, records);
+        }
+        has_met
+    });
+    records
+}
+
+fn restart(node: &mut Node, records: usize) {
+    node.restart();
+    assert_eq!(offsets(node, records), (0..records as i64).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_kill_loses_no_held_append_and_a_clean_shutdown_leaves_no_ring() {
+    let Some((mut cluster, disk)) = start() else { return };
+    let node = cluster.node_mut(1);
+    let records = kill_while_holding(node);
+    assert!(ring(node).metadata().unwrap().len() <= disk.space().total / 100);
+
+    restart(node, records);
+    node.await_log("Restored held-back appends");
+
+    await_ring(node);
+    node.stop();
+    assert!(!ring(node).exists());
+}
+
+#[test]
+fn a_shutdown_that_leaves_the_ring_fails() {
+    let Some((mut cluster, disk)) = start() else { return };
+    let node = cluster.node_mut(1);
+    await_ring(node);
+
+    disk.freeze();
+    node.await_log("Log directory is stalled: I/O");
+    node.terminate();
+    node.await_log("the next start recovers it");
+    disk.thaw();
+
+    assert!(!node.ended().success() && ring(node).exists());
+    node.await_log("the shutdown was not clean");
+}
+
+#[test]
+fn a_scrub_reports_the_records_that_its_replay_cannot_put_back() {
+    let Some((mut cluster, _disk)) = start() else { return };
+    let node = cluster.node_mut(1);
+    kill_while_holding(node);
+    fs::remove_dir_all(node.dir.join(B).join("t-0")).unwrap();
+
+    let text = vltava(&format!("scrub {}", node.config())).unwrap_err();
+    assert!(text.contains("t-0: its last records are lost"), "{text}");
+}
+
+#[test]
+fn preallocation_is_bounded_and_is_released_when_the_disk_fills() {
+    let Some((cluster, disk)) = start() else { return };
+    let node = cluster.node(1);
+    let excess = || -> u64 {
+        let files = TOPICS.map(|topic| segment(node, topic));
+        files.iter().map(|file| (file.blocks() * 512).saturating_sub(file.len())).sum()
+    };
+
+    eventually("space is preallocated and reported", || {
+        TOPICS.iter().for_each(|topic| write(node, topic, 2, 100));
+        excess() > ROUNDING_BYTES && held(node, "preallocated") > ROUNDING_BYTES
+    });
+    assert!(excess() < disk.space().total / 50 + ROUNDING_BYTES, "{}", excess());
+
+    disk.fill_to(83);
+    eventually("it is released", || excess() < ROUNDING_BYTES && held(node, "preallocated") == 0);
+}
