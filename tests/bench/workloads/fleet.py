@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from harness import packages
-from harness.node import binary
+from harness.node import binary, until
 
 from .brokers import Broker
 from .generator import Window
@@ -42,14 +42,16 @@ ROWS = [
 
 
 def create_topic(broker: Broker, row: Row) -> None:
-    def run(tool: str, *words: str) -> None:
+    def run(tool: str, *words: str) -> str:
         command = [binary(), tool, "--bootstrap-server", broker.bootstrap, "--topic", row.name, *words]
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+        return subprocess.check_output(command, text=True)
 
     configs = [word for config in row.topic_configs for word in ("--config", config)]
     run("topics", "--create", "--partitions", str(row.partitions), "--replication-factor", str(len(broker.pids)), *configs)
     if broker.client:
         run("acls", "--add", "--allow-principal", "User:CN=client", "--operation", "All")
+        # Kafka responds before its broker has applied it.
+        until(lambda: "CN=client" in run("acls", "--list"), 30, "the client's ACL", pause=0.05)
 
 
 class Fleet:
