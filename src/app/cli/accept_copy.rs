@@ -18,6 +18,7 @@ use crate::{
     config::{ServerConfig, meta_properties::META_PROPERTIES},
     log::{
         FileCache, LogDir, LogError,
+        dir::Opener,
         integrity::{Accepted, accept_offline},
     },
     node::loading::elsewhere,
@@ -91,7 +92,7 @@ fn lock_all(
                 path.display()
             ));
         }
-        match LogDir::open(Arc::clone(fs), path, Arc::clone(cache)) {
+        match Opener::AcceptCopy.open(Arc::clone(fs), path, Arc::clone(cache)) {
             Ok((dir, _)) => Ok(dir),
             Err(e @ LogError::Locked(_)) => {
                 Err(format!("The node is running ({e}). Stop it first."))

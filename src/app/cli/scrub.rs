@@ -18,7 +18,7 @@ use crate::{
         ports::{Clock as _, Fs},
     },
     config::{ServerConfig, meta_properties::META_PROPERTIES},
-    log::{DirState, FileCache, LogDir, LogError, dir::unreplayed, integrity::scrub_offline},
+    log::{DirState, FileCache, LogDir, LogError, dir::Opener, integrity::scrub_offline},
     os::{OsClock, OsFs, limits, process},
     quorum::{QuorumError, verify_at_rest},
     server::integrity::metadata_corruption,
@@ -107,7 +107,7 @@ fn scrub_node(file: &Path, scope: &Scope) -> Result<Report, String> {
             ));
             continue;
         }
-        match LogDir::open(Arc::clone(&fs), &path, Arc::clone(&cache)) {
+        match Opener::Tool.open(Arc::clone(&fs), &path, Arc::clone(&cache)) {
             Ok((dir, state)) => dirs.push((path, dir, state)),
             Err(e @ LogError::Locked(_)) => {
                 return Err(format!(
@@ -122,7 +122,6 @@ fn scrub_node(file: &Path, scope: &Scope) -> Result<Report, String> {
     for (path, dir, state) in &dirs {
         if config.roles.broker && config.log_dirs.contains(path) {
             replicas += scrub_directory(dir, state, scope, &mut report);
-            report_unreplayed(dir, &mut report);
         }
         if *path == config.metadata_log_dir && scope.topic.is_none() {
             scrub_metadata(&fs, path, &mut report);
@@ -172,16 +171,6 @@ fn scrub_directory(
             .extend(ranges.iter().map(|range| (format!("{tp}: {range}"), fix.to_owned())));
     }
     logs.len()
-}
-
-/// Also outside of the scope: the replay has just given these records up, and no later scrub sees them.
-fn report_unreplayed(dir: &LogDir, report: &mut Report) {
-    let fix = "if you have moved its directory, put it back. Start the node: it fetches the \
-               records from another replica, if one has them";
-    for tp in unreplayed(dir) {
-        let what = format!("{tp}: its last records are lost: a segment is missing or truncated");
-        report.corrupt.push((what, fix.to_owned()));
-    }
 }
 
 fn scrub_metadata(fs: &Arc<dyn Fs>, path: &Path, report: &mut Report) {

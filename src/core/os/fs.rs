@@ -161,6 +161,16 @@ pub(super) fn is_ext4_or_xfs(path: &Path) -> bool {
     kind.is_some_and(|kind| EXT4_AND_XFS.contains(&kind))
 }
 
+/// Identifies a mounted ext4 or XFS until its last mount ends. A mount's own id would not do: systemd
+/// and container runtimes give each start new mounts of the same page cache. The file system's
+/// directory in sysfs lives as long as that cache, and sysfs does not reuse inode numbers.
+fn superblock_id(major: u32, minor: u32) -> Option<u64> {
+    let device = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
+    let name = device.file_name()?;
+    let stat = |kind| rustix::fs::stat(Path::new(kind).join(name)).ok();
+    ["/sys/fs/ext4", "/sys/fs/xfs"].into_iter().find_map(stat).map(|stat| stat.st_ino)
+}
+
 #[derive(Debug)]
 struct OsVolume {
     /// Held open: it remembers which failures were told.
@@ -319,8 +329,14 @@ impl Fs for OsFs {
         let wanted = StatxFlags::from_bits_retain(0x4000) | StatxFlags::MNT_ID;
         let mount = rustix::fs::statx(CWD, path, AtFlags::empty(), wanted).ok()?;
         let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-        (mount.stx_mask & wanted.bits() != 0)
-            .then(|| format!("{} {}", boot.trim(), mount.stx_mnt_id))
+        if mount.stx_mask & wanted.bits() == 0 {
+            return None;
+        }
+
+        Some(match superblock_id(mount.stx_dev_major, mount.stx_dev_minor) {
+            Some(superblock) => format!("{} sb{superblock}", boot.trim()),
+            None => format!("{} {}", boot.trim(), mount.stx_mnt_id),
+        })
     }
 
     fn file_id(&self, path: &Path) -> Option<String> {

@@ -1,6 +1,6 @@
 //! Do held-back appends survive a kill, and does their preallocation yield to a full disk?
 
-use std::{fs, os::unix::fs::MetadataExt as _, path::PathBuf};
+use std::{fs, os::unix::fs::MetadataExt as _, path::PathBuf, process::Command};
 
 use super::{
     disks::{B, Disk},
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     harness::{CLUSTER_ID, Cluster, Node, Roles, eventually},
-    healing::vltava,
+    healing::{assert_fails, vltava},
 };
 
 const TOPICS: [&str; 8] = ["t", "b", "c", "d", "e", "f", "g", "h"];
@@ -116,14 +116,34 @@ fn a_shutdown_that_leaves_the_ring_fails() {
 }
 
 #[test]
-fn a_scrub_reports_the_records_that_its_replay_cannot_put_back() {
+fn tools_give_up_no_held_record_of_a_partition_that_was_moved_away() {
+    let Some((mut cluster, _disk)) = start() else { return };
+    let node = cluster.node_mut(1);
+    let records = kill_while_holding(node);
+    let partition = node.dir.join(B).join("t-0");
+    let elsewhere = node.dir.join("mnt/elsewhere");
+    fs::rename(&partition, &elsewhere).unwrap();
+
+    for tool in ["scrub", "takeover rollback -c"] {
+        assert_fails(vltava(&format!("{tool} {}", node.config())), "last records of t-0");
+    }
+
+    fs::rename(elsewhere, partition).unwrap();
+    restart(node, records);
+}
+
+#[test]
+fn a_new_mount_namespace_is_no_power_cut() {
     let Some((mut cluster, _disk)) = start() else { return };
     let node = cluster.node_mut(1);
     kill_while_holding(node);
-    fs::remove_dir_all(node.dir.join(B).join("t-0")).unwrap();
+    fs::write(ring(node), "corrupt").unwrap();
 
-    let text = vltava(&format!("scrub {}", node.config())).unwrap_err();
-    assert!(text.contains("t-0: its last records are lost"), "{text}");
+    let scrub = ["--mount", env!("CARGO_BIN_EXE_vltava"), "scrub", &node.config()];
+    let output = Command::new("unshare").args(scrub).output().unwrap();
+
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(text.contains("vltava-held-appends: it is corrupt"), "{text}");
 }
 
 #[test]

@@ -11,6 +11,7 @@ pub mod flush_driver;
 mod future;
 pub mod held;
 pub(super) mod journal;
+mod opener;
 pub(super) mod removal;
 mod room;
 pub(super) mod shelf;
@@ -21,7 +22,7 @@ mod tail;
 mod volume;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     io,
     path::{Path, PathBuf},
     sync::{
@@ -30,7 +31,7 @@ use std::{
     },
 };
 
-pub use self::journal::replay::unreplayed;
+pub use self::opener::Opener;
 use self::{
     future::Futures,
     held::Holds,
@@ -114,8 +115,6 @@ pub struct LogDir {
     ledger: Ledger,
     journal: Journal,
     pub(super) holds: Holds,
-    /// See [`unreplayed`].
-    unreplayed: blocking::Mutex<BTreeSet<TopicPartition>>,
     /// Held while the manifest is written.
     pub(super) manifest_turn: blocking::Mutex<()>,
     pub(super) futures: Mutex<Futures>,
@@ -133,6 +132,15 @@ impl LogDir {
     /// # Errors
     /// `Locked`, `Io` if the directory cannot be read, or `Full` if the replay finds no space.
     pub fn open(
+        fs: Arc<dyn Fs>,
+        path: &Path,
+        files: Arc<FileCache>,
+    ) -> Result<(Arc<Self>, DirState), LogError> {
+        Self::open_by(Opener::Node, fs, path, files)
+    }
+
+    fn open_by(
+        opener: Opener,
         fs: Arc<dyn Fs>,
         path: &Path,
         files: Arc<FileCache>,
@@ -163,13 +171,13 @@ impl LogDir {
             volume_syncing: blocking::Mutex::default(),
             journal: Journal::default(),
             holds: Holds::default(),
-            unreplayed: blocking::Mutex::default(),
             manifest_turn: blocking::Mutex::default(),
             _lock: lock,
         });
         let state = dir.read_state()?;
-        dir.replay_journal(state.clean)?;
-        dir.replay_ring(state.clean)?;
+        dir.is_copy.fetch_or(opener == Opener::AcceptCopy, Ordering::AcqRel);
+        dir.replay_journal(opener, state.clean)?;
+        dir.replay_ring(opener, state.clean)?;
         state.partitions.iter().for_each(|found| dir.expect_quarantined(&found.tp));
         let strays = state.leftovers.iter().filter(|leftover| leftover.fate == Fate::Stray);
         strays.for_each(|stray| dir.note_stray(&stray.name));

@@ -10,7 +10,7 @@ use crate::{
     },
     log::{
         DirState, FileCache, Log, LogConfig, LogDir, LogError, Recovery,
-        dir::unreplayed,
+        dir::Opener,
         fixture::{TOPIC_ID, append, at, dir, new_log, open, read_all, sim},
         gate::Reason,
         integrity::Manifest,
@@ -291,14 +291,14 @@ fn killed_with_manifest() -> SimFs {
     left
 }
 
-fn try_open(fs: &SimFs) -> Result<(Arc<LogDir>, DirState), LogError> {
-    LogDir::open(Arc::new(fs.clone()), Path::new("/data"), Arc::new(FileCache::new(16)))
+fn try_open(opener: Opener, fs: &SimFs) -> Result<(Arc<LogDir>, DirState), LogError> {
+    opener.open(Arc::new(fs.clone()), Path::new("/data"), Arc::new(FileCache::new(16)))
 }
 
 /// Whether a start takes the last end for a kill, after a tool has opened the directory.
 fn writes_survived(fs: &SimFs) -> bool {
     drop(dir(fs));
-    let (dir, state) = try_open(fs).unwrap();
+    let (dir, state) = try_open(Opener::Node, fs).unwrap();
     let manifest = Manifest::read(&dir, &state).unwrap();
     let tp = TopicPartition::new("t", 0);
     manifest.plan(&state, &tp, Some(TOPIC_ID), None, Arc::new(config())).1.writes_survived
@@ -322,7 +322,7 @@ fn a_start_without_the_ring_counts_as_a_power_cut() {
 fn a_corrupt_ring_stops_the_start_after_a_kill_but_not_after_a_power_cut() {
     let fs = killed_with_manifest();
     corrupt_ring(&fs);
-    let error = try_open(&fs).unwrap_err().to_string();
+    let error = try_open(Opener::Node, &fs).unwrap_err().to_string();
     assert!(error.contains(RING_FILE) && error.contains("corrupt"), "{error}");
     assert!(has_ring(&fs));
 
@@ -339,14 +339,23 @@ fn a_segment_that_is_lost_after_a_kill_is_reported_and_is_no_power_cut() {
     for harm in harms {
         let fs = killed_with_manifest();
         harm(&fs);
-        assert_eq!(unreplayed(&dir(&fs)), [TopicPartition::new("t", 0)]);
+        let error = try_open(Opener::Tool, &fs).unwrap_err().to_string();
+        assert!(error.contains("last records of t-0") && has_ring(&fs), "{error}");
         assert!(writes_survived(&fs));
 
         let fs = killed_with_manifest();
         harm(&fs);
         fs.set_cache_id(2);
-        assert!(unreplayed(&dir(&fs)).is_empty());
+        try_open(Opener::Tool, &fs).unwrap();
     }
+}
+
+#[test]
+fn a_declared_copy_may_have_a_torn_ring() {
+    let fs = killed_with_manifest();
+    corrupt_ring(&fs);
+    try_open(Opener::AcceptCopy, &fs).unwrap();
+    assert!(!has_ring(&fs));
 }
 
 #[test]

@@ -12,9 +12,12 @@ use crate::{
     base::{Offset, ports::OpenMode},
     log::{
         LogDir, LogError,
-        dir::journal::{
-            format,
-            replay::{Origin, partition_named},
+        dir::{
+            Opener,
+            journal::{
+                format,
+                replay::{Origin, partition_named},
+            },
         },
         error::is_missing,
         integrity::Manifest,
@@ -27,7 +30,11 @@ const FILE_BYTES_MAX: u64 = 256 << 20;
 
 impl LogDir {
     /// Replays the ring and removes it. A failure leaves it for the next start.
-    pub(in crate::log::dir) fn replay_ring(&self, is_clean: bool) -> Result<(), LogError> {
+    pub(in crate::log::dir) fn replay_ring(
+        &self,
+        opener: Opener,
+        is_clean: bool,
+    ) -> Result<(), LogError> {
         let path = self.path.join(RING_FILE);
         let dir = self.path.display();
         let was_killed = !is_clean && Manifest::was_killed_holding(self)?;
@@ -69,14 +76,20 @@ impl LogDir {
             return Err(self.fault("replaying", &path, io::Error::other(why)));
         }
         if was_killed {
-            for partition in replayed.incomplete.into_iter().filter_map(partition_named) {
+            opener.check_loss(self, &path, &replayed.incomplete)?;
+            for partition in replayed.incomplete {
                 tracing::error!(
-                    %partition,
+                    partition,
                     "Cannot replay held-back appends: their segment is missing or truncated. Other \
                      replicas restore what they have"
                 );
-                self.unreplayed.lock().insert(partition);
             }
+        } else if !self.is_copy() && (!contents.is_whole || !replayed.incomplete.is_empty()) {
+            tracing::warn!(
+                %dir,
+                "Some held-back appends cannot be restored. A power failure explains that; if \
+                 there was none, check the disk"
+            );
         }
 
         if contents.is_whole { self.retire_ring() } else { self.remove_ring() }

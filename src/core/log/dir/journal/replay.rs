@@ -24,7 +24,7 @@ use crate::{
     },
     log::{
         FileCache, LogDir, LogError,
-        dir::held::RING_FILE,
+        dir::{Opener, held::RING_FILE},
         error::{is_full, is_missing},
         log::flush::Unsynced,
         names,
@@ -58,18 +58,14 @@ pub(in crate::log::dir) fn partition_named(name: &str) -> Option<TopicPartition>
     TopicPartition::from_dir_name(name).filter(|_| !name.contains(['/', '\0']))
 }
 
-/// The partitions of `dir` that have lost records which its journal or ring could not put back.
-#[must_use]
-pub fn unreplayed(dir: &LogDir) -> Vec<TopicPartition> {
-    dir.unreplayed.lock().iter().cloned().collect()
-}
-
 #[derive(Default)]
 pub(in crate::log::dir) struct Replayed<'a> {
     /// Batches that were missing.
     pub(in crate::log::dir) restored: usize,
     /// Partitions with a batch whose predecessor is missing.
     pub(in crate::log::dir) incomplete: BTreeSet<&'a str>,
+    /// Those of them that lack the whole segment.
+    missing: BTreeSet<&'a str>,
 }
 
 impl LogDir {
@@ -84,11 +80,15 @@ impl LogDir {
         if FILES.into_iter().chain([MARKER, RING_FILE]).all(is_absent) {
             return Ok(());
         }
-        Self::open(Arc::clone(fs), path, Arc::new(FileCache::new(1))).map(drop)
+        Opener::Tool.open(Arc::clone(fs), path, Arc::new(FileCache::new(1))).map(drop)
     }
 
     /// Replays the journal, syncs the segments and removes it. A failure leaves it for the next start.
-    pub(in crate::log::dir) fn replay_journal(&self, is_clean: bool) -> Result<(), LogError> {
+    pub(in crate::log::dir) fn replay_journal(
+        &self,
+        opener: Opener,
+        is_clean: bool,
+    ) -> Result<(), LogError> {
         let mut files = Vec::new();
         for path in FILES.map(|name| self.path.join(name)) {
             match self.fs.read(&path, FILE_BYTES) {
@@ -113,14 +113,14 @@ impl LogDir {
                 by_segment.entry((entry.partition, entry.anchor.segment)).or_default().push(entry);
             }
         }
-        let Replayed { restored, incomplete } = match self.restore_all(&by_segment, Origin::Journal)
-        {
-            Err(LogError::Full(_)) => {
-                files.iter().for_each(|(path, contents)| self.trim_journal(path, contents));
-                self.restore_all(&by_segment, Origin::Journal)
-            }
-            done => done,
-        }?;
+        let Replayed { restored, incomplete, missing } =
+            match self.restore_all(&by_segment, Origin::Journal) {
+                Err(LogError::Full(_)) => {
+                    files.iter().for_each(|(path, contents)| self.trim_journal(path, contents));
+                    self.restore_all(&by_segment, Origin::Journal)
+                }
+                done => done,
+            }?;
         if restored > 0 {
             tracing::info!(%dir, batches = restored, "Restored record batches from the journal");
         }
@@ -140,6 +140,7 @@ impl LogDir {
             }
             tracing::error!("{} is corrupt: check the disk", path.display());
         }
+        opener.check_loss(self, &self.path.join(FILES[0]), &missing)?;
         self.remove_journal()
     }
 
@@ -167,8 +168,8 @@ impl LogDir {
                         last,
                         "Cannot replay the journal: a segment is missing"
                     );
-                    self.unreplayed.lock().extend((!self.is_copy()).then_some(tp));
                 }
+                out.missing.insert(partition);
                 out.incomplete.insert(partition);
                 continue;
             }
