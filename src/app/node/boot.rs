@@ -207,6 +207,7 @@ pub(crate) fn run_with(
             subject.issuers.get_or_init(|| Arc::clone(&world.issuers));
         }
         let (mut node, dirs) = begin(&config, &world).await?;
+        let log_dirs = node.log_dirs.clone();
         let started = tokio::select! {
             started = join(&config, &world, &mut node, dirs) => Some(started?),
             // It may wait for a controller that never comes.
@@ -216,7 +217,7 @@ pub(crate) fn run_with(
             watchers::stopping(&world);
             shutdown::stop(node, &mut signals).await;
             tracing::info!("Shut down before startup completed");
-            return Ok(());
+            return Ok(holding::check_closed(&log_dirs)?);
         }
         let registry = registry.and_then(|bound| watchers::serve_registry(bound, &node));
         let took = world.clock.now().mono.since(crate::base::Mono(0));
@@ -240,7 +241,6 @@ pub(crate) fn run_with(
         };
         drop(registry);
         watchers::stopping(&world);
-        let log_dirs = node.log_dirs.clone();
         shutdown::stop(node, &mut signals).await;
         tracing::info!("stopped");
         ended.and_then(|()| Ok(holding::check_closed(&log_dirs)?))

@@ -33,6 +33,12 @@ pub(super) fn start(
     held::start(dir, terms.at_rate(config.replica.hold_appends_rate as u64))
 }
 
+/// Writes out what `dirs` hold, and removes their rings.
+pub(super) fn close(dirs: &[Arc<LogDir>]) {
+    // A failure takes the directory offline, which logs it.
+    dirs.iter().for_each(|dir| _ = held::close(dir));
+}
+
 /// Fails if a shutdown has left records that only this version finds. Whoever rolls back or moves
 /// the data next must not take it for clean.
 pub(super) fn check_closed(dirs: &[Arc<LogDir>]) -> Result<(), LogError> {

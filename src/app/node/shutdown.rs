@@ -8,7 +8,7 @@ use crate::{
     base::{ErrorCode, blocking::CHECK_INTERVAL},
     controller::BrokerState,
     log::LogDir,
-    node::{boot::RunningNode, broker::RunningBroker, signals::Signals},
+    node::{boot::RunningNode, broker::RunningBroker, holding, signals::Signals},
     replica::{handover, table::ReplicaTable, upkeep_driver},
     server::Broker,
 };
@@ -38,6 +38,11 @@ pub(crate) async fn stop(mut node: RunningNode, signals: &mut Signals) {
     let dirs = std::mem::take(&mut node.log_dirs);
     if let Some(broker) = node.broker.take() {
         stop_broker(broker, &dirs, signals).await;
+    } else {
+        // A broker follows its leaders before its startup completes, and may have held appends.
+        let dirs_to_close = dirs.clone();
+        let closing = tokio::task::spawn_blocking(move || holding::close(&dirs_to_close));
+        unless_stalled(&dirs, closing).await;
     }
     unless_stalled(&dirs, Box::pin(stop_metadata(node))).await;
 }

@@ -268,11 +268,21 @@ impl Manifest {
 
     /// Records whether `dir` may hold appends back now.
     pub(in crate::log) fn relabel(dir: &LogDir) -> Result<(), LogError> {
+        Self::replace_first_line(dir, |first| {
+            format!("{}{}", first.strip_suffix(HELD).unwrap_or(first), label(dir))
+        })
+    }
+
+    /// Has the end of the last run count as a power cut.
+    pub(in crate::log) fn forget_cache(dir: &LogDir) -> Result<(), LogError> {
+        Self::replace_first_line(dir, |_| String::new())
+    }
+
+    fn replace_first_line(dir: &LogDir, new: impl FnOnce(&str) -> String) -> Result<(), LogError> {
         let _turn = blocking::lock(&dir.manifest_turn);
         let Some((first, logs)) = Self::split(dir)? else { return Ok(()) };
 
-        let cache_id = first.strip_suffix(HELD).unwrap_or(&first);
-        let text = checksummed(&format!("{cache_id}{}\n{logs}", label(dir)));
+        let text = checksummed(&format!("{}\n{logs}", new(&first)));
         dir.write_atomic(&dir.path().join(MANIFEST), &text)
     }
 

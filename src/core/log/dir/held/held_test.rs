@@ -2,7 +2,7 @@
 
 use std::{io::ErrorKind, path::Path, sync::Arc, time::Duration};
 
-use super::{PERIOD, RING_FILE, Terms, enable, turn};
+use super::{PERIOD, RING_FILE, Terms, close, enable, ring_in_use, turn};
 use crate::{
     base::{
         Offset, TopicPartition, Uuid,
@@ -270,6 +270,18 @@ fn a_clean_shutdown_leaves_no_ring() {
     assert_eq!(recover(&left), all);
 }
 
+#[test]
+fn a_ring_can_be_closed_under_a_log_that_goes_on() {
+    let fs = sim(1);
+    let mut log = holding(&fs);
+    close(log.dir()).unwrap();
+    assert!(!has_ring(&fs) && ring_in_use(log.dir()).is_none());
+
+    produce(&mut log, 5);
+    assert_eq!(segment_bytes(&fs), log.size());
+    assert_eq!(recover(&fs.killed()), batches(&mut log));
+}
+
 /// What a kill leaves of a log that holds appends, and that the manifest knows.
 fn killed_with_manifest() -> SimFs {
     let fs = sim(1);
@@ -310,12 +322,16 @@ fn corrupt_ring(fs: &SimFs) {
 }
 
 #[test]
-fn a_start_without_the_ring_counts_as_a_power_cut() {
+fn a_start_without_the_ring_counts_as_a_power_cut_and_no_tool_goes_first() {
     assert!(writes_survived(&killed_with_manifest()));
 
     let fs = killed_with_manifest();
     fs.remove_file(&Path::new("/data").join(RING_FILE)).unwrap();
+    let error = try_open(Opener::Tool, &fs).unwrap_err().to_string();
+    assert!(error.contains("vltava-held-appends is missing"), "{error}");
+
     assert!(!writes_survived(&fs));
+    try_open(Opener::Tool, &fs).unwrap();
 }
 
 #[test]

@@ -158,7 +158,7 @@ pub fn enable(dir: &LogDir, terms: Terms) {
     dir.holds.terms.get_or_init(|| terms);
 }
 
-/// Writes out what `dir` holds, and removes its ring. Its logs take no more appends.
+/// Writes out what `dir` holds, and removes its ring. Later appends go straight to their segments.
 ///
 /// # Errors
 /// `Io`, `Offline`: the ring stays for the next start.

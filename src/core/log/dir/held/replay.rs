@@ -40,16 +40,8 @@ impl LogDir {
         let was_killed = !is_clean && Manifest::was_killed_holding(self)?;
 
         let file = match self.fs.read(&path, FILE_BYTES_MAX) {
-            Err(e) if is_missing(&e) => {
-                if was_killed {
-                    tracing::warn!(
-                        %dir,
-                        "{RING_FILE} is missing, so the last acknowledged records may be too. \
-                         This start counts as a power failure"
-                    );
-                }
-                return Ok(());
-            }
+            Err(e) if is_missing(&e) && was_killed => return self.give_up_ring(opener),
+            Err(e) if is_missing(&e) => return Ok(()),
             read => read.map_err(|e| self.fault("reading", &path, e))?,
         };
         if is_clean {
@@ -93,6 +85,25 @@ impl LogDir {
         }
 
         if contents.is_whole { self.retire_ring() } else { self.remove_ring() }
+    }
+
+    /// The ring is missing after a kill. As with a missing segment, only a start accepts the loss.
+    fn give_up_ring(&self, opener: Opener) -> Result<(), LogError> {
+        let loss = format!("{RING_FILE} is missing, so the last acknowledged records may be too");
+        if opener == Opener::Tool {
+            let why = format!(
+                "{loss}. If you have moved it, put it back. Otherwise start the node once, which \
+                 gives those records up; other replicas then restore what they have"
+            );
+            return Err(self.fault("opening", &self.path, io::Error::other(why)));
+        }
+
+        tracing::warn!(dir = %self.path.display(), "{loss}. This start counts as a power failure");
+        match Manifest::forget_cache(self) {
+            // The old label counts as a power cut too.
+            Err(LogError::Full(_)) => Ok(()),
+            forgotten => forgotten,
+        }
     }
 
     /// Frees what the last run has preallocated for a segment, as no budget counts it any more.

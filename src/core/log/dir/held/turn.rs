@@ -189,7 +189,7 @@ impl LogDir {
         Ok(())
     }
 
-    /// Writes out all that is held, and removes the ring for good. The logs take no more appends.
+    /// Writes out all that is held, and removes the ring for good.
     pub(in crate::log::dir) fn close_ring(&self) -> Result<(), LogError> {
         let mut upkeep = blocking::lock(&self.holds.upkeep);
         self.holds.period.store(0, Ordering::Relaxed);

@@ -273,6 +273,20 @@ fn a_missing_journal_stops_the_start_until_an_operator_gives_it_up() {
 }
 
 #[test]
+fn only_a_start_gives_up_the_records_of_a_missing_segment() {
+    let fs = sim(1);
+    drop(journaled(&fs));
+    let fs = fs.crash();
+    fs.remove_file(Path::new(SEGMENT)).unwrap();
+
+    let opened = LogDir::complete_segments(&(Arc::new(fs.clone()) as _), Path::new("/data"));
+    assert!(opened.unwrap_err().to_string().contains("last records of t-0") && has_journal(&fs));
+
+    drop(dir(&fs));
+    assert!(!has_journal(&fs));
+}
+
+#[test]
 fn a_marker_that_an_older_version_left_behind_is_dropped() {
     let data = Path::new("/data");
     let running = data.join(".vltava_running");
