@@ -18,7 +18,7 @@ use crate::{
     config::{ServerConfig, meta_properties::META_PROPERTIES},
     log::{
         FileCache, LogDir, LogError,
-        dir::Opener,
+        dir::{Opener, held},
         integrity::{Accepted, accept_offline},
     },
     node::loading::elsewhere,
@@ -42,7 +42,14 @@ pub(super) fn run(a: &AcceptCopy) -> Result<(), String> {
     let (config, _) = server_file::load(&a.config, Vec::new())?;
     let fs: Arc<dyn Fs> = Arc::new(OsFs);
     let (has_metadata, cache) = prepare_stopped(&*fs, &config)?;
+    let was_holding = config.log_dirs.iter().any(|dir| held::has_ring_file(&*fs, dir));
     let dirs = lock_all(&fs, &config, &cache)?;
+    if was_holding {
+        print(
+            "Held-back appends: restored those that are intact and fit their segments, and gave up \
+             any others. Their offsets are not known\n",
+        );
+    }
     let metadata_dir = &config.metadata_log_dir;
     // Before a broker's stored image is set aside.
     let image = quorum::salvage(&fs, metadata_dir).map_err(|e| e.to_string())?.metadata.image;

@@ -5,6 +5,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::boot::{NodeError, RunningNode};
 use crate::telemetry;
 
+/// Linux's number, on amd64 and arm64.
+const SIGXFSZ: i32 = 25;
+
 /// What ends a node.
 pub(crate) struct Signals {
     terminate: tokio::signal::unix::Signal,
@@ -22,6 +25,8 @@ impl Signals {
                 }
             }
         });
+        // Its handler stays, so a write beyond `ulimit -f` fails with an error, as in the JVM.
+        drop(signal(SignalKind::from_raw(SIGXFSZ))?);
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,

@@ -100,6 +100,37 @@ fn a_kill_loses_no_held_append_and_a_clean_shutdown_leaves_no_ring() {
 }
 
 #[test]
+fn a_file_size_limit_below_the_ring_ends_no_process() {
+    let Some((mut cluster, disk)) = start() else { return };
+    let node = cluster.node_mut(1);
+    write(node, "t", 1, 100);
+    node.stop();
+
+    let limit = format!("--fsize={}", disk.space().total / 200);
+    let start = [&limit, env!("CARGO_BIN_EXE_vltava"), "server", "start", &node.config()];
+    node.start_by(Command::new("prlimit").args(start));
+    node.await_listening();
+    assert_eq!(offsets(node, 1), [0]);
+
+    write(node, "t", 1, 100);
+    node.await_log("Failed to create vltava-held-appends");
+    write(node, "t", 1, 100);
+    assert!(!ring(node).exists());
+}
+
+#[test]
+fn dump_log_and_accept_copy_say_that_appends_were_held() {
+    let Some((mut cluster, _disk)) = start() else { return };
+    let node = cluster.node_mut(1);
+    kill_while_holding(node);
+
+    let missing = node.dir.join(B).join("t-0/00000000000000000099.index");
+    assert_fails(vltava(&format!("dump-log --files {}", missing.display())), "holds appends back");
+    let accepted = vltava(&format!("storage accept-copy -c {}", node.config())).unwrap();
+    assert!(accepted.contains("Held-back appends: restored"), "{accepted}");
+}
+
+#[test]
 fn a_shutdown_that_leaves_the_ring_fails() {
     let Some((mut cluster, disk)) = start() else { return };
     let node = cluster.node_mut(1);

@@ -18,7 +18,7 @@ use self::decode::{Decoder, Plain};
 use crate::{
     base::ports::{Fs as _, OpenMode},
     config::meta_properties::METADATA_LOG,
-    log::names,
+    log::{dir::held, names},
     os::OsFs,
     tools::{
         args,
@@ -136,10 +136,22 @@ pub(super) fn run(words: &[String]) -> ExitCode {
             code = ExitCode::FAILURE;
         }
     }
+    if !told.is_empty() && arguments.files.iter().any(|path| may_lack_appends(path)) {
+        told.push(
+            "The broker holds appends back, so a segment can end before its indexes. A clean stop \
+             completes it; after a kill, so does `vltava scrub`"
+                .to_owned(),
+        );
+    }
     for line in told {
         note(&line);
     }
     code
+}
+
+fn may_lack_appends(path: &Path) -> bool {
+    let path = std::path::absolute(path).unwrap_or_default();
+    path.ancestors().nth(2).is_some_and(|dir| held::has_ring_file(&OsFs, dir))
 }
 
 fn is_metadata(path: &Path) -> bool {

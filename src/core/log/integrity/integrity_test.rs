@@ -538,3 +538,24 @@ fn a_snapshot_above_64_mib_is_read() {
         .unwrap();
     assert_eq!(snapshot::read(&fs, path, None).unwrap().unwrap().len(), 1_458_889);
 }
+
+#[test]
+fn a_segment_stays_preallocated_after_its_topic_has_turned_that_off() {
+    for torn_bytes in [0, 30, 100] {
+        let fs = sim(1);
+        let mut log = new_log(&fs, &LogConfig { preallocate: true, ..small() });
+        let batch = Batch::of(2, 200, 0);
+        append(&mut log, &batch, 0).unwrap();
+        let end = log.size() as usize;
+        stop(log, false);
+
+        let next = batch.at(2, 0).bytes();
+        edit(&fs, Path::new("/data/t-0/00000000000000000000.log"), |bytes| {
+            bytes[end..end + torn_bytes].copy_from_slice(&next[..torn_bytes]);
+        });
+
+        let log = start(&fs, &LogConfig { segment_bytes: 8192, ..small() });
+        assert_eq!(log.borrow().log_end_offset(), 2, "{torn_bytes}");
+        assert!(log.borrow().segments[0].holes().is_empty(), "{torn_bytes}");
+    }
+}

@@ -144,17 +144,34 @@ impl Walk {
         self.window.ahead(self.window.read_ahead * 32)
     }
 
-    /// Whether the bytes from `pos` on are what a killed append leaves: the beginning of a batch.
+    /// Whether the bytes from `pos` on are what a killed append leaves: the beginning of a batch,
+    /// or the zeros of a segment that was created while its topic had `preallocate=true`.
     pub(in crate::log) fn is_partial_write(&mut self, pos: u64) -> io::Result<bool> {
         let size = self.layout.size;
         Ok(match self.header_at(pos)? {
             // A whole batch with a corrupt length still has its CRC.
             Ok(h) => {
-                pos + h.size as u64 > size
+                let end = pos + h.size as u64;
+                (end > size || self.is_unwritten(end)?)
                     && !self.window.has_crc(pos + CRC_FROM as u64..size, h.crc)?
             }
-            Err(_) => size.saturating_sub(pos) < BATCH_HEADER_BYTES as u64,
+            Err(_) => {
+                let end = pos + BATCH_HEADER_BYTES as u64;
+                end > size || self.is_unwritten(end)?
+            }
         })
+    }
+
+    /// Whether the file has more bytes from `pos` on, and they begin and end with zeros.
+    fn is_unwritten(&mut self, pos: u64) -> io::Result<bool> {
+        const SAMPLE_BYTES: usize = 4096;
+        let size = self.layout.size;
+        let last = size.saturating_sub(SAMPLE_BYTES as u64).max(pos);
+
+        let mut is_zeros = |at| -> io::Result<bool> {
+            Ok(self.window.bytes(at, SAMPLE_BYTES)?.iter().all(|byte| *byte == 0))
+        };
+        Ok(pos < size && is_zeros(pos)? && is_zeros(last)?)
     }
 
     fn advance(&mut self, h: &BatchHeader) {

@@ -282,6 +282,21 @@ fn a_ring_can_be_closed_under_a_log_that_goes_on() {
     assert_eq!(recover(&fs.killed()), batches(&mut log));
 }
 
+#[test]
+fn a_ring_that_is_deleted_in_use_is_replaced_at_the_next_turn() {
+    let fs = sim(1);
+    let mut log = holding(&fs);
+    fs.remove_file(&Path::new("/data").join(RING_FILE)).unwrap();
+
+    // Turns end the ring, create one, admit the segment, and preallocate for it.
+    for _ in 0..4 {
+        turn(log.dir(), PERIOD).unwrap();
+        produce(&mut log, 3);
+        assert_eq!(recover(&fs.killed()), batches(&mut log));
+    }
+    assert!(has_ring(&fs) && segment_bytes(&fs) < log.size());
+}
+
 /// What a kill leaves of a log that holds appends, and that the manifest knows.
 fn killed_with_manifest() -> SimFs {
     let fs = sim(1);

@@ -49,7 +49,12 @@ pub use self::{driver::start, turn::turn};
 use self::{format::Ring, turn::Upkeep};
 use super::LogDir;
 use crate::{
-    base::{Offset, TopicPartition, blocking::Mutex, mapping::Mapper, ports::File},
+    base::{
+        Offset, TopicPartition,
+        blocking::Mutex,
+        mapping::Mapper,
+        ports::{File, Fs},
+    },
     log::{LogError, log::Home, names},
 };
 
@@ -170,6 +175,12 @@ pub fn close(dir: &LogDir) -> Result<(), LogError> {
 #[must_use]
 pub fn ring_in_use(dir: &LogDir) -> Option<PathBuf> {
     dir.holds.has_ring().then(|| dir.path.join(RING_FILE))
+}
+
+/// Whether the directory at `path` has a ring, so that its segments may lack their last appends.
+#[must_use]
+pub fn has_ring_file(fs: &dyn Fs, path: &Path) -> bool {
+    fs.stat(&path.join(RING_FILE)).is_ok_and(|found| found.is_some())
 }
 
 impl Holds {

@@ -53,6 +53,15 @@ pub fn turn(dir: &LogDir, elapsed: Duration) -> Result<bool, LogError> {
     let mut upkeep = blocking::lock(&holds.upkeep);
     dir.check()?;
 
+    if holds.has_ring() && matches!(dir.fs.stat(&dir.path.join(RING_FILE)), Ok(None)) {
+        tracing::warn!(
+            dir = %dir.path.display(),
+            "{RING_FILE} was deleted or moved, and is created again. Leave it in place: it has \
+             acknowledged records that a kill would lose"
+        );
+        dir.end_ring(&mut upkeep, Upkeep::default())?;
+    }
+
     let held = holds.ring.lock().as_mut().map_or(0, Ring::take_appends);
     let appends = held + holds.direct_appends.swap(0, Ordering::Relaxed);
     let is_busy = appends as f64 >= terms.busy_rate as f64 * elapsed.as_secs_f64();
@@ -191,17 +200,20 @@ impl LogDir {
 
     /// Writes out all that is held, and removes the ring for good.
     pub(in crate::log::dir) fn close_ring(&self) -> Result<(), LogError> {
-        let mut upkeep = blocking::lock(&self.holds.upkeep);
+        self.end_ring(&mut blocking::lock(&self.holds.upkeep), Upkeep::Closed)
+    }
+
+    fn end_ring(&self, upkeep: &mut Upkeep, next: Upkeep) -> Result<(), LogError> {
         self.holds.period.store(0, Ordering::Relaxed);
         if !self.holds.has_ring() {
-            *upkeep = Upkeep::Closed;
+            *upkeep = next;
             return Ok(());
         }
 
         self.check()?;
         self.drain_ring()?;
         *self.holds.ring.lock() = None;
-        *upkeep = Upkeep::Closed;
+        *upkeep = next;
 
         self.holds.has_ring.store(false, Ordering::Release);
         self.retire_ring()
