@@ -15,7 +15,7 @@ use std::{
 use super::{
     container_controller,
     container_node::{self, Invocation, Start},
-    container_user, server, start_check, storage, takeover,
+    container_user, kubernetes, server, start_check, storage, strimzi, takeover,
 };
 use crate::{
     config::{
@@ -37,11 +37,13 @@ use crate::{
 };
 
 const USAGE: &str = "\
-usage: vltava container [--check | --write-config FILE | --edited-config FILE]
+usage: vltava container [--check | --write-config FILE | --edited-config FILE | --strimzi [--check]]
 Start a node configured by the container's environment variables; see docs/container.md.
 --check: check the health of the node in this container; exits with 0 if it is healthy.
 --write-config FILE: write the configuration as a properties file, and start nothing.
---edited-config FILE: start with the changes made to FILE since --write-config wrote it.";
+--edited-config FILE: start with the changes made to FILE since --write-config wrote it.
+--strimzi: start the node of a pod of Strimzi's operator; see docs/strimzi.md. With --check: only
+  check that its configuration lets it start.";
 
 /// Where the system says what is mounted.
 const MOUNTS: &str = "/proc/self/mountinfo";
@@ -58,6 +60,8 @@ pub(super) enum Action<'a> {
     Start(Option<&'a str>),
     Check,
     Write(&'a str),
+    Strimzi,
+    CheckStrimzi,
     Help,
 }
 
@@ -67,6 +71,8 @@ pub(super) fn parse(words: &[String]) -> Option<Action<'_>> {
         ["--edited-config", file] => Some(Action::Start(Some(file))),
         ["--check"] => Some(Action::Check),
         ["--write-config", file] => Some(Action::Write(file)),
+        ["--strimzi"] => Some(Action::Strimzi),
+        ["--strimzi", "--check"] => Some(Action::CheckStrimzi),
         ["--help" | "-h"] => Some(Action::Help),
         _ => None,
     }
@@ -79,6 +85,8 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         Some(Action::Check) => check().map(|()| ExitCode::SUCCESS),
         Some(Action::Write(file)) => with_sources(|sources| write(sources, file))
             .inspect_err(|_| container_user::retry_as_volume_user()),
+        Some(Action::Strimzi) => strimzi::start(),
+        Some(Action::CheckStrimzi) => strimzi::check().map(|()| ExitCode::SUCCESS),
         Some(Action::Help) => return print(&format!("{USAGE}\n")),
         None => return fail(USAGE),
     };
@@ -90,7 +98,7 @@ fn with_config<T>(
     then: impl FnOnce(&Sources<'_>, ServerConfig, Vec<String>) -> Result<T, String>,
 ) -> Result<T, String> {
     let loaded = with_variables(environment(), edited, |sources| {
-        let (config, warnings) = load(sources)?;
+        let (config, warnings) = kubernetes::patiently(|| load(sources))?;
         Ok(then(sources, config, warnings))
     });
     loaded.inspect_err(|_| container_user::retry_as_volume_user())?
@@ -287,7 +295,7 @@ fn start(
             tracing::error!("Failed to create the initial topics: {e}");
         }
     };
-    let serve = || server::serve(config, &warnings, ready);
+    let serve = || server::serve(config, &warnings, None, ready);
     match claim {
         Some(claim) => claim.hold_during(serve),
         None => Ok(serve()),

@@ -16,6 +16,7 @@ mod format;
 mod help;
 mod histcheck;
 mod init;
+mod kubernetes;
 mod manual;
 mod metadata_trace;
 mod recover;
@@ -26,6 +27,7 @@ mod server;
 mod start_check;
 mod stop;
 mod storage;
+mod strimzi;
 mod takeover;
 
 use std::{ffi::OsString, path::Path, process::ExitCode};
@@ -143,6 +145,7 @@ fn commands() -> impl Iterator<Item = &'static Command> {
 #[must_use]
 pub fn run(args: Vec<OsString>) -> ExitCode {
     vltava_client::notice::set_handler(tools::output::note);
+    config::load::kubernetes::set_reader(kubernetes::read);
     let mut words = Vec::with_capacity(args.len());
     for arg in args {
         match arg.into_string() {

@@ -10,10 +10,11 @@ use std::{
     time::Duration,
 };
 
-use super::{container, container_node, fail, print, start_check, version};
+use super::{container, container_node, fail, kubernetes, print, start_check, version};
 use crate::{
     base::ports::Fs as _,
     config::ServerConfig,
+    http::strimzi::Agent,
     node,
     os::{OsFs, process},
     telemetry,
@@ -117,14 +118,20 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         return fail(&e.to_string());
     }
     let lines = container_node::is_in_image().then(|| container::ready_lines(&config, false));
-    serve(config, &warnings, || lines.iter().flatten().for_each(|line| tracing::info!("{line}")))
+    let ready = || lines.iter().flatten().for_each(|line| tracing::info!("{line}"));
+    serve(config, &warnings, None, ready)
 }
 
 /// Runs the node until it has stopped; logs are set up. Calls `ready` when clients are served.
-pub(super) fn serve(config: ServerConfig, warnings: &[String], ready: impl FnOnce()) -> ExitCode {
+pub(super) fn serve(
+    config: ServerConfig,
+    warnings: &[String],
+    agent: Option<Agent>,
+    ready: impl FnOnce(),
+) -> ExitCode {
     // A log in a file may be watched by nobody.
     let told_elsewhere = config.logging.file.is_some();
-    match node::run_with(config, warnings, ready) {
+    match node::run_with(config, warnings, agent, ready) {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             let text = with_causes(&e);
@@ -151,7 +158,8 @@ fn with_causes(error: &dyn Error) -> String {
 
 /// The configuration, if this node may start with it.
 fn check(args: &Arguments) -> Result<(ServerConfig, Vec<String>), String> {
-    let (config, warnings) = server_file::load(&args.file, args.overrides.clone())?;
+    let load = || server_file::load(&args.file, args.overrides.clone());
+    let (config, warnings) = kubernetes::patiently(load)?;
     start_check::check_files(&config)?;
     start_check::check_directories(&config, &args.file)?;
     Ok((config, warnings))

@@ -6,6 +6,7 @@
 //! * `health`: the checks, each with its cause and the next step.
 //! * `page`: the cluster in a browser.
 //! * `registry`: the schema registry, on a listener of its own; `bodies` limits its requests.
+//! * `strimzi`: what Strimzi's operator and probes request.
 //! * `access`, `users`, `sessions`, `origin`: who may use those two.
 
 mod access;
@@ -17,6 +18,7 @@ mod page;
 mod registry;
 mod routes;
 mod sessions;
+pub(crate) mod strimzi;
 mod users;
 
 pub use listener::{Bound, HttpListener, bind};

@@ -51,6 +51,12 @@ impl Bound {
             });
         self.serve_routes(routes, tls).beside(async move { window.keep_sampling().await })
     }
+
+    /// Serves only the metrics of `subject`, without TLS.
+    pub(super) fn serve_metrics(self, subject: Arc<Subject>) -> HttpListener {
+        let served = Arc::new(Served { subject, scraping: Mutex::default() });
+        self.serve_routes(Router::new().route("/metrics", get(scrape)).with_state(served), None)
+    }
 }
 
 async fn unknown() -> (StatusCode, &'static str) {

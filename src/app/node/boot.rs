@@ -15,6 +15,7 @@ use crate::{
         ControllerClient, ControllerDriver, ControllerRegistration, ControllerSettings, Core,
         Policy, Settings as CoreSettings, TopicDefaults, service_driver,
     },
+    http::strimzi::Agent,
     log::LogDir,
     log::LogError,
     metadata::{Endpoint, Position, Record, VersionRange, features, loader::image_of},
@@ -164,13 +165,14 @@ pub(crate) struct RunningNode {
 /// # Errors
 /// Why it did not start, or ended by itself.
 pub fn run(config: ServerConfig, warnings: &[String]) -> Result<(), NodeError> {
-    run_with(config, warnings, || ())
+    run_with(config, warnings, None, || ())
 }
 
 /// As [`run`]; calls `ready` when clients are served.
 pub(crate) fn run_with(
     config: ServerConfig,
     warnings: &[String],
+    agent: Option<Agent>,
     ready: impl FnOnce(),
 ) -> Result<(), NodeError> {
     for warning in warnings {
@@ -198,7 +200,7 @@ pub(crate) fn run_with(
         let mut signals = Signals::new()?;
         let config = Arc::new(config);
         say_durability(&config);
-        let _watched = watchers::begin(&config, warnings.len(), &mut world).await?;
+        let _watched = watchers::begin(&config, warnings.len(), agent, &mut world).await?;
         let registry = watchers::bind_registry(&config).await?;
         let unapplied = super::apply_driver::hold(&config, &world)?;
         let reading = issuers_driver::start(&config, &world.fs, &world.clock, &world.issuers).await;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::{
     config::{ServerConfig, registry},
-    http::{self, Bound, HttpListener},
+    http::{self, Bound, HttpListener, strimzi::Agent},
     metrics::{self, Subject},
     node::{
         NodeError,
@@ -16,22 +16,33 @@ use crate::{
     server::Requests,
 };
 
-/// Serves numbers and health, if the configuration says where. `warnings`: how many the configuration
-/// gave rise to.
+/// Serves metrics and health where the configuration says, and what Strimzi expects of an `agent`.
+/// `warnings`: how many the configuration gave rise to.
 pub(crate) async fn begin(
     config: &Arc<ServerConfig>,
     warnings: usize,
+    agent: Option<Agent>,
     world: &mut World,
-) -> Result<Option<HttpListener>, NodeError> {
-    let Some((host, port)) = &config.http_listener else { return Ok(None) };
-    let bound = http::bind(host, *port).await?;
-    let scheme = config.http_listener_name().to_ascii_lowercase();
-    tracing::info!("metrics: {scheme}://{}/metrics", bound.address());
+) -> Result<Vec<HttpListener>, NodeError> {
+    if config.http_listener.is_none() && agent.is_none() {
+        return Ok(Vec::new());
+    }
     let (certificates, clock) = (Arc::clone(&world.certificates), Arc::clone(&world.clock));
     let subject = Arc::new(Subject::new(Arc::clone(config), warnings, certificates, clock));
     world.subject = Some(Arc::clone(&subject));
     tokio::spawn(metrics::sample(Arc::downgrade(&subject)));
-    Ok(Some(bound.serve(subject)))
+
+    let mut listeners = match agent {
+        Some(agent) => agent.serve(&subject).await?,
+        None => Vec::new(),
+    };
+    if let Some((host, port)) = &config.http_listener {
+        let bound = http::bind(host, *port).await?;
+        let scheme = config.http_listener_name().to_ascii_lowercase();
+        tracing::info!("metrics: {scheme}://{}/metrics", bound.address());
+        listeners.push(bound.serve(subject));
+    }
+    Ok(listeners)
 }
 
 /// Takes the schema registry's address early, so that a port in use stops the start at once.

@@ -87,6 +87,7 @@ pub fn describe_broker(layers: &Layers) -> Vec<ConfigEntry> {
     let mut names: BTreeSet<&str> =
         keys::server_keys().filter(|key| key.is_listed()).map(|key| key.name).collect();
     names.extend(layers.fixed.iter().map(|(name, _)| name));
+    names.extend(layers.fixed.echoes().names());
     names.extend(layers.dynamic_default.keys().map(String::as_str));
     names.extend(layers.dynamic_broker.keys().map(String::as_str));
     names.into_iter().map(|name| broker_entry(name, layers)).collect()
@@ -106,7 +107,7 @@ pub fn describe_cluster_default(layers: &Layers) -> Vec<ConfigEntry> {
 }
 
 fn row(name: &str) -> Option<&'static Key> {
-    keys::described_key(load::split_listener_prefix(name).1)
+    keys::typed_key(load::split_listener_prefix(name).1)
 }
 
 fn broker_entry(name: &str, layers: &Layers) -> ConfigEntry {
@@ -120,7 +121,9 @@ fn broker_entry(name: &str, layers: &Layers) -> ConfigEntry {
             None if key.name == name => None,
             None => layers.value(key.name).map(|v| v.text()),
         },
-        None => synonyms.first().and_then(|s| s.value.clone()),
+        None => synonyms.first().and_then(|s| s.value.clone()).map(|text| {
+            key.and_then(|key| Value::parse(key, &text).ok()).map_or(text, |value| value.text())
+        }),
     };
     ConfigEntry {
         name: name.to_owned(),
@@ -162,7 +165,9 @@ pub(super) fn layered(name: &str, layers: &Layers) -> Vec<Synonym> {
     };
     add(ConfigSource::DynamicBroker, &|n| dynamic(&layers.dynamic_broker, n));
     add(ConfigSource::DynamicDefaultBroker, &|n| dynamic(&layers.dynamic_default, n));
-    add(ConfigSource::StaticBroker, &|n| layers.fixed.get(n).map(|s| s.value.clone()));
+    add(ConfigSource::StaticBroker, &|n| {
+        layers.fixed.get(n).map(|s| &s.value).or_else(|| layers.fixed.echoes().get(n)).cloned()
+    });
     add(ConfigSource::Default, &|n| {
         let value = Value::default_of(keys::server_key(n)?)?;
         Some(value.text())
@@ -259,6 +264,29 @@ mod tests {
         let entry = find(describe_broker(&l), "principal.builder.class");
         assert_eq!(entry.source, ConfigSource::Default);
         assert!(entry.value.unwrap().ends_with("DefaultKafkaPrincipalBuilder"));
+    }
+
+    #[test]
+    fn every_key_of_the_file_is_described_as_kafka_would() {
+        let all = describe_broker(&layers(
+            "metric.reporters=a.B, c.D\nmetrics.num.samples=03\nconfig.providers=env\n\
+             config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n\
+             rsm.config.secret=s\nsasl.oauthbearer.assertion.private.key.passphrase=s\nMIIEvQ==",
+        ));
+        for (name, value) in [
+            ("metric.reporters", Some("a.B,c.D")),
+            ("metrics.num.samples", Some("3")),
+            ("config.providers", Some("env")),
+            ("config.providers.env.class", None),
+            ("rsm.config.secret", None),
+            ("sasl.oauthbearer.assertion.private.key.passphrase", None),
+        ] {
+            let entry = find(all.clone(), name);
+            assert_eq!((entry.value.as_deref(), entry.sensitive), (value, value.is_none()));
+            assert_eq!(entry.source, ConfigSource::StaticBroker, "{name}");
+            assert_eq!(entry.synonyms[0].value.is_some(), value.is_some(), "{name}");
+        }
+        assert!(all.iter().all(|entry| !entry.name.starts_with("MIIE")));
     }
 
     #[test]

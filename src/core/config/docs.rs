@@ -57,7 +57,8 @@ read-only bucket.
 
 Values can be externalized: `${name:[path:]key}` is resolved by the provider `name` in
 `config.providers`. Kafka's `EnvVarConfigProvider`, `FileConfigProvider` and
-`DirectoryConfigProvider` are supported with their parameters; others are rejected:
+`DirectoryConfigProvider` are supported with their parameters, and in a pod so are Strimzi's
+`KubernetesSecretConfigProvider` and `KubernetesConfigMapConfigProvider`. Others are rejected:
 
 ```
 config.providers=env,file

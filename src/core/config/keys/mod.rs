@@ -22,6 +22,7 @@
 
 pub mod client_metrics;
 pub mod cluster;
+mod echoed;
 pub mod group_coordinator;
 pub mod groups;
 pub mod http;
@@ -91,6 +92,12 @@ pub fn server_key(name: &str) -> Option<&'static Key> {
 #[must_use]
 pub fn described_key(name: &str) -> Option<&'static Key> {
     server_key(name).or_else(|| inert::KEYS.iter().find(|k| k.name == name))
+}
+
+/// As [`described_key`], or any other key whose type Kafka's broker knows.
+pub(super) fn typed_key(name: &str) -> Option<&'static Key> {
+    let mut others = echoed::KEYS.iter().chain([&echoed::PROVIDERS]);
+    described_key(name).or_else(|| others.find(|k| k.name == name))
 }
 
 /// The topic key of this name.

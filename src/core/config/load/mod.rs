@@ -9,6 +9,7 @@ pub mod container;
 #[cfg(test)]
 mod container_test;
 mod dialects;
+mod echoes;
 mod environment;
 pub mod given;
 pub mod java;
@@ -21,7 +22,9 @@ mod unenforced;
 mod zookeeper;
 
 use container::Container;
+use echoes::Echoes;
 use given::{Given, Reader};
+pub use providers::kubernetes;
 use providers::{Declared, Providers};
 pub use unenforced::is_custom_class;
 
@@ -127,12 +130,17 @@ pub struct Setting {
 /// Settings by key: names of the table, or `listener.name.<listener>.<key>` with such a name.
 /// Every value keeps its key's type and rule.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Settings(BTreeMap<String, Setting>, Declared);
+pub struct Settings(BTreeMap<String, Setting>, Declared, Echoes);
 
 impl Settings {
     /// A dynamic secret with its placeholders resolved by the providers of these settings.
     pub(super) fn resolve(&self, value: &str, files: &dyn Fs) -> Option<String> {
         self.1.resolve(value, files)
+    }
+
+    /// The keys that were given, but are not in the table.
+    pub(super) const fn echoes(&self) -> &Echoes {
+        &self.2
     }
 
     pub(super) fn insert(&mut self, name: String, setting: Setting) {
@@ -229,6 +237,7 @@ pub fn load(sources: &Sources<'_>) -> Result<Loaded, Problems> {
     let migration = sources.files.and_then(|files| zookeeper::migration(&known, files));
     loader.reader.problems.extend(migration.map(Problem::of_all));
     loader.reader.problems.extend(unenforced::problems(&known, sources));
+    loader.echoes = Echoes::of(&known);
     loader.providers = Declared::new(&known, &sources.environment);
     match Providers::new(&known, &sources.environment, sources.files) {
         Ok(providers) => given.into_iter().for_each(|g| loader.accept(g, &providers)),
@@ -288,6 +297,7 @@ struct Loader {
     reader: Reader,
     settings: BTreeMap<String, Setting>,
     providers: Declared,
+    echoes: Echoes,
     /// Keys without a meaning here, with the line that says so.
     passed_by: BTreeMap<String, String>,
 }
@@ -401,7 +411,7 @@ impl Loader {
             }
         }
         Ok(Loaded {
-            settings: Settings(self.settings, self.providers),
+            settings: Settings(self.settings, self.providers, self.echoes),
             warnings: self.reader.warnings,
         })
     }

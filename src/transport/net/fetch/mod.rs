@@ -27,6 +27,7 @@ pub mod api;
 mod environment;
 #[doc(hidden)]
 pub mod introspection;
+pub mod kubernetes;
 
 /// The limit for a whole request, including redirects and the response body.
 const TIMEOUT: Duration = Duration::from_secs(20);

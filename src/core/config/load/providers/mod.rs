@@ -1,7 +1,9 @@
 //! Values that stand elsewhere (`config.providers`): `${name:[path:]key}` in a value gives way to
 //! what a variable, a file of properties or a file of a directory holds (`ConfigTransformer`,
-//! `EnvVarConfigProvider`, `FileConfigProvider`, `DirectoryConfigProvider`). Reads through the `Fs`
-//! port. Uses `base`, `properties`, `text`.
+//! `EnvVarConfigProvider`, `FileConfigProvider`, `DirectoryConfigProvider`), or a Kubernetes object.
+//! Reads through the `Fs` port. Uses `base`, `properties`, `text`.
+
+pub mod kubernetes;
 
 use std::{
     collections::BTreeMap,
@@ -10,6 +12,7 @@ use std::{
 
 use regex::Regex;
 
+use self::kubernetes::ObjectKind;
 use super::{properties, text};
 use crate::base::ports::Fs;
 
@@ -39,6 +42,8 @@ enum Kind {
     File(Option<Vec<PathBuf>>),
     /// Directories whose files are values, likewise.
     Directory(Option<Vec<PathBuf>>),
+    /// Secrets or ConfigMaps.
+    Kubernetes(kubernetes::Provider),
 }
 
 /// The providers of one configuration.
@@ -92,7 +97,7 @@ impl<'a> Providers<'a> {
     /// The providers that `given`, keys and their values, names.
     ///
     /// # Errors
-    /// Each provider that is none of Kafka's own, or has a parameter that it cannot have.
+    /// Each provider that is not built in, or has a parameter that it cannot have.
     pub(super) fn new(
         given: &BTreeMap<&str, &str>,
         environment: &'a [(String, String)],
@@ -121,6 +126,9 @@ impl<'a> Providers<'a> {
                 Some("DirectoryConfigProvider") => {
                     out.allowed(param("allowed.paths")).map(Kind::Directory)
                 }
+                _ if let Some(objects) = ObjectKind::of_class(class) => {
+                    Ok(Kind::Kubernetes(kubernetes::Provider::new(objects, param("separator").1)))
+                }
                 _ if class.is_empty() => {
                     Err((class_key, format!("is missing, but {NAMES} lists {name}")))
                 }
@@ -129,7 +137,8 @@ impl<'a> Providers<'a> {
                     format!(
                         "unsupported provider {class}: Java classes are not loaded; the built-in \
                          providers are {PACKAGE}EnvVarConfigProvider, FileConfigProvider and \
-                         DirectoryConfigProvider"
+                         DirectoryConfigProvider, and io.strimzi.kafka.\
+                         KubernetesSecretConfigProvider and KubernetesConfigMapConfigProvider"
                     ),
                 )),
             };
@@ -204,6 +213,7 @@ impl<'a> Providers<'a> {
                 let found = self.environment.iter().find(|(name, _)| allowed && name == key);
                 Ok(found.map(|(_, value)| value.clone()))
             }
+            Kind::Kubernetes(objects) => objects.look_up(path, key).map(Some),
             _ if path.is_empty() => Ok(None),
             Kind::File(allowed) => {
                 let Some(file) = self.real(Path::new(path), allowed.as_deref()) else {
