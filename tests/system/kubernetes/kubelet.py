@@ -18,6 +18,7 @@ import subprocess
 import threading
 import time
 import traceback
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -38,12 +39,23 @@ def which(program: str) -> str:
     return found
 
 
+@dataclass(frozen=True)
+class Image:
+    """What an image has beside the binary and IMAGE_PROGRAMS."""
+
+    #: By their path in the container.
+    files: dict[str, Path] = field(default_factory=dict)
+    programs: tuple[str, ...] = ()
+
+
 class Kubelet:
     def __init__(self, directory: Path, plane: ControlPlane, network: Network, binary: Path) -> None:
         directory.mkdir()
         self.directory, self.plane, self.network, self.binary = directory, plane, network, binary
         #: Every Pod that has run, by uid.
         self.runs: dict[str, Pod] = {}
+        #: By name; any other has only the binary.
+        self.images: dict[str, Image] = {}
         #: Pods, by namespace and name, that stay Pending.
         self.unschedulable: set[tuple[str, str]] = set()
         for name in NODES:
@@ -162,7 +174,7 @@ class Pod:
     def _environment(self, container: Json) -> dict[str, str]:
         assert self.spec["enableServiceLinks"] is False, "service links are not implemented"
         found = {"PATH": "/opt/kafka/bin:/image", "KUBERNETES_SERVICE_HOST": API_SERVICE,
-                 "KUBERNETES_SERVICE_PORT": "443"}
+                 "KUBERNETES_SERVICE_PORT": "443", "HOSTNAME": self.name}
         for variable in container["env"]:
             source = variable.get("valueFrom", {})
             if secret := source.get("secretKeyRef"):
@@ -185,12 +197,14 @@ class Pod:
         mounts += [(self.kubelet.binary, "/opt/kafka/bin/vltava", "bind,ro"), (Path("/dev"), "/dev", "rbind")]
         mounts += [(self.volumes[m["name"]], m["mountPath"], "bind,ro" if m.get("readOnly") else "bind")
                    for m in container["volumeMounts"]]
+        image = self.kubelet.images.get(container["image"], Image())
+        mounts += [(source, target, "bind,ro") for target, source in image.files.items()]
         if not root.exists():
             for name in ("proc", "image"):
                 (root / name).mkdir(parents=True)
             for name in ("bin", "lib", "lib64"):
                 (root / name).symlink_to(f"usr/{name}")
-            for program in IMAGE_PROGRAMS:
+            for program in [*IMAGE_PROGRAMS, *image.programs]:
                 (root / "image" / program).symlink_to(which(program))
             for source, target, _ in mounts:
                 point = root / target[1:]
@@ -212,15 +226,26 @@ class Pod:
         until(lambda: pid_file.read_text().endswith("\n"), 60, f"the mounts of {self.name}",
               lambda: process.poll() is None or bool(pid_file.read_text()), pause=0.01)
         self.pid = int(pid_file.read_text())
+        self._write_exec_script()
         return process
+
+    def _entering(self) -> list[str]:
+        return [which("nsenter"), f"--target={self.pid}", "--mount", "--net", "--pid", *self._chroot(self.container)]
+
+    def _write_exec_script(self) -> None:
+        """For the stand-in of `kubectl exec`."""
+        variables = [f"{name}={value}" for name, value in self._environment(self.container).items()]
+        script = self.directory / "exec"
+        script.write_text(f'#!/bin/sh\nexec {shlex.join([which("env"), "-i", *variables, *self._entering()])} "$@"\n')
+        script.chmod(0o755)
+        script.rename(self.kubelet.directory / f"{self.namespace}.{self.name}.exec")
 
     def exec(self, *command: str, seconds: float = 60) -> tuple[int, str]:
         """`kubectl exec`: the exit code and the output."""
         try:
             done = subprocess.run(
-                [which("nsenter"), f"--target={self.pid}", "--mount", "--net", "--pid", *self._chroot(self.container),
-                 *command], env=self._environment(self.container), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT, text=True, timeout=seconds, check=False)
+                [*self._entering(), *command], env=self._environment(self.container), stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=seconds, check=False)
         except subprocess.TimeoutExpired:
             return 124, "timed out"
         return done.returncode, done.stdout
@@ -256,7 +281,8 @@ class Pod:
 
     def _watch(self, process: subprocess.Popen[bytes], has_probes: bool) -> None:
         """Until the container exits, fails its startup or liveness probe, or the Pod is deleted."""
-        due, synced = {"startupProbe": 0.0} if has_probes else {}, time.monotonic()
+        first = ["startupProbe"] if "startupProbe" in self.container else ["livenessProbe", "readinessProbe"]
+        due, synced = dict.fromkeys(first if has_probes else [], 0.0), time.monotonic()
         failures = dict.fromkeys(["startupProbe", "livenessProbe", "readinessProbe"], 0)
         while process.poll() is None and self._grace_seconds() is None:
             if time.monotonic() > synced + 0.3:

@@ -20,7 +20,7 @@ from .control_plane import API_SERVICE, ControlPlane, Json
 GATEWAY = "10.99.0.1"
 NODES = {f"worker-{zone}": f"10.98.0.{number}" for number, zone in enumerate("abc", 1)}
 LOAD_BALANCERS = [f"10.97.0.{number}" for number in range(1, 17)]
-HOSTS_BYTES = 8192
+HOSTS_BYTES = 16384
 EXTERNAL_DNS = "external-dns.alpha.kubernetes.io/hostname"
 
 Address = tuple[str, int]
@@ -76,6 +76,10 @@ class Network:
     def detach(self, name: str) -> None:
         ip(f"link del {name}", f"netns del {name}")
 
+    def alias(self, front: Address, of: Address) -> None:
+        """From now on `front` leads where `of` does."""
+        threading.Thread(target=self._accept, args=(of, socket.create_server(front)), daemon=True).start()
+
     def _endpoints(self, namespace: str, service: str) -> list[tuple[Json, dict[str, int]]]:
         """Those that the EndpointSlice controller calls ready, each with its ports by name."""
         return [(endpoint, {port["name"]: port["port"] for port in part["ports"] or []})
@@ -100,7 +104,9 @@ class Network:
                 spec, domain = service["spec"], f"{name}.{namespace}.svc.cluster.local"
                 endpoints = self._endpoints(namespace, name)
                 if spec["clusterIP"] == "None":
-                    hosts += [f"{e['addresses'][0]} {e['hostname']}.{domain}" for e, _ in endpoints if "hostname" in e]
+                    # A pod's search path also resolves the name without the cluster's domain.
+                    hosts += [f"{e['addresses'][0]} {e['hostname']}.{domain} {e['hostname']}.{name}.{namespace}.svc"
+                              for e, _ in endpoints if "hostname" in e]
                 elif "selector" in spec:
                     hosts.append(f"{spec['clusterIP']} {domain}")
                     for port in spec["ports"]:

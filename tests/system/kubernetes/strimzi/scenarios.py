@@ -1,0 +1,294 @@
+"""Each scenario has a namespace of its own, and yields a line for each check that has passed."""
+
+import hashlib
+import http.client
+import json
+import ssl
+import time
+from collections.abc import Callable, Iterator
+
+from security.pki import Identity
+
+from ..control_plane import API_SERVICE
+from ..kubelet import Pod
+from ..release import wait
+from . import resources
+from .cluster import FETCH_TIMEOUT_MS, Cluster
+from .resources import Node
+
+ONE_REPLICA = {"offsets.topic.replication.factor": "1", "offsets.topic.num.partitions": "1"}
+THREE_REPLICAS = {"default.replication.factor": "3", "min.insync.replicas": "2", "offsets.topic.num.partitions": "3"}
+#: Keys with and without an effect here, of each type, and keys of plug-ins.
+VARIED = {
+    "auto.create.topics.enable": "false", "compression.type": "lz4", "log.cleaner.min.cleanable.ratio": "0.25",
+    "log.cleanup.policy": "delete", "log.retention.hours": "72", "num.io.threads": "4", "queued.max.requests": "200",
+    "replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector",
+    "metric.reporters": "org.apache.kafka.common.metrics.JmxReporter", "metrics.num.samples": "3",
+    "metrics.recording.level": "DEBUG", "remote.log.storage.system.enable": "false", "remote.log.reader.threads": "5",
+    "share.coordinator.threads": "2", "ssl.enabled.protocols": "TLSv1.3,TLSv1.2", "listener.name.tls-9093.max.connections": "100",
+    "cruise.control.metrics.topic": "strimzi.cruisecontrol.metrics", "prometheus.metrics.reporter.listener": "http://:9404",
+}
+
+
+def get(cluster: Cluster, node: Node, port: int, path: str, identity: Identity | None = None) -> tuple[int, str]:
+    connection = http.client.HTTPConnection(node.host, port, timeout=10)
+    if port == 8443:
+        context = ssl.create_default_context(cafile=cluster.ca.certificate)
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        if identity:
+            context.load_cert_chain(identity.certificate, identity.key)
+        connection = http.client.HTTPSConnection(f"{node.host}.cluster.local", port, timeout=10, context=context)
+    connection.request("GET", path)
+    response = connection.getresponse()
+    return response.status, response.read().decode()
+
+
+def await_failure(pod: Pod, *words: str) -> None:
+    wait(f"{pod.name} exits", lambda: pod.restarts)
+    assert not pod.is_ready and all(word in pod.log for word in words), pod.log[-2000:]
+
+
+def digest(cluster: Cluster, node: Node) -> dict[str, str]:
+    volumes = cluster.kubelet.directory.glob(f"{cluster.namespace}.data-*-{node.name}")
+    return {str(path): hashlib.sha256(path.read_bytes()).hexdigest() if path.is_file() else ""
+            for volume in volumes for path in volume.rglob("*")}
+
+
+def assert_runs(cluster: Cluster, program: str, *nodes: Node) -> None:
+    for node in nodes or cluster.nodes:
+        pod = cluster.pod_of(node)
+        wait(f"{node.name} runs {program}", lambda: pod.exec("readlink", "/proc/1/exe")[1].strip().endswith(program))  # noqa: B023
+    cluster.await_ready(*nodes)
+
+
+def move_controllers(cluster: Cluster, way: str) -> None:
+    code, output = cluster.move_controllers(way)
+    assert code == 0, output
+    assert_runs(cluster, "vltava" if way == "run" else "java", *(node for node in cluster.nodes if node.is_controller))
+
+
+def set_by_user(cluster: Cluster, node: Node) -> dict[str, list[str | None]]:
+    """Kafka's broker does not know super.users, and hides it. Vltava has always shown it."""
+    described = cluster.describe(node).items()
+    return {key: entry for key, entry in described if entry[1] != "DEFAULT_CONFIG" and key != "super.users"}
+
+
+def assert_same(ours: dict[str, list[str | None]], kafkas: dict[str, list[str | None]]) -> None:
+    differing = {key: (ours.get(key), kafkas.get(key)) for key in ours.keys() | kafkas.keys() if ours.get(key) != kafkas.get(key)}
+    assert not differing, f"Vltava's and Kafka's answers: {differing}"
+
+
+def pools(cluster: Cluster) -> Iterator[str]:
+    """Day two of a new cluster with separate controllers."""
+    cluster.config = THREE_REPLICAS | VARIED
+    brokers = cluster.add_pool("broker", "broker", range(3), volumes=(0, 1))
+    controllers = cluster.add_pool("controller", "controller", range(3, 6))
+    cluster.start()
+    assert cluster.ask("brokers") == {"0": "zone-0", "1": "zone-1", "2": "zone-2"}
+    cluster.assert_nothing_to_do()
+    yield "three brokers with JBOD and racks, and three controllers, are ready, and equal their files"
+
+    status, state = get(cluster, brokers[0], 8443, "/v1/broker-state/", cluster.operator)
+    assert (status, json.loads(state)) == (200, {"brokerState": 3})
+    for stranger in (None, cluster.issue("/O=io.strimzi/CN=cluster-operator")):
+        try:
+            raise AssertionError(get(cluster, brokers[0], 8443, "/v1/broker-state/", stranger))
+        except OSError:
+            pass
+    assert "kafka_server_" in get(cluster, brokers[0], 9404, "/metrics")[1]
+    assert "kafka_controller_" in get(cluster, controllers[0], 9404, "/metrics")[1]
+    yield "the broker state needs a certificate of the cluster's CA, and metrics are on port 9404"
+
+    time.sleep(2 * FETCH_TIMEOUT_MS / 1000)
+    assert all(cluster.quorum_survives_without(node) for node in controllers), cluster.ask("quorum", True)
+    cluster.remove_pod(controllers[0])
+    wait("a lagging controller", lambda: not cluster.quorum_survives_without(controllers[1]))
+    cluster.create_pod(controllers[0])
+    yield "an idle controller may restart, but not while another is down"
+
+    cluster.create_application()
+    assert "AUTHENTICATION" in cluster.application("wrong").rejection()
+    assert "AUTHORIZATION" in cluster.application().rejection()
+    new_ca = cluster.new_ca()
+    client = cluster.application(cas=[cluster.ca, new_ca])
+    with client.load():
+        cluster.config["max.connections"] = "5000"
+        cluster.ask("set", True, name="", key="max.connections", value="5000")
+        wait("the new value", lambda: not any(cluster.differences(node) for node in cluster.nodes))
+        yield "a dynamic change reaches brokers and controllers without a restart"
+
+        cluster.config["num.partitions"] = "4"
+        assert list(cluster.differences(brokers[0])) == ["num.partitions"]
+        cluster.trusted.append(new_ca)
+        cluster.roll()
+        cluster.ca = new_ca
+        cluster.operator = cluster.issue_internal("cluster-operator")
+        cluster.roll()
+        cluster.trusted = [new_ca]
+        cluster.roll()
+        cluster.assert_nothing_to_do()
+        yield "three rolling updates change a read-only key and replace the cluster's CA"
+
+        (added,) = cluster.add_pool("broker", "broker", range(6, 7))
+        cluster.replace_pod(added)
+        cluster.await_ready(added)
+        wait("the new broker", lambda: "6" in cluster.ask("brokers"))
+        cluster.ask("set", name=added.id, key="cordoned.log.dirs", value="*")
+        cluster.remove_pod(added)
+        cluster.nodes.remove(added)
+        cluster.ask("unregister", name=added.id)
+        wait("its removal", lambda: "6" not in cluster.ask("brokers"))
+    cluster.assert_clean()
+    yield f"a broker joins and leaves, and all {client.verify()} acknowledged records are there"
+
+
+def failures(cluster: Cluster) -> Iterator[str]:
+    """What keeps a node from starting."""
+    cluster.config = dict(ONE_REPLICA)
+    (node,) = cluster.add_pool("dual", "broker,controller", range(1), volumes=(0, 1))
+    node.environment["KUBERNETES_SERVICE_PORT"] = "444"
+    pod = cluster.replace_pod(node)
+    wait("the reason", lambda: f"from the Kubernetes API server at https://{API_SERVICE}:444" in pod.log)
+    began = time.monotonic()
+    pod = cluster.replace_pod(node)
+    assert time.monotonic() - began < 20, "SIGTERM did not end the wait"
+
+    wait("three attempts", lambda: pod.log.count("waiting: ") >= 3)
+    cluster.kubelet.network.alias((API_SERVICE, 444), (API_SERVICE, 443))
+    cluster.await_ready()
+    assert not pod.restarts, pod.events
+    yield "a node waits for the API server, says why, and can be stopped meanwhile"
+
+    cluster.remove_pod(node)
+    cluster.allow([node.name])
+    await_failure(cluster.create_pod(node), f"Secret failures/{resources.TRUST_BUNDLE} is forbidden")
+    cluster.write_objects(node)
+    cluster.plane.call("DELETE", f"{cluster.core}/secrets/{node.name}")
+    cluster.remove_pod(node)
+    await_failure(cluster.create_pod(node), f"Secret failures/{node.name} does not exist")
+    cluster.write_objects(node)
+    cluster.set_secret(resources.TRUST_BUNDLE, {"cluster-ca.crt": cluster.ca.certificate.read_text()})
+    cluster.remove_pod(node)
+    await_failure(cluster.create_pod(node), "has no key clients-ca.crt")
+    yield "a forbidden or missing Secret, and a missing key, are named"
+
+    cluster.config["authorizer.class.name"] = "io.strimzi.kafka.oauth.server.authorizer.KeycloakAuthorizer"
+    await_failure(cluster.replace_pod(node), "[change spec.kafka.authorization")
+    del cluster.config["authorizer.class.name"]
+    yield "a custom authorizer stops the start, with its field"
+
+    before = digest(cluster, node)
+    node.metadata_volume = 1
+    await_failure(cluster.replace_pod(node), "kraftMetadata")
+    assert digest(cluster, node) == before
+    node.metadata_volume = 0
+    cluster.replace_pod(node)
+    cluster.await_ready()
+    yield "another volume for the metadata stops the start, and deletes nothing"
+
+    assert not any("-----BEGIN" in pod.log or "Bearer" in pod.log for pod in cluster.history())
+    yield "no log has a key, a certificate or a token"
+
+
+def single(cluster: Cluster) -> Iterator[str]:
+    """A single node moves from Kafka and back. Kafka is the control for DescribeConfigs."""
+    cluster.config, cluster.image = ONE_REPLICA | VARIED, "kafka"
+    (node,) = cluster.add_pool("dual", "broker,controller", range(1), volumes=(0, 1))
+    cluster.start()
+    cluster.create_application()
+    cluster.assert_nothing_to_do()
+    kafkas, version = set_by_user(cluster, node), cluster.ask("metadata.version")
+    client = cluster.application()
+    with client.load():
+        code, output = cluster.move_controllers("run")
+        assert code and "is not running the image with both servers" in output, output
+
+    cluster.remove_pod(node)
+    before = digest(cluster, node)
+    cluster.image = "vltava"
+    await_failure(cluster.replace_pod(node), "was written by Apache Kafka", "Set spec.kafka.image back")
+    assert digest(cluster, node) == before
+    yield "a plain change of the image stalls with the reason, and touches no file"
+
+    cluster.image = "both"
+    cluster.replace_pod(node)
+    assert_runs(cluster, "java")
+    move_controllers(cluster, "run")
+    assert_same(set_by_user(cluster, node), kafkas)
+    assert cluster.ask("metadata.version") == version
+    yield f"after the move, DescribeConfigs equals Kafka's in all {len(kafkas)} keys that are set"
+
+    code, output = cluster.move_controllers("run")
+    assert code and "belongs to Vltava already" in output, output
+    assert_runs(cluster, "vltava")
+    with client.load():
+        pass
+    move_controllers(cluster, "rollback")
+    yield f"a second move changes nothing, and after the rollback Kafka has all {client.verify()} acknowledged records"
+
+
+def moved(cluster: Cluster) -> Iterator[str]:
+    """A cluster with separate controllers moves from Kafka and back, under load."""
+    cluster.config, cluster.image = THREE_REPLICAS | VARIED, "both"
+    brokers = cluster.add_pool("broker", "broker", range(3))
+    controllers = cluster.add_pool("controller", "controller", range(3, 6))
+    cluster.start()
+    cluster.create_application()
+    kafkas = {node.id: set_by_user(cluster, node) for node in cluster.nodes}
+
+    def roll(image: str, joins: bool, *nodes: Node) -> None:
+        cluster.image = image
+        for broker in brokers:
+            broker.environment = {"VLTAVA_TAKEOVER_JOIN": "true"} if joins else {}
+        cluster.roll(*nodes)
+
+    client = cluster.application()
+    with client.load():
+        cluster.image = "vltava"
+        await_failure(cluster.replace_pod(controllers[0]), "Set spec.kafka.image back")
+        wait("a lagging controller", lambda: not any(cluster.can_restart(node) for node in controllers[1:]))
+        cluster.image = "both"
+        cluster.replace_pod(controllers[0])
+        assert_runs(cluster, "java")
+        yield "a plain change of the image stalls at the first controller, and changing it back heals it"
+
+        code, output = cluster.move_controllers("run")
+        assert code and "lacks VLTAVA_TAKEOVER_JOIN=true" in output, output
+        roll("both", True, *brokers)
+        move_controllers(cluster, "run")
+        roll("vltava", False)
+        for node in cluster.nodes:
+            assert_same(set_by_user(cluster, node), kafkas[node.id])
+        yield "brokers, then controllers move to Vltava, and DescribeConfigs equals Kafka's on each"
+
+        roll("both", True)
+        move_controllers(cluster, "rollback")
+        roll("both", False, *brokers)
+        assert_runs(cluster, "java")
+    yield f"they move back, and Kafka has all {client.verify()} acknowledged records"
+
+
+def combined(cluster: Cluster) -> Iterator[str]:
+    """Three combined nodes move from Kafka and back."""
+    cluster.config, cluster.image = dict(THREE_REPLICAS), "both"
+    cluster.add_pool("dual", "broker,controller", range(3))
+    cluster.start()
+    cluster.create_application()
+
+    client = cluster.application()
+    with client.load():
+        pass
+    move_controllers(cluster, "run")
+    with client.load():
+        cluster.image = "vltava"
+        cluster.roll()
+        cluster.assert_nothing_to_do()
+        cluster.image = "both"
+        cluster.roll()
+    move_controllers(cluster, "rollback")
+    yield f"they move and come back, and Kafka has all {client.verify()} acknowledged records"
+
+
+Scenario = Callable[[Cluster], Iterator[str]]
+SAMPLE: list[Scenario] = [single, pools, failures]
+ALL: list[Scenario] = [*SAMPLE, moved, combined]
