@@ -2,7 +2,6 @@
 //! the operator cannot change a variable of all controllers while they are stopped.
 
 use std::{
-    fs,
     os::unix::process::CommandExt as _,
     path::{Path, PathBuf},
     process::Command,
@@ -37,7 +36,8 @@ pub(super) fn start_if_its_node(keys: &Keys, config_text: &str) -> Result<(), St
 
     let joins = keys.get("vltava.takeover.join").is_some_and(|on| on.eq_ignore_ascii_case("true"));
     if joins || has_our_metadata(&dirs)? {
-        return fs::write(CONFIG_COPY, config_text).map_err(|e| format!("{CONFIG_COPY}: {e}"));
+        let copied = OsFs.write_atomic(Path::new(CONFIG_COPY), config_text.as_bytes());
+        return copied.map_err(|e| format!("{CONFIG_COPY}: {e}"));
     }
 
     // Kafka would ignore the acknowledged records that a killed Vltava broker has left.
@@ -66,7 +66,7 @@ fn hold_if_interrupted(dir: &Path) -> Result<(), String> {
     let Some(ledger) = ledger.filter(|ledger| !ledger.is_done()) else { return Ok(()) };
 
     let marker = dir.with_file_name(HOLD_MARKER);
-    fs::write(&marker, "").map_err(|e| format!("{}: {e}", marker.display()))?;
+    OsFs.write_atomic(&marker, b"").map_err(|e| format!("{}: {e}", marker.display()))?;
     Err(format!(
         "a takeover was interrupted on this node, so it is on hold: repeat `vltava takeover {}` in \
          this pod, and then run `vltava-hold off`",

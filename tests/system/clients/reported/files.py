@@ -149,10 +149,15 @@ def placeholders_of_files(s):
 
 @report("strimzi/proposals#37", "values come from Kubernetes, by a Java class of one's own")
 def provider_of_others(s):
-    own = "io.strimzi.kafka.KubernetesSecretConfigProvider"
+    own = "com.example.KubernetesSecretProvider"
     node = s.node().set(config_providers="secrets")
     told = node.rewrite(lambda text: text + f"config.providers.secrets.class={own}\n").refusal()
     says(told, "server.properties:", "config.providers.secrets.class", own)
+
+    # Strimzi's is built in, and needs a pod.
+    strimzis = "io.strimzi.kafka.KubernetesSecretConfigProvider"
+    node.rewrite(lambda text: text.replace(own, strimzis) + "broker.rack=${secrets:kafka/zone:name}\n")
+    says(node.refusal(KUBERNETES_SERVICE_HOST=""), "broker.rack", "Secret kafka/zone", "KUBERNETES_SERVICE_HOST")
 
 
 @report("KAFKA-19112", "a directory stands twice in log.dirs, and the start ends at it")
