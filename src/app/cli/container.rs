@@ -98,7 +98,7 @@ fn with_config<T>(
     then: impl FnOnce(&Sources<'_>, ServerConfig, Vec<String>) -> Result<T, String>,
 ) -> Result<T, String> {
     let loaded = with_variables(environment(), edited, |sources| {
-        let (config, warnings) = kubernetes::patiently(|| load(sources))?;
+        let (config, warnings) = kubernetes::with_retries(|| load(sources))?;
         Ok(then(sources, config, warnings))
     });
     loaded.inspect_err(|_| container_user::retry_as_volume_user())?

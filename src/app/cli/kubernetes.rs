@@ -18,27 +18,27 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 const STOPPED: &str = "stopped by a signal while waiting for the Kubernetes API server";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Patience {
+enum RetryPolicy {
     OneAttempt,
     Unlimited,
     /// A signal has ended the wait, so the other objects are not needed either.
     Stopped,
 }
 
-thread_local!(static PATIENCE: Cell<Patience> = const { Cell::new(Patience::OneAttempt) });
+thread_local!(static POLICY: Cell<RetryPolicy> = const { Cell::new(RetryPolicy::OneAttempt) });
 
 /// Runs `load`, which waits for the API server for as long as that takes.
-pub(super) fn patiently<T>(load: impl FnOnce() -> T) -> T {
-    PATIENCE.set(Patience::Unlimited);
+pub(super) fn with_retries<T>(load: impl FnOnce() -> T) -> T {
+    POLICY.set(RetryPolicy::Unlimited);
     let loaded = load();
-    PATIENCE.set(Patience::OneAttempt);
+    POLICY.set(RetryPolicy::OneAttempt);
     loaded
 }
 
 /// The reader of the config providers.
 pub(super) fn read(object: &Object) -> Result<Data, String> {
-    let patience = PATIENCE.get();
-    if patience == Patience::Stopped {
+    let policy = POLICY.get();
+    if policy == RetryPolicy::Stopped {
         return Err(STOPPED.to_owned());
     }
     let account = Account::of_pod().map_err(|why| format!("cannot read {object}: {why}"))?;
@@ -46,13 +46,13 @@ pub(super) fn read(object: &Object) -> Result<Data, String> {
     // On a thread of its own, because the caller's may belong to a runtime.
     let run = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.map_err(|e| e.to_string())?.block_on(attempts(&account, object, patience))
+        runtime.map_err(|e| e.to_string())?.block_on(attempts(&account, object, policy))
     };
     let read = thread::scope(|scope| scope.spawn(run).join());
     let read = read.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
 
     read.ok_or_else(|| {
-        PATIENCE.set(Patience::Stopped);
+        POLICY.set(RetryPolicy::Stopped);
         STOPPED.to_owned()
     })
 }
@@ -61,12 +61,12 @@ pub(super) fn read(object: &Object) -> Result<Data, String> {
 async fn attempts(
     account: &Account,
     object: &Object,
-    patience: Patience,
+    policy: RetryPolicy,
 ) -> Result<Option<Data>, String> {
     let fs: Arc<dyn Fs> = Arc::new(OsFs);
     let mut why = match account.read(object, &fs).await {
         Ok(data) => return Ok(Some(data)),
-        Err(ReadError::Transient(why)) if patience == Patience::Unlimited => why,
+        Err(ReadError::Transient(why)) if policy == RetryPolicy::Unlimited => why,
         Err(ReadError::Transient(why) | ReadError::Permanent(why)) => return Err(why),
     };
 

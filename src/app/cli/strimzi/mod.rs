@@ -36,7 +36,7 @@ pub(super) fn start() -> Result<ExitCode, String> {
     with_sources(|sources, keys| {
         kafka::start_if_its_node(keys, sources.text)?;
 
-        let (config, warnings) = kubernetes::patiently(|| configure(sources, keys))?;
+        let (config, warnings) = kubernetes::with_retries(|| configure(sources, keys))?;
         container_user::ensure_writable(&config)?;
         start_check::check_files(&config)?;
         let agent = agent(&config, sources, keys)?;
