@@ -29,7 +29,8 @@ const HOLD_MARKER: &str = "vltava-hold";
 pub(super) fn start_if_its_node(keys: &Keys, config_text: &str) -> Result<(), String> {
     let lists = ["metadata.log.dir", "log.dirs"].into_iter().filter_map(|key| keys.get(key));
     let dirs: Vec<PathBuf> = lists.flat_map(|list| split_list(list)).map(PathBuf::from).collect();
-    dirs.iter().try_for_each(|dir| hold_if_interrupted(dir))?;
+    // Only the metadata directory has a ledger, and the node survives the failure of any other.
+    dirs.first().map_or(Ok(()), |dir| hold_if_interrupted(dir))?;
     if !Path::new(SCRIPT).exists() {
         return Ok(());
     }
