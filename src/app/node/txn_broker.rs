@@ -17,6 +17,7 @@ use crate::{
     },
     metadata::{Image, kept_markers::KeptMarker},
     pb::controller::submit_request::Command,
+    replica::txn::TxnDecision,
     server::Broker,
 };
 
@@ -65,6 +66,22 @@ impl TxnBroker for LateBroker {
             if code == 0 { Ok(()) } else { Err(ErrorCode::from_code(code)) }
         }
         .boxed()
+    }
+
+    fn lacks_marker(
+        &self,
+        partition: &TopicPartition,
+        decision: TxnDecision,
+    ) -> BoxFuture<'static, Result<bool, ErrorCode>> {
+        let broker = self.get();
+        let (topic, partition) = partition.clone();
+        let search = tokio::task::spawn_blocking(move || {
+            let broker = broker.ok_or(ErrorCode::CoordinatorLoadInProgress)?;
+            let slot = broker.replicas.by_name(&topic, partition);
+            let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower)?;
+            slot.lacks_marker(decision, broker.clock.now()).map_err(|refusal| refusal.code)
+        });
+        search.map(|found| found.unwrap_or(Err(ErrorCode::UnknownServerError))).boxed()
     }
 
     fn leader_of(&self, (topic, partition): &TopicPartition, as_of: Offset) -> Leader {

@@ -9,7 +9,7 @@ use super::{
     partition::{Committed, Partition, Refusal},
     table::{ReplicaTable, Slot},
 };
-pub use crate::log::{Origin, VerificationGuard};
+pub use crate::log::{Origin, VerificationGuard, producers::TxnDecision};
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mutant, Now, Offset, blocking::Replaceable, mutant},
     record::Validated,
@@ -69,6 +69,17 @@ impl Slot {
         partition.write_kept_markers(now)?;
         let mut producers = partition.log.producers(now)?;
         Ok(producers.any(|(own, p)| own == id && p.epoch <= epoch && p.txn_first_offset.is_some()))
+    }
+
+    /// As [`crate::log::Log::lacks_marker`]. Waits for the disk.
+    ///
+    /// # Errors
+    /// `NotLeaderOrFollower`, storage errors.
+    pub fn lacks_marker(&self, decision: TxnDecision, now: Now) -> Result<bool, Refusal> {
+        let mut partition = self.lock_for_io()?;
+        partition.check_leader(-1)?;
+        partition.write_kept_markers(now)?;
+        Ok(partition.log.lacks_marker(decision, now)?)
     }
 }
 

@@ -81,6 +81,11 @@ impl Writer {
     /// Looks, without asking anybody, whether the transaction is open in the partitions: a guard
     /// is worth nothing before [`Verifier::ask`].
     pub(crate) fn begin(&self, broker: &Broker, wanted: &[Wanted]) -> Vec<Admission> {
+        if broker.transactions.holds_writes(&self.transactional_id) {
+            let refused = |_| Err(ErrorCode::CoordinatorLoadInProgress.into());
+            return wanted.iter().map(refused).collect();
+        }
+
         let adds = self.operation == Operation::Add;
         let now = broker.clock.now();
         let one = |(slot, sequence): &Wanted| {

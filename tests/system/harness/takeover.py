@@ -4,12 +4,14 @@ directories, the load, and the verdict.
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import subprocess
 import time
+from pathlib import Path
 
-from . import probe
+from . import probe, txn_logs
 from .node import CLUSTER_ID, ROOT, Kafka, example, until
 
 LIVE_SECONDS = 120
@@ -51,6 +53,11 @@ class Node(Kafka):
                         CLUSTER_ID, "-c", self.config], env=self.environment, check=True, capture_output=True)
 
     def begin(self, system):
+        self.folder.mkdir(parents=True, exist_ok=True)
+        self.began_ms = time.time() * 1000
+        with open(self.folder / "starts.txt", "a") as starts:
+            starts.write(f"{system} from {txn_logs.clock(self.began_ms)}\n")
+
         if system == "kafka":
             subprocess.run([ROOT / "scripts" / "peer" / "start-kafka", str(self.port), self.folder,
                             *self.changes], env=self.environment, check=True, capture_output=True)
@@ -149,6 +156,31 @@ def last_words(folder):
         lines = file.read_text(errors="replace").partition("\nStack backtrace:")[0].splitlines()
         said += "".join(f"  {file.stem}: {line[:400]}\n" for line in lines[-6:])
     return said
+
+
+def lines_with(folder: Path, pattern: str, text: str) -> list[str]:
+    return [line for file in sorted(folder.glob(pattern))
+            for line in file.read_text(errors="replace").splitlines() if text in line]
+
+
+def skipped_by_kafka(folder: Path) -> list[str]:
+    """What Apache Kafka logged when it skipped the markers of a transaction."""
+    return lines_with(folder, "*/logs/server.log", "Couldn't find leader endpoint for partitions")
+
+
+def evidence(folder: Path, failure: str) -> str:
+    """About 20 lines on the first transaction of `bank_load` that `failure` names: CI keeps no files."""
+    named = re.search(r"bank/([\w-]+)\.\d+:\d+", failure)
+    if not named:
+        return ""
+
+    txn, transactional_id = named[0], named[1]
+    lines = [f"{file.parent.name}: {', '.join(file.read_text().splitlines())}"
+             for file in sorted(folder.glob("*/starts.txt"))]
+    lines += lines_with(folder, "bank_load.jsonl", f'"txn":"{txn}"')[-7:]
+    lines += txn_logs.describe(sorted(folder.glob("*/data")), txn)
+    lines += [line for line in skipped_by_kafka(folder) if f" {transactional_id}," in line][-2:]
+    return "".join(f"  {line}\n" for line in lines)
 
 
 def end(nodes, number):

@@ -16,7 +16,7 @@ use crate::{
     wire::api::txn::WriteTxnMarkersRequest,
 };
 
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Reports `handled` to the shard: at once, or when the debts are paid.
 pub(super) fn finish(txns: &Transactions, piece: &Piece, handled: Handled) {
@@ -91,7 +91,8 @@ async fn pay(
     }
 }
 
-async fn write(
+/// Writes the marker if the transaction is open in `partition`. False if it is to be tried again.
+pub(super) async fn write(
     txns: &Transactions,
     piece: &Piece,
     coordinator_epoch: i32,

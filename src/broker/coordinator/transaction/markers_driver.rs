@@ -21,6 +21,8 @@ use super::{
     deleted_driver::finish,
     driver::Transactions,
     ports::Leader,
+    recheck::SUPERSEDED,
+    recheck_driver,
     records::TopicPartition,
 };
 use crate::{
@@ -132,6 +134,11 @@ impl Lanes {
     /// Hands `piece` to the lanes of its partitions' leaders. Gives back what nobody leads.
     fn route(&mut self, piece: Piece) -> Option<Piece> {
         self.txns.marker_epoch(&piece)?;
+        if piece.markers.transaction_version & SUPERSEDED != 0 {
+            self.txns.spawn(recheck_driver::repeat(self.txns.clone(), piece));
+            return None;
+        }
+
         let as_of = self.txns.as_of();
         let mut by_leader: BTreeMap<NodeId, (Arc<str>, u16, BTreeSet<_>)> = BTreeMap::new();
         let (mut gone, mut unled) = (Vec::new(), BTreeSet::new());

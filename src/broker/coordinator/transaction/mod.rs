@@ -21,6 +21,7 @@ mod markers_driver;
 mod parked;
 pub mod ports;
 pub(crate) mod recheck;
+mod recheck_driver;
 pub mod records;
 pub mod settings;
 pub mod shard;

@@ -10,6 +10,7 @@ use super::records::TopicPartition;
 use crate::{
     base::{ErrorCode, NodeId, Offset},
     metadata::{Image, kept_markers::KeptMarker},
+    replica::txn::TxnDecision,
 };
 
 /// Where a partition's markers go.
@@ -52,5 +53,15 @@ pub trait TxnBroker: Send + Sync + fmt::Debug {
     #[doc(hidden)]
     fn keep_marker(&self, _marker: KeptMarker) -> BoxFuture<'static, Result<(), ErrorCode>> {
         Box::pin(std::future::ready(Err(ErrorCode::UnsupportedVersion)))
+    }
+
+    /// Whether the log of `partition`, which is led here, proves that `decision` has no marker.
+    #[doc(hidden)]
+    fn lacks_marker(
+        &self,
+        _partition: &TopicPartition,
+        _decision: TxnDecision,
+    ) -> BoxFuture<'static, Result<bool, ErrorCode>> {
+        Box::pin(std::future::ready(Ok(false)))
     }
 }

@@ -345,8 +345,11 @@ impl TxnShard {
         if txn.pending.is_some() || !txn.value.state.is_prepared() {
             return;
         }
-        if let Some(complete) = self.rechecks.end(id) {
-            txn.value = complete;
+        if let Some(next) = self.rechecks.advance(id) {
+            txn.value = next;
+            if txn.value.state.is_prepared() {
+                return self.carry_out(id, at, out);
+            }
             return self.go_on(id, at, out);
         }
         let next = txn.complete(at);
@@ -446,6 +449,10 @@ impl Machine for TxnShard {
     }
 
     fn handle(&mut self, token: Token, call: TxnCall, at: At, out: &mut Vec<TxnEffect>) {
+        if self.rechecks.is_superseded(call.id()) {
+            return refuse(token, &call, ErrorCode::CoordinatorLoadInProgress, out);
+        }
+
         let decision = match &call {
             TxnCall::Init(init) => self.init(init, at),
             TxnCall::Add(add) => self.with(&add.id, |txn| txn.add(add, at)),
@@ -590,11 +597,4 @@ impl Machine for TxnShard {
 
 fn refuse(token: Token, call: &TxnCall, error: ErrorCode, out: &mut Vec<TxnEffect>) {
     out.push(TxnEffect::Reply { token, reply: call.refused(error) });
-}
-
-impl Txn {
-    /// Whether it is being forgotten.
-    fn is_leaving(&self) -> bool {
-        self.pending.as_ref().is_some_and(|p| p.next.is_none())
-    }
 }

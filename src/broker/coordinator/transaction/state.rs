@@ -19,7 +19,7 @@ use crate::{
 /// (`TransactionMetadata.isEpochExhausted`).
 pub(super) const EPOCH_LAST: i16 = i16::MAX - 1;
 /// From this `transaction.version` on, every end of a transaction raises the epoch (KIP-890).
-const EPOCH_PER_TRANSACTION: i16 = 2;
+pub(super) const EPOCH_PER_TRANSACTION: i16 = 2;
 
 /// One transactional id.
 #[derive(Debug)]
@@ -98,6 +98,11 @@ impl Txn {
         let is_commit = |value: &TxnValue| value.state == TxnState::PrepareCommit;
         let next = self.pending.as_ref().and_then(|pending| pending.next.as_ref());
         next.is_some_and(is_commit) || (is_commit(&self.value) && !self.unmarked.is_empty())
+    }
+
+    /// Whether it is being forgotten.
+    pub(super) fn is_leaving(&self) -> bool {
+        self.pending.as_ref().is_some_and(|p| p.next.is_none())
     }
 
     const fn is_exhausted(&self) -> bool {

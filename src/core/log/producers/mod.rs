@@ -5,6 +5,7 @@
 mod aborted;
 mod marker;
 mod replay;
+mod skipped;
 pub mod snapshot;
 pub(super) mod verification;
 
@@ -18,6 +19,7 @@ use crate::{
     record::BatchHeader,
 };
 pub(super) use marker::Marker;
+pub use skipped::TxnDecision;
 
 /// A batch that was appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
