@@ -380,7 +380,8 @@ fn histories(seeds: std::ops::RangeInclusive<u64>) {
 
 #[test]
 fn no_task_has_two_users_and_in_the_end_each_has_one() {
-    histories(1..=60);
+    let seeds = std::env::var("STREAMS_SEEDS").map_or(60, |count| count.parse().unwrap());
+    histories(1..=seeds);
 }
 
 /// In a process of its own, as a planted bug is there for all.
