@@ -13,7 +13,7 @@ use crate::{
     config::{ServerConfig, meta_properties::IdentityError},
     controller::{
         ControllerClient, ControllerDriver, ControllerRegistration, ControllerSettings, Core,
-        Policy, Settings as CoreSettings, TopicDefaults, service_driver,
+        Policy, Settings as CoreSettings, TopicDefaults, service_driver, with_fixed_voters,
     },
     http::strimzi::Agent,
     log::LogDir,
@@ -479,6 +479,7 @@ async fn start_controller(
     let core = Core::new(core_settings(config, world, dirs, controllers, bootstrap))
         .with_partitions_max(config.cluster.max_partitions)
         .with_policy(policy(config, world));
+    let core = with_fixed_voters(core, config.layers.get("vltava.quorum.fixed.voters"));
     let (driver, handle) =
         ControllerDriver::start(core, Arc::clone(&quorum), Arc::clone(&world.clock));
     let controller = Arc::new(Controller {

@@ -91,6 +91,13 @@ pub struct Core {
     partitions_max: usize,
     policy: Policy,
     voters: Voters,
+    has_fixed_voters: bool,
+}
+
+/// `core` under `vltava.quorum.fixed.voters`. Not a method, since the library exports [`Core`].
+#[must_use]
+pub fn with_fixed_voters(core: Core, has_fixed_voters: bool) -> Core {
+    Core { has_fixed_voters, ..core }
 }
 
 impl Core {
@@ -103,7 +110,15 @@ impl Core {
     pub fn new(settings: Settings) -> Self {
         let rng = StdRng::from_seed(settings.seed);
         let (policy, voters) = Default::default();
-        Self { settings, rng, active: None, partitions_max: usize::MAX, policy, voters }
+        Self {
+            settings,
+            rng,
+            active: None,
+            partitions_max: usize::MAX,
+            policy,
+            voters,
+            has_fixed_voters: false,
+        }
     }
 
     /// The same, with what it does by itself.
@@ -338,6 +353,7 @@ impl Core {
             partitions_max: self.partitions_max,
             policy: self.policy,
             voters: &self.voters,
+            has_fixed_voters: self.has_fixed_voters,
             balancer: &mut active.balancer,
             witnesses: &mut active.witnesses,
             handovers: &mut active.handovers,

@@ -71,7 +71,10 @@ impl Turn<'_> {
         if served.is_empty() {
             std::mem::swap(&mut unserved, &mut served);
         }
-        let records = self.feature_records(&served, c.voters_unknown.as_deref());
+        let fixed =
+            "The quorum must stay static, as under Strimzi: vltava.quorum.fixed.voters=true.";
+        let why_static = self.has_fixed_voters.then_some(fixed).or(c.voters_unknown.as_deref());
+        let records = self.feature_records(&served, why_static);
         let result =
             records.and_then(
                 |records| {
@@ -104,13 +107,13 @@ impl Turn<'_> {
     fn feature_records(
         &self,
         updates: &[&pb::FeatureUpdate],
-        voters_unknown: Option<&str>,
+        why_static: Option<&str>,
     ) -> Result<Vec<Record>, Refusal> {
         let mut wanted: BTreeMap<&str, (i32, i32)> = BTreeMap::new();
         for u in updates {
             wanted.insert(&u.name, (u.level, u.upgrade_type));
         }
-        if let (Some((level @ 1.., _)), Some(why)) = (wanted.get(KRAFT_VERSION), voters_unknown) {
+        if let (Some((level @ 1.., _)), Some(why)) = (wanted.get(KRAFT_VERSION), why_static) {
             return Err(wrong(KRAFT_VERSION, *level, why));
         }
         let mut levels: BTreeMap<&str, i32> =

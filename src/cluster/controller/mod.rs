@@ -35,7 +35,7 @@ mod turn;
 
 pub use balance::{Policy, VoterState, Voters};
 pub use command::{Command, Outcome, Refusal, Reply};
-pub use core::{Core, Settings, TopicDefaults};
+pub use core::{Core, Settings, TopicDefaults, with_fixed_voters};
 pub use draft::Draft;
 #[doc(hidden)]
 pub use drivers::lifecycle_driver::Granted;

@@ -27,6 +27,8 @@ pub(super) struct Turn<'a> {
     /// Without the dynamic configs; see [`Turn::policy`].
     pub(super) policy: Policy,
     pub(super) voters: &'a Voters,
+    /// `vltava.quorum.fixed.voters`.
+    pub(super) has_fixed_voters: bool,
     pub(super) balancer: &'a mut Balancer,
     pub(super) witnesses: &'a mut Witnesses,
     pub(super) handovers: &'a mut Handovers,

@@ -66,8 +66,14 @@ fn with_sources<T>(
     // The operator always sets it, so its warning would name nothing to fix.
     environment.retain(|(name, _)| name != "KAFKA_HEAP_OPTS");
 
-    let sources =
-        Sources { path: &path, text: &text, environment, files: Some(&OsFs), ..Sources::default() };
+    let sources = Sources {
+        path: &path,
+        text: &text,
+        environment,
+        files: Some(&OsFs),
+        overrides: vec!["vltava.quorum.fixed.voters=true".to_owned()],
+        ..Sources::default()
+    };
     then(&sources, &load::raw(&sources, false).map_err(fields::explain)?)
 }
 

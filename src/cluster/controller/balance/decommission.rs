@@ -113,6 +113,13 @@ impl Turn<'_> {
         states: &[(NodeId, State)],
         allow_fewer_racks: bool,
     ) -> Result<(), String> {
+        if self.has_fixed_voters && self.voters.has(node) {
+            return Err("it is a controller, and the voters cannot change, as under Strimzi \
+                        (vltava.quorum.fixed.voters=true). To move its replicas away, use `vltava \
+                        reassign-partitions`"
+                .to_owned());
+        }
+
         let mut voters = self.voters.clone();
         voters.all.retain(|voter| self.image().management().decommission(voter.id).is_none());
         voters.obstacle(node).map_or(Ok(()), Err)?;

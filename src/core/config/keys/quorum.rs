@@ -37,6 +37,9 @@ keys! {
     "controller.quorum.fetch.max.bytes": int(1_048_576).min(1).controller().unused(QUORUM);
     /// Maximum bytes of a metadata checkpoint in one response from the quorum leader.
     "controller.quorum.fetch.snapshot.max.bytes": int(1_048_576).min(1).controller().unused(QUORUM);
+    /// Whether the active controller rejects the decommission of a voter, and the upgrade to a
+    /// dynamic quorum. It is always on under Strimzi, whose operator relies on its list of voters.
+    "vltava.quorum.fixed.voters": boolean(false);
     /// Whether this broker joins an Apache Kafka cluster and runs under its controllers until they
     /// are also taken over (`docs/takeover.md`).
     "vltava.takeover.join": boolean(false).broker() => takeover_join: bool;
