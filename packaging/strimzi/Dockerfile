@@ -11,5 +11,5 @@ USER root
 RUN mv /opt/kafka/kafka_run.sh /opt/kafka/kafka_run.strimzi.sh && ln -s /opt/kafka/bin/vltava /usr/bin/
 COPY --from=vltava /opt/kafka/bin/vltava /opt/kafka/bin/
 COPY --from=vltava /opt/kafka/kafka_run.sh /opt/kafka/
-COPY --from=vltava /usr/bin/vltava-hold /usr/bin/
+COPY --from=vltava /usr/bin/vltava-admin /usr/bin/vltava-hold /usr/bin/
 USER 1001

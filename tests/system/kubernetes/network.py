@@ -54,6 +54,7 @@ class Network:
         ip("link set lo up", "route add blackhole 10.99.0.0/16",
            *(f"route add local 10.{net}.0.0/24 dev lo" for net in (96, 97, 98)))
         self.routes: dict[Address, list[Address]] = {}
+        self.fixed: dict[Address, list[Address]] = {(API_SERVICE, 443): [("127.0.0.1", plane.port)]}
         self.listening: set[Address] = set()
         self.assigned: dict[str, str] = {}
         self.changed = threading.Event()
@@ -80,6 +81,11 @@ class Network:
         """From now on `front` leads where `of` does."""
         threading.Thread(target=self._accept, args=(of, socket.create_server(front)), daemon=True).start()
 
+    def expose(self, front: Address, backend: Address) -> None:
+        """Lets pods reach a server of the test."""
+        self.fixed[front] = [backend]
+        self.changed.set()
+
     def _endpoints(self, namespace: str, service: str) -> list[tuple[Json, dict[str, int]]]:
         """Those that the EndpointSlice controller calls ready, each with its ports by name."""
         return [(endpoint, {port["name"]: port["port"] for port in part["ports"] or []})
@@ -99,7 +105,7 @@ class Network:
         while self.changed.wait():
             self.changed.clear()
             hosts = ["127.0.0.1 localhost"]
-            routes: dict[Address, list[Address]] = {(API_SERVICE, 443): [("127.0.0.1", self.plane.port)]}
+            routes = self.fixed.copy()
             for (namespace, name), service in self.services.copy().items():
                 spec, domain = service["spec"], f"{name}.{namespace}.svc.cluster.local"
                 endpoints = self._endpoints(namespace, name)
@@ -108,7 +114,7 @@ class Network:
                     hosts += [f"{e['addresses'][0]} {e['hostname']}.{domain} {e['hostname']}.{name}.{namespace}.svc"
                               for e, _ in endpoints if "hostname" in e]
                 elif "selector" in spec:
-                    hosts.append(f"{spec['clusterIP']} {domain}")
+                    hosts.append(f"{spec['clusterIP']} {domain} {name}.{namespace}.svc")
                     for port in spec["ports"]:
                         fronts = [(spec["clusterIP"], port["port"])]
                         if spec["type"] == "NodePort":

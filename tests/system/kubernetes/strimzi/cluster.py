@@ -21,6 +21,8 @@ FETCH_TIMEOUT_MS = 2000
 #: The operator compares neither of them.
 IGNORED_KEYS = {"broker.id", "advertised.listeners", "broker.rack"}
 PASSWORD = "alice-secret"
+#: Less than Kafka waits for a controlled shutdown without a quorum.
+MOVE_SECONDS = 280
 
 
 class RequestError(Exception):
@@ -57,12 +59,13 @@ class Cluster(Release):
         self.put("services", {"metadata": {"name": resources.BROKERS_SERVICE}, "spec": {
             "clusterIP": "None", "publishNotReadyAddresses": True, "ports": [{"port": 9091}],
             "selector": {"strimzi.io/cluster": NAME}}})
+        self.put("services", {"metadata": {"name": resources.BOOTSTRAP_SERVICE}, "spec": {
+            "ports": [{"name": "tcp-replication", "port": 9091}], "selector": {"strimzi.io/broker-role": "true"}}})
         self.put("rolebindings", {
             "metadata": {"name": NAME}, "roleRef": {"kind": "Role", "name": NAME},
             "subjects": [{"kind": "ServiceAccount", "name": resources.SERVICE_ACCOUNT, "namespace": namespace}]})
-        self.plane.call("POST", f"/apis/kafka.strimzi.io/v1/namespaces/{namespace}/kafkas", {
-            "apiVersion": "kafka.strimzi.io/v1", "kind": "Kafka", "metadata": {"name": NAME},
-            "status": {"conditions": [{"type": "ReconciliationPaused", "status": "True"}]}})
+        self.kafkas = f"/apis/kafka.strimzi.io/v1/namespaces/{namespace}/kafkas"
+        self.plane.call("POST", self.kafkas, {"apiVersion": "kafka.strimzi.io/v1", "kind": "Kafka", "metadata": {"name": NAME}})
 
     def close(self) -> None:
         self.requests.kill()
@@ -101,7 +104,8 @@ class Cluster(Release):
         self.allow([resources.TRUST_BUNDLE, *(other.name for other in self.nodes)])
         self.set_secret(resources.TRUST_BUNDLE, {"clients-ca.crt": self.pki.ca.certificate.read_text(),
                                                  "cluster-ca.crt": "".join(ca.certificate.read_text() for ca in self.trusted)})
-        own = self.issue_internal(f"{NAME}-kafka", f"subjectAltName=DNS:{node.host},DNS:{node.host}.cluster.local")
+        hosts = [node.host, f"{node.host}.cluster.local", f"{resources.BOOTSTRAP_SERVICE}.{self.namespace}.svc"]
+        own = self.issue_internal(f"{NAME}-kafka", "subjectAltName=" + ",".join(f"DNS:{host}" for host in hosts))
         self.set_secret(node.name, {f"{node.name}.crt": own.certificate.read_text(), f"{node.name}.key": own.key.read_text()})
 
         data = {"server.config": "".join(f"{key}={value}\n" for key, value in self.settings(node).items()),
@@ -193,13 +197,38 @@ class Cluster(Release):
             self.replace_pod(node)
             self.await_ready(node)
 
+    def update_status(self) -> None:
+        """The condition Ready follows a pause only once each node has responded."""
+        kafka = self.plane.call("GET", f"{self.kafkas}/{NAME}")
+        is_paused = "strimzi.io/pause-reconciliation" in kafka["metadata"].get("annotations", {})
+        status = {"conditions": [{"type": "ReconciliationPaused" if is_paused else "Ready", "status": "True"}]}
+        if status == kafka.get("status"):
+            return
+
+        if not is_paused and "status" in kafka:
+            self.assert_nothing_to_do()
+        self.kubectl("patch", "kafka", NAME, "--type=merge", "--patch", json.dumps({"status": status}))
+
     def move_controllers(self, way: str) -> tuple[int, str]:
         environment = {"PATH": f"{Path(__file__).parent}:{os.environ['PATH']}", "HOME": str(self.plane.directory),
                        "KUBECONFIG": str(self.plane.kubeconfig), "REAL_KUBECTL": shutil.which("kubectl") or "",
                        "PODS_DIRECTORY": str(self.kubelet.directory)}
-        done = subprocess.run([ROOT / "packaging" / "strimzi" / "move-controllers", self.namespace, NAME, way], env=environment,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=900, check=False)
-        return done.returncode, done.stdout
+        log = self.kubelet.directory / f"{self.namespace}.move-controllers.log"
+        with open(log, "w") as output:
+            script = subprocess.Popen([ROOT / "packaging" / "strimzi" / "move-controllers", self.namespace, NAME, way],
+                                      env=environment, stdout=output, stderr=output)
+
+        def has_ended() -> bool:
+            self.update_status()
+            return script.poll() is not None
+
+        until(has_ended, MOVE_SECONDS, f"move-controllers (see {log})", pause=0.3)
+        return script.returncode, log.read_text()
+
+    def tool(self, node: Node, *words: str) -> str:
+        code, output = self.pod_of(node).exec("vltava-admin", *words, seconds=TIMEOUT_SECONDS)
+        assert code == 0, output
+        return output
 
     def create_application(self) -> None:
         """As the Topic Operator and the User Operator do."""

@@ -13,12 +13,13 @@ from ..kubelet import Image
 HERE = Path(__file__).parent
 OURS = ROOT / "packaging" / "container" / "strimzi"
 PROVIDER = CACHE / "strimzi-provider-1.2.2"
-PROGRAMS = ("bash", "sync", "tar")
+PROGRAMS = ("bash", "mktemp", "stat", "sync", "tar", "tini")
 
 
 def install() -> None:
     """Needs the network, so it runs before the test isolates itself."""
     packages.need("java", "mvn")
+    packages.debian("tini")
     os.environ["KAFKA_HOME_DIR"] = packages.fetch("Apache Kafka", ROOT / "scripts" / "peer" / "resolve").strip()
     if not (PROVIDER / ".complete").exists():
         packages.fetch("Strimzi's provider", "mvn", "-B", "-q", "-f", HERE / "pom.xml", "-DincludeScope=runtime",
@@ -43,8 +44,8 @@ def start_java(*arguments: object, log: Path) -> subprocess.Popen[str]:
 
 
 def by_name() -> dict[str, Image]:
-    ours = {f"/opt/kafka/{script.name}": script for script in OURS.glob("kafka_*.sh")}
-    ours["/image/vltava-hold"] = OURS / "vltava-hold"
+    tools = {f"/image/{script.name}": script for script in OURS.glob("vltava-*")}
+    ours = tools | {f"/opt/kafka/{script.name}": script for script in OURS.glob("kafka_*.sh")}
 
     # Debian's JDK has its configuration in /etc.
     kafka = {str(path): path for path in Path("/etc").glob("java-*")} | {
@@ -53,6 +54,6 @@ def by_name() -> dict[str, Image]:
         "/opt/kafka/kafka_liveness.sh": Path("/usr/bin/true")}
 
     # As packaging/strimzi/Dockerfile makes it.
-    both = kafka | {"/opt/kafka/kafka_run.strimzi.sh": HERE / "kafka_run.sh",
-                    "/opt/kafka/kafka_run.sh": OURS / "kafka_run.sh", "/image/vltava-hold": OURS / "vltava-hold"}
+    both = kafka | tools | {"/opt/kafka/kafka_run.strimzi.sh": HERE / "kafka_run.sh",
+                            "/opt/kafka/kafka_run.sh": OURS / "kafka_run.sh"}
     return {name: Image(files, PROGRAMS) for name, files in [("vltava", ours), ("kafka", kafka), ("both", both)]}

@@ -4,7 +4,7 @@ set -eu
 roles=$(grep '^process.roles=' /tmp/strimzi.properties)
 if [[ $roles != *broker* ]]; then
     grep -q ':2382 [0:]* 0A' /proc/net/tcp /proc/net/tcp6
-elif [[ $(readlink /proc/1/exe) = */java ]]; then
+elif [[ $(readlink /proc/1/exe) = */tini ]]; then
     grep -q ':2383 [0:]* 0A' /proc/net/tcp /proc/net/tcp6
 else
     curl --silent --fail http://127.0.0.1:8080/v1/ready/

@@ -12,4 +12,4 @@ if [ ! -e "$log/meta.properties" ]; then
     "${java[@]}" kafka.tools.StorageTool format -g -c=$config -t="$(cat $mounted/cluster.id)" -r="$(cat $mounted/metadata.version)"
 fi
 rm -f "$log/__cluster_metadata-0/quorum-state"
-exec "${java[@]}" kafka.Kafka $config
+exec tini -e 143 -- "${java[@]}" kafka.Kafka $config

@@ -10,6 +10,7 @@ CLUSTER_ID = "-kU3OEVBNTcwNTJENDM2Qg"
 METADATA_VERSION = "4.3-IV0"
 SERVICE_ACCOUNT = f"{NAME}-kafka"
 BROKERS_SERVICE = f"{NAME}-kafka-brokers"
+BOOTSTRAP_SERVICE = f"{NAME}-kafka-bootstrap"
 TRUST_BUNDLE = f"{NAME}-trustbundle"
 #: The listeners of the resource, with their protocols.
 LISTENERS = {"TLS-9093": "SSL", "SCRAM-9094": "SASL_SSL"}
@@ -27,6 +28,8 @@ class Node:
     metadata_volume: int = 0
     #: template.kafkaContainer.env of its pool.
     environment: dict[str, str] = field(default_factory=dict)
+    #: The listenerConfig of a listener with TLS, SASL and authentication of type `custom`, if the resource has one.
+    custom_listener: dict[str, str] = field(default_factory=dict)
 
     @property
     def name(self) -> str:
@@ -62,6 +65,9 @@ def listener_settings(node: Node) -> dict[str, str]:
         by_listener |= {"replication-9091": trusting("cluster-ca.crt"), "tls-9093": trusting("clients-ca.crt"), "scram-9094": {
             "scram-sha-512.sasl.jaas.config": "org.apache.kafka.common.security.scram.ScramLoginModule required ;",
             "sasl.enabled.mechanisms": "SCRAM-SHA-512"}}
+    if node.custom_listener:
+        protocols["CUSTOM-9095"] = "SASL_SSL"
+        by_listener["custom-9095"] = node.custom_listener
 
     bound = [name for name in protocols if node.is_controller or name != "CONTROLPLANE-9090"]
     return {f"listener.name.{name}.{key}": value for name, keys in by_listener.items() for key, value in (keys | own).items()} | {
@@ -108,6 +114,9 @@ def pod(node: Node, image: str) -> Json:
                 "/opt/kafka/init": {"configMap": {"name": node.name, "items": [{"key": "rack.id", "path": "rack.id"}]}}}
 
     environment = {"KAFKA_JMX_EXPORTER_ENABLED": "true", "KAFKA_CLUSTER_NAME": NAME, "KAFKA_HEAP_OPTS": "-Xms128M"}
+    if image != "vltava":
+        # Strimzi's image sets it.
+        environment["KAFKA_VERSION"] = "4.4.0"
     labels = {"cluster": NAME, "component-type": "kafka", "broker-role": str(node.is_broker).lower(),
               "controller-role": str(node.is_controller).lower()}
     return {

@@ -6,16 +6,23 @@ import json
 import ssl
 import time
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 
+from security.oauth import jaas
 from security.pki import Identity
+from security.provider import ISSUER, Provider, SigningKey
 
 from ..control_plane import API_SERVICE
 from ..kubelet import Pod
-from ..release import wait
+from ..network import LOAD_BALANCERS
+from ..release import Client, wait
 from . import resources
 from .cluster import FETCH_TIMEOUT_MS, Cluster
 from .resources import Node
 
+OAUTH = "io.strimzi.kafka.oauth.server"
+#: Where pods reach the OAuth provider.
+PROVIDER = LOAD_BALANCERS[-1], 80
 ONE_REPLICA = {"offsets.topic.replication.factor": "1", "offsets.topic.num.partitions": "1"}
 THREE_REPLICAS = {"default.replication.factor": "3", "min.insync.replicas": "2", "offsets.topic.num.partitions": "3"}
 #: Keys with and without an effect here, of each type, and keys of plug-ins.
@@ -55,22 +62,25 @@ def digest(cluster: Cluster, node: Node) -> dict[str, str]:
 
 
 def assert_runs(cluster: Cluster, program: str, *nodes: Node) -> None:
+    first = "tini" if program == "java" else program
     for node in nodes or cluster.nodes:
         pod = cluster.pod_of(node)
-        wait(f"{node.name} runs {program}", lambda: pod.exec("readlink", "/proc/1/exe")[1].strip().endswith(program))  # noqa: B023
+        wait(f"{node.name} runs {program}", lambda: pod.exec("cat", "/proc/1/comm")[1].strip() == first)  # noqa: B023
     cluster.await_ready(*nodes)
 
 
 def move_controllers(cluster: Cluster, way: str) -> None:
     code, output = cluster.move_controllers(way)
     assert code == 0, output
+    assert all(cluster.pod_of(node).is_ready for node in cluster.nodes), output
     assert_runs(cluster, "vltava" if way == "run" else "java", *(node for node in cluster.nodes if node.is_controller))
 
 
 def set_by_user(cluster: Cluster, node: Node) -> dict[str, list[str | None]]:
-    """Kafka's broker does not know super.users, and hides it. Vltava has always shown it."""
+    """Kafka's broker does not know super.users, and hides it. Vltava has always shown it, and adds one key of its own."""
+    ignored = "super.users", "vltava.quorum.fixed.voters"
     described = cluster.describe(node).items()
-    return {key: entry for key, entry in described if entry[1] != "DEFAULT_CONFIG" and key != "super.users"}
+    return {key: entry for key, entry in described if entry[1] != "DEFAULT_CONFIG" and key not in ignored}
 
 
 def assert_same(ours: dict[str, list[str | None]], kafkas: dict[str, list[str | None]]) -> None:
@@ -98,6 +108,12 @@ def pools(cluster: Cluster) -> Iterator[str]:
     assert "kafka_server_" in get(cluster, brokers[0], 9404, "/metrics")[1]
     assert "kafka_controller_" in get(cluster, controllers[0], 9404, "/metrics")[1]
     yield "the broker state needs a certificate of the cluster's CA, and metrics are on port 9404"
+
+    assert "4.3-IV0" in cluster.tool(controllers[0], "features", "describe")
+    for words in ("decommission 3", "features upgrade --feature kraft.version=1"):
+        code, output = cluster.pod_of(brokers[0]).exec("vltava-admin", *words.split())
+        assert code and "vltava.quorum.fixed.voters" in output, output
+    yield "a tool in a pod authenticates as its node, and cannot change the voters"
 
     time.sleep(2 * FETCH_TIMEOUT_MS / 1000)
     assert all(cluster.quorum_survives_without(node) for node in controllers), cluster.ask("quorum", True)
@@ -133,13 +149,49 @@ def pools(cluster: Cluster) -> Iterator[str]:
         cluster.replace_pod(added)
         cluster.await_ready(added)
         wait("the new broker", lambda: "6" in cluster.ask("brokers"))
-        cluster.ask("set", name=added.id, key="cordoned.log.dirs", value="*")
-        cluster.remove_pod(added)
-        cluster.nodes.remove(added)
-        cluster.ask("unregister", name=added.id)
-        wait("its removal", lambda: "6" not in cluster.ask("brokers"))
+        cluster.ask("set", name=0, key="cordoned.log.dirs", value="*")
+        cluster.tool(added, "decommission", "0")
+        cluster.tool(added, "decommission", "--cancel", "0")
+        assert list(cluster.differences(brokers[0])) == ["cordoned.log.dirs"]
+        assert all(sorted(partition["replicas"]) == [1, 2, 6] for partition in cluster.ask("partitions"))
+        cluster.remove_pod(brokers[0])
+        cluster.nodes.remove(brokers[0])
+        cluster.ask("unregister", name=0)
+        wait("its removal", lambda: "0" not in cluster.ask("brokers"))
     cluster.assert_clean()
-    yield f"a broker joins and leaves, and all {client.verify()} acknowledged records are there"
+    yield f"a broker joins, one with replicas leaves, and all {client.verify()} acknowledged records are there"
+
+
+def oauth(cluster: Cluster) -> Iterator[str]:
+    """A listener of type `custom` with Strimzi's OAuth handler, as Strimzi's guide configures it."""
+    with ExitStack() as cleanup:
+        provider = Provider(cluster.pki, cleanup)
+        cluster.kubelet.network.expose(PROVIDER, ("127.0.0.1", provider.port))
+        keys = provider.publish({"keys": [provider.key.jwk()]}, "http://{}:{}".format(*PROVIDER))
+
+        cluster.config = ONE_REPLICA | {"principal.builder.class": f"{OAUTH}.OAuthKafkaPrincipalBuilder"}
+        (node,) = cluster.add_pool("dual", "broker,controller", range(1))
+        node.custom_listener = {
+            "sasl.enabled.mechanisms": "OAUTHBEARER",
+            "oauthbearer.sasl.server.callback.handler.class": f"{OAUTH}.JaasServerOauthValidatorCallbackHandler",
+            "oauthbearer.sasl.jaas.config": jaas({"unsecuredLoginStringClaim_sub": "unused", "oauth.valid.issuer.uri": ISSUER,
+                                                  "oauth.jwks.endpoint.uri": keys})}
+        cluster.start()
+        cluster.create_application()
+        cluster.assert_nothing_to_do()
+
+        def holder(key: SigningKey) -> Client:
+            token = key.token(typ="Bearer")
+            return Client(cluster.application().settings | {
+                "bootstrap.servers": f"{node.host}:9095", "sasl.mechanism": "OAUTHBEARER",
+                "oauth_cb": lambda _: (token, time.time() + 3600)})
+
+        assert "AUTHENTICATION" in holder(provider.unpublished).rejection()
+        client = holder(provider.key)
+        assert "AUTHORIZATION" in client.rejection()
+        with client.load():
+            pass
+        yield f"a forged token is rejected, and a valid one has its user's ACLs for {client.verify()} records"
 
 
 def failures(cluster: Cluster) -> Iterator[str]:
@@ -173,9 +225,19 @@ def failures(cluster: Cluster) -> Iterator[str]:
     yield "a forbidden or missing Secret, and a missing key, are named"
 
     cluster.config["authorizer.class.name"] = "io.strimzi.kafka.oauth.server.authorizer.KeycloakAuthorizer"
-    await_failure(cluster.replace_pod(node), "[change spec.kafka.authorization")
+    pod = cluster.replace_pod(node)
+    await_failure(pod, "[change spec.kafka.authorization")
     del cluster.config["authorizer.class.name"]
     yield "a custom authorizer stops the start, with its field"
+
+    wait("the pause before a restart", lambda: pod.exec("cat", "/proc/1/cmdline")[1].startswith("vltava-holding"))
+    assert pod.exec("vltava-hold", "on") == (0, "")
+    pod = cluster.replace_pod(node)
+    wait("the hold", lambda: "This node is on hold" in pod.log)
+    assert pod.exec("vltava-hold", "off") == (0, "")
+    cluster.await_ready()
+    cluster.remove_pod(node)
+    yield "a node in a crash loop can be put on hold, which outlasts its pod"
 
     before = digest(cluster, node)
     node.metadata_volume = 1
@@ -218,13 +280,13 @@ def single(cluster: Cluster) -> Iterator[str]:
     assert cluster.ask("metadata.version") == version
     yield f"after the move, DescribeConfigs equals Kafka's in all {len(kafkas)} keys that are set"
 
-    code, output = cluster.move_controllers("run")
-    assert code and "belongs to Vltava already" in output, output
-    assert_runs(cluster, "vltava")
+    restarts = cluster.pod_of(node).restarts
+    move_controllers(cluster, "run")
+    assert cluster.pod_of(node).restarts == restarts
     with client.load():
         pass
     move_controllers(cluster, "rollback")
-    yield f"a second move changes nothing, and after the rollback Kafka has all {client.verify()} acknowledged records"
+    yield f"a second move stops no node, and after the rollback Kafka has all {client.verify()} acknowledged records"
 
 
 def moved(cluster: Cluster) -> Iterator[str]:
@@ -290,5 +352,5 @@ def combined(cluster: Cluster) -> Iterator[str]:
 
 
 Scenario = Callable[[Cluster], Iterator[str]]
-SAMPLE: list[Scenario] = [single, pools, failures]
+SAMPLE: list[Scenario] = [single, pools, failures, oauth]
 ALL: list[Scenario] = [*SAMPLE, moved, combined]
