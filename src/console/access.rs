@@ -1,15 +1,17 @@
 //! ACLs, SCRAM users and quotas. Kafka's APIs for them return no secrets.
 
-use maud::{Markup, html};
+use maud::html;
 
 use super::{
     Page, Shown, Viewer,
     cluster::Cluster,
-    layout::{
-        Column::{Number, Text},
-        LISTED_MAX, bytes, document, finder, more, table,
-    },
+    layout::{bytes, document, finder},
     query::{Query, link},
+    table::{
+        Cell,
+        Column::{Links, Number, Text},
+        table,
+    },
 };
 use crate::{
     admin::{
@@ -42,22 +44,28 @@ pub(super) async fn acls(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query) 
     let mut found: Vec<_> =
         all.filter(|(r, e)| query.finds(&r.name) || query.finds(&e.principal)).collect();
     found.sort_by_key(|(_, entry)| &entry.principal);
-    let rows = found
-        .iter()
-        .take(LISTED_MAX)
-        .map(|(resource, entry)| acl_row(cluster.page, viewer, resource, entry));
-    let columns =
-        ["Principal", "Permission", "Operation", "Type", "Resource", "Pattern", "Host", ""];
+
+    let columns = [
+        Text("Principal"),
+        Text("Permission"),
+        Text("Operation"),
+        Text("Type"),
+        Text("Resource"),
+        Text("Pattern"),
+        Text("Host"),
+        Links,
+    ];
+    let rows =
+        table(columns, found, |(resource, entry)| acl_row(cluster.page, viewer, resource, entry));
     let content = html! {
         p.actions { (cluster.page.offer(viewer, &[("add-acl", "Add an ACL")], &[])) }
         (finder("/acls", find, "Filter by principal or resource"))
-        (table(columns.map(Text), rows))
-        (more(found.len()))
+        (rows)
     };
     Ok(document("/acls", "ACLs", None, &content))
 }
 
-fn acl_row(page: &Page, viewer: &Viewer, resource: &Resource, entry: &Entry) -> Markup {
+fn acl_row(page: &Page, viewer: &Viewer, resource: &Resource, entry: &Entry) -> [Cell; 8] {
     let permission = Permission::from_code(entry.permission.into());
     let operation = Operation::from_code(entry.operation.into());
     let values = [
@@ -69,22 +77,17 @@ fn acl_row(page: &Page, viewer: &Viewer, resource: &Resource, entry: &Entry) -> 
         ("pattern", pattern_name(resource.pattern)),
         ("host", &entry.host),
     ];
-    html! {
-        tr {
-            td { (entry.principal) }
-            td {
-                span.bad[permission == Some(Permission::Deny)] {
-                    (permission.map_or("UNKNOWN", Permission::name))
-                }
-            }
-            td { (operation.map_or("UNKNOWN", Operation::name)) }
-            td { (resource.kind_name()) }
-            td { (resource.name) }
-            td { (pattern_name(resource.pattern)) }
-            td { (entry.host) }
-        td.links { (page.offer(viewer, &[("delete-acl", "Delete")], &values)) }
-        }
-    }
+    let class = if permission == Some(Permission::Deny) { "bad" } else { "" };
+    [
+        Cell::text(&entry.principal),
+        Cell::styled(permission.map_or("UNKNOWN", Permission::name), class),
+        Cell::text(operation.map_or("UNKNOWN", Operation::name)),
+        Cell::text(resource.kind_name()),
+        Cell::text(&resource.name),
+        Cell::text(pattern_name(resource.pattern)),
+        Cell::text(&entry.host),
+        Cell::EMPTY.shown(page.offer(viewer, &[("delete-acl", "Delete")], &values)),
+    ]
 }
 
 pub(super) async fn users(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query) -> Shown {
@@ -93,28 +96,23 @@ pub(super) async fn users(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query)
     let mut users = scram::find(&mut cluster.local()?, &[]).await?;
     users.retain(|user| query.finds(&user.user));
     let actions = [("set-user", "Password"), ("delete-user", "Delete")];
-    let rows = users.iter().take(LISTED_MAX).map(|user| {
-        html! {
-            tr {
-                td { (user.user) }
-                td {
-                    @for (mechanism, iterations) in scram::credentials(user) {
-                        div { (mechanism) span.quiet { ", " (iterations) " iterations" } }
-                    }
-                }
-                td.links {
-                    a href=(link("/acls", &[("find", &format!("User:{}", user.user))])) { "ACLs" }
-                    a href=(link("/quotas", &[("find", &user.user)])) { "Quotas" }
-                (cluster.page.offer(viewer, &actions, &[("user", &user.user)]))
-                }
-            }
+    let rows = table([Text("User"), Text("Credentials"), Links], users, |user| {
+        let mut credentials = Vec::new();
+        for (mechanism, iterations) in scram::credentials(user) {
+            credentials.push(format!("{mechanism}, {iterations} iterations"));
         }
+        let links = html! {
+            a href=(link("/acls", &[("find", &format!("User:{}", user.user))])) { "ACLs" }
+            a href=(link("/quotas", &[("find", &user.user)])) { "Quotas" }
+            (cluster.page.offer(viewer, &actions, &[("user", &user.user)]))
+        };
+        [Cell::text(&user.user), Cell::text(credentials.join("; ")), Cell::EMPTY.shown(links)]
     });
+
     let content = html! {
         p.actions { (cluster.page.offer(viewer, &[("set-user", "Add a user")], &[])) }
         (finder("/users", find, "Filter by name"))
-        (table(["User", "Credentials", ""].map(Text), rows))
-        (more(users.len()))
+        (rows)
         p.quiet {
             "These are the SCRAM users. The cluster has no list of those who authenticate with \
              PLAIN, OAuth, Kerberos or a certificate."
@@ -135,7 +133,10 @@ pub(super) async fn quotas(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query
         entry.entity.iter().any(|e| query.finds(e.entity_name.as_deref().unwrap_or_default()))
     });
     let all: Vec<_> = entries.iter().flat_map(|e| e.values.iter().map(move |v| (e, v))).collect();
-    let rows = all.iter().take(LISTED_MAX).map(|(entry, quota)| {
+
+    let columns =
+        [Text("User"), Text("Client id"), Text("IP"), Text("Quota"), Number("Limit"), Links];
+    let rows = table(columns, all, |(entry, quota)| {
         let (names, limit) = (
             entry
                 .entity
@@ -144,35 +145,27 @@ pub(super) async fn quotas(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query
             quota.value.to_string(),
         );
         let values: Vec<_> = names.chain([("quota", &*quota.key), ("limit", &limit)]).collect();
-        html! {
-            tr {
-                @for kind in ["user", "client-id", "ip"] {
-                    td {
-                        @for entity in entry.entity.iter().filter(|e| e.entity_type == kind) {
-                            @match &entity.entity_name {
-                                Some(name) => (name),
-                                None => span.tag { "default" },
-                            }
-                        }
-                    }
-                }
-                td { (quota.key) }
-                td.n {
-                    @if quota.key.ends_with("_byte_rate") { (bytes(quota.value as i64)) "/s" }
-                    @else if quota.key == "request_percentage" { (quota.value) "\u{a0}%" }
-                    @else { (quota.value) "/s" }
-                }
-            td.links { (cluster.page.offer(viewer, &[("set-quota", "Change")], &values)) }
+        let [user, client, ip] = ["user", "client-id", "ip"].map(|kind| {
+            match entry.entity.iter().find(|e| e.entity_type == kind).map(|e| &e.entity_name) {
+                Some(Some(name)) => Cell::text(name),
+                Some(None) => Cell::styled("default", "tag"),
+                None => Cell::EMPTY,
             }
-        }
+        });
+        let shown = html! {
+            @if quota.key.ends_with("_byte_rate") { (bytes(quota.value as i64)) "/s" }
+            @else if quota.key == "request_percentage" { (quota.value) "\u{a0}%" }
+            @else { (quota.value) "/s" }
+        };
+        let rate = Cell::integer((quota.value * 1000.0) as i64).shown(shown);
+        let change = cluster.page.offer(viewer, &[("set-quota", "Change")], &values);
+        [user, client, ip, Cell::text(&quota.key), rate, Cell::EMPTY.shown(change)]
     });
-    let columns =
-        [Text("User"), Text("Client id"), Text("IP"), Text("Quota"), Number("Limit"), Text("")];
+
     let content = html! {
         p.actions { (cluster.page.offer(viewer, &[("set-quota", "Set a quota")], &[])) }
         (finder("/quotas", find, "Filter by user, client id or IP"))
-        (table(columns, rows))
-        (more(all.len()))
+        (rows)
         p.quiet { "A quota applies on each broker separately." }
     };
     Ok(document("/quotas", "Quotas", None, &content))

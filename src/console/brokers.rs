@@ -7,13 +7,16 @@ use maud::{Markup, html};
 use super::{
     Page, Shown, Viewer,
     cluster::Cluster,
-    layout::{
-        Column::{Number, Text},
-        REFRESH_S, bytes, document, figures, needs, table,
-    },
+    layout::{REFRESH_S, bytes, document, figures, needs},
     query::{Query, link},
+    table::{
+        Cell,
+        Column::{Number, Text},
+        table, whole_table,
+    },
 };
 use crate::{
+    actions::abbreviate,
     admin::{AdminError, configs::Kind},
     base::ErrorCode,
     metadata::acls::{CLUSTER, Operation, ResourceKind},
@@ -32,25 +35,7 @@ impl Page {
             counts.entry(p.leader_id).or_default().0 += 1;
             p.replica_nodes.iter().for_each(|id| counts.entry(*id).or_default().1 += 1);
         }
-        let rows = cluster.brokers.iter().map(|b| {
-            let (leads, holds) = counts.get(&b.broker_id).copied().unwrap_or_default();
-            let id = b.broker_id.to_string();
-            html! {
-                tr {
-                    td { a href=(link("/broker", &[("id", &id)])) { (id) } }
-                    td { (b.host) ":" (b.port) }
-                    td { (b.rack.as_deref().unwrap_or_default()) }
-                    td {
-                        @if b.is_fenced { span.bad { "fenced" } }
-                        @else if cluster.is_down(b.broker_id) { span.bad { "not responding" } }
-                        @else if has_quorum { span.good { "active" } }
-                        @else { span.unknown { "responding" } }
-                    }
-                    td.n { (leads) }
-                    td.n { (holds) }
-                }
-            }
-        });
+
         let columns = [
             Text("Id"),
             Text("Address"),
@@ -59,7 +44,26 @@ impl Page {
             Number("Leaders"),
             Number("Replicas"),
         ];
-        Ok(document("/brokers", "Brokers", Some(REFRESH_S), &table(columns, rows)))
+        let rows = table(columns, &cluster.brokers, |b| {
+            let (leads, holds) = counts.get(&b.broker_id).copied().unwrap_or_default();
+            let id = b.broker_id.to_string();
+            let state = match (b.is_fenced, cluster.is_down(b.broker_id)) {
+                (true, _) => Cell::styled("fenced", "bad"),
+                (_, true) => Cell::styled("not responding", "bad"),
+                _ if has_quorum => Cell::styled("active", "good"),
+                _ => Cell::styled("responding", "unknown"),
+            };
+            [
+                Cell::link(&id, &link("/broker", &[("id", &id)])),
+                Cell::text(format!("{}:{}", b.host, b.port)),
+                b.rack.as_ref().map_or(Cell::EMPTY, Cell::text),
+                state,
+                Cell::integer(leads),
+                Cell::integer(holds),
+            ]
+        });
+
+        Ok(document("/brokers", "Brokers", Some(REFRESH_S), &rows))
     }
 
     pub(super) async fn broker(
@@ -80,20 +84,14 @@ impl Page {
         };
         let rows = dirs.iter().map(|dir| {
             let sizes = dir.topics.iter().flat_map(|t| &t.partitions).map(|p| p.partition_size);
-            html! {
-                tr {
-                    td { (dir.log_dir) }
-                    td.n {
-                        @if dir.error_code == ErrorCode::None { (bytes(sizes.sum())) }
-                        @else { span.unknown { "unknown" } }
-                    }
-                    td.n { @if dir.usable_bytes >= 0 { (bytes(dir.usable_bytes)) } }
-                    td {
-                        @if dir.error_code == ErrorCode::None { span.good { "online" } }
-                        @else { span.bad { "offline" } }
-                    }
-                }
-            }
+            let is_online = dir.error_code == ErrorCode::None;
+            let (state, class) = if is_online { ("online", "good") } else { ("offline", "bad") };
+            [
+                Cell::text(&dir.log_dir),
+                Cell::amount(is_online.then(|| sizes.sum::<i64>()), bytes),
+                Cell::amount(dir.usable_bytes, bytes).only_if(dir.usable_bytes >= 0),
+                Cell::styled(state, class),
+            ]
         });
         let configs = match viewer.may(Operation::DescribeConfigs, ResourceKind::Cluster, CLUSTER) {
             true => settings(&admin.configs(Kind::Broker, id, false).await?),
@@ -105,7 +103,7 @@ impl Page {
         let content = html! {
             (figures([("Address", address), ("Rack", html! { (rack) })]))
             h2 { "Log directories" }
-            @if viewer.sees_cluster() { (table(columns, rows)) }
+            @if viewer.sees_cluster() { (whole_table(columns, rows)) }
             @else { (needs("Describe on the cluster")) }
             h2 { "Settings" }
             (configs)
@@ -135,16 +133,13 @@ pub(super) fn settings(configs: &[DescribeConfigsResourceResult]) -> Markup {
         _ => "default",
     };
     let row = |c: &DescribeConfigsResourceResult| {
-        html! {
-            tr {
-                td { (c.name) }
-                td {
-                    @if c.is_sensitive { span.quiet { "hidden" } }
-                    @else { (c.value.as_deref().unwrap_or_default()) }
-                }
-                td { (source(c.config_source)) }
-            }
-        }
+        let value = c.value.as_deref().unwrap_or_default();
+        let value = match abbreviate(&c.name, value) {
+            _ if c.is_sensitive => Cell::styled("hidden", "quiet"),
+            Some(short) => Cell::text(format!("{value} ({short})")),
+            None => Cell::text(value),
+        };
+        [Cell::text(&c.name), value, Cell::text(source(c.config_source))]
     };
     let rows = |is_default: bool| {
         let of = configs.iter().filter(|c| (source(c.config_source) == "default") == is_default);
@@ -153,11 +148,11 @@ pub(super) fn settings(configs: &[DescribeConfigsResourceResult]) -> Markup {
     let (made, defaults) = (rows(false), rows(true));
     let columns = || [Text("Key"), Text("Value"), Text("From")];
     html! {
-        (table(columns(), made))
+        (whole_table(columns(), made))
         @if !defaults.is_empty() {
-            details {
+            details #defaults {
                 summary { (defaults.len()) " more with default values" }
-                (table(columns(), defaults))
+                (whole_table(columns(), defaults))
             }
         }
     }

@@ -78,6 +78,7 @@ impl<'a> Cluster<'a> {
     async fn describe(page: &'a Page, is_patient: bool) -> Result<Self, AdminError> {
         let mut admin = page.admin()?;
         let mut cluster = admin.describe_cluster(true).await?;
+        page.cluster_id.get_or_init(|| cluster.cluster_id.clone());
         cluster.brokers.sort_by_key(|broker| broker.broker_id);
         let state = State { idle: BTreeMap::from([(None, vec![admin])]), ..State::default() };
         let (id, brokers) = (cluster.cluster_id, cluster.brokers);
@@ -332,15 +333,13 @@ impl<'a> Cluster<'a> {
         offsets
     }
 
-    /// The bytes on disk by partition and broker; of these `topics`.
-    pub(super) async fn sizes(
-        &self,
-        topics: &[MetadataResponseTopic],
-    ) -> BTreeMap<(TopicPartition, i32), i64> {
-        let named = topics.iter().map(|topic| DescribableLogDirTopic {
-            topic: topic_name(topic).to_owned(),
-            partitions: topic.partitions.iter().map(|p| p.partition_index).collect(),
-        });
+    /// The bytes on disk of these partitions, by partition and broker.
+    pub(super) async fn sizes(&self, partitions: &Leaders) -> BTreeMap<(TopicPartition, i32), i64> {
+        let named =
+            by_topic(partitions.iter()).into_iter().map(|(name, list)| DescribableLogDirTopic {
+                topic: name.to_owned(),
+                partitions: list.into_iter().map(|(partition, _)| partition).collect(),
+            });
         let topics = Some(named.collect::<Vec<_>>());
         let request = |id| (id, DescribeLogDirsRequest { topics: topics.clone() });
         let requests = self.unfenced().map(request).collect();

@@ -10,6 +10,8 @@ use serde_json::Value;
 const DEPTH_MAX: usize = 20;
 /// Those that are the beginning of another come after it.
 const OPERATORS: [&str; 8] = ["==", "!=", "<=", ">=", "=", "<", ">", "~"];
+/// Operators of other languages, which must not pass as words of a value.
+const RESERVED: [&str; 8] = ["not", "in", "is", "like", "contains", "between", "xor", "nor"];
 const SYMBOLS: &str = "=!<>~()&|\"'";
 
 /// A parsed query.
@@ -116,7 +118,13 @@ impl<'a> Parser<'a> {
             return self.error("a value, in straight quotes if it has symbols");
         }
         while !is_number && self.word().is_some() {}
-        Ok(start[..start.len() - self.0.len()].trim_end())
+
+        let value = start[..start.len() - self.0.len()].trim_end();
+        let is_operator = |word: &str| word != value && RESERVED.contains(&&*word.to_lowercase());
+        if value.split_whitespace().any(is_operator) {
+            return Self(start).error("quotes around a value with a word such as not");
+        }
+        Ok(value)
     }
 }
 
@@ -189,6 +197,14 @@ impl Filter {
         }
     }
 
+    /// Whether it may name a part of the record itself, such as `@key`.
+    pub(crate) fn names_parts(&self) -> bool {
+        match self {
+            Self::Any(all) | Self::All(all) => all.iter().any(Self::names_parts),
+            Self::Field(path, _) => path.starts_with('@'),
+        }
+    }
+
     pub(crate) fn paths(&self) -> Vec<String> {
         match self {
             Self::Any(all) | Self::All(all) => all.iter().flat_map(Self::paths).collect(),
@@ -234,6 +250,8 @@ mod tests {
             "(a",
             "a)",
             "not a",
+            "city = Praha not paid",
+            "state = not paid",
             "a in (1)",
             "a[0]=1",
             "$.a",

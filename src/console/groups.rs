@@ -7,14 +7,15 @@ use maud::{Markup, html};
 use super::{
     Page, Shown, Viewer,
     cluster::Cluster,
-    lag::{GROUPS_MAX, Group, add_positions, group_table, list_groups, measure},
-    layout::{
-        Column::{Number, Text},
-        REFRESH_S, document, figures, finder, more, number, seconds, table,
-    },
+    lag::{GROUP_COLUMNS, Group, add_positions, group_cells, list_groups, measure},
+    layout::{REFRESH_S, document, figures, finder, number, seconds},
     plot::plot,
     query::{Query, link},
-    total::Total,
+    table::{
+        Cell,
+        Column::{Number, Text},
+        Table, table,
+    },
 };
 use crate::{
     admin::{AdminError, groups::Member},
@@ -28,15 +29,23 @@ pub(super) async fn groups(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query
     let find = query.get("find");
     let mut groups = list_groups(cluster).await?;
     groups.retain(|g| query.finds(&g.id) && (viewer.sees_cluster() || viewer.sees_group(&g.id)));
-    let total = groups.len();
-    groups.truncate(GROUPS_MAX);
+
+    // All groups are measured only if the order depends on it.
+    let mut table = Table::new(GROUP_COLUMNS);
+    let measures_all = table.is_sorted_by(&["Lag", "Time lag"]);
+    if !measures_all {
+        table.select(&mut groups, group_cells);
+    }
     add_positions(cluster, &mut groups).await;
     groups.iter_mut().for_each(|group| group.hide_lag_unless_visible(viewer));
     measure(cluster, &mut groups).await?;
+    if measures_all {
+        table.select(&mut groups, group_cells);
+    }
+
     let content = html! {
         (finder("/groups", find, "Filter by name"))
-        (group_table(&groups))
-        (more(total))
+        (table.render(groups.iter().map(group_cells)))
         p.quiet { "Time lag is the age of the oldest unread record." }
     };
     Ok(document("/groups", "Groups", None, &content))
@@ -90,23 +99,6 @@ impl Page {
         let (lags, plot) = self.measure_group(cluster, viewer, lags).await?;
         let of: BTreeMap<_, _> =
             group.members.iter().flat_map(|m| m.assignment.iter().map(move |tp| (tp, m))).collect();
-        let rows = lags.positions.iter().map(|(tp, position)| {
-            let (partition, next) =
-                (tp.partition.to_string(), position.committed.max(0).to_string());
-            let place = [("topic", &*tp.topic), ("partition", &partition), ("offset", &next)];
-            html! {
-                tr {
-                    td { a href=(link("/topic", &[("name", &tp.topic)])) { (tp) } }
-                    td.n { a href=(link("/messages", &place)) {
-                    @if position.committed < 0 { "none" } @else { (number(position.committed)) }
-                } }
-                    td.n { (Total::from(position.end).show(number)) }
-                    td.n { (Total::from(position.lag).show(number)) }
-                    td.n { (Total::from(position.seconds).show(seconds)) }
-                    td { (of.get(tp).map(|m| m.client_id.as_str()).unwrap_or_default()) }
-                }
-            }
-        });
         let coordinator = group.coordinator.0.to_string();
         let coordinator = html! {
             a href=(link("/broker", &[("id", &coordinator)])) { "broker " (coordinator) }
@@ -120,9 +112,31 @@ impl Page {
             Number("Time lag"),
             Text("Client"),
         ];
-        let reset = self.offer(viewer, &[("reset-offsets", "Reset offsets")], &[("group", id)]);
+        let positions = table(columns, &lags.positions, |&(tp, position)| {
+            let partition = tp.partition.to_string();
+            let next = position.committed.max(0).to_string();
+            let place = [("topic", &*tp.topic), ("partition", &partition), ("offset", &next)];
+            let may_read = viewer.may(Operation::Read, ResourceKind::Topic, &tp.topic);
+            let committed = html! { a href=[may_read.then(|| link("/messages", &place))] {
+                @if position.committed < 0 { "none" } @else { (number(position.committed)) }
+            } };
+            [
+                Cell::link(tp, &link("/topic", &[("name", &tp.topic)])),
+                Cell::integer(position.committed).shown(committed),
+                Cell::amount(position.end, number),
+                Cell::amount(position.lag, number),
+                Cell::amount(position.seconds, seconds),
+                of.get(tp).map_or(Cell::EMPTY, |member| Cell::text(&member.client_id)),
+            ]
+        });
+
+        let actions = [
+            ("reset-offsets", "Reset offsets"),
+            ("delete-offsets", "Delete offsets"),
+            ("delete-group", "Delete"),
+        ];
         let content = html! {
-            p.actions { (reset) }
+            p.actions { (self.offer(viewer, &actions, &[("group", id)])) }
             (figures([
                 ("State", html! { (group.state) }),
                 ("Members", html! { (group.members.len()) }),
@@ -133,7 +147,7 @@ impl Page {
             ]))
             (plot)
             h2 { "Partitions" }
-            (table(columns, rows))
+            (positions)
             h2 { "Members" }
             (members(&group.members))
             h2 { "Rebalance reasons" }
@@ -152,25 +166,22 @@ impl Page {
                 }
             };
         }
-        let row =
-            |(reason, times): &(String, u64)| html! { tr { td { (reason) } td.n { (times) } } };
-        table([Text("Reason"), Number("Times")], reasons.iter().map(row))
+        table([Text("Reason"), Number("Times")], reasons, |(reason, times)| {
+            [Cell::text(reason), Cell::integer(*times)]
+        })
     }
 }
 
 fn members(members: &[Member]) -> Markup {
-    let rows = members.iter().map(|m| {
-        html! {
-            tr {
-                td { (m.client_id) }
-                td { (m.instance_id.as_deref().unwrap_or_default()) }
-                td { (m.host) }
-                td.n { (m.assignment.len()) }
-                td.quiet { (m.id) }
-            }
-        }
-    });
     let columns =
         [Text("Client"), Text("Instance"), Text("Host"), Number("Partitions"), Text("Member id")];
-    table(columns, rows)
+    table(columns, members, |m| {
+        [
+            Cell::text(&m.client_id),
+            m.instance_id.as_ref().map_or(Cell::EMPTY, Cell::text),
+            Cell::text(&m.host),
+            Cell::integer(m.assignment.len()),
+            Cell::styled(&m.id, "quiet"),
+        ]
+    })
 }

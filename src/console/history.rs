@@ -10,7 +10,7 @@ use super::{Viewer, total::Total};
 /// How many moments are kept.
 const MOMENTS: usize = 180;
 /// How many topics, and how many groups, are kept at most: with the moments, 12 MiB each.
-const SERIES_MAX: usize = 2_000;
+pub(super) const SERIES_MAX: usize = 2_000;
 /// An older value is not current, and points that are further apart are not joined. Samples are 10 s
 /// apart, plus the timeouts of brokers that do not respond.
 pub(super) const FRESH_MS: i64 = 25_000;
@@ -24,6 +24,8 @@ type Series = BTreeMap<Arc<str>, VecDeque<Point>>;
 pub(super) struct Sample {
     /// The end offsets of each topic's partitions, where known.
     pub(super) ends: BTreeMap<String, Vec<Option<i64>>>,
+    /// The bytes of each topic on the disks of its leaders.
+    pub(super) sizes: BTreeMap<String, Total>,
     /// How many records each group is behind.
     pub(super) lags: BTreeMap<String, Total>,
     /// The topics that each lag is summed over.
@@ -40,6 +42,7 @@ pub(super) struct History {
     previous: Option<(i64, EndOffsets)>,
     total: VecDeque<Point>,
     rates: Series,
+    sizes: Series,
     lags: Series,
     /// The topics in the lag of each group, and when each was last included.
     group_topics: BTreeMap<String, BTreeMap<String, i64>>,
@@ -63,7 +66,12 @@ impl History {
         }
         self.previous = Some((now_ms, sample.ends));
         let oldest = self.total.front().filter(|_| self.total.len() == MOMENTS).map(|(at, _)| *at);
-        for (series, seen) in [(&mut self.rates, rates), (&mut self.lags, sample.lags)] {
+        let all = [
+            (&mut self.rates, rates),
+            (&mut self.sizes, sample.sizes),
+            (&mut self.lags, sample.lags),
+        ];
+        for (series, seen) in all {
             for (name, value) in seen {
                 let name: Arc<str> = name.into();
                 if series.len() < SERIES_MAX || series.contains_key(&name) {
@@ -109,6 +117,11 @@ impl History {
     /// Records a second that came into a topic.
     pub(super) fn topic_rate(&self, name: &str) -> Vec<Point> {
         self.rates.get(name).map(|points| points.iter().copied().collect()).unwrap_or_default()
+    }
+
+    /// The bytes that a topic had on the disks of its leaders.
+    pub(super) fn topic_size(&self, name: &str) -> Vec<Point> {
+        self.sizes.get(name).map(|points| points.iter().copied().collect()).unwrap_or_default()
     }
 
     /// How many records a group was behind.

@@ -6,18 +6,20 @@ use std::{
 };
 
 use futures::future::join_all;
-use maud::{Markup, html};
+use maud::Markup;
 use tokio::time::Instant;
 
 use super::{
     Viewer,
     cluster::{Cluster, Leaders, leaders},
-    layout::{
-        Column::{Number, Text},
-        number, seconds, table,
-    },
+    layout::{number, seconds},
     query::link,
     records::first_timestamp,
+    table::{
+        Cell,
+        Column::{self, Number, Text},
+        table,
+    },
     total::Total,
 };
 use crate::{
@@ -35,8 +37,8 @@ use crate::{
     },
 };
 
-/// How many groups one view lists, and the plots follow.
-pub(super) const GROUPS_MAX: usize = 1_000;
+/// How many groups the overview, a topic's consumers and the plots cover.
+const GROUPS_MAX: usize = 1_000;
 /// The time lag costs a Fetch per partition. A page spends this much on it; the rest is unknown.
 const FETCHES_MAX: usize = 512;
 const FETCH_TIME: Duration = Duration::from_secs(2);
@@ -264,18 +266,20 @@ pub(super) async fn measure(cluster: &Cluster<'_>, groups: &mut [Group]) -> Resu
     Ok(())
 }
 
+pub(super) const GROUP_COLUMNS: [Column; 5] =
+    [Text("Group"), Text("Type"), Text("State"), Number("Lag"), Number("Time lag")];
+
+pub(super) fn group_cells(group: &Group) -> [Cell; 5] {
+    let view = if group.is_share() { "/share-group" } else { "/group" };
+    [
+        Cell::link(&group.id, &link(view, &[("id", &group.id)])),
+        Cell::text(group.kind),
+        Cell::text(&group.state),
+        Cell::amount(group.lag(), number).only_if(group.has_lag()),
+        Cell::amount(group.time_lag(), seconds).only_if(group.has_lag()),
+    ]
+}
+
 pub(super) fn group_table(groups: &[Group]) -> Markup {
-    let rows = groups.iter().map(|group| {
-        let view = if group.is_share() { "/share-group" } else { "/group" };
-        html! {
-            tr {
-                td { a href=(link(view, &[("id", &group.id)])) { (group.id) } }
-                td { (group.kind) }
-                td { (group.state) }
-                td.n { @if group.has_lag() { (group.lag().show(number)) } }
-                td.n { @if group.has_lag() { (group.time_lag().show(seconds)) } }
-            }
-        }
-    });
-    table([Text("Group"), Text("Type"), Text("State"), Number("Lag"), Number("Time lag")], rows)
+    table(GROUP_COLUMNS, groups, |group| group_cells(group))
 }

@@ -3,12 +3,14 @@
 use maud::{DOCTYPE, Markup, html};
 
 use super::{Account, Viewer};
-use crate::{base::civil::Civil, now_ms};
+use crate::{
+    base::civil::{Civil, rfc3339},
+    now_ms,
+    query::href,
+};
 
 /// How often a view that shows the present is loaded again, in seconds.
 pub(super) const REFRESH_S: u32 = 10;
-/// How many rows one list has at most.
-pub(super) const LISTED_MAX: usize = 1_000;
 
 pub(super) const STYLE: &str = include_str!("style.css");
 pub(super) const ICON: &str = include_str!("icon.svg");
@@ -30,9 +32,13 @@ const VIEWS: [(&str, &str); 10] = [
 pub(super) struct Document {
     of: &'static str,
     title: String,
-    /// The value of the refresh pragma.
-    refresh: Option<String>,
+    /// In seconds.
+    pub(super) refresh: Option<u32>,
     content: Markup,
+    /// Shown beside the content.
+    pub(super) aside: Option<Markup>,
+    /// The name of the cluster, which is not shown before the sign-in.
+    pub(super) cluster: Option<String>,
     pub(super) status: u16,
     /// Why the content is stale or incomplete.
     pub(super) warnings: Vec<String>,
@@ -46,8 +52,16 @@ pub(super) fn document(
     refresh: Option<u32>,
     content: &Markup,
 ) -> Document {
-    let (title, refresh) = (title.to_owned(), refresh.map(|seconds| seconds.to_string()));
-    Document { of, title, refresh, content: content.clone(), status: 200, warnings: Vec::new() }
+    Document {
+        of,
+        title: title.to_owned(),
+        refresh,
+        content: content.clone(),
+        aside: None,
+        cluster: None,
+        status: 200,
+        warnings: Vec::new(),
+    }
 }
 
 impl Document {
@@ -55,15 +69,9 @@ impl Document {
         Self { status, ..self }
     }
 
-    /// Loads `link` after `seconds`.
-    pub(super) fn with_refresh(self, seconds: u32, link: String) -> Self {
-        Self { refresh: Some(format!("{seconds}; url={link}")), ..self }
-    }
-
     /// Adds the frame, which has no navigation before the sign-in.
     pub(super) fn render(self, viewer: Option<&Viewer>) -> Markup {
-        let Self { of, title, refresh, content, warnings, .. } = self;
-        let Civil { hour, minute, second, .. } = Civil::from_unix_ms(now_ms());
+        let Self { of, title, refresh, content, aside, cluster, warnings, .. } = self;
         let over = VIEWS.iter().find(|(path, name)| *path == of && *name != title);
         html! {
             (DOCTYPE)
@@ -72,27 +80,39 @@ impl Document {
                     meta charset="utf-8";
                     meta name="viewport" content="width=device-width, initial-scale=1";
                     meta name="referrer" content="same-origin";
-                    @if let Some(s) = refresh { meta http-equiv="refresh" content=(s); }
+                    @if let Some(s) = refresh {
+                        noscript { meta http-equiv="refresh" content=(s); }
+                    }
                     title { (title) " · Vltava" }
-                    link rel="stylesheet" href="/style.css";
-                    link rel="icon" type="image/svg+xml" href="/icon.svg";
+                    link rel="stylesheet" href=(href("/style.css"));
+                    link rel="icon" type="image/svg+xml" href=(href("/icon.svg"));
+                    script type="module" src=(href("/console.js")) {}
+                    script type="module" src=(href("/records.js")) {}
                 }
                 body.sign-in[viewer.is_none()] {
+                    a.skip href="#main" { "Skip to the content" }
                     header {
                         nav {
                             b { "Vltava" }
                             @if let Some(viewer) = viewer { (navigation(of, viewer)) }
                         }
                     }
-                    main {
-                        @if let Some((path, name)) = over { a.up href=(path) { (name) } }
-                        h1 { (title) }
-                        @for warning in &warnings { p.notice role="alert" { (warning) } }
-                        (content)
-                        @if viewer.is_some() {
-                            footer { (format!("Loaded at {hour:02}:{minute:02}:{second:02} UTC")) }
+                    main #main data-refresh=[refresh] {
+                        div.context {
+                            @if let Some((path, name)) = over { a href=(href(path)) { (name) } }
+                            @if let Some(name) = cluster { span.cluster { "Cluster " (name) } }
                         }
+                        h1 { (title) }
+                        div #warnings {
+                            @for warning in &warnings { p.notice role="alert" { (warning) } }
+                        }
+                        @match aside {
+                            Some(aside) => div.columns { div { (content) } aside { (aside) } },
+                            None => (content),
+                        }
+                        @if viewer.is_some() { footer { "Loaded at " (time(now_ms())) } }
                     }
+                    p #stale aria-live="polite" {}
                 }
             }
         }
@@ -102,13 +122,13 @@ impl Document {
 fn navigation(current: &str, viewer: &Viewer) -> Markup {
     html! {
         @for (path, name) in VIEWS {
-            a href=(path) aria-current=[(path == current).then_some("page")] { (name) }
+            a href=(href(path)) aria-current=[(path == current).then_some("page")] { (name) }
         }
         @match viewer.account {
             Account::None => {}
-            Account::Anonymous => a.account href="/sign-in" { "Sign in" },
+            Account::Anonymous => a.account href=(href("/sign-in")) { "Sign in" },
             Account::Presented => span.account { (viewer.principal.name) },
-            Account::Session => form.account method="post" action="/sign-out" {
+            Account::Session => form.account method="post" action=(href("/sign-out")) {
                 (viewer.principal.name)
                 button { "Sign out" }
             },
@@ -140,52 +160,23 @@ pub(super) fn bad_if_any(count: usize) -> Markup {
     html! { @if count > 0 { span.bad { (count) } } @else { "0" } }
 }
 
-/// The head of a column; numbers stand at its right.
-pub(super) enum Column {
-    Text(&'static str),
-    Number(&'static str),
-}
-
-/// A table; `rows` are whole rows. Says so if there are none.
-pub(super) fn table<const N: usize>(
-    columns: [Column; N],
-    rows: impl IntoIterator<Item = Markup>,
-) -> Markup {
-    let mut rows: Vec<_> = rows.into_iter().collect();
-    let columns = columns.map(|column| match column {
-        Column::Text(name) => (name, false),
-        Column::Number(name) => (name, true),
-    });
-    let heads = crate::sort::arrange(&columns, &mut rows);
-    html! {
-        @if rows.is_empty() { p.quiet { "None." } } @else {
-            div.wide {
-                table {
-                    thead { tr { (heads) } }
-                tbody { @for row in &rows { (row) } }
-                }
-            }
-        }
-    }
+/// A moment in UTC, which the script shows in the browser's zone.
+pub(super) fn time(ms: i64) -> Markup {
+    let civil = Civil::from_unix_ms(ms);
+    // A producer can set any timestamp, and RFC 3339 has four digits for the year.
+    let exact = (0..9_999).contains(&civil.year).then(|| rfc3339(ms));
+    html! { time datetime=[exact] { (civil) " UTC" } }
 }
 
 /// A field to find names by.
 pub(super) fn finder(path: &str, find: &str, hint: &str) -> Markup {
     html! {
-        form action=(path) {
+        form action=(href(path)) {
             input type="search" name="find" value=(find)
                 placeholder=(hint) aria-label="Find";
             button { "Find" }
         }
     }
-}
-
-/// Says how many of `total` rows were left out.
-pub(super) fn more(total: usize) -> Markup {
-    let rest = total.saturating_sub(LISTED_MAX);
-    html! { @if rest > 0 {
-        p.quiet { "and " (rest) " more: use the filter. Sorting covers only the listed rows." }
-    } }
 }
 
 /// A number with a noun that has a regular plural.
@@ -231,7 +222,7 @@ pub(super) fn seconds(seconds: i64) -> String {
 }
 
 /// Seconds in the unit that fits.
-fn duration(seconds: i64) -> String {
+pub(super) fn duration(seconds: i64) -> String {
     match seconds {
         ..120 => format!("{seconds} s"),
         120..7_200 => format!("{} min", seconds / 60),

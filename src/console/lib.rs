@@ -2,6 +2,7 @@
 //! broker, so that every node can show all of the cluster; [`Viewer`] limits that to a user's ACLs.
 //!
 //! * [`layout`]: frame, style, what all views share; [`total`]: sums with unknown parts.
+//! * [`table`]: sorting and paging; `console.js`: refresh in place, and local times.
 //! * [`cluster`]: requests to brokers that may be down; [`lag`]: how far groups are behind.
 //! * [`records`]: browsing, search and tail; [`schemas`]: decoding; [`worker`]: their thread.
 //! * [`history`]: what the plots are made of, [`sampler_driver`] fills it, [`plot`] draws.
@@ -15,6 +16,7 @@ pub mod actions;
 mod assignments;
 mod brokers;
 mod cluster;
+pub mod download;
 #[doc(hidden)]
 pub mod filter;
 mod groups;
@@ -31,7 +33,7 @@ mod sampler_driver;
 pub mod schemas;
 mod share_group;
 pub mod sign_in;
-mod sort;
+mod table;
 mod topics;
 mod total;
 mod transactions;
@@ -41,7 +43,7 @@ mod worker;
 use std::{
     collections::BTreeSet,
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
 
@@ -84,6 +86,8 @@ pub type Reasons = Vec<(String, u64)>;
 pub struct Page {
     bootstrap: String,
     credentials: Credentials,
+    /// Known from the first response of this node.
+    cluster_id: OnceLock<String>,
     history: Mutex<History>,
     reasons: Box<dyn Fn(&str) -> Reasons + Send + Sync>,
     quorum_problem: Box<dyn Fn() -> Option<String> + Send + Sync>,
@@ -92,6 +96,7 @@ pub struct Page {
     /// The brokers that did not respond when they were last queried.
     suspects: Mutex<BTreeSet<i32>>,
     scans: Semaphore,
+    walks: Arc<Semaphore>,
     writers: actions::Writers,
     tickets: actions::Tickets,
 }
@@ -113,10 +118,11 @@ pub struct Answer {
     pub body: String,
 }
 
-/// What a browser may do with every answer: load the style and the icon from here, and nothing else from
-/// anywhere.
+/// What a browser may do with every answer: load the style, the icon, the scripts and pages from
+/// here, and nothing else from anywhere.
 pub const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; style-src 'self'; img-src 'self'; \
-     form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
+     script-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; \
+     frame-ancestors 'none'";
 
 /// What a view comes to.
 type Shown = Result<Document, AdminError>;
@@ -132,6 +138,7 @@ impl Page {
         Self {
             bootstrap,
             credentials: Credentials::default(),
+            cluster_id: OnceLock::new(),
             history: Mutex::default(),
             reasons: Box::new(reasons),
             quorum_problem: Box::new(|| None),
@@ -139,6 +146,7 @@ impl Page {
             own_registry: None,
             suspects: Mutex::default(),
             scans: Semaphore::new(SCANS_MAX),
+            walks: Arc::new(Semaphore::new(records::walk::WALKS_MAX)),
             writers: actions::Writers::Nobody,
             tickets: actions::Tickets::default(),
         }
@@ -192,7 +200,7 @@ impl Page {
         let view = timeout(PAGE_TIMEOUT, Box::pin(self.load(viewer, path, &query)));
         // Records have their own order, over all pages.
         let loaded =
-            if path == "/messages" { view.await } else { sort::within(&query, view).await };
+            if path == "/messages" { view.await } else { table::within(&query, view).await };
         let mut document = loaded.unwrap_or_else(|_| {
             let seconds = PAGE_TIMEOUT.as_secs();
             explain(&unavailable(format!("The brokers did not respond within {seconds} s.")))
@@ -205,6 +213,12 @@ impl Page {
             );
             document.warnings.insert(0, warning);
         }
+        self.render(viewer, document)
+    }
+
+    fn render(&self, viewer: &Viewer, mut document: Document) -> Answer {
+        let id = self.cluster_id.get().map_or("with an unknown id", String::as_str);
+        document.cluster = Some(format!("{id} at {}", self.bootstrap));
         html(document.status, document.render(Some(viewer)))
     }
 
@@ -285,6 +299,8 @@ pub fn asset(path: &str) -> Option<Answer> {
     let (content_type, text) = match path {
         "/style.css" => ("text/css; charset=utf-8", layout::STYLE),
         "/icon.svg" => ("image/svg+xml", layout::ICON),
+        "/console.js" => ("text/javascript; charset=utf-8", include_str!("console.js")),
+        "/records.js" => ("text/javascript; charset=utf-8", include_str!("records/records.js")),
         _ => return None,
     };
     Some(Answer { status: 200, content_type, body: text.to_owned() })

@@ -5,10 +5,13 @@ use maud::{Markup, html};
 use super::{
     Shown, Viewer,
     cluster::Cluster,
-    layout::{
-        Column::{Number, Text},
-        REFRESH_S, ago, bytes, document, figures, ids, number, seconds, table,
+    layout::{REFRESH_S, ago, bytes, document, figures, ids, number, seconds},
+    table::{
+        Cell,
+        Column::{Links, Number, Text},
+        table,
     },
+    total::Total,
 };
 use crate::{
     metadata::acls::{CLUSTER, Operation, ResourceKind},
@@ -48,109 +51,97 @@ pub(super) async fn maintenance(cluster: &Cluster<'_>, viewer: &Viewer) -> Shown
 
 fn brokers(status: &ManageResponse) -> Markup {
     let change = |now: i64, planned: i64, show: fn(i64) -> String| {
-        html! { (show(now)) @if planned != now { span.quiet { " → " (show(planned)) } } }
+        let shown =
+            html! { (show(now)) @if planned != now { span.quiet { " → " (show(planned)) } } };
+        Cell::integer(now).shown(shown)
     };
-    let rows = status.brokers.iter().map(|b| {
-        html! {
-            tr {
-                td { (b.id) }
-                td { (b.rack) }
-                td { span.good[b.state == "up"].bad[b.state != "up"] { (b.state) } }
-                td.n { (change(b.replicas, b.planned_replicas, number)) }
-                td.n { (change(b.leaders, b.planned_leaders, number)) }
-                td.n { (change(b.bytes, b.planned_bytes, bytes)) }
-                td.n { @if b.disk_percent >= 0 { (b.disk_percent) "\u{a0}%" } }
-            }
-        }
-    });
     let [replicas, leaders, size, disk] =
         ["Replicas", "Leaders", "Size", "Fullest disk"].map(Number);
-    table([Text("Id"), Text("Rack"), Text("State"), replicas, leaders, size, disk], rows)
+    let columns = [Text("Id"), Text("Rack"), Text("State"), replicas, leaders, size, disk];
+    table(columns, &status.brokers, |b| {
+        [
+            Cell::text(b.id),
+            Cell::text(&b.rack),
+            Cell::styled(&b.state, if b.state == "up" { "good" } else { "bad" }),
+            change(b.replicas, b.planned_replicas, number),
+            change(b.leaders, b.planned_leaders, number),
+            change(b.bytes, b.planned_bytes, bytes),
+            Cell::amount(i64::from(b.disk_percent), |n| format!("{n}\u{a0}%"))
+                .only_if(b.disk_percent >= 0),
+        ]
+    })
 }
 
 /// What each log directory holds besides live replicas.
 fn directories(status: &ManageResponse) -> Markup {
-    let known = |n: i64| html! { @if n >= 0 { (bytes(n)) } @else { span.quiet { "unknown" } } };
-    let rows = status.directories.iter().map(|d| {
-        html! {
-            tr {
-                td { (d.broker) }
-                td { (d.path) }
-                td.n { (bytes(d.free_bytes)) " of " (bytes(d.total_bytes)) }
-                td.n { (known(d.preallocated_bytes)) }
-                td.n { (known(d.removing_bytes)) }
-                td.n { (known(d.quarantine_bytes)) }
-                td.n {
-                    (bytes(d.deleted_bytes))
-                    @if d.is_purge_near { div.bad { "purged soon" } }
-                }
-                td.n { span.bad[d.strays > 0] { (known(d.stray_bytes)) } }
-            }
-        }
-    });
+    let known = |n: i64| Total::from((n >= 0).then_some(n));
     let [free, preallocated, removing, quarantine, deleted, strays] =
         ["Free", "Preallocated", "Being removed", "Quarantine", "Deleted topics", "Strays"]
             .map(Number);
     let [broker, path] = ["Broker", "Directory"].map(Text);
-    table([broker, path, free, preallocated, removing, quarantine, deleted, strays], rows)
+    let columns = [broker, path, free, preallocated, removing, quarantine, deleted, strays];
+    table(columns, &status.directories, |d| {
+        let free = html! { (bytes(d.free_bytes)) " of " (bytes(d.total_bytes)) };
+        let deleted =
+            html! { (bytes(d.deleted_bytes)) @if d.is_purge_near { div.bad { "purged soon" } } };
+        let strays = html! { span.bad[d.strays > 0] { (known(d.stray_bytes).show(bytes)) } };
+        [
+            Cell::text(d.broker),
+            Cell::text(&d.path),
+            Cell::integer(d.free_bytes).shown(free),
+            Cell::amount(known(d.preallocated_bytes), bytes),
+            Cell::amount(known(d.removing_bytes), bytes),
+            Cell::amount(known(d.quarantine_bytes), bytes),
+            Cell::integer(d.deleted_bytes).shown(deleted),
+            Cell::amount(known(d.stray_bytes), bytes).shown(strays),
+        ]
+    })
 }
 
 fn moves(status: &ManageResponse, viewer: &Viewer) -> Markup {
-    let rows = status.moves.iter().filter(|m| viewer.sees_topic(&m.topic)).map(|m| {
-        html! {
-            tr {
-                td { (m.topic) "-" (m.partition) }
-                td { (ids(&m.from)) }
-                td { @if m.directory.is_empty() { (ids(&m.to)) } @else { (m.directory) } }
-                td { (m.goal) }
-                td.n { (bytes(m.bytes)) }
-                td.n { @if m.copied < 0 { span.quiet { "waiting" } } @else { (bytes(m.copied)) } }
-            }
-        }
-    });
     let [partition, from, to, goal] = ["Partition", "From", "To", "Goal"].map(Text);
-    table([partition, from, to, goal, Number("Size"), Number("Copied")], rows)
+    let columns = [partition, from, to, goal, Number("Size"), Number("Copied")];
+    table(columns, status.moves.iter().filter(|m| viewer.sees_topic(&m.topic)), |m| {
+        [
+            Cell::text(format!("{}-{}", m.topic, m.partition)),
+            Cell::text(ids(&m.from)),
+            if m.directory.is_empty() { Cell::text(ids(&m.to)) } else { Cell::text(&m.directory) },
+            Cell::text(&m.goal),
+            Cell::amount(m.bytes, bytes),
+            Cell::amount(m.copied, |n| if n < 0 { "waiting".to_owned() } else { bytes(n) }),
+        ]
+    })
 }
 
 fn removals(status: &ManageResponse) -> Markup {
-    let rows = status.decommissions.iter().map(|d| {
-        html! {
-            tr {
-                td { (d.node) }
-                td {
-                    @if d.is_done { span.good { "done" } }
-                    @else if d.blockers.is_empty() { "in progress" }
-                    @else { @for why in &d.blockers { div.bad { (why) } } }
-                }
-                td.n { (number(d.replicas)) }
-            }
-        }
-    });
-    table([Text("Node"), Text("State"), Number("Replicas left")], rows)
+    let columns = [Text("Node"), Text("State"), Number("Replicas left")];
+    table(columns, &status.decommissions, |d| {
+        let state = match &d.blockers[..] {
+            _ if d.is_done => Cell::styled("done", "good"),
+            [] => Cell::text("in progress"),
+            all => Cell::text("blocked").shown(html! { @for why in all { div.bad { (why) } } }),
+        };
+        [Cell::text(d.node), state, Cell::amount(d.replicas, number)]
+    })
 }
 
 fn deleted(page: &super::Page, status: &ManageResponse, viewer: &Viewer) -> Markup {
     let now = now_ms();
-    let rows = status.deleted.iter().filter(|t| viewer.sees_topic(&t.name)).map(|t| {
-        let restore = page.offer(
-            viewer,
-            &[("undelete-topic", "Restore")],
-            &[("topic", &t.topic_id.to_string()), ("as", &t.name)],
-        );
-        html! {
-            tr {
-                td { (t.name) }
-                td { (t.topic_id) }
-                td.n { (t.partitions) }
-                td.n { (bytes(t.bytes)) }
-                td.n { (ago(now, t.deleted_ms)) " ago" }
-                td.n { "in " (ago(t.expires_ms, now)) }
-            td.links { (restore) }
-            }
-        }
-    });
     let [partitions, size, at, until] = ["Partitions", "Size", "Deleted", "Expires"].map(Number);
-    table([Text("Topic"), Text("Id"), partitions, size, at, until, Text("")], rows)
+    let columns = [Text("Topic"), Text("Id"), partitions, size, at, until, Links];
+    table(columns, status.deleted.iter().filter(|t| viewer.sees_topic(&t.name)), |t| {
+        let id = t.topic_id.to_string();
+        let values = [("topic", &*id), ("as", &t.name)];
+        [
+            Cell::text(&t.name),
+            Cell::text(&id),
+            Cell::integer(t.partitions),
+            Cell::amount(t.bytes, bytes),
+            Cell::integer(now - t.deleted_ms).shown(html! { (ago(now, t.deleted_ms)) " ago" }),
+            Cell::integer(t.expires_ms).shown(html! { "in " (ago(t.expires_ms, now)) }),
+            Cell::EMPTY.shown(page.offer(viewer, &[("undelete-topic", "Restore")], &values)),
+        ]
+    })
 }
 
 /// Nothing if no broker has a bucket.
@@ -162,26 +153,26 @@ fn tiered<E: std::fmt::Display>(
     let mut all: Vec<_> =
         known().flat_map(|state| &state.topics).filter(|t| viewer.sees_topic(&t.name)).collect();
     all.sort_by_key(|topic| &topic.name);
-    let rows = all.chunk_by(|a, b| a.name == b.name).map(|parts| {
-        let sum = |of: fn(&TieredTopic) -> i64| parts.iter().map(|part| of(part)).sum();
-        html! {
-            tr {
-                td {
-                            (parts[0].name)
-                            @for why in parts.iter().flat_map(|part| &part.problems) {
-                                div.bad { (why) }
-                            }
-                        }
-                td.n { (bytes(sum(|t| t.local_bytes))) }
-                td.n { (bytes(sum(|t| t.remote_bytes))) }
-                td.n { (number(sum(|t| t.remote_segments))) }
-                td.n { (bytes(sum(|t| t.lag_bytes))) }
-                td.n { (seconds(parts.iter().map(|part| part.lag_seconds).max().unwrap_or(0))) }
-            }
-        }
-    });
+
     let [local, remote, segments, lag, waiting] =
         ["Local", "Remote", "Remote segments", "Upload lag", "Waiting for"].map(Number);
+    let columns = [Text("Topic"), local, remote, segments, lag, waiting];
+    let rows = table(columns, all.chunk_by(|a, b| a.name == b.name), |parts| {
+        let sum = |of: fn(&TieredTopic) -> i64| parts.iter().map(|part| of(part)).sum::<i64>();
+        let name = html! {
+            (parts[0].name)
+            @for why in parts.iter().flat_map(|part| &part.problems) { div.bad { (why) } }
+        };
+        [
+            Cell::text(&parts[0].name).shown(name),
+            Cell::amount(sum(|t| t.local_bytes), bytes),
+            Cell::amount(sum(|t| t.remote_bytes), bytes),
+            Cell::amount(sum(|t| t.remote_segments), number),
+            Cell::amount(sum(|t| t.lag_bytes), bytes),
+            Cell::amount(parts.iter().map(|part| part.lag_seconds).max(), seconds),
+        ]
+    });
+
     html! {
         @if known().any(|state| !state.url.is_empty()) {
             h2 { "Tiered storage" }
@@ -189,7 +180,7 @@ fn tiered<E: std::fmt::Display>(
                 @let why = state.as_ref().map_or_else(ToString::to_string, |s| s.problem.clone());
                 @if !why.is_empty() { p.notice { "Broker " (id) ": " (why) } }
             }
-            (table([Text("Topic"), local, remote, segments, lag, waiting], rows))
+            (rows)
         }
     }
 }

@@ -9,12 +9,14 @@ use super::{
     Page, Shown, Viewer,
     cluster::{Cluster, REQUEST_TIMEOUT, unavailable},
     lag::{add_lags, add_time_lags, group_table, visible_groups},
-    layout::{
-        Column::{Number, Text},
-        REFRESH_S, ago, bad_if_any, document, figures, ids, needs, number, table,
-    },
+    layout::{REFRESH_S, ago, bad_if_any, document, figures, ids, needs, number},
     plot::plot,
     query::link,
+    table::{
+        Cell,
+        Column::{Number, Text},
+        table, whole_table,
+    },
 };
 use crate::{
     admin::AdminError,
@@ -32,8 +34,6 @@ use crate::{
 
 /// How many groups that are behind are listed.
 const BEHIND_MAX: usize = 5;
-/// How many partitions that need attention are listed.
-const LISTED_MAX: usize = 200;
 
 impl Page {
     pub(super) async fn overview(&self, cluster: &Cluster<'_>, viewer: &Viewer) -> Shown {
@@ -116,18 +116,19 @@ fn storage_problems(
     let mut corrupt: Vec<_> =
         states.flat_map(|(id, s)| s.corrupt.iter().map(move |c| (id, c))).collect();
     corrupt.retain(|(_, c)| c.topic == METADATA_TOPIC || viewer.sees_topic(&c.topic));
-    let rows = corrupt.iter().take(LISTED_MAX).map(|(id, c)| {
-        html! {
-            tr {
-                td { span.bad { (c.topic) "-" (c.partition) } }
-                td { (id) }
-                td { (c.offsets()) }
-                td { (c.file) br; span.quiet { (c.cause) } }
-                td { (c.next_step()) }
-            }
-        }
-    });
     let columns = ["Partition", "Broker", "Offsets", "File", "Repair"].map(Text);
+    let rows = (!corrupt.is_empty()).then(|| {
+        table(columns, corrupt, |(id, c)| {
+            [
+                Cell::styled(format!("{}-{}", c.topic, c.partition), "bad"),
+                Cell::text(id),
+                Cell::text(c.offsets()),
+                Cell::text(&c.file).shown(html! { (c.file) br; span.quiet { (c.cause) } }),
+                Cell::text(c.next_step()),
+            ]
+        })
+    });
+
     html! {
         @for (id, state) in brokers {
             @match state {
@@ -144,13 +145,7 @@ fn storage_problems(
                 },
             }
         }
-        @if !corrupt.is_empty() {
-            h2 { "Corrupt replicas" }
-            (table(columns, rows))
-            @if corrupt.len() > LISTED_MAX {
-                p.quiet { "and " (corrupt.len() - LISTED_MAX) " more" }
-            }
-        }
+        @if let Some(rows) = rows { h2 { "Corrupt replicas" } (rows) }
     }
 }
 
@@ -162,21 +157,15 @@ fn attention(cluster: &Cluster<'_>, topics: &[MetadataResponseTopic]) -> Markup 
         .filter(|(_, p)| cluster.is_offline(p) || !cluster.lagging_replicas(p).is_empty());
     let mut ill: Vec<_> = ill.collect();
     ill.sort_by_key(|(t, p)| (!cluster.is_offline(p), t.is_internal));
-    let rows = ill.iter().take(LISTED_MAX).map(|(t, p)| {
+    let columns = ["Partition", "Leader", "Replicas out of sync or down"].map(Text);
+    table(columns, ill, |(t, p)| {
         let name = t.name.as_deref().unwrap_or_default();
-        let missing = cluster.lagging_replicas(p);
-        html! {
-            tr {
-                td { a href=(link("/topic", &[("name", name)])) { (name) "-" (p.partition_index) } }
-                td { (cluster.show_leader(p)) }
-                td { (ids(&missing)) }
-            }
-        }
-    });
-    html! {
-        (table([Text("Partition"), Text("Leader"), Text("Replicas out of sync or down")], rows))
-        @if ill.len() > LISTED_MAX { p.quiet { "and " (ill.len() - LISTED_MAX) " more" } }
-    }
+        [
+            Cell::link(format!("{name}-{}", p.partition_index), &link("/topic", &[("name", name)])),
+            cluster.show_leader(p),
+            Cell::text(ids(&cluster.lagging_replicas(p))),
+        ]
+    })
 }
 
 async fn quorum(page: &Page) -> Result<QuorumPartition, AdminError> {
@@ -198,24 +187,21 @@ fn quorum_table(quorum: &QuorumPartition) -> Markup {
     let row = |replica: &QuorumReplica, voter: bool| {
         let leads = replica.replica_id == quorum.leader_id;
         let behind = quorum.high_watermark.saturating_sub(replica.log_end_offset);
-        html! {
-            tr {
-                td { (replica.replica_id) }
-                td { @if leads { "leader" } @else if voter { "voter" } @else { "observer" } }
-                td.n { (number(behind.max(0))) }
-                td {
-                    @if replica.last_caught_up_timestamp > 0 && !leads {
-                        (ago(now, replica.last_caught_up_timestamp)) " ago"
-                    }
-                }
-            }
-        }
+        let role = if voter { "voter" } else { "observer" };
+        let at = replica.last_caught_up_timestamp;
+        let age = Cell::integer(now.saturating_sub(at)).shown(html! { (ago(now, at)) " ago" });
+        [
+            Cell::text(replica.replica_id),
+            Cell::text(if leads { "leader" } else { role }),
+            Cell::amount(behind.max(0), number),
+            age.only_if(at > 0 && !leads),
+        ]
     };
     let voters = quorum.current_voters.iter().map(|r| row(r, true));
     let rows = voters.chain(quorum.observers.iter().map(|r| row(r, false)));
     let columns = [Text("Node"), Text("Role"), Number("Records behind"), Text("Caught up")];
     html! {
-        (table(columns, rows))
+        (whole_table(columns, rows))
         p.quiet {
             "Epoch " (quorum.leader_epoch) ", committed up to offset "
             (number(quorum.high_watermark))

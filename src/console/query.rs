@@ -35,8 +35,16 @@ impl Query {
     }
 }
 
-/// `path` with these names and values.
+/// The address of `path` for a browser. The empty path is that of the open page.
+pub(super) fn href(path: &str) -> String {
+    link(path, &[])
+}
+
+/// The same, with these names and values. Every link, form target and asset goes through here.
 pub(super) fn link(path: &str, values: &[(&str, &str)]) -> String {
+    if values.is_empty() {
+        return path.to_owned();
+    }
     let mut query = form_urlencoded::Serializer::for_suffix(format!("{path}?"), path.len() + 1);
     values.iter().for_each(|(name, value)| {
         query.append_pair(name, value);

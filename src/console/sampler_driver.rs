@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{
     Page, Viewer,
     cluster::Cluster,
-    history::Sample,
+    history::{SERIES_MAX, Sample},
     lag::{Group, add_lags, visible_groups},
 };
 use crate::{
@@ -33,12 +33,12 @@ impl Page {
 
     async fn sample(&self) -> Result<(i64, Sample), AdminError> {
         let (cluster, mut sample) = (Cluster::open_patiently(self).await?, Sample::default());
-        let (first, has_more) = cluster.first_leaders(PARTITIONS_MAX).await?;
+        let (mut first, has_more) = cluster.first_leaders(PARTITIONS_MAX).await?;
         let at = now_ms();
         let ends = cluster.offsets(&first, LATEST).await;
-        for tp in first.into_keys() {
-            let end = ends.get(&tp).copied().filter(|end| *end >= 0);
-            sample.ends.entry(tp.topic).or_default().push(end);
+        for tp in first.keys() {
+            let end = ends.get(tp).copied().filter(|end| *end >= 0);
+            sample.ends.entry(tp.topic.clone()).or_default().push(end);
         }
         if let Some(mut last) = sample.ends.last_entry().filter(|_| has_more) {
             // Stands for all that were left out, and makes the total a lower bound.
@@ -50,6 +50,18 @@ impl Page {
             sample.lags.insert(group.id.clone(), group.lag());
             let topics = group.positions.into_keys().map(|tp| tp.topic).collect();
             sample.group_topics.insert(group.id, topics);
+        }
+
+        // Sizes come last, so that a slow disk leaves the other values known. A topic of which
+        // partitions were left out gets none.
+        let sized = SERIES_MAX.min(sample.ends.len().saturating_sub(has_more.into()));
+        if let Some(beyond) = sample.ends.keys().nth(sized) {
+            first.retain(|tp, _| tp.topic < *beyond);
+        }
+        let sizes = cluster.sizes(&first).await;
+        for (tp, (leader, _)) in first {
+            let sum = sample.sizes.entry(tp.topic.clone()).or_default();
+            *sum = *sum + sizes.get(&(tp, leader)).copied().into();
         }
         Ok((at, sample))
     }

@@ -6,12 +6,13 @@ use super::{
     Page, Shown, Viewer,
     cluster::Cluster,
     lag::Group,
-    layout::{
-        Column::{Number, Text},
-        REFRESH_S, document, figures, number, seconds, table,
-    },
+    layout::{REFRESH_S, document, figures, number, seconds},
     query::{Query, link},
-    total::Total,
+    table::{
+        Cell,
+        Column::{Number, Text},
+        table,
+    },
 };
 use crate::{
     admin::share_groups::described,
@@ -33,33 +34,31 @@ impl Page {
         viewer.require_group_topics(assigned.map(|t| &t.topic_name))?;
         let lags = Group { id: id.to_owned(), kind: "Share", coordinator, ..Group::default() };
         let (lags, plot) = self.measure_group(cluster, viewer, lags).await?;
-        let positions = lags.positions.iter().map(|(tp, position)| {
-            html! {
-                tr {
-                    td { a href=(link("/topic", &[("name", &tp.topic)])) { (tp) } }
-                    td.n {
-                        @if position.committed < 0 { "–" } @else { (number(position.committed)) }
-                    }
-                    td.n { (Total::from(position.lag).show(number)) }
-                    td.n { (Total::from(position.seconds).show(seconds)) }
-                }
-            }
-        });
-        let members = group.members.iter().map(|m| {
-            let topics = m.assignment.topic_partitions.iter();
-            html! {
-                tr {
-                    td { (m.client_id) }
-                    td { (m.client_host) }
-                    td.n { (topics.map(|t| t.partitions.len()).sum::<usize>()) }
-                    td.quiet { (m.member_id) }
-                }
-            }
-        });
+
         let columns =
             [Text("Partition"), Number("Start offset"), Number("Lag"), Number("Time lag")];
-        let of_members = [Text("Client"), Text("Host"), Number("Partitions"), Text("Member id")];
+        let positions = table(columns, &lags.positions, |(tp, position)| {
+            [
+                Cell::link(tp, &link("/topic", &[("name", &tp.topic)])),
+                Cell::amount(position.committed, number).only_if(position.committed >= 0),
+                Cell::amount(position.lag, number),
+                Cell::amount(position.seconds, seconds),
+            ]
+        });
+        let columns = [Text("Client"), Text("Host"), Number("Partitions"), Text("Member id")];
+        let members = table(columns, &group.members, |m| {
+            let topics = m.assignment.topic_partitions.iter();
+            [
+                Cell::text(&m.client_id),
+                Cell::text(&m.client_host),
+                Cell::integer(topics.map(|t| t.partitions.len()).sum::<usize>()),
+                Cell::styled(&m.member_id, "quiet"),
+            ]
+        });
+
+        let delete = self.offer(viewer, &[("delete-share-group", "Delete")], &[("group", id)]);
         let content = html! {
+            p.actions { (delete) }
             (figures([
                 ("State", html! { (group.group_state) }),
                 ("Members", html! { (group.members.len()) }),
@@ -68,9 +67,9 @@ impl Page {
             ]))
             (plot)
             h2 { "Partitions" }
-            (table(columns, positions))
+            (positions)
             h2 { "Members" }
-            (table(of_members, members))
+            (members)
         };
         Ok(document("/groups", id, Some(REFRESH_S), &content))
     }

@@ -2,7 +2,11 @@
 
 use maud::html;
 
-use super::{Answer, layout::document, query::Query};
+use super::{
+    Answer,
+    layout::document,
+    query::{Query, href},
+};
 use crate::config::{http::SignInMethods, jaas::Secret};
 
 /// What a user signs in with.
@@ -36,7 +40,7 @@ pub fn render_form(methods: SignInMethods, next: &str, has_failed: bool) -> Answ
     let content = html! {
         @if has_failed { p.bad role="alert" { "Authentication failed: invalid credentials." } }
         @if methods.password {
-            form method="post" action="/sign-in" {
+            form method="post" action=(href("/sign-in")) {
                 input type="hidden" name="next" value=(next);
                 label {
                     "Kafka user"
@@ -51,7 +55,7 @@ pub fn render_form(methods: SignInMethods, next: &str, has_failed: bool) -> Answ
             }
         }
         @if methods.token {
-            form method="post" action="/sign-in" {
+            form method="post" action=(href("/sign-in")) {
                 input type="hidden" name="next" value=(next);
                 label {
                     "OAuth access token"

@@ -2,21 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::html;
 
 use super::{
     Page, Shown, Viewer,
     brokers::settings,
-    cluster::{Cluster, leaders, topic_name},
+    cluster::{Cluster, Offsets, leaders, topic_name},
     history::current,
     lag::{group_table, measure, visible_groups},
-    layout::{
-        Column::{Number, Text},
-        LISTED_MAX, REFRESH_S, bad_if_any, bytes, document, figures, finder, ids, more, needs,
-        number, table,
-    },
+    layout::{REFRESH_S, bad_if_any, bytes, document, figures, finder, ids, needs, number},
     plot::plot,
     query::{Query, link},
+    table::{
+        Cell,
+        Column::{Links, Number, Text},
+        Table, table,
+    },
     total::Total,
 };
 use crate::{
@@ -29,16 +30,50 @@ use crate::{
     wire::api::metadata::{MetadataResponsePartition, MetadataResponseTopic},
 };
 
-type Sizes = BTreeMap<(TopicPartition, i32), i64>;
-
-/// The bytes of all replicas of a partition.
-fn size(sizes: &Sizes, topic: &str, partition: &MetadataResponsePartition) -> Total {
-    let tp = TopicPartition::new(topic, partition.partition_index);
-    partition.replica_nodes.iter().map(|id| sizes.get(&(tp.clone(), *id)).copied()).sum()
+/// What the brokers report about the logs of some topics.
+#[derive(Default)]
+struct Logs {
+    starts: Offsets,
+    ends: Offsets,
+    /// By partition and broker; empty if the viewer may not see them.
+    sizes: BTreeMap<(TopicPartition, i32), i64>,
 }
 
-fn topic_size(sizes: &Sizes, topic: &MetadataResponseTopic) -> Markup {
-    topic.partitions.iter().map(|p| size(sizes, topic_name(topic), p)).sum::<Total>().show(bytes)
+impl Logs {
+    async fn query(
+        cluster: &Cluster<'_>,
+        viewer: &Viewer,
+        topics: &[MetadataResponseTopic],
+    ) -> Self {
+        let leaders = leaders(topics);
+        Self {
+            starts: cluster.offsets(&leaders, EARLIEST).await,
+            ends: cluster.offsets(&leaders, LATEST).await,
+            sizes: if viewer.sees_cluster() {
+                cluster.sizes(&leaders).await
+            } else {
+                BTreeMap::new()
+            },
+        }
+    }
+
+    /// The bytes of all replicas of a partition.
+    fn size(&self, topic: &str, partition: &MetadataResponsePartition) -> Total {
+        let tp = TopicPartition::new(topic, partition.partition_index);
+        partition.replica_nodes.iter().map(|id| self.sizes.get(&(tp.clone(), *id)).copied()).sum()
+    }
+
+    fn topic_size(&self, topic: &MetadataResponseTopic) -> Total {
+        topic.partitions.iter().map(|p| self.size(topic_name(topic), p)).sum()
+    }
+
+    fn offsets(&self, topic: &MetadataResponseTopic) -> Total {
+        let partitions = topic
+            .partitions
+            .iter()
+            .map(|p| TopicPartition::new(topic_name(topic), p.partition_index));
+        partitions.map(|tp| Some((self.ends.get(&tp)? - self.starts.get(&tp)?).max(0))).sum()
+    }
 }
 
 impl Cluster<'_> {
@@ -60,13 +95,11 @@ impl Cluster<'_> {
         (offline.count(), lacking.count())
     }
 
-    pub(super) fn show_leader(&self, partition: &MetadataResponsePartition) -> Markup {
-        html! {
-            @match partition.leader_id {
-                ..0 => span.bad { "no leader" },
-                id if self.is_down(id) => span.bad { (id) ", not responding" },
-                id => (id),
-            }
+    pub(super) fn show_leader(&self, partition: &MetadataResponsePartition) -> Cell {
+        match partition.leader_id {
+            ..0 => Cell::styled("no leader", "bad"),
+            id if self.is_down(id) => Cell::styled(format!("{id}, not responding"), "bad"),
+            id => Cell::text(id),
         }
     }
 }
@@ -83,36 +116,25 @@ impl Page {
         topics.retain(|t| query.finds(topic_name(t)));
         topics.sort_by(|a, b| (a.is_internal, &a.name).cmp(&(b.is_internal, &b.name)));
         cluster.probe(|_| true).await;
-        let leaders = leaders(topics.iter().take(LISTED_MAX));
-        let starts = cluster.offsets(&leaders, EARLIEST).await;
-        let ends = cluster.offsets(&leaders, LATEST).await;
-        let listed = &topics[..topics.len().min(LISTED_MAX)];
-        let sizes = if viewer.sees_cluster() { Some(cluster.sizes(listed).await) } else { None };
-        let rows = topics.iter().take(LISTED_MAX).map(|t| {
-            let name = topic_name(t);
-            let (offline, lacking) = cluster.count_problems(t);
-            let partitions =
-                t.partitions.iter().map(|p| TopicPartition::new(name, p.partition_index));
-            let records = partitions.map(|tp| Some((ends.get(&tp)? - starts.get(&tp)?).max(0)));
-            let rates = self.with_history(|h| h.topic_rate(name));
-            html! {
-                tr {
-                    td { a href=(link("/topic", &[("name", name)])) { (name) } }
-                    td.n { (t.partitions.len()) }
-                    td.n { (t.partitions.first().map_or(0, |p| p.replica_nodes.len())) }
-                    td.n { (bad_if_any(offline)) }
-                    td.n { (bad_if_any(lacking)) }
-                    td.n { (records.sum::<Total>().show(number)) }
-                    td.n { @if let Some(sizes) = &sizes { (topic_size(sizes, t)) } }
-                    td.n { (current(&rates, now_ms()).show(number)) }
-                    td.links {
-                        @if viewer.may(Operation::Read, ResourceKind::Topic, name) {
-                            a href=(link("/messages", &[("topic", name)])) { "Messages" }
-                        }
-                    }
-                }
-            }
-        });
+
+        let cells =
+            |t: &MetadataResponseTopic, logs: &Logs| {
+                let name = topic_name(t);
+                let (offline, lacking) = cluster.count_problems(t);
+                let rates = self.with_history(|h| h.topic_rate(name));
+                [
+                    Cell::link(name, &link("/topic", &[("name", name)])),
+                    Cell::integer(t.partitions.len()),
+                    Cell::integer(t.partitions.first().map_or(0, |p| p.replica_nodes.len())),
+                    Cell::problems(offline),
+                    Cell::problems(lacking),
+                    Cell::amount(logs.offsets(t), number),
+                    Cell::amount(logs.topic_size(t), bytes).only_if(viewer.sees_cluster()),
+                    Cell::amount(current(&rates, now_ms()), number),
+                    Cell::link("Messages", &link("/messages", &[("topic", name)]))
+                        .only_if(viewer.may(Operation::Read, ResourceKind::Topic, name)),
+                ]
+            };
         let columns = [
             Text("Topic"),
             Number("Partitions"),
@@ -122,14 +144,25 @@ impl Page {
             Number("Offsets"),
             Number("Size on disk"),
             Number("Records in per second"),
-            Text(""),
+            Links,
         ];
+
+        // The brokers are queried about all topics only if the order depends on it.
+        let mut table = Table::new(columns);
+        let logs = if table.is_sorted_by(&["Offsets", "Size on disk"]) {
+            let logs = Logs::query(cluster, viewer, &topics).await;
+            table.select(&mut topics, |topic| cells(topic, &logs));
+            logs
+        } else {
+            table.select(&mut topics, |topic| cells(topic, &Logs::default()));
+            Logs::query(cluster, viewer, &topics).await
+        };
+
         let content = html! {
             p.actions { (self.offer(viewer, &[("create-topic", "Create a topic")], &[])) }
             (finder("/topics", find, "Filter by name"))
-            (table(columns, rows))
-            (more(topics.len()))
-            @if sizes.is_none() { (needs("Describe on the cluster for sizes")) }
+            (table.render(topics.iter().map(|topic| cells(topic, &logs))))
+            @if !viewer.sees_cluster() { (needs("Describe on the cluster for sizes")) }
         };
         Ok(document("/topics", "Topics", None, &content))
     }
@@ -152,35 +185,28 @@ impl Page {
         }
         groups.retain(|group| !group.positions.is_empty());
         measure(cluster, &mut groups).await?;
-        let leaders = leaders([&topic]);
-        let starts = cluster.offsets(&leaders, EARLIEST).await;
-        let ends = cluster.offsets(&leaders, LATEST).await;
-        let sizes = if viewer.sees_cluster() {
-            Some(cluster.sizes(std::slice::from_ref(&topic)).await)
-        } else {
-            None
-        };
+        let logs = Logs::query(cluster, viewer, std::slice::from_ref(&topic)).await;
         let configs = match may(Operation::DescribeConfigs) {
             true => settings(&cluster.local()?.configs(Kind::Topic, name, false).await?),
             false => needs("DescribeConfigs on the topic"),
         };
-        let rows = topic.partitions.iter().map(|p| {
-            let (index, tp) =
-                (p.partition_index.to_string(), TopicPartition::new(name, p.partition_index));
+
+        let cells = |p: &&MetadataResponsePartition| {
+            let index = p.partition_index.to_string();
+            let tp = TopicPartition::new(name, p.partition_index);
             let messages = link("/messages", &[("topic", name), ("partition", &index)]);
-            html! {
-                tr {
-                    td { (index) }
-                    td { (cluster.show_leader(p)) }
-                    td { (ids(&p.replica_nodes)) }
-                    td { span.bad[!cluster.lagging_replicas(p).is_empty()] { (ids(&p.isr_nodes)) } }
-                    td.n { (Total::from(starts.get(&tp).copied()).show(number)) }
-                    td.n { (Total::from(ends.get(&tp).copied()).show(number)) }
-                    td.n { @if let Some(sizes) = &sizes { (size(sizes, name, p).show(bytes)) } }
-                    td.links { @if may(Operation::Read) { a href=(messages) { "Messages" } } }
-                }
-            }
-        });
+            let health = if cluster.lagging_replicas(p).is_empty() { "" } else { "bad" };
+            [
+                Cell::text(index),
+                cluster.show_leader(p),
+                Cell::text(ids(&p.replica_nodes)),
+                Cell::styled(ids(&p.isr_nodes), health),
+                Cell::amount(logs.starts.get(&tp).copied(), number),
+                Cell::amount(logs.ends.get(&tp).copied(), number),
+                Cell::amount(logs.size(name, p), bytes).only_if(viewer.sees_cluster()),
+                Cell::link("Messages", &messages).only_if(may(Operation::Read)),
+            ]
+        };
         let columns = [
             Text("Partition"),
             Text("Leader"),
@@ -189,11 +215,14 @@ impl Page {
             Number("Start offset"),
             Number("End offset"),
             Number("Size on disk"),
-            Text(""),
+            Links,
         ];
         let (offline, lacking) = cluster.count_problems(&topic);
-        let records = leaders.keys().map(|tp| Some((ends.get(tp)? - starts.get(tp)?).max(0)));
-        let hidden = || html! { small.quiet { "needs Describe on the cluster" } };
+        let size = match viewer.sees_cluster() {
+            true => logs.topic_size(&topic).show(bytes),
+            false => html! { small.quiet { "needs Describe on the cluster" } },
+        };
+        let (rates, sizes) = self.with_history(|h| (h.topic_rate(name), h.topic_size(name)));
         let actions = [
             ("produce", "Produce"),
             ("configure-topic", "Configure"),
@@ -214,14 +243,17 @@ impl Page {
                 ("Partitions", html! { (topic.partitions.len()) }),
                 ("Offline", bad_if_any(offline)),
                 ("Under-replicated", bad_if_any(lacking)),
-                ("Records (upper bound)", records.sum::<Total>().show(number)),
-                ("Size on disk", sizes.as_ref().map_or_else(hidden, |all| topic_size(all, &topic))),
+                ("Records (upper bound)", logs.offsets(&topic).show(number)),
+                ("Size on disk", size),
             ]))
-            (plot("Records in per second", &self.with_history(|h| h.topic_rate(name)), now_ms()))
+            div.columns {
+                (plot("Records in per second", &rates, now_ms()))
+                @if viewer.sees_cluster() { (plot("Bytes on the leaders", &sizes, now_ms())) }
+            }
             h2 { "Consumers" }
             (group_table(&groups))
             h2 { "Partitions" }
-            (table(columns, rows))
+            (table(columns, &topic.partitions, cells))
             h2 { "Settings" }
             (configs)
         };

@@ -41,6 +41,12 @@ impl From<Option<i64>> for Total {
     }
 }
 
+impl From<i64> for Total {
+    fn from(term: i64) -> Self {
+        Some(term).into()
+    }
+}
+
 impl Add for Total {
     type Output = Self;
 

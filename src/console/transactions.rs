@@ -7,11 +7,13 @@ use maud::html;
 use super::{
     Shown, Viewer,
     cluster::Cluster,
-    layout::{
-        Column::{Number, Text},
-        LISTED_MAX, ago, document, finder, more, table,
-    },
+    layout::{document, duration, finder},
     query::Query,
+    table::{
+        Cell,
+        Column::{Number, Text},
+        table,
+    },
 };
 use crate::{
     admin::AdminError,
@@ -44,36 +46,14 @@ pub(super) async fn transactions(cluster: &Cluster<'_>, viewer: &Viewer, query: 
     listed
         .sort_by_cached_key(|(_, t)| (!is_open(&t.transaction_state), t.transactional_id.clone()));
     let mut requests: BTreeMap<i32, DescribeTransactionsRequest> = BTreeMap::new();
-    for (id, t) in listed.iter().take(LISTED_MAX) {
+    for (id, t) in &listed {
         requests.entry(*id).or_default().transactional_ids.push(t.transactional_id.clone());
     }
     let responses = cluster.ask_each(requests.into_iter().collect()).await;
     let described = responses.iter().flat_map(|(_, response)| &response.transaction_states);
     let described = described.filter(|t| t.error_code == ErrorCode::None);
     let described: BTreeMap<_, _> = described.map(|t| (&t.transactional_id, t)).collect();
-    let rows = listed.iter().take(LISTED_MAX).map(|(_, t)| {
-        // The state and the times come from one response, because a transaction can end in between.
-        let details = described.get(&t.transactional_id);
-        let state = details.map_or(&t.transaction_state, |d| &d.transaction_state);
-        let topics = details.iter().flat_map(|d| &d.topics).filter(|t| viewer.sees_topic(&t.topic));
-        let topics: Vec<_> =
-            topics.map(|t| format!("{} ({})", t.topic, t.partitions.len())).collect();
-        html! {
-            tr {
-                td { (t.transactional_id) }
-                td { (state) }
-                td.n {
-                    @match details.map(|d| d.transaction_start_time_ms).filter(|at| *at > 0) {
-                        _ if !is_open(state) => span.quiet { "–" },
-                        Some(began) => (ago(now_ms(), began)),
-                        None => span.unknown { "unknown" },
-                    }
-                }
-                td.n { (t.producer_id) }
-                td { @if is_open(state) { (topics.join(", ")) } }
-            }
-        }
-    });
+
     let columns = [
         Text("Transactional id"),
         Text("State"),
@@ -81,10 +61,30 @@ pub(super) async fn transactions(cluster: &Cluster<'_>, viewer: &Viewer, query: 
         Number("Producer id"),
         Text("Topics (partitions)"),
     ];
+    let rows = table(columns, &listed, |(_, t)| {
+        // The state and the times come from one response, because a transaction can end in between.
+        let details = described.get(&t.transactional_id);
+        let state = details.map_or(&t.transaction_state, |d| &d.transaction_state);
+        let topics = details.iter().flat_map(|d| &d.topics).filter(|t| viewer.sees_topic(&t.topic));
+        let topics: Vec<_> =
+            topics.map(|t| format!("{} ({})", t.topic, t.partitions.len())).collect();
+        let began = details.map(|d| d.transaction_start_time_ms).filter(|at| *at > 0);
+        let age = match is_open(state) {
+            true => Cell::amount(began.map(|at| (now_ms() - at).max(0) / 1000), duration),
+            false => Cell::EMPTY.shown(html! { span.quiet { "–" } }),
+        };
+        [
+            Cell::text(&t.transactional_id),
+            Cell::text(state),
+            age,
+            Cell::integer(t.producer_id),
+            Cell::text(topics.join(", ")).only_if(is_open(state)),
+        ]
+    });
+
     let content = html! {
         (finder("/transactions", find, "Filter by name"))
-        (table(columns, rows))
-        (more(listed.len()))
+        (rows)
     };
     Ok(document("/transactions", "Transactions", None, &content))
 }

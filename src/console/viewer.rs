@@ -75,6 +75,12 @@ impl Viewer {
         })
     }
 
+    pub(super) fn may_on_any(&self, operation: Operation, kind: ResourceKind) -> bool {
+        self.acls.as_ref().is_none_or(|(authorizer, acls)| {
+            authorizer.may_to_any(acls, self.asker(), operation, kind)
+        })
+    }
+
     pub(super) fn sees_topic(&self, name: &str) -> bool {
         self.may(Operation::Describe, ResourceKind::Topic, name)
     }

@@ -21,11 +21,16 @@ const SCRIPT: &str = "<script>alert('1')</script>\u{1b}[2J";
 /// The same in a link.
 const LINK: &str = "%3Cscript%3Ealert%28%271%27%29%3C%2Fscript%3E%1B%5B2J";
 
+fn has_foreign_script(body: &str) -> bool {
+    let own = |name| format!("<script type=\"module\" src=\"/{name}.js\"></script>");
+    body.replacen(&["console", "records"].map(own).concat(), "", 1).contains("<script")
+}
+
 /// The view; nothing that users wrote is an element or a control character in it.
 async fn view(page: &Page, path: &str, query: &str) -> String {
     let Answer { status, body, .. } = page.answer(path, query).await;
     assert_eq!(status, 200, "{path}: {body}");
-    assert!(!body.contains("<script") && !body.contains('\u{1b}'), "{path}: {body}");
+    assert!(!has_foreign_script(&body) && !body.contains('\u{1b}'), "{path}: {body}");
     body
 }
 
@@ -102,7 +107,10 @@ async fn the_page_shows_the_cluster_and_obeys_nobody() {
         ("/../etc/passwd", "", "page does not exist"),
     ] {
         let Answer { status, body, .. } = page.answer(path, query).await;
-        assert!(status >= 400 && body.contains(why) && !body.contains("<script"), "{path}: {body}");
+        assert!(
+            status >= 400 && body.contains(why) && !has_foreign_script(&body),
+            "{path}: {body}"
+        );
     }
 }
 
@@ -132,8 +140,8 @@ fn browsers_get_it_with_rules_and_only_to_read() {
         let answer = ask(&node, method, path);
         assert!(answer.starts_with(&format!("HTTP/1.1 {status}\r\n")), "{method} {path}: {answer}");
         if method == "GET" && path != "/livez" {
-            let rules =
-                "content-security-policy: default-src 'none'; style-src 'self'; img-src 'self';";
+            let rules = "content-security-policy: default-src 'none'; style-src 'self'; img-src 'self'; \
+                 script-src 'self'; connect-src 'self';";
             has(&answer, &[rules, "x-content-type-options: nosniff", "cache-control: no-store"]);
         }
     }

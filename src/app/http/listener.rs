@@ -4,7 +4,10 @@
 use std::{
     collections::VecDeque,
     net::{IpAddr, SocketAddr},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -40,7 +43,7 @@ const KEY: &str = "vltava.http.listener";
 const CONNECTIONS_MAX: usize = 32;
 /// A request has to be here within this time.
 const REQUEST_TIME: Duration = Duration::from_secs(5);
-/// And its answer taken within this.
+/// And its answer taken within this, or the next chunk of a download.
 const ANSWER_TIME: Duration = Duration::from_secs(30);
 /// The longest request, in bytes.
 pub(super) const REQUEST_BYTES_MAX: usize = 16 * 1024;
@@ -57,6 +60,14 @@ pub(super) struct Peer {
     pub(super) principal: Principal,
     /// Whether the request says that its client used HTTPS, which a proxy may have ended.
     pub(super) claims_https: bool,
+    has_progressed: Arc<AtomicBool>,
+}
+
+impl Peer {
+    /// Keeps the connection open for another [`ANSWER_TIME`].
+    pub(super) fn note_progress(&self) {
+        self.has_progressed.store(true, Ordering::Relaxed);
+    }
 }
 
 /// Takes the address; connections wait until they are served.
@@ -172,7 +183,7 @@ async fn answer(
     };
     let Some(stream) = stream else { return };
     let principal = if is_provisional { Principal::anonymous() } else { stream.principal() };
-    let peer = Peer { address, principal, claims_https: false };
+    let peer = Peer { address, principal, claims_https: false, has_progressed: Arc::default() };
 
     let revoked = revocation(&stream, address);
     tokio::select! {
@@ -182,6 +193,7 @@ async fn answer(
 }
 
 async fn serve(stream: Stream, peer: Peer, routes: Router, terms: Terms) {
+    let has_progressed = Arc::clone(&peer.has_progressed);
     let routes = TowerToHyperService::new(routes);
     let service = service_fn(move |mut request: Request<Incoming>| {
         let claims_https = origin::claims_https(request.headers());
@@ -199,7 +211,14 @@ async fn serve(stream: Stream, peer: Peer, routes: Router, terms: Terms) {
         }
         connection.as_mut().graceful_shutdown();
     }
-    match tokio::time::timeout(ANSWER_TIME, connection).await {
+
+    let ended = loop {
+        let ended = tokio::time::timeout(ANSWER_TIME, connection.as_mut()).await;
+        if ended.is_ok() || !has_progressed.swap(false, Ordering::Relaxed) {
+            break ended;
+        }
+    };
+    match ended {
         Ok(Ok(())) => {}
         Ok(Err(e)) => tracing::debug!("{KEY}: connection closed: {e}"),
         Err(_) => tracing::debug!("{KEY}: connection closed: timed out sending the response"),

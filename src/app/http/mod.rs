@@ -4,13 +4,14 @@
 //! * `listener`: the socket and the terms of its connections.
 //! * `routes`: what is served under which path.
 //! * `health`: the checks, each with its cause and the next step.
-//! * `page`: the cluster in a browser.
+//! * `page`: the cluster in a browser; `download` streams its files.
 //! * `registry`: the schema registry, on a listener of its own; `bodies` limits its requests.
 //! * `strimzi`: what Strimzi's operator and probes request.
 //! * `access`, `users`, `sessions`, `origin`: who may use those two.
 
 mod access;
 mod bodies;
+mod download;
 mod health;
 mod listener;
 mod origin;

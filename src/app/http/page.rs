@@ -9,18 +9,21 @@ use std::{
 use axum::{
     body::to_bytes,
     extract::Request,
-    http::{Method, StatusCode, header},
+    http::{Method, StatusCode, Version, header},
     response::{IntoResponse, Response},
 };
+use tokio::sync::oneshot;
 use vltava_console::{
     Answer, CONTENT_SECURITY_POLICY, Page, Reasons, Viewer,
-    actions::{Attempt, Reply, Writers},
+    actions::{Attempt, Reply, Writers, progress},
     asset,
+    download::Download,
     sign_in::{parse_form, render_form},
 };
 
 use super::{
     access::Access,
+    download::Transfer,
     listener::{Peer, REQUEST_BYTES_MAX},
     origin,
 };
@@ -30,17 +33,19 @@ use crate::{base::ErrorCode, metrics::Subject, security::audit::sanitize, teleme
 const FORM_BYTES_MAX: usize = 4 << 20;
 /// How long until a node that starts is looked at again.
 const START_PAUSE: Duration = Duration::from_secs(1);
+const NEEDS_CHUNKS: &str = "a download needs HTTP/1.1, because HTTP/1.0 cannot report that it is \
+    incomplete; in nginx, set proxy_http_version 1.1\n";
 
 /// The page of a node's cluster, as soon as the node serves clients.
 pub(super) struct Window {
     subject: Arc<Subject>,
-    access: Access,
+    access: Arc<Access>,
     page: OnceLock<Arc<Page>>,
 }
 
 impl Window {
     pub(super) fn new(subject: Arc<Subject>) -> Self {
-        Self { access: Access::new(Arc::clone(&subject)), subject, page: OnceLock::new() }
+        Self { access: Arc::new(Access::new(Arc::clone(&subject))), subject, page: OnceLock::new() }
     }
 
     /// The page asks this node by the listener that other brokers reach, which is there in every
@@ -132,13 +137,10 @@ impl Window {
                 };
                 let (page, name) = (Arc::clone(page), path["/do/".len()..].to_owned());
                 // A browser must not cut a change short, or hide it, by disconnecting.
-                let task = tokio::spawn(async move {
-                    let (reply, attempt) =
-                        page.post(&viewer, &name, &String::from_utf8_lossy(&form)).await;
-                    attempt.into_iter().for_each(|attempt| audit(&viewer, attempt));
-                    reply
-                });
-                match task.await {
+                let (sender, reply) = oneshot::channel();
+                let form = String::from_utf8_lossy(&form).into_owned();
+                tokio::spawn(async move { submit(&page, &viewer, &name, &form, sender).await });
+                match reply.await {
                     Ok(Reply::Form(answer)) => respond(answer),
                     Ok(Reply::Result(at)) => {
                         (StatusCode::SEE_OTHER, [(header::LOCATION, at)]).into_response()
@@ -154,15 +156,28 @@ impl Window {
                 if let Some(file) = asset(path) {
                     return respond(file);
                 }
+                let Some(viewer) = self.access.identify(headers, peer).await else {
+                    let has_failed = headers.contains_key(header::AUTHORIZATION);
+                    return respond(render_form(methods, &uri.to_string(), has_failed));
+                };
                 let query = uri.query().unwrap_or_default();
-                respond(match self.access.identify(headers, peer).await {
-                    Some(viewer) => page.answer_for(&viewer, path, query).await,
-                    None => render_form(
-                        methods,
-                        &uri.to_string(),
-                        headers.contains_key(header::AUTHORIZATION),
-                    ),
-                })
+                match path {
+                    "/download" if request.version < Version::HTTP_11 => {
+                        (StatusCode::HTTP_VERSION_NOT_SUPPORTED, NEEDS_CHUNKS).into_response()
+                    }
+                    "/download" => match Download::open(page, &viewer, query).await {
+                        Ok(download) => Transfer {
+                            download,
+                            page: Arc::clone(page),
+                            access: Arc::clone(&self.access),
+                            headers: headers.clone(),
+                            peer: peer.clone(),
+                        }
+                        .into_response(),
+                        Err(answer) => respond(answer),
+                    },
+                    _ => respond(page.answer_for(&viewer, path, query).await),
+                }
             }
             _ => (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET,HEAD")]).into_response(),
         }
@@ -175,6 +190,30 @@ impl Window {
                 Some(page) => page.keep_sampling().await,
                 None => tokio::time::sleep(START_PAUSE).await,
             }
+        }
+    }
+}
+
+/// Carries a form out to its end, and audits it. One that reports its progress replies before that.
+async fn submit(
+    page: &Page,
+    viewer: &Viewer,
+    name: &str,
+    form: &str,
+    sender: oneshot::Sender<Reply>,
+) {
+    let mut post = Box::pin(async {
+        let (reply, attempt) = page.post(viewer, name, form).await;
+        attempt.into_iter().for_each(|attempt| audit(viewer, attempt));
+        reply
+    });
+    tokio::select! {
+        biased;
+        reply = &mut post => drop(sender.send(reply)),
+        Some((at, start)) = progress(page, viewer, name, form) => {
+            audit(viewer, start);
+            _ = sender.send(Reply::Result(at));
+            post.await;
         }
     }
 }

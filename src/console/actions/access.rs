@@ -1,12 +1,13 @@
 //! SCRAM users, ACLs and quotas.
 
 use super::{
-    Action, Binding, Call, Outcome,
+    Action, Binding, Call, Needs, Outcome,
     form::{
         Field,
         Input::{Choice, Line, Password},
         optional, quote, required,
     },
+    units,
 };
 use crate::{
     admin::{
@@ -21,7 +22,7 @@ use crate::{
         acls::{CLUSTER, Operation, Permission, ResourceKind},
         credentials::ScramMechanism,
     },
-    query::{Query, link},
+    query::{Query, href, link},
     security::scram::ITERATIONS_MIN,
 };
 
@@ -68,6 +69,7 @@ pub(super) const ACTIONS: &[Action] = &[
         name: "set-user",
         title: "Set a user's password",
         section: "/users",
+        needs: Needs::Cluster(Operation::Alter),
         fields: &[
             USER,
             required("mechanism", "Mechanism", Choice(&["SCRAM-SHA-512", "SCRAM-SHA-256"])),
@@ -88,6 +90,7 @@ pub(super) const ACTIONS: &[Action] = &[
         name: "delete-user",
         title: "Delete a user",
         section: "/users",
+        needs: Needs::Cluster(Operation::Alter),
         fields: &[USER],
         danger: Some("The user can no longer authenticate with SCRAM. Their ACLs and quotas stay."),
         binding: Binding::None,
@@ -99,6 +102,7 @@ pub(super) const ACTIONS: &[Action] = &[
         name: "add-acl",
         title: "Add an ACL",
         section: "/acls",
+        needs: Needs::Cluster(Operation::Alter),
         fields: ACL,
         danger: None,
         binding: Binding::None,
@@ -110,6 +114,7 @@ pub(super) const ACTIONS: &[Action] = &[
         name: "delete-acl",
         title: "Delete an ACL",
         section: "/acls",
+        needs: Needs::Cluster(Operation::Alter),
         fields: ACL,
         danger: Some("Clients gain or lose this permission at once."),
         binding: Binding::None,
@@ -121,6 +126,7 @@ pub(super) const ACTIONS: &[Action] = &[
         name: "set-quota",
         title: "Set a quota",
         section: "/quotas",
+        needs: Needs::Cluster(Operation::AlterConfigs),
         fields: &[
             optional("user", "User", Line("a name, or <default>")),
             optional("client-id", "Client id", Line("a name, or <default>")),
@@ -136,7 +142,7 @@ pub(super) const ACTIONS: &[Action] = &[
                     "connection_creation_rate",
                 ]),
             ),
-            optional("limit", "Limit", Line("empty removes it")),
+            optional("limit", "Limit", Line("a number, or 10MiB; empty removes it")),
         ],
         danger: None,
         binding: Binding::None,
@@ -220,7 +226,7 @@ async fn delete_user(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     }
     Ok(Outcome::Done(
         format!("Deleted user {user} from SCRAM. {OTHER_CREDENTIALS}"),
-        "/users".to_owned(),
+        href("/users"),
     ))
 }
 
@@ -289,10 +295,19 @@ async fn delete_acl(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     if acls::remove(&mut call.admin, &[(resource, [entry].into())].into()).await?.is_empty() {
         return Err(AdminError::usage("There is no such ACL."));
     }
-    Ok(Outcome::Done("Deleted the ACL.".to_owned(), "/acls".to_owned()))
+    Ok(Outcome::Done("Deleted the ACL.".to_owned(), href("/acls")))
+}
+
+/// The form with its limit as a plain number.
+fn expand_limit(q: &Query) -> Result<Query, AdminError> {
+    let limit = units::expand(q.get("quota"), q.get("limit").trim()).map_err(AdminError::Usage)?;
+    let mut expanded = q.clone();
+    expanded.set("limit", &limit);
+    Ok(expanded)
 }
 
 fn quota_command(q: &Query) -> String {
+    let q = expand_limit(q).unwrap_or_else(|_| q.clone());
     let entity = ENTITIES.map(|(field, kind)| match q.given(field) {
         None => String::new(),
         Some(DEFAULT) => format!(" --entity-type {kind} --entity-default"),
@@ -307,7 +322,8 @@ fn quota_command(q: &Query) -> String {
 }
 
 async fn set_quota(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
-    let (q, key) = (call.input, call.input.get("quota"));
+    let q = expand_limit(call.input)?;
+    let key = q.get("quota");
     let names = ENTITIES.iter().filter_map(|(field, _)| {
         Some(((*field).to_owned(), Some(q.given(field)?.to_owned()).filter(|name| name != DEFAULT)))
     });
@@ -317,6 +333,6 @@ async fn set_quota(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     call.admin.change(&change).await?;
     Ok(Outcome::Done(
         format!("{key} is now {}.", q.given("limit").unwrap_or("not set")),
-        "/quotas".to_owned(),
+        href("/quotas"),
     ))
 }

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     layout::{Document, document},
-    query::Query,
+    query::{Query, href},
 };
 
 pub(super) enum Input {
@@ -73,7 +73,7 @@ pub(super) fn check(action: &Action, input: &Query, runs: bool) -> Result<(), St
             _ if field.is_required && value.is_empty() => {
                 return Err(format!("{label} is required."));
             }
-            Input::Choice(all) if !all.contains(&value) => {
+            Input::Choice(all) if !value.is_empty() && !all.contains(&value) => {
                 return Err(format!("{label} {value} is invalid: use one of {}.", all.join(", ")));
             }
             _ => {}
@@ -98,7 +98,11 @@ pub(super) fn command(action: &Action, input: &Query) -> String {
     (action.command)(&input)
 }
 
+/// Nothing for an action that no command does.
 pub(super) fn show_command(command: &str) -> Markup {
+    if command.is_empty() {
+        return html! {};
+    }
     html! {
         h2 { "The same on the command line" }
         pre.command { (command) }
@@ -114,9 +118,11 @@ pub(super) fn render(
     preview: Option<(&Markup, &str)>,
 ) -> Document {
     let can_run = preview.is_some() || !action.has_preview;
+    let command = command(action, input);
+    let target = href(&format!("/do/{}", action.name));
     let content = html! {
         @if let Some(why) = error { p.bad role="alert" { (why) } }
-        form.action method="post" action={ "/do/" (action.name) } autocomplete="off" {
+        form.action method="post" action=(target) autocomplete="off" {
             @for field in action.fields {
                 label { (field.label) (control(field, input.get(field.name))) }
             }
@@ -139,23 +145,26 @@ pub(super) fn render(
             }
             p.actions {
                 @if can_run { button name="step" value="run" { (action.title) } }
-                button.plain[can_run] name="step" value="preview" formnovalidate {
-                    @if action.has_preview { "Preview" } @else { "Update the command" }
+                @if action.has_preview || !command.is_empty() {
+                    button.plain[can_run] name="step" value="preview" formnovalidate {
+                        @if action.has_preview { "Preview" } @else { "Update the command" }
+                    }
                 }
             }
         }
-        (show_command(&command(action, input)))
+        (show_command(&command))
     };
     document(action.section, action.title, None, &content)
 }
 
 fn control(&Field { name, ref input, is_required, .. }: &Field, value: &str) -> Markup {
+    let rows = value.lines().count().clamp(5, 20);
     html! { @match input {
         Input::Line(hint) => {
             input name=(name) value=(exact(value)) placeholder=(hint) required[is_required];
         }
         // Browsers drop a line break that follows the tag.
-        Input::Lines(hint) => textarea name=(name) rows="5" placeholder=(hint) {
+        Input::Lines(hint) => textarea name=(name) rows=(rows) placeholder=(hint) {
             "\n" (exact(value))
         },
         Input::Password => {

@@ -6,26 +6,34 @@
 //! the audit line, that a form runs once (`once`), and only on the topic that it has shown (`seen`).
 
 mod access;
+mod current;
+mod draft;
 mod form;
+mod groups;
+mod needs;
 mod offsets;
 mod once;
 mod records;
+mod replay;
 mod schemas;
 mod seen;
 mod topics;
+mod units;
+mod writer;
 
-use std::{collections::BTreeMap, str::FromStr, sync::Arc};
+use std::{collections::BTreeMap, str::FromStr, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use maud::{Markup, html};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use self::{
     form::Field,
-    once::{Claim, Receipt},
+    needs::Needs,
+    once::{Claim, Receipt, Runner},
     seen::Binding,
 };
-pub(crate) use self::{once::Tickets, seen::TOPIC_ID};
+pub(crate) use self::{once::Tickets, seen::TOPIC_ID, units::abbreviate};
 use crate::{
     Answer, PAGE_TIMEOUT, Page, Viewer,
     admin::{Admin, AdminError},
@@ -33,11 +41,13 @@ use crate::{
     cluster::unavailable,
     layout::{Document, document, failure},
     net::Credentials,
-    query::{Query, link},
+    query::{Query, href, link},
 };
 
 /// Longer than a leader election.
 const RETRY_MS: u64 = 10_000;
+/// A replay that takes longer gets a page with its progress.
+const PROGRESS_AFTER: Duration = Duration::from_millis(500);
 const EXPIRED: &str = "Nothing was changed now: this form was sent before, or is too old, or comes \
     from another node or from before a restart. Check whether the change was already made.";
 const UNSEEN: &str = "Nothing was changed yet: check the topic below, and send the form again.";
@@ -82,6 +92,7 @@ struct Action {
     title: &'static str,
     /// The view that it belongs to.
     section: &'static str,
+    needs: Needs,
     /// The first names the resource.
     fields: &'static [Field],
     /// What can be lost. If anything can, the resource's name must be typed.
@@ -102,7 +113,7 @@ enum Outcome {
 
 /// One submitted form.
 struct Call<'a> {
-    /// With the broker's own permissions: only for reading what a refusal depends on.
+    /// With the broker's own permissions: only for what a refusal depends on, and for decoding.
     node: &'a Page,
     /// The cluster as the user.
     page: Page,
@@ -111,14 +122,53 @@ struct Call<'a> {
     input: &'a Query,
     /// `None` asks for a preview.
     plan: Option<&'a str>,
+    /// Present with `plan`.
+    runner: Option<&'a Runner>,
     /// What an action of several requests has changed so far.
     partial: &'a mut Option<String>,
 }
 
 fn find(name: &str) -> Option<&'static Action> {
-    let all =
-        [topics::ACTIONS, records::ACTIONS, offsets::ACTIONS, access::ACTIONS, schemas::ACTIONS];
+    let all = [
+        topics::ACTIONS,
+        records::ACTIONS,
+        replay::ACTIONS,
+        offsets::ACTIONS,
+        groups::ACTIONS,
+        access::ACTIONS,
+        schemas::ACTIONS,
+    ];
     all.into_iter().flatten().find(|action| action.name == name)
+}
+
+fn result_link(form: &str, ticket: &str) -> String {
+    link(&format!("/do/{form}"), &[("result", ticket)])
+}
+
+/// To be polled beside [`Page::post`], which can outlast a request. If the form is a replay that takes
+/// a while, returns the address of its progress, and an audit line in case the node never finishes it.
+pub async fn progress(
+    page: &Page,
+    viewer: &Viewer,
+    name: &str,
+    body: &str,
+) -> Option<(String, Attempt)> {
+    if name != replay::NAME {
+        return None;
+    }
+    sleep(PROGRESS_AFTER).await;
+
+    let input = Query::parse(body);
+    let ticket = input.given("ticket").filter(|_| input.get("step") == "run")?;
+    let pending = page.tickets.find(name, ticket, &viewer.principal)?;
+    let Receipt::Running { total, .. } = pending.receipt().await else { return None };
+    let attempt = Attempt {
+        action: "start-replay",
+        resource: input.get("topic").to_owned(),
+        result: Ok(format!("Started to replay {total} records.")),
+        partial: None,
+    };
+    Some((result_link(name, ticket), attempt))
 }
 
 impl Query {
@@ -151,11 +201,11 @@ impl Query {
     }
 
     fn configs(&self, name: &str) -> Result<BTreeMap<String, String>, AdminError> {
-        Ok(self
-            .pairs(name)?
-            .into_iter()
-            .map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()))
-            .collect())
+        let expand = |(key, value): (&str, &str)| {
+            let value = units::expand(key.trim(), value.trim()).map_err(AdminError::Usage)?;
+            Ok((key.trim().to_owned(), value))
+        };
+        self.pairs(name)?.into_iter().map(expand).collect()
     }
 }
 
@@ -168,7 +218,7 @@ impl Page {
     }
 
     /// Why `viewer` cannot write at all.
-    pub(crate) fn write_denial(&self, viewer: &Viewer) -> Option<&'static str> {
+    fn write_denial(&self, viewer: &Viewer) -> Option<&'static str> {
         match self.writers {
             Writers::Nobody => {
                 Some("The console is read-only: set vltava.http.page.writes=true on this node.")
@@ -182,6 +232,11 @@ impl Page {
         }
     }
 
+    pub(crate) fn offers(&self, viewer: &Viewer, name: &str, values: &[(&str, &str)]) -> bool {
+        self.write_denial(viewer).is_none()
+            && find(name).is_some_and(|action| action.needs.are_met(viewer, values))
+    }
+
     /// Links to forms, each by its name and label, with `values` filled in.
     pub(crate) fn offer(
         &self,
@@ -189,7 +244,7 @@ impl Page {
         actions: &[(&str, &str)],
         values: &[(&str, &str)],
     ) -> Markup {
-        let offered = actions.iter().filter(|_| self.write_denial(viewer).is_none());
+        let offered = actions.iter().filter(|(name, _)| self.offers(viewer, name, values));
         html! { @for (name, label) in offered {
             a href=(link(&format!("/do/{name}"), values)) { (label) }
         } }
@@ -220,18 +275,37 @@ impl Page {
         {
             return self.unbound(viewer, action, &input, &e);
         }
-        self.render_form(action, &input, None)
+        if name == "produce"
+            && input.given("topic").is_some()
+            && let Err(e) = Box::pin(self.draft(viewer, &mut input)).await
+        {
+            return self.unbound(viewer, action, &input, &e);
+        }
+
+        let mut form = self.render_form(action, &input, None);
+        form.aside = self.current_values(viewer, name, &input).await;
+        form
     }
 
     async fn result(&self, viewer: &Viewer, action: &Action, ticket: &str) -> Document {
         let Some(pending) = self.tickets.find(action.name, ticket, &viewer.principal) else {
-            let why = "This node no longer has the result of this form. The audit log has it.";
+            let why = "This node no longer has the result of this form: see the audit log. If the \
+                node has restarted, the form may have run only in part.";
             return failure(404, action.title, why);
         };
         let content = match pending.receipt().await {
+            Receipt::Running { done, total } => {
+                let content = html! {
+                    p { "Running: " (done) " of " (total) " records are written." }
+                    progress value=(done) max=(total) aria-label="Written records" {}
+                    p.quiet { "It continues if you close this page." }
+                    p.actions { a href=(link("/do/stop-replay", &[("replay", ticket)])) { "Stop" } }
+                };
+                return document(action.section, action.title, Some(1), &content);
+            }
             Receipt::Done { text, next, command } => html! {
                 p.good role="status" { (text) }
-                p.actions { a href=(next.as_deref().unwrap_or(action.section)) { "Show" } }
+                p.actions { a href=(next.unwrap_or_else(|| href(action.section))) { "Show" } }
                 @if let Some(command) = &command { (form::show_command(command)) }
             },
             Receipt::Failed { text, .. } => html! { p.bad role="alert" { (text) } },
@@ -289,8 +363,11 @@ impl Page {
             Err(denial) => Some(*denial),
         };
         let reply = match shown {
-            Some(form) => Reply::Form(crate::html(form.status, form.render(Some(viewer)))),
-            None => Reply::Result(link(&format!("/do/{name}"), &[("result", input.get("ticket"))])),
+            Some(mut form) => {
+                form.aside = self.current_values(viewer, name, &input).await;
+                Reply::Form(self.render(viewer, form))
+            }
+            None => Reply::Result(result_link(name, input.get("ticket"))),
         };
         (reply, attempt)
     }
@@ -337,13 +414,13 @@ impl Page {
 
         let values: Vec<_> = input.iter().collect();
         match self.tickets.claim(action.name, input.get("ticket"), &viewer.principal, values) {
-            Claim::First(sender) => {
-                let (receipt, shown) = self.run(viewer, action, input, attempt).await;
-                sender.send_replace(Some(receipt));
+            Claim::First(runner) => {
+                let (receipt, shown) = self.run(viewer, action, input, &runner, attempt).await;
+                runner.finish(receipt);
                 shown
             }
             Claim::Repeated(first) => match first.receipt().await {
-                Receipt::Done { .. } => None,
+                Receipt::Done { .. } | Receipt::Running { .. } => None,
                 Receipt::Failed { status, text } => rejected(status, &text),
             },
             Claim::Expired => rejected(409, EXPIRED),
@@ -356,10 +433,11 @@ impl Page {
         viewer: &Viewer,
         action: &'static Action,
         input: &Query,
+        runner: &Runner,
         attempt: &mut Option<Attempt>,
     ) -> (Receipt, Option<Document>) {
         let mut partial = None;
-        let outcome = self.call(viewer, action, input, Some(input.get("plan")), &mut partial).await;
+        let outcome = self.call(viewer, action, input, Some(runner), &mut partial).await;
         let (receipt, shown, result) = match outcome {
             Ok(Outcome::Preview(shown, plan)) => {
                 let why = "Nothing was changed: the preview is outdated.";
@@ -386,13 +464,13 @@ impl Page {
         (receipt, shown)
     }
 
-    /// Calls the action's function as the user.
+    /// Calls the action's function as the user; without a `runner`, for a preview.
     async fn call(
         &self,
         viewer: &Viewer,
         action: &'static Action,
         input: &Query,
-        plan: Option<&str>,
+        runner: Option<&Runner>,
         partial: &mut Option<String>,
     ) -> Result<Outcome, AdminError> {
         let credentials = Credentials {
@@ -403,7 +481,12 @@ impl Page {
             .coming_in(credentials)
             .with_own_registry(self.own_registry.clone());
         let admin = page.admin_at(self.bootstrap.clone(), RETRY_MS)?.manager();
-        let mut call = Box::new(Call { node: self, page, admin, viewer, input, plan, partial });
+        let plan = runner.map(|_| input.get("plan"));
+        let mut call =
+            Box::new(Call { node: self, page, admin, viewer, input, plan, runner, partial });
+        if action.name == replay::NAME && runner.is_some() {
+            return (action.run)(&mut call).await;
+        }
 
         let late = |_| Err(unavailable("The brokers did not respond in time.".to_owned()));
         timeout(PAGE_TIMEOUT, (action.run)(&mut call)).await.unwrap_or_else(late)

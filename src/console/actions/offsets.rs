@@ -3,10 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::html;
-
 use super::{
-    Action, Binding, Call, Outcome,
+    Action, Binding, Call, Needs, Outcome,
     form::{
         Input::{Choice, Line},
         optional, quote, required,
@@ -19,20 +17,23 @@ use crate::{
         partitions::{EARLIEST, LATEST, Offsets, TopicPartition, found},
     },
     base::{ErrorCode, civil::Civil},
-    layout::{
-        Column::{Number, Text},
-        count, number, table,
-    },
+    layout::{count, number},
     metadata::acls::{Operation, ResourceKind},
     now_ms,
     query::{Query, link},
     records::parse_time,
+    table::{
+        Cell,
+        Column::{Number, Text},
+        whole_table,
+    },
 };
 
 pub(super) const ACTIONS: &[Action] = &[Action {
     name: "reset-offsets",
     title: "Reset offsets",
     section: "/groups",
+    needs: Needs::Group(Operation::Read),
     fields: &[
         required("group", "Group", Line("")),
         optional("topic", "Topic, or topic:0,1", Line("all with committed offsets")),
@@ -126,7 +127,7 @@ async fn topic_ids(
     Ok(ids.into_values().collect())
 }
 
-async fn partitions(
+pub(super) async fn partitions(
     call: &mut Call<'_>,
     text: &str,
 ) -> Result<BTreeSet<TopicPartition>, AdminError> {
@@ -189,14 +190,14 @@ async fn preview(
         };
         let new = new.min(end).max(start);
         plan.push((&tp.topic, tp.partition, new));
-        rows.push(html! { tr {
-            td { (tp) }
-            td.n { (current.map_or_else(|| "none".to_owned(), number)) }
-            td.n { (number(new)) }
-            td.n { (number(end - new)) }
-        } });
+        rows.push([
+            Cell::text(tp),
+            Cell::text(current.map_or_else(|| "none".to_owned(), number)),
+            Cell::amount(new, number),
+            Cell::amount(end - new, number),
+        ]);
     }
-    let shown = table(
+    let shown = whole_table(
         [Text("Partition"), Number("Committed"), Number("New offset"), Number("New lag")],
         rows,
     );

@@ -12,7 +12,10 @@
 use std::{
     collections::BTreeMap,
     hash::{BuildHasher as _, Hash, RandomState},
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use tokio::sync::watch;
@@ -26,6 +29,11 @@ const TEXT_BYTES_MAX: usize = 4096;
 /// What became of a form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Receipt {
+    /// Only a replay reports its progress, in records.
+    Running {
+        done: usize,
+        total: usize,
+    },
     Done {
         text: String,
         /// Where to see the result.
@@ -57,11 +65,43 @@ impl Receipt {
 
 /// The receipt of a form that may still be running.
 #[derive(Debug, Clone)]
-pub(super) struct Pending(watch::Receiver<Option<Receipt>>);
+pub(super) struct Pending {
+    receipt: watch::Receiver<Option<Receipt>>,
+    stop: Arc<AtomicBool>,
+}
+
+/// The other end, for the request that runs the form.
+#[derive(Debug)]
+pub(super) struct Runner {
+    receipt: watch::Sender<Option<Receipt>>,
+    stop: Arc<AtomicBool>,
+}
+
+impl Runner {
+    pub(super) fn report(&self, done: usize, total: usize) {
+        self.receipt.send_replace(Some(Receipt::Running { done, total }));
+    }
+
+    pub(super) fn is_stop_requested(&self) -> bool {
+        self.stop.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn finish(self, receipt: Receipt) {
+        self.receipt.send_replace(Some(receipt));
+    }
+}
 
 impl Pending {
+    pub(super) fn request_stop(&self) {
+        self.stop.store(true, Ordering::Relaxed);
+    }
+
     pub(super) async fn receipt(mut self) -> Receipt {
-        let receipt = self.0.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
+        let has_ended = self.receipt.has_changed().is_err();
+        let receipt =
+            self.receipt.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
+        let receipt =
+            receipt.filter(|last| !(has_ended && matches!(last, Receipt::Running { .. })));
         let unknown = "The outcome is unknown: check it before you try again.";
         receipt.unwrap_or_else(|| Receipt::failed(502, unknown))
     }
@@ -70,7 +110,7 @@ impl Pending {
 #[derive(Debug)]
 pub(super) enum Claim {
     /// The caller runs the form, and sends its receipt.
-    First(watch::Sender<Option<Receipt>>),
+    First(Runner),
     /// The same user has sent the same values before.
     Repeated(Pending),
     /// It was used for other values, or nobody can tell any more whether it was used.
@@ -146,10 +186,11 @@ impl Tickets {
             ledger.forgotten = ledger.forgotten.max(oldest);
         }
         let (sender, receiver) = watch::channel(None);
-        let pending = Pending(receiver);
+        let stop = Arc::default();
+        let pending = Pending { receipt: receiver, stop: Arc::clone(&stop) };
         ledger.used.insert(serial, Use { principal: principal.clone(), values, pending });
         assert!(ledger.used.len() <= USED_MAX);
-        Claim::First(sender)
+        Claim::First(Runner { receipt: sender, stop })
     }
 
     /// Only for the user who sent the form.

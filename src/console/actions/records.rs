@@ -1,32 +1,24 @@
 //! Produces a record, and copies or replays selected ones.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::mpsc,
-};
-
-use maud::html;
-use vltava_client::{
-    ClientError,
-    producer::{Outgoing, Producer},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    Action, Binding, Call, Outcome,
+    Action, Binding, Call, Needs, Outcome,
     form::{
         Input::{Choice, Line, Lines},
         optional, quote, required,
     },
     topics::TOPIC,
+    writer::{NewRecord, Writer, Written, with_progress},
 };
 use crate::{
     admin::{AdminError, partitions::TopicPartition},
-    base::ErrorCode,
     cluster::{Cluster, leaders},
-    layout::{Column::Text, count, table},
+    layout::count,
     metadata::acls::{Operation, ResourceKind},
     query::{Query, link},
-    records::{dead_letters, parse_hex, parse_positions, with_record},
+    records::{parse_hex, parse_positions, with_record},
+    table::{Cell, Column::Text, whole_table},
 };
 
 const FORMATS: &[&str] = &["text", "schema", "hex", "null"];
@@ -38,6 +30,7 @@ pub(super) const ACTIONS: &[Action] = &[
         name: "produce",
         title: "Produce a record",
         section: "/topics",
+        needs: Needs::Topic(&[Operation::Write]),
         fields: &[
             TOPIC,
             optional("key", "Key", Line("null")),
@@ -49,6 +42,7 @@ pub(super) const ACTIONS: &[Action] = &[
                 Choice(FORMATS),
             ),
             optional("headers", "Headers, one per line", Lines("name=value")),
+            optional("headers-format", "Format of header values", Choice(&["text", "hex"])),
             optional("partition", "Partition", Line("by the key")),
         ],
         danger: None,
@@ -61,6 +55,7 @@ pub(super) const ACTIONS: &[Action] = &[
         name: "copy",
         title: "Copy or replay records",
         section: "/topics",
+        needs: Needs::Target,
         fields: &[
             TOPIC,
             required("records", "Records, as PARTITION-OFFSET", Line("0-17 1-4")),
@@ -73,14 +68,6 @@ pub(super) const ACTIONS: &[Action] = &[
         run: |call| Box::pin(copy(call)),
     },
 ];
-
-struct NewRecord {
-    topic: String,
-    partition: Option<i32>,
-    key: Option<Vec<u8>>,
-    value: Option<Vec<u8>>,
-    headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-}
 
 /// The checkboxes of a list of records are named after their positions.
 pub(super) fn with_selection(query: &Query) -> Query {
@@ -124,7 +111,7 @@ fn produce_command(q: &Query) -> String {
     let parts = [
         (!headers.is_empty()).then(|| headers.join(",")),
         has_key.then(|| q.get("key").to_owned()),
-        Some(if is_null { "NULL".to_owned() } else { q.get("value").replace("\r\n", " ") }),
+        Some(if is_null { "NULL".to_owned() } else { q.get("value").replace(['\r', '\n'], " ") }),
     ];
     let parts: Vec<_> = parts.iter().flatten().map(|part| quote(part)).collect();
     let properties = [
@@ -143,7 +130,7 @@ fn produce_command(q: &Query) -> String {
         || q.get("value").contains('\n')
         || q.get("key").contains('\t')
         || q.get("headers").contains([',', ':', '\t'])
-        || ["key-format", "value-format"].iter().any(|name| q.get(name) == "hex");
+        || ["key-format", "value-format", "headers-format"].iter().any(|name| q.get(name) == "hex");
     let limit = if is_inexact {
         "# the tool takes no partition, hex, line break, or separator in a key or header\n"
     } else {
@@ -183,11 +170,16 @@ async fn produce(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     if let Some(n) = partition.filter(|n| partitions.iter().all(|p| p.partition_index != *n)) {
         return Err(AdminError::Usage(format!("{name} has no partition {n}.")));
     }
-    let headers = q
-        .pairs("headers")?
-        .into_iter()
-        .map(|(name, value)| (name.trim().into(), Some(value.into())))
-        .collect();
+
+    let mut headers = Vec::new();
+    for (name, value) in q.pairs("headers")? {
+        let value = match q.get("headers-format") {
+            "hex" if value.trim() == "null" => None,
+            "hex" => Some(parse_hex(value).map_err(AdminError::Usage)?),
+            _ => Some(value.into()),
+        };
+        headers.push((name.trim().into(), value));
+    }
     let record = NewRecord {
         topic: name.to_owned(),
         partition,
@@ -195,7 +187,8 @@ async fn produce(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
         value: bytes_of(call, "value").await?,
         headers,
     };
-    let (partition, offset) = send(call, &[record]).await?;
+
+    let Written { partition, offset, .. } = Writer::new(&call.page)?.write(&[record]).await?;
     let place = [
         ("topic", name),
         ("partition", &partition.to_string()),
@@ -208,66 +201,23 @@ async fn produce(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     ))
 }
 
-/// One after the other, so that a failure leaves a known number of them. Returns the last one's place.
-async fn send(call: &mut Call<'_>, records: &[NewRecord]) -> Result<(i32, i64), AdminError> {
-    let limit = (2 * COPY_BYTES_MAX).to_string();
-    let properties = [
-        ("bootstrap.servers", &*call.page.bootstrap),
-        ("max.request.size", &limit),
-        ("max.block.ms", "5000"),
-        ("request.timeout.ms", "5000"),
-        ("delivery.timeout.ms", "10000"),
-    ];
-    let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
-    let (results, received) = mpsc::channel();
-    let producer = Producer::with_credentials(
-        &properties,
-        Some(call.page.credentials.clone()),
-        move |delivery, _: Vec<()>| {
-            _ = results.send(
-                delivery
-                    .base_offset
-                    .map(|offset| (delivery.partition.1, offset))
-                    .map_err(ClientError::clone),
-            );
-        },
-    );
-    let (mut producer, mut last) =
-        (producer.map_err(|e| AdminError::Usage(e.to_string()))?, (0, 0));
+/// One after the other, so that a failure leaves a known number of them.
+async fn send(call: &mut Call<'_>, records: &[NewRecord]) -> Result<(), AdminError> {
+    let mut writer = Writer::new(&call.page)?;
     for (sent, record) in records.iter().enumerate() {
-        let headers: Vec<_> =
-            record.headers.iter().map(|(name, value)| (&name[..], value.as_deref())).collect();
-        let outgoing = Outgoing {
-            partition: record.partition,
-            timestamp: None,
-            key: record.key.as_deref(),
-            value: record.value.as_deref(),
-            headers: &headers,
-        };
-        let taken = producer.send(&record.topic, outgoing, ()).await.map_err(|(e, ())| e);
-        producer.flush().await;
-        let result = taken.and_then(|()| {
-            received.try_recv().map_err(|e| ClientError::TimedOut(e.to_string()))?
-        });
-        last = result.map_err(|e| AdminError::Refused {
-            code: match e {
-                ClientError::Refused { code, .. } if !code.is_retriable() => code,
-                _ => ErrorCode::RequestTimedOut,
-            },
-            message: Some(match records.len() {
-                1 => e.to_string(),
-                all => format!(
-                    "{}. Of the {all} records in the preview, the first {sent} were produced: \
-                     leave them out when you try again. The next one was for {}.",
-                    e.to_string().trim_end_matches('.'),
-                    record.topic
-                ),
-            }),
-        })?;
+        if let Err(e) = writer.write(std::slice::from_ref(record)).await {
+            let progress = format!(
+                "Of the {} in the preview, the first {sent} were produced: leave them out when \
+                 you try again. The next one was for {}.",
+                count(records.len(), "record"),
+                record.topic
+            );
+            return Err(with_progress(&e, &progress));
+        }
         let so_far = count(sent + 1, "record");
         *call.partial = Some(format!("Produced {so_far}, the last one to {}.", record.topic));
     }
-    Ok(last)
+    Ok(())
 }
 
 fn copy_command(q: &Query) -> String {
@@ -292,37 +242,9 @@ async fn copy(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     for (partition, offset) in &chosen {
         let tp = TopicPartition::new(name, *partition);
         let read = with_record(&cluster, &leaders, &tp, *offset, |record| {
-            let origin = dead_letters::origin(record).filter(|_| target.is_none());
-            let topic = target
-                .or_else(|| origin.as_ref().map(|origin| &*origin.topic))
-                .ok_or("it is no dead letter, so name a topic")?
-                .to_owned();
-            // Share groups can leave the key and the value out.
-            if origin.is_some() && record.key.is_none() && record.value.is_none() {
-                return Err("the dead letter is empty, so copy the original record".to_owned());
-            }
-            let headers = record
-                .headers()
-                .filter(|(name, _)| origin.is_none() || !dead_letters::is_diagnostic(name));
-            let headers: Vec<_> = headers
-                .take(10_001)
-                .map(|(name, value)| (name.to_vec(), value.map(Vec::from)))
-                .collect();
-            let parts = record
-                .headers()
-                .flat_map(|(name, value)| [Some(name), value])
-                .chain([record.key, record.value]);
-            bytes += parts.flatten().map(|part| part.len() + 64).sum::<usize>();
-            if bytes > COPY_BYTES_MAX || headers.len() > 10_000 {
-                return Err("a copy may have 32 MiB, and 10,000 headers in a record".to_owned());
-            }
-            Ok(NewRecord {
-                topic,
-                partition: origin.and_then(|origin| origin.partition),
-                key: record.key.map(Vec::from),
-                value: record.value.map(Vec::from),
-                headers,
-            })
+            let copy = NewRecord::copy_of(record, target)?;
+            bytes += copy.size();
+            if bytes > COPY_BYTES_MAX { Err("a copy may have 32 MiB".to_owned()) } else { Ok(copy) }
         });
         records.push(read.await.flatten().map_err(|why| {
             AdminError::Usage(format!("Nothing was copied. Offset {offset} of {tp}: {why}."))
@@ -338,17 +260,17 @@ async fn copy(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
             sizes.insert(record.topic.clone(), target.partitions.len());
             plan += &format!(" {}", target.topic_id);
         }
-        record.partition.take_if(|n| !usize::try_from(*n).is_ok_and(|n| n < sizes[&record.topic]));
+        record.fit(sizes[&record.topic]);
     }
     // Whoever wrote a dead letter chose its topic, so that is shown first.
     let targets = sizes.into_keys().collect::<Vec<_>>().join(", ");
     if call.plan != Some(&plan) {
         let rows = chosen.iter().zip(&records).map(|((partition, offset), record)| {
             let to = record.partition.map_or_else(|| "by the key".to_owned(), |n| n.to_string());
-            html! { tr { td { (partition) "-" (offset) } td { (record.topic) } td { (to) } } }
+            [format!("{partition}-{offset}"), record.topic.clone(), to].map(Cell::text)
         });
         return Ok(Outcome::Preview(
-            table(["Record", "To the topic", "Partition"].map(Text), rows),
+            whole_table(["Record", "To the topic", "Partition"].map(Text), rows),
             plan,
         ));
     }

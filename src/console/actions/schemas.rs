@@ -9,10 +9,10 @@ use vltava_registry::{
     document::{Document, Reference},
     subject::escape,
 };
-use vltava_schema::{SOURCES_MAX, frame};
+use vltava_schema::{SOURCES_MAX, Schema, frame};
 
 use super::{
-    Action, Binding, Call, Outcome,
+    Action, Binding, Call, Needs, Outcome,
     form::{
         Field,
         Input::{Choice, Line, Lines},
@@ -20,9 +20,11 @@ use super::{
     },
 };
 use crate::{
+    Page, Viewer,
     admin::AdminError,
     base::ErrorCode,
-    query::{Query, link},
+    metadata::acls::Operation,
+    query::{Query, href, link},
     worker,
 };
 
@@ -33,6 +35,7 @@ pub(super) const ACTIONS: &[Action] = &[
         name: "register-schema",
         title: "Register a schema",
         section: "/schemas",
+        needs: Needs::Subject(Operation::Write),
         fields: &[
             SUBJECT,
             required("type", "Type", Choice(&["AVRO", "PROTOBUF", "JSON"])),
@@ -49,6 +52,7 @@ pub(super) const ACTIONS: &[Action] = &[
         name: "configure-subject",
         title: "Set the compatibility",
         section: "/schemas",
+        needs: Needs::Subject(Operation::AlterConfigs),
         fields: &[SUBJECT, required("level", "Level", Choice(&vltava_registry::LEVELS))],
         danger: None,
         binding: Binding::None,
@@ -66,6 +70,7 @@ pub(super) const ACTIONS: &[Action] = &[
         name: "delete-schema",
         title: "Delete schemas",
         section: "/schemas",
+        needs: Needs::Subject(Operation::Delete),
         fields: &[SUBJECT, optional("version", "Version", Line("all"))],
         danger: Some("Producers can no longer look them up. Records stay readable."),
         binding: Binding::None,
@@ -77,6 +82,54 @@ pub(super) const ACTIONS: &[Action] = &[
     },
 ];
 
+pub(super) fn registry_error(error: vltava_registry::Error) -> AdminError {
+    let code = match error.status() {
+        403 => ErrorCode::TopicAuthorizationFailed,
+        500.. => ErrorCode::RequestTimedOut,
+        _ => ErrorCode::InvalidRequest,
+    };
+    AdminError::Refused { code, message: Some(error.message) }
+}
+
+impl Page {
+    async fn version(
+        &self,
+        viewer: &Viewer,
+        subject: &str,
+        number: i32,
+    ) -> Result<Document, AdminError> {
+        let path = format!("/subjects/{}/versions/{number}", escape(subject));
+        self.call_registry(viewer, "GET", &path, String::new()).await.map_err(registry_error)
+    }
+
+    /// `root` with all that it refers to.
+    pub(super) async fn compile(
+        &self,
+        viewer: &Viewer,
+        root: Document,
+    ) -> Result<Schema, AdminError> {
+        let mut known = BTreeMap::new();
+        let mut left: Vec<_> = root.targets().collect();
+        while let Some(target) = left.pop().filter(|_| known.len() <= SOURCES_MAX) {
+            let found = self.version(viewer, &target.0, target.1).await?;
+            left.extend(found.targets().filter(|next| !known.contains_key(next)));
+            known.insert(target, found);
+        }
+
+        let id = root.id;
+        let compiled = worker::run(move || {
+            root.compile(|subject, number| {
+                let found = known.get(&(subject.to_owned(), number)).cloned();
+                found.ok_or_else(|| "it has too many references".to_owned())
+            })
+        });
+        compiled
+            .await
+            .flatten()
+            .map_err(|why| AdminError::Usage(format!("Schema {id} cannot be used: {why}.")))
+    }
+}
+
 impl Call<'_> {
     async fn registry<T: DeserializeOwned>(
         &self,
@@ -84,45 +137,19 @@ impl Call<'_> {
         path: String,
         body: String,
     ) -> Result<T, AdminError> {
-        self.page.call_registry(self.viewer, method, &path, body).await.map_err(|e| {
-            let code = match e.status() {
-                403 => ErrorCode::TopicAuthorizationFailed,
-                500.. => ErrorCode::RequestTimedOut,
-                _ => ErrorCode::InvalidRequest,
-            };
-            AdminError::Refused { code, message: Some(e.message) }
-        })
-    }
-
-    async fn version(&self, subject: &str, number: i32) -> Result<Document, AdminError> {
-        self.registry(
-            "GET",
-            format!("/subjects/{}/versions/{number}", escape(subject)),
-            String::new(),
-        )
-        .await
+        self.page.call_registry(self.viewer, method, &path, body).await.map_err(registry_error)
     }
 
     /// `json` in the latest schema of `subject`, after that schema's id.
     pub(super) async fn encode(&self, subject: &str, json: String) -> Result<Vec<u8>, AdminError> {
-        let (root, mut known) = (self.version(subject, -1).await?, BTreeMap::new());
+        let root = self.page.version(self.viewer, subject, -1).await?;
         root.check_no_transform()
             .map_err(|why| AdminError::Usage(format!("Nothing was produced: {why}.")))?;
-        let mut left: Vec<_> = root.targets().collect();
-        while let Some(target) = left.pop().filter(|_| known.len() <= SOURCES_MAX) {
-            let found = self.version(&target.0, target.1).await?;
-            left.extend(found.targets().filter(|next| !known.contains_key(next)));
-            known.insert(target, found);
-        }
-        let encoded = worker::run(move || {
-            let find = |subject: &str, number| {
-                known
-                    .get(&(subject.to_owned(), number))
-                    .cloned()
-                    .ok_or_else(|| "it has too many references".to_owned())
-            };
-            Ok(frame::join(root.id, &root.compile(find)?.encode_shown(json.as_bytes())?))
-        });
+
+        let id = root.id;
+        let schema = self.page.compile(self.viewer, root).await?;
+        let encoded =
+            worker::run(move || Ok(frame::join(id, &schema.encode_shown(json.as_bytes())?)));
         encoded.await.flatten().map_err(|why| {
             AdminError::Usage(format!("The record does not match {subject}: {why}."))
         })
@@ -191,7 +218,7 @@ async fn delete(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
         return Err(AdminError::Usage(format!("{subject} has no such version.")));
     };
     // Deleting needs no right to read, so the id may be unknown.
-    let id = call.version(subject, newest).await.ok().map(|version| version.id);
+    let id = call.page.version(call.viewer, subject, newest).await.ok().map(|version| version.id);
     let is_as_planned = |plan: &str| {
         serde_json::from_str::<(Vec<i32>, Option<i32>)>(plan).is_ok_and(|(planned, planned_id)| {
             planned == numbers && planned_id.zip(id).is_none_or(|(then, now)| then == now)
@@ -214,8 +241,5 @@ async fn delete(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
 
     let path = of_subject + &version.map(|n| format!("/versions/{n}")).unwrap_or_default();
     let gone: Value = call.registry("DELETE", path, String::new()).await?;
-    Ok(Outcome::Done(
-        format!("Soft-deleted version(s) {gone} of {subject}."),
-        "/schemas".to_owned(),
-    ))
+    Ok(Outcome::Done(format!("Soft-deleted version(s) {gone} of {subject}."), href("/schemas")))
 }

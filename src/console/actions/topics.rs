@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::json;
 
 use super::{
-    Action, Binding, Call, Outcome,
+    Action, Binding, Call, Needs, Outcome,
     form::{
         Field,
         Input::{Line, Lines},
@@ -21,7 +21,8 @@ use crate::{
     },
     base::ErrorCode,
     config::mirror::ORIGIN,
-    query::{Query, link},
+    metadata::acls::Operation,
+    query::{Query, href, link},
     wire::{
         api::metadata::MetadataResponseTopic,
         manage::{ManageRequest, action},
@@ -36,11 +37,12 @@ pub(super) const ACTIONS: &[Action] = &[
         name: "create-topic",
         title: "Create a topic",
         section: "/topics",
+        needs: Needs::TopicOrCluster(Operation::Create),
         fields: &[
             TOPIC,
             optional("partitions", "Partitions", Line(DEFAULT)),
             optional("replicas", "Replication factor", Line(DEFAULT)),
-            optional("configs", "Configs, one per line", Lines("retention.ms=86400000")),
+            optional("configs", "Configs, one per line", Lines("retention.ms=7d")),
         ],
         danger: None,
         binding: Binding::None,
@@ -52,9 +54,10 @@ pub(super) const ACTIONS: &[Action] = &[
         name: "configure-topic",
         title: "Configure a topic",
         section: "/topics",
+        needs: Needs::Topic(&[Operation::AlterConfigs, Operation::Alter]),
         fields: &[
             TOPIC,
-            optional("configs", "Configs to set, one per line", Lines("retention.ms=86400000")),
+            optional("configs", "Configs to set, one per line", Lines("retention.ms=7d")),
             optional("reset", "Configs to reset to their defaults", Line("segment.ms, flush.ms")),
             optional("partitions", "New number of partitions", Line("unchanged")),
         ],
@@ -68,6 +71,7 @@ pub(super) const ACTIONS: &[Action] = &[
         name: "empty-topic",
         title: "Empty a topic",
         section: "/topics",
+        needs: Needs::Topic(&[Operation::Delete]),
         fields: &[TOPIC],
         danger: Some("These records cannot be restored."),
         binding: Binding::Records,
@@ -79,6 +83,7 @@ pub(super) const ACTIONS: &[Action] = &[
         name: "delete-topic",
         title: "Delete a topic",
         section: "/topics",
+        needs: Needs::TopicOrCluster(Operation::Delete),
         fields: &[TOPIC],
         danger: Some("This is final unless the cluster sets vltava.topic.undelete.ms."),
         binding: Binding::Topic,
@@ -90,6 +95,7 @@ pub(super) const ACTIONS: &[Action] = &[
         name: "undelete-topic",
         title: "Restore a deleted topic",
         section: "/maintenance",
+        needs: Needs::Cluster(Operation::Alter),
         fields: &[
             required("topic", "Name or id of the deleted topic", Line("")),
             optional("as", "New name", Line("its old name")),
@@ -209,7 +215,7 @@ async fn require_unmirrored(call: &Call<'_>, name: &str) -> Result<(), AdminErro
 
 async fn configure(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     let (q, name) = (call.input, call.input.get("topic"));
-    call.topic(name).await?;
+    call.seen_topic().await?;
     require_unmirrored(call, name).await?;
     let mut changes: Vec<_> =
         q.configs("configs")?.into_iter().map(|(key, value)| (key, Some(value))).collect();
@@ -283,7 +289,7 @@ async fn delete(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     let name = call.input.get("topic");
     let id = call.seen_topic().await?.0.topic_id;
     call.admin.change(&Change::DeleteTopic { name: name.to_owned(), id }).await?;
-    Ok(Outcome::Done(format!("Deleted topic {name}."), "/topics".to_owned()))
+    Ok(Outcome::Done(format!("Deleted topic {name}."), href("/topics")))
 }
 
 async fn undelete(call: &mut Call<'_>) -> Result<Outcome, AdminError> {

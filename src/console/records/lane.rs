@@ -35,17 +35,28 @@ pub(super) enum Outcome {
     Undecided,
 }
 
+impl Outcome {
+    pub(super) fn mark(self) -> Option<&'static str> {
+        match self {
+            Self::Final => None,
+            Self::Aborted => Some("aborted"),
+            Self::Open => Some("open transaction"),
+            Self::Undecided => Some("not yet stable"),
+        }
+    }
+}
+
 /// A record that is not yet decoded.
 #[derive(Debug, Clone)]
-pub(super) struct Entry {
-    pub(super) offset: i64,
+pub(crate) struct Entry {
+    pub(crate) offset: i64,
     pub(super) timestamp: i64,
     pub(super) outcome: Outcome,
     bytes: Bytes,
 }
 
 impl Entry {
-    pub(super) fn record(&self) -> Option<Record<'_>> {
+    pub(crate) fn record(&self) -> Option<Record<'_>> {
         Records::new(&self.bytes, 1).next()?.ok()
     }
 }
@@ -65,7 +76,7 @@ pub(super) struct Lane {
     pub(super) partition: i32,
     /// The offsets that are not yet fetched.
     pub(super) unread: Range<i64>,
-    stable_end: i64,
+    pub(super) stable_end: i64,
     is_backward: bool,
     window: i64,
     pub(super) queue: VecDeque<Entry>,

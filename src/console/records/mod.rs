@@ -1,16 +1,21 @@
 //! The records of a topic: browsing, search and live tail.
 //!
 //! A request does a bounded amount of work and keeps no state: links carry the position in each
-//! partition. A tail is a page that reloads itself, because the console runs no scripts.
+//! partition. Only a [`walk`], for a download or a replay, goes on to the end of a search.
 
 mod binary;
 pub(crate) mod dead_letters;
+pub(crate) mod decoder;
+pub(crate) mod export;
 mod fetch;
 mod lane;
+mod list;
 mod request;
 mod scan;
+mod tail;
 mod text;
 mod view;
+pub(crate) mod walk;
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
@@ -19,8 +24,10 @@ use tokio::time::{Instant, timeout};
 
 pub(super) use self::{
     fetch::{first_timestamp, with_record},
+    lane::Entry,
     request::{parse_positions, parse_time},
-    text::parse_hex,
+    scan::Output,
+    text::{parse_hex, pretty},
 };
 use self::{
     lane::Lane,
@@ -31,18 +38,25 @@ use self::{
 };
 use super::{
     Page, Shown, Viewer,
-    cluster::{Cluster, Leaders, leaders, unavailable},
+    cluster::{Cluster, Leaders, leaders, topic_name, unavailable},
     query::Query,
     worker,
 };
 use crate::{
-    admin::partitions::{EARLIEST, LATEST, TopicPartition},
+    admin::{
+        AdminError,
+        partitions::{EARLIEST, LATEST, TopicPartition},
+    },
     metadata::acls::{Operation, ResourceKind},
     now_ms,
+    schemas::registry::Registry,
+    wire::api::metadata::MetadataResponseTopic,
 };
 
 /// How many records one view shows.
 const SHOWN: usize = 50;
+/// How many records one load adds to a tail.
+const TAIL_SHOWN: usize = 200;
 /// How long a request waits for its turn among the scans.
 const QUEUE_TIME: Duration = Duration::from_secs(6);
 /// How long one request may wait for the schema registry, besides the lookup that exceeds this.
@@ -50,6 +64,17 @@ const LOOKUP_TIME: Duration = Duration::from_secs(2);
 
 /// The offsets that a request selects in each partition, or why they are unknown.
 type Ranges = BTreeMap<i32, Result<Range<i64>, String>>;
+
+pub(crate) async fn readable_topic(
+    cluster: &Cluster<'_>,
+    viewer: &Viewer,
+    name: &str,
+) -> Result<MetadataResponseTopic, AdminError> {
+    viewer.require(Operation::Read, ResourceKind::Topic, name)?;
+    // Read implies it, unless an ACL denies it.
+    viewer.require(Operation::Describe, ResourceKind::Topic, name)?;
+    cluster.topic(name).await
+}
 
 impl Page {
     pub(super) async fn messages(
@@ -59,47 +84,41 @@ impl Page {
         query: &Query,
     ) -> Shown {
         let name = query.get("topic");
-        viewer.require(Operation::Read, ResourceKind::Topic, name)?;
-        // Read implies it, unless an ACL denies it.
-        viewer.require(Operation::Describe, ResourceKind::Topic, name)?;
-        let topic = cluster.topic(name).await?;
+        let topic = readable_topic(cluster, viewer, name).await?;
+        let offers = |form| !topic.is_internal && self.offers(viewer, form, &[("topic", name)]);
         let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
         let view = View {
             query,
             partitions: count,
             topic_id: topic.topic_id.to_string(),
-            offers_copy: self.write_denial(viewer).is_none()
-                && !topic.is_internal
-                && query.get("tail").is_empty(),
+            offers_copy: offers("copy") && query.get("tail").is_empty(),
+            offers_resend: offers("produce"),
+            links_schemas: self.registry.as_ref().is_some_and(Registry::is_own),
         };
+
         let partitions = Some(query.get("partition").trim()).filter(|text| !text.is_empty());
         if let Err(why) = request::parse_partitions(partitions, count, name) {
             return Ok(view.rejection(&why).with_status(404));
         }
-        let request = match Request::parse(query, count, now_ms()) {
+        let mut request = match Request::parse(query, count, now_ms()) {
             Ok(request) => request,
             Err(why) => return Ok(view.rejection(&why)),
         };
+        if view.is_replaced() {
+            request.cursor.clear();
+        }
+
         let busy = |_| unavailable("Other searches are running. Try again in a moment.".to_owned());
         let _turn = timeout(QUEUE_TIME, self.scans.acquire()).await.map_err(busy)?;
         let mut leaders = leaders([&topic]);
         leaders.retain(|tp, _| request.partitions.contains(&tp.partition));
         let (ranges, lanes) = plan(cluster, &leaders, &request).await;
-        let is_search = request.wanted != Wanted::All;
-        let terms = Terms {
-            wanted: request.wanted.clone(),
-            form: Form::named(query.get("as")),
-            is_backward: request.is_backward,
-            decodes: self.registry.is_some() && !topic.is_internal,
-            internal: binary::internal_table(name),
-            records_max: if request.is_single { 1 } else { SHOWN },
-            shown_bytes: if request.is_single { 1 << 20 } else { 4 << 10 },
-            work_max: if request.is_tail && is_search { 16 << 20 } else { 64 << 20 },
-            time_max: Duration::from_secs(if request.is_tail { 2 } else { 4 }),
-        };
+        let terms = self.terms(&topic, &request);
         let scan = self.scan(cluster, viewer, &leaders, name, Scan::new(terms, lanes)).await;
         let scan = scan.map_err(unavailable)?;
-        if is_search
+
+        if request.wanted != Wanted::All
+            && !request.is_tail
             && scan.found.is_empty()
             && scan.terms.form == Form::Text
             && query.get("find").contains(['<', '>', '=', '~'])
@@ -109,6 +128,25 @@ impl Page {
         }
         view::warnings(&ranges, &scan).into_iter().for_each(|text| cluster.warn(text));
         Ok(view.results(&request, &ranges, &scan))
+    }
+
+    /// The terms of a page.
+    fn terms(&self, topic: &MetadataResponseTopic, request: &Request) -> Terms {
+        let is_search = request.wanted != Wanted::All;
+        let listed = if request.is_tail && !request.cursor.is_empty() { TAIL_SHOWN } else { SHOWN };
+        Terms {
+            wanted: request.wanted.clone(),
+            form: request.form,
+            decoders: request.decoders,
+            output: Output::Messages,
+            is_backward: request.is_backward,
+            decodes: self.registry.is_some() && !topic.is_internal,
+            internal: binary::internal_table(topic_name(topic)),
+            records_max: if request.is_single { 1 } else { listed },
+            shown_bytes: if request.is_single { 1 << 20 } else { 4 << 10 },
+            work_max: if request.is_tail && is_search { 16 << 20 } else { 64 << 20 },
+            time_max: Duration::from_secs(if request.is_tail { 2 } else { 4 }),
+        }
     }
 
     /// Gives `scan` what it needs until it is done.
@@ -190,12 +228,6 @@ async fn plan(cluster: &Cluster<'_>, leaders: &Leaders, request: &Request) -> (R
                 range.end = offset.saturating_add(1).clamp(range.start, end);
             }
             _ => {}
-        }
-        let kept = request.kept[..request.kept.len().min(SHOWN)]
-            .iter()
-            .filter(|(of, _)| request.is_tail && *of == partition);
-        for (_, offset) in kept.filter(|(_, offset)| (first..range.start).contains(offset)).rev() {
-            lanes.push(Lane::new(partition, *offset..offset + 1, stable, true));
         }
         lanes.push(Lane::new(partition, range.clone(), stable, request.is_backward));
         ranges.insert(partition, Ok(range));

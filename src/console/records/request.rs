@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use super::text::{Form, Wanted};
+use super::{
+    decoder::Decoder,
+    text::{Form, Wanted},
+};
 use crate::{base::civil::Civil, query::Query};
 
 /// How many partitions one view reads. Their positions have to fit into a URL.
@@ -22,8 +25,9 @@ pub(super) struct Request {
     pub(super) is_single: bool,
     /// Where the previous page stopped, or the previous load of a tail ended.
     pub(super) cursor: BTreeMap<i32, i64>,
-    /// The matches that a tail has shown.
-    pub(super) kept: Vec<(i32, i64)>,
+    pub(super) form: Form,
+    /// For keys and for values.
+    pub(super) decoders: [Decoder; 2],
 }
 
 impl Request {
@@ -59,16 +63,20 @@ impl Request {
             None => !has_start,
             Some(other) => return Err(format!("Order {other} is invalid: use newest or oldest.")),
         };
+
+        let form = Form::named(query.get("as"));
+        let decoder = |field| Decoder::parse(field, query.get(field));
         Ok(Self {
             partitions: parse_partitions(given("partition"), count, query.get("topic"))?,
             offset,
             time,
-            wanted: Wanted::parse(Form::named(query.get("as")), find)?,
+            wanted: Wanted::parse(form, find)?,
             is_backward: is_backward || is_tail,
             is_tail,
             is_single: given("single").is_some() && offset.is_some(),
             cursor: parse_positions(query.get("at"))?.into_iter().collect(),
-            kept: parse_positions(query.get("keep"))?,
+            form,
+            decoders: [decoder("key-as")?, decoder("value-as")?],
         })
     }
 }

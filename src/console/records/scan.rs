@@ -3,11 +3,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::{
     binary,
     dead_letters::{self, Origin},
+    decoder::Decoder,
+    export::Format,
     lane::{Entry, Fetched, Lane, Outcome},
     text::{Form, Wanted},
 };
@@ -24,16 +27,42 @@ const PARALLEL_FETCHES: usize = 8;
 /// How many records all lanes of a search queue together.
 const QUEUED_MAX: usize = 100_000;
 const HEADERS_SHOWN: usize = 32;
+/// How many headers of a record a search can name.
+const HEADERS_NAMED: usize = 10_000;
 const HEADER_BYTES_SHOWN: usize = 512;
 /// After so many ids that the registry lacks, a scan takes the keys, or the values, for plain bytes.
 const MISSES_MAX: usize = 4;
 const SCHEMAS_MAX: usize = 100;
+/// The lines of one step of a walk. Decoding can make them far larger than what was fetched.
+const LINES_BYTES_MAX: usize = 4 << 20;
+
+/// What a scan makes of a match.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Output {
+    /// One of [`Scan::found`].
+    Messages,
+    /// One of [`Matches::lines`].
+    Lines(Format),
+    /// One of [`Matches::entries`], if `read_committed` consumers get it.
+    Committed,
+}
+
+/// What one step of a walk has found.
+#[derive(Default)]
+pub(crate) struct Matches {
+    pub(crate) lines: String,
+    /// Each with its partition.
+    pub(crate) entries: Vec<(i32, Entry)>,
+}
 
 /// What to look for, and the limits of one request.
 #[derive(Debug, Clone)]
 pub(super) struct Terms {
     pub(super) wanted: Wanted,
     pub(super) form: Form,
+    /// For keys and for values.
+    pub(super) decoders: [Decoder; 2],
+    pub(super) output: Output,
     pub(super) is_backward: bool,
     /// Whether there is a schema registry.
     pub(super) decodes: bool,
@@ -51,8 +80,11 @@ pub(super) struct Terms {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Field {
     pub(super) text: String,
-    /// The schema that decoded it, or why none did.
-    pub(super) schema: Option<Result<String, String>>,
+    pub(super) is_json: bool,
+    pub(super) preview: String,
+    /// What decoded it, or why nothing did.
+    pub(super) label: Option<Result<String, String>>,
+    pub(super) schema_id: Option<i32>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,6 +117,7 @@ pub(super) struct Scan {
     pub(super) fetched: Vec<(usize, Result<Fetched, String>)>,
     pub(super) deadline: Instant,
     pub(super) found: Vec<Message>,
+    pub(super) matches: Matches,
     pub(super) examined: usize,
     /// The earliest and the latest timestamp of the examined records.
     pub(super) times: Option<(i64, i64)>,
@@ -118,6 +151,7 @@ impl Scan {
             lanes,
             fetched: Vec::new(),
             found: Vec::new(),
+            matches: Matches::default(),
             examined: 0,
             times: None,
             opaque: 0,
@@ -142,11 +176,28 @@ impl Scan {
         self.schemas.insert(id, found);
     }
 
+    /// Gives the next step of a walk its own limits.
+    pub(super) fn renew(&mut self) {
+        self.deadline = Instant::now() + self.terms.time_max;
+        self.work = 0;
+        self.examined = 0;
+    }
+
+    fn is_full(&self) -> bool {
+        self.found.len() >= self.terms.records_max
+            || self.matches.lines.len() >= LINES_BYTES_MAX
+            || self.matches.entries.len() >= QUEUED_MAX
+    }
+
+    pub(super) fn is_spent(&self) -> bool {
+        self.is_full() || self.work >= self.terms.work_max || Instant::now() >= self.deadline
+    }
+
     pub(super) fn advance(&mut self) -> Need {
         self.accept_fetched();
         loop {
             let is_late = Instant::now() >= self.deadline;
-            if self.found.len() >= self.terms.records_max || (is_late && self.examined > 0) {
+            if self.is_full() || (is_late && self.examined > 0) {
                 return Need::Nothing;
             }
             let dry = self.lanes.iter().enumerate().filter(|(_, lane)| lane.needs_fetch());
@@ -182,7 +233,7 @@ impl Scan {
 
     fn accept_fetched(&mut self) {
         let queued_max = match self.terms.wanted {
-            Wanted::All => self.terms.records_max,
+            Wanted::All if self.terms.output == Output::Messages => self.terms.records_max,
             _ => QUEUED_MAX / self.lanes.len().max(1),
         };
         for (index, fetched) in std::mem::take(&mut self.fetched) {
@@ -195,13 +246,18 @@ impl Scan {
         }
     }
 
-    fn frame<'a>(&self, bytes: Option<&'a [u8]>) -> Option<(i32, &'a [u8])> {
-        split_frame(bytes.filter(|_| self.terms.decodes && self.terms.form != Form::Hex)?)
+    /// `column` is 0 for the key and 1 for the value.
+    fn frame<'a>(&self, column: usize, bytes: Option<&'a [u8]>) -> Option<(i32, &'a [u8])> {
+        let Terms { decodes, form, decoders, .. } = &self.terms;
+        split_frame(
+            bytes
+                .filter(|_| *decodes && *form != Form::Hex && decoders[column] == Decoder::Auto)?,
+        )
     }
 
     fn missing_schema(&mut self, record: &Record<'_>) -> Option<Need> {
         for (column, bytes) in [record.key, record.value].into_iter().enumerate() {
-            let Some((id, _)) = self.frame(bytes) else { continue };
+            let Some((id, _)) = self.frame(column, bytes) else { continue };
             let known = self.schemas.values().filter(|found| found.is_ok());
             let may_query = self.misses[column] < MISSES_MAX && self.registry_problem.is_none();
             // Even the cache is asked only so often: each question is a step.
@@ -216,9 +272,9 @@ impl Scan {
         None
     }
 
-    fn decode(&self, bytes: Option<&[u8]>) -> Decoded {
+    fn decode_automatically(&self, column: usize, bytes: Option<&[u8]>) -> Decoded {
         let guess = || binary::guess(bytes?);
-        let Some((id, payload)) = self.frame(bytes) else { return guess().map(Ok) };
+        let Some((id, payload)) = self.frame(column, bytes) else { return guess().map(Ok) };
         Some(match self.schemas.get(&id) {
             Some(Ok(schema)) => {
                 let label = format!("{}, schema {id}", schema.format_name());
@@ -237,31 +293,56 @@ impl Scan {
         })
     }
 
+    fn decode(&self, record: &Record<'_>) -> [Decoded; 2] {
+        let mut internal = self.terms.internal.map(|table| binary::internal(table, record));
+        [(0, record.key), (1, record.value)].map(|(column, bytes)| {
+            match (self.terms.decoders[column], &mut internal) {
+                _ if self.terms.form == Form::Hex => None,
+                (Decoder::Auto, Some(both)) => both[column].take(),
+                (Decoder::Auto, None) => self.decode_automatically(column, bytes),
+                (chosen, _) => chosen.decode(bytes?),
+            }
+        })
+    }
+
     fn examine(&mut self, partition: i32, entry: &Entry, record: &Record<'_>) {
-        let Entry { offset, timestamp, outcome, .. } = *entry;
+        let timestamp = entry.timestamp;
         self.examined += 1;
         if timestamp >= 0 {
             let (first, last) = self.times.unwrap_or((timestamp, timestamp));
             self.times = Some((first.min(timestamp), last.max(timestamp)));
         }
-        let decoded = match self.terms.internal {
-            _ if self.terms.form == Form::Hex => [None, None],
-            Some(table) => binary::internal(table, record),
-            None => [self.decode(record.key), self.decode(record.value)],
-        };
-        let Terms { wanted, form, shown_bytes, .. } = &self.terms;
-        let [key, value] = [(record.key, &decoded[0]), (record.value, &decoded[1])];
-        let readable = [key, value].map(|(raw, decoded)| match decoded {
-            Some(Ok((json, _))) => Some(json.as_bytes()),
-            _ => raw,
-        });
+        if self.terms.output == Output::Committed && entry.outcome != Outcome::Final {
+            return;
+        }
 
-        let number = |name, value: Option<&[u8]>| {
-            let value = value.filter(|_| *form != Form::Hex)?;
-            dead_letters::decode(name, value).or_else(|| binary::guess(value).map(|(text, _)| text))
-        };
-        let numbers: Vec<_> =
-            record.headers().take(HEADERS_SHOWN).map(|(name, value)| number(name, value)).collect();
+        let decoded = self.decode(record);
+        if self.terms.wanted != Wanted::All && !self.is_match(record, &decoded) {
+            return;
+        }
+        match self.terms.output {
+            Output::Messages => self.found.push(self.message(partition, entry, record, &decoded)),
+            Output::Lines(format) => {
+                self.matches.lines += &format.line(partition, entry, record, &decoded)
+            }
+            Output::Committed => self.matches.entries.push((partition, entry.clone())),
+        }
+    }
+
+    /// A binary header as a number, a time or a UUID.
+    fn decode_header(form: Form, name: &[u8], value: Option<&[u8]>) -> Option<String> {
+        let value = value.filter(|_| form != Form::Hex)?;
+        dead_letters::decode(name, value).or_else(|| binary::guess(value).map(|(text, _)| text))
+    }
+
+    fn is_match(&mut self, record: &Record<'_>, decoded: &[Decoded; 2]) -> bool {
+        let Terms { wanted, form, .. } = &self.terms;
+        let readable = [readable(record.key, &decoded[0]), readable(record.value, &decoded[1])];
+        let numbers: Vec<_> = record
+            .headers()
+            .take(HEADERS_SHOWN)
+            .filter_map(|(name, value)| Self::decode_header(*form, name, value))
+            .collect();
         // A guess may be wrong, so its bytes are searched too.
         let guessed = [record.key, record.value].map(|raw| raw.filter(|raw| raw.len() <= 16));
         let parts = readable
@@ -269,42 +350,84 @@ impl Scan {
             .chain(guessed)
             .chain(record.headers().flat_map(|(name, value)| [Some(name), value]))
             .flatten()
-            .chain(numbers.iter().flatten().map(String::as_bytes));
-        if !wanted.is_in(parts, &mut self.unseen) {
-            let is_skipped = readable.into_iter().flatten().any(|bytes| wanted.skips(bytes));
-            self.opaque += usize::from(is_skipped || decoded.iter().flatten().any(Result::is_err));
-            return;
+            .chain(numbers.iter().map(String::as_bytes));
+        if wanted.is_in(parts, || Self::named_parts(record, readable), &mut self.unseen) {
+            return true;
         }
-        let [key, value] = [key, value].map(|(raw, decoded)| {
-            let (text, schema) = match decoded {
-                None => (form.show(raw?, *shown_bytes), None),
-                Some(Ok((json, label))) => {
-                    (form.show(json.as_bytes(), *shown_bytes), Some(Ok(label.clone())))
-                }
-                Some(Err(why)) => (form.show(raw?, *shown_bytes), Some(Err(why.clone()))),
-            };
-            Some(Field { text, schema })
-        });
-        let header_bytes = HEADER_BYTES_SHOWN.max(shown_bytes / 16);
-        let headers = record.headers().zip(numbers).map(|((name, value), number)| {
-            (
-                Form::Text.show(name, header_bytes),
-                number.or_else(|| value.map(|v| form.show(v, header_bytes))),
-            )
-        });
-        let count = usize::try_from(record.headers_count).unwrap_or_default();
-        let (headers, hidden_headers) = (headers.collect(), count.saturating_sub(HEADERS_SHOWN));
-        let message = Message {
-            partition,
-            offset,
-            timestamp,
-            outcome,
-            key,
-            value,
-            headers,
-            hidden_headers,
-            origin: dead_letters::origin(record),
+
+        let is_skipped = readable.into_iter().flatten().any(|bytes| wanted.skips(bytes));
+        self.opaque += usize::from(is_skipped || decoded.iter().flatten().any(Result::is_err));
+        false
+    }
+
+    /// `@key`, `@value` and `@header.NAME`. Each header is a document, because names can repeat.
+    fn named_parts(record: &Record<'_>, readable: [Option<&[u8]>; 2]) -> Vec<Value> {
+        // A schema's string has quotes.
+        let text = |bytes: &[u8]| {
+            serde_json::from_slice::<String>(bytes)
+                .unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned())
         };
-        self.found.push(message);
+        let [key, value] = readable.map(|bytes| bytes.map(text));
+
+        let headers = record.headers().take(HEADERS_NAMED).map(|(name, value)| {
+            let value = Self::decode_header(Form::Json, name, value).or_else(|| value.map(text));
+            json!({ format!("@header.{}", String::from_utf8_lossy(name)): value })
+        });
+        headers.chain([json!({ "@key": key, "@value": value })]).collect()
+    }
+
+    fn field(&self, column: usize, raw: Option<&[u8]>, decoded: &Decoded) -> Option<Field> {
+        let bytes = readable(raw, decoded)?;
+        let form = match (self.terms.form, self.terms.decoders[column]) {
+            (Form::Hex, _) => Form::Hex,
+            (_, Decoder::Auto) => Form::Json,
+            _ => Form::Text,
+        };
+        let (text, is_json) = form.show(bytes, self.terms.shown_bytes);
+
+        let id = self.frame(column, raw).map(|(id, _)| id);
+        Some(Field {
+            text,
+            is_json,
+            preview: form.preview(bytes),
+            label: decoded.clone().map(|decoded| decoded.map(|(_, label)| label)),
+            schema_id: id.filter(|id| self.schemas.get(id).is_some_and(Result::is_ok)),
+        })
+    }
+
+    fn message(
+        &self,
+        partition: i32,
+        entry: &Entry,
+        record: &Record<'_>,
+        decoded: &[Decoded; 2],
+    ) -> Message {
+        let form = self.terms.form;
+        let limit = HEADER_BYTES_SHOWN.max(self.terms.shown_bytes / 16);
+        let headers = record.headers().take(HEADERS_SHOWN).map(|(name, value)| {
+            let text = || value.map(|value| form.show(value, limit).0);
+            (Form::Text.show(name, limit).0, Self::decode_header(form, name, value).or_else(text))
+        });
+
+        let count = usize::try_from(record.headers_count).unwrap_or_default();
+        Message {
+            partition,
+            offset: entry.offset,
+            timestamp: entry.timestamp,
+            outcome: entry.outcome,
+            key: self.field(0, record.key, &decoded[0]),
+            value: self.field(1, record.value, &decoded[1]),
+            headers: headers.collect(),
+            hidden_headers: count.saturating_sub(HEADERS_SHOWN),
+            origin: dead_letters::origin(record),
+        }
+    }
+}
+
+/// The decoded text if there is one, or else the bytes.
+fn readable<'a>(raw: Option<&'a [u8]>, decoded: &'a Decoded) -> Option<&'a [u8]> {
+    match decoded {
+        Some(Ok((text, _))) => Some(text.as_bytes()),
+        _ => raw,
     }
 }

@@ -6,10 +6,12 @@ use std::fmt::Write as _;
 use memchr::memmem;
 use serde_json::Value;
 
+use super::decoder::hex;
 use crate::filter::{Filter, resolve};
 
 /// The largest JSON that is parsed. As a tree it can take 32 times as much memory.
 const JSON_BYTES_MAX: usize = 2 << 20;
+const PREVIEW_BYTES: usize = 240;
 
 /// How bytes are shown and searched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,20 +37,38 @@ impl Form {
         }
     }
 
-    /// `bytes` as text, cut after about `limit` bytes.
-    pub(super) fn show(self, bytes: &[u8], limit: usize) -> String {
+    /// `bytes` as text, cut after about `limit` bytes, and whether that is indented JSON.
+    pub(super) fn show(self, bytes: &[u8], limit: usize) -> (String, bool) {
         let head = bytes.get(..limit).unwrap_or(bytes);
-        let plain = || (String::from_utf8_lossy(head).into_owned(), head.len() < bytes.len());
-        let (mut out, is_cut) = match self {
-            Self::Hex => (dump(head), head.len() < bytes.len()),
-            Self::Json => indented(bytes, limit).unwrap_or_else(plain),
-            Self::Text => plain(),
-        };
+        let json = if self == Self::Json { indented(bytes, limit) } else { None };
+        let is_json = json.is_some();
+        let (mut out, is_cut) = json.unwrap_or_else(|| {
+            let text = if self == Self::Hex {
+                dump(head)
+            } else {
+                String::from_utf8_lossy(head).into_owned()
+            };
+            (text, head.len() < bytes.len())
+        });
+
         if is_cut {
             let _ = write!(out, "\n… {} bytes in total", bytes.len());
         }
-        out
+        (out, is_json)
     }
+
+    /// The start of `bytes`, for a record's line.
+    pub(super) fn preview(self, bytes: &[u8]) -> String {
+        let head = bytes.get(..PREVIEW_BYTES).unwrap_or(bytes);
+        let text =
+            if self == Self::Hex { hex(head) } else { String::from_utf8_lossy(head).into_owned() };
+        if head.len() < bytes.len() { text + "…" } else { text }
+    }
+}
+
+/// `json` indented, unless that makes it too large to edit.
+pub(crate) fn pretty(json: &str) -> Option<String> {
+    indented(json.as_bytes(), 256 << 10).filter(|(_, is_cut)| !is_cut).map(|(text, _)| text)
 }
 
 /// Lines of 8 bytes, so that a phone has room for them: where, in hexadecimal, as text.
@@ -74,7 +94,7 @@ fn indented(bytes: &[u8], limit: usize) -> Option<(String, bool)> {
     let text = std::str::from_utf8(bytes).ok().filter(|text| text.len() <= JSON_BYTES_MAX)?;
     serde_json::from_str::<serde::de::IgnoredAny>(text).ok()?;
     let (mut out, mut depth, mut quoted, mut escaped) = (String::new(), 0_usize, false, false);
-    let mut rest = text.chars().filter(|c| !c.is_control()).peekable();
+    let mut rest = text.chars().filter(|c| *c >= ' ').peekable();
     let line = |out: &mut String, depth: usize| {
         out.push('\n');
         (0..depth).for_each(|_| out.push_str("  "));
@@ -155,9 +175,11 @@ impl Wanted {
     }
 
     /// Whether the `parts` of a record have it. The paths that they have are removed from `unseen`.
+    /// `named` gives the parts under their names.
     pub(super) fn is_in<'a>(
         &self,
         mut parts: impl Iterator<Item = &'a [u8]>,
+        named: impl FnOnce() -> Vec<Value>,
         unseen: &mut Vec<String>,
     ) -> bool {
         match self {
@@ -172,7 +194,10 @@ impl Wanted {
                     room = room.checked_sub(bytes.len())?;
                     serde_json::from_slice(bytes).ok()
                 });
-                let documents: Vec<Value> = parsed.collect();
+                let mut documents: Vec<Value> = parsed.collect();
+                if filter.names_parts() {
+                    documents.extend(named());
+                }
                 unseen.retain(|path| documents.iter().all(|json| resolve(json, path).is_none()));
                 filter.matches(&documents)
             }
@@ -200,7 +225,7 @@ mod tests {
     const SHOWN_BYTES: usize = 4_096;
 
     fn show(form: Form, bytes: &[u8]) -> String {
-        form.show(bytes, SHOWN_BYTES)
+        form.show(bytes, SHOWN_BYTES).0
     }
 
     #[test]
@@ -236,7 +261,7 @@ mod tests {
     #[test]
     fn what_is_wanted_is_found_in_each_form() {
         let found = |form, text: &str, bytes: &[u8]| {
-            Wanted::parse(form, text).unwrap().is_in([bytes].into_iter(), &mut Vec::new())
+            Wanted::parse(form, text).unwrap().is_in([bytes].into_iter(), Vec::new, &mut Vec::new())
         };
         assert!(found(Form::Text, "VLTA", b"the Vltava"));
         assert!(!found(Form::Text, "vltava!", b"vltava"));

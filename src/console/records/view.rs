@@ -6,28 +6,31 @@ use maud::{Markup, html};
 
 use super::{
     Ranges,
-    dead_letters::Origin,
-    lane::Outcome,
+    decoder::Decoder,
     request::{PARTITIONS_MAX, Request, format_positions},
-    scan::{Field, Message, Scan},
+    scan::Scan,
     text::{Form, Wanted},
 };
 use crate::{
+    actions::TOPIC_ID,
     base::civil::Civil,
-    layout::{
-        Column::{Number, Text},
-        Document, count, document, ids, number, table,
-    },
-    query::{Query, link},
+    layout::{Document, count, document, ids, number, time},
+    query::{Query, href, link},
+    table::{Cell, Column::Text, whole_table},
 };
 
-const TAIL_REFRESH_S: u32 = 2;
+/// The ways to show a single record: the label, the form and the decoder.
+const SINGLE_VIEWS: [(&str, &str, &str); 3] =
+    [("Decoded", "", ""), ("As text", "", "text"), ("As hex", "hex", "")];
 
 pub(super) struct View<'a> {
     pub(super) query: &'a Query,
     /// How many the topic has.
     pub(super) partitions: i32,
     pub(super) offers_copy: bool,
+    pub(super) offers_resend: bool,
+    /// Whether the schemas are those of the built-in registry, which has pages.
+    pub(super) links_schemas: bool,
     pub(super) topic_id: String,
 }
 
@@ -37,15 +40,25 @@ impl View<'_> {
             && self.query.get("find").contains(['=', '<', '>', '~'])
     }
 
-    /// This view with the same topic, partitions, search and form, and with `more`, which overrides.
-    fn link(&self, more: &[(&str, &str)]) -> String {
-        let kept = ["topic", "partition", "find", "as"].map(|name| (name, self.query.get(name)));
-        let kept = kept.into_iter().filter(|(name, _)| more.iter().all(|(other, _)| other != name));
-        let all = kept.chain(more.iter().copied()).filter(|(_, value)| !value.is_empty());
-        link("/messages", &all.collect::<Vec<_>>())
+    /// Whether the link was made for an earlier topic of this name.
+    pub(super) fn is_replaced(&self) -> bool {
+        !["", &self.topic_id].contains(&self.query.get(TOPIC_ID))
     }
 
-    fn document(&self, content: &Markup) -> Document {
+    pub(super) fn link(&self, more: &[(&str, &str)]) -> String {
+        self.link_to("/messages", more)
+    }
+
+    /// With the same topic, partitions, search and decoders, and with `more`, which overrides.
+    fn link_to(&self, path: &str, more: &[(&str, &str)]) -> String {
+        let kept = ["topic", "partition", "find", "as", "key-as", "value-as"]
+            .map(|name| (name, self.query.get(name)));
+        let kept = kept.into_iter().filter(|(name, _)| more.iter().all(|(other, _)| other != name));
+        let all = kept.chain(more.iter().copied()).filter(|(_, value)| !value.is_empty());
+        link(path, &all.collect::<Vec<_>>())
+    }
+
+    pub(super) fn document(&self, content: &Markup) -> Document {
         document("/topics", &format!("Messages of {}", self.query.get("topic")), None, content)
     }
 
@@ -54,22 +67,25 @@ impl View<'_> {
     }
 
     pub(super) fn results(&self, request: &Request, ranges: &Ranges, scan: &Scan) -> Document {
-        // A tail's lanes for earlier matches come before the partition's own.
+        if request.is_tail {
+            return self.tail(request, ranges, scan);
+        }
+
         let left: BTreeMap<_, _> =
             scan.lanes.iter().map(|l| (l.partition, l.remaining())).collect();
-        let topic = link("/topic", &[("name", self.query.get("topic"))]);
-        let records = html! { @if !scan.found.is_empty() { (self.list(&scan.found)) } };
-        if request.is_tail {
-            return self.tail(request, ranges, scan, &left, &records);
-        }
+        let records = match scan.found.len() {
+            0 => html! {},
+            found => self.list(&scan.found, found == 1, &html! {}),
+        };
         if request.is_single {
             let offset = self.query.get("offset");
             return self.document(&html! {
                 p.pager {
                     a href=(self.link(&[("offset", offset)])) { "Messages from here" }
-                    @for form in Form::ALL {
-                        @let same = [("offset", offset), ("single", "1"), ("as", form.name())];
-                        a href=(self.link(&same)) { "As " (form.name()) }
+                    @let same = [("offset", offset), ("single", "1")];
+                    @for (name, form, decoder) in SINGLE_VIEWS {
+                        @let how = [("as", form), ("key-as", decoder), ("value-as", decoder)];
+                        a href=(self.link(&[&same[..], &how].concat())) { (name) }
                     }
                 }
                 (records)
@@ -93,6 +109,7 @@ impl View<'_> {
         let (first, last) = (*request.partitions.start(), *request.partitions.end());
         self.document(&html! {
             (self.form())
+            (self.tools(request))
             p.pager {
                 span.summary {
                     @if is_search { b { (scan.found.len()) " found" } " in " }
@@ -101,7 +118,7 @@ impl View<'_> {
                     @else if last - first + 1 == self.partitions { (self.partitions) " partitions" }
                     @else { "partitions " (first) " – " (last) " of " (self.partitions) }
                     @if let Some((from, to)) = scan.times {
-                        ", " (Civil::from_unix_ms(from)) " to " (Civil::from_unix_ms(to))
+                        ", " (time(from)) " to " (time(to))
                     }
                     ". "
                     @if unread > 0 && is_search {
@@ -120,8 +137,6 @@ impl View<'_> {
                     @let at = format_positions([(first, offset)]);
                     @if offset > 0 { a href=(self.link(&[("at", &at)])) { "Older" } }
                 }
-                a href=(self.link(&[("tail", "1")])) { "Live tail" }
-                a href=(topic) { "Partitions and configs" }
             }
             (records)
             @if scan.found.len() > 10 { p.pager { (more) } }
@@ -146,61 +161,26 @@ impl View<'_> {
         ])
     }
 
-    /// With a search, each load reads only what is new, and the matches that it has shown.
-    fn tail(
-        &self,
-        request: &Request,
-        ranges: &Ranges,
-        scan: &Scan,
-        left: &BTreeMap<i32, Range<i64>>,
-        records: &Markup,
-    ) -> Document {
-        let is_search = request.wanted != Wanted::All;
-        let mut ends = request.cursor.clone();
-        ends.extend(ranges.iter().filter_map(|(p, range)| Some((*p, range.as_ref().ok()?.end))));
-        let shown = scan.found.iter().map(|message| (message.partition, message.offset));
-        // The lanes of earlier matches that this load did not reach.
-        let kept = scan.lanes.iter().map(|lane| (lane.partition, lane.remaining()));
-        let kept = kept.map(|(partition, range)| (partition, range.start, range.is_empty()));
-        let kept = kept.filter(|(p, at, is_done)| !is_done && request.kept.contains(&(*p, *at)));
-        let keep = shown.chain(kept.map(|(p, at, _)| (p, at))).take(scan.terms.records_max);
-        let unread: i64 = left.values().map(|range| range.end - range.start).sum();
-        let is_cut = !request.cursor.is_empty() && scan.found.len() < scan.terms.records_max;
-        let before = self.query.parsed::<i64>("skipped").unwrap_or(0).max(0);
-        let skipped = before.saturating_add(if is_cut { unread } else { 0 });
-        let next = match is_search {
-            true => self.link(&[
-                ("tail", "1"),
-                ("at", &format_positions(ends)),
-                ("keep", &format_positions(keep)),
-                ("skipped", &skipped.to_string()),
-            ]),
-            false => self.link(&[("tail", "1")]),
+    /// What can be done with the whole search. An age becomes a time, so that a link stays the same.
+    fn tools(&self, request: &Request) -> Markup {
+        let from = request.time.map(|ms| Civil::from_unix_ms(ms).to_string()).unwrap_or_default();
+        let whole = |path, more| {
+            self.link_to(path, &[("time", &from), ("offset", self.query.get("offset")), more])
         };
-        let (first, last) = (request.partitions.start(), request.partitions.end());
-        let content = html! {
-            p.pager {
-                span.summary {
-                    span.live { "Live" } " The newest records"
-                    @if first == last { " of partition " (first) }
-                    @else if last - first + 1 < self.partitions {
-                        " of partitions " (first) " – " (last)
-                    }
-                    @if is_search { " that match " b { (self.query.get("find")) } }
-                    ", every " (TAIL_REFRESH_S) " s."
-                }
-                a href=(self.link(&[])) { "Stop" }
+        html! { p.pager {
+            a href=(self.link(&[("tail", "1")])) { "Live tail" }
+            a href=(whole("/messages", ("order", self.query.get("order")))) {
+                "Link to this search"
             }
-            @if skipped > 0 {
-                p.notice {
-                    "Records arrived faster than the tail searches: " (number(skipped))
-                    " offsets were skipped. Stop it to search all of them."
-                }
+            a href=(whole("/download", ("format", "jsonl"))) { "Download JSON Lines" }
+            a href=(whole("/download", ("format", "csv"))) { "Download CSV" }
+            @if self.offers_copy {
+                a href=(whole("/do/replay", (TOPIC_ID, &self.topic_id))) { "Replay all matches" }
             }
-            (records)
-            @if scan.found.is_empty() { p.quiet { "Waiting for records." } }
-        };
-        self.document(&content).with_refresh(TAIL_REFRESH_S, next)
+            a href=(link("/topic", &[("name", self.query.get("topic"))])) {
+                "Partitions and configs"
+            }
+        } }
     }
 
     fn form(&self) -> Markup {
@@ -209,7 +189,7 @@ impl View<'_> {
             html! { option value=(value) selected[get(field) == value] { (label) } }
         };
         html! {
-            form.search action="/messages" {
+            form.search action=(href("/messages")) {
                 input type="hidden" name="topic" value=(get("topic"));
                 label {
                     "Find"
@@ -243,7 +223,7 @@ impl View<'_> {
                 }
                 label {
                     "From offset"
-                    input name="offset" value=(get("offset")) inputmode="numeric" size="9";
+                    input name="offset" value=(get("offset")) inputmode="numeric" size="6";
                 }
                 label {
                     "Order"
@@ -253,90 +233,16 @@ impl View<'_> {
                         (option("order", "oldest", "oldest first"))
                     }
                 }
+                @for (field, label) in [("key-as", "Key decoder"), ("value-as", "Value decoder")] {
+                    label {
+                        (label)
+                        select name=(field) {
+                            @for name in Decoder::NAMES { (option(field, name, name)) }
+                        }
+                    }
+                }
                 button { "Show" }
             }
-        }
-    }
-
-    fn list(&self, messages: &[Message]) -> Markup {
-        let row = |m: &Message| {
-            let (partition, offset) = (m.partition.to_string(), m.offset.to_string());
-            let single =
-                [("partition", &*partition), ("offset", &offset), ("single", "1"), ("find", "")];
-            html! {
-                tr.aborted[m.outcome == Outcome::Aborted] {
-                    td.n data-label="Partition" {
-                    @if self.offers_copy && m.outcome == Outcome::Final {
-                        input type="checkbox" form="copy" name={ (partition) "-" (offset) }
-                            aria-label={ "Select offset " (offset) };
-                    }
-                    (partition)
-                }
-                    td.n data-label="Offset" { a href=(self.link(&single)) { (offset) } }
-                    td.time {
-                        @if m.timestamp >= 0 { (Civil::from_unix_ms(m.timestamp)) }
-                        @match m.outcome {
-                            Outcome::Final => {}
-                            Outcome::Aborted => div { span.tag.bad { "aborted" } },
-                            Outcome::Open => div { span.tag.unknown { "open transaction" } },
-                            Outcome::Undecided => div { span.tag.unknown { "not yet stable" } },
-                        }
-                    }
-                    td.key { (field(m.key.as_ref())) }
-                    td.value {
-                        (field(m.value.as_ref()))
-                    @if let Some(origin) = &m.origin { (original(origin)) }
-                        @for (name, value) in &m.headers {
-                            div.header {
-                                (name)
-                                @match value { Some(text) => pre { (text) }, None => i { "null" } }
-                            }
-                        }
-                        @if m.hidden_headers > 0 {
-                            div.header { "and " (count(m.hidden_headers, "more header")) }
-                        }
-                    }
-                }
-            }
-        };
-        let columns = [
-            Number("Partition"),
-            Number("Offset"),
-            Text("Time (UTC)"),
-            Text("Key"),
-            Text("Value and headers"),
-        ];
-        html! {
-            div.messages { (table(columns, messages.iter().map(row))) }
-            @if self.offers_copy {
-                form #copy action="/do/copy" {
-                    input type="hidden" name="topic" value=(self.query.get("topic"));
-                    input type="hidden" name=(crate::actions::TOPIC_ID) value=(self.topic_id);
-                    button.plain { "Copy or replay the selected records" }
-                }
-            }
-        }
-    }
-}
-
-fn original(Origin { topic, partition, offset }: &Origin) -> Markup {
-    let [partition, offset] =
-        [partition.map(i64::from), *offset].map(|n| n.map(|n| n.to_string()).unwrap_or_default());
-    let place =
-        [("topic", &**topic), ("partition", &partition), ("offset", &offset), ("single", "1")];
-    html! { div.header { a href=(link("/messages", &place)) {
-        "Dead letter of " (topic) "-" (partition) ", offset " (offset)
-    } } }
-}
-
-fn field(field: Option<&Field>) -> Markup {
-    let Some(Field { text, schema }) = field else { return html! { span.quiet { "null" } } };
-    html! {
-        pre { (text) }
-        @match schema {
-            Some(Ok(label)) => span.tag { (label) },
-            Some(Err(why)) => span.tag.unknown { (why) },
-            None => {}
         }
     }
 }
@@ -349,26 +255,17 @@ fn coverage(request: &Request, ranges: &Ranges, left: &BTreeMap<i32, Range<i64>>
     };
     let rows = ranges.iter().map(|(partition, range)| {
         let left = left.get(partition).cloned().unwrap_or_default();
-        html! {
-            tr {
-                td { (partition) }
-                @match range {
-                    Ok(all) => {
-                        td {
-                            @if request.is_backward { (span(left.end..all.end)) }
-                            @else { (span(all.start..left.start)) }
-                        }
-                        td { (span(left)) }
-                    }
-                    Err(why) => { td { "none" } td.unknown { "unknown: " (why) } }
-                }
-            }
-        }
+        let (read, left) = match range {
+            Ok(all) if request.is_backward => (left.end..all.end, Cell::text(span(left))),
+            Ok(all) => (all.start..left.start, Cell::text(span(left))),
+            Err(why) => (0..0, Cell::styled(format!("unknown: {why}"), "unknown")),
+        };
+        [Cell::text(partition), Cell::text(span(read)), left]
     });
     html! {
-        details {
+        details #coverage {
             summary { "Offsets read by this page" }
-            (table(["Partition", "Read", "Left"].map(Text), rows))
+            (whole_table(["Partition", "Read", "Left"].map(Text), rows))
         }
     }
 }

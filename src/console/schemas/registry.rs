@@ -130,6 +130,10 @@ impl Registry {
         Self { origin, cache: Mutex::default(), turn, session }
     }
 
+    pub(crate) fn is_own(&self) -> bool {
+        matches!(self.origin, Origin::Own(_))
+    }
+
     fn lock_cache(&self) -> MutexGuard<'_, Cache> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -8,13 +8,17 @@ use vltava_schema::diff;
 
 use crate::{
     Page, Viewer,
-    layout::{
-        Column::{Number, Text},
-        Document, LISTED_MAX, document, failure, figures, finder, more, table,
-    },
+    layout::{Document, document, failure, figures, finder},
     query::{Query, link},
+    table::{
+        Cell,
+        Column::{Number, Text},
+        Table,
+    },
     worker,
 };
+
+const VERSIONS_LISTED: usize = 1_000;
 
 fn version_link(subject: &str, version: i32) -> String {
     link("/schemas", &[("subject", subject), ("version", &version.to_string())])
@@ -56,35 +60,54 @@ impl Page {
 
     pub(crate) async fn schemas(&self, viewer: &Viewer, query: &Query) -> Document {
         let shown = match query.get("subject") {
+            "" if !query.get("id").is_empty() => self.schema(viewer, query.get("id")).await,
             "" => self.subjects(viewer, query.get("find")).await,
             subject => self.subject(viewer, subject, query.parsed("version").unwrap_or(-1)).await,
         };
         shown.unwrap_or_else(|e| failure(e.status(), "Schemas", &e.message))
     }
 
+    /// The schema that a record names, which may outlive its subjects.
+    async fn schema(&self, viewer: &Viewer, id: &str) -> Result<Document, Error> {
+        let shown: Version =
+            self.ask_registry(viewer, &format!("/schemas/ids/{}", escape(id))).await?;
+        let content =
+            worker::run(move || html! { p { (type_of(&shown)) } pre { (shown.to_lines()) } });
+        let content = content.await.map_err(|why| Error::new(Error::STORE, why))?;
+        Ok(document("/schemas", &format!("Schema {id}"), None, &content))
+    }
+
     async fn subjects(&self, viewer: &Viewer, find: &str) -> Result<Document, Error> {
-        let mut names: Vec<String> = self.ask_registry(viewer, "/subjects").await?;
-        let (wanted, mut rows) = (find.to_lowercase(), Vec::new());
-        names.retain(|name| name.to_lowercase().contains(&wanted));
-        for name in names.iter().take(LISTED_MAX) {
-            let target = format!("/subjects/{}/versions/latest", escape(name));
-            let latest = self.ask_registry::<Version>(viewer, &target).await;
-            rows.push(html! {
-                tr {
-                    td { a href=(link("/schemas", &[("subject", name)])) { (name) } }
-                    @match latest {
-                        Ok(latest) => {
-                            td { (type_of(&latest)) } td.n { (latest.version) } td.n { (latest.id) }
-                        },
-                        Err(e) => td.quiet colspan="3" { (e) },
-                    }
-                }
-            });
+        let names: Vec<String> = self.ask_registry(viewer, "/subjects").await?;
+        let wanted = find.to_lowercase();
+        let names = names.into_iter().filter(|name| name.to_lowercase().contains(&wanted));
+        let mut rows: Vec<_> = names.map(|name| (name, [Cell::EMPTY; 3])).collect();
+        let cells = |(name, latest): &(String, [Cell; 3])| {
+            let [kind, version, id] = latest.clone();
+            [Cell::link(name, &link("/schemas", &[("subject", name)])), kind, version, id]
+        };
+
+        // All subjects are read only if the order depends on it.
+        let mut table =
+            Table::new([Text("Subject"), Text("Type"), Number("Latest version"), Number("Id")]);
+        let reads_all = table.is_sorted_by(&["Type", "Latest version", "Id"]);
+        if !reads_all {
+            table.select(&mut rows, cells);
         }
-        let columns = [Text("Subject"), Text("Type"), Number("Latest version"), Number("Id")];
+        for (name, latest) in &mut rows {
+            let target = format!("/subjects/{}/versions/latest", escape(name));
+            *latest = match self.ask_registry::<Version>(viewer, &target).await {
+                Ok(v) => [Cell::text(type_of(&v)), Cell::integer(v.version), Cell::integer(v.id)],
+                Err(e) => [Cell::styled(e, "quiet"), Cell::EMPTY, Cell::EMPTY],
+            };
+        }
+        if reads_all {
+            table.select(&mut rows, cells);
+        }
+
         let content = html! {
             p.actions { (self.offer(viewer, &[("register-schema", "Register a schema")], &[])) }
-            (finder("/schemas", find, "Subject")) (table(columns, rows)) (more(names.len()))
+            (finder("/schemas", find, "Subject")) (table.render(rows.iter().map(cells)))
         };
         Ok(document("/schemas", "Schemas", None, &content))
     }
@@ -133,7 +156,7 @@ impl Page {
             (figures(facts))
             p {
                 "Versions:"
-                @for number in numbers.iter().rev().take(LISTED_MAX) {
+                @for number in numbers.iter().rev().take(VERSIONS_LISTED) {
                     " " a href=(version_link(name, *number)) { (number) }
                 }
             }

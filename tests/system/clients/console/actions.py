@@ -8,18 +8,13 @@ from typing import Any
 
 from harness.node import Vltava, free_ports, until
 
-from .records import SCRIPT, install
+from . import pages, viewer
+from .records import SCRIPT, open_records
+from .session import Session
 
 SCHEMA = json.dumps({"type": "record", "name": "Order", "fields": [{"name": "note", "type": "string"}]})
 #: Ends a text area and an attribute, too.
 TEXT = f"</textarea>\"'>{SCRIPT}"
-PRODUCE = """
-import ast, sys, confluent_kafka
-producer = confluent_kafka.Producer({"bootstrap.servers": sys.argv[1]})
-for record in ast.literal_eval(sys.argv[2]):
-    producer.produce("dead", **record)
-sys.exit(producer.flush(30))
-"""
 
 
 def start(node: Vltava) -> None:
@@ -34,63 +29,6 @@ def start(node: Vltava) -> None:
         "vltava.registry.listener": f"127.0.0.1:{free_ports(1)[0]}", "vltava.topic.undelete.ms": "600000",
         "vltava.log.file": str(node.folder / "audit.log")}
     node.format().start()
-
-
-class Session:
-    def __init__(self, visit: Any, node: Vltava) -> None:
-        self.visit, self.browser, self.node = visit, visit.browser, node
-        self.home = f"http://{node.changes.get('vltava.http.listener')}/"
-        self.cookies: dict[str, Any] = {}
-
-    def tool(self, line: str) -> str:
-        return subprocess.check_output([self.node.program, *line.split(), "--bootstrap-server", self.node.bootstrap], text=True)
-
-    def become(self, user: str) -> None:
-        self.browser.call("DELETE", "/cookie")
-        if user in self.cookies:
-            self.browser.call("POST", "/cookie", {"cookie": self.cookies[user]})
-            return
-        self.browser.open(self.home + "sign-in")
-        self.fill({"user": user, "password": "p"})
-        self.browser.follow("main button")
-        cookie, = self.browser.call("GET", "/cookie")
-        self.cookies[user] = {"name": cookie["name"], "value": cookie["value"]}
-
-    def fill(self, fields: dict[str, str]) -> None:
-        self.browser.run(f"for (const [name, value] of Object.entries({json.dumps(fields)}))"
-                         "document.querySelector(`main [name='${name}']`).value = value")
-
-    def act(self, page: str, form: str, fields: dict[str, str], result: str, confirm: str = "") -> None:
-        """The form is filled in once. The tenant submits it first, and gets it back."""
-        browser = self.browser
-        if page:
-            browser.open(self.home + page)
-            self.visit.goes_to(f"/do/{form}")
-        self.fill(fields)
-        for user, typed, expected in [("tenant", confirm, "Access denied for User:tenant"),
-                                      *([("admin", "other", "Nothing was changed")] if confirm else []), ("admin", confirm, result)]:
-            self.become("admin")
-            if not browser.run("return document.querySelectorAll('button[value=run]').length"):
-                browser.follow("button[value=preview]")
-            self.fill({"confirm": typed} if confirm else {})
-            self.fill({"password": fields["password"]} if "password" in fields else {})
-            self.become(user)
-            browser.follow("button[value=run]")
-            self.visit.sees(f"{form}-{user}{'-unconfirmed' if typed == 'other' else ''}", expected, "vltava ")
-        lines = [line for line in (self.node.folder / "audit.log").read_text().splitlines() if f'"Console:{form}"' in line]
-        self.visit.check(f"{form} is audited", 'FAILED" principal="User:tenant"' in lines[-2]
-                         and 'SUCCESS" principal="User:admin"' in lines[-1], lines)
-
-    def shows(self, name: str, *parts: str, page: str = "") -> None:
-        if page:
-            self.browser.open(self.home + page)
-        else:
-            self.browser.follow("main .actions a")
-        self.visit.sees(name, *parts)
-
-    def has(self, line: str, part: str, is_there: bool = True) -> None:
-        said = self.tool(line)
-        self.visit.check(f"{line}: {'' if is_there else 'no '}{part}", (part in said) == is_there, said)
 
 
 def records(s: Session) -> None:
@@ -121,15 +59,19 @@ def records(s: Session) -> None:
     connect = {"__connect.errors.topic": "orders", "__connect.errors.partition": "1", "__connect.errors.offset": "8"}
     letters = [{"key": key.bytes, "value": struct.pack(">q", -1234), "headers": spring}, {"value": "skipped"},
                {"value": '{"total": 900}', "headers": connect}]
-    subprocess.run([install(), "-c", PRODUCE, s.node.bootstrap, repr(letters)], check=True)
+    s.produce("dead", letters)
     s.shows("comparison", "1 found", page="messages?topic=dead&as=json&find=total>800+and+total<1000")
     s.shows("invalid-query", "The search is invalid", page="messages?topic=dead&as=json&find=total=>800")
-    s.shows("dead-letters", str(key), "-1234", "2001-09-09", "orders-1, offset 4711", "orders-1, offset 8", page="messages?topic=dead")
+    s.browser.open(s.home + "messages?topic=dead")
+    open_records(s.visit)
+    s.visit.sees("dead-letters", str(key), "-1234", "2001-09-09", "orders-1, offset 4711", "orders-1, offset 8")
     for position in ["0-0", "0-2"]:
         s.browser.click(f"input[name='{position}']")
     s.browser.follow("#copy button")
     s.act("", "copy", {}, "Copied 2 records to orders")
-    s.shows("replayed", "2 records of partition 1", str(key), "kept", page="messages?topic=orders&partition=1")
+    s.browser.open(s.home + "messages?topic=orders&partition=1")
+    open_records(s.visit)
+    s.visit.sees("replayed", "2 records of partition 1", str(key), "kept")
     s.visit.check("a replay drops the headers of the failure", "kafka_dlt" not in s.browser.text())
 
 
@@ -200,7 +142,7 @@ def check(visit: Any, folder: Path) -> None:
         session.tool("acls --add --allow-principal User:tenant --operation Read --topic dead")
         for user in ["tenant", "admin"]:
             session.become(user)
-        for part in [records, topics, access, refusals]:
+        for part in [records, topics, access, refusals, *pages.PARTS, *viewer.PARTS]:
             part(session)
     finally:
         node.kill()

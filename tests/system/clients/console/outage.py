@@ -56,7 +56,7 @@ class Outage:
         for group in GROUPS:
             subprocess.run(self.command("consumer-groups", "--reset-offsets", "--group", group, "--topic", "spread",
                                         "--to-earliest", "--execute"), check=True, capture_output=True)
-        until(lambda: re.search("now <b>[1-9]", self.get("topic?name=lost")), 60, "a rate", pause=0.5)
+        until(lambda: len(re.findall("now <b>[1-9]", self.get("topic?name=lost"))) == 2, 60, "a rate and a size", pause=0.5)
         self.before = self.get("")
         self.cluster.node(3).signal(signal.SIGSTOP)
         self.cluster.node(2).kill()
@@ -101,6 +101,8 @@ class Outage:
         sees("messages", "messages?topic=spread", "Records of partition 1 are missing", "partition 2 are missing")
         sees("search", "messages?topic=lost&find=a", "0 found")
         visit.check("a search without its partitions is not complete", "is complete" not in visit.browser.text())
+        visit.browser.open(f"{self.home}download?topic=lost&format=csv")
+        visit.sees("outage-download", "Nothing was downloaded", "Partition 0 cannot be read")
         sees("groups", "groups")
         lags = cells(visit, "tbody td:nth-child(4)")
         visit.check("no lag is shown as complete", lags and all(lag[0] in "≥u" for lag in lags), lags)

@@ -42,7 +42,13 @@ def produce(node: Vltava, registry: Registry, running: list[subprocess.Popen[str
     return int(process.stdout.readline())
 
 
+def open_records(visit: Any) -> None:
+    visit.browser.run("document.querySelectorAll('.record details').forEach(e => e.open = true)")
+
+
 def cells(visit: Any, selector: str) -> list[str]:
+    if selector.startswith((".key", ".value")):
+        open_records(visit)
     found: list[str] = visit.browser.run(
         f"return [...document.querySelectorAll({json.dumps(selector)})].map(e => e.innerText.trim())")
     return found
@@ -76,7 +82,7 @@ def check_search(visit: Any, first: int) -> None:
           [f"event-{n}" for n in reversed(range(300))])
     browser.fill("input[name='time']", f"{datetime.fromtimestamp(first / 1000 + 400, UTC):%Y-%m-%d %H:%M:%S}")
     visit.searches("json", "kind=refund")
-    browser.click("summary")
+    browser.click("#coverage summary")
     visit.sees("search-from-time", "50 found", "of 3 partitions", "offsets are not searched yet", "Continue search")
     equal(visit, "a search from a time finds each match once, in order", read_pages(visit, ".key pre")[0],
           [f"event-{n}" for n in range(40, 300, 4)])
@@ -91,7 +97,8 @@ def check_search(visit: Any, first: int) -> None:
               (sorted(int(re.split("[- ]", text)[1]) for text in found), pages > 1), ([0, 53, 106, 159], True))
     # Which matches the last page has depends on how far each request got.
     browser.open(f"{visit.home}messages?topic=bulky&partition=0&offset=0&order=oldest")
-    browser.follow("td a[href*='single']")
+    browser.click(".record summary")
+    browser.follow(".record a[href*='single']")
     equal(visit, "a single record is shown whole", [len(text) for text in cells(visit, ".value pre")], [500_009])
 
 
@@ -99,11 +106,12 @@ def check_tail(visit: Any, load: Any) -> None:
     browser = visit.browser
     browser.open(f"{visit.home}messages?topic=clicks&find=wanted")
     browser.follow("a[href*='tail=1']")
+    values = "summary code:last-child"
     for expected in [["wanted 1"], [f"wanted 2 {SCRIPT}", "wanted 1"]]:
         load.run("console-producer", "--topic", "clicks", text=f"other\n{expected[0]}\n")
-        until(lambda latest=expected[0]: latest in cells(visit, ".value pre"), 30, "the tail's record", pause=0.1)
-        equal(visit, f"the tail shows match {len(expected)} by itself", cells(visit, ".value pre"), expected)
-    visit.sees("tail", "Live", "that match wanted", "Stop")
+        until(lambda latest=expected[0]: latest in cells(visit, values), 30, "the tail's record", pause=0.1)
+        equal(visit, f"the tail shows match {len(expected)} by itself", cells(visit, values), expected)
+    visit.sees("tail", "Live", "that match wanted", "Pause")
 
 
 def check_transactions(visit: Any) -> None:
@@ -112,7 +120,7 @@ def check_transactions(visit: Any) -> None:
 
     def outcomes(query: str) -> dict[str, str]:
         visit.browser.open(f"{visit.home}messages?topic=ledger&{query}")
-        tags = [text.partition("\n")[2].strip() for text in cells(visit, "td.time")]
+        tags = cells(visit, ".outcome")
         return dict(zip(cells(visit, ".value pre"), tags, strict=True))
 
     def is_finished() -> bool:

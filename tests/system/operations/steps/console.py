@@ -47,7 +47,8 @@ def console_produce(world: World, topic: str) -> None:
     def attempt() -> int:
         name = world.part(Producers).name("console")
         (record,) = new_records(world, partition, name, [name])
-        submit(world, partition.topic, "produce", {"key": name, "value": "v", "headers": f"{record.id}=", "partition": "0"})
+        submit(world, partition.topic, "produce", {"key": name, "value": "v", "headers": f"{record.id}=", "partition": "0",
+                                                   "key-format": "text", "value-format": "text"})
         return record.id
 
     record = partition.records[world.insist("console", attempt)]

@@ -34,6 +34,8 @@ VIEWS = {
     "/messages?topic=orders&find=RECORD&time=0": {"root reader": "200 record", "*": "403"},
     "/messages?topic=orders&tail=1": {"root reader": "200 record", "*": "403"},
     "/messages?topic=orders&partition=0&offset=1&single=1": {"root reader": "200 record", "*": "403"},
+    "/download?topic=orders&format=jsonl": {"root reader": "200 record", "*": "403"},
+    "/download?topic=absent&format=csv": {FULL: "400", "*": "403"},
     "/messages?topic=absent": {FULL: "404", "*": "403"},
     "/groups": {FULL: "200 group hidden-group lag", "operator": "200 group hidden-group", "describer": "200 group",
                 "*": "200"},
@@ -96,7 +98,7 @@ def get(node: SecuredNode, client: Client, path: str, host: str = LOCAL) -> str:
 
 def cases(node: SecuredNode) -> Results:
     routes = re.findall(r'"(/[\w-]*)" => [\w.:]+\(cluster', (ROOT / "src/console/lib.rs").read_text())
-    yield "every view has a case", {*routes, "/absent"}, {path.split("?")[0] for path in VIEWS}
+    yield "every view has a case", {*routes, "/download", "/absent"}, {path.split("?")[0] for path in VIEWS}
     clients = list_clients(node)
     node.settle(51, {"Upsertions": [{"Name": "scram-user", "Mechanism": 1, "Iterations": 4096, "Salt": b"scram-salt",
                                      "SaltedPassword": bytes(32)}]})
@@ -109,7 +111,7 @@ def cases(node: SecuredNode) -> Results:
         for name, client in clients.items():
             yield f"{path}, {name}", by_user.get(client.like, by_user["*"]), get(node, client, path)
         yield f"{path}, another Host", "421", get(node, clients["root"], path, "other.test")
-    for path in ["/sign-in", "/style.css", "/icon.svg"]:
+    for path in ["/sign-in", "/style.css", "/icon.svg", "/console.js", "/records.js"]:
         yield f"{path}, anonymous", "200", get(node, clients["anonymous"], path)
     for path in PROBES:
         # Metrics name all topics and groups; docs/metrics.md says so.

@@ -1,0 +1,295 @@
+//! Replays everything that a search matches.
+//!
+//! The preview counts the matches, and its plan fixes the offsets and the target topics. The run
+//! searches those offsets again rather than keep the records, and succeeds only if the brokers have
+//! acknowledged as many as were counted. It is the only action without a time limit.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use maud::html;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::{
+    Action, Binding, Call, Needs, Outcome,
+    form::{
+        Input::{Choice, Line},
+        optional, required,
+    },
+    topics::TOPIC,
+    writer::{NewRecord, Writer, with_progress},
+};
+use crate::{
+    admin::AdminError,
+    base::ErrorCode,
+    cluster::Cluster,
+    layout::{count, number},
+    metadata::acls::{Operation, ResourceKind},
+    query::link,
+    records::{
+        Entry, Output,
+        decoder::Decoder,
+        walk::{Selection, Span, Walk},
+    },
+    table::{
+        Cell,
+        Column::{Number, Text},
+        table,
+    },
+};
+
+pub(super) const NAME: &str = "replay";
+/// Below the limit of a page.
+const COUNT_WITHIN: Duration = Duration::from_secs(18);
+/// What is in flight at a time, and so in doubt after a failure.
+const ROUND_RECORDS: usize = 500;
+const ROUND_BYTES: usize = 256 << 10;
+
+pub(super) const ACTIONS: &[Action] = &[
+    Action {
+        name: NAME,
+        title: "Replay all matches",
+        section: "/topics",
+        needs: Needs::Target,
+        fields: &[
+            TOPIC,
+            optional("target", "To the topic", Line("the one that each dead letter came from")),
+            optional("find", "Find", Line("all records")),
+            optional("as", "As", Choice(&["text", "json", "hex"])),
+            optional("partition", "Partition, or a range", Line("all")),
+            optional("time", "From time (UTC)", Line("the start")),
+            optional("offset", "From offset", Line("the start")),
+            optional("key-as", "Key decoder for the search", Choice(Decoder::NAMES)),
+            optional("value-as", "Value decoder for the search", Choice(Decoder::NAMES)),
+        ],
+        danger: None,
+        binding: Binding::Topic,
+        has_preview: true,
+        command: |_| String::new(),
+        run: |call| Box::pin(replay(call)),
+    },
+    Action {
+        name: "stop-replay",
+        title: "Stop a replay",
+        section: "/topics",
+        needs: Needs::Target,
+        fields: &[required("replay", "Replay", Line(""))],
+        danger: None,
+        binding: Binding::None,
+        has_preview: false,
+        command: |_| String::new(),
+        run: |call| Box::pin(std::future::ready(stop(call))),
+    },
+];
+
+#[derive(Serialize, Deserialize)]
+struct Plan {
+    spans: Vec<Span>,
+    targets: BTreeMap<String, Target>,
+    records: usize,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Target {
+    id: String,
+    partitions: usize,
+    records: usize,
+}
+
+fn stop(call: &Call<'_>) -> Result<Outcome, AdminError> {
+    let ticket = call.input.get("replay");
+    let pending = call.node.tickets.find(NAME, ticket, &call.viewer.principal);
+    let unknown = || AdminError::Usage(format!("You have no replay {ticket} on this node."));
+    pending.ok_or_else(unknown)?.request_stop();
+
+    let text = "The replay was told to stop. Its result says what it has written.";
+    Ok(Outcome::Done(text.to_owned(), super::result_link(NAME, ticket)))
+}
+
+async fn replay(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
+    call.viewer.require(Operation::Read, ResourceKind::Topic, call.input.get("topic"))?;
+    let selection = Selection::new(call.seen_topic().await?.0, call.input)?;
+    if let Some(plan) = call.plan {
+        let plan =
+            serde_json::from_str(plan).map_err(|_| AdminError::usage("Preview it again."))?;
+        return Box::pin(run(call, selection, &plan)).await;
+    }
+
+    let why = match timeout(COUNT_WITHIN, Box::pin(preview(call, selection))).await {
+        Ok(Err(e)) if e.code() == Some(ErrorCode::BrokerNotAvailable) => e.to_string(),
+        Ok(outcome) => return outcome,
+        Err(_) => format!(
+            "Counting takes over {} s: choose fewer partitions, or a later time or offset.",
+            COUNT_WITHIN.as_secs()
+        ),
+    };
+    Err(AdminError::Usage(format!("The number of matches is unknown. {why}")))
+}
+
+fn copy_of(call: &Call<'_>, partition: i32, entry: &Entry) -> Result<NewRecord, AdminError> {
+    let record = entry.record().ok_or_else(|| "it is corrupt".to_owned());
+    let copy = record.and_then(|record| NewRecord::copy_of(&record, call.input.given("target")));
+    copy.map_err(|why| {
+        AdminError::Usage(format!("Offset {} of partition {partition}: {why}.", entry.offset))
+    })
+}
+
+async fn look_up(call: &mut Call<'_>, name: &str) -> Result<Target, AdminError> {
+    call.viewer.require(Operation::Write, ResourceKind::Topic, name)?;
+    let topic = call.topic(name).await?;
+    Ok(Target { id: topic.topic_id.to_string(), partitions: topic.partitions.len(), records: 0 })
+}
+
+async fn preview(call: &mut Call<'_>, selection: Selection) -> Result<Outcome, AdminError> {
+    // After the last stable offset, a transaction could end between the count and the run.
+    let mut spans = selection.spans(&Cluster::open(&call.page).await?).await?;
+    let mut unstable = 0;
+    for Span { offsets, stable_end, .. } in &mut spans {
+        let end = offsets.end.min(*stable_end).max(offsets.start);
+        unstable += offsets.end - end;
+        offsets.end = end;
+    }
+
+    let mut walk = Walk::new(call.node, selection, &spans, Output::Committed)?;
+    let mut plan = Plan { spans, targets: BTreeMap::new(), records: 0 };
+    while let Some(matches) = Box::pin(walk.step(call.node, &call.page, call.viewer)).await? {
+        for (partition, entry) in &matches.entries {
+            let name = copy_of(call, *partition, entry)?.topic;
+            let target = match plan.targets.remove(&name) {
+                Some(known) => known,
+                None => look_up(call, &name).await?,
+            };
+            plan.targets.insert(name, Target { records: target.records + 1, ..target });
+            plan.records += 1;
+            // This thread also serves Kafka clients.
+            tokio::task::coop::consume_budget().await;
+        }
+    }
+    if plan.records == 0 {
+        return Err(AdminError::usage(
+            "No committed record before the last stable offset matches.",
+        ));
+    }
+
+    let targets = table([Text("To the topic"), Number("Records")], &plan.targets, |(name, to)| {
+        [Cell::text(name), Cell::integer(to.records)]
+    });
+    let shown = html! {
+        p {
+            "This replays " b { (count(plan.records, "committed record")) }
+            ", and none that arrive from now on."
+        }
+        @if unstable > 0 { p.notice {
+            "A transaction is open: the last " (number(unstable)) " offsets are left out."
+        } }
+        (targets)
+    };
+    Ok(Outcome::Preview(shown, serde_json::json!(plan).to_string()))
+}
+
+/// A replay that is writing.
+struct Replay<'a> {
+    plan: &'a Plan,
+    writer: Writer,
+    /// The partition and offset up to which all matches are written.
+    settled: Option<(i32, i64)>,
+    /// How many matches after that were sent in a round that has failed.
+    in_doubt: usize,
+}
+
+async fn run(
+    call: &mut Call<'_>,
+    selection: Selection,
+    plan: &Plan,
+) -> Result<Outcome, AdminError> {
+    require_targets(call, plan).await?;
+    let walk = Walk::new(call.node, selection, &plan.spans, Output::Committed)?;
+    let mut replay = Replay { plan, writer: Writer::new(&call.page)?, settled: None, in_doubt: 0 };
+    let names: Vec<_> = plan.targets.keys().map(String::as_str).collect();
+
+    if let Err(e) = Box::pin(replay.write_all(call, walk)).await {
+        let progress = replay.describe(&names.join(", "));
+        *call.partial = (replay.writer.acknowledged > 0).then(|| progress.clone());
+        return Err(with_progress(&e, &progress));
+    }
+    Ok(Outcome::Done(
+        format!("Replayed {} to {}.", count(plan.records, "record"), names.join(", ")),
+        link("/messages", &[("topic", names.first().copied().unwrap_or_default())]),
+    ))
+}
+
+async fn require_targets(call: &mut Call<'_>, plan: &Plan) -> Result<(), AdminError> {
+    for (name, target) in &plan.targets {
+        if look_up(call, name).await?.id != target.id {
+            return Err(AdminError::Usage(format!("{name} was deleted since the preview.")));
+        }
+    }
+    Ok(())
+}
+
+impl Replay<'_> {
+    async fn write_all(&mut self, call: &mut Call<'_>, mut walk: Walk) -> Result<(), AdminError> {
+        let changed = || AdminError::usage("The matches have changed since they were counted.");
+        self.report(call)?;
+        while let Some(matches) = Box::pin(walk.step(call.node, &call.page, call.viewer)).await? {
+            self.report(call)?;
+            if self.writer.acknowledged + matches.entries.len() > self.plan.records {
+                return Err(changed());
+            }
+
+            let mut round = Vec::new();
+            let mut bytes = 0;
+            for (index, (partition, entry)) in matches.entries.iter().enumerate() {
+                let mut record = copy_of(call, *partition, entry)?;
+                record.fit(self.plan.targets.get(&record.topic).ok_or_else(changed)?.partitions);
+                bytes += record.size();
+                round.push(record);
+
+                let is_last = index + 1 == matches.entries.len();
+                if is_last || round.len() == ROUND_RECORDS || bytes >= ROUND_BYTES {
+                    self.write(call, &round).await?;
+                    self.settled = Some((*partition, entry.offset));
+                    self.report(call)?;
+                    round.clear();
+                    bytes = 0;
+                }
+            }
+        }
+        if self.writer.acknowledged == self.plan.records { Ok(()) } else { Err(changed()) }
+    }
+
+    async fn write(&mut self, call: &mut Call<'_>, round: &[NewRecord]) -> Result<(), AdminError> {
+        require_targets(call, self.plan).await?;
+        self.in_doubt = round.len();
+        self.writer.write(round).await?;
+        self.in_doubt = 0;
+        Ok(())
+    }
+
+    /// Fails if the user has stopped the replay before its last record.
+    fn report(&self, call: &Call<'_>) -> Result<(), AdminError> {
+        let Some(runner) = call.runner else { return Ok(()) };
+        runner.report(self.writer.acknowledged, self.plan.records);
+        match runner.is_stop_requested() && self.writer.acknowledged < self.plan.records {
+            true => Err(AdminError::usage("You have stopped it.")),
+            false => Ok(()),
+        }
+    }
+
+    fn describe(&self, targets: &str) -> String {
+        let mut text = format!(
+            "The replay is incomplete: {} of {} records were written to {targets}.",
+            self.writer.acknowledged, self.plan.records
+        );
+        if let Some((partition, offset)) = self.settled {
+            text += &format!(
+                " It has finished partition {partition} up to offset {offset}, and all lower \
+                 partitions."
+            );
+        }
+        if self.in_doubt > 0 {
+            text += &format!(" Any of the next {} matches may be written too.", self.in_doubt);
+        }
+        text
+    }
+}
