@@ -49,7 +49,9 @@ pub(super) fn read(object: &Object) -> Result<Data, String> {
         runtime.map_err(|e| e.to_string())?.block_on(attempts(&account, object, policy))
     };
     let read = thread::scope(|scope| scope.spawn(run).join());
-    let read = read.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+    let read = read.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    // Errors of dynamic configs omit the cause, since clients see them.
+    let read = read.inspect_err(|why| tracing::warn!("Failed to resolve a placeholder: {why}"))?;
 
     read.ok_or_else(|| {
         POLICY.set(RetryPolicy::Stopped);

@@ -62,7 +62,9 @@ async fn begin(raft: &Raft, settings: &QuorumSettings) -> Result<(), QuorumError
         let list =
             |ids: &[NodeId]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         return Err(QuorumError::Settings(format!(
-            "controller.quorum.voters lists {}, but the metadata log was created with {}",
+            "controller.quorum.voters lists {}, but the metadata log was created with {}. The \
+             voters of a static quorum cannot change: restore the list, or under Strimzi the \
+             `replicas` and `roles` of the node pools",
             list(&configured),
             list(&voters)
         )));

@@ -11,7 +11,10 @@ use std::{collections::BTreeMap, path::Path, process::ExitCode, sync::Arc};
 
 use super::{container_user, kubernetes, server, start_check, storage};
 use crate::{
-    config::{Problems, SecurityProtocol, ServerConfig, Sources, load},
+    base::ports::Fs as _,
+    config::{
+        Problems, SecurityProtocol, ServerConfig, Sources, load, meta_properties::METADATA_LOG,
+    },
     http::strimzi::Agent,
     node::identity::holds_stray_metadata,
     os::OsFs,
@@ -116,6 +119,16 @@ fn prepare_directories(config: &ServerConfig) -> Result<(), String> {
 
     let mut others = config.log_dirs.iter().filter(|dir| **dir != config.metadata_log_dir);
     if let Some(dir) = others.find(|dir| holds_stray_metadata(&OsFs, config, dir)) {
+        if OsFs.read_dir(&config.metadata_log_dir.join(METADATA_LOG)).is_ok() {
+            return Err(format!(
+                "both {} and {} have a metadata log. Nothing was changed. That of a volume which \
+                 was out of the node pool is outdated: set `kraftMetadata: shared` on the other \
+                 volume, run `vltava-hold on` in this pod, move the outdated {METADATA_LOG} to \
+                 the root of its volume, and run `vltava-hold off`",
+                dir.display(),
+                config.metadata_log_dir.display()
+            ));
+        }
         return Err(format!(
             "the metadata log is in {}, but the node pool now selects {} for it. Nothing was \
              changed. In the KafkaNodePool's spec.storage, set `kraftMetadata: shared` on the \

@@ -4,6 +4,7 @@ import hashlib
 import http.client
 import json
 import ssl
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -20,6 +21,7 @@ from . import resources
 from .cluster import FETCH_TIMEOUT_MS, Cluster
 from .resources import Node
 
+METADATA_LOG = "kafka-log0/__cluster_metadata-0"
 OAUTH = "io.strimzi.kafka.oauth.server"
 #: Where pods reach the OAuth provider.
 PROVIDER = LOAD_BALANCERS[-1], 80
@@ -110,10 +112,12 @@ def pools(cluster: Cluster) -> Iterator[str]:
     yield "the broker state needs a certificate of the cluster's CA, and metrics are on port 9404"
 
     assert "4.3-IV0" in cluster.tool(controllers[0], "features", "describe")
-    for words in ("decommission 3", "features upgrade --feature kraft.version=1"):
+    for words, reason in [("decommission 3", "vltava.quorum.fixed.voters"),
+                          ("features upgrade --feature kraft.version=1", "vltava.quorum.fixed.voters"),
+                          ("features upgrade --release-version 4.4", "spec.kafka.metadataVersion")]:
         code, output = cluster.pod_of(brokers[0]).exec("vltava-admin", *words.split())
-        assert code and "vltava.quorum.fixed.voters" in output, output
-    yield "a tool in a pod authenticates as its node, and cannot change the voters"
+        assert code and reason in output, output
+    yield "a tool in a pod authenticates as its node, and cannot change what the operator manages"
 
     time.sleep(2 * FETCH_TIMEOUT_MS / 1000)
     assert all(cluster.quorum_survives_without(node) for node in controllers), cluster.ask("quorum", True)
@@ -243,10 +247,18 @@ def failures(cluster: Cluster) -> Iterator[str]:
     node.metadata_volume = 1
     await_failure(cluster.replace_pod(node), "kraftMetadata")
     assert digest(cluster, node) == before
-    node.metadata_volume = 0
-    cluster.replace_pod(node)
-    cluster.await_ready()
     yield "another volume for the metadata stops the start, and deletes nothing"
+
+    logs = [cluster.kubelet.directory / f"failures.data-{number}-{node.name}" / METADATA_LOG for number in node.volumes]
+    subprocess.run(["cp", "-a", *logs], check=True)
+    node.metadata_volume = 0
+    pod = cluster.replace_pod(node)
+    await_failure(pod, "move the outdated __cluster_metadata-0")
+    wait("the hold", lambda: pod.exec("vltava-hold", "on")[0] == 0)
+    assert pod.exec("mv", f"/var/lib/kafka/data-1/{METADATA_LOG}", "/var/lib/kafka/data-1/") == (0, "")
+    assert pod.exec("vltava-hold", "off") == (0, "")
+    cluster.await_ready()
+    yield "a second metadata log stops the start, and the advice restores the node"
 
     assert not any("-----BEGIN" in pod.log or "Bearer" in pod.log for pod in cluster.history())
     yield "no log has a key, a certificate or a token"
