@@ -94,8 +94,8 @@ fn pass_over(
     };
     for dir in dirs.iter().copied().filter(|d| Some(*d) != stays) {
         let at = &table.dirs()[dir];
-        // A finished move leaves nothing in the old replica that the new one lacks.
-        let is_redundant = bytes(dir).zip(known.and_then(bytes)).is_some_and(|(a, b)| a <= b);
+        // Sizes do not tell a finished move from a replica that began again while this disk was away.
+        let is_redundant = known.is_some() && bytes(dir) == Some(0);
         tracing::warn!(
             partition = %tp, dir = %at.name,
             "Found a second replica on this broker; {}",

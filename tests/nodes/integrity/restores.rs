@@ -164,6 +164,18 @@ fn a_larger_second_replica_is_kept() {
 }
 
 #[test]
+fn a_smaller_second_replica_is_kept() {
+    let mut node = stopped(TWO_DISKS);
+    let (from, to) = disks(&node);
+    shell(&node, &format!("cp -a {from}/t-0 {to}; rm $(ls {to}/t-0/*.log | tail -1)"));
+    node.restart();
+
+    let kept = strays(&node.dir.join(to));
+    assert_eq!(kept.len(), 1);
+    assert!(kept[0].join("00000000000000000000.log").exists());
+}
+
+#[test]
 fn a_scrub_without_a_disk_is_incomplete() {
     let mut node = stopped("log.dirs=DIR/data,DIR/other\nmetadata.log.dir=DIR/metadata\n");
     let (from, _) = disks(&node);
