@@ -49,7 +49,7 @@ pub use integrity::{MetadataFinding, small_files::set_aside_corrupt_bootstrap, v
 pub use member::Quorum;
 pub use observe::{
     observer::Observer,
-    relay::Relay,
+    relay::{Relay, UNRELATED, continues},
     source::{MetadataSource, Subscription},
 };
 pub(crate) use rpc::network::said;

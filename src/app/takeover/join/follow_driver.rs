@@ -14,7 +14,10 @@ use super::{
 use crate::{
     base::{ErrorCode, NodeId, Uuid},
     net::PeerConfig,
-    quorum::{Address, Leadership, MetadataSource as _, Observer, ObserverSettings, Relay},
+    quorum::{
+        Address, Leadership, MetadataSource as _, Observer, ObserverSettings, Relay, UNRELATED,
+        continues,
+    },
     takeover::{
         kafka::{fold::snapshot_of, snapshot::SnapshotId},
         swap::put_aside,
@@ -63,6 +66,8 @@ enum End {
     Ours,
     #[error("{0}")]
     Inadmissible(String),
+    #[error("{}", UNRELATED)]
+    Unrelated,
 }
 
 pub(super) struct Follower {
@@ -72,6 +77,9 @@ pub(super) struct Follower {
     pub(super) lead: watch::Sender<Lead>,
     pub(super) verdict: watch::Sender<Verdict>,
     pub(super) tail: Tail,
+    /// Kafka's controllers had unrelated metadata. They are not asked again before ours have taken
+    /// over, since their log grows by itself, and would soon pass for a later one.
+    pub(super) saw_unrelated: bool,
 }
 
 impl Follower {
@@ -116,7 +124,7 @@ impl Follower {
                     }
                 }
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(if self.saw_unrelated { LOOK } else { PAUSE }).await;
         }
     }
 
@@ -136,6 +144,9 @@ impl Follower {
         let mut line = Line::open(at, &self.peer).await?;
         if line.is_ours() {
             return Err(End::Ours);
+        }
+        if self.saw_unrelated {
+            return Err(End::Unrelated);
         }
         if line.version(ApiKey::Fetch).is_none_or(|v| v < OLDEST_FETCH) {
             let why = "Apache Kafka is older than 3.9: upgrade it first";
@@ -227,6 +238,10 @@ impl Follower {
                 News::Change(update) => self.relay.publish(update),
                 News::Complete => {
                     self.admit()?;
+                    if !continues(&self.relay.image(), &self.tail.found().image) {
+                        self.saw_unrelated = true;
+                        return Err(End::Unrelated);
+                    }
                     self.relay.replace(Arc::clone(&self.tail.found().image));
                 }
             }
@@ -324,6 +339,7 @@ impl Follower {
         observer.shutdown().await;
         // What follows has another history.
         self.tail = Tail::default();
+        self.saw_unrelated = false;
     }
 
     /// Waits until controllers of Apache Kafka answer, and none of ours leads.

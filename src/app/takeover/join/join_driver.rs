@@ -38,6 +38,7 @@ impl Joined {
             lead,
             verdict,
             tail: Tail::default(),
+            saw_unrelated: false,
         };
         let task = tokio::spawn(follower.run());
         Ok(Self { relay, carrier: Arc::new(carrier), verdict: told, task })

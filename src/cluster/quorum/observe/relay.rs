@@ -18,6 +18,30 @@ use crate::{
 /// known without one.
 const LOOK: Duration = Duration::from_millis(20);
 
+/// Whether `next` may replace `known`. Topics that it lacks count as deleted, so it must then be a
+/// later state of the same log. The cluster id does not prove that: an empty controller is formatted
+/// with the same one, and Kafka's log has no identity but the random ids in it.
+#[must_use]
+pub fn continues(known: &Image, next: &Image) -> bool {
+    let kept = known.topics().iter().filter(|t| next.topics().by_id(t.id).is_some()).count();
+    if kept == known.topics().len() {
+        return true;
+    }
+
+    let is_later =
+        next.position.offset > known.position.offset && next.position.epoch >= known.position.epoch;
+    let shares_registration = known.brokers().iter().any(|old| {
+        let new = next.brokers().get(old.id);
+        new.is_some_and(|new| new.incarnation == old.incarnation && new.epoch == old.epoch)
+    });
+    is_later && (kept > 0 || shares_registration)
+}
+
+/// What a broker logs of metadata that fails [`continues`].
+pub const UNRELATED: &str = "the controllers' metadata lacks topics of this broker, and does not \
+    continue what it has read: were they formatted, or restored from an old copy? Nothing was \
+    deleted. Restore their metadata, and then restart this broker";
+
 /// Hands on what it is given.
 #[derive(Debug)]
 pub struct Relay {
@@ -67,6 +91,7 @@ impl Relay {
     pub async fn join(&self, other: &dyn MetadataSource) -> Option<Subscription> {
         let mut theirs = other.subscribe();
         let here = self.publisher.image();
+        let mut is_unrelated = false;
         loop {
             self.leads(*other.leadership().borrow());
             self.voters.send_replace(other.voters());
@@ -74,9 +99,13 @@ impl Relay {
             let is_complete = image.features().metadata_version().is_some()
                 && image.position.offset > here.position.offset
                 && image.position.offset + 1 >= other.high_watermark();
-            if is_complete {
-                self.replace(Arc::clone(image));
-                return Some(theirs);
+            if is_complete && !is_unrelated {
+                if continues(&here, image) {
+                    self.replace(Arc::clone(image));
+                    return Some(theirs);
+                }
+                tracing::error!("Failed to follow Vltava's controllers: {UNRELATED}");
+                is_unrelated = true;
             }
             if let Ok(update) = tokio::time::timeout(LOOK, theirs.updates.recv()).await {
                 theirs.image = update?.image;
@@ -136,5 +165,32 @@ impl MetadataSource for Relay {
 
     fn high_watermark(&self) -> i64 {
         *self.high_watermark.borrow()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        base::Uuid,
+        metadata::{Position, Record, loader::image_of},
+    };
+
+    fn image(offset: i64, epoch: i32, topics: &[u8]) -> Image {
+        let topic = |n: &u8| Record::Topic { name: format!("t{n}").into(), id: Uuid([*n; 16]) };
+        image_of(Position { offset, epoch }, topics.iter().map(topic)).unwrap()
+    }
+
+    #[test]
+    fn only_a_later_state_of_the_same_log_deletes_topics() {
+        let known = image(255, 2, &[1, 2]);
+        assert!(continues(&Image::default(), &known));
+        assert!(continues(&known, &known));
+        assert!(continues(&known, &image(300, 3, &[1])));
+
+        assert!(!continues(&known, &image(16, 1, &[])), "formatted");
+        assert!(!continues(&known, &image(900, 5, &[3])), "formatted, and used since");
+        assert!(!continues(&known, &image(200, 3, &[1])), "an old copy");
+        assert!(!continues(&known, &image(900, 1, &[1])), "an old copy, and used since");
     }
 }
