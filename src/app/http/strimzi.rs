@@ -15,8 +15,8 @@ use serde_json::json;
 use super::{Bound, HttpListener, health};
 use crate::{metrics::Subject, net::NetError, security::tls::Server};
 
-const PROBE_PORT: u16 = 8080;
-const OPERATOR_PORT: u16 = 8443;
+pub(crate) const PROBE_PORT: u16 = 8080;
+pub(crate) const OPERATOR_PORT: u16 = 8443;
 const METRICS_PORT: u16 = 9404;
 
 /// For so long after its start, a controller is ready only once it knows the leader. The operator's

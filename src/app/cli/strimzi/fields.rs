@@ -1,7 +1,10 @@
 //! Problems and warnings in terms of the `Kafka` resource: its users cannot edit the generated file.
 
 use super::Keys;
-use crate::config::{Problem, Problems, ServerConfig, load::Origin, tier};
+use crate::{
+    config::{Problem, Problems, ServerConfig, load::Origin, tier},
+    http::strimzi::{OPERATOR_PORT, PROBE_PORT},
+};
 
 const QUOTA_CALLBACK: &str = "client.quota.callback.class";
 const STORAGE_MANAGER: &str = "remote.log.storage.manager.class.name";
@@ -47,6 +50,28 @@ pub(super) fn required_classes(keys: &Keys) -> Vec<Problem> {
     let storage = format!("set the bucket as {} in spec.kafka.config", tier::URL);
     let storage = problem(STORAGE_MANAGER, storage).filter(|_| !keys.contains_key(tier::URL));
     problem(QUOTA_CALLBACK, quotas).into_iter().chain(storage).collect()
+}
+
+/// Vltava's own HTTP listeners that would take a port of Strimzi's.
+pub(super) fn reserved_ports(config: &ServerConfig) -> Vec<Problem> {
+    let is_listener = |key: &str| key.starts_with("vltava.") && key.ends_with(".listener");
+    let is_reserved = |address: &str| {
+        let port = address.rsplit(':').next().and_then(|port| port.parse().ok());
+        matches!(port, Some(PROBE_PORT | OPERATOR_PORT))
+    };
+
+    let settings = config.layers.fixed.iter();
+    settings
+        .filter(|(key, setting)| is_listener(key) && is_reserved(&setting.value))
+        .map(|(key, setting)| Problem {
+            origin: Some(setting.origin.clone()),
+            key: key.to_owned(),
+            value: Some(setting.value.clone()),
+            rule: format!(
+                "Strimzi uses the ports {PROBE_PORT} and {OPERATOR_PORT}: choose another"
+            ),
+        })
+        .collect()
 }
 
 /// Kafka's keys that a variable sets. The operator ignores those with a listener's prefix.
@@ -183,6 +208,13 @@ mod tests {
         assert_eq!(added.len(), 2, "{added:?}");
         assert!(added[0].starts_with("spec.cruiseControl: "), "{added:?}");
         assert!(added[1].contains("com.example.Mine is ignored"), "{added:?}");
+    }
+
+    #[test]
+    fn a_listener_may_not_take_the_port_of_the_probes() {
+        configure("vltava.http.listener=0.0.0.0:9644", &[]).unwrap();
+        let error = configure("vltava.http.listener=0.0.0.0:8080", &[]).unwrap_err();
+        assert!(error.contains("choose another [change spec.kafka.config]"), "{error}");
     }
 
     #[test]

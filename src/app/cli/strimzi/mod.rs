@@ -11,14 +11,13 @@ use std::{collections::BTreeMap, path::Path, process::ExitCode, sync::Arc};
 
 use super::{container_user, kubernetes, server, start_check, storage};
 use crate::{
-    base::ports::Fs as _,
     config::{
         Problems, SecurityProtocol, ServerConfig, Sources, load, meta_properties::METADATA_LOG,
     },
     http::strimzi::Agent,
     node::identity::holds_stray_metadata,
     os::OsFs,
-    quorum::QuorumError,
+    quorum::{self, QuorumError},
     security::tls::Server,
     takeover, telemetry,
     tools::{
@@ -87,6 +86,7 @@ fn configure(sources: &Sources<'_>, keys: &Keys) -> Result<(ServerConfig, Vec<St
         Ok((config, warnings)) => {
             problems.extend(config.not_built_yet());
             problems.extend(fields::overridden(&config));
+            problems.extend(fields::reserved_ports(&config));
             if problems.is_empty() {
                 return Ok((config, fields::warnings(warnings, keys, &sources.environment)));
             }
@@ -119,7 +119,7 @@ fn prepare_directories(config: &ServerConfig) -> Result<(), String> {
 
     let mut others = config.log_dirs.iter().filter(|dir| **dir != config.metadata_log_dir);
     if let Some(dir) = others.find(|dir| holds_stray_metadata(&OsFs, config, dir)) {
-        if OsFs.read_dir(&config.metadata_log_dir.join(METADATA_LOG)).is_ok() {
+        if quorum::has_metadata(&OsFs, &config.metadata_log_dir).map_err(|e| e.to_string())? {
             return Err(format!(
                 "both {} and {} have a metadata log. Nothing was changed. That of a volume which \
                  was out of the node pool is outdated: set `kraftMetadata: shared` on the other \
