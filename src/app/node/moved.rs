@@ -4,15 +4,23 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
     sync::Arc,
 };
 
 use crate::{
-    base::{TopicPartition, Uuid},
-    log::{DirState, Leftover, Log, LogError, LogInit, Recovery, gate::Reason, names::Fate},
+    base::{TopicPartition, Uuid, ports::OpenMode},
+    log::{
+        DirState, Leftover, Log, LogDir, LogError, LogInit, Recovery,
+        gate::Reason,
+        names::{self, Fate},
+    },
     metadata::Image,
     replica::{settings::PartitionSettings, table::ReplicaTable},
 };
+
+/// How much of two replicas is compared at a time.
+const COMPARED_BYTES: usize = 1 << 20;
 
 /// What becomes of partitions by moves that were under way.
 #[derive(Debug, Default)]
@@ -88,14 +96,12 @@ fn pass_over(
     let said = said(table, image, tp).and_then(|(_, said)| said);
     let known = dirs.iter().copied().find(|d| Some(table.dirs()[*d].id) == said);
     let stays = known.or_else(|| dirs.first().copied());
-    let bytes = |dir: usize| {
-        let sizes = table.dirs()[dir].log_dir.segment_sizes(tp).ok()?;
-        Some(sizes.iter().map(|(_, bytes)| bytes).sum::<u64>())
-    };
     for dir in dirs.iter().copied().filter(|d| Some(*d) != stays) {
         let at = &table.dirs()[dir];
         // Sizes do not tell a finished move from a replica that began again while this disk was away.
-        let is_redundant = known.is_some() && bytes(dir) == Some(0);
+        let is_redundant = known.is_some_and(|known| {
+            is_contained(tp, &at.log_dir, &table.dirs()[known].log_dir).unwrap_or(false)
+        });
         tracing::warn!(
             partition = %tp, dir = %at.name,
             "Found a second replica on this broker; {}",
@@ -114,6 +120,29 @@ fn pass_over(
         }
         settled.passed_over.insert((dir, tp.clone()));
     }
+}
+
+/// Whether each segment of `tp` in `second` equals the start of that segment in `kept`.
+fn is_contained(tp: &TopicPartition, second: &LogDir, kept: &LogDir) -> io::Result<bool> {
+    let mut left = vec![0; COMPARED_BYTES];
+    let mut right = vec![0; COMPARED_BYTES];
+    let segments = second.segment_sizes(tp).map_err(io::Error::other)?;
+
+    for (base, size) in segments.into_iter().filter(|(_, size)| *size > 0) {
+        let name = format!("{tp}/{}", names::file(base, names::LOG));
+        let second_file = second.fs().open(&second.path().join(&name), OpenMode::Read)?;
+        let kept_file = kept.fs().open(&kept.path().join(&name), OpenMode::Read)?;
+
+        for position in (0..size).step_by(COMPARED_BYTES) {
+            let count = usize::try_from(size - position).unwrap_or(usize::MAX).min(COMPARED_BYTES);
+            second_file.read_exact_at(&mut left[..count], position)?;
+            kept_file.read_exact_at(&mut right[..count], position)?;
+            if left[..count] != right[..count] {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
 }
 
 /// Opens the copies that are to be completed, and goes on with them. To be called when their

@@ -164,10 +164,10 @@ fn a_larger_second_replica_is_kept() {
 }
 
 #[test]
-fn a_smaller_second_replica_is_kept() {
+fn a_smaller_second_replica_with_other_records_is_kept() {
     let mut node = stopped(TWO_DISKS);
     let (from, to) = disks(&node);
-    shell(&node, &format!("cp -a {from}/t-0 {to}; rm $(ls {to}/t-0/*.log | tail -1)"));
+    shell(&node, &format!("cp -a {from}/t-0 {to}; cd {to}/t-0; mv $(ls -r *.log)"));
     node.restart();
 
     let kept = strays(&node.dir.join(to));
