@@ -15,9 +15,10 @@ use serde_json::json;
 use super::{Bound, HttpListener, health};
 use crate::{metrics::Subject, net::NetError, security::tls::Server};
 
-pub(crate) const PROBE_PORT: u16 = 8080;
-pub(crate) const OPERATOR_PORT: u16 = 8443;
+const PROBE_PORT: u16 = 8080;
+const OPERATOR_PORT: u16 = 8443;
 const METRICS_PORT: u16 = 9404;
+pub(crate) const PORTS: [u16; 3] = [PROBE_PORT, OPERATOR_PORT, METRICS_PORT];
 
 /// For so long after its start, a controller is ready only once it knows the leader. The operator's
 /// admin client does not ask again if DescribeCluster names none, and all its requests time out.
@@ -51,8 +52,7 @@ impl Agent {
         let bound = Bound::named("Strimzi's broker state", "", OPERATOR_PORT).await?;
         listeners.push(bound.serve_routes(operator.with_state(Arc::clone(subject)), self.tls));
 
-        let own_port = subject.settings.http_listener.as_ref().map(|(_, port)| *port);
-        if self.has_metrics && own_port != Some(METRICS_PORT) {
+        if self.has_metrics {
             let bound = Bound::named("Strimzi's metrics", "", METRICS_PORT).await?;
             listeners.push(bound.serve_metrics(Arc::clone(subject)));
         }

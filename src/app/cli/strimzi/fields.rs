@@ -3,7 +3,7 @@
 use super::Keys;
 use crate::{
     config::{Problem, Problems, ServerConfig, load::Origin, tier},
-    http::strimzi::{OPERATOR_PORT, PROBE_PORT},
+    http::strimzi::PORTS,
 };
 
 const QUOTA_CALLBACK: &str = "client.quota.callback.class";
@@ -57,7 +57,7 @@ pub(super) fn reserved_ports(config: &ServerConfig) -> Vec<Problem> {
     let is_listener = |key: &str| key.starts_with("vltava.") && key.ends_with(".listener");
     let is_reserved = |address: &str| {
         let port = address.rsplit(':').next().and_then(|port| port.parse().ok());
-        matches!(port, Some(PROBE_PORT | OPERATOR_PORT))
+        port.is_some_and(|port: u16| PORTS.contains(&port))
     };
 
     let settings = config.layers.fixed.iter();
@@ -67,9 +67,7 @@ pub(super) fn reserved_ports(config: &ServerConfig) -> Vec<Problem> {
             origin: Some(setting.origin.clone()),
             key: key.to_owned(),
             value: Some(setting.value.clone()),
-            rule: format!(
-                "Strimzi uses the ports {PROBE_PORT} and {OPERATOR_PORT}: choose another"
-            ),
+            rule: format!("Strimzi uses the ports {PORTS:?}: choose another"),
         })
         .collect()
 }

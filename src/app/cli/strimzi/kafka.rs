@@ -11,7 +11,7 @@ use std::{
 use super::Keys;
 use crate::{
     base::ports::Fs,
-    config::value::split_list,
+    config::{meta_properties::METADATA_LOG, value::split_list},
     log::LogDir,
     os::OsFs,
     quorum::{self, QuorumError},
@@ -24,6 +24,10 @@ const SCRIPT: &str = "/opt/kafka/kafka_run.strimzi.sh";
 const CONFIG_COPY: &str = "/tmp/strimzi.properties";
 /// In the root of a volume, it keeps the start script from starting either server.
 const HOLD_MARKER: &str = "vltava-hold";
+/// Strimzi's script would format it, and brokers would take the empty metadata for their cluster's.
+const NO_METADATA: &str = "this controller has no metadata, so the image with both servers cannot \
+    tell which to start. Nothing was changed. Restore its volume. If a majority of the controllers \
+    still runs, you can instead set spec.kafka.image to the image with only their server";
 
 /// Replaces this process with Apache Kafka, if the image has it and the node is not Vltava's.
 pub(super) fn start_if_its_node(keys: &Keys, config_text: &str) -> Result<(), String> {
@@ -39,6 +43,12 @@ pub(super) fn start_if_its_node(keys: &Keys, config_text: &str) -> Result<(), St
     if joins || has_our_metadata(&dirs)? {
         let copied = OsFs.write_atomic(Path::new(CONFIG_COPY), config_text.as_bytes());
         return copied.map_err(|e| format!("{CONFIG_COPY}: {e}"));
+    }
+
+    let is_controller = keys.get("process.roles").is_some_and(|roles| roles.contains("controller"));
+    let has_log = |dir: &PathBuf| matches!(OsFs.stat(&dir.join(METADATA_LOG)), Ok(Some(_)));
+    if is_controller && !dirs.iter().any(has_log) {
+        return Err(NO_METADATA.to_owned());
     }
 
     // Kafka would ignore the acknowledged records that a killed Vltava broker has left.

@@ -92,6 +92,7 @@ impl Follower {
         for turn in 0.. {
             let Some(at) = all.get(turn % all.len().max(1)).cloned() else { return };
             let Err(end) = self.follow(&at).await;
+            self.saw_unrelated |= matches!(end, End::Unrelated | End::Tail(TailError::Diverged));
             let followed = self.lead.send_replace(Lead::Unknown) != Lead::Unknown;
             self.tail.leave();
             self.relay.leads(Leadership { leader: None, ..self.leadership() });
@@ -239,7 +240,6 @@ impl Follower {
                 News::Complete => {
                     self.admit()?;
                     if !continues(&self.relay.image(), &self.tail.found().image) {
-                        self.saw_unrelated = true;
                         return Err(End::Unrelated);
                     }
                     self.relay.replace(Arc::clone(&self.tail.found().image));

@@ -202,6 +202,12 @@ def failures(cluster: Cluster) -> Iterator[str]:
     """What keeps a node from starting."""
     cluster.config = dict(ONE_REPLICA)
     (node,) = cluster.add_pool("dual", "broker,controller", range(1), volumes=(0, 1))
+    cluster.image = "both"
+    await_failure(cluster.replace_pod(node), "this controller has no metadata")
+    assert not any(digest(cluster, node).values())
+    cluster.image = "vltava"
+    yield "the image with both servers formats no controller"
+
     node.environment["KUBERNETES_SERVICE_PORT"] = "444"
     pod = cluster.replace_pod(node)
     wait("the reason", lambda: f"from the Kubernetes API server at https://{API_SERVICE}:444" in pod.log)
@@ -303,7 +309,7 @@ def single(cluster: Cluster) -> Iterator[str]:
 
 def moved(cluster: Cluster) -> Iterator[str]:
     """A cluster with separate controllers moves from Kafka and back, under load."""
-    cluster.config, cluster.image = THREE_REPLICAS | VARIED, "both"
+    cluster.config, cluster.image = THREE_REPLICAS | VARIED, "kafka"
     brokers = cluster.add_pool("broker", "broker", range(3))
     controllers = cluster.add_pool("controller", "controller", range(3, 6))
     cluster.start()
@@ -321,11 +327,12 @@ def moved(cluster: Cluster) -> Iterator[str]:
         cluster.image = "vltava"
         await_failure(cluster.replace_pod(controllers[0]), "Set spec.kafka.image back")
         wait("a lagging controller", lambda: not any(cluster.can_restart(node) for node in controllers[1:]))
-        cluster.image = "both"
+        cluster.image = "kafka"
         cluster.replace_pod(controllers[0])
         assert_runs(cluster, "java")
         yield "a plain change of the image stalls at the first controller, and changing it back heals it"
 
+        roll("both", False)
         code, output = cluster.move_controllers("run")
         assert code and "lacks VLTAVA_TAKEOVER_JOIN=true" in output, output
         roll("both", True, *brokers)
@@ -344,14 +351,15 @@ def moved(cluster: Cluster) -> Iterator[str]:
 
 def combined(cluster: Cluster) -> Iterator[str]:
     """Three combined nodes move from Kafka and back."""
-    cluster.config, cluster.image = dict(THREE_REPLICAS), "both"
+    cluster.config, cluster.image = dict(THREE_REPLICAS), "kafka"
     cluster.add_pool("dual", "broker,controller", range(3))
     cluster.start()
     cluster.create_application()
 
     client = cluster.application()
     with client.load():
-        pass
+        cluster.image = "both"
+        cluster.roll()
     move_controllers(cluster, "run")
     with client.load():
         cluster.image = "vltava"
