@@ -169,6 +169,7 @@ fn a_smaller_second_replica_with_other_records_is_kept() {
     let (from, to) = disks(&node);
     shell(&node, &format!("cp -a {from}/t-0 {to}; cd {to}/t-0; mv $(ls -r *.log)"));
     node.restart();
+    eventually("the assigned replica is served", || fetch(&node, 0) == ErrorCode::None);
 
     let kept = strays(&node.dir.join(to));
     assert_eq!(kept.len(), 1);
