@@ -109,6 +109,8 @@ pub struct PartitionDiff<'a> {
 
 #[derive(Debug, Clone, Default)]
 struct Touched {
+    /// The image after may come from another log.
+    history: bool,
     features: bool,
     producer_ids: bool,
     brokers: BTreeSet<NodeId>,
@@ -130,6 +132,14 @@ pub struct Delta {
     base: Image,
     next: Image,
     touched: Touched,
+}
+
+/// As [`Delta::between`], where nothing proves that `new` is a later state of the log of `old`.
+#[must_use]
+pub fn across_histories(old: &Image, new: &Image) -> Delta {
+    let mut delta = Delta::between(old, new);
+    delta.touched.history = true;
+    delta
 }
 
 impl Delta {
@@ -394,12 +404,12 @@ impl Delta {
         self.touched.heads.iter().copied()
     }
 
-    /// Whether the image after comes of a quorum recovery that the one before does not. What it
-    /// lacks was then not necessarily deleted.
+    /// Whether the image after comes of a quorum recovery that the one before does not, or may come
+    /// from another log. What it lacks was then not necessarily deleted.
     #[must_use]
     pub fn crosses_recovery(&self) -> bool {
         let generation = |image| History::of(image).map_or(0, |history| history.generation);
-        generation(&self.base) != generation(&self.next)
+        self.touched.history || generation(&self.base) != generation(&self.next)
     }
 
     /// Whether a finalized feature changed.

@@ -77,8 +77,8 @@ pub(super) struct Follower {
     pub(super) lead: watch::Sender<Lead>,
     pub(super) verdict: watch::Sender<Verdict>,
     pub(super) tail: Tail,
-    /// Kafka's controllers had unrelated metadata. They are not asked again before ours have taken
-    /// over, since their log grows by itself, and would soon pass for a later one.
+    /// Kafka's controllers had unrelated metadata. That holds until a restart: their log grows by
+    /// itself, and would soon pass for a later one, also after a takeover.
     pub(super) saw_unrelated: bool,
 }
 
@@ -142,12 +142,13 @@ impl Follower {
 
     /// Follows the controller at `at` for as long as it leads.
     async fn follow(&mut self, at: &Address) -> Result<Infallible, End> {
+        if self.saw_unrelated {
+            return Err(End::Unrelated);
+        }
+
         let mut line = Line::open(at, &self.peer).await?;
         if line.is_ours() {
             return Err(End::Ours);
-        }
-        if self.saw_unrelated {
-            return Err(End::Unrelated);
         }
         if line.version(ApiKey::Fetch).is_none_or(|v| v < OLDEST_FETCH) {
             let why = "Apache Kafka is older than 3.9: upgrade it first";
@@ -339,7 +340,6 @@ impl Follower {
         observer.shutdown().await;
         // What follows has another history.
         self.tail = Tail::default();
-        self.saw_unrelated = false;
     }
 
     /// Waits until controllers of Apache Kafka answer, and none of ours leads.

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::source::{MetadataSource, Publisher, Subscription};
 use crate::{
-    metadata::{Delta, Image, Update},
+    metadata::{Image, Update, delta::across_histories},
     quorum::{
         rpc::network::Caller,
         settings::{Leadership, ObserverSettings, QuorumError, Voter},
@@ -18,7 +18,7 @@ use crate::{
 /// known without one.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Whether `next` may replace `known`. Topics that it lacks count as deleted, so it must then be a
+/// Whether `next` may replace `known`. Topics that it lacks go offline, so it must then look like a
 /// later state of the same log. The cluster id does not prove that: an empty controller is formatted
 /// with the same one, and Kafka's log has no identity but the random ids in it.
 #[must_use]
@@ -130,9 +130,10 @@ impl Relay {
         }
     }
 
-    /// Hands on an image that does not come of the last one by records.
+    /// Hands on an image that does not come of the last one by records. No record has then deleted
+    /// the replicas that it lacks, so they are kept as strays.
     pub fn replace(&self, image: Arc<Image>) {
-        let delta = Arc::new(Delta::between(&self.publisher.image(), &image));
+        let delta = Arc::new(across_histories(&self.publisher.image(), &image));
         self.publish(Update { image, delta, from_checkpoint: true });
     }
 
@@ -182,7 +183,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_later_state_of_the_same_log_deletes_topics() {
+    fn a_replacement_is_no_decision_to_delete() {
+        assert!(across_histories(&image(255, 2, &[1, 2]), &image(300, 3, &[1])).crosses_recovery());
+    }
+
+    #[test]
+    fn only_a_later_state_of_the_same_log_may_lack_topics() {
         let known = image(255, 2, &[1, 2]);
         assert!(continues(&Image::default(), &known));
         assert!(continues(&known, &known));
