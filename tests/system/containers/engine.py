@@ -239,6 +239,9 @@ class Container:
             if read_only:
                 mount("none", point, flags=BIND | REMOUNT | READ_ONLY)
         if self.options.read_only:
+            # A new mount has no writers. The first can: a child of another thread holds our files until its exec.
+            mount(self.root, self.root, flags=BIND | RECURSIVE)
+            network.mounts.append(self.root)
             mount("none", self.root, flags=BIND | REMOUNT | READ_ONLY)
 
     def _ids(self, user: str) -> tuple[str, str]:
