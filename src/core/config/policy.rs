@@ -2,7 +2,7 @@
 //!
 //! Kafka's policy classes see a request, so a default, CreatePartitions, a reassignment or a dropped
 //! key gets past them. These rules see a state. A change is rejected for the violations that it adds,
-//! so a topic that is older than a rule can still be changed in other respects.
+//! so a topic that is older than a rule can still be changed in other respects, or towards the rule.
 //!
 //! The keys are cluster-wide dynamic configs and nothing else. That way the controllers, the brokers,
 //! `vltava doctor` and `vltava apply` all judge by the same rules.
@@ -61,6 +61,23 @@ struct Names {
     pattern: Pattern,
 }
 
+struct Violation<'a> {
+    text: String,
+    /// The rule and the number that it rejects, for a count or a numeric config.
+    number: Option<(&'a Allowed, f64)>,
+}
+
+impl Violation<'_> {
+    /// Whether this is `old` again, or closer to what the same rule allows.
+    fn is_no_worse_than(&self, old: &Self) -> bool {
+        let is_closer =
+            self.number.zip(old.number).is_some_and(|((rule, to), (old_rule, from))| {
+                std::ptr::eq(rule, old_rule) && rule.is_approached(from, to)
+            });
+        is_closer || self.text == old.text
+    }
+}
+
 /// The policies of a cluster.
 #[derive(Debug, Default)]
 pub struct Policies {
@@ -81,6 +98,10 @@ fn canonical(key: &Key, text: &str) -> Result<String, String> {
         Value::List(items) => Vec::from_iter(BTreeSet::from_iter(items)).join(","),
         other => other.text(),
     })
+}
+
+fn as_number(value: &str, is_unlimited: bool) -> Option<f64> {
+    if is_unlimited { Some(f64::INFINITY) } else { value.parse().ok() }
 }
 
 fn topic_key(name: &str) -> Result<&'static Key, String> {
@@ -126,10 +147,22 @@ impl Allowed {
         Ok(Self { text: text.trim().to_owned(), ranges, values })
     }
 
+    /// Whether a change between two rejected numbers heads for an allowed one, and passes none.
+    fn is_approached(&self, from: f64, to: f64) -> bool {
+        // A listed negative value has a special meaning, and no place among the numbers.
+        let listed = self.values.iter().filter_map(|text| text.parse().ok()).filter(|n| *n >= 0.0);
+        let bounds = self.ranges.iter().flat_map(|(min, max)| [*min, *max]).chain(listed);
+
+        match to > from {
+            true => bounds.filter(|n| *n > from).reduce(f64::min).is_some_and(|next| to < next),
+            false => bounds.filter(|n| *n < from).reduce(f64::max).is_some_and(|next| to > next),
+        }
+    }
+
     fn contains(&self, value: &str, is_unlimited: bool) -> bool {
-        let number = if is_unlimited { Ok(f64::INFINITY) } else { value.parse() };
         self.values.iter().any(|allowed| allowed == value)
-            || number.is_ok_and(|n| self.ranges.iter().any(|(min, max)| (*min..=*max).contains(&n)))
+            || as_number(value, is_unlimited)
+                .is_some_and(|n| self.ranges.iter().any(|(min, max)| (*min..=*max).contains(&n)))
     }
 }
 
@@ -202,7 +235,8 @@ impl Policies {
         Some(format!("{}, which removes records, but {protection}", retention::describe(losses)))
     }
 
-    /// The violations of `new` that `old` does not have. `defaults` are by the names of topic configs.
+    /// The violations of `new` that `old` does not have, or has to a lesser degree. `defaults` are
+    /// by the names of topic configs.
     #[must_use]
     pub fn added(
         &self,
@@ -214,13 +248,20 @@ impl Policies {
         if new.configs.contains_key(ORIGIN) {
             return Vec::new();
         }
-        let before = old.map(|old| self.violations(old, defaults)).unwrap_or_default();
-        self.violations(new, defaults).into_iter().filter(|found| !before.contains(found)).collect()
+
+        let before = old.map(|old| self.judge(old, defaults)).unwrap_or_default();
+        let mut after = self.judge(new, defaults);
+        after.retain(|found| !before.iter().any(|old| found.is_no_worse_than(old)));
+        after.into_iter().map(|found| found.text).collect()
     }
 
     /// Each names the value, the rule and what it allows.
     #[must_use]
     pub fn violations(&self, topic: TopicState<'_>, defaults: &Configs) -> Vec<String> {
+        self.judge(topic, defaults).into_iter().map(|found| found.text).collect()
+    }
+
+    fn judge(&self, topic: TopicState<'_>, defaults: &Configs) -> Vec<Violation<'_>> {
         let mut found = Vec::new();
         if let Some(name) = topic.name {
             let matches = |rule: &&Names| rule.pattern.is_match(name) == Some(true);
@@ -231,20 +272,24 @@ impl Policies {
                 return found;
             }
             let broken = self.name.iter().filter(|rule| !matches(rule));
-            found.extend(
-                broken.map(|rule| format!("its name is {name}, but {NAME} allows {}", rule.text)),
-            );
+            found.extend(broken.map(|rule| Violation {
+                text: format!("its name is {name}, but {NAME} allows {}", rule.text),
+                number: None,
+            }));
         }
+
         for (key, rule, what, count) in [
             (PARTITIONS, &self.partitions, "partitions", topic.partitions),
             (REPLICAS, &self.replicas, "replicas", topic.replicas),
         ] {
             let broken =
                 rule.as_ref().zip(count).filter(|(rule, n)| !rule.contains(&n.to_string(), false));
-            found.extend(broken.map(|(rule, n)| {
-                format!("its number of {what} is {n}, but {key} allows {}", rule.text)
+            found.extend(broken.map(|(rule, n)| Violation {
+                text: format!("its number of {what} is {n}, but {key} allows {}", rule.text),
+                number: Some((rule, n as f64)),
             }));
         }
+
         let read = |key: &Key, name: &str, from: &Configs| {
             from.get(name).map(|text| canonical(key, text).unwrap_or_else(|_| text.clone()))
         };
@@ -266,17 +311,25 @@ impl Policies {
             let is_unlimited = key.name.contains("retention.") && value.starts_with('-');
             if !rule.contains(&value, is_unlimited) {
                 let meaning = if is_unlimited { " (unlimited)" } else { "" };
-                found.push(format!(
-                    "{} is {value}{meaning}, but {CONFIGS} allows {}",
-                    key.name, rule.text
-                ));
+                found.push(Violation {
+                    text: format!(
+                        "{} is {value}{meaning}, but {CONFIGS} allows {}",
+                        key.name, rule.text
+                    ),
+                    number: as_number(&value, is_unlimited).map(|n| (rule, n)),
+                });
             }
         }
+
         for key in &self.fixed {
             let default = default(key, key.name).unwrap_or_default();
             let other = read(key, key.name, topic.configs).filter(|own| *own != default);
-            found.extend(other.map(|own| {
-                format!("{} is {own}, but {FIXED} allows only the default, {default}", key.name)
+            found.extend(other.map(|own| Violation {
+                text: format!(
+                    "{} is {own}, but {FIXED} allows only the default, {default}",
+                    key.name
+                ),
+                number: None,
             }));
         }
         found
@@ -326,6 +379,39 @@ mod tests {
                 .unwrap()
                 .violations(topic, &one("retention.ms", "1001"));
             assert_eq!(found.is_empty(), is_allowed, "{rule} {value}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn an_older_topic_can_move_towards_a_rule_but_not_past_it() {
+        let none = Configs::new();
+        let topic =
+            TopicState { name: Some("t"), partitions: None, replicas: None, configs: &none };
+
+        for (rule, from, to, is_allowed) in [
+            ("3..", 1, 2, true),
+            ("3..", 2, 1, false),
+            ("3..", 3, 2, false),
+            ("3", 6, 4, true),
+            ("3", 6, 2, false),
+        ] {
+            let policies = Policies::parse(&one(REPLICAS, rule)).unwrap();
+            let [old, new] = [from, to].map(|n| TopicState { replicas: Some(n), ..topic });
+            assert_eq!(policies.added(Some(old), new, &none).is_empty(), is_allowed, "{from} {to}");
+        }
+
+        for (rule, from, to, is_allowed) in [
+            ("retention.ms:..30", "-1", "60", true),
+            ("retention.ms:..30", "60", "-1", false),
+            ("retention.ms:..30", "60", "61", false),
+            ("retention.ms:10..30", "-1", "5", false),
+            ("retention.ms:10..|-1", "5", "4", false),
+            ("retention.ms:..30;retention.ms:10..", "60", "5", false),
+        ] {
+            let policies = Policies::parse(&one(CONFIGS, rule)).unwrap();
+            let configs = [from, to].map(|value| one("retention.ms", value));
+            let [old, new] = configs.each_ref().map(|configs| TopicState { configs, ..topic });
+            assert_eq!(policies.added(Some(old), new, &none).is_empty(), is_allowed, "{from} {to}");
         }
     }
 
