@@ -141,17 +141,6 @@ impl Schema {
         checked.map_err(shorten)
     }
 
-    /// Java's Avro parser has long accepted any default, so many schemas in use fail this.
-    ///
-    /// # Errors
-    /// The default of an Avro field does not have the field's type.
-    pub fn check_defaults(&self) -> Result<(), String> {
-        match &self.parsed {
-            Parsed::Avro(schema) => schema.check_defaults().map_err(shorten),
-            Parsed::Protobuf(_) | Parsed::Json(_) => Ok(()),
-        }
-    }
-
     /// Its language, for people.
     #[must_use]
     pub const fn format_name(&self) -> &'static str {
@@ -210,17 +199,6 @@ impl Schema {
             Parsed::Avro(schema) => schema.record_name(),
             Parsed::Protobuf(schema) => Some(schema.select(&mut payload).ok()?.full_name().into()),
             Parsed::Json(schema) => schema.title(),
-        }
-    }
-
-    /// Whether [`Schema::record_name`] gives `name` for some record.
-    #[must_use]
-    pub fn has_record_name(&self, name: &str) -> bool {
-        match &self.parsed {
-            Parsed::Protobuf(schema) => schema.defines_message(name),
-            Parsed::Avro(_) | Parsed::Json(_) => {
-                self.record_name(&[]).is_some_and(|own| own == name)
-            }
         }
     }
 
@@ -293,5 +271,25 @@ impl Schema {
             Parsed::Json(schema) => schema.check(json).map(|()| json.trim_ascii().to_vec()),
         };
         encoded.map_err(shorten)
+    }
+}
+
+/// Java's Avro parser has long accepted any default, so many schemas in use fail this.
+///
+/// # Errors
+/// The default of an Avro field does not have the field's type.
+pub fn check_defaults(schema: &Schema) -> Result<(), String> {
+    match &schema.parsed {
+        Parsed::Avro(schema) => schema.check_defaults().map_err(shorten),
+        Parsed::Protobuf(_) | Parsed::Json(_) => Ok(()),
+    }
+}
+
+/// Whether [`Schema::record_name`] gives `name` for some record.
+#[must_use]
+pub fn has_record_name(schema: &Schema, name: &str) -> bool {
+    match &schema.parsed {
+        Parsed::Protobuf(schema) => schema.defines_message(name),
+        Parsed::Avro(_) | Parsed::Json(_) => schema.record_name(&[]).is_some_and(|own| own == name),
     }
 }

@@ -19,7 +19,7 @@ use crate::{
     coordinator::{
         Transactions,
         group::{self, settings::Settings as GroupSettings},
-        transaction::settings::TxnSettings,
+        transaction::{driver::start_with_search, settings::TxnSettings},
     },
     log::FlushDriver,
     metadata::{Delta, Endpoint, Image, ResourceType, Update, features},
@@ -336,7 +336,7 @@ fn start_transactions(
     settings.credentials = certificates::between_brokers(config, world);
     settings.takeover_ms = crate::takeover::time_ms(&*world.fs, config);
     let log = Arc::new(ReplicaOffsetsLog(Arc::clone(replicas), TRANSACTIONS_TOPIC));
-    Transactions::start(log, broker.clone(), Arc::clone(&world.clock), settings)
+    start_with_search(log, broker.clone(), Some(broker.clone()), Arc::clone(&world.clock), settings)
 }
 
 fn registration(

@@ -12,12 +12,12 @@ use crate::{
     base::{ErrorCode, Offset},
     controller::ClientError,
     coordinator::transaction::{
-        ports::{Leader, TxnBroker},
+        ports::{Leader, MarkerSearch, TxnBroker},
         records::TopicPartition,
     },
     metadata::{Image, kept_markers::KeptMarker},
     pb::controller::submit_request::Command,
-    replica::txn::TxnDecision,
+    replica::txn::{self, TxnDecision},
     server::Broker,
 };
 
@@ -68,22 +68,6 @@ impl TxnBroker for LateBroker {
         .boxed()
     }
 
-    fn lacks_marker(
-        &self,
-        partition: &TopicPartition,
-        decision: TxnDecision,
-    ) -> BoxFuture<'static, Result<bool, ErrorCode>> {
-        let broker = self.get();
-        let (topic, partition) = partition.clone();
-        let search = tokio::task::spawn_blocking(move || {
-            let broker = broker.ok_or(ErrorCode::CoordinatorLoadInProgress)?;
-            let slot = broker.replicas.by_name(&topic, partition);
-            let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower)?;
-            slot.lacks_marker(decision, broker.clock.now()).map_err(|refusal| refusal.code)
-        });
-        search.map(|found| found.unwrap_or(Err(ErrorCode::UnknownServerError))).boxed()
-    }
-
     fn leader_of(&self, (topic, partition): &TopicPartition, as_of: Offset) -> Leader {
         let Some(broker) = self.get() else { return Leader::Unknown };
         let image = broker.image();
@@ -100,5 +84,23 @@ impl TxnBroker for LateBroker {
             Some((node, at)) => Leader::At { node, host: Arc::clone(&at.host), port: at.port },
             None => Leader::Unknown,
         }
+    }
+}
+
+impl MarkerSearch for LateBroker {
+    fn lacks_marker(
+        &self,
+        partition: &TopicPartition,
+        decision: TxnDecision,
+    ) -> BoxFuture<'static, Result<bool, ErrorCode>> {
+        let broker = self.get();
+        let (topic, partition) = partition.clone();
+        let search = tokio::task::spawn_blocking(move || {
+            let broker = broker.ok_or(ErrorCode::CoordinatorLoadInProgress)?;
+            let slot = broker.replicas.by_name(&topic, partition);
+            let slot = slot.ok_or(ErrorCode::NotLeaderOrFollower)?;
+            txn::lacks_marker(&slot, decision, broker.clock.now()).map_err(|refusal| refusal.code)
+        });
+        search.map(|found| found.unwrap_or(Err(ErrorCode::UnknownServerError))).boxed()
     }
 }

@@ -248,7 +248,7 @@ impl<'a> Call<'a> {
 
         let checks_defaults = new.is_normalized || new.config["validateFields"] == true;
         let checked = new.schema.check_strictly().and_then(|()| match checks_defaults {
-            true => new.schema.check_defaults(),
+            true => crate::schema::check_defaults(&new.schema),
             false => Ok(()),
         });
         checked.map_err(|why| {

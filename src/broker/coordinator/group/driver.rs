@@ -124,7 +124,7 @@ pub fn start(
         image: ArcSwap::default(),
         persister: OnceLock::new(),
     };
-    Shell::around(host, log, clock, partitions, load_buffer_bytes)
+    Shell::around(host, log, clock, partitions, load_buffer_bytes, Shard::explain_too_large)
 }
 
 impl Coordinators {

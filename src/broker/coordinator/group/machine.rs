@@ -20,6 +20,18 @@ use crate::{
     replica::txn::Origin,
 };
 
+impl Shard {
+    /// The cause and the fix of an append that exceeds the topic's `max.message.bytes`.
+    pub(super) fn explain_too_large(&self, ticket: Ticket) -> Option<String> {
+        let records = self.writing.get(&ticket)?.records.iter();
+        let group = records.max_by_key(|record| record.len_about())?.group();
+        Some(format!(
+            "the record of group {group:?} is too large. Set offsets.topic.compression.codec, or \
+             raise max.message.bytes of __consumer_offsets, which needs no restart"
+        ))
+    }
+}
+
 impl Machine for Shard {
     type Call = Call;
     type Reply = Reply;
@@ -134,15 +146,6 @@ impl Machine for Shard {
         if self.txns.has_renamed() {
             self.turn(now, out, Self::write_renamed);
         }
-    }
-
-    fn explain_too_large(&self, ticket: Ticket) -> Option<String> {
-        let records = self.writing.get(&ticket)?.records.iter();
-        let group = records.max_by_key(|record| record.len_about())?.group();
-        Some(format!(
-            "the record of group {group:?} is too large. Set offsets.topic.compression.codec, or \
-             raise max.message.bytes of __consumer_offsets, which needs no restart"
-        ))
     }
 
     fn committed(&mut self, high_watermark: Offset, now: Now, out: &mut Vec<Effect>) {

@@ -91,12 +91,6 @@ pub trait Machine: Sized + Send + fmt::Debug + 'static {
         out: &mut Vec<Self::Effect>,
     );
 
-    /// The cause and the fix of an append that exceeds the topic's `max.message.bytes`.
-    #[doc(hidden)]
-    fn explain_too_large(&self, _ticket: Ticket) -> Option<String> {
-        None
-    }
-
     /// The high watermark rose.
     fn committed(&mut self, high_watermark: Offset, at: Self::At, out: &mut Vec<Self::Effect>);
 

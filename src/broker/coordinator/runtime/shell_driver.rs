@@ -42,6 +42,8 @@ type Call<H> = <<H as Host>::Shard as Machine>::Call;
 type Reply<H> = <<H as Host>::Shard as Machine>::Reply;
 type Effect<H> = <<H as Host>::Shard as Machine>::Effect;
 type At<H> = <<H as Host>::Shard as Machine>::At;
+/// Gives the cause and the fix of an append that exceeds the topic's `max.message.bytes`.
+type Explain<S> = fn(&S, Ticket) -> Option<String>;
 
 /// What the shards of one topic need beside the shell.
 pub trait Host: Send + Sync + fmt::Debug + Sized + 'static {
@@ -89,6 +91,7 @@ struct Inner<H: Host> {
     clock: Arc<dyn Clock>,
     runtime: Handle,
     load_buffer_bytes: usize,
+    explain_too_large: Explain<H::Shard>,
     /// Partitions of the topic.
     partitions: AtomicI32,
     /// Permits to replay long logs.
@@ -116,6 +119,7 @@ impl<H: Host> Shell<H> {
         clock: Arc<dyn Clock>,
         partitions: i32,
         load_buffer_bytes: usize,
+        explain_too_large: Explain<H::Shard>,
     ) -> Self {
         let inner = Inner {
             host,
@@ -124,6 +128,7 @@ impl<H: Host> Shell<H> {
             clock,
             runtime: Handle::current(),
             load_buffer_bytes,
+            explain_too_large,
             partitions: AtomicI32::new(partitions),
             loads: Semaphore::new(LOADS_ASIDE),
             wakes_at: AtomicU64::new(Mono::NEVER.0),
@@ -386,7 +391,8 @@ impl<H: Host> Shell<H> {
                         let bytes = batch.as_ref().map_or(0, bytes::Bytes::len);
                         let result = batch.and_then(append);
                         if let Err(error) = result {
-                            log_failed_append(shard, (partition, ticket), bytes, error);
+                            let explain = || (self.inner.explain_too_large)(shard, ticket);
+                            log_failed_append(partition, bytes, error, explain);
                         }
                         shard.appended(ticket, result, at, &mut out);
                     }
@@ -417,14 +423,14 @@ impl<H: Host> Shell<H> {
 }
 
 fn log_failed_append(
-    shard: &impl Machine,
-    (partition, ticket): (PartitionId, Ticket),
+    partition: PartitionId,
     bytes: usize,
     error: ErrorCode,
+    explain_too_large: impl FnOnce() -> Option<String>,
 ) {
     let is_too_large = matches!(error, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge);
     let error = error.name();
-    match is_too_large.then(|| shard.explain_too_large(ticket)).flatten() {
+    match is_too_large.then(explain_too_large).flatten() {
         Some(why) => {
             tracing::warn!(partition, error, bytes, "Failed to append coordinator records: {why}");
         }

@@ -103,7 +103,7 @@ impl ShareStates {
         let (partitions, load_buffer_bytes) = (settings.partitions, settings.load_buffer_bytes);
         let shards: Arc<dyn ShardLog> = log.clone();
         let host = ShareHost { settings: Arc::new(settings), log, image: ArcSwap::default() };
-        Self::around(host, shards, clock, partitions, load_buffer_bytes)
+        Self::around(host, shards, clock, partitions, load_buffer_bytes, |_, _| None)
     }
 
     /// The cluster's metadata is now `image`. Called before the elections of the same update, and

@@ -15,7 +15,7 @@ use super::{
     },
     gate_driver::SharedGate,
     markers_driver::{self, Piece},
-    ports::TxnBroker,
+    ports::{MarkerSearch, TxnBroker},
     records::TopicPartition,
     settings::TxnSettings,
     shard::TxnShard,
@@ -36,6 +36,8 @@ pub type Transactions = Shell<TxnHost>;
 #[derive(Debug)]
 pub struct TxnHost {
     pub(super) broker: Arc<dyn TxnBroker>,
+    /// Without it, no log proves that a marker is missing.
+    pub(super) search: Option<Arc<dyn MarkerSearch>>,
     pub(super) settings: Arc<TxnSettings>,
     /// The finalized level of `transaction.version`.
     transaction_version: AtomicI16,
@@ -93,6 +95,34 @@ impl Host for TxnHost {
     }
 }
 
+/// As [`Transactions::start`]. With `search`, it also finds markers that Apache Kafka skipped.
+#[must_use]
+pub fn start_with_search(
+    log: Arc<dyn ShardLog>,
+    broker: Arc<dyn TxnBroker>,
+    search: Option<Arc<dyn MarkerSearch>>,
+    clock: Arc<dyn Clock>,
+    settings: TxnSettings,
+) -> Transactions {
+    let (markers, pieces) = mpsc::unbounded_channel();
+    let partitions = settings.partitions;
+    let load_buffer_bytes = settings.load_buffer_bytes;
+    let host = TxnHost {
+        broker,
+        search,
+        settings: Arc::new(settings),
+        transaction_version: AtomicI16::new(0),
+        as_of: AtomicI64::new(0),
+        loads: AtomicU64::new(0),
+        markers,
+        gate: SharedGate::default(),
+    };
+
+    let shell = Shell::around(host, log, clock, partitions, load_buffer_bytes, |_, _| None);
+    shell.spawn(markers_driver::run(shell.clone(), pieces));
+    shell
+}
+
 impl Transactions {
     /// Starts without any partition, with the timer and the task that writes markers.
     ///
@@ -105,20 +135,7 @@ impl Transactions {
         clock: Arc<dyn Clock>,
         settings: TxnSettings,
     ) -> Self {
-        let (markers, pieces) = mpsc::unbounded_channel();
-        let (partitions, load_buffer_bytes) = (settings.partitions, settings.load_buffer_bytes);
-        let host = TxnHost {
-            broker,
-            settings: Arc::new(settings),
-            transaction_version: AtomicI16::new(0),
-            as_of: AtomicI64::new(0),
-            loads: AtomicU64::new(0),
-            markers,
-            gate: SharedGate::default(),
-        };
-        let shell = Self::around(host, log, clock, partitions, load_buffer_bytes);
-        shell.spawn(markers_driver::run(shell.clone(), pieces));
-        shell
+        start_with_search(log, broker, None, clock, settings)
     }
 
     /// The finalized level of `transaction.version`: how the log is written, and how transactions are

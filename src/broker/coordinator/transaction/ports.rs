@@ -54,14 +54,14 @@ pub trait TxnBroker: Send + Sync + fmt::Debug {
     fn keep_marker(&self, _marker: KeptMarker) -> BoxFuture<'static, Result<(), ErrorCode>> {
         Box::pin(std::future::ready(Err(ErrorCode::UnsupportedVersion)))
     }
+}
 
-    /// Whether the log of `partition`, which is led here, proves that `decision` has no marker.
-    #[doc(hidden)]
+/// Searches the logs that this broker leads for transaction markers.
+pub trait MarkerSearch: Send + Sync + fmt::Debug {
+    /// Whether the log of `partition` proves that `decision` has no marker.
     fn lacks_marker(
         &self,
-        _partition: &TopicPartition,
-        _decision: TxnDecision,
-    ) -> BoxFuture<'static, Result<bool, ErrorCode>> {
-        Box::pin(std::future::ready(Ok(false)))
-    }
+        partition: &TopicPartition,
+        decision: TxnDecision,
+    ) -> BoxFuture<'static, Result<bool, ErrorCode>>;
 }

@@ -66,7 +66,6 @@ async fn needs_marker(
     let image = host.broker.image().filter(|image| image.position.offset >= txns.as_of());
     let has_one_clock = image.ok_or(ErrorCode::CoordinatorLoadInProgress)?.brokers().len() == 1;
     let is_kafkas = host.settings.takeover_ms.is_some_and(|ms| superseded.decision.time_ms <= ms);
-    Ok(has_one_clock
-        && is_kafkas
-        && host.broker.lacks_marker(partition, superseded.decision).await?)
+    let Some(search) = &host.search else { return Ok(false) };
+    Ok(has_one_clock && is_kafkas && search.lacks_marker(partition, superseded.decision).await?)
 }

@@ -9,7 +9,7 @@ use crate::{
     config::tier::TierConfig,
     log::{LogError, Span, gate::Reason},
     record::{batch::batches, retain::placeholder},
-    replica::tiered::plan::{Cut, View},
+    replica::tiered::plan::{Cut, LeaderView, View},
 };
 
 /// How finely the age of records that are not uploaded is known, as a part of its limit.
@@ -153,19 +153,31 @@ impl Partition {
         &mut self,
         from: Offset,
         now: Now,
-    ) -> Result<Option<(Span, View)>, LogError> {
+    ) -> Result<Option<(Span, LeaderView)>, LogError> {
         let Some(span) = self.log.spans_from(from, now)?.first().copied() else { return Ok(None) };
         self.cut_above(from, now)?;
         let stable = self.log.last_stable_offset(self.high_watermark, now)?;
-        Ok(self.tier_view(now)?.map(|view| (span, View { stable, ..view })))
+
+        let Some(mut view) = self.leader_view(now)? else { return Ok(None) };
+        view.base.stable = stable;
+        Ok(Some((span, view)))
     }
 
-    /// What the leader's driver decides on; `None` for a follower. It first closes the active
-    /// segment if that is due for upload.
+    /// The partition on its leader; `None` for a follower, and while the next head depends on a
+    /// backup or the deletion hold. It first closes the active segment if that is due for upload.
     ///
     /// # Errors
     /// `Io`, `Offline`.
     pub fn tier_view(&mut self, now: Now) -> Result<Option<View>, LogError> {
+        Ok(self.leader_view(now)?.and_then(LeaderView::into_released))
+    }
+
+    /// What the leader's driver decides on; `None` for a follower. It first closes the active
+    /// segment if that is due for upload.
+    pub(in crate::replica) fn leader_view(
+        &mut self,
+        now: Now,
+    ) -> Result<Option<LeaderView>, LogError> {
         let is_elected = self.tiered.as_ref().is_some_and(|tiered| tiered.elected.is_some());
         let (log, head) = (Arc::clone(&self.settings.log), self.any_head().cloned());
         if !(self.leads() || is_elected) || (!self.is_uploaded() && head.is_none()) {
@@ -189,10 +201,26 @@ impl Partition {
         if overdue_below > from {
             self.cut_above(from, now)?;
         }
-        let mut view = View {
+
+        let base = View {
             topic: Arc::clone(&self.log.topic_partition().topic),
             leader_epoch: self.leader_epoch,
             garbage_delay_ms: log.file_delete_delay_ms,
+            spans: Vec::new(),
+            stable: from,
+            now_ms: now.wall_ms,
+            overdue_below,
+            wanted_start,
+            is_elected,
+            head,
+            config,
+            local_start,
+            log_end,
+            from,
+        };
+        let mut view = LeaderView {
+            base,
+            is_backup,
             is_held: log.is_held,
             is_superseded: self.brokers.has_points(),
             becomes_tiered: is_backup && log.tier.is_some(),
@@ -200,32 +228,21 @@ impl Partition {
             high_watermark: self.high_watermark,
             local_bytes: self.log.size(),
             cut: self.tiered.as_ref().and_then(|tiered| tiered.unsaved.cut.clone()),
-            spans: Vec::new(),
-            stable: from,
-            now_ms: now.wall_ms,
-            overdue_below,
-            wanted_start,
-            is_elected,
-            is_backup,
-            head,
-            config,
-            local_start,
-            log_end,
-            from,
         };
+
         if from < log_end && !is_elected {
-            view.stable = if mutant(Mutant::TierUploadsUnstable) {
+            view.base.stable = if mutant(Mutant::TierUploadsUnstable) {
                 log_end
             } else {
                 self.log.last_stable_offset(self.high_watermark, now)?
             };
-            view.spans = self.log.spans_from(from, now)?;
+            view.base.spans = self.log.spans_from(from, now)?;
         }
         if view.closes_active() {
             match self.log.close_active(now) {
                 Err(LogError::Full(_)) => {}
                 done => {
-                    (self.rolled, view.spans) =
+                    (self.rolled, view.base.spans) =
                         (true, done.and_then(|()| self.log.spans_from(from, now))?)
                 }
             }

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use super::{
     Backlog,
-    plan::View,
+    plan::LeaderView,
     worker_driver::{Worker, text},
 };
 use crate::{
@@ -42,7 +42,7 @@ impl Worker<'_> {
     /// Uploads the next part of the local log, or replaces the backup by those parts.
     pub(super) async fn rewrite(
         &self,
-        view: &View,
+        view: &LeaderView,
         head: &Head,
         backlog: &mut Backlog,
     ) -> Result<bool, String> {
@@ -86,7 +86,11 @@ impl Worker<'_> {
     }
 
     /// The backup becomes the remote log of a tiered topic, as far as the survey has confirmed it.
-    pub(super) async fn become_tiered(&self, view: &View, head: &Head) -> Result<bool, String> {
+    pub(super) async fn become_tiered(
+        &self,
+        view: &LeaderView,
+        head: &Head,
+    ) -> Result<bool, String> {
         let continues = head.has_segments() && !head.is_paused && head.end() >= view.local_start;
         let next = match continues {
             false => {
@@ -94,7 +98,7 @@ impl Worker<'_> {
                 head.followed_by(empty, head.listed_end())
             }
             true if view.local_start > head.start => {
-                View::starting_at(head, view.local_start, view.local_start)
+                LeaderView::starting_at(head, view.local_start, view.local_start)
             }
             true => head.again(),
         };

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{
     backup_driver::Rewrite,
-    plan::View,
+    plan::LeaderView,
     verdict::Attempts,
     worker_driver::{Worker, epochs, text},
 };
@@ -84,7 +84,7 @@ impl Worker<'_> {
     pub(super) async fn settled(
         &self,
         backlog: &mut Backlog,
-    ) -> Result<Option<(View, std::sync::Arc<Head>)>, String> {
+    ) -> Result<Option<(LeaderView, std::sync::Arc<Head>)>, String> {
         let view = self.view().await?;
         let head =
             view.as_ref().and_then(|view| view.head.clone()).filter(|head| head.is_settled());
@@ -167,7 +167,7 @@ impl Worker<'_> {
     /// Returns whether the head has changed.
     async fn delete_due(
         &self,
-        view: &View,
+        view: &LeaderView,
         head: &Head,
         backlog: &mut Backlog,
     ) -> Result<bool, String> {
@@ -190,19 +190,23 @@ impl Worker<'_> {
     }
 
     /// Returns the new head, and the garbage.
-    async fn publish(&self, view: &View, edit: Edit<'_>) -> Result<(Head, Vec<String>), String> {
+    async fn publish(
+        &self,
+        view: &LeaderView,
+        edit: Edit<'_>,
+    ) -> Result<(Head, Vec<String>), String> {
         let (head, garbage) = edit.finish().await.map_err(text)?;
         self.commit(view, Some(head.clone())).await.map(|()| (head, garbage))
     }
 
-    async fn edit(&self, view: &View, head: &Head) -> Result<Edit<'_>, String> {
+    async fn edit(&self, view: &LeaderView, head: &Head) -> Result<Edit<'_>, String> {
         self.check_owner().await?;
         Edit::of(self.tier, Folder::of(self.key, head), head, view.leader_epoch).await.map_err(text)
     }
 
     async fn expire(
         &self,
-        view: &View,
+        view: &LeaderView,
         head: &Head,
         mut expiry: Expiry,
     ) -> Result<(Head, Vec<String>), String> {
@@ -223,7 +227,7 @@ impl Worker<'_> {
         let listed = self.tier.segments_of(&folder, head, -1).await.map_err(|_| why.clone())?;
         let expired = listed.iter().take_while(|segment| expiry.takes(segment.sum())).last();
         if let Some(start) = expired.map(|last| last.sum().end).filter(|end| *end > head.start) {
-            self.commit(view, Some(View::starting_at(head, start, start))).await?;
+            self.commit(view, Some(LeaderView::starting_at(head, start, start))).await?;
         }
         Err(why)
     }
@@ -231,7 +235,7 @@ impl Worker<'_> {
     /// What goes with the batches from `from` to the end of `span`.
     pub(super) async fn facts(
         &self,
-        view: &View,
+        view: &LeaderView,
         from: Offset,
         span: Span,
     ) -> Result<Facts, String> {
@@ -249,7 +253,7 @@ impl Worker<'_> {
 
     async fn upload(
         &self,
-        view: &View,
+        view: &LeaderView,
         head: &Head,
         span: Span,
         backlog: &mut Backlog,
@@ -327,7 +331,7 @@ impl Worker<'_> {
     /// Uploads the three objects of a segment of about `bytes`, which follows those of `history`.
     pub(super) async fn send(
         &self,
-        view: &View,
+        view: &LeaderView,
         (head, history): (&Head, &[Epoch]),
         (facts, bytes): (Facts, u64),
         backlog: &mut Backlog,
@@ -344,7 +348,7 @@ impl Worker<'_> {
 
     async fn send_objects(
         &self,
-        view: &View,
+        view: &LeaderView,
         (folder, history): (&Folder, &[Epoch]),
         facts: Facts,
         bytes: u64,

@@ -3,7 +3,7 @@
 
 use super::{
     Backlog,
-    plan::View,
+    plan::LeaderView,
     survey_driver::Survey,
     worker_driver::{Worker, text},
 };
@@ -74,7 +74,7 @@ impl Worker<'_> {
 
     async fn repair(
         &self,
-        view: &View,
+        view: &LeaderView,
         head: &Head,
         survey: Survey,
         (skips, executes): (bool, bool),
@@ -117,7 +117,7 @@ impl Worker<'_> {
 
     async fn clean(
         &self,
-        view: &View,
+        view: &LeaderView,
         head: &Head,
         survey: Survey,
         executes: bool,

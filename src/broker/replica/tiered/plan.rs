@@ -1,6 +1,6 @@
 //! What the leader of a tiered partition does next.
 
-use std::sync::Arc;
+use std::{ops::Deref, sync::Arc};
 
 use bytes::Bytes;
 
@@ -46,10 +46,16 @@ pub struct View {
     pub overdue_below: Offset,
     /// `file.delete.delay.ms`.
     pub garbage_delay_ms: i64,
-    /// `vltava.deletion.hold`: nothing leaves the bucket.
-    pub is_held: bool,
     /// The wall clock.
     pub now_ms: i64,
+}
+
+/// All that the leader's drivers decide on. [`View`] is released, so new fields go here.
+#[derive(Debug, Clone)]
+pub(in crate::replica) struct LeaderView {
+    pub(in crate::replica) base: View,
+    /// `vltava.deletion.hold`: nothing leaves the bucket.
+    pub(in crate::replica) is_held: bool,
     /// The head is, or is to be, that of a backup.
     pub(in crate::replica) is_backup: bool,
     /// Restore points have replaced such backups, which stay as they are.
@@ -63,6 +69,14 @@ pub struct View {
     pub(in crate::replica) local_bytes: u64,
     /// Where an upload may end although no segment does.
     pub(in crate::replica) cut: Option<Cut>,
+}
+
+impl Deref for LeaderView {
+    type Target = View;
+
+    fn deref(&self) -> &View {
+        &self.base
+    }
 }
 
 /// A log end of the past. Uploading up to it leaves the active segment open: rolling it for every
@@ -141,6 +155,55 @@ impl View {
         &self.spans[..self.spans.iter().take_while(is_due).count()]
     }
 
+    fn expiry(&self, head: &Head) -> Option<Expiry> {
+        let bytes = head.summary().bytes + self.pending_bytes();
+        Some(Expiry::new(&self.config?, head.start, bytes, self.now_ms))
+    }
+
+    /// What retention takes, if the lists have to change for it or for DeleteRecords.
+    #[must_use]
+    pub fn remote_expiry(&self) -> Option<Expiry> {
+        let head = self.head.as_ref()?;
+        let (first, expiry) = (head.first?, self.expiry(head)?);
+        (head.listed_start < head.start || { expiry }.takes(first)).then_some(expiry)
+    }
+
+    /// The closed segment to upload now. All its transactions are decided.
+    #[must_use]
+    #[deprecated = "ignores the part of the active segment that is overdue"]
+    pub fn next_upload(&self) -> Option<Span> {
+        LeaderView::plain(self).next_upload()
+    }
+
+    /// The next head, if it needs nothing from the bucket.
+    #[must_use]
+    #[deprecated = "ignores backups and the deletion hold"]
+    pub fn next_start(&self) -> Option<Head> {
+        LeaderView::plain(self).next_start()
+    }
+}
+
+impl LeaderView {
+    /// A tiered partition without a backup, a deletion hold or a cut.
+    fn plain(base: &View) -> Self {
+        Self {
+            base: base.clone(),
+            is_held: false,
+            is_backup: false,
+            is_superseded: false,
+            becomes_tiered: false,
+            tombstone_ms: None,
+            high_watermark: base.stable,
+            local_bytes: 0,
+            cut: None,
+        }
+    }
+
+    /// The released part, unless it alone would choose another head, and so delete what must stay.
+    pub(in crate::replica) fn into_released(self) -> Option<View> {
+        (Self::plain(&self.base).next_start() == self.next_start()).then_some(self.base)
+    }
+
     /// The part of `span`, which begins at `from`, that ends at the cut.
     pub(super) fn up_to_cut(&self, from: Offset, span: &Span) -> Option<Span> {
         let end = self.cut.as_ref()?.end;
@@ -148,8 +211,7 @@ impl View {
     }
 
     /// The segment, or the part of one, to upload now. All its transactions are decided.
-    #[must_use]
-    pub fn next_upload(&self) -> Option<Span> {
+    pub(super) fn next_upload(&self) -> Option<Span> {
         let copies = self.config.is_some_and(|config| config.copies);
         let part = || {
             let first = self.spans.first().filter(|_| copies && self.overdue_below > self.from)?;
@@ -167,19 +229,6 @@ impl View {
         self.is_backup
             && self.config.is_some_and(|config| config.copies)
             && (head.is_paused || (self.tombstone_ms.is_some() && is_bloated && !self.is_held))
-    }
-
-    fn expiry(&self, head: &Head) -> Option<Expiry> {
-        let bytes = head.summary().bytes + self.pending_bytes();
-        Some(Expiry::new(&self.config?, head.start, bytes, self.now_ms))
-    }
-
-    /// What retention takes, if the lists have to change for it or for DeleteRecords.
-    #[must_use]
-    pub fn remote_expiry(&self) -> Option<Expiry> {
-        let head = self.head.as_ref()?;
-        let (first, expiry) = (head.first?, self.expiry(head)?);
-        (head.listed_start < head.start || { expiry }.takes(first)).then_some(expiry)
     }
 
     /// A partition's first head. The bucket may have records below the local log, as of a topic
@@ -226,8 +275,7 @@ impl View {
 
     /// The next head, if it needs nothing from the bucket: so DeleteRecords works and the disk does
     /// not fill while that is down.
-    #[must_use]
-    pub fn next_start(&self) -> Option<Head> {
+    pub(super) fn next_start(&self) -> Option<Head> {
         let Some(head) = &self.head else {
             return self.config.is_some().then(|| self.first_head());
         };

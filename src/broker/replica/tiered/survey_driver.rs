@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::{
     Backlog,
-    plan::View,
+    plan::LeaderView,
     verdict::{Evidence, Needed, Sorted},
     worker_driver::{Worker, text},
 };
@@ -50,7 +50,7 @@ impl Worker<'_> {
     /// Whether the local log has the last batch of `candidate`, or has had it.
     async fn has_locally(
         &self,
-        view: &View,
+        view: &LeaderView,
         folder: &Folder,
         candidate: &Candidate,
     ) -> Result<bool, String> {
@@ -77,7 +77,7 @@ impl Worker<'_> {
     }
 
     /// Why the backup `head` is not of this log.
-    async fn backup_fork(&self, view: &View, head: &Head) -> Result<Option<String>, String> {
+    async fn backup_fork(&self, view: &LeaderView, head: &Head) -> Result<Option<String>, String> {
         let last = head.end() - 1;
         if !head.is_backup || head.is_paused || !head.has_segments() || last < view.local_start {
             return Ok(None);
@@ -132,7 +132,7 @@ impl Worker<'_> {
     /// Looks, and changes nothing.
     pub(super) async fn look(
         &self,
-        view: &View,
+        view: &LeaderView,
         head: &Head,
         backlog: &Backlog,
     ) -> Result<Survey, String> {
@@ -190,7 +190,7 @@ impl Worker<'_> {
     /// that is still on its way can list it then, and an old leader's commit fails.
     pub(super) async fn delete_fenced(
         &self,
-        view: &View,
+        view: &LeaderView,
         next: Head,
         groups: &[(&[String], Reason)],
     ) -> Result<(), String> {
@@ -207,7 +207,7 @@ impl Worker<'_> {
     /// Commits a root for `list`, above the `sequence` of every other.
     pub(super) async fn replace_list(
         &self,
-        view: &View,
+        view: &LeaderView,
         head: &Head,
         sequence: u64,
         list: List,
@@ -219,7 +219,7 @@ impl Worker<'_> {
     }
 
     /// Takes the segments that join the local log into the head. Returns whether there are any.
-    async fn adopt_missed(&self, view: &View, head: &Head) -> Result<bool, String> {
+    async fn adopt_missed(&self, view: &LeaderView, head: &Head) -> Result<bool, String> {
         let start = if head.has_segments() { head.start } else { head.released().min(head.start) };
         let end = if head.has_segments() { head.end() } else { start };
         let wanted = Wanted {
@@ -251,7 +251,7 @@ impl Worker<'_> {
     /// name, so the first survey of a leader does not yet `delete`.
     pub(super) async fn survey(
         &self,
-        view: &View,
+        view: &LeaderView,
         head: &Head,
         backlog: &mut Backlog,
         deletes: bool,
@@ -318,7 +318,7 @@ impl Worker<'_> {
     /// newest root at the last look. Returns whether the start has moved.
     pub(super) async fn follow_owner(
         &self,
-        view: &View,
+        view: &LeaderView,
         head: &Head,
         seen: &mut String,
     ) -> Result<bool, String> {
@@ -343,7 +343,8 @@ impl Worker<'_> {
             start = inventory.segments.keys().next().map_or(start, |(base, _)| start.min(*base));
         }
         if start > head.start {
-            self.commit(view, Some(View::starting_at(head, start.min(head.end()), 0))).await?;
+            self.commit(view, Some(LeaderView::starting_at(head, start.min(head.end()), 0)))
+                .await?;
         }
         *seen = newest.filter(|_| start == owner_start).unwrap_or_default();
         Ok(start > head.start)

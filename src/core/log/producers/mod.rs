@@ -19,7 +19,7 @@ use crate::{
     record::BatchHeader,
 };
 pub(super) use marker::Marker;
-pub use skipped::TxnDecision;
+pub use skipped::{TxnDecision, lacks_marker};
 
 /// A batch that was appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
