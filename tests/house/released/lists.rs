@@ -2,16 +2,29 @@
 //!
 //! At a release, `RECORD=1 cargo test --test house released::` adds its items. Nothing is ever
 //! removed from a list; a line that starts with `-` is a known break, under its reason.
+//! `src/registry/api_test.rs` checks `registry-routes.txt`, which is written by hand.
 
 use std::{collections::BTreeSet, env, fs, path::Path, process::Command};
 
 use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use regex::Regex;
 
-use super::signatures;
+use super::{generated, signatures};
 use crate::tidy::files;
 
 type Items = BTreeSet<String>;
+
+/// The types that may gain fields and variants, by their paths in `members.txt`.
+const MAY_GROW: [&str; 4] = [
+    // Wire formats.
+    r"base::ErrorCode|wire::ApiKey|wire::(api|manage|metadata_log|scrub|tier)::\S+",
+    // Stored formats.
+    r"metadata::(\w+::)?\w*Record|metadata::record::\w+|coordinator::\S*records::\w+",
+    // The config table.
+    r"config::keys::\w+::\w+|config::TopicConfig|config::ShareGroupSettings",
+    // The table of planted bugs, which only tests can switch on.
+    "base::Mutant",
+];
 
 fn read_list(name: &str) -> String {
     fs::read_to_string(format!("tests/house/released/{name}.txt")).unwrap()
@@ -32,9 +45,10 @@ fn assert_offered(name: &str, offered: &Items) {
 fn check(name: &str, offered: Items) {
     if env::var_os("RECORD").is_some() {
         let list = read_list(name);
-        let all: BTreeSet<_> = list.lines().chain(offered.iter().map(String::as_str)).collect();
+        let (kept, breaks) = list.split_at(list.find("\n#").unwrap_or(list.len()));
+        let all: BTreeSet<_> = kept.lines().chain(offered.iter().map(String::as_str)).collect();
         let text: String = all.into_iter().flat_map(|item| [item, "\n"]).collect();
-        fs::write(format!("tests/house/released/{name}.txt"), text).unwrap();
+        fs::write(format!("tests/house/released/{name}.txt"), text + breaks).unwrap();
     }
     assert_offered(name, &offered);
 }
@@ -53,26 +67,98 @@ fn sources(directory: &str) -> Vec<(String, String)> {
     all
 }
 
-/// Other tests keep the two references equal to the tables in the source.
+/// What a command that must succeed prints.
+fn run(line: &str) -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_vltava")).args(line.split(' ')).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(output.status.success(), "vltava {line}: {text}");
+    text
+}
+
+/// Another test keeps the reference equal to the table in the source.
 #[test]
-fn config_keys_and_metrics() {
-    let rows = |page| matches(r"(?m)^\| `([a-z][\w.]+)` \|", &fs::read_to_string(page).unwrap());
-    check("metrics", rows("docs/metrics.md"));
+fn config_keys() {
+    let reference = fs::read_to_string("docs/config.md").unwrap();
+    let rows = matches(r"(?m)^\| `([a-z][\w.]+)` \|", &reference);
     // The reference omits internal keys.
     let table = vltava_app::config::keys::server_keys().map(|key| key.name.to_owned());
-    check("keys", table.chain(rows("docs/config.md")).collect());
+    check("keys", table.chain(rows).collect());
+}
+
+#[test]
+fn config_types_and_defaults() {
+    let row = Regex::new(r#"(?m)^    "([^"]+)":\s+([a-z_]+)\(\s*("[^"]*"|[^)]*)"#).unwrap();
+    let continuation = Regex::new(r"\\\n *").unwrap();
+
+    let mut offered = Items::new();
+    for (path, source) in sources("src/core/config/keys") {
+        let mut resources = ["topics", "groups", "client_metrics"].into_iter();
+        let resource = resources.find(|name| path.ends_with(&format!("/{name}.rs")));
+        let resource = resource.unwrap_or("server");
+        for (_, [key, kind, default]) in row.captures_iter(&source).map(|found| found.extract()) {
+            let default = continuation.replace_all(default, "");
+            offered.insert(format!("{resource} {key} {kind}({default})"));
+        }
+    }
+    check("defaults", offered);
+}
+
+/// Another test keeps the reference equal to the table in the source.
+#[test]
+fn metrics_with_types_and_labels() {
+    let reference = fs::read_to_string("docs/metrics.md").unwrap();
+    let rows = matches(r"(?m)^\| `([a-z]\w+)` \| (\w+) \| ([^|]+)? \|", &reference);
+    check("metrics", rows.iter().map(|row| row.replace('`', "")).collect());
 }
 
 #[test]
 fn flags() {
-    let mut binary = Command::new(env!("CARGO_BIN_EXE_vltava"));
-    let completions =
-        String::from_utf8(binary.args(["completions", "fish"]).output().unwrap().stdout);
-    let pattern = concat!(
+    let option = Regex::new(concat!(
         r#"-c vltava -n "\w+_subcommand ([\w-]+)"#,
-        r#"(?:; and __fish_seen_subcommand_from ([\w-]+))?[^"]*"(?: -s \w)* -l (\S+)"#
-    );
-    check("flags", matches(pattern, &completions.unwrap()));
+        r#"(?:; and __fish_seen_subcommand_from( [\w-]+))?[^"]*"(?: -s (\w))* -l (\S+)"#
+    ));
+
+    let mut offered = Items::new();
+    for found in option.unwrap().captures_iter(&run("completions fish")) {
+        let subcommand = found.get(2).map_or("", |name| name.as_str());
+        let long = format!("{}{subcommand} {}", &found[1], &found[4]);
+        let short = found.get(3).filter(|letter| letter.as_str() != "h");
+        offered.extend(short.map(|letter| format!("{long} -{}", letter.as_str())));
+        offered.insert(long);
+    }
+    check("flags", offered);
+}
+
+#[test]
+fn flags_that_had_no_completion() {
+    for line in [
+        "--version",
+        "-V",
+        "version",
+        "--help",
+        "-h",
+        "help topics",
+        "server start --version",
+        "server start -daemon FILE --override a=b --override=a=b -override a=b --jaas FILE --help",
+        "server start --daemon FILE -h",
+        "transactions forceTerminateTransaction --transactional-id ID --help",
+    ] {
+        run(line);
+    }
+
+    // These would act on the machine's nodes.
+    for (command, flags) in [
+        ("server stop", "--node-id --process-role"),
+        ("container", "--check --write-config --edited-config"),
+    ] {
+        let help = run(&format!("{command} --help"));
+        assert!(flags.split(' ').all(|flag| help.contains(flag)), "{flags}: {help}");
+    }
+}
+
+#[test]
+fn script_names() {
+    check("scripts", run("tools").lines().map(str::to_owned).collect());
 }
 
 #[test]
@@ -83,34 +169,31 @@ fn routes() {
 }
 
 #[test]
-fn function_signatures() {
-    let offered = sources("src").into_iter().flat_map(|(_, text)| signatures::of_source(&text));
-    let offered: Items = offered.collect();
-    if env::var_os("RECORD").is_some() {
-        record_methods(&offered);
-    }
-    assert_offered("functions", &offered);
+fn protobuf_fields_and_calls() {
+    check("protos", generated::describe_protos(Path::new("proto")).into_iter().collect());
 }
 
-/// The list of paths is frozen, but an exported type exports every method that it gains. Types are
-/// known here only by name, so one that shares its name with an internal type is left out.
-fn record_methods(offered: &Items) {
-    let declaration = Regex::new(r"(?m)^pub (?:struct|enum|trait) (\w+)").unwrap();
-    let source: String = sources("src").into_iter().map(|(_, text)| text).collect();
-    let declared: Vec<_> = declaration.captures_iter(&source).map(|c| c[1].to_owned()).collect();
-    let paths = read_list("paths");
-    let is_exported = |owner: &str| {
-        let exported = paths.lines().filter(|path| path.rsplit("::").next() == Some(owner));
-        (1..=exported.count()).contains(&declared.iter().filter(|name| *name == owner).count())
-    };
+/// An exported type exports whatever it gains, even under `#[doc(hidden)]`. A new field also breaks
+/// literals, and a new variant breaks matches.
+#[test]
+fn exported_items_keep_their_members_and_gain_none() {
+    let offered = signatures::describe(Path::new("src"), &read_list("paths"));
+    assert_offered("members", &offered);
 
-    let list = read_list("functions");
-    let (kept, breaks) = list.split_once("\n\n").unwrap();
-    let is_method = |item: &&String| item.split_once("::").is_some_and(|(t, _)| is_exported(t));
-    let methods = offered.iter().filter(is_method).map(String::as_str);
-    let all: BTreeSet<_> = kept.lines().chain(methods).collect();
-    let text = format!("{}\n\n{breaks}", Vec::from_iter(all).join("\n"));
-    fs::write("tests/house/released/functions.txt", text).unwrap();
+    let list = read_list("members");
+    let released: BTreeSet<_> = list.lines().collect();
+    let allowed = format!(r"^(?:{}) (?:field|variant) |^\S+ impl ", MAY_GROW.join("|"));
+    let allowed = Regex::new(&allowed).unwrap();
+
+    let mut gained: Vec<_> = offered.iter().map(String::as_str).collect();
+    gained.retain(|member| !released.contains(member) && !allowed.is_match(member));
+    assert!(
+        gained.is_empty(),
+        "new on a released type; use pub(crate), a free function or a new type:\n{}",
+        gained.join("\n")
+    );
+
+    check("members", offered);
 }
 
 /// Adds the paths in the arguments of `released!`.

@@ -11,7 +11,7 @@ macro_rules! paths {
     )*};
 }
 
-/// Methods of 0.1.0 that `functions.txt` cannot see behind an alias or a macro.
+/// Methods of 0.1.0 that `members.txt` cannot see behind an alias or a macro.
 macro_rules! methods {
     ($($owner:ty [$($method:ident)*])*) => {
         const _: () = {
@@ -39,7 +39,9 @@ methods! {
 }
 
 mod first;
+mod generated;
 mod lists;
+mod names;
 mod second;
 mod signatures;
 
@@ -47,4 +49,27 @@ mod signatures;
 fn a_moved_module_has_the_items_of_its_new_place() {
     let old = vltava::config::properties::parse("a=b").unwrap();
     assert_eq!(old, vltava::config::load::properties::parse("a=b").unwrap());
+}
+
+#[test]
+fn a_view_is_built_from_the_literal_of_0_3_0() {
+    let view = vltava::replica::tiered::plan::View {
+        topic: "orders".into(),
+        head: Some(vltava::metadata::tiers::Head::empty("orders", 0, 1).into()),
+        config: None,
+        leader_epoch: 3,
+        is_elected: false,
+        local_start: 0,
+        log_end: 10,
+        stable: 10,
+        from: 0,
+        spans: Vec::new(),
+        wanted_start: 0,
+        overdue_below: 0,
+        garbage_delay_ms: 60_000,
+        now_ms: 0,
+    };
+
+    assert!(view.next_upload().is_none());
+    assert!(view.next_start().is_none());
 }
