@@ -70,7 +70,8 @@ pub(super) fn expand(call: &Macro) -> Vec<(String, Vec<String>)> {
             one(name, rows.iter().filter_map(|row| Some(field(row.split_once("=>")?.1))).collect())
         }
         "kinds" => {
-            let variant = |row: &String| format!("variant {}", row.split([' ', '.']).nth(1).unwrap());
+            let variant =
+                |row: &String| format!("variant {}", row.split([' ', '.']).nth(1).unwrap());
             one("MetadataRecord", split(tokens, ',').iter().map(variant).collect())
         }
         "messages" => {
