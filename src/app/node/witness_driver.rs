@@ -117,6 +117,15 @@ impl Witness {
     }
 }
 
+/// A broker that fails while it is named here keeps its whole session, so this explains a slow
+/// failover.
+fn log_silent(brokers: &[i32]) {
+    match brokers {
+        [] => tracing::info!("All unfenced brokers respond to probes"),
+        _ => tracing::info!("Brokers {brokers:?} do not respond to probes"),
+    }
+}
+
 /// Probes until the task is dropped. `unreachable` has the silent brokers while no controller
 /// responds either.
 pub(super) async fn run(broker: Arc<Broker>, unreachable: watch::Sender<Vec<NodeId>>) {
@@ -125,6 +134,7 @@ pub(super) async fn run(broker: Arc<Broker>, unreachable: watch::Sender<Vec<Node
         Witness { broker: Arc::clone(&broker), peers: BTreeMap::new(), tasks: JoinSet::new() };
     let (mut next, mut awake_since) = (Instant::now(), Instant::now());
     let mut was_alone = false;
+    let mut logged = Vec::new();
     loop {
         sleep_until(next).await;
         let (now, image) = (Instant::now(), broker.image());
@@ -146,6 +156,12 @@ pub(super) async fn run(broker: Arc<Broker>, unreachable: watch::Sender<Vec<Node
             }
         }
         broker.lifecycle.set_silent_brokers((!witness.peers.is_empty()).then_some(&silent));
+        let ids: Vec<_> = silent.iter().map(|(id, _)| id.0).collect();
+        if ids != logged {
+            log_silent(&ids);
+            logged = ids;
+        }
+
         let is_alone = answered.borrow().is_some_and(|at| at + CUT_OFF + slack <= now);
         // The old connections would wait for their timeouts. Meanwhile this broker would name healthy
         // ones, and so keep the controller from fencing them early.

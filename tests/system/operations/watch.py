@@ -13,6 +13,13 @@ from harness.cluster import Node
 STALL_SECONDS = 3.5 + 3 + 1
 FENCED = re.compile(rb"roker (\d+) was fenced: ")
 INTERVAL_SECONDS = 0.5
+#: The silence after which a witness names a broker, and two heartbeats.
+PROBE_SECONDS = 1 + 2 * 0.25
+
+
+def names_silent_brokers(witness: Node) -> bool:
+    log = (witness.folder / "console.log").read_bytes().rpartition(b"Starting Vltava")[2]
+    return log.rfind(b"do not respond to probes") > log.rfind(b"brokers respond to probes")
 
 
 def waited_for_cpu(nodes: Iterable[Node]) -> dict[str, int]:

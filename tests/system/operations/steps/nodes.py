@@ -1,5 +1,6 @@
 """Processes and the network fail, and nodes restart."""
 import signal
+import time
 from functools import partial
 
 from harness.cluster import Node
@@ -8,7 +9,7 @@ from harness.cluster import run as run_command
 from .. import checks
 from ..model import Pending
 from ..script import NODES, TOPICS, Skip, step
-from ..watch import Stopwatch
+from ..watch import PROBE_SECONDS, Stopwatch, names_silent_brokers
 from ..world import World
 from .load import LOADS, concurrent_clients, librdkafka_producer
 from .producers import must_be_writable
@@ -20,6 +21,22 @@ def victim(world: World, role: str) -> Node:
     checks.fault_is_reported(world)
     world.await_replicas()
     return world.node(role)
+
+
+def await_witnesses(world: World) -> None:
+    """Probes recover later than the network. Until then a cut is a second fault, which takes a whole session by
+    docs/failover.md. The ISRs do not show that if the first fault was short."""
+    named_at = time.monotonic()
+
+    def check() -> None:
+        nonlocal named_at
+        witnesses = [node.id for node in world.deployment.brokers() if node.id in world.running and names_silent_brokers(node)]
+        if witnesses:
+            named_at = time.monotonic()
+        if time.monotonic() < named_at + PROBE_SECONDS:
+            raise Pending("probes-fail", f"without a fault, the probes of brokers {witnesses} get no response")
+
+    world.insist("probes", check)
 
 
 def fail(world: World, node: Node, how: str) -> None:
@@ -126,5 +143,6 @@ def produce_through_cut(world: World, topic: str) -> None:
 
     with librdkafka_producer(world, partition, leader) as send:
         send(None)
+        await_witnesses(world)
         isolate_node(world, leader)
         send(Stopwatch(world.deployment.nodes.values()) if must_be_writable(world, partition) else None)
