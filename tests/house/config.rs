@@ -9,7 +9,7 @@ use std::{
 };
 
 use regex::Regex;
-use vltava_app::config::{ServerConfig, Sources, docs, keys, load::text};
+use vltava_app::config::{ServerConfig, Sources, docs, http, keys, load::text, oidc};
 
 #[test]
 fn the_page_of_keys_is_fresh() {
@@ -70,8 +70,9 @@ fn a_key_that_nothing_reads_says_so() {
     let goes_by = |name: &str| {
         let read = fields.get(name).is_some_and(|field| used.contains(field.as_str()));
         // These are read by their prefix and the rest.
-        let name = name.strip_prefix(vltava_app::config::http::SCHEMA_REGISTRY).unwrap_or(name);
-        read || names.contains(&format!("\"{name}\""))
+        let prefixes = [http::SCHEMA_REGISTRY, http::CONNECT, oidc::PREFIX];
+        let rest = prefixes.iter().find_map(|prefix| name.strip_prefix(prefix));
+        read || rest.into_iter().chain([name]).any(|name| names.contains(&format!("\"{name}\"")))
     };
     let mut alive = BTreeSet::new();
     for key in keys::server_keys().filter(|key| goes_by(key.name)) {

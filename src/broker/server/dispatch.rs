@@ -10,7 +10,11 @@ use tokio::time::Instant;
 use crate::{
     base::{ErrorCode, Principal},
     net::{ConnInfo, Dispatch, Listener, ListenerHandle, Payer, Response, Service, Shared},
-    security::{authorizer::Authorizer, quota::Limited},
+    security::{
+        authorizer::{Authorizer, for_member},
+        groups::Groups,
+        quota::Limited,
+    },
     server::{
         api::{self, Row, Run},
         budget,
@@ -121,6 +125,10 @@ pub struct Session {
     pub(super) principal: Principal,
     /// Whether a delegation token let them in.
     pub(super) by_token: bool,
+    /// From an authentication that `authorizer` does not reflect yet.
+    pub(super) new_groups: Option<Groups>,
+    /// The listener's, with the groups of the user, or of the one that it acts as.
+    authorizer: Option<Arc<Authorizer>>,
     /// On listeners where clients log in.
     login: Option<Login>,
     /// Apart from `principal`, which a re-authentication sets again.
@@ -195,6 +203,8 @@ impl Service for Clients {
             host: format!("/{}", conn.peer.ip().to_canonical()).into(),
             principal: conn.principal.clone(),
             by_token: false,
+            new_groups: None,
+            authorizer: self.authorizer.clone(),
             login: Login::at(&*self.admin, conn),
             acting: None,
             client_id: "".into(),
@@ -335,6 +345,9 @@ impl Clients {
             if let Some(outcome) = dealt_with? {
                 return Ok(outcome);
             }
+            if let Some(groups) = session.new_groups.take().filter(|_| session.acting.is_none()) {
+                session.authorizer = self.authorizer_for(&session.principal, &groups);
+            }
         }
         let mut r = Reader::new(request);
         let header = frame::decode_request_header(&mut r)?;
@@ -347,8 +360,9 @@ impl Clients {
         let row = header.api().and_then(Row::of);
         let Some(row) = row.filter(|row| row.is_served_by(self.admin.role())) else {
             return match (header.api(), header.version, &self.broker) {
-                (Some(ApiKey::VltavaActAs), 0, Some(broker)) => {
-                    Ok(self.act_as(broker, session, &caller, &ActAsRequest::decode(&mut r, 0)?))
+                (Some(ApiKey::VltavaActAs), version @ 0..=1, Some(broker)) => {
+                    let request = ActAsRequest::decode(&mut r, version)?;
+                    Ok(self.act_as(broker, session, &caller, &request))
                 }
                 _ => Err(Unserved::Api(header.api_key)),
             };
@@ -364,7 +378,7 @@ impl Clients {
             let told = ApiVersionsRequest::decode(&mut Reader::clone(&r), header.version)?;
             session.introduce(told);
         }
-        if let Some(authorizer) = &self.authorizer {
+        if let Some(authorizer) = &session.authorizer {
             let (image, role) = (self.admin.image(), self.admin.role());
             let access = Access::new(authorizer, (image, role), &caller, host, row.key);
             caller.access = Some(access);
@@ -397,6 +411,10 @@ impl Clients {
         self.run(row, host, caller, request, r).map(|outcome| pending.watch(outcome))
     }
 
+    fn authorizer_for(&self, user: &Principal, groups: &Groups) -> Option<Arc<Authorizer>> {
+        self.authorizer.as_ref().map(|node| for_member(node, user, groups))
+    }
+
     /// It has no row, because it changes the session, as authentication does.
     fn act_as(
         &self,
@@ -405,11 +423,13 @@ impl Clients {
         caller: &Caller,
         request: &ActAsRequest,
     ) -> Outcome {
-        let Some(acting) = Acting::admit(broker, self.authorizer.as_deref(), caller, request)
+        let Some(acting) = Acting::admit(broker, session.authorizer.as_deref(), caller, request)
         else {
             return caller
                 .ready(&ActAsResponse { error_code: ErrorCode::ClusterAuthorizationFailed });
         };
+        let groups = request.groups.iter().map(String::as_str).collect();
+        session.authorizer = self.authorizer_for(&acting.principal, &groups);
         session.acting = Some(Box::new(acting));
         caller.ready(&ActAsResponse::default())
     }

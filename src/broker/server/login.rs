@@ -15,13 +15,14 @@ use crate::{
     base::{ErrorCode, Principal},
     config::{
         endpoint::listener_prefix,
+        oauth::claim::{self, Claim},
         sasl::{ListenerSasl, Mechanism},
     },
     net::{ConnInfo, nonce},
     security::{
         audit::Attempt,
         kerberos::Service,
-        login::{Exchange, Identity, Known, Progress, Refusal},
+        login::{Exchange, Identity, Known, Progress, Refusal, groups_of, with_groups},
         scram::LEGACY_NONCE,
     },
     server::{
@@ -86,6 +87,7 @@ struct State {
     terms: Arc<ListenerSasl>,
     refusal_delay: Duration,
     accepts_legacy_nonce: bool,
+    groups_claim: Option<Claim>,
     phase: Phase,
     exchange: Exchange,
     /// When they last began to log in anew.
@@ -120,6 +122,10 @@ impl Login {
         let delay = u64::try_from(settings.net.failed_authentication_delay_ms).unwrap_or(0);
         let legacy_nonce = format!("{}{LEGACY_NONCE}", listener_prefix(&conn.listener));
         let state = State {
+            groups_claim: terms
+                .tokens
+                .as_ref()
+                .and_then(|_| claim::groups(settings, &conn.listener)),
             terms,
             accepts_legacy_nonce: settings.layers.get(&legacy_nonce),
             refusal_delay: Duration::from_millis(delay),
@@ -160,6 +166,7 @@ impl Login {
         let mut state = self.state();
         if let Some(Identity { principal, by_token, .. }) = state.admitted.take() {
             (session.principal, session.by_token) = (principal, by_token);
+            session.new_groups = Some(groups_of(&state.exchange).clone());
         }
         let proof = match state.step(&**node, conn, session, request)? {
             Step::Serve => return Ok(None),
@@ -269,7 +276,8 @@ impl State {
             let error_code = ErrorCode::UnsupportedSaslMechanism;
             return self.refuse(caller.chunks(&SaslHandshakeResponse { error_code, mechanisms }));
         };
-        self.exchange = Exchange::new(*wanted).with_legacy_nonce(self.accepts_legacy_nonce);
+        let exchange = Exchange::new(*wanted).with_legacy_nonce(self.accepts_legacy_nonce);
+        self.exchange = with_groups(exchange, self.groups_claim.clone());
         self.again = self.known.as_ref().map(|_| Instant::now());
         self.phase = Phase::Proof { framed: caller.version > 0 };
         caller.ready(&SaslHandshakeResponse { error_code: ErrorCode::None, mechanisms })

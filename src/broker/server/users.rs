@@ -31,7 +31,7 @@ const GUESSES_MAX: usize = 1000;
 /// The identity that a connection has taken.
 #[derive(Debug)]
 pub(super) struct Acting {
-    principal: Principal,
+    pub(super) principal: Principal,
     pub(super) host: IpAddr,
     client_id: Arc<str>,
 }

@@ -1,13 +1,16 @@
 //! TLS of the HTTP listener, and who may use the web console. The console has no users of its own: it
-//! accepts the credentials that the broker's listeners accept.
+//! accepts the credentials that the broker's listeners accept, and the users of [`oidc`].
 
 use std::net::IpAddr;
 
 use super::{
+    connect::Connect,
     endpoint::{SecurityProtocol, listener_prefix},
     jaas::Secret,
     layers::Layers,
     listener::Listener,
+    oauth, oidc,
+    public_url::PublicUrl,
     roles::Collector,
     sasl::{ListenerSasl, Mechanism},
     server::ServerConfig,
@@ -20,6 +23,8 @@ pub(super) const LISTENER: &str = "vltava.http.listener";
 const SIGN_IN_LISTENERS: &str = "vltava.http.page.sign.in.listeners";
 /// The prefix of the schema registry's keys.
 pub const SCHEMA_REGISTRY: &str = "vltava.http.page.schema.registry.";
+/// The prefix of the keys for Kafka Connect.
+pub const CONNECT: &str = "vltava.http.page.connect.";
 
 /// The schema registry that the console decodes records with.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,34 +45,38 @@ impl SchemaRegistry {
     /// # Errors
     /// A key and the rule that it breaks.
     pub fn of(layers: &Layers) -> Result<Option<Self>, Broken> {
-        let given = |key: &str| {
-            let key = format!("{SCHEMA_REGISTRY}{key}");
-            let value = layers.given(&key)?.0.trim().to_owned();
-            (!value.is_empty()).then_some((key, value))
-        };
-        let (basic, bearer) = (given("basic.auth.user.info"), given("bearer.auth.token"));
+        let service = Service::of(layers, SCHEMA_REGISTRY, "url")?;
+        let Some((key, url)) = given_under(layers, SCHEMA_REGISTRY, "url") else { return Ok(None) };
+
+        let rule = "must be one http:// or https:// URL, such as http://schema-registry:8081";
+        let url = service.check_url(&key, &url, rule)?;
+        let Service { basic, bearer, tls, .. } = service;
+        Ok(Some(Self { url, basic, bearer, tls }))
+    }
+}
+
+/// How the console authenticates at an HTTP service.
+pub(super) struct Service {
+    prefix: &'static str,
+    /// The key of a keystore or a truststore.
+    store: Option<String>,
+    pub(super) basic: Option<Secret>,
+    pub(super) bearer: Option<Secret>,
+    pub(super) tls: Tls,
+}
+
+impl Service {
+    /// Reads the keys under `prefix`, which all require the one named `url`.
+    pub(super) fn of(layers: &Layers, prefix: &'static str, url: &str) -> Result<Self, Broken> {
+        let given = |name: &str| given_under(layers, prefix, name);
+        let basic = given("basic.auth.user.info");
+        let bearer = given("bearer.auth.token");
         let tls = Tls::of(&given)?;
         let store = tls.trusted.iter().chain(&tls.own).map(|store| store.key.clone()).next();
-        let Some((key, url)) = given("url") else {
-            let stray = basic.or(bearer).map(|(key, _)| key).or(store);
-            let rule = format!("also requires {SCHEMA_REGISTRY}url");
-            return stray.map_or(Ok(None), |key| Err((key, rule)));
-        };
-        let (scheme, rest) = url.split_once("://").unwrap_or_default();
-        let is_https = scheme.eq_ignore_ascii_case("https");
-        if url.contains('@') {
-            let fix = format!("set {SCHEMA_REGISTRY}basic.auth.user.info");
-            return Err((key, format!("must not contain credentials: {fix}")));
-        }
-        if !(is_https || scheme.eq_ignore_ascii_case("http"))
-            || !has_host(rest)
-            || rest.contains(|c: char| c.is_whitespace() || ",?#".contains(c))
-        {
-            let rule = "must be one http:// or https:// URL, such as http://schema-registry:8081";
-            return Err((key, rule.to_owned()));
-        }
-        if let Some(store) = store.filter(|_| !is_https) {
-            return Err((store, format!("needs an https:// URL in {key}")));
+
+        let any = basic.iter().chain(&bearer).map(|(key, _)| key).chain(&store).next();
+        if let Some(key) = any.filter(|_| given(url).is_none()) {
+            return Err((key.clone(), format!("also requires {prefix}{url}")));
         }
         match (&basic, &bearer) {
             (Some((other, _)), Some((key, _))) => {
@@ -84,8 +93,42 @@ impl SchemaRegistry {
             _ => {}
         }
         let [basic, bearer] = [basic, bearer].map(|pair| pair.map(|(_, text)| Secret::new(text)));
-        Ok(Some(Self { url: url.trim_end_matches('/').to_owned(), basic, bearer, tls }))
+        Ok(Self { prefix, store, basic, bearer, tls })
     }
+
+    /// Returns `url` without a trailing slash. `rule` describes the value of `key`.
+    pub(super) fn check_url(&self, key: &str, url: &str, rule: &str) -> Result<String, Broken> {
+        if url.contains('@') {
+            let fix = format!("set {}basic.auth.user.info", self.prefix);
+            return Err((key.to_owned(), format!("must not contain credentials: {fix}")));
+        }
+        if !is_http_url(url) {
+            return Err((key.to_owned(), rule.to_owned()));
+        }
+        if let Some(store) = self.store.clone().filter(|_| !is_https_url(url)) {
+            return Err((store, format!("needs an https:// URL in {key}")));
+        }
+        Ok(url.trim_end_matches('/').to_owned())
+    }
+}
+
+/// The whole key and its value, unless that is empty.
+pub(super) fn given_under(layers: &Layers, prefix: &str, name: &str) -> Option<(String, String)> {
+    let key = format!("{prefix}{name}");
+    let value = layers.given(&key)?.0.trim().to_owned();
+    (!value.is_empty()).then_some((key, value))
+}
+
+/// Whether it is one HTTP or HTTPS URL without credentials or a query.
+pub(super) fn is_http_url(url: &str) -> bool {
+    let (scheme, rest) = url.split_once("://").unwrap_or_default();
+    (is_https_url(url) || scheme.eq_ignore_ascii_case("http"))
+        && has_host(rest)
+        && !rest.contains(|c: char| c.is_whitespace() || ",?#@".contains(c))
+}
+
+pub(super) fn is_https_url(url: &str) -> bool {
+    url.split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("https"))
 }
 
 /// Whether what follows the scheme of a URL begins with a host and, optionally, a valid port.
@@ -213,7 +256,7 @@ impl ServerConfig {
     pub fn anonymous_access(&self) -> AnonymousAccess {
         match self.http.page_anonymous.as_str() {
             "all" => AnonymousAccess::All,
-            "auto" if !self.is_secured() => AnonymousAccess::All,
+            "auto" if !self.is_secured() && !oidc::is_enabled(self) => AnonymousAccess::All,
             "acls" => AnonymousAccess::Acls,
             _ => AnonymousAccess::Deny,
         }
@@ -274,6 +317,21 @@ impl ServerConfig {
     }
 }
 
+/// The TLS settings of the services that this node's console calls, where they name a store.
+#[must_use]
+pub fn console_stores(config: &ServerConfig) -> Vec<Tls> {
+    if !(config.http.page && config.roles.broker) {
+        return Vec::new();
+    }
+
+    let all = [
+        config.schema_registry().map(|registry| registry.tls),
+        Connect::of(&config.layers).ok().flatten().map(|connect| connect.tls),
+        oidc::Oidc::of(&config.layers).ok().flatten().map(|provider| provider.tls),
+    ];
+    all.into_iter().flatten().filter(|tls| tls.trusted.is_some() || tls.own.is_some()).collect()
+}
+
 /// `listener` is the key of the address.
 pub(super) fn check_tls(config: &ServerConfig, listener: &str, out: &mut Collector<'_>) {
     if let Some(https) = config.https() {
@@ -300,7 +358,10 @@ pub(super) fn check(config: &ServerConfig, out: &mut Collector<'_>) {
     check_tls(config, LISTENER, out);
     super::registry::check(config, out);
     super::policy::check(config, out);
-    if let Err((key, rule)) = SchemaRegistry::of(&config.layers) {
+    oauth::claim::check(config, out);
+    oidc::check(config, out);
+    let broken = [SchemaRegistry::of(&config.layers).err(), Connect::of(&config.layers).err()];
+    for (key, rule) in broken.into_iter().flatten() {
         out.add(&key, rule);
         if let Some(problem) = out.problems.last_mut() {
             // A URL with a password.
@@ -328,7 +389,10 @@ pub(super) fn warning(config: &ServerConfig) -> Option<&'static str> {
     let (host, _) =
         config.http_listener.as_ref().filter(|_| config.http.page && config.roles.broker)?;
     let is_local = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    let has_sign_in = config.sign_in_methods() != SignInMethods::default();
+    let has_sign_in =
+        config.sign_in_methods() != SignInMethods::default() || oidc::is_enabled(config);
+    let is_encrypted = config.https().is_some()
+        || matches!(PublicUrl::of(&config.layers), Ok(Some(url)) if url.is_https());
     let has_acls = !config.security.authorizer_class.is_empty();
     match (config.anonymous_access(), has_acls) {
         (AnonymousAccess::All, _) | (AnonymousAccess::Acls, false) => {
@@ -342,7 +406,7 @@ pub(super) fn warning(config: &ServerConfig) -> Option<&'static str> {
              SCRAM, OAUTHBEARER or (under https://) client certificates in \
              vltava.http.page.sign.in.listeners, or set vltava.http.page.anonymous",
         ),
-        _ => (has_sign_in && !is_local && config.https().is_none()).then_some(
+        _ => (has_sign_in && !is_local && !is_encrypted).then_some(
             "vltava.http.listener: the web console receives credentials unencrypted; use \
              https://host:port, or a proxy that terminates TLS",
         ),

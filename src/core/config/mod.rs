@@ -7,6 +7,7 @@
 //!   their own keys. Only an unknown `vltava.` key fails startup.
 
 pub mod client_metrics;
+pub mod connect;
 pub mod describe;
 pub mod docs;
 pub mod dynamic;
@@ -24,8 +25,10 @@ mod logins;
 pub mod meta_properties;
 pub mod mirror;
 pub mod oauth;
+pub mod oidc;
 pub mod policy;
 pub mod principals;
+pub mod public_url;
 #[doc(hidden)]
 pub mod registry;
 mod released;

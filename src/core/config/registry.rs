@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{
     endpoint::parse_http_listener,
     http::{self, AnonymousAccess},
+    oidc, public_url,
     roles::Collector,
     server::ServerConfig,
 };
@@ -115,7 +116,10 @@ pub fn address(config: &ServerConfig) -> Option<(String, u16)> {
 pub fn as_http(config: &ServerConfig) -> Option<ServerConfig> {
     let mut own = ServerConfig { http_listener: Some(address(config)?), ..config.clone() };
     let listener = config.layers.fixed.get(LISTENER)?.clone();
-    Arc::make_mut(&mut own.layers.fixed).insert(http::LISTENER.to_owned(), listener);
+    let settings = Arc::make_mut(&mut own.layers.fixed);
+    settings.insert(http::LISTENER.to_owned(), listener);
+    // These are for browsers.
+    settings.retain(|key| !key.starts_with(oidc::PREFIX) && key != public_url::KEY);
     own.http.page = true;
     own.http.page_anonymous =
         config.layers.given(ANONYMOUS).map_or("auto", |(v, _)| v.trim()).into();

@@ -515,6 +515,7 @@ pub(super) fn warnings(config: &ServerConfig) -> Vec<String> {
     out.extend(config.host_admission_warning().map(|(risk, fix)| format!("{risk}: {fix}")));
     out.extend(http::warning(config).map(str::to_owned));
     out.extend(oauth::warnings(config));
+    out.extend(super::oidc::warnings(config));
     out.extend(super::registry::warning(config).map(str::to_owned));
     let https = config.https().or_else(|| super::registry::as_http(config)?.https());
     for (name, setting) in fixed.iter() {

@@ -158,7 +158,7 @@ apis! {
     VltavaManage = 22093, 0..=0, Some(0);
     VltavaTier = 22094, 0..=0, Some(0);
     VltavaSchemas = 22095, 0..=0, Some(0);
-    VltavaActAs = 22096, 0..=0, Some(0);
+    VltavaActAs = 22096, 0..=1, Some(0);
     VltavaPasswords = 22097, 0..=0, Some(0);
     VltavaSync = 22098, 0..=0, Some(0);
 }

@@ -10,6 +10,8 @@ messages! {
         principal: String;
         /// The browser's IP address.
         host: String;
+        /// Without the principal type.
+        groups: Vec<String> = 1..;
     }
 
     /// After an error the connection keeps its identity.

@@ -8,7 +8,7 @@ use super::{NetError, PeerClient, Tokens};
 use crate::{
     base::ErrorCode,
     config::sasl::Login,
-    security::login::Client,
+    security::{groups, login::Client},
     wire::{
         Request,
         api::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest},
@@ -92,8 +92,11 @@ impl PeerClient {
     /// Takes the identity in [`super::Credentials::acts_as`], if there is one.
     pub(super) async fn act_as(&mut self) -> Result<(), NetError> {
         let Some((principal, host)) = self.credentials.acts_as.as_deref() else { return Ok(()) };
-        let request = ActAsRequest { principal: principal.to_string(), host: host.to_string() };
-        if self.ask(&request, 0).await?.error_code == ErrorCode::None {
+        let (principal, groups) = groups::unpack(principal);
+        // A broker that does not know groups closes the connection, and so cannot ignore them.
+        let version = i16::from(!groups.is_empty());
+        let request = ActAsRequest { principal, host: host.to_string(), groups };
+        if self.ask(&request, version).await?.error_code == ErrorCode::None {
             return Ok(());
         }
         let why = "the console can act for users only if its broker is in super.users".to_owned();

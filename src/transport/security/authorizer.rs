@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, fmt, net::IpAddr, sync::Arc};
 
 use ipnet::IpNet;
 
+use super::groups::{GROUP, Groups};
 use crate::{
     base::{Principal, principal::USER},
     config::ServerConfig,
@@ -63,6 +64,30 @@ pub struct Decision {
 pub struct Authorizer {
     super_users: BTreeSet<Principal>,
     open_without_rules: bool,
+    /// The user of one session, and their groups, of which there is at least one.
+    member: Option<(Principal, Groups)>,
+}
+
+/// The authorizer for a session of `user`, who is in `groups`. `node` is the node's own.
+#[must_use]
+pub fn for_member(node: &Arc<Authorizer>, user: &Principal, groups: &Groups) -> Arc<Authorizer> {
+    assert!(node.member.is_none(), "one session's groups must not reach another");
+    if groups.is_empty() {
+        return Arc::clone(node);
+    }
+
+    let mut own = Authorizer::clone(node);
+    if own.super_users.iter().any(|principal| groups.include(principal)) {
+        own.super_users.insert(user.clone());
+    }
+    own.member = Some((user.clone(), groups.clone()));
+    Arc::new(own)
+}
+
+/// The groups that `authorizer` knows of `user`, if there are any.
+#[must_use]
+pub fn groups_of<'a>(authorizer: &'a Authorizer, user: &Principal) -> Option<&'a Groups> {
+    authorizer.member.as_ref().filter(|(member, _)| member == user).map(|(_, groups)| groups)
 }
 
 /// Whether a rule that allows `given` allows `wanted`, too. One that forbids implies nothing.
@@ -93,9 +118,10 @@ fn is_from(rule: &str, host: IpAddr) -> bool {
 }
 
 /// Whether a rule is about who asks.
-fn concerns(acl: &Acl, asker: Asker<'_>) -> bool {
+fn concerns(acl: &Acl, asker: Asker<'_>, groups: Option<&Groups>) -> bool {
+    let is_member = groups.is_some_and(|groups| groups.include(&acl.principal));
     let everybody = &*acl.principal.kind == USER && &*acl.principal.name == WILDCARD;
-    (everybody || acl.principal == *asker.principal) && is_from(&acl.host, asker.host)
+    (everybody || is_member || acl.principal == *asker.principal) && is_from(&acl.host, asker.host)
 }
 
 impl Authorizer {
@@ -112,7 +138,7 @@ impl Authorizer {
     #[must_use]
     pub fn new(super_users: &str, open_without_rules: bool) -> Self {
         let users = super_users.split(';').filter_map(|text| text.trim().parse().ok());
-        Self { super_users: users.collect(), open_without_rules }
+        Self { super_users: users.collect(), open_without_rules, member: None }
     }
 
     /// Whether `principal` is one of `super.users`.
@@ -134,12 +160,13 @@ impl Authorizer {
         if self.super_users.contains(asker.principal) {
             return Decision { allowed: true, why: Why::SuperUser };
         }
+        let groups = groups_of(self, asker.principal);
         let (mut allows, mut denies, mut any) = (None, None, false);
         let mut consider = |acl: &'a Arc<Acl>| {
             let fits = acl.operation == operation
                 || acl.operation == Operation::All
                 || (acl.permission == Permission::Allow && implies(acl.operation, operation));
-            if !(fits && concerns(acl, asker)) {
+            if !(fits && concerns(acl, asker, groups)) {
                 return;
             }
             match acl.permission {
@@ -150,7 +177,8 @@ impl Authorizer {
         let own = (&*asker.principal.kind, &*asker.principal.name);
         acls.patterns_for(kind, name, |rules| {
             any |= !rules.is_empty();
-            for principal in [own, (USER, WILDCARD)] {
+            let of_groups = groups.into_iter().flat_map(Groups::names).map(|name| (GROUP, name));
+            for principal in [own, (USER, WILDCARD)].into_iter().chain(of_groups) {
                 of_principal(rules, principal).iter().for_each(|(_, acl)| consider(acl));
             }
         });
@@ -183,7 +211,7 @@ impl Authorizer {
             let fits = move |acl: &&Arc<Acl>| {
                 acl.permission == permission
                     && (acl.operation == Operation::All || acl.operation == operation)
-                    && concerns(acl, asker)
+                    && concerns(acl, asker, groups_of(self, asker.principal))
             };
             acls.of_kind(kind).filter(fits)
         };
@@ -292,6 +320,33 @@ mod tests {
         );
         let others = rules(&["ALLOW User:b READ LITERAL x"]);
         assert!(!may(&open, &others, "User:a", Write, "x"), "a rule for somebody else closes it");
+    }
+
+    #[test]
+    fn a_group_matches_only_its_members_and_never_a_user() {
+        let acls = rules(&[
+            "ALLOW Group:dev READ PREFIXED dev",
+            "DENY Group:guests READ LITERAL dev-pay",
+            "ALLOW User:a READ LITERAL dev-pay",
+            "ALLOW User:b READ LITERAL b",
+        ]);
+        let node = Arc::new(Authorizer::new("User:root;Group:ops", false));
+        for (groups, user, topic, allowed) in [
+            (&["dev"][..], "User:a", "dev-1", true),
+            (&["dev"], "User:other", "dev-1", false),
+            (&[], "User:dev", "dev-1", false),
+            (&["dev", "guests"], "User:a", "dev-pay", false),
+            (&["b", "User:b", "root", "User:root", "*"], "User:a", "b", false),
+            (&["ops"], "User:a", "b", true),
+            (&["ops"], "User:ops", "b", false),
+        ] {
+            let own = for_member(&node, &Principal::user("a"), &groups.iter().copied().collect());
+            assert_eq!(
+                may(&own, &acls, user, Operation::Read, topic),
+                allowed,
+                "{groups:?} {user}"
+            );
+        }
     }
 
     #[test]

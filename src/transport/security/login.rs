@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::{
     decoy,
+    groups::Groups,
     kerberos::{Acceptor, Initiator, Service, Step},
     oauth::{self, KeySet},
     plain, scram, tokens,
@@ -15,6 +16,7 @@ use crate::{
     base::Principal,
     config::{
         jaas::Secret,
+        oauth::claim::Claim,
         sasl::{ListenerSasl, Login, Mechanism},
     },
     metadata::{Image, credentials::ScramMechanism},
@@ -98,6 +100,21 @@ pub struct Exchange {
     introspected: Option<Result<Vec<u8>, String>>,
     kerberos: Acceptor,
     accepts_legacy_nonce: bool,
+    groups_claim: Option<Claim>,
+    /// Of the token that was accepted.
+    groups: Groups,
+}
+
+/// Has `exchange` read the groups of a token from `groups_claim`.
+#[must_use]
+pub fn with_groups(exchange: Exchange, groups_claim: Option<Claim>) -> Exchange {
+    Exchange { groups_claim, ..exchange }
+}
+
+/// The groups of the user that `exchange` has authenticated.
+#[must_use]
+pub const fn groups_of(exchange: &Exchange) -> &Groups {
+    &exchange.groups
 }
 
 impl Exchange {
@@ -112,6 +129,8 @@ impl Exchange {
             introspected: None,
             kerberos: Acceptor::default(),
             accepts_legacy_nonce: false,
+            groups_claim: None,
+            groups: Groups::default(),
         }
     }
 
@@ -242,10 +261,19 @@ impl Exchange {
                 Some(response) => oauth::introspection::validate(response, terms, known.now_ms)?,
                 None => oauth::check(token, terms, known.issuer, known.now_ms)?,
             };
-            match acts_for.is_empty() || acts_for == user {
-                true => Ok((user, until)),
-                false => Err(oauth::Refused::ForAnother),
+            if !acts_for.is_empty() && acts_for != user {
+                return Err(oauth::Refused::ForAnother);
             }
+
+            if let Some(claim) = &self.groups_claim {
+                let claims = match &response {
+                    Some(response) => serde_json::from_slice(response).ok(),
+                    None => oauth::claims_of(token),
+                };
+                let claims = claims.ok_or(oauth::Refused::Token("its claims are not JSON"))?;
+                self.groups = Groups::of_claims(&claims, claim).map_err(oauth::Refused::Claims)?;
+            }
+            Ok((user, until))
         });
         match checked {
             Ok((user, until)) => {

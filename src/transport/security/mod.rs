@@ -9,6 +9,7 @@
 pub mod audit;
 pub mod authorizer;
 mod decoy;
+pub mod groups;
 pub mod kerberos;
 pub mod login;
 pub mod oauth;

@@ -43,7 +43,11 @@ fn writes_need_the_switch_the_same_site_and_an_identity() {
 
 #[tokio::test]
 async fn acting_for_a_user_gains_nothing() {
-    let act_as = |name| ActAsRequest { principal: format!("User:{name}"), host: "::1".into() };
+    let act_as = |name| ActAsRequest {
+        principal: format!("User:{name}"),
+        host: "::1".into(),
+        groups: vec![],
+    };
     let denied = ErrorCode::ClusterAuthorizationFailed;
     let node = Node::alone(&format!(
         "{AUTHORIZER}allow.everyone.if.no.acl.found=true\nsuper.users=User:root\n"

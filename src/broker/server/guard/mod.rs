@@ -29,7 +29,8 @@ use crate::{
     },
     security::{
         audit,
-        authorizer::{Asker, Authorizer, Decision},
+        authorizer::{Asker, Authorizer, Decision, groups_of},
+        groups::Groups,
     },
     server::{
         api::{allowed, produce_schemas::Identity},
@@ -130,10 +131,21 @@ impl Access {
         self.authorizer.decide(self.image.acls(), self.asker(), operation, kind, name)
     }
 
+    /// Those of the caller's token, if it has any.
+    pub(crate) fn groups(&self) -> Option<&Groups> {
+        groups_of(&self.authorizer, &self.principal)
+    }
+
     /// Changes with anything that a decision depends on.
     pub(crate) fn digest(&self) -> u64 {
         let (Principal { kind, name }, acls) = (&self.principal, self.image.acls().digest());
-        BuildHasherDefault::<DefaultHasher>::new().hash_one((kind, name, self.host, acls))
+        BuildHasherDefault::<DefaultHasher>::new().hash_one((
+            kind,
+            name,
+            self.groups(),
+            self.host,
+            acls,
+        ))
     }
 
     /// What another service of this node needs to decide as the broker does.

@@ -19,13 +19,58 @@ keys! {
     "vltava.http.page.writes": boolean(false);
     /// What the web console shows without a sign-in: nothing (`deny`), what the ACLs allow
     /// `User:ANONYMOUS` (`acls`), or everything, including all records (`all`). `auto` is `deny` on a
-    /// node with SASL, client certificates or an authorizer, and `all` otherwise.
+    /// node with SASL, client certificates, OpenID Connect or an authorizer, and `all` otherwise.
     "vltava.http.page.anonymous": string("auto").one_of(&["auto", "deny", "acls", "all"])
         => page_anonymous: String;
     /// Broker listeners whose users can use the web console and the schema registry. When empty:
     /// those that
     /// authenticate clients, the inter-broker listener only if no other does.
     "vltava.http.page.sign.in.listeners": list("") => sign_in_listeners: Vec<String>;
+    /// URL at which browsers reach the web console through a proxy, with its path prefix if it has
+    /// one, such as `https://tools.example.com/kafka`.
+    "vltava.http.page.public.url": string();
+    /// Issuer of an OpenID Connect provider, exactly as in its tokens. Users of the web console
+    /// sign in there.
+    "vltava.http.page.oidc.issuer": string();
+    /// The web console's client id at the OpenID Connect provider.
+    "vltava.http.page.oidc.client.id": string();
+    /// The secret of that client, unless it is a public one.
+    "vltava.http.page.oidc.client.secret": password();
+    /// Scopes that the web console requests besides `openid`.
+    "vltava.http.page.oidc.scopes": list("profile,email");
+    /// Claim of the ID token that contains the user name. Users must not be able to change it.
+    "vltava.http.page.oidc.sub.claim.name": string("sub");
+    /// Text that precedes that name in the principal, to keep the provider's users apart from
+    /// other users with the same names.
+    "vltava.http.page.oidc.user.prefix": string();
+    /// Claim of the ID token whose values become `Group:NAME` principals: a name, or a path such
+    /// as `$.realm_access.roles`.
+    "vltava.http.page.oidc.groups.claim.name": string();
+    /// Groups whose members may sign in with OpenID Connect. When empty, all users may.
+    "vltava.http.page.oidc.allowed.groups": list("");
+    /// CA certificates of the OpenID Connect provider, as PEM, PKCS12 or JKS. When not set, the
+    /// system's are trusted.
+    "vltava.http.page.oidc.ssl.truststore.location": string().path();
+    /// Password of the OpenID Connect provider's truststore.
+    "vltava.http.page.oidc.ssl.truststore.password": password();
+    /// Kafka Connect workers that the web console shows, as `URL` or `NAME=URL`. Entries with the
+    /// same name, or with none, are workers of one Connect cluster.
+    "vltava.http.page.connect.urls": list("");
+    /// `user:password` for basic authentication at the Connect workers.
+    "vltava.http.page.connect.basic.auth.user.info": password();
+    /// Bearer token for the Connect workers.
+    "vltava.http.page.connect.bearer.auth.token": password();
+    /// CA certificates of the Connect workers, as PEM, PKCS12 or JKS. When not set, the system's
+    /// are trusted.
+    "vltava.http.page.connect.ssl.truststore.location": string().path();
+    /// Password of the Connect workers' truststore.
+    "vltava.http.page.connect.ssl.truststore.password": password();
+    /// Client certificate and key for Connect workers that require one, as PEM, PKCS12 or JKS.
+    "vltava.http.page.connect.ssl.keystore.location": string().path();
+    /// Password of the keystore for the Connect workers.
+    "vltava.http.page.connect.ssl.keystore.password": password();
+    /// Password of the private key in the keystore for the Connect workers.
+    "vltava.http.page.connect.ssl.key.password": password();
     /// URL of a Confluent-compatible schema registry, such as `http://schema-registry:8081`. The web
     /// console decodes Avro, Protobuf and JSON Schema records with it.
     "vltava.http.page.schema.registry.url": string();

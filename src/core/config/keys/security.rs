@@ -52,6 +52,9 @@ keys! {
     "sasl.oauthbearer.scope.claim.name": string("scope").per_mechanism();
     /// Name of the claim that contains the user name.
     "sasl.oauthbearer.sub.claim.name": string("sub").per_mechanism();
+    /// Claim whose values become `Group:NAME` principals for ACLs: a name, or a path such as
+    /// `$.realm_access.roles`.
+    "vltava.sasl.oauthbearer.groups.claim.name": string().per_mechanism();
     /// Source of the tokens that a node authenticates with over OAUTHBEARER: a `file:` URL, or the
     /// `http:` or `https:` URL of the token endpoint. Credentials come from the login module's
     /// `clientId`, `clientSecret` and `scope`, or from the next three keys.

@@ -133,6 +133,10 @@ pub struct Setting {
 pub struct Settings(BTreeMap<String, Setting>, Declared, Echoes);
 
 impl Settings {
+    pub(super) fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
+        self.0.retain(|key, _| keeps(key));
+    }
+
     /// A dynamic secret with its placeholders resolved by the providers of these settings.
     pub(super) fn resolve(&self, value: &str, files: &dyn Fs) -> Option<String> {
         self.1.resolve(value, files)

@@ -14,6 +14,7 @@ use super::{
     tls::{Given, Tls},
 };
 
+pub mod claim;
 pub mod strimzi;
 
 /// The key that selects how a client gets its tokens.

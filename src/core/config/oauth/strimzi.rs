@@ -336,7 +336,7 @@ impl Options {
 }
 
 /// The names in a JsonPath that only descends into objects: `['a.b'].['c']`, `['a']['b']`, `$.a.b`.
-fn parse_path(path: &str) -> Option<Vec<String>> {
+pub(super) fn parse_path(path: &str) -> Option<Vec<String>> {
     let mut rest = path.strip_prefix('$').unwrap_or(path);
     let mut names = Vec::new();
     while !rest.is_empty() {

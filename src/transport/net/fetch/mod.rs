@@ -57,11 +57,11 @@ impl From<String> for Failure {
 
 /// What a request carries besides its URL.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Request<'a> {
+pub struct Request<'a> {
     /// The `Authorization` header.
-    pub(super) authorization: Option<&'a str>,
+    pub authorization: Option<&'a str>,
     /// A URL-encoded form, which makes it a POST.
-    pub(super) form: Option<&'a str>,
+    pub form: Option<&'a str>,
 }
 
 /// Reads the document at `url`, of at most `bytes_max` bytes. `tls` has the CAs to trust there.
@@ -160,7 +160,10 @@ pub(super) fn file(url: &str) -> Option<&str> {
 }
 
 /// Sends `request` to `url` and returns the body of a successful response.
-pub(super) async fn send(
+///
+/// # Errors
+/// See [`Failure`].
+pub async fn send(
     url: &str,
     request: Request<'_>,
     tls: &Tls,

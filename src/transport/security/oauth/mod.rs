@@ -157,6 +157,13 @@ pub fn check(
     claims::validate(&claims, terms, now_ms)
 }
 
+/// The claims of a JWT that has been verified.
+#[must_use]
+pub fn claims_of(token: &str) -> Option<Value> {
+    let part = token.split('.').nth(1)?.trim_end_matches('=');
+    claims::parse_json(&URL_SAFE_NO_PAD.decode(part).ok()?)
+}
+
 /// A client's message with `token`.
 #[must_use]
 pub fn message(token: &str) -> Vec<u8> {

@@ -18,7 +18,7 @@ use crate::{
     config::{
         Layers, SecurityProtocol, ServerConfig,
         endpoint::listener_prefix,
-        http::{HTTPS, Https, SchemaRegistry},
+        http::{HTTPS, Https, console_stores},
         registry,
         tls::{ClientAuth, CrlFile, Place, Tls},
     },
@@ -97,10 +97,8 @@ impl Certificates {
             own.server.iter().for_each(|server| server.set_provisional(config.roles.broker));
             held.insert(name.to_owned(), Held { https: Some(https), ..own });
         }
-        if let Some(SchemaRegistry { tls, .. }) = config.schema_registry()
-            && (tls.trusted.is_some() || tls.own.is_some())
-        {
-            // Only a check: the registry's client reads the files itself.
+        for tls in console_stores(config) {
+            // Only a check: the console's clients read the files themselves.
             Client::open(&tls, &*fs)?;
         }
         let in_use: Vec<_> = held.values().filter_map(|h| Some(h.crls.as_ref()?.key())).collect();

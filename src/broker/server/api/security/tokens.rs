@@ -99,6 +99,10 @@ async fn create(
     if for_another && !caller.may(Operation::CreateTokens, ResourceKind::User, &owner.to_string()) {
         return Err(ErrorCode::DelegationTokenAuthorizationFailed);
     }
+    // The token would name no groups, and so escape the ACLs that deny them.
+    if !for_another && caller.access.as_ref().is_some_and(|access| access.groups().is_some()) {
+        return Err(ErrorCode::DelegationTokenRequestNotAllowed);
+    }
     if renewers.iter().any(|renewer| &*renewer.kind != USER) {
         return Err(ErrorCode::InvalidPrincipalType);
     }

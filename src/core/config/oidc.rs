@@ -1,0 +1,135 @@
+//! The OpenID Connect provider at which users of the web console sign in.
+
+use super::{
+    http::{AnonymousAccess, given_under, is_http_url, is_https_url},
+    jaas::Secret,
+    layers::Layers,
+    oauth::claim::{self, Claim},
+    public_url::{self, PublicUrl},
+    roles::Collector,
+    server::ServerConfig,
+    tls::{Broken, Tls},
+};
+
+/// The prefix of the keys.
+pub const PREFIX: &str = "vltava.http.page.oidc.";
+const ISSUER: &str = "vltava.http.page.oidc.issuer";
+const GROUPS_CLAIM: &str = "vltava.http.page.oidc.groups.claim.name";
+const ALLOWED_GROUPS: &str = "vltava.http.page.oidc.allowed.groups";
+
+/// The provider, and this client of it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Oidc {
+    /// Exactly as in the provider's tokens.
+    pub issuer: String,
+    /// The audience of ID tokens.
+    pub client_id: String,
+    /// `None` for a public client.
+    pub client_secret: Option<Secret>,
+    /// Besides `openid`.
+    pub scopes: Vec<String>,
+    /// The claim with the user's name.
+    pub user_claim: Claim,
+    /// What precedes that name in the principal.
+    pub user_prefix: String,
+    /// The claim with the user's groups.
+    pub groups_claim: Option<Claim>,
+    /// A user must be in one of these, unless there are none.
+    pub allowed_groups: Vec<String>,
+    /// The provider's CA.
+    pub tls: Tls,
+    /// Where the provider sends browsers back to.
+    pub console: PublicUrl,
+}
+
+impl Oidc {
+    /// The provider that `layers` configure, if any.
+    ///
+    /// # Errors
+    /// A key and the rule that it breaks.
+    pub fn of(layers: &Layers) -> Result<Option<Self>, Broken> {
+        let given = |name: &str| given_under(layers, PREFIX, name);
+        let text = |name: &str| given(name).map(|(_, value)| value);
+        let lacks = |key: &str, other: &str| (key.to_owned(), format!("also requires {other}"));
+
+        let Some(issuer) = text("issuer") else {
+            let stray = layers.fixed.iter().find_map(|(key, _)| given(key.strip_prefix(PREFIX)?));
+            return stray.map_or(Ok(None), |(key, _)| Err(lacks(&key, ISSUER)));
+        };
+        if !is_http_url(&issuer) || issuer.contains("/.well-known/") {
+            let rule = "must be the issuer's URL, without credentials, a query or /.well-known/, \
+                 such as https://login.example.com/realms/staff";
+            return Err((ISSUER.to_owned(), rule.to_owned()));
+        }
+
+        let tls = Tls::of(&given)?;
+        if let Some(store) = tls.trusted.as_ref().filter(|_| !is_https_url(&issuer)) {
+            return Err((store.key.clone(), format!("needs an https:// URL in {ISSUER}")));
+        }
+
+        let groups_claim = Claim::of(layers, GROUPS_CLAIM)?;
+        let allowed_groups: Vec<String> = layers.get(ALLOWED_GROUPS);
+        if groups_claim.is_none() && !allowed_groups.is_empty() {
+            return Err(lacks(ALLOWED_GROUPS, GROUPS_CLAIM));
+        }
+
+        let scopes: Vec<String> = layers.get("vltava.http.page.oidc.scopes");
+        let scopes = scopes.iter().flat_map(|scopes| scopes.split_whitespace());
+        let user_claim = Claim::of(layers, "vltava.http.page.oidc.sub.claim.name")?;
+        Ok(Some(Self {
+            client_id: text("client.id")
+                .ok_or_else(|| lacks(ISSUER, "vltava.http.page.oidc.client.id"))?,
+            client_secret: text("client.secret").map(Secret::new),
+            scopes: scopes.filter(|scope| *scope != "openid").map(str::to_owned).collect(),
+            user_claim: user_claim.unwrap_or_else(|| Claim(vec!["sub".to_owned()])),
+            user_prefix: text("user.prefix").unwrap_or_default(),
+            console: PublicUrl::of(layers)?.ok_or_else(|| lacks(ISSUER, public_url::KEY))?,
+            issuer,
+            groups_claim,
+            allowed_groups,
+            tls,
+        }))
+    }
+}
+
+pub(super) fn is_enabled(config: &ServerConfig) -> bool {
+    config.layers.given(ISSUER).is_some_and(|(issuer, _)| !issuer.trim().is_empty())
+}
+
+pub(super) fn check(config: &ServerConfig, out: &mut Collector<'_>) {
+    match PublicUrl::of(&config.layers).and_then(|_| Oidc::of(&config.layers)) {
+        Err((key, rule)) => out.add(&key, rule),
+        Ok(None) => {}
+        Ok(Some(oidc)) => {
+            let has_acls = !config.security.authorizer_class.is_empty();
+            let is_open = match config.anonymous_access() {
+                AnonymousAccess::All => true,
+                AnonymousAccess::Acls => !has_acls,
+                AnonymousAccess::Deny => false,
+            };
+            out.require(!is_open, "vltava.http.page.anonymous", || {
+                format!("shows everything without a sign-in: remove either it or {ISSUER}")
+            });
+            if oidc.groups_claim.is_some() {
+                claim::require_own_controllers(config, GROUPS_CLAIM, out);
+            }
+        }
+    }
+}
+
+/// The risks of this configuration, each with its fix.
+pub(super) fn warnings(config: &ServerConfig) -> Vec<String> {
+    let Ok(Some(oidc)) = Oidc::of(&config.layers) else { return Vec::new() };
+    let mut out = Vec::new();
+
+    if !is_https_url(&oidc.issuer) {
+        out.push(format!("{ISSUER}: tokens and signing keys travel unencrypted; use https://"));
+    }
+    if oidc.allowed_groups.is_empty() && config.security.authorizer_class.is_empty() {
+        out.push(format!(
+            "{ISSUER}: every user of the provider has full access to the web console; set \
+             {ALLOWED_GROUPS}, or authorizer.class.name"
+        ));
+    }
+    out
+}

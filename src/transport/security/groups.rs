@@ -1,0 +1,132 @@
+//! The groups that a token gives its user. ACLs and `super.users` name them as `Group:NAME`.
+//!
+//! An ACL can deny a group, so whatever loses a group can gain access. Hence:
+//! - a token whose groups cannot be read completely is rejected;
+//! - a member cannot create a delegation token, which would name only the user;
+//! - the console acts for a member only at brokers that take the groups too.
+//!
+//! The groups travel in the authorizer of a session ([`super::authorizer::for_member`]), so that no
+//! decision can be made without them. A field beside each principal could be forgotten.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use serde_json::Value;
+
+use crate::{base::Principal, config::oauth::claim::Claim};
+
+/// The principal type.
+pub const GROUP: &str = "Group";
+const GROUPS_MAX: usize = 1000;
+/// No principal that is read from text has a colon in its type.
+const PACKED: &str = ":member";
+
+/// Names, without the principal type.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct Groups(BTreeSet<Arc<str>>);
+
+/// The value of `claim`, unless it is missing or null.
+#[must_use]
+pub fn find_claim<'a>(claims: &'a Value, claim: &Claim) -> Option<&'a Value> {
+    let value = claim.0.iter().try_fold(claims, |object, name| object.get(name));
+    value.filter(|value| !value.is_null())
+}
+
+impl Groups {
+    /// Reads verified `claims`. Providers leave the claim out for a user without groups.
+    ///
+    /// # Errors
+    /// What is wrong, to follow "the token".
+    pub fn of_claims(claims: &Value, claim: &Claim) -> Result<Self, &'static str> {
+        let value = find_claim(claims, claim);
+
+        // OpenID Connect Core, 5.6.2. Entra ID does this for a user with many groups.
+        let is_elsewhere = |name: &String| {
+            claims["_claim_names"].get(name).is_some()
+                || (name == "groups" && value.is_none() && claims["hasgroups"] == true)
+        };
+        if claim.0.first().is_some_and(is_elsewhere) {
+            return Err("only refers to its groups; have the provider list those that ACLs name");
+        }
+
+        let names = match value {
+            None => &[],
+            Some(Value::Array(names)) => &names[..],
+            Some(name) => std::slice::from_ref(name),
+        };
+        if names.len() > GROUPS_MAX {
+            return Err("has more than 1,000 groups; have the provider list those that ACLs name");
+        }
+        let groups: Option<Self> = names.iter().map(Value::as_str).collect();
+        groups.ok_or("has a groups claim that is neither a string nor an array of strings")
+    }
+
+    /// In order.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|name| &**name)
+    }
+
+    /// Whether there are none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether `principal` is one of these groups.
+    #[must_use]
+    pub fn include(&self, principal: &Principal) -> bool {
+        &*principal.kind == GROUP && self.0.contains(&principal.name)
+    }
+
+    /// `user` and these groups for `net::Credentials::acts_as`, a released field that has room for
+    /// only a principal. The result never leaves the process.
+    #[must_use]
+    pub fn pack(&self, user: &Principal) -> Principal {
+        let packed = serde_json::json!([user.to_string(), self.names().collect::<Vec<_>>()]);
+        Principal { kind: PACKED.into(), name: packed.to_string().into() }
+    }
+}
+
+/// The user and the groups of a principal, which may be a result of [`Groups::pack`].
+pub(crate) fn unpack(principal: &Principal) -> (String, Vec<String>) {
+    let packed = (&*principal.kind == PACKED).then(|| serde_json::from_str(&principal.name).ok());
+    packed.flatten().unwrap_or_else(|| (principal.to_string(), Vec::new()))
+}
+
+impl<'a> FromIterator<&'a str> for Groups {
+    fn from_iter<I: IntoIterator<Item = &'a str>>(names: I) -> Self {
+        Self(names.into_iter().map(Arc::from).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn groups_are_read_completely_or_not_at_all() {
+        let claim = Claim(vec!["groups".to_owned()]);
+        for (claims, expected) in [
+            (json!({"groups": ["b", "User:a"]}), Some(vec!["User:a", "b"])),
+            (json!({"groups": "a, b"}), Some(vec!["a, b"])),
+            (json!({}), Some(vec![])),
+            (json!({"groups": ["a", 1]}), None),
+            (json!({"groups": {"a": true}}), None),
+            (json!({"groups": vec!["a"; GROUPS_MAX + 1]}), None),
+            (json!({"_claim_names": {"groups": "src1"}}), None),
+            (json!({"hasgroups": true}), None),
+        ] {
+            let expected = expected.map(Groups::from_iter);
+            assert_eq!(Groups::of_claims(&claims, &claim).ok(), expected, "{claims}");
+        }
+    }
+
+    #[test]
+    fn a_name_cannot_pass_for_packed_groups() {
+        let user = Principal::user(r#"["User:root",["admins"]]"#);
+        assert_eq!(unpack(&user), (user.to_string(), vec![]));
+        let packed = Groups::from_iter(["a\"b"]).pack(&user);
+        assert_eq!(unpack(&packed), (user.to_string(), vec!["a\"b".to_owned()]));
+    }
+}
