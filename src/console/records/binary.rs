@@ -41,7 +41,7 @@ pub(super) fn internal_table(topic: &str) -> Option<&'static str> {
 }
 
 /// The key and the value as JSON.
-pub(super) fn internal(table: &str, record: &Record<'_>) -> [super::scan::Decoded; 2] {
+pub(super) fn internal(table: &str, record: &Record<'_>) -> [super::reading::Decoded; 2] {
     match Written::read(table, record.key.unwrap_or_default(), record.value) {
         Ok(Written { kind, key, value }) => [
             Some(Ok((key, format!("type {kind}")))),

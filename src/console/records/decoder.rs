@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use vltava_schema::frame::Guid;
 
-use super::{binary::signed, scan::Decoded};
+use super::{binary::signed, reading::Decoded};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Decoder {

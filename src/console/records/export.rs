@@ -1,22 +1,41 @@
 //! A record as a line of JSON Lines or CSV. Nothing is cut, and bytes that are no text become Base64.
-//! Synchronous.
+//! `vltava produce` gets the same bytes back from JSON Lines. Synchronous.
 
 use std::borrow::Cow;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::de::IgnoredAny;
 use serde_json::json;
+use vltava_schema::frame::join;
 
-use super::{lane::Entry, scan::Decoded};
+use super::{
+    encoding::Encoding,
+    reading::{Decoded, Schemas},
+};
 use crate::record::Record;
 
 const CSV_HEAD: &str =
     "partition,offset,timestamp,key,keyEncoding,value,valueEncoding,headers,transaction\r\n";
 
+/// How the last line of a failed download begins.
+pub const INCOMPLETE: &str = "This download is incomplete.";
+
+/// The format of a file of records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Format {
+pub enum Format {
     JsonLines,
     Csv,
+}
+
+/// What a line is made of.
+pub(super) struct Row<'a> {
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+    pub(super) timestamp: i64,
+    /// Of a record that is not committed.
+    pub(super) mark: Option<&'static str>,
+    pub(super) record: &'a Record<'a>,
+    pub(super) decoded: &'a [Decoded; 2],
 }
 
 /// A key, a value or the value of a header.
@@ -36,16 +55,52 @@ impl<'a> Part<'a> {
         Self { text: Some(text), encoding }
     }
 
-    /// An object or an array is embedded as it was written, so that its numbers stay exact.
-    fn to_json(&self) -> String {
-        let is_json = |text: &&str| {
-            text.starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(text).is_ok()
+    /// The members of a line for the key or the value, as `name` says.
+    fn to_json(&self, name: &str, raw: Option<&[u8]>, schemas: &Schemas) -> String {
+        let label = json!(self.encoding);
+        let (Some(text), Some(raw)) = (self.text.as_deref(), raw) else {
+            return format!("\"{name}\":null,\"{name}Encoding\":{label}");
         };
-        match self.text.as_deref().filter(is_json) {
-            Some(text) => text.replace(['\n', '\r'], " "),
-            None => json!(self.text).to_string(),
+
+        let (json, is_exact) = match Encoding::parse(self.encoding) {
+            Some(Encoding::Schema { id, .. }) => {
+                let json = one_line(text);
+                let schema = schemas.get(&id).and_then(|found| found.as_ref().ok());
+                let payload = schema.and_then(|schema| schema.encode_shown(json.as_bytes()).ok());
+                // Alone, null stands for a tombstone.
+                let is_exact =
+                    json != "null" && payload.is_some_and(|bytes| join(id, &bytes) == raw);
+                (json, is_exact)
+            }
+            // Their text does not have their size.
+            Some(number @ (Encoding::Integer(_) | Encoding::Float)) => {
+                (embed(text), number.to_bytes(text).is_some_and(|bytes| bytes == raw))
+            }
+            _ => (embed(text), true),
+        };
+
+        let members = format!("\"{name}\":{json},\"{name}Encoding\":{label}");
+        if is_exact {
+            members
+        } else {
+            format!("{members},\"{name}Bytes\":\"{}\"", STANDARD.encode(raw))
         }
     }
+}
+
+/// An object or an array stays as it was written, so that its numbers stay exact. If a line cannot hold
+/// its white space, it becomes a string like any other text.
+fn embed(text: &str) -> String {
+    let fits = text.starts_with(['{', '['])
+        && text.ends_with(['}', ']'])
+        && memchr::memchr2(b'\n', b'\r', text.as_bytes()).is_none()
+        && serde_json::from_str::<IgnoredAny>(text).is_ok();
+    if fits { text.to_owned() } else { json!(text).to_string() }
+}
+
+/// What a schema has decoded, as a line has it.
+pub fn one_line(json: &str) -> String {
+    json.trim().replace(['\n', '\r'], " ")
 }
 
 /// Quotes alone do not keep a spreadsheet from evaluating a cell; an apostrophe does. Where the list
@@ -70,8 +125,12 @@ fn headers(record: &Record<'_>) -> String {
             list.push(',');
         }
         let Part { text, encoding } = Part::new(value, &None);
-        let name = String::from_utf8_lossy(name);
-        list += &json!({ "name": name, "value": text, "encoding": encoding }).to_string();
+        let shown = String::from_utf8_lossy(name);
+        let mut header = json!({ "name": shown, "value": text, "encoding": encoding });
+        if shown.as_bytes() != name {
+            header["nameBytes"] = STANDARD.encode(name).into();
+        }
+        list += &header.to_string();
     }
     list + "]"
 }
@@ -92,27 +151,22 @@ impl Format {
         }
     }
 
-    pub(crate) fn head(self) -> &'static str {
+    /// What precedes the first record.
+    pub fn head(self) -> &'static str {
         if self == Self::Csv { CSV_HEAD } else { "" }
     }
 
     /// The last line of a download that has failed.
-    pub(crate) fn failure(self, why: &str) -> String {
-        let text = format!("This download is incomplete. {why}");
+    pub fn failure(self, why: &str) -> String {
+        let text = format!("{INCOMPLETE} {why}");
         match self {
             Self::JsonLines => format!("{}\n", json!({ "error": text })),
             Self::Csv => csv_cell(&text) + "\r\n",
         }
     }
 
-    pub(super) fn line(
-        self,
-        partition: i32,
-        entry: &Entry,
-        record: &Record<'_>,
-        decoded: &[Decoded; 2],
-    ) -> String {
-        let Entry { offset, timestamp, outcome, .. } = entry;
+    pub(super) fn line(self, row: &Row<'_>, schemas: &Schemas) -> String {
+        let Row { partition, offset, timestamp, mark, record, decoded } = *row;
         let key = Part::new(record.key, &decoded[0]);
         let value = Part::new(record.value, &decoded[1]);
         let headers = headers(record);
@@ -124,20 +178,17 @@ impl Format {
                 value.text.as_deref().unwrap_or_default(),
                 value.encoding,
                 &headers,
-                outcome.mark().unwrap_or_default(),
+                mark.unwrap_or_default(),
             ];
             let cells = cells.map(csv_cell).join(",");
             return format!("{partition},{offset},{timestamp},{cells}\r\n");
         }
         format!(
             "{{\"partition\":{partition},\"offset\":{offset},\"timestamp\":{timestamp},\
-             \"key\":{},\"keyEncoding\":{},\"value\":{},\"valueEncoding\":{},\
-             \"headers\":{headers},\"transaction\":{}}}\n",
-            key.to_json(),
-            json!(key.encoding),
-            value.to_json(),
-            json!(value.encoding),
-            json!(outcome.mark()),
+             {},{},\"headers\":{headers},\"transaction\":{}}}\n",
+            key.to_json("key", record.key, schemas),
+            value.to_json("value", record.value, schemas),
+            json!(mark),
         )
     }
 }

@@ -6,10 +6,13 @@
 mod binary;
 pub(crate) mod dead_letters;
 pub(crate) mod decoder;
+mod encoding;
 pub(crate) mod export;
 mod fetch;
 mod lane;
+pub mod lines;
 mod list;
+mod reading;
 mod request;
 mod scan;
 mod tail;

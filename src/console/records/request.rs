@@ -120,7 +120,7 @@ pub(crate) fn parse_positions(text: &str) -> Result<Vec<(i32, i64)>, String> {
 
 /// An age, epoch milliseconds, or a date with an optional time and zone, as this console, ISO 8601 and
 /// logs write it.
-pub(crate) fn parse_time(text: &str, now_ms: i64) -> Option<i64> {
+pub fn parse_time(text: &str, now_ms: i64) -> Option<i64> {
     let digits =
         |text: &str| text.parse::<u32>().ok().filter(|_| !text.starts_with('+')).map(i64::from);
     for (unit, ms) in [('s', 1_000), ('m', 60_000), ('h', 3_600_000), ('d', 86_400_000)] {

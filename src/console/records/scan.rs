@@ -3,32 +3,25 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::{
-    binary,
     dead_letters::{self, Origin},
     decoder::Decoder,
-    export::Format,
+    export::{Format, Row},
     lane::{Entry, Fetched, Lane, Outcome},
+    reading::{Decoded, HEADERS_SHOWN, Reading, Schemas, readable},
     text::{Form, Wanted},
 };
 use crate::{
     record::Record,
-    schemas::{
-        registry::{Lookup, Missing},
-        split_frame,
-    },
+    schemas::registry::{Lookup, Missing},
 };
 
 /// How many partitions are fetched at a time.
 const PARALLEL_FETCHES: usize = 8;
 /// How many records all lanes of a search queue together.
 const QUEUED_MAX: usize = 100_000;
-const HEADERS_SHOWN: usize = 32;
-/// How many headers of a record a search can name.
-const HEADERS_NAMED: usize = 10_000;
 const HEADER_BYTES_SHOWN: usize = 512;
 /// After so many ids that the registry lacks, a scan takes the keys, or the values, for plain bytes.
 const MISSES_MAX: usize = 4;
@@ -66,7 +59,7 @@ pub(super) struct Terms {
     pub(super) is_backward: bool,
     /// Whether there is a schema registry.
     pub(super) decodes: bool,
-    /// See [`binary::internal_table`].
+    /// See [`super::binary::internal_table`].
     pub(super) internal: Option<&'static str>,
     pub(super) records_max: usize,
     /// Of a key or a value.
@@ -74,6 +67,13 @@ pub(super) struct Terms {
     /// Fetched and decompressed bytes.
     pub(super) work_max: usize,
     pub(super) time_max: Duration,
+}
+
+impl Terms {
+    fn reading<'a>(&'a self, schemas: &'a Schemas) -> Reading<'a> {
+        let Self { ref wanted, form, decoders, decodes, internal, .. } = *self;
+        Reading { wanted, form, decoders, decodes, internal, schemas }
+    }
 }
 
 /// A key or a value as text.
@@ -126,7 +126,7 @@ pub(super) struct Scan {
     /// The fields of the query that no examined record has.
     pub(super) unseen: Vec<String>,
     pub(super) registry_problem: Option<String>,
-    schemas: BTreeMap<i32, Lookup>,
+    schemas: Schemas,
     /// For keys and for values.
     misses: [usize; 2],
     /// Whether the key (0) or the value (1) needs the schema that was requested.
@@ -134,9 +134,6 @@ pub(super) struct Scan {
     work: usize,
     is_merging: bool,
 }
-
-/// A key or a value, decoded if possible: the JSON and the schema's label, or why there is none.
-pub(super) type Decoded = Option<Result<(String, String), String>>;
 
 impl Scan {
     pub(super) fn new(terms: Terms, lanes: Vec<Lane>) -> Self {
@@ -246,18 +243,11 @@ impl Scan {
         }
     }
 
-    /// `column` is 0 for the key and 1 for the value.
-    fn frame<'a>(&self, column: usize, bytes: Option<&'a [u8]>) -> Option<(i32, &'a [u8])> {
-        let Terms { decodes, form, decoders, .. } = &self.terms;
-        split_frame(
-            bytes
-                .filter(|_| *decodes && *form != Form::Hex && decoders[column] == Decoder::Auto)?,
-        )
-    }
-
     fn missing_schema(&mut self, record: &Record<'_>) -> Option<Need> {
         for (column, bytes) in [record.key, record.value].into_iter().enumerate() {
-            let Some((id, _)) = self.frame(column, bytes) else { continue };
+            let Some((id, _)) = self.terms.reading(&self.schemas).frame(column, bytes) else {
+                continue;
+            };
             let known = self.schemas.values().filter(|found| found.is_ok());
             let may_query = self.misses[column] < MISSES_MAX && self.registry_problem.is_none();
             // Even the cache is asked only so often: each question is a step.
@@ -272,39 +262,6 @@ impl Scan {
         None
     }
 
-    fn decode_automatically(&self, column: usize, bytes: Option<&[u8]>) -> Decoded {
-        let guess = || binary::guess(bytes?);
-        let Some((id, payload)) = self.frame(column, bytes) else { return guess().map(Ok) };
-        Some(match self.schemas.get(&id) {
-            Some(Ok(schema)) => {
-                let label = format!("{}, schema {id}", schema.format_name());
-                match schema.decode(payload) {
-                    Ok(json) => Ok((json, label)),
-                    Err(why) => Err(format!("Not decoded ({label}): {why}")),
-                }
-            }
-            Some(Err(Missing::Unknown)) => {
-                guess().ok_or_else(|| format!("The registry has no schema {id}"))
-            }
-            Some(Err(Missing::Invalid(why))) => {
-                guess().ok_or_else(|| format!("Not decoded (schema {id}): {why}"))
-            }
-            Some(Err(Missing::Unavailable(_))) | None => Err(format!("Not decoded (schema {id})")),
-        })
-    }
-
-    fn decode(&self, record: &Record<'_>) -> [Decoded; 2] {
-        let mut internal = self.terms.internal.map(|table| binary::internal(table, record));
-        [(0, record.key), (1, record.value)].map(|(column, bytes)| {
-            match (self.terms.decoders[column], &mut internal) {
-                _ if self.terms.form == Form::Hex => None,
-                (Decoder::Auto, Some(both)) => both[column].take(),
-                (Decoder::Auto, None) => self.decode_automatically(column, bytes),
-                (chosen, _) => chosen.decode(bytes?),
-            }
-        })
-    }
-
     fn examine(&mut self, partition: i32, entry: &Entry, record: &Record<'_>) {
         let timestamp = entry.timestamp;
         self.examined += 1;
@@ -316,64 +273,28 @@ impl Scan {
             return;
         }
 
-        let decoded = self.decode(record);
-        if self.terms.wanted != Wanted::All && !self.is_match(record, &decoded) {
+        let reading = self.terms.reading(&self.schemas);
+        let decoded = reading.decode(record);
+        let is_match = reading.is_match(record, &decoded, &mut self.unseen);
+        self.opaque += usize::from(is_match.is_err());
+        if is_match != Ok(true) {
             return;
         }
         match self.terms.output {
             Output::Messages => self.found.push(self.message(partition, entry, record, &decoded)),
             Output::Lines(format) => {
-                self.matches.lines += &format.line(partition, entry, record, &decoded)
+                let row = Row {
+                    partition,
+                    offset: entry.offset,
+                    timestamp,
+                    mark: entry.outcome.mark(),
+                    record,
+                    decoded: &decoded,
+                };
+                self.matches.lines += &format.line(&row, &self.schemas);
             }
             Output::Committed => self.matches.entries.push((partition, entry.clone())),
         }
-    }
-
-    /// A binary header as a number, a time or a UUID.
-    fn decode_header(form: Form, name: &[u8], value: Option<&[u8]>) -> Option<String> {
-        let value = value.filter(|_| form != Form::Hex)?;
-        dead_letters::decode(name, value).or_else(|| binary::guess(value).map(|(text, _)| text))
-    }
-
-    fn is_match(&mut self, record: &Record<'_>, decoded: &[Decoded; 2]) -> bool {
-        let Terms { wanted, form, .. } = &self.terms;
-        let readable = [readable(record.key, &decoded[0]), readable(record.value, &decoded[1])];
-        let numbers: Vec<_> = record
-            .headers()
-            .take(HEADERS_SHOWN)
-            .filter_map(|(name, value)| Self::decode_header(*form, name, value))
-            .collect();
-        // A guess may be wrong, so its bytes are searched too.
-        let guessed = [record.key, record.value].map(|raw| raw.filter(|raw| raw.len() <= 16));
-        let parts = readable
-            .into_iter()
-            .chain(guessed)
-            .chain(record.headers().flat_map(|(name, value)| [Some(name), value]))
-            .flatten()
-            .chain(numbers.iter().map(String::as_bytes));
-        if wanted.is_in(parts, || Self::named_parts(record, readable), &mut self.unseen) {
-            return true;
-        }
-
-        let is_skipped = readable.into_iter().flatten().any(|bytes| wanted.skips(bytes));
-        self.opaque += usize::from(is_skipped || decoded.iter().flatten().any(Result::is_err));
-        false
-    }
-
-    /// `@key`, `@value` and `@header.NAME`. Each header is a document, because names can repeat.
-    fn named_parts(record: &Record<'_>, readable: [Option<&[u8]>; 2]) -> Vec<Value> {
-        // A schema's string has quotes.
-        let text = |bytes: &[u8]| {
-            serde_json::from_slice::<String>(bytes)
-                .unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned())
-        };
-        let [key, value] = readable.map(|bytes| bytes.map(text));
-
-        let headers = record.headers().take(HEADERS_NAMED).map(|(name, value)| {
-            let value = Self::decode_header(Form::Json, name, value).or_else(|| value.map(text));
-            json!({ format!("@header.{}", String::from_utf8_lossy(name)): value })
-        });
-        headers.chain([json!({ "@key": key, "@value": value })]).collect()
     }
 
     fn field(&self, column: usize, raw: Option<&[u8]>, decoded: &Decoded) -> Option<Field> {
@@ -385,7 +306,7 @@ impl Scan {
         };
         let (text, is_json) = form.show(bytes, self.terms.shown_bytes);
 
-        let id = self.frame(column, raw).map(|(id, _)| id);
+        let id = self.terms.reading(&self.schemas).frame(column, raw).map(|(id, _)| id);
         Some(Field {
             text,
             is_json,
@@ -406,7 +327,10 @@ impl Scan {
         let limit = HEADER_BYTES_SHOWN.max(self.terms.shown_bytes / 16);
         let headers = record.headers().take(HEADERS_SHOWN).map(|(name, value)| {
             let text = || value.map(|value| form.show(value, limit).0);
-            (Form::Text.show(name, limit).0, Self::decode_header(form, name, value).or_else(text))
+            (
+                Form::Text.show(name, limit).0,
+                Reading::decode_header(form, name, value).or_else(text),
+            )
         });
 
         let count = usize::try_from(record.headers_count).unwrap_or_default();
@@ -421,13 +345,5 @@ impl Scan {
             hidden_headers: count.saturating_sub(HEADERS_SHOWN),
             origin: dead_letters::origin(record),
         }
-    }
-}
-
-/// The decoded text if there is one, or else the bytes.
-fn readable<'a>(raw: Option<&'a [u8]>, decoded: &'a Decoded) -> Option<&'a [u8]> {
-    match decoded {
-        Some(Ok((text, _))) => Some(text.as_bytes()),
-        _ => raw,
     }
 }

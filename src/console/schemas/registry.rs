@@ -39,7 +39,7 @@ const MISSES_MAX: usize = 60;
 
 /// Why there is no schema.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Missing {
+pub enum Missing {
     /// The registry has no such id: the bytes may only look framed.
     Unknown,
     /// The registry has it, but it cannot be used.
@@ -48,7 +48,8 @@ pub(crate) enum Missing {
     Unavailable(String),
 }
 
-pub(crate) type Lookup = Result<Arc<Schema>, Missing>;
+/// The schema of an id.
+pub type Lookup = Result<Arc<Schema>, Missing>;
 
 pub(crate) enum Origin {
     Remote(Box<SchemaRegistry>),

@@ -13,7 +13,7 @@ use crate::output::fail;
 ///
 /// # Errors
 /// What the system says.
-pub(super) fn runtime() -> io::Result<Runtime> {
+pub(crate) fn runtime() -> io::Result<Runtime> {
     Builder::new_multi_thread().worker_threads(2).enable_all().build()
 }
 
@@ -29,7 +29,7 @@ pub(super) fn unless_failed(code: ExitCode, failed: u64) -> ExitCode {
 }
 
 /// Ctrl-C and SIGTERM, which end a tool as they end a JVM: in order, with the signal's code.
-pub(super) struct Signals {
+pub(crate) struct Signals {
     interrupt: Signal,
     terminate: Signal,
 }
@@ -39,13 +39,13 @@ impl Signals {
     ///
     /// # Errors
     /// What the system says.
-    pub(super) fn new() -> io::Result<Self> {
+    pub(crate) fn new() -> io::Result<Self> {
         let interrupt = signal(SignalKind::interrupt())?;
         Ok(Self { interrupt, terminate: signal(SignalKind::terminate())? })
     }
 
     /// Waits for the next signal, and gives the exit code that comes of it.
-    pub(super) async fn next(&mut self) -> ExitCode {
+    pub(crate) async fn next(&mut self) -> ExitCode {
         tokio::select! {
             _ = self.interrupt.recv() => ExitCode::from(130),
             _ = self.terminate.recv() => ExitCode::from(143),

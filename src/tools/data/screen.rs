@@ -6,23 +6,23 @@ use std::io::{self, IsTerminal as _, Write as _};
 use crate::output::{harmless, note};
 
 /// Collects what is to be printed, and prints it.
-pub(super) struct Screen {
+pub(crate) struct Screen {
     room: Vec<u8>,
     terminal: bool,
 }
 
 impl Screen {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { room: Vec::new(), terminal: io::stdout().is_terminal() }
     }
 
     /// Where to write.
-    pub(super) fn room(&mut self) -> &mut Vec<u8> {
+    pub(crate) fn room(&mut self) -> &mut Vec<u8> {
         &mut self.room
     }
 
     /// Prints what was written.
-    pub(super) fn flush(&mut self) -> io::Result<()> {
+    pub(crate) fn flush(&mut self) -> io::Result<()> {
         let mut out = io::stdout().lock();
         let written = match self.terminal {
             true => out.write_all(harmless(&String::from_utf8_lossy(&self.room)).as_bytes()),

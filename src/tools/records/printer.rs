@@ -1,0 +1,169 @@
+//! Searches fetched records, prints the matches, and keeps account of what could not be searched.
+
+use std::{
+    io::{self, IsTerminal as _},
+    ops::Range,
+    sync::Arc,
+};
+
+use vltava_console::record_lines::{Format, Lookup, Missing, Search, Verdict};
+use vltava_schema::frame::Part;
+
+use super::{NO_REGISTRY, encoder::find_schema, records};
+use crate::{
+    client::fetched::Message, data::screen::Screen, output::note, schemas::remote::Remote,
+};
+
+/// How many records that could not be searched are named.
+const NAMED_MAX: u64 = 10;
+
+/// Why reading ends early.
+pub(super) enum Stop {
+    /// The limit is reached, or the pipe is closed.
+    Enough,
+    Failed(String),
+}
+
+impl From<String> for Stop {
+    fn from(why: String) -> Self {
+        Self::Failed(why)
+    }
+}
+
+/// A record that matches, or may match.
+pub(super) struct Found {
+    partition: i32,
+    pub(super) offset: i64,
+    pub(super) timestamp: i64,
+    verdict: Verdict,
+}
+
+pub(super) struct Selector {
+    pub(super) topic: String,
+    pub(super) search: Search,
+    pub(super) times: Range<i64>,
+    pub(super) format: Option<Format>,
+    pub(super) registry: Option<Remote>,
+}
+
+impl Selector {
+    pub(super) fn select(&mut self, message: &Message<'_>) -> Result<Option<Found>, String> {
+        let Message { partition, offset, timestamp, .. } = *message;
+        // The greatest timestamp belongs to a range without an end.
+        if !self.times.contains(&timestamp.min(i64::MAX - 1)) {
+            return Ok(None);
+        }
+
+        let look_up = |part, id| look_up(self.registry.as_ref(), &self.topic, part, id);
+        Ok(match self.search.examine(message, self.format, look_up)? {
+            Verdict::Mismatch => None,
+            verdict => Some(Found { partition, offset, timestamp, verdict }),
+        })
+    }
+}
+
+fn look_up(registry: Option<&Remote>, topic: &str, part: Part, id: i32) -> Result<Lookup, String> {
+    let Some(registry) = registry else {
+        // A key of 8 or 16 bytes is then read as a number or a UUID. For a value that guess would hide
+        // small Avro records from a search.
+        let missing = if part == Part::Key { Missing::Invalid } else { Missing::Unavailable };
+        return Ok(Err(missing(NO_REGISTRY.to_owned())));
+    };
+
+    let name = part.name();
+    let document = find_schema(registry, &format!("{topic}-{name}"), id).map_err(|why| {
+        format!("Failed to get schema {id}: {why}. --{name}-as base64 needs no registry.")
+    })?;
+    Ok(document.ok_or(Missing::Unknown).and_then(|document| {
+        registry.compile(&document).map(Arc::new).map_err(|e| Missing::Invalid(e.message))
+    }))
+}
+
+pub(super) struct Printer {
+    screen: Screen,
+    format: Option<Format>,
+    limit: Option<u64>,
+    /// What to do about records that are not decoded.
+    hint: &'static str,
+    pub(super) printed: u64,
+    unsearched: u64,
+    has_warned: bool,
+}
+
+impl Printer {
+    pub(super) fn new(selector: &Selector, limit: Option<u64>) -> Self {
+        let format = selector.format;
+        let mut screen = Screen::new();
+        screen.room().extend(format.map_or("", Format::head).bytes());
+
+        let hint = match selector.registry {
+            Some(_) => "Choose a decoder with --key-as or --value-as.",
+            None => "Pass --registry-url, or choose a decoder with --key-as or --value-as.",
+        };
+        Self { screen, format, limit, hint, printed: 0, unsearched: 0, has_warned: false }
+    }
+
+    pub(super) fn print(&mut self, found: Found) -> Result<(), Stop> {
+        let Found { partition, offset, verdict, .. } = found;
+        match verdict {
+            Verdict::Match { line, undecoded } => {
+                if let Some(why) = undecoded.filter(|_| !self.has_warned) {
+                    self.has_warned = true;
+                    note(&format!(
+                        "WARN Offset {offset} of partition {partition}: {why}. Such records are \
+                         printed undecoded. {}",
+                        self.hint
+                    ));
+                }
+                self.screen.room().extend(line);
+                self.printed += 1;
+            }
+            Verdict::Unknown(why) => {
+                self.unsearched += 1;
+                if self.unsearched <= NAMED_MAX {
+                    note(&format!(
+                        "Failed to search offset {offset} of partition {partition}: {why}"
+                    ));
+                }
+            }
+            Verdict::Mismatch => {}
+        }
+        if Some(self.printed) == self.limit { Err(Stop::Enough) } else { Ok(()) }
+    }
+
+    pub(super) fn flush(&mut self) -> Result<(), Stop> {
+        self.screen.flush().map_err(|e| match e.kind() {
+            io::ErrorKind::BrokenPipe => Stop::Enough,
+            _ => Stop::Failed(format!("Failed to write to standard output: {e}")),
+        })
+    }
+
+    pub(super) fn require_searched(&self) -> Result<(), String> {
+        if self.unsearched == 0 {
+            return Ok(());
+        }
+        Err(format!(
+            "The search could not decode {}, which may match. {}",
+            records(self.unsearched),
+            self.hint
+        ))
+    }
+
+    /// Prints what is left, after reading has ended with `outcome`.
+    pub(super) fn finish(&mut self, outcome: Result<(), Stop>) -> Result<(), String> {
+        let result = match (outcome, self.flush()) {
+            (Err(Stop::Failed(why)), _) | (_, Err(Stop::Failed(why))) => Err(why),
+            _ => self.require_searched(),
+        };
+
+        // A file or a pipe does not keep the exit code, and must not pass for complete.
+        if let (Err(why), Some(format)) = (&result, self.format)
+            && self.printed > 0
+            && !io::stdout().is_terminal()
+        {
+            self.screen.room().extend(format.failure(why).bytes());
+            _ = self.flush();
+        }
+        result
+    }
+}

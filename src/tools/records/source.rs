@@ -1,0 +1,233 @@
+//! Offsets and committed records of one topic. A partition that cannot be read is an error.
+//!
+//! The client's consumer does not fit: it has no end offsets, cannot hold back one partition for a merge,
+//! and continues in a new topic of the same name.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::Duration,
+};
+
+use tokio::time::{Instant, sleep};
+
+use super::Connection;
+use crate::{
+    admin::{
+        Admin, AdminError, Bootstrap, ClientProperties,
+        partitions::{EARLIEST, TopicPartition},
+    },
+    base::{ErrorCode, Uuid},
+    client::{
+        fetched::{Part, Wanted},
+        settings::Properties,
+    },
+    wire::api::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic},
+};
+
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// What is fetched of all partitions together before it is printed.
+const BUFFER_BYTES: i32 = 16 << 20;
+
+/// Offsets by partition.
+pub(super) type Spans = BTreeMap<i32, Range<i64>>;
+
+pub(super) struct Source {
+    admin: Admin,
+    topic: String,
+    id: Option<Uuid>,
+    /// How many the topic had at the last refresh.
+    pub(super) partitions: i32,
+    timeout: Duration,
+}
+
+fn is_retriable(error: &AdminError) -> bool {
+    error.code().is_some_and(ErrorCode::is_retriable)
+}
+
+impl Source {
+    pub(super) async fn open(
+        topic: &str,
+        connection: &Connection,
+        properties: &Properties,
+    ) -> Result<Self, String> {
+        let servers = properties.get("bootstrap.servers");
+        let servers =
+            servers.ok_or("No cluster is named: pass --bootstrap-server or --profile.")?;
+        let admin = Admin::new(
+            &Bootstrap::Servers(servers.clone()),
+            ClientProperties::of(properties.clone())?,
+        );
+
+        let mut source = Self {
+            admin: admin.map_err(|e| e.to_string())?,
+            topic: topic.to_owned(),
+            id: None,
+            partitions: 0,
+            timeout: Duration::from_secs(connection.timeout),
+        };
+        source.refresh().await?;
+        Ok(source)
+    }
+
+    /// Counts the partitions, and checks that the topic is still the same.
+    pub(super) async fn refresh(&mut self) -> Result<(), String> {
+        let name = self.topic.as_str();
+        let found = match Box::pin(self.admin.topics(&[name].into())).await {
+            Ok(mut topics) => topics.remove(name),
+            Err(e) if e.code() == Some(ErrorCode::UnknownTopicOrPartition) => None,
+            Err(e) => return Err(format!("Failed to describe topic {name}: {e}")),
+        };
+
+        let topic = match (found, self.id) {
+            (None, None) => return Err(format!("Topic {name} does not exist.")),
+            (Some(topic), id) if id.is_none_or(|id| id == topic.topic_id) => topic,
+            _ => return Err(format!("Topic {name} was deleted while it was read.")),
+        };
+        self.id = Some(topic.topic_id);
+        self.partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+        Ok(())
+    }
+
+    pub(super) fn check_partition(&self, partition: i32) -> Result<i32, String> {
+        if (0..self.partitions).contains(&partition) {
+            return Ok(partition);
+        }
+        let last = self.partitions - 1;
+        Err(format!("Partition {partition} of {} does not exist: use 0 to {last}.", self.topic))
+    }
+
+    fn named<'a>(&self, partitions: impl IntoIterator<Item = &'a i32>) -> BTreeSet<TopicPartition> {
+        partitions.into_iter().map(|index| TopicPartition::new(&self.topic, *index)).collect()
+    }
+
+    /// The offset for a timestamp of ListOffsets, or else the last stable offset, of every one of
+    /// `partitions`.
+    pub(super) async fn offsets(
+        &mut self,
+        partitions: &[i32],
+        timestamp: Option<i64>,
+    ) -> Result<BTreeMap<i32, i64>, String> {
+        let named = self.named(partitions);
+        let deadline = Instant::now() + self.timeout;
+        loop {
+            let responses = match timestamp {
+                Some(timestamp) => Box::pin(self.admin.offsets(&named, timestamp)).await,
+                None => Box::pin(self.admin.stable_ends(&named)).await,
+            };
+
+            let mut offsets = BTreeMap::new();
+            let mut failures = Vec::new();
+            let mut is_final = Instant::now() + 2 * RETRY_PAUSE >= deadline;
+            for (tp, response) in responses.map_err(|e| e.to_string())? {
+                match response {
+                    Ok(offset) => _ = offsets.insert(tp.partition, offset),
+                    Err(e) => {
+                        is_final |= !is_retriable(&e);
+                        failures.push(format!("Failed to read {tp}: {e}"));
+                    }
+                }
+            }
+            if failures.is_empty() {
+                return Ok(offsets);
+            } else if is_final {
+                return Err(failures.join("\n"));
+            }
+
+            sleep(RETRY_PAUSE).await;
+            self.refresh().await?;
+        }
+    }
+
+    /// The next batches of at least one of `spans`, none of which is empty.
+    pub(super) async fn fetch(&mut self, spans: &Spans) -> Result<Vec<Part>, String> {
+        let named = self.named(spans.keys());
+        let topic = FetchTopic {
+            topic: self.topic.clone(),
+            topic_id: self.id.unwrap_or(Uuid::ZERO),
+            partitions: Vec::new(),
+        };
+        let bytes_max = (BUFFER_BYTES / self.partitions.max(1)).clamp(32 << 10, 1 << 20);
+        let request = |led: &BTreeSet<TopicPartition>| request(&topic, led, spans, bytes_max);
+        let results = |response: FetchResponse| {
+            let all = response.responses.into_iter().flat_map(|topic| topic.partitions);
+            all.map(|data| {
+                (TopicPartition::new(&topic.topic, data.partition_index), data.error_code, data)
+            })
+            .collect()
+        };
+
+        let deadline = Instant::now() + self.timeout;
+        loop {
+            let responses = Box::pin(self.admin.ask_leaders(&named, request, results)).await;
+            let is_late = Instant::now() + 2 * RETRY_PAUSE >= deadline;
+
+            let mut parts = Vec::new();
+            for (tp, response) in responses.map_err(|e| e.to_string())? {
+                let from = spans[&tp.partition].start;
+                let data = match response {
+                    Ok(data) => data,
+                    Err(e) if e.code() == Some(ErrorCode::OffsetOutOfRange) => {
+                        return Err(self.explain_loss(&tp, from).await?);
+                    }
+                    Err(e) if is_retriable(&e) && !is_late => continue,
+                    Err(e) => return Err(format!("Failed to read {tp} at offset {from}: {e}")),
+                };
+                let bytes = data.records.bytes().cloned().unwrap_or_default();
+                let wanted = Wanted::committed(from, data.aborted_transactions.unwrap_or_default());
+                let part = Part::read((tp.topic.into(), tp.partition), &bytes, wanted);
+                parts
+                    .extend(Some(part.map_err(|e| e.to_string())?).filter(|part| part.next > from));
+            }
+            if !parts.is_empty() {
+                return Ok(parts);
+            } else if is_late {
+                return Err(format!("The leaders returned no records for {}.", describe(spans)));
+            }
+
+            sleep(RETRY_PAUSE).await;
+            self.refresh().await?;
+        }
+    }
+
+    async fn explain_loss(&mut self, tp: &TopicPartition, from: i64) -> Result<String, String> {
+        let start = self.offsets(&[tp.partition], Some(EARLIEST)).await?[&tp.partition];
+        Ok(if start > from {
+            format!("Offsets {from} to {} of {tp} were deleted before they were read.", start - 1)
+        } else {
+            format!("{tp} was truncated below offset {from} while it was read.")
+        })
+    }
+}
+
+fn request(
+    topic: &FetchTopic,
+    led: &BTreeSet<TopicPartition>,
+    spans: &Spans,
+    partition_max_bytes: i32,
+) -> FetchRequest {
+    let partitions = led.iter().map(|tp| FetchPartition {
+        partition: tp.partition,
+        fetch_offset: spans[&tp.partition].start,
+        partition_max_bytes,
+        ..FetchPartition::default()
+    });
+    FetchRequest {
+        // The records exist, but may have to come from tiered storage.
+        max_wait_ms: 500,
+        min_bytes: 1,
+        max_bytes: BUFFER_BYTES,
+        isolation_level: 1,
+        topics: vec![FetchTopic { partitions: partitions.collect(), ..topic.clone() }],
+        ..FetchRequest::default()
+    }
+}
+
+/// The spans that are not empty, for people.
+pub(super) fn describe(spans: &Spans) -> String {
+    let left = spans.iter().filter(|(_, span)| !span.is_empty());
+    let texts = left.map(|(partition, span)| {
+        format!("offsets {} to {} of partition {partition}", span.start, span.end - 1)
+    });
+    texts.collect::<Vec<_>>().join(", ")
+}
