@@ -2,6 +2,7 @@
 //! the reason and the usage on standard error and give 1, `--help` gives 0.
 
 mod defaults;
+mod format;
 mod spelling;
 
 use std::{
@@ -16,6 +17,7 @@ use clap::{
 };
 use serde::de::DeserializeOwned;
 
+pub use self::format::json_flag;
 use vltava_client::files::FILE_BYTES_MAX;
 pub use vltava_client::files::{environment, read_properties, read_text};
 
@@ -75,6 +77,7 @@ pub fn parse<T: Parser>(args: &[String]) -> Result<T, ExitCode> {
     let name = command.get_name().to_owned();
     let matches = command.try_get_matches_from(std::iter::once(name).chain(words));
     let read = matches.and_then(|mut m| {
+        format::select(&m);
         let read = T::from_arg_matches_mut(&mut m)?;
         for word in m.try_get_many::<String>(STRAY).ok().flatten().into_iter().flatten() {
             super::output::note(&format!("ignoring unexpected argument {word}"));

@@ -4,11 +4,12 @@
 use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
 
 use clap::Parser;
+use serde_json::{Value, json};
 
 use super::{
     admin::{self, Admin, AdminError, Bootstrap, ClientProperties},
     args,
-    output::{fail, print},
+    output::{self, fail},
     server_file,
 };
 use crate::{
@@ -28,7 +29,7 @@ const BROKER: i8 = 4;
 
 /// Show the differences between a running broker's configs and a configuration file.
 #[derive(Debug, Parser)]
-#[command(name = "vltava config diff")]
+#[command(name = "vltava config diff", arg = args::json_flag())]
 struct Diff {
     /// The configuration file. Its node.id selects the broker to compare with.
     file: PathBuf,
@@ -57,13 +58,19 @@ pub(super) fn diff(words: &[String]) -> ExitCode {
         Ok(running) => running,
         Err(e) => return fail(&e.to_string()),
     };
-    let lines = differences(&describe_broker(&config.layers), &config.layers.fixed, &running);
-    let (file, id) = (arguments.file.display(), config.node_id);
-    if lines.is_empty() {
-        return print(&format!("broker {id} matches {file}\n"));
-    }
-    print(&lines.concat());
-    ExitCode::FAILURE
+
+    let found = differences(&describe_broker(&config.layers), &config.layers.fixed, &running);
+    let id = config.node_id.0;
+    let text = match found.is_empty() {
+        true => format!("broker {id} matches {}\n", arguments.file.display()),
+        false => found.iter().map(|difference| difference.text.as_str()).collect(),
+    };
+
+    let printed = output::report(&text, || {
+        let objects: Vec<_> = found.iter().map(|difference| &difference.data).collect();
+        json!({ "broker": id, "matches": found.is_empty(), "differences": objects })
+    });
+    if found.is_empty() { printed } else { ExitCode::FAILURE }
 }
 
 /// What the broker that the file is of goes by.
@@ -110,9 +117,15 @@ pub(super) async fn broker_configs(
     Ok(result.configs)
 }
 
+/// One key, in both output formats.
+struct Difference {
+    text: String,
+    data: Value,
+}
+
 /// A block of lines for each key whose value is not the same on both sides. Secrets are not told by a
 /// broker, and so are not compared.
-fn differences(file: &[ConfigEntry], given: &Settings, running: &[Running]) -> Vec<String> {
+fn differences(file: &[ConfigEntry], given: &Settings, running: &[Running]) -> Vec<Difference> {
     let running: BTreeMap<_, _> =
         running.iter().map(|entry| (entry.name.as_str(), entry)).collect();
     let shown = |value: Option<&str>| value.unwrap_or("null").to_owned();
@@ -123,14 +136,21 @@ fn differences(file: &[ConfigEntry], given: &Settings, running: &[Running]) -> V
         }
         let origin = given.get(&entry.name).map(|setting| setting.origin.to_string());
         let restart = if theirs.read_only { "; a restart would change it" } else { "" };
-        Some(format!(
+        let text = format!(
             "{}\n  file:    {} ({})\n  running: {} ({}{restart})\n",
             entry.name,
             shown(entry.value.as_deref()),
             origin.as_deref().unwrap_or("default"),
             shown(theirs.value.as_deref()),
-            source(theirs.config_source),
-        ))
+            source(theirs.config_source)
+        );
+        let data = json!({
+            "key": entry.name,
+            "file": { "value": entry.value, "source": origin.as_deref().unwrap_or("default") },
+            "running": { "value": theirs.value, "source": source(theirs.config_source) },
+            "needsRestart": theirs.read_only,
+        });
+        Some(Difference { text, data })
     });
     each.collect()
 }
@@ -174,6 +194,6 @@ mod tests {
              config)\n",
             "num.partitions\n  file:    3 (f:1)\n  running: 1 (default)\n",
         ];
-        assert_eq!(lines, want);
+        assert_eq!(lines.iter().map(|one| one.text.as_str()).collect::<Vec<_>>(), want);
     }
 }

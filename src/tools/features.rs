@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{
     admin::{self, Admin, AdminError},
     args,
-    output::print,
+    output::{self, print},
     releases::{self, name_and_level, release},
     table,
 };
@@ -27,8 +27,8 @@ use crate::{
 struct Arguments {
     #[command(flatten)]
     nodes: Nodes,
-    /// Print JSON, with describe.
-    #[arg(long)]
+    /// Print JSON.
+    #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
     command: Command,
@@ -142,7 +142,7 @@ fn carry_out(a: &Arguments) -> Result<String, AdminError> {
     let done = update(&mut admin, verb, &levels, kind, change.dry_run)?;
     let before = served.finalized_features.iter().map(|f| (f.name.as_str(), f.max_version_level));
     if let Some(text) = closes_rollback(before, &levels) {
-        super::output::note(&text);
+        output::note(&text);
     }
     Ok(done)
 }
@@ -243,7 +243,7 @@ impl Change {
             return Ok(levels);
         }
         let metadata = self.metadata.as_deref().map(|text| {
-            super::output::note("--metadata is deprecated: use --release-version");
+            output::note("--metadata is deprecated: use --release-version");
             Ok((METADATA_VERSION.to_owned(), release(text)?.level))
         });
         let named = self.feature.iter().map(|text| name_and_level(text));
@@ -298,6 +298,13 @@ fn update(
         }
     }
     let (text, failed) = told(verb, levels, &results, dry_run);
+    let text = output::render(text, || {
+        let updates = results.iter().map(|(name, result)| {
+let error = result.as_ref().err().map(ToString::to_string);
+json!({ "feature": name, "level": levels.get(*name), "dryRun": dry_run, "error": error })
+});
+        updates.collect()
+    });
     if failed == 0 {
         return Ok(text);
     }

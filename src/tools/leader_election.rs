@@ -10,6 +10,7 @@ use std::{
 
 use clap::{Parser, ValueEnum};
 use serde::Deserialize;
+use serde_json::json;
 
 use super::{
     admin::{
@@ -17,7 +18,7 @@ use super::{
         partitions::{TopicPartition, by_topic},
     },
     args,
-    output::{fail, print},
+    output::{self, fail, print},
 };
 use crate::bootstrap::Servers;
 use crate::{
@@ -31,7 +32,7 @@ const TIMEOUT_MS: i32 = 30_000;
 /// This tool attempts to elect a new leader for a set of topic partitions. The type of elections
 /// supported are preferred replicas and unclean replicas.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-leader-election", infer_long_args = true)]
+#[command(name = "kafka-leader-election", infer_long_args = true, arg = args::json_flag())]
 struct Arguments {
     #[command(flatten)]
     servers: Servers,
@@ -188,7 +189,14 @@ fn told(
         let text = "Error completing leader election";
         let _ = writeln!(out, "{text} ({election}) for partition: {tp}: {}", e.with_class());
     }
-    (out, failed.len())
+
+    let objects = results.iter().map(|(tp, result)| {
+        let error = result.as_ref().err().filter(|e| !not_needed(e)).map(ToString::to_string);
+        json!({
+            "topic": tp.topic, "partition": tp.partition, "elected": result.is_ok(), "error": error,
+        })
+    });
+    (output::render(out, || objects.collect()), failed.len())
 }
 
 #[cfg(test)]

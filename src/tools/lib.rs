@@ -39,6 +39,7 @@ mod new_offsets;
 mod profile;
 mod quorum;
 mod reassign;
+mod records;
 mod safe_to_stop;
 mod share_groups;
 mod streams_groups;
@@ -185,7 +186,7 @@ pub const COMMANDS: &[Command] = &[
     Command {
         words: "profile",
         script: None,
-        arguments: "set|use|list|delete …",
+        arguments: "set|use|list|show|delete …",
         run: profile::run,
     },
     Command { words: "acl learn", script: None, arguments: "[LOG]", run: acls::learn::run },
@@ -243,6 +244,8 @@ pub const COMMANDS: &[Command] = &[
         arguments: "[TOPIC [--as NAME|--purge]] --bootstrap-server …",
         run: manage::undelete::run,
     },
+    Command { words: "produce", script: None, arguments: "TOPIC …", run: records::produce::run },
+    Command { words: "consume", script: None, arguments: "TOPIC …", run: records::consume::run },
     Command {
         words: "console-producer",
         script: Some("kafka-console-producer.sh"),

@@ -1,14 +1,35 @@
 //! What a command says, and its exit code. Names and values come from whoever could write them: on
 //! a terminal their control characters are shown, not obeyed. A pipe gets them as they are.
+//!
+//! With `--output json`, standard output has only JSON. Kafka's tools print errors, prompts and
+//! deprecation notices there, in many places, so [`print`] itself sends other text to standard
+//! error. A check in each tool would be forgotten in the next one.
 
 use std::{
     borrow::Cow,
     io::{self, IsTerminal as _, Write as _},
     process::ExitCode,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
+use serde::de::IgnoredAny;
+use serde_json::Value;
 pub(crate) use vltava_client::notice::harmless;
+
+/// The option that requested JSON.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum JsonOption {
+    /// `--json`, which keeps its released exit code for a missing group.
+    Flag,
+    /// `--output json`.
+    Output,
+}
+
+/// A process runs one command, whose arguments set this.
+static JSON: OnceLock<JsonOption> = OnceLock::new();
 
 /// Whether the last line on standard error is one of `progress`, which goes when another comes.
 static PASSING: AtomicBool = AtomicBool::new(false);
@@ -28,8 +49,52 @@ pub(super) fn pass(text: &str) {
     }
 }
 
+pub(crate) fn select_json(option: JsonOption) {
+    JSON.get_or_init(|| option);
+}
+
+/// Whether the command was asked for JSON.
+#[must_use]
+pub fn is_json() -> bool {
+    JSON.get().is_some()
+}
+
+/// Whether describing a group that does not exist is a failure. In Kafka's tools it is not.
+pub(crate) fn fails_on_missing_group() -> bool {
+    JSON.get() == Some(&JsonOption::Output)
+}
+
+/// A result in the requested format: `text`, or `data` as a line of JSON.
+pub fn render(text: String, data: impl FnOnce() -> Value) -> String {
+    if is_json() { format!("{}\n", data()) } else { text }
+}
+
+/// Prints a result in the requested format.
+pub fn report(text: &str, data: impl FnOnce() -> Value) -> ExitCode {
+    if is_json() { write(&format!("{}\n", data())) } else { write(text) }
+}
+
+/// Prints `data` if JSON was requested, for a command whose text is printed as it goes.
+pub fn report_json(data: impl FnOnce() -> Value) -> ExitCode {
+    report("", data)
+}
+
+fn is_json_lines(text: &str) -> bool {
+    text.lines().all(|line| {
+        line.starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(line).is_ok()
+    })
+}
+
 /// Prints to standard output; a reader that went away is no failure.
 pub fn print(text: &str) -> ExitCode {
+    if is_json() && !is_json_lines(text) {
+        note(text.trim_matches('\n'));
+        return ExitCode::SUCCESS;
+    }
+    write(text)
+}
+
+fn write(text: &str) -> ExitCode {
     let mut out = io::stdout().lock();
     let text = if out.is_terminal() { harmless(text) } else { Cow::Borrowed(text) };
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
@@ -63,13 +128,22 @@ pub(crate) fn error(text: &str) {
     print(&format!("\nError: {text}\n"));
 }
 
+/// Reports a group that an older broker describes as `Dead`.
+pub(crate) fn missing_group(kind: &str, id: &str) {
+    if fails_on_missing_group() {
+        record_failure();
+    }
+    print(&format!("\nError: {kind} group '{id}' does not exist.\n"));
+}
+
 /// Sets [`exit_code`] for a failure that is reported in a table or a list.
 pub(crate) fn record_failure() {
     FAILED.store(true, Relaxed);
 }
 
 /// The exit code of a command that ran to its end: 1 if a part of it failed.
-pub(crate) fn exit_code() -> ExitCode {
+#[must_use]
+pub fn exit_code() -> ExitCode {
     ExitCode::from(u8::from(FAILED.load(Relaxed) || UNWRITABLE.load(Relaxed)))
 }
 

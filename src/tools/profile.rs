@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::{
     admin::ClientProperties, args, base::ports::Fs as _, client::files::FILE_BYTES_MAX,
-    config::load::properties, os::OsFs, table,
+    config::load::properties, os::OsFs, output, table,
 };
 
 const SERVERS: &str = "bootstrap.servers";
@@ -44,6 +44,9 @@ enum Action {
         /// Its schema registry.
         #[arg(long, value_name = "URL")]
         registry_url: Option<String>,
+        /// Keep the stored properties, such as credentials, that this command does not set.
+        #[arg(long)]
+        keep: bool,
     },
     /// Make a profile the default.
     Use {
@@ -58,6 +61,12 @@ enum Action {
         /// Print JSON.
         #[arg(long)]
         json: bool,
+    },
+    /// Show a profile, without its secrets.
+    #[command(arg = args::json_flag())]
+    Show {
+        /// By default that of VLTAVA_PROFILE, or of `vltava profile use`.
+        name: Option<String>,
     },
     /// Remove a profile.
     Delete { name: String },
@@ -108,6 +117,10 @@ pub(crate) fn names_a_cluster(file: &Path) -> bool {
     file.is_file() && unresolved(file).is_ok_and(|all| all.contains_key(SERVERS))
 }
 
+pub(crate) fn names_a_registry(file: &Path) -> bool {
+    file.is_file() && unresolved(file).is_ok_and(|all| all.contains_key(REGISTRY))
+}
+
 impl Profile {
     pub(crate) fn load(name: &str) -> Result<Self, String> {
         let file = existing(name)?;
@@ -140,7 +153,7 @@ fn store(file: &Path, text: &str) -> Result<(), String> {
 /// Runs the tool.
 pub(crate) fn run(words: &[String]) -> ExitCode {
     args::run(words, |a: &Arguments| match &a.action {
-        Action::Set { name, bootstrap_server, command_config, registry_url } => {
+        Action::Set { name, bootstrap_server, command_config, registry_url, keep } => {
             let file = file_of(name)?;
             crate::client::bootstrap::parse(SERVERS, bootstrap_server)?;
             ClientProperties::read(command_config.as_deref().filter(|file| file.is_file()))?;
@@ -159,12 +172,27 @@ pub(crate) fn run(words: &[String]) -> ExitCode {
                 crate::schemas::remote::Remote::open(Some(url), &BTreeMap::new())?;
                 all.insert(REGISTRY.to_owned(), url.clone());
             }
+
+            let mut dropped = Vec::new();
+            if *keep {
+                all = unresolved(&existing(name)?)?.into_iter().chain(all).collect();
+            } else if let Ok(old) = unresolved(&file) {
+                dropped.extend(old.into_keys().filter(|key| !all.contains_key(key)));
+            }
+
             store(
                 &file,
                 &all.iter()
                     .map(|(key, value)| properties::line(key, value) + "\n")
                     .collect::<String>(),
             )?;
+            if !dropped.is_empty() {
+                output::note(&format!(
+                    "warning: profile {name} was replaced, and no longer has {}. To change only a \
+                     part of a profile, pass --keep",
+                    dropped.join(", ")
+                ));
+            }
             Ok(format!("Stored profile {name} in {}.\n", file.display()))
         }
         Action::Use { name, .. } => {
@@ -176,6 +204,7 @@ pub(crate) fn run(words: &[String]) -> ExitCode {
             ))
         }
         Action::List { json } => list(*json),
+        Action::Show { name } => show(name.clone()),
         Action::Delete { name } => {
             let file = existing(name)?;
             if Profile::current().as_ref() == Some(name) {
@@ -208,4 +237,33 @@ fn list(as_json: bool) -> Result<String, String> {
     } else {
         table::pretty(["NAME", "SERVERS", "REGISTRY", "DEFAULT"], &rows)
     })
+}
+
+/// Only what is known to be no secret: a misspelled key may hold a password too.
+fn is_public(key: &str, value: &str) -> bool {
+    const ENDINGS: [&str; 7] =
+        [".protocol", ".mechanism", ".location", ".type", ".algorithm", ".class", ".ms"];
+    match key {
+        SERVERS | "client.id" => true,
+        REGISTRY => !value.contains('@'),
+        _ => ENDINGS.iter().any(|ending| key.ends_with(ending)),
+    }
+}
+
+fn show(name: Option<String>) -> Result<String, String> {
+    let name = name.or_else(|| variable("VLTAVA_PROFILE")).or_else(Profile::current);
+    let name = name.ok_or("there is no default profile: name one of vltava profile list")?;
+    let file = existing(&name)?;
+
+    let mut all = unresolved(&file)?;
+    for (_, value) in all.iter_mut().filter(|(key, value)| !is_public(key, value)) {
+        "[hidden]".clone_into(value);
+    }
+
+    let file = file.display().to_string();
+    let lines: String = all.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
+    Ok(output::render(
+        format!("# Profile {name}, in {file}\n{lines}"),
+        || json!({ "name": name, "file": file, "properties": all }),
+    ))
 }

@@ -3,10 +3,13 @@
 
 use std::fmt::Write as _;
 
+use serde_json::{Value, json};
+
 use crate::metadata::features::{
     self, FEATURES, METADATA_VERSION, METADATA_VERSION_MAX, METADATA_VERSION_MIN,
     METADATA_VERSIONS, MetadataVersion,
 };
+use crate::output;
 
 /// The metadata version of a release such as `4.3`, `4.3.1` or `4.0-IV1`.
 ///
@@ -63,21 +66,28 @@ pub fn version_mapping(text: Option<&str>) -> Result<String, String> {
         let level = feature.bootstrap_level(version.level);
         let _ = writeln!(out, "{}={level}", feature.name);
     }
-    Ok(out)
+
+    Ok(output::render(out, || {
+        let levels = FEATURES.iter().map(|f| (f.name, f.bootstrap_level(version.level)));
+        let levels: Value = levels.chain([(METADATA_VERSION, version.level)]).collect();
+        json!({ "releaseVersion": version.name, "features": levels })
+    }))
 }
 
 /// What `feature-dependencies` prints; what it found before a mistake comes with the mistake.
 pub fn dependencies(wanted: &[String]) -> (String, Result<(), String>) {
     let mut out = String::new();
+    let mut objects = Vec::new();
     for text in wanted {
-        if let Err(e) = dependencies_of(text, &mut out) {
-            return (out, Err(e));
+        match dependencies_of(text, &mut out) {
+            Ok(object) => objects.push(object),
+            Err(e) => return (out, Err(e)),
         }
     }
-    (out, Ok(()))
+    (output::render(out, || objects.into()), Ok(()))
 }
 
-fn dependencies_of(text: &str, out: &mut String) -> Result<(), String> {
+fn dependencies_of(text: &str, out: &mut String) -> Result<Value, String> {
     let (name, level) = text.split_once('=').ok_or_else(|| {
         format!(
             "Invalid feature format: {text}. Expected format: 'feature=version' (e.g. \
@@ -87,11 +97,16 @@ fn dependencies_of(text: &str, out: &mut String) -> Result<(), String> {
     let (name, level) = (name.trim(), level.trim());
     let number: i16 =
         level.parse().map_err(|_| format!("Invalid version format: {level} for feature {name}"))?;
+    let object = |needs: &[(&str, i16)]| {
+        let requires: Value = needs.iter().copied().collect();
+        json!({ "feature": name, "level": number, "requires": requires })
+    };
+
     if name == METADATA_VERSION {
         let version = features::metadata_version(number)
             .ok_or_else(|| format!("Unknown {METADATA_VERSION} {number}"))?;
         let _ = writeln!(out, "{name}={number} ({}) has no dependencies.", version.name);
-        return Ok(());
+        return Ok(object(&[]));
     }
     let feature = features::feature(name).ok_or_else(|| format!("Unknown feature: {name}"))?;
     if number != 0 && !feature.levels.iter().any(|l| l.level == number) {
@@ -100,7 +115,7 @@ fn dependencies_of(text: &str, out: &mut String) -> Result<(), String> {
     let needs = feature.needs(number);
     if needs.is_empty() {
         let _ = writeln!(out, "{name}={number} has no dependencies.");
-        return Ok(());
+        return Ok(object(&[]));
     }
     let _ = writeln!(out, "{name}={number} requires:");
     for (needed, level) in needs {
@@ -108,5 +123,5 @@ fn dependencies_of(text: &str, out: &mut String) -> Result<(), String> {
         let version = version.flatten().map(|v| format!(" ({})", v.name)).unwrap_or_default();
         let _ = writeln!(out, "    {needed}={level}{version}");
     }
-    Ok(())
+    Ok(object(needs))
 }

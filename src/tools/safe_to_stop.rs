@@ -9,6 +9,7 @@ use std::{
 };
 
 use clap::Parser;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -18,7 +19,7 @@ use super::{
         safe_copies::{self, CopyState, Replicas},
     },
     args,
-    output::{fail, print},
+    output::{self, fail},
     quorum, topics, topics_describe,
 };
 use crate::wire::api::{
@@ -36,7 +37,7 @@ const NAMED: usize = 20;
 /// Check whether a node can be stopped safely. Exits with 0 if so; otherwise prints the impact and
 /// exits with 1.
 #[derive(Debug, Parser)]
-#[command(name = "vltava safe-to-stop")]
+#[command(name = "vltava safe-to-stop", arg = args::json_flag())]
 struct Arguments {
     /// The id of the broker or controller.
     node: i32,
@@ -57,6 +58,10 @@ struct Arguments {
 struct Impact {
     text: String,
     kind: Kind,
+    /// A fixed word for scripts.
+    effect: &'static str,
+    /// The partition, topic or broker; none for the quorum.
+    subject: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +74,32 @@ enum Kind {
     Unverified,
 }
 
+impl Impact {
+    fn to_json(&self, allow_unavoidable: bool) -> Value {
+        let kind = match self.kind {
+            Kind::Avoidable => "avoidable",
+            Kind::Unavoidable => "unavoidable",
+            Kind::Unverified => "unverified",
+        };
+        json!({
+            "kind": kind,
+            "blocking": !self.kind.is_allowed(allow_unavoidable),
+            "effect": self.effect,
+            "subject": self.subject,
+            "message": self.text,
+        })
+    }
+}
+
 impl Kind {
+    const fn is_allowed(self, allow_unavoidable: bool) -> bool {
+        match self {
+            Self::Avoidable => false,
+            Self::Unavoidable => allow_unavoidable,
+            Self::Unverified => true,
+        }
+    }
+
     const fn unavoidable_if(condition: bool) -> Self {
         if condition { Self::Unavoidable } else { Self::Avoidable }
     }
@@ -90,24 +120,26 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         Ok(arguments) => arguments,
         Err(code) => return code,
     };
-    match harm(&arguments).map(|all| verdict(arguments.node, all, arguments.allow_unavoidable)) {
-        Err(e) => fail(&e.to_string()),
-        Ok(Ok(text)) => print(&text),
-        Ok(Err(text)) => {
-            print(&text);
-            ExitCode::FAILURE
-        }
-    }
+    let impacts = match harm(&arguments) {
+        Ok(impacts) => impacts,
+        Err(e) => return fail(&e.to_string()),
+    };
+
+    let Arguments { node, allow_unavoidable, .. } = arguments;
+    let objects: Value = impacts.iter().map(|impact| impact.to_json(allow_unavoidable)).collect();
+    let verdict = verdict(node, impacts, allow_unavoidable);
+    let (Ok(text) | Err(text)) = &verdict;
+
+    let is_safe = verdict.is_ok();
+    let printed =
+        output::report(text, || json!({ "node": node, "safe": is_safe, "impacts": objects }));
+    if is_safe { printed } else { ExitCode::FAILURE }
 }
 
 /// The text to print: `Ok` if the node can be stopped.
 fn verdict(node: i32, impacts: Vec<Impact>, allow_unavoidable: bool) -> Result<String, String> {
     let (allowed, blocking): (Vec<_>, Vec<_>) =
-        impacts.into_iter().partition(|impact| match impact.kind {
-            Kind::Avoidable => false,
-            Kind::Unavoidable => allow_unavoidable,
-            Kind::Unverified => true,
-        });
+        impacts.into_iter().partition(|impact| impact.kind.is_allowed(allow_unavoidable));
     let list = |impacts: &[Impact]| {
         let more = impacts.len().saturating_sub(NAMED);
         let named: Vec<_> = impacts.iter().take(NAMED).map(|i| format!("  {}\n", i.text)).collect();
@@ -197,6 +229,8 @@ async fn hidden(
     let impact = |name| Impact {
         text: format!("topic {name} cannot be checked: this user needs Describe on it"),
         kind: Kind::Avoidable,
+        effect: "topicHidden",
+        subject: Some(name),
     };
     Ok(hidden.into_iter().map(impact).collect())
 }
@@ -215,7 +249,12 @@ async fn unsafe_copies(
     for (name, copies) in names.iter().zip(checked) {
         let mut at_risk = |why: String| {
             let text = format!("{name} may lose records: {why}");
-            impacts.push(Impact { text, kind: Kind::Avoidable });
+            impacts.push(Impact {
+                text,
+                kind: Kind::Avoidable,
+                effect: "recordsAtRisk",
+                subject: Some(name.clone()),
+            });
         };
         let copies = copies.map_err(&mut at_risk);
         for (broker, state) in copies.into_iter().flat_map(|copies| copies.by_broker) {
@@ -232,6 +271,8 @@ async fn unsafe_copies(
     impacts.extend(older.into_iter().map(|broker| Impact {
         text: format!("broker {broker} has all records, but {}", CopyState::Unsynced),
         kind: Kind::Unverified,
+        effect: "brokerUnsynced",
+        subject: Some(broker.to_string()),
     }));
     impacts
 }
@@ -244,14 +285,24 @@ fn lost(p: &Partition, node: i32) -> Option<Impact> {
     let (name, left) = (&p.name, p.isr.len() - 1);
     if left == 0 {
         let text = format!("{name} goes offline: no other replica is in sync");
-        return Some(Impact { text, kind: Kind::unavoidable_if(p.replicas == 1) });
+        return Some(Impact {
+            text,
+            kind: Kind::unavoidable_if(p.replicas == 1),
+            effect: "offline",
+            subject: Some(name.clone()),
+        });
     }
     (left < p.min_isr).then(|| {
         let min = p.min_isr;
         let text = format!(
             "{name} rejects writes with acks=all: {left} in sync, min.insync.replicas={min}"
         );
-        Impact { text, kind: Kind::unavoidable_if(p.replicas <= min) }
+        Impact {
+            text,
+            kind: Kind::unavoidable_if(p.replicas <= min),
+            effect: "belowMinIsr",
+            subject: Some(name.clone()),
+        }
     })
 }
 
@@ -298,6 +349,8 @@ fn without_majority(quorum: &QuorumPartition, node: i32, since_ms: i64) -> Optio
             voters.len()
         ),
         kind: Kind::unavoidable_if(voters.len() <= needed),
+        effect: "noMajority",
+        subject: None,
     })
 }
 

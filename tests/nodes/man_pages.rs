@@ -12,7 +12,7 @@ fn output_of(command: &mut Command) -> String {
 fn every_command_has_a_page_and_no_page_names_a_missing_one() {
     let vltava = || Command::new(env!("CARGO_BIN_EXE_vltava"));
     let dir = tempfile::tempdir().unwrap();
-    // A command that is missing from WITHOUT_CLAP would print its usage here.
+    // A command that has no clap definition would print its usage here.
     assert_eq!(output_of(vltava().arg("man").arg(dir.path())), "");
 
     let mut pages = BTreeMap::new();

@@ -4,9 +4,10 @@ use std::process::ExitCode;
 
 use clap::{ArgGroup, Parser, Subcommand};
 use futures::StreamExt as _;
+use serde_json::{Value, json};
 use vltava_client::admin::{Admin, AdminError};
 
-use super::{args, bucket::Cluster, fail, print};
+use super::{args, bucket::Cluster, fail};
 use crate::{
     config::tier::{BACKUP_AGE, URL},
     pb::backup::{
@@ -14,6 +15,7 @@ use crate::{
         order::{Expire, Kind, Now},
     },
     restore::watch,
+    tools::output,
     wire::{
         api::metadata::DescribeClusterBroker,
         tier::{TierResponse, action},
@@ -22,7 +24,7 @@ use crate::{
 
 /// Write, check and expire the cluster's restore points. `vltava restore list` shows them.
 #[derive(Debug, Parser)]
-#[command(name = "vltava backup", disable_help_subcommand = true)]
+#[command(name = "vltava backup", disable_help_subcommand = true, arg = args::json_flag())]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -67,11 +69,26 @@ fn text(error: AdminError) -> String {
     error.to_string()
 }
 
+fn describe_broker(id: i32, state: Option<&TierResponse>) -> Value {
+    json!({
+        "id": id,
+        "responded": state.is_some(),
+        "url": state.map(|state| &state.url).filter(|url| !url.is_empty()),
+        "readOnly": state.map(|state| state.is_read_only),
+        "backupEnabled": state.map(|state| !state.url.is_empty() && state.backup_age_ms >= 0),
+    })
+}
+
 /// What the brokers say. One that does not respond is a problem: it may be the one that knows.
-async fn status(admin: &mut Admin) -> Result<Report, String> {
+async fn status(admin: &mut Admin, data: &mut Value) -> Result<Report, String> {
     let (mut report, mut all) = (Report::default(), Vec::new());
     let mut states: Vec<_> = watch::ask_each(admin, action::PROBE).await?.collect().await;
     states.sort_by_key(|(broker, _)| broker.broker_id);
+    data["brokers"] = states
+        .iter()
+        .map(|(broker, state)| describe_broker(broker.broker_id, state.as_ref().ok()))
+        .collect();
+
     for (DescribeClusterBroker { broker_id: id, .. }, state) in states {
         match state {
             Err(why) => report.problems.push(format!("broker {id}: {why}")),
@@ -91,6 +108,7 @@ async fn status(admin: &mut Admin) -> Result<Report, String> {
     report.problems.dedup();
 
     let status = Status::most_telling(all);
+    data["restoringPartitions"] = status.loading.into();
     report.lines = status.notes;
     report.problems.extend(status.problems);
     if report.lines.is_empty() && report.problems.is_empty() {
@@ -111,29 +129,35 @@ async fn enable(admin: &mut Admin) -> Result<Report, String> {
     watch::order(admin, Kind::Now(Now::default())).await
 }
 
-async fn execute(command: Command) -> Result<Report, String> {
+/// Adds to the object `data` what only the JSON output has.
+async fn execute(command: Command, data: &mut Value) -> Result<Report, String> {
     let (Command::Status(cluster)
     | Command::Enable(cluster)
     | Command::Now { cluster, .. }
     | Command::Expire { cluster, .. }) = &command;
     let admin = &mut cluster.connect().map_err(text)?;
     match command {
-        Command::Status(_) => status(admin).await,
+        Command::Status(_) => status(admin, data).await,
         Command::Enable(_) => enable(admin).await,
         Command::Now { rewrite, verify, .. } => {
             watch::order(admin, Kind::Now(Now { rewrites: rewrite, verifies: verify })).await
         }
         Command::Expire { before, execute, .. } => {
+            data["dryRun"] = (!execute).into();
             let expire = Expire { before: before.unwrap_or(0), executes: execute };
             watch::order(admin, Kind::Expire(expire)).await
         }
     }
 }
 
-fn show(report: &Report) -> ExitCode {
+fn show(report: &Report, mut data: Value) -> ExitCode {
+    data["ok"] = report.problems.is_empty().into();
+    data["notes"] = json!(report.lines);
+    data["problems"] = json!(report.problems);
+
     let problems = report.problems.iter().map(|line| format!("problem: {line}"));
     let lines = report.lines.iter().cloned().chain(problems);
-    let code = print(&lines.map(|line| line + "\n").collect::<String>());
+    let code = output::report(&lines.map(|line| line + "\n").collect::<String>(), || data);
     match report.problems.len() {
         0 => code,
         count => fail(&format!("{count} problems remain")),
@@ -145,6 +169,8 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         Ok(arguments) => arguments,
         Err(code) => return code,
     };
-    let done = vltava_client::admin::run(async { Ok(execute(command).await) });
-    done.unwrap_or_else(|e| Err(text(e))).map_or_else(|why| fail(&why), |report| show(&report))
+    let mut data = json!({});
+    let done = vltava_client::admin::run(async { Ok(execute(command, &mut data).await) });
+    done.unwrap_or_else(|e| Err(text(e)))
+        .map_or_else(|why| fail(&why), |report| show(&report, data))
 }

@@ -3,9 +3,11 @@
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Args, Parser, Subcommand};
+use serde_json::{Value, json};
 use vltava_client::admin::{Admin, AdminError, Bootstrap, ClientProperties};
 
 use super::{args, fail, print};
+use crate::tools::output;
 use crate::wire::tier::{TierRequest, action};
 
 const CLAIM_PAUSE: Duration = Duration::from_millis(250);
@@ -13,7 +15,7 @@ const CLAIM_PAUSE: Duration = Duration::from_millis(250);
 /// Claim the cluster's bucket, repair its lists of segments, or remove unknown objects. `vltava
 /// doctor` says when one is needed.
 #[derive(Debug, Parser)]
-#[command(name = "vltava bucket", disable_help_subcommand = true)]
+#[command(name = "vltava bucket", disable_help_subcommand = true, arg = args::json_flag())]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -84,11 +86,32 @@ async fn claim(cluster: &Cluster, force: bool) -> Result<ExitCode, AdminError> {
     loop {
         let response = admin.tier(&request).await?;
         if response.is_owner {
-            return Ok(print(&format!("{}\n", response.notes.join("\n"))));
+            let text = format!("{}\n", response.notes.join("\n"));
+            return Ok(output::report(&text, || json!({ "owner": true, "notes": response.notes })));
         } else if !std::mem::replace(&mut is_announced, true) {
             eprintln!("Waiting up to 31 s to see whether another cluster is using the bucket");
         }
         tokio::time::sleep(CLAIM_PAUSE).await;
+    }
+}
+
+/// What the brokers have reported so far.
+#[derive(Debug, Default)]
+struct Findings {
+    notes: Vec<Value>,
+    problems: Vec<Value>,
+}
+
+impl Findings {
+    /// Also prints them at once, since a later request may fail after objects were removed.
+    fn add(&mut self, topic: &str, broker: Option<i32>, notes: &[String], problems: &[String]) {
+        let topic = Some(topic).filter(|name| !name.is_empty());
+        let object = |line: &String| json!({ "topic": topic, "broker": broker, "message": line });
+        self.notes.extend(notes.iter().map(object));
+        self.problems.extend(problems.iter().map(object));
+
+        notes.iter().for_each(|line| _ = print(&format!("{line}\n")));
+        problems.iter().for_each(|line| _ = print(&format!("problem: {line}\n")));
     }
 }
 
@@ -101,22 +124,33 @@ async fn order(scope: &Scope, request: TierRequest, nothing: &str) -> Result<Exi
     if let Some(topic) = scope.topic.as_ref().filter(|_| all.is_empty()) {
         return Err(AdminError::Usage(format!("Topic {topic} is not in the bucket")));
     }
-    let leaderless = all.iter().flat_map(|topic| &topic.problems);
-    let (mut problems, mut lines) =
-        (leaderless.map(|line| print(&format!("problem: {line}\n"))).count(), 0);
+
+    let mut findings = Findings::default();
+    for topic in &all {
+        findings.add(&topic.name, None, &[], &topic.problems);
+    }
+
     // No name stands for the objects of unknown topics.
     let unknown = (scope.topic.is_none() && request.action == action::CLEAN).then(String::new);
     let topics = all.into_iter().map(|topic| topic.name).chain(unknown);
     for topic in topics {
-        for (_, response) in admin.tier_of_all(&TierRequest { topic, ..request.clone() }).await? {
+        let request = TierRequest { topic, ..request.clone() };
+        for (broker, response) in admin.tier_of_all(&request).await? {
             let response = response?;
-            response.notes.iter().for_each(|line| _ = print(&format!("{line}\n")));
-            response.problems.iter().for_each(|line| _ = print(&format!("problem: {line}\n")));
-            (lines, problems) = (lines + response.notes.len(), problems + response.problems.len());
+            findings.add(&request.topic, Some(broker), &response.notes, &response.problems);
         }
     }
+
     let is_dry_run = !request.execute && (request.skip || request.action == action::CLEAN);
-    Ok(match (problems, lines) {
+    let Findings { notes, problems } = findings;
+    output::report_json(|| {
+        json!({
+            "ok": problems.is_empty(), "dryRun": is_dry_run, "notes": notes, "problems": problems,
+        })
+    });
+
+    let problems = problems.len();
+    Ok(match (problems, notes.len()) {
         (1.., _) => fail(&format!("{problems} problems remain")),
         (0, 0) => print(nothing),
         (0, _) if is_dry_run => print("To do that, add --execute.\n"),

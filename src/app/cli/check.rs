@@ -3,16 +3,21 @@
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::Parser;
+use serde_json::json;
 
-use super::{args, fail, print, start_check};
+use super::{args, fail, start_check};
 use crate::{
     preflight::{self, Use},
-    tools::{self, output::note, server_file},
+    tools::{
+        self,
+        output::{self, note},
+        server_file,
+    },
 };
 
 /// Validate a server configuration file without starting the server.
 #[derive(Debug, Parser)]
-#[command(name = "vltava config check")]
+#[command(name = "vltava config check", arg = args::json_flag())]
 struct Check {
     /// The server configuration file.
     file: PathBuf,
@@ -27,28 +32,43 @@ pub(super) fn config(words: &[String]) -> ExitCode {
         Ok(arguments) => arguments,
         Err(code) => return code,
     };
-    let (config, warnings) = match server_file::load(&arguments.file, arguments.overrides) {
-        Ok(loaded) => loaded,
-        Err(e) => return fail(&e),
+    let file = arguments.file.display().to_string();
+    let to_json = |node: Option<i32>, problems: &[String], warnings: &[String]| {
+        json!({
+            "file": file, "valid": problems.is_empty(), "nodeId": node,
+            "problems": problems, "warnings": warnings,
+        })
     };
-    for warning in &warnings {
-        note(&format!("warning: {warning}"));
-    }
+
+    let (config, mut warnings) = match server_file::load(&arguments.file, arguments.overrides) {
+        Ok(loaded) => loaded,
+        Err(e) => {
+            output::report_json(|| to_json(None, std::slice::from_ref(&e), &[]));
+            return fail(&e);
+        }
+    };
+
     let mut problems = preflight::ahead(&config, Use::of(&config), None);
     let ensemble = start_check::ensemble(&config);
     // Formatting needs a valid file, so this check comes first.
     let is_new = ensemble.unformatted().len() == ensemble.dirs.len();
     if !is_new {
         problems.extend(start_check::check_directories(&config, &arguments.file).err());
+    } else if problems.is_empty() {
+        let warning = "the log directories are not formatted yet: run vltava storage format first";
+        warnings.push(warning.to_owned());
     }
+
+    for warning in &warnings {
+        note(&format!("warning: {warning}"));
+    }
+    let data = || to_json(Some(config.node_id.0), &problems, &warnings);
     if !problems.is_empty() {
+        output::report_json(data);
         return fail(&problems.join("\n"));
     }
-    if is_new {
-        note("warning: the log directories are not formatted yet: run vltava storage format first");
-    }
-    let (file, set) = (arguments.file.display(), config.layers.fixed.iter().count());
-    print(&format!("{file}: valid for node {}; {set} settings\n", config.node_id))
+    let set = config.layers.fixed.iter().count();
+    output::report(&format!("{file}: valid for node {}; {set} settings\n", config.node_id), data)
 }
 
 /// Runs `doctor`.

@@ -31,19 +31,14 @@ use crate::{
     tools::{
         args::{environment, read_text},
         health_check,
-        output::{fail, print},
+        output::fail,
         server_file,
     },
 };
 
 const USAGE: &str = "\
 usage: vltava container [--check | --write-config FILE | --edited-config FILE | --strimzi [--check]]
-Start a node configured by the container's environment variables; see docs/container.md.
---check: check the health of the node in this container; exits with 0 if it is healthy.
---write-config FILE: write the configuration as a properties file, and start nothing.
---edited-config FILE: start with the changes made to FILE since --write-config wrote it.
---strimzi: start the node of a pod of Strimzi's operator; see docs/strimzi.md. With --check: only
-  check that its configuration lets it start.";
+vltava container --help describes the options.";
 
 /// Where the system says what is mounted.
 const MOUNTS: &str = "/proc/self/mountinfo";
@@ -53,6 +48,25 @@ const SAMPLE: &str = "/opt/kafka/config/server.properties";
 /// How often the creation of a topic is tried while brokers are missing, and the pause between.
 const TOPIC_ATTEMPTS: u32 = 1200;
 const TOPIC_RETRY: Duration = Duration::from_millis(500);
+
+/// Start a node configured by the container's environment variables; see docs/container.md.
+#[derive(Debug, clap::Parser)]
+#[command(name = "vltava container")]
+struct Definition {
+    /// Check the health of the node in this container, and exit with 0 if it is healthy. After
+    /// --strimzi: only check that its configuration lets it start.
+    #[arg(long)]
+    check: bool,
+    /// Write the configuration as a properties file, and start nothing.
+    #[arg(long, value_name = "FILE")]
+    write_config: Option<String>,
+    /// Start with the changes made to FILE since --write-config wrote it.
+    #[arg(long, value_name = "FILE")]
+    edited_config: Option<String>,
+    /// Start the node of a pod of Strimzi's operator; see docs/strimzi.md.
+    #[arg(long)]
+    strimzi: bool,
+}
 
 /// What the arguments ask for.
 pub(super) enum Action<'a> {
@@ -87,7 +101,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
             .inspect_err(|_| container_user::retry_as_volume_user()),
         Some(Action::Strimzi) => strimzi::start(),
         Some(Action::CheckStrimzi) => strimzi::check().map(|()| ExitCode::SUCCESS),
-        Some(Action::Help) => return print(&format!("{USAGE}\n")),
+        Some(Action::Help) => return super::manual::help_of::<Definition>(),
         None => return fail(USAGE),
     };
     outcome.unwrap_or_else(|e| fail(&e))

@@ -42,6 +42,8 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("apply", "Make topics, users, ACLs and schemas match YAML files"),
             ("export", "Write a cluster as such files"),
             ("configs", "Describe and alter configs, quotas and SCRAM users"),
+            ("produce", "Write values or JSON Lines to a topic"),
+            ("consume", "Print, search or follow a topic as JSON Lines"),
             ("console-producer", "Produce lines from standard input"),
             ("console-consumer", "Print the records of a topic"),
             ("console-share-consumer", "Print records as a member of a share group"),

@@ -8,12 +8,14 @@ use std::{
 };
 
 use clap::Parser;
+use serde_json::{Value, json};
 
-use super::{fail, print};
+use super::{args, fail, print};
 use crate::{
     base::ports::{File, Fs as _, OpenMode},
     histcheck::{Checker, Violation, excerpt},
     os::OsFs,
+    tools::output,
 };
 
 /// Longest line of a history, in bytes: a poll of many records.
@@ -26,6 +28,7 @@ const UNUSABLE: u8 = 2;
     name = "vltava-histcheck",
     about = "Check the recorded histories (JSON lines) of one run; see docs/histcheck.md"
 )]
+#[command(arg = args::json_flag())]
 struct Arguments {
     /// Lines shown for each violation.
     #[arg(long, default_value_t = 20)]
@@ -41,7 +44,7 @@ struct Arguments {
 
 /// Runs the tool.
 pub(super) fn run(words: &[String]) -> ExitCode {
-    let args: Arguments = match crate::tools::args::parse(words) {
+    let args: Arguments = match args::parse(words) {
         Ok(args) => args,
         Err(code) => return code,
     };
@@ -76,7 +79,21 @@ fn judge(args: &Arguments) -> Result<ExitCode, String> {
             }
         }
     }
-    print(&format!("{out}{verdict}\n"));
+
+    output::report(&format!("{out}{verdict}\n"), || {
+        let violations = verdict
+            .violations
+            .iter()
+            .map(|one| json!({ "point": one.point as u8, "message": one.text }));
+        let points = verdict.observed.iter().map(|(point, observed)| {
+            let count = verdict.counts.get(point).unwrap_or(&0);
+            json!({ "point": *point as u8, "observations": observed, "violations": count })
+        });
+        json!({
+            "ok": verdict.passed(), "events": verdict.events, "undecided": verdict.undecided,
+            "points": points.collect::<Value>(), "violations": violations.collect::<Value>(),
+        })
+    });
     Ok(if verdict.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

@@ -1,50 +1,138 @@
-//! `vltava completions` and `vltava man`: both are made of the table of commands and of the options
-//! that each command reads, so they never lag behind.
+//! The clap definition of the whole binary, and what is generated from it: `vltava help`,
+//! `completions` and `man`. It joins the definitions that the commands parse by, so it cannot lag
+//! behind them. Parsing starts at the command, since each of Kafka's tools has its own spellings.
 
-use std::{path::Path, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode};
 
-use clap::Command;
+use clap::{Command, Parser, ValueEnum};
 use clap_complete::Shell;
 
 use super::{commands, fail, help, print};
 use crate::{
     base::ports::Fs as _,
+    config,
     os::OsFs,
-    tools::{self, args},
+    tools::{args, output},
 };
 
-/// What `completions` takes.
-const SHELLS: [(&str, Shell); 3] =
-    [("bash", Shell::Bash), ("zsh", Shell::Zsh), ("fish", Shell::Fish)];
+/// The first words of the commands that have two, each with its summary.
+const GROUPS: [(&str, &str); 3] = [
+    ("server", "Start and stop nodes"),
+    ("config", "Validate, compare and document a node's configuration"),
+    ("acl", "Explain and propose ACLs"),
+];
 
-/// These read their arguments by hand, so asking them for their options would run them.
-const WITHOUT_CLAP: [&str; 7] =
-    ["server start", "server stop", "container", "config docs", "completions", "man", "tools"];
+/// Print shell completions, for example: source <(vltava completions bash)
+#[derive(Debug, Parser)]
+#[command(name = "vltava completions")]
+struct Completions {
+    /// The shell.
+    shell: ShellName,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum ShellName {
+    Bash,
+    Zsh,
+    Fish,
+}
+
+/// Write a man page for each command and each script name.
+#[derive(Debug, Parser)]
+#[command(name = "vltava man")]
+struct Man {
+    /// Where to write them, such as /usr/share/man/man1.
+    dir: PathBuf,
+}
+
+/// List the supported Kafka script names.
+#[derive(Debug, Parser)]
+#[command(name = "vltava tools", arg = args::json_flag())]
+struct Tools {}
+
+/// Print the reference of all config keys, as Markdown.
+#[derive(Debug, Parser)]
+#[command(name = "vltava config docs")]
+struct ConfigDocs {}
+
+pub(super) fn tools(words: &[String]) -> ExitCode {
+    match args::parse(words) {
+        Ok(Tools {}) => {
+            output::report(&super::scripts(), || commands().filter_map(|row| row.script).collect())
+        }
+        Err(code) => code,
+    }
+}
+
+pub(super) fn config_docs(words: &[String]) -> ExitCode {
+    match args::parse(words) {
+        Ok(ConfigDocs {}) => print(&config::docs::markdown()),
+        Err(code) => code,
+    }
+}
+
+pub(super) fn is_group(word: &str) -> bool {
+    GROUPS.iter().any(|(name, _)| *name == word)
+}
+
+/// Answers `--help`, and joins the tree, for a command that has its own parser because it also reads
+/// the command lines of other processes.
+pub(super) fn help_of<T: Parser>() -> ExitCode {
+    args::parse::<T>(&["--help".to_owned()]).err().unwrap_or(ExitCode::SUCCESS)
+}
+
+/// Prints the help of the command that `path` names, or the overview.
+pub(super) fn help(path: &[String]) -> ExitCode {
+    let Some((first, rest)) = path.split_first() else { return print(&help::text()) };
+    let Some(top) = whole().find_subcommand(first).cloned() else { return print(&help::text()) };
+    let mut command = top.bin_name(format!("vltava {first}")).disable_help_subcommand(true);
+    command.build();
+
+    for word in rest {
+        match command.find_subcommand(word) {
+            Some(inner) => command = inner.clone(),
+            None if command.has_subcommands() && !word.starts_with('-') => {
+                return fail(&format!("{}\nunknown command: {word}", command.render_help()));
+            }
+            // An option, or an action that is an argument, as in `balance plan`.
+            None => break,
+        }
+    }
+    print(&command.render_long_help().to_string())
+}
 
 /// Prints what a shell needs to complete the options of all tools, for `source`.
 pub(super) fn completions(words: &[String]) -> ExitCode {
-    let named = words.first().and_then(|word| SHELLS.iter().find(|(name, _)| name == word));
-    let Some((_, shell)) = named.filter(|_| words.len() == 1) else {
-        return fail(
-            "usage: vltava completions bash|zsh|fish, for example: source <(vltava completions \
-             bash)",
-        );
+    let shell = match args::parse(words).map(|Completions { shell }| shell) {
+        Ok(ShellName::Bash) => Shell::Bash,
+        Ok(ShellName::Zsh) => Shell::Zsh,
+        Ok(ShellName::Fish) => Shell::Fish,
+        Err(code) => return code,
     };
+
+    let commands = named_tools().chain([("vltava".to_owned(), whole())]);
+    print(&commands.map(|(name, command)| completion(shell, &name, command)).collect::<String>())
+}
+
+fn completion(shell: Shell, name: &str, mut command: Command) -> String {
+    // For bash, clap_complete encodes a hyphen of the program's name in two different ways, so that
+    // no subcommand ever matches. Only the line that registers the function needs the real name.
+    let plain = if shell == Shell::Bash { name.replace('-', "_") } else { name.to_owned() };
     let mut out = Vec::new();
-    for (name, mut command) in named_tools() {
-        clap_complete::generate(*shell, &mut command, name, &mut out);
-    }
-    clap_complete::generate(*shell, &mut whole(), "vltava", &mut out);
-    print(&String::from_utf8_lossy(&out))
+    clap_complete::generate(shell, &mut command, &plain, &mut out);
+
+    String::from_utf8_lossy(&out)
+        .replace(&format!("default {plain}\n"), &format!("default {name}\n"))
 }
 
 /// Writes a man page for the binary, for each of its commands, and for each name of a script.
 pub(super) fn man(words: &[String]) -> ExitCode {
-    let [dir] = words else {
-        return fail("usage: vltava man DIR, for example: vltava man /usr/share/man/man1");
+    let Man { dir } = match args::parse(words) {
+        Ok(arguments) => arguments,
+        Err(code) => return code,
     };
-    let dir = Path::new(dir);
-    if let Err(e) = OsFs.create_dir_all(dir) {
+
+    if let Err(e) = OsFs.create_dir_all(&dir) {
         return fail(&format!("{}: {e}", dir.display()));
     }
     for command in pages() {
@@ -85,7 +173,7 @@ fn page(command: Command) -> std::io::Result<Vec<u8>> {
 
 /// The tools under the names of their scripts.
 fn named_tools() -> impl Iterator<Item = (String, Command)> {
-    tools::COMMANDS.iter().filter_map(|row| {
+    commands().filter_map(|row| {
         let name = row.script?;
         Some((name.to_owned(), args::options(row.run)?.name(name)))
     })
@@ -94,21 +182,20 @@ fn named_tools() -> impl Iterator<Item = (String, Command)> {
 /// The binary with all its commands; those of several words are one in the other.
 fn whole() -> Command {
     let mut all = Command::new("vltava").about("A Kafka-compatible log cluster, and its tools");
+    for (name, summary) in GROUPS {
+        all = all.subcommand(Command::new(name).about(summary).disable_help_subcommand(true));
+    }
+
     for row in commands() {
-        let options = (!WITHOUT_CLAP.contains(&row.words)).then(|| args::options(row.run));
-        let options = options.flatten().unwrap_or_else(|| {
-            let usage = format!("vltava {} {}", row.words, row.arguments);
-            Command::default().about(help::summary(row.words)).override_usage(usage)
-        });
+        // The summary tells apart the commands that share a definition, such as the schema consumers.
+        let options = args::options(row.run).unwrap_or_default();
+        let description = options.get_long_about().or_else(|| options.get_about()).cloned();
+        let options =
+            options.about(help::summary(row.words)).long_about(description.unwrap_or_default());
         match row.words.split_once(' ') {
             None => all = all.subcommand(options.name(row.words)),
             Some((first, second)) => {
-                let second = options.name(second);
-                all = if all.find_subcommand(first).is_some() {
-                    all.mut_subcommand(first, |group| group.subcommand(second))
-                } else {
-                    all.subcommand(Command::new(first).subcommand(second))
-                };
+                all = all.mut_subcommand(first, |group| group.subcommand(options.name(second)));
             }
         }
     }
@@ -121,10 +208,8 @@ mod tests {
 
     #[test]
     fn every_tool_tells_its_options() {
-        for row in tools::COMMANDS {
-            let options = args::options(row.run).unwrap_or_default();
-            let count = options.get_arguments().count() + options.get_subcommands().count();
-            assert!(count > 0, "{}", row.words);
+        for row in commands() {
+            assert!(args::options(row.run).is_some(), "{}", row.words);
         }
         let all = whole();
         let topics = all.find_subcommand("topics").unwrap();

@@ -120,12 +120,7 @@ const COMMANDS: &[Command] = &[
         arguments: "[FILE] [--bootstrap-server …]",
         run: check::doctor,
     },
-    Command {
-        words: "config docs",
-        script: None,
-        arguments: "",
-        run: |_| print(&config::docs::markdown()),
-    },
+    Command { words: "config docs", script: None, arguments: "", run: manual::config_docs },
     Command {
         words: "completions",
         script: None,
@@ -133,7 +128,7 @@ const COMMANDS: &[Command] = &[
         run: manual::completions,
     },
     Command { words: "man", script: None, arguments: "DIR", run: manual::man },
-    Command { words: "tools", script: None, arguments: "", run: |_| print(&scripts()) },
+    Command { words: "tools", script: None, arguments: "", run: manual::tools },
 ];
 
 fn commands() -> impl Iterator<Item = &'static Command> {
@@ -164,12 +159,12 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     }
     match rest.first().map(String::as_str) {
         Some("--version" | "-V" | "version") => print(&version()),
-        Some("--help" | "-h" | "help") => {
-            let topic = rest.get(1..).unwrap_or_default();
-            match commands().find(|c| c.called_by(topic).is_some()) {
-                Some(command) => (command.run)(&["--help".to_owned()]),
-                None => print(&help::text()),
-            }
+        Some("--help" | "-h" | "help") => manual::help(rest.get(1..).unwrap_or_default()),
+        Some(word)
+            if manual::is_group(word)
+                && rest.last().is_some_and(|last| last == "--help" || last == "-h") =>
+        {
+            manual::help(&[word.to_owned()])
         }
         Some(word) => fail(&format!("{}\nunknown or incomplete command: {word}", help::text())),
         None => fail(help::text().trim_end()),

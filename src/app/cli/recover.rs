@@ -8,6 +8,7 @@ use std::{
 };
 
 use clap::{Args, Parser, Subcommand};
+use serde_json::{Value, json};
 use vltava_client::admin::{self, Admin, AdminError, Bootstrap, ClientProperties};
 
 use super::{
@@ -21,14 +22,14 @@ use crate::{
     node::identity::check_recovery,
     os::{OsClock, OsFs, process},
     recover::{self, Outcome, Survey},
-    tools::server_file,
+    tools::{output, server_file},
 };
 
 /// Rebuild the metadata quorum after most or all controllers have lost their disks. Stop all nodes,
 /// run `plan` on each node, copy all surveys to each controller, run `run` there, start all nodes,
 /// run `verify`, check the configs, and run `confirm`.
 #[derive(Debug, Parser)]
-#[command(name = "vltava recover", disable_help_subcommand = true)]
+#[command(name = "vltava recover", disable_help_subcommand = true, arg = args::json_flag())]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -170,6 +171,15 @@ fn outcome_in(fs: &dyn Fs, dir: &Path) -> Result<(Vec<Survey>, Outcome), String>
     Outcome::of(&surveys).map(|outcome| (surveys, outcome))
 }
 
+fn describe(result: &str, surveys: &[Survey], outcome: &Outcome) -> Value {
+    json!({
+        "result": result,
+        "surveyedNodes": surveys.iter().map(Survey::node).collect::<Value>(),
+        "missingNodes": outcome.missing,
+        "notes": outcome.report,
+    })
+}
+
 fn lines(all: &[String]) -> String {
     all.iter().map(|line| format!("{line}\n")).collect()
 }
@@ -200,7 +210,12 @@ fn plan(fs: &Arc<dyn Fs>, config: &ServerConfig, dir: &Path) -> Result<String, S
     }
     let collect =
         "run `vltava recover plan` on the other nodes, and collect all surveys in one directory";
-    Ok(match outcome_in(&**fs, dir) {
+    let planned = outcome_in(&**fs, dir);
+    output::report_json(|| match &planned {
+        Ok((surveys, outcome)) => describe("planned", surveys, outcome),
+        Err(why) => json!({ "result": "noPlan", "reason": why }),
+    });
+    Ok(match planned {
         Err(why) => format!("no plan yet: {why}\nnext step: {collect}\n"),
         Ok((_, outcome)) if outcome.missing.is_empty() => format!(
             "{}next step: once every controller has a survey, copy all surveys to each \
@@ -250,6 +265,7 @@ fn install(fs: &Arc<dyn Fs>, config: &ServerConfig, a: &Run) -> Result<String, S
         }
         recover::install(fs, config, &outcome, now_ms())
     })?;
+    output::report_json(|| describe("recovered", &surveys, &outcome));
     Ok(format!(
         "{}node {node} is recovered\nnext step: run this on the other controllers, which must \
          print the same history; then start all nodes, and run `vltava recover verify`\n",
@@ -262,6 +278,7 @@ fn verify(a: &Verify) -> Result<String, String> {
     a.cluster.with_client(async |client| {
         let problems =
             recover::verify(client, &outcome, Duration::from_secs(a.wait.into())).await?;
+        output::report_json(|| json!({ "ok": problems.is_empty(), "problems": problems }));
         if !problems.is_empty() {
             return Err(AdminError::Usage(problems.join("\n")));
         }
@@ -277,19 +294,26 @@ fn verify(a: &Verify) -> Result<String, String> {
 }
 
 fn confirm(a: &Confirm) -> Result<String, String> {
+    let report = |hold: &str, pending: &[String]| {
+        output::report_json(|| json!({ "hold": hold, "pendingDeletions": pending }));
+    };
+
     a.cluster.with_client(async |client| {
         if !client.holds_deletion().await? {
+            report("off", &[]);
             return Ok("automatic deletion is not on hold\n".to_owned());
         }
         let pending = recover::pending_deletions(client, now_ms()).await?;
         print(&lines(&pending));
         if !pending.is_empty() && !a.yes {
+            report("on", &pending);
             return Err(AdminError::usage(
                 "the hold stays on. Correct the configs that are out of date and run this again, \
                  or accept the above with --yes",
             ));
         }
         recover::lift_hold(client).await?;
+        report("lifted", &pending);
         Ok("the hold is lifted: automatic deletion has resumed\n".to_owned())
     })
 }

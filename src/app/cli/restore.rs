@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
 
 use clap::{Args, Parser, Subcommand};
+use serde_json::json;
 use vltava_client::admin::{Admin, Bootstrap, ClientProperties};
 
 use super::{args, container, fail, print};
@@ -10,7 +11,7 @@ use crate::{
     config::{ServerConfig, describe::describe_topic},
     node::tier_driver::with_bucket,
     restore::{self, Choices, Options, Origin, Plan, PointChoice, Target},
-    tools::server_file,
+    tools::{output, server_file},
 };
 
 /// Restore topics, configs, ACLs, users and group offsets from the bucket. Stop the old cluster,
@@ -18,7 +19,7 @@ use crate::{
 /// `run`. With vltava.remote.storage.read.only=true in the new cluster, the old one can go on.
 /// With --topic and --as, one topic is restored into the running cluster instead.
 #[derive(Debug, Parser)]
-#[command(name = "vltava restore", disable_help_subcommand = true)]
+#[command(name = "vltava restore", disable_help_subcommand = true, arg = args::json_flag())]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -138,10 +139,12 @@ fn plan(bucket: &Bucket, verifies: bool) -> Result<String, String> {
         };
         Ok((plan, last))
     })?;
+
+    let data = || json!({ "ok": plan.problems.is_empty(), "plan": plan.to_json() });
     if plan.problems.is_empty() {
-        return Ok(format!("{plan}{last}\n"));
+        return Ok(output::render(format!("{plan}{last}\n"), data));
     }
-    print(&plan.to_string());
+    output::report(&plan.to_string(), data);
     Err("fix these problems, or pass --ignore-problems to `run`".to_owned())
 }
 
@@ -158,11 +161,13 @@ fn restore(a: &Run) -> Result<String, String> {
         let mut admin = Admin::new(&Bootstrap::Servers(a.bootstrap_server.clone()), properties)
             .map_err(|e| e.to_string())?;
         if a.abort {
-            return restore::watch::abort(&mut admin).await;
+            let text = restore::watch::abort(&mut admin).await?;
+            output::report_json(|| json!({ "result": "aborted" }));
+            return Ok(text);
         }
 
         let restored = Box::pin(restore::run(&mut admin, tier, &options)).await?;
-        let done = match restored.origin {
+        let done = match &restored.origin {
             Origin::Planned(plan) => format!("{plan}restored: every partition has these offsets"),
             Origin::Resumed(number) => {
                 format!("restored: every partition is as in point {number}")
@@ -179,7 +184,16 @@ fn restore(a: &Run) -> Result<String, String> {
             }
             false => "",
         };
-        Ok(format!("{done}{role}{but}\n"))
+
+        Ok(output::render(format!("{done}{role}{but}\n"), || {
+            let mut data = match &restored.origin {
+                Origin::Planned(plan) => json!({ "plan": plan.to_json() }),
+                Origin::Resumed(number) => json!({ "resumedPoint": number }),
+            };
+            data["result"] = "restored".into();
+            data["ignoredProblems"] = restored.has_ignored_problems.into();
+            data
+        }))
     })
 }
 

@@ -25,7 +25,7 @@ use crate::{
     takeover,
     tools::{
         progress::Progress,
-        scrub::{self, Report, Scope, SkipOptions},
+        scrub::{self, CorruptOffsets, Report, Scanned, Scope, SkipOptions},
         server_file,
     },
 };
@@ -33,7 +33,7 @@ use crate::{
 /// Check logs for corruption now, repair them from other replicas, and compare the replicas. Exits
 /// with 0 only if everything was checked and is intact.
 #[derive(Debug, Parser)]
-#[command(name = "vltava scrub")]
+#[command(name = "vltava scrub", arg = args::json_flag())]
 struct Arguments {
     /// The configuration file of a stopped node. Its indexes are rebuilt now; corrupt records are
     /// repaired after its next start.
@@ -159,6 +159,12 @@ fn scrub_directory(
         return 0;
     };
     report.checked.push(format!("{path}: {} replicas, {total} bytes", logs.len()));
+    report.scanned.push(Scanned {
+        broker: None,
+        directory: Some(path.to_string()),
+        replicas: logs.len() as u64,
+        bytes: total,
+    });
     if let files @ 1.. = dir.corrupt_logs().rebuilt_files() {
         report.repaired.push(format!("{path}: derived files rebuilt: {files}"));
     }
@@ -166,6 +172,13 @@ fn scrub_directory(
                restore the file from a backup or see `vltava scrub --skip`. If this is a copy of a \
                running node, run `vltava storage accept-copy`";
     for (tp, ranges) in &logs {
+        report.corrupt_offsets.extend(ranges.iter().map(|range| CorruptOffsets {
+            broker: None,
+            topic: tp.topic.to_string(),
+            partition: tp.partition,
+            from: range.from,
+            to: range.to,
+        }));
         report
             .corrupt
             .extend(ranges.iter().map(|range| (format!("{tp}: {range}"), fix.to_owned())));

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use super::{container, container_node, fail, kubernetes, print, start_check, version};
+use super::{container, container_node, fail, kubernetes, manual, print, start_check, version};
 use crate::{
     base::ports::Fs as _,
     config::ServerConfig,
@@ -30,6 +30,26 @@ const USAGE: &str =
 pub(super) const DETACHED: &str = "--detached";
 /// Followed by the id of the process with which this one dies; not for people either.
 pub(super) const PARENT: &str = "--parent=";
+
+/// Start a node from a server.properties.
+#[derive(Debug, clap::Parser)]
+#[command(name = "vltava server start")]
+struct Definition {
+    /// Run in the background, with logs in LOG_DIR. It must come first; Kafka spells it -daemon.
+    #[arg(long)]
+    daemon: bool,
+    /// The node's configuration file.
+    file: PathBuf,
+    /// Override a property of the file. Can be repeated.
+    #[arg(long = "override", value_name = "KEY=VALUE")]
+    overrides: Vec<String>,
+    /// A JAAS file; the same as vltava.jaas.file.
+    #[arg(long, value_name = "FILE")]
+    jaas: Option<PathBuf>,
+    /// Print the version.
+    #[arg(long)]
+    version: bool,
+}
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Arguments {
@@ -93,7 +113,7 @@ pub(super) fn parse(words: &[String]) -> Result<Ask, String> {
 pub(super) fn run(words: &[String]) -> ExitCode {
     let args = match parse(words) {
         Ok(Ask::Start(args)) => args,
-        Ok(Ask::Help) => return print(&format!("{USAGE}\n")),
+        Ok(Ask::Help) => return manual::help_of::<Definition>(),
         Ok(Ask::Version) => return print(&version()),
         Err(e) => return fail(&e),
     };

@@ -3,13 +3,26 @@
 
 use std::{path::Path, process::ExitCode};
 
-use super::{fail, print, server};
+use super::{fail, manual, print, server};
 use crate::{
     os::process::{self, Process, Signal},
     tools::server_file,
 };
 
 const USAGE: &str = "USAGE: kafka-server-stop.sh [--node-id=ID] [--process-role=ROLES]";
+
+/// Stop this user's nodes on this machine, or as root all nodes. The variable SIGNAL selects TERM
+/// (the default), INT, KILL or HUP.
+#[derive(Debug, clap::Parser)]
+#[command(name = "vltava server stop")]
+struct Definition {
+    /// Only the node with this id.
+    #[arg(long, value_name = "ID")]
+    node_id: Option<i32>,
+    /// Only the nodes with exactly these roles, such as broker,controller.
+    #[arg(long, value_name = "ROLES")]
+    process_role: Option<String>,
+}
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Arguments {
@@ -47,7 +60,7 @@ fn sorted(roles: &str) -> Vec<String> {
 /// Runs the tool; 1 if there is no such server.
 pub(super) fn run(words: &[String]) -> ExitCode {
     if words.iter().any(|w| w == "--help" || w == "-h") {
-        return print(&format!("{USAGE}\n"));
+        return manual::help_of::<Definition>();
     }
     let args = match parse(words) {
         Ok(args) => args,

@@ -7,6 +7,7 @@ use std::{
 };
 
 use clap::{Args, Parser, Subcommand};
+use serde_json::{Value, json};
 
 use super::{
     accept_copy, args, fail, features,
@@ -24,7 +25,7 @@ use crate::{
     metadata::features::METADATA_VERSION_SCRAM,
     os::{OsEntropy, OsFs},
     tools::releases,
-    tools::server_file,
+    tools::{output, server_file},
 };
 
 /// The Kafka storage tool.
@@ -38,6 +39,7 @@ struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Show the log directories of this node.
+    #[command(arg = args::json_flag())]
     Info(ConfigFile),
     /// Format the log directories of this node.
     Format(Format),
@@ -46,10 +48,13 @@ enum Command {
     /// Accept a stopped node's files as a copy of a running node, and give up what the copy lacks.
     AcceptCopy(accept_copy::AcceptCopy),
     /// Show the default feature levels of a release version.
+    #[command(arg = args::json_flag())]
     VersionMapping(VersionMapping),
     /// Show the dependencies of feature levels.
+    #[command(arg = args::json_flag())]
     FeatureDependencies(FeatureDependencies),
     /// Print a random UUID.
+    #[command(arg = args::json_flag())]
     RandomUuid,
 }
 
@@ -118,7 +123,10 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         Err(code) => return code,
     };
     match arguments.command {
-        Command::RandomUuid => print(&format!("{}\n", OsEntropy.uuid())),
+        Command::RandomUuid => {
+            let uuid = OsEntropy.uuid().to_string();
+            output::report(&format!("{uuid}\n"), || json!({ "uuid": uuid }))
+        }
         Command::VersionMapping(a) => {
             match releases::version_mapping(a.release_version.as_deref()) {
                 Ok(text) => print(&text),
@@ -277,11 +285,19 @@ fn look(directories: &[PathBuf]) -> (String, bool) {
     }
     let mut out = String::new();
     section(&mut out, "Found log directory:", "Found log directories:", &found);
-    if let Some(meta) = first {
+    if let Some(meta) = &first {
         let pairs: Vec<_> = meta.pairs().iter().map(|(k, v)| format!("{k}={v}")).collect();
         let _ = write!(out, "Found metadata: {{{}}}\n\n", pairs.join(", "));
     }
     section(&mut out, "Found problem:", "Found problems:", &problems);
+
+    let out = output::render(out, || {
+        let metadata: Option<Value> = first.map(|meta| meta.pairs().into_iter().collect());
+        json!({
+            "ok": problems.is_empty(), "directories": found, "metadata": metadata,
+            "problems": problems,
+        })
+    });
     (out, problems.is_empty())
 }
 

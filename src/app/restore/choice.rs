@@ -2,6 +2,8 @@
 
 use std::{fmt::Write as _, str::FromStr};
 
+use serde_json::{Value, json};
+
 use crate::{
     backup::{
         Bucket, Newest,
@@ -15,6 +17,7 @@ use crate::{
     config::tier::BACKUP_AGE,
     pb::backup::Header,
     tier::Tier,
+    tools::output,
 };
 
 /// Headers that a search by time reads at once.
@@ -137,6 +140,13 @@ async fn choose_newest(
     Ok(Some(Chosen { point: newest.clone(), is_named: false, newest, problems }))
 }
 
+pub(super) fn describe(header: &Header) -> Value {
+    json!({
+        "number": header.number, "takenMs": header.taken_ms, "bytes": header.record_bytes,
+        "exact": is_exact(header), "partitionsBehind": header.behind,
+    })
+}
+
 /// The output of `vltava restore list`.
 pub(crate) async fn list(tier: &Tier) -> Result<String, String> {
     let Newest { mut numbers, point, problems } = Bucket(tier).newest().await.map_err(text)?;
@@ -144,8 +154,13 @@ pub(crate) async fn list(tier: &Tier) -> Result<String, String> {
     numbers.retain(|number| *number >= newest.header.oldest);
     drop_expired(&mut newest, &numbers);
 
+    let mut points = Vec::new();
     let mut out = format!("{:>8}  {:24}  {:>10}  STATE\n", "POINT", "TIME", "MIB");
     for (number, header) in numbers.iter().zip(Bucket(tier).headers(&numbers).await) {
+        points.push(match &header {
+            Ok(header) => describe(header),
+            Err(why) => json!({ "number": number, "error": why.to_string() }),
+        });
         let (time, mib, state) = match header {
             Err(why) => ("-".to_owned(), 0, format!("unreadable: {why}")),
             Ok(header) => {
@@ -160,14 +175,21 @@ pub(crate) async fn list(tier: &Tier) -> Result<String, String> {
         _ = writeln!(out, "{number:>8}  {time:24}  {mib:>10}  {state}");
     }
 
+    let mut deleted = Vec::new();
     for gone in &newest.body.departed {
         let id = gone.id[..].try_into().map_or(Uuid::ZERO, Uuid);
+        deleted.push(
+            json!({ "topic": gone.name, "id": id.to_string(), "lastPoint": gone.last_point }),
+        );
         _ = writeln!(out, "deleted after point {}: topic {} (id {id})", gone.last_point, gone.name);
     }
     for flaw in flaws(&newest) {
         _ = writeln!(out, "note: in point {}, {flaw}", newest.header.number);
     }
-    Ok(out)
+    Ok(output::render(
+        out,
+        || json!({ "points": points, "deletedTopics": deleted, "notes": flaws(&newest) }),
+    ))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream};
+use serde_json::{Value, json};
 use vltava_client::admin::partitions::TopicPartition;
 
 use super::{PointChoice, Target, access::Original, choice::choose, point_plan::Sources};
@@ -359,6 +360,42 @@ impl Plan {
             topic.heads.iter().filter_map(|h| {
                 Some((TopicPartition::new(topic.name.as_str(), h.partition), h.head.as_ref()?))
             })
+        })
+    }
+}
+
+impl Plan {
+    /// What its text says, for `--output json`.
+    pub(crate) fn to_json(&self) -> Value {
+        let count =
+            |kind: fn(&Record) -> bool| self.records.iter().filter(|record| kind(record)).count();
+        let point =
+            self.sources.as_ref().map(|sources| super::choice::describe(&sources.point.header));
+        let partitions = self.heads().map(|(partition, head)| {
+            let all = head.summary();
+            let has_time = head.has_segments() && all.newest_ms < i64::MAX;
+            json!({
+                "topic": &*partition.topic, "partition": partition.partition,
+                "startOffset": head.start, "endOffset": all.end, "bytes": all.bytes,
+                "newestRecordMs": has_time.then_some(all.newest_ms),
+            })
+        });
+
+        json!({
+            "clusterId": self.backup.cluster_id,
+            "metadataMs": self.backup.taken_ms,
+            "point": point,
+            "partitions": partitions.collect::<Value>(),
+            "acls": count(|record| matches!(record, Record::Acl { .. })),
+            "credentials": count(|record| matches!(record, Record::ScramCredential { .. })),
+            "omittedCredentials": self.backup.omitted_credentials,
+            "quotas": count(|record| matches!(record, Record::ClientQuota { .. })),
+            "groups": self.offsets.len() + self.share_offsets.len(),
+            "loweredOffsets": self.lowered,
+            "topicsRestoredEmpty": self.unsaved,
+            "cutTransactions": self.cuts,
+            "notes": self.notes,
+            "problems": self.problems,
         })
     }
 }

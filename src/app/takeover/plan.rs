@@ -41,7 +41,7 @@ pub struct Finding {
 
 /// All findings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Findings(Vec<Finding>);
+pub struct Findings(pub(crate) Vec<Finding>);
 
 impl Findings {
     /// Adds one.

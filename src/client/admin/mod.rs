@@ -13,6 +13,7 @@ pub mod coordinators;
 pub mod credentials;
 pub mod delegation_tokens;
 pub mod error;
+mod failure;
 pub mod groups;
 mod log_ends;
 mod manage;
@@ -31,9 +32,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use self::failure::Failure;
 use crate::{
     base::ErrorCode,
-    net::{NetError, PeerClient, PeerConfig},
+    net::{PeerClient, PeerConfig},
     wire::{
         Request,
         api::{
@@ -495,22 +497,6 @@ async fn telling<T>(
         crate::notice::note(waiting);
     }
     attempt.await
-}
-
-/// Why one attempt failed.
-enum Failure {
-    /// Trying again, or another node, can help.
-    Passing(String),
-    Final(AdminError),
-}
-
-impl Failure {
-    fn of(error: NetError) -> Self {
-        match error.authentication() {
-            Some(class) => Self::Final(AdminError::NotLetIn { class, why: error.to_string() }),
-            None => Self::Passing(error.to_string()),
-        }
-    }
 }
 
 /// Whether another node has to be asked, or this one a little later.

@@ -3,9 +3,11 @@
 use std::{
     net::{IpAddr, Ipv4Addr},
     process::ExitCode,
+    sync::Arc,
 };
 
 use clap::Parser;
+use serde_json::json;
 
 use super::{
     describe,
@@ -18,8 +20,8 @@ use crate::{
     args,
     base::{ErrorCode, Principal},
     metadata::acls::{CLUSTER, Operation, ResourceKind},
-    output::{fail, note, print},
-    security::authorizer::{Asker, Authorizer, Decision},
+    output::{self, fail, note},
+    security::authorizer::{Asker, Authorizer, Decision, for_member},
 };
 
 /// The keys of brokers that count besides rules.
@@ -29,7 +31,7 @@ const OPEN_WITHOUT_RULES: &str = "allow.everyone.if.no.acl.found";
 /// Check whether a principal may perform an operation, and show the deciding ACL. Exits with 0 if
 /// allowed, 1 if denied.
 #[derive(Debug, Parser)]
-#[command(name = "vltava acl explain")]
+#[command(name = "vltava acl explain", arg = args::json_flag())]
 struct Arguments {
     /// The principal, such as User:alice.
     principal: Principal,
@@ -41,6 +43,10 @@ struct Arguments {
     /// The client's address. If omitted, only ACLs for all hosts apply.
     #[arg(long, value_name = "ADDRESS")]
     host: Option<IpAddr>,
+    /// A group in the user's token, without `Group:`. Can be repeated. If omitted, no group's ACLs
+    /// apply.
+    #[arg(long, value_name = "GROUP")]
+    member_of: Vec<String>,
     #[command(flatten)]
     servers: Servers,
 }
@@ -62,18 +68,29 @@ pub(crate) fn run(words: &[String]) -> ExitCode {
     let decision = match known {
         Ok(Some((authorizer, rules))) => decide(&arguments, &wish, &authorizer, &rules),
         Ok(None) => {
-            return print("allowed: no authorizer is configured, so all operations are allowed\n");
+            return show(
+                &arguments,
+                true,
+                "no authorizer is configured, so all operations are allowed",
+            );
         }
         Err(e) => return fail(&e.with_class()),
     };
     match decision {
-        Ok(Decision { allowed: true, why }) => print(&format!("allowed: {why}\n")),
-        Ok(Decision { allowed: false, why }) => {
-            print(&format!("denied: {why}\n"));
-            ExitCode::FAILURE
-        }
+        Ok(Decision { allowed, why }) => show(&arguments, allowed, &why.to_string()),
         Err(why) => fail(&why),
     }
+}
+
+fn show(a: &Arguments, is_allowed: bool, why: &str) -> ExitCode {
+    let verdict = if is_allowed { "allowed" } else { "denied" };
+    let printed = output::report(&format!("{verdict}: {why}\n"), || {
+        json!({
+            "principal": a.principal.to_string(), "operation": a.operation, "resource": a.resource,
+            "allowed": is_allowed, "reason": why,
+        })
+    });
+    if is_allowed { printed } else { ExitCode::FAILURE }
 }
 
 /// The operation and the resource of that name.
@@ -131,6 +148,8 @@ fn decide(
     rules: &Rules,
 ) -> Result<Decision, String> {
     let host = a.host.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)).to_canonical();
+    let groups = a.member_of.iter().map(String::as_str).collect();
+    let authorizer = for_member(&Arc::new(authorizer.clone()), &a.principal, &groups);
     let asker = Asker { principal: &a.principal, host };
     Ok(authorizer.decide(&rules::acls(rules)?, asker, *operation, *kind, name))
 }
@@ -177,7 +196,7 @@ mod tests {
             (on(3), entry("User:alice", "*", 3)),
             (on(4), entry("User:alice", "10.0.0.0/8", 2)),
         ]);
-        let authorizer = Authorizer::new("User:root", false);
+        let authorizer = Authorizer::new("User:root;Group:ops", false);
         let told = |words: &str| {
             let words = std::iter::once("tool").chain(words.split(' '));
             let a = Arguments::try_parse_from(words).unwrap();
@@ -190,6 +209,7 @@ mod tests {
             ("User:alice Read topic:orders --host 10.0.0.1", false, "DENY User:alice to READ"),
             ("User:bob Read topic:orders", false, "no rule allows it"),
             ("User:bob Read topic:x", false, "there is no rule on the resource"),
+            ("User:bob Read topic:x --member-of ops", true, "SuperUser"),
             ("User:root Read topic:x", true, "SuperUser"),
         ] {
             let found = told(words);

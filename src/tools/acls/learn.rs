@@ -15,7 +15,7 @@ use crate::{
     args,
     base::Principal,
     metadata::acls::{Operation, PatternKind, Permission, ResourceKind, WILDCARD},
-    output::{fail, note, print},
+    output::{self, fail, note, print},
     security::authorizer::{Asker, Authorizer},
 };
 
@@ -27,7 +27,7 @@ const LOG_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// Read a node's log and print the minimal ACLs that allow the logged requests.
 /// kafka.authorizer.logger logs denied requests at INFO and allowed requests at DEBUG.
 #[derive(Debug, Parser)]
-#[command(name = "vltava acl learn")]
+#[command(name = "vltava acl learn", arg = args::json_flag())]
 struct Arguments {
     /// The log file. Default: standard input.
     file: Option<PathBuf>,
@@ -64,6 +64,13 @@ pub(crate) fn run(words: &[String]) -> ExitCode {
     if seen.wanted.is_empty() {
         note("no logged request needs an ACL");
     }
+    if output::is_json() {
+        return match minimal(&seen.wanted) {
+            Ok(acls) => output::report_json(|| rules::objects(&acls).into()),
+            Err(why) => fail(&why),
+        };
+    }
+
     let file = a.command_config.iter().flat_map(|file| ["--command-config", file]);
     let to: Vec<_> = ["--bootstrap-server", &a.bootstrap_server].into_iter().chain(file).collect();
     match commands(&seen.wanted) {
@@ -161,6 +168,19 @@ fn commands(wanted: &Rules) -> Result<Vec<String>, String> {
         quoted(&words)
     };
     Ok(lines.iter().map(line).collect())
+}
+
+/// The ACLs of `wanted` that no others imply.
+fn minimal(wanted: &Rules) -> Result<Rules, String> {
+    let mut kept = Rules::new();
+    for (resource, entries) in wanted {
+        for entry in entries {
+            if !is_implied(wanted, resource, entry)? {
+                kept.entry(resource.clone()).or_default().insert(entry.clone());
+            }
+        }
+    }
+    Ok(kept)
 }
 
 /// Whether the other rules allow it already, too.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::Parser;
-use serde_json::Value;
+use serde_json::{Value, json};
 use vltava_registry::{Error, document::Document, subject};
 
 use super::{
@@ -16,7 +16,7 @@ use super::{
     plan::{is_transient, user_of},
     state::{Configs, State},
     subjects::{SETTINGS, all_subjects, config_path, live_versions},
-    yaml::{block, quoted},
+    yaml::{self, LITERAL_NAMES, block, has_placeholder, quoted},
 };
 use crate::{
     admin, args,
@@ -25,7 +25,7 @@ use crate::{
     config::{mirror::is_mirror_key, policy::Policies, registry::PROTECTION},
     metadata::acls::{Operation, PatternKind, Permission},
     os::OsFs,
-    output::note,
+    output::{self, note},
     schemas::remote::{Remote, local},
 };
 
@@ -34,7 +34,7 @@ const OURS: &str = "vltava/v1";
 
 /// Write topics, users, ACLs, quotas, cluster configs and schemas as YAML for `vltava apply`.
 #[derive(Debug, Parser)]
-#[command(name = "vltava export")]
+#[command(name = "vltava export", arg = args::json_flag())]
 struct Arguments {
     #[command(flatten)]
     target: Target,
@@ -94,16 +94,26 @@ fn export(a: &Arguments) -> Result<String, String> {
         ("schemas", schemas),
     ];
     note(&format!("not exported: {}", left_out.join("; ")));
-    let Some(dir) = &a.dir else { return Ok(files.map(|(_, text)| text).concat()) };
-    let mut written = String::new();
+
+    let Some(dir) = &a.dir else {
+        let text = files.map(|(_, text)| text).concat();
+        if !output::is_json() {
+            return Ok(text);
+        }
+        let list = json!({ "apiVersion": "v1", "kind": "List", "items": yaml::to_json(&text)? });
+        return Ok(crate::table::json(list));
+    };
+
+    let mut written = Vec::new();
     for (name, text) in files.iter().filter(|(_, text)| !text.is_empty()) {
         let path = dir.join(format!("{name}.yaml"));
         OsFs.create_dir_all(dir)
             .and_then(|()| OsFs.write_atomic(&path, text.as_bytes()))
             .map_err(|e| format!("{}: {e}", path.display()))?;
-        written += &format!("{}\n", path.display());
+        written.push(path.display().to_string());
     }
-    Ok(written)
+    let text = written.iter().map(|path| format!("{path}\n")).collect();
+    Ok(output::render(text, || json!({ "files": written })))
 }
 
 fn field(key: &str, value: &str) -> String {
@@ -124,9 +134,15 @@ fn item(lines: &str) -> String {
 }
 
 fn document(version: &str, kind: &str, name: &str, spec: &str) -> String {
+    let mut metadata = field("name", name);
+    // No name in a topic's resource can have such characters.
+    if kind != "KafkaTopic" && (has_placeholder(name) || has_placeholder(spec)) {
+        metadata += &section("annotations", &field(LITERAL_NAMES, "true"));
+    }
+
     format!(
         "---\napiVersion: {version}\nkind: {kind}\n{}{}",
-        section("metadata", &field("name", name)),
+        section("metadata", &metadata),
         section("spec", spec)
     )
 }
@@ -221,6 +237,16 @@ fn owner((entry, _): &Acl) -> Option<&str> {
     entry.principal.strip_prefix("User:").filter(|name| !["", "*"].contains(name))
 }
 
+/// A DNS subdomain name (RFC 1123).
+fn is_kubernetes_name(name: &str) -> bool {
+    let is_label = |label: &str| {
+        !label.is_empty()
+            && label.trim_matches('-') == label
+            && label.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'))
+    };
+    name.len() <= 253 && name.split('.').all(is_label)
+}
+
 pub(super) fn users(state: &State) -> Result<String, String> {
     #[derive(Default)]
     struct User<'a> {
@@ -247,6 +273,13 @@ pub(super) fn users(state: &State) -> Result<String, String> {
             (_, [one]) => (name, field("type", one)),
             (_, both) => (name, format!("type: [{}]", both.join(", "))),
         };
+        // A KafkaUser has nothing like `topicName`: another name would be another principal.
+        if !is_kubernetes_name(name) {
+            note(&format!(
+                "user {name} is exported for vltava apply, but Kubernetes would reject it: a name \
+                 there has only lowercase letters, digits, '-' and '.'"
+            ));
+        }
         let authorization =
             acls(user.acls.into_iter(), false)?.replacen("acls:", "type: simple\nacls:", 1);
         out += &document(

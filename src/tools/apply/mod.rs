@@ -30,6 +30,7 @@ mod prune;
 mod scan;
 pub(crate) mod state;
 mod subjects;
+mod summary;
 mod yaml;
 
 use std::{path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
@@ -48,12 +49,13 @@ use self::{
     prune::{Prunable, Scope},
     state::State,
     subjects::Subjects,
+    summary::Outcome,
 };
 use crate::{
     admin::{self, Admin, AdminError, node_principals::NodePrincipals},
     args,
     bootstrap::Servers,
-    output::{exit_code, fail, note, print},
+    output::{self, exit_code, fail, note, print},
     schemas::remote::Remote,
 };
 
@@ -64,7 +66,7 @@ const UNCHANGED: &str = "Nothing was changed.";
 
 /// Make topics, users, ACLs, quotas, cluster configs and schemas match YAML files.
 #[derive(Debug, Parser)]
-#[command(name = "vltava apply")]
+#[command(name = "vltava apply", arg = args::json_flag())]
 struct Arguments {
     #[command(flatten)]
     options: Options,
@@ -132,7 +134,11 @@ pub(crate) fn run(words: &[String]) -> ExitCode {
         Err(code) => return code,
     };
     let done = target.open().and_then(|(admin, remote)| {
-        apply(&mut options, admin, remote.as_ref(), &|text| _ = print(text))
+        apply(&mut options, admin, remote.as_ref(), &|text| {
+            if !output::is_json() {
+                print(text);
+            }
+        })
     });
     done.map_or_else(|why| fail(&why), |()| exit_code())
 }
@@ -263,12 +269,30 @@ impl Run<'_> {
     }
 
     async fn carry_out(&mut self, say: &dyn Fn(&str)) -> Result<(), AdminError> {
-        let (Plan { steps, extras, unknown, notes, mut errors }, id) = self.plan().await?;
+        let (plan, id) = self.plan().await?;
+        let mut outcome = Outcome::Rejected;
+        let done = self.follow(&plan, &id, &mut outcome, say).await;
+        if output::is_json() {
+            output::report_json(|| summary::to_json(&plan, &id, outcome));
+        }
+        done
+    }
+
+    /// Keeps `outcome` up to date, so that it is also right after an error.
+    async fn follow(
+        &mut self,
+        plan: &Plan,
+        id: &str,
+        outcome: &mut Outcome,
+        say: &dyn Fn(&str),
+    ) -> Result<(), AdminError> {
+        let Plan { steps, extras, unknown, notes, errors } = plan;
+        let mut errors = errors.clone();
         notes.iter().for_each(|text| note(&format!("note: {text}")));
-        let lines = steps.iter().map(|step| &step.text).chain(&extras).chain(&unknown);
+        let lines = steps.iter().map(|step| &step.text).chain(extras).chain(unknown);
         say(&lines.map(|line| format!("{}\n", line.replace('\n', "\\n"))).collect::<String>());
         if errors.is_empty() && !self.options.check {
-            errors = execute::validate(&mut self.admin, &steps).await?;
+            errors = execute::validate(&mut self.admin, steps).await?;
         }
         if !errors.is_empty() {
             return Err(AdminError::Usage(report(errors, UNCHANGED)));
@@ -279,6 +303,8 @@ impl Run<'_> {
         } else {
             String::new()
         };
+
+        *outcome = if count + open == 0 { Outcome::Matches } else { Outcome::Differs };
         say(&match count {
             0 if open == 0 => format!("Cluster {id} matches the files.\n"),
             _ if self.options.check => {
@@ -292,7 +318,8 @@ impl Run<'_> {
                 format!("Would make {count} change(s) to cluster {id}.{rest}\n")
             }
             _ => {
-                execute::make(&mut self.admin, self.subjects.as_mut(), &steps)
+                *outcome = Outcome::Incomplete;
+                execute::make(&mut self.admin, self.subjects.as_mut(), steps)
                     .await
                     .map_err(AdminError::Usage)?;
                 self.verify().await.map_err(|e| {
@@ -300,6 +327,7 @@ impl Run<'_> {
                         "{e}\nThe cluster accepted all changes, but they could not be verified."
                     ))
                 })?;
+                *outcome = Outcome::Applied;
                 format!("Made and verified {count} change(s) to cluster {id}.{rest}\n")
             }
         });

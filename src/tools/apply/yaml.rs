@@ -9,6 +9,8 @@ const DEPTH_MAX: usize = 64;
 /// The bytes of a file with its aliases expanded.
 const WEIGHT_MAX: usize = 256 << 20;
 const NODE_WEIGHT: usize = 32;
+/// The annotation of a resource whose names only look like the placeholders of a template.
+pub(super) const LITERAL_NAMES: &str = "vltava/literal-names";
 
 /// Where something is declared.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -37,6 +39,17 @@ enum Value {
 struct Node {
     line: usize,
     value: Value,
+}
+
+impl Node {
+    fn has_literal_names(&self) -> bool {
+        let path = ["metadata", "annotations", LITERAL_NAMES];
+        let found = path.into_iter().try_fold(self, |node, key| match &node.value {
+            Value::Map(all) => all.get(key),
+            _ => None,
+        });
+        matches!(found, Some(Self { value: Value::Text(text), .. }) if &**text == "true")
+    }
 }
 
 struct Loader<'a> {
@@ -147,7 +160,11 @@ pub(super) fn documents(file: &str, text: &str) -> Result<Vec<Field>, String> {
     let text = text.replace("\n\u{feff}", "\n");
     let mut loader =
         Loader { events: Parser::new_from_str(&text), file, anchors: BTreeMap::new(), weight: 0 };
-    let root = Field { place: Place { file: file.into(), ..Place::default() }, value: Value::Null };
+    let root = Field {
+        place: Place { file: file.into(), ..Place::default() },
+        value: Value::Null,
+        has_literal_names: false,
+    };
     Ok(loader.list(0)?.iter().filter_map(|node| root.child(String::new(), node).given()).collect())
 }
 
@@ -156,6 +173,8 @@ pub(super) fn documents(file: &str, text: &str) -> Result<Vec<Field>, String> {
 pub(super) struct Field {
     pub(super) place: Place,
     value: Value,
+    /// Whether it is in a resource with [`LITERAL_NAMES`].
+    has_literal_names: bool,
 }
 
 impl Field {
@@ -163,6 +182,7 @@ impl Field {
         Self {
             place: Place { file: Rc::clone(&self.place.file), line: node.line, path },
             value: node.value.clone(),
+            has_literal_names: self.has_literal_names || node.has_literal_names(),
         }
     }
 
@@ -236,7 +256,8 @@ impl Field {
 
     pub(super) fn name(&self) -> Result<String, String> {
         let name = self.text()?;
-        if name.is_empty() || name.len() > 10_000 || name.contains("${") || name.contains("{{") {
+        let is_template = has_placeholder(&name) && !self.has_literal_names;
+        if name.is_empty() || name.len() > 10_000 || is_template {
             return Err(self.error(format!(
                 "\"{name:.100}\" must have 1 to 10,000 bytes, and no placeholder of a template"
             )));
@@ -264,6 +285,40 @@ impl Field {
             .map(|(_, value)| *value)
             .ok_or_else(|| self.error(format!("{text} must be one of {}", names())))
     }
+}
+
+pub(super) fn has_placeholder(text: &str) -> bool {
+    text.contains("${") || text.contains("{{")
+}
+
+/// The documents of an export as JSON values.
+pub(super) fn to_json(text: &str) -> Result<Vec<serde_json::Value>, String> {
+    json_items(&mut Parser::new_from_str(text))
+}
+
+/// The values up to the end of a list, a mapping or the text.
+fn json_items<'a>(events: &mut Parser<'a, StrInput<'a>>) -> Result<Vec<serde_json::Value>, String> {
+    let mut items = Vec::new();
+    while let Some((event, _)) = events.next().transpose().map_err(|e| e.to_string())? {
+        items.push(match event {
+            // `quoted` leaves no text plain that looks like a number.
+            Event::Scalar(text, ScalarStyle::Plain, ..) => {
+                text.parse().map_or_else(|_| text.into(), serde_json::Value::Number)
+            }
+            Event::Scalar(text, ..) => text.into(),
+            Event::SequenceStart(..) => json_items(events)?.into(),
+            Event::MappingStart(..) => {
+                let flat = json_items(events)?;
+                let pairs = flat.as_chunks::<2>().0.iter();
+                pairs
+                    .map(|[key, value]| (key.as_str().unwrap_or_default(), value.clone()))
+                    .collect()
+            }
+            Event::SequenceEnd | Event::MappingEnd | Event::StreamEnd => break,
+            _ => continue,
+        });
+    }
+    Ok(items)
 }
 
 /// `text` as a scalar that every YAML parser reads as this text.

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use clap::{Arg, ArgMatches, Command, parser::ValueSource};
 
+use super::format;
 use crate::{
     output::note,
     profile::{self, Profile, variable},
@@ -34,7 +35,7 @@ fn option<'c>(command: &'c Command, long: &str) -> Option<&'c Arg> {
     command.get_arguments().find(|arg| arg.get_long() == Some(long))
 }
 
-fn has_anywhere(command: &Command, long: &str) -> bool {
+pub(super) fn has_anywhere(command: &Command, long: &str) -> bool {
     option(command, long).is_some()
         || command.get_subcommands().any(|inner| has_anywhere(inner, long))
 }
@@ -48,17 +49,7 @@ pub(super) fn extend(mut command: Command) -> Command {
         command = command
             .arg(Arg::new("profile").long("profile").value_name("NAME").global(true).help(help));
     }
-    if has_anywhere(&command, "json") {
-        command = command.arg(
-            Arg::new("output format")
-                .long("output")
-                .value_name("FORMAT")
-                .value_parser(["text", "json"])
-                .global(true)
-                .help("json is the same as --json"),
-        );
-    }
-    command
+    format::extend(command)
 }
 
 /// The command and the subcommands that were chosen.
@@ -143,6 +134,14 @@ impl Line<'_> {
                 if config.is_none() {
                     self.add(CONFIG, Some(&file));
                 }
+                // Another user's file must not turn off the schemas of `vltava produce`.
+                if registry.is_some()
+                    && ["vltava produce", "vltava consume"].contains(&tool)
+                    && self.value(&["registry-url"]).is_none()
+                    && config.as_ref().is_some_and(|own| !profile::names_a_registry(own.as_ref()))
+                {
+                    self.add("registry-url", registry.as_deref());
+                }
                 let uses_schemas =
                     self.words.iter().any(|word| word.contains("schema.registry.url="))
                         || self.value(&["formatter", "line-reader"]).is_some_and(|class| {
@@ -201,7 +200,7 @@ pub(super) fn fill_in(command: &Command, words: &mut Vec<String>) -> Result<(), 
     });
     let mut line = Line { levels: levels.collect(), words };
     let wants_json =
-        line.given(|arg| arg.get_id() == "output format").is_some_and(|format| format == "json");
+        line.given(|arg| arg.get_id() == format::OUTPUT_ID).is_some_and(|format| format == "json");
     if wants_json && line.value(&["json"]).is_none() && !line.add("json", None) {
         return Err("--output json is for the commands that list or describe".to_owned());
     }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use clap::Parser;
+use serde_json::{Value, json};
 
 use super::super::{
     admin::{self, Admin, AdminError, Bootstrap, ClientProperties, KeyType},
@@ -16,7 +17,7 @@ use super::super::{
         Offsets,
         reset::{Reset, ResetOptions},
     },
-    output::{exit_code, fail, print},
+    output::{self, exit_code, fail, print},
     streams_groups,
     topics::{delete_topics, matching},
 };
@@ -46,6 +47,7 @@ const JOINS: [&str; 2] =
 /// --dry-run first.
 #[derive(Debug, Parser)]
 #[command(name = "kafka-streams-application-reset", infer_long_args = true)]
+#[command(arg = args::json_flag())]
 struct Arguments {
     /// The application's application.id.
     #[arg(long, value_name = "ID")]
@@ -111,6 +113,13 @@ pub(crate) fn run(words: &[String]) -> ExitCode {
     }
 }
 
+/// What was reset, or would be, for the JSON output.
+#[derive(Debug, Default)]
+struct Done {
+    offsets: Vec<Value>,
+    internal_topics: Vec<String>,
+}
+
 /// Whether all topics that were named are there.
 fn carry_out(a: &Arguments) -> Result<bool, AdminError> {
     if a.config_file.is_some() {
@@ -133,8 +142,18 @@ fn carry_out(a: &Arguments) -> Result<bool, AdminError> {
                  Reset Tool----\n",
             );
         }
-        let found_all = reset(&mut admin, a, &to, &topics).await?;
-        Ok(delete(&mut admin, a, &topics).await? && found_all)
+
+        let mut done = Done::default();
+        let found_all = reset(&mut admin, a, &to, &topics, &mut done).await?;
+        let is_ok = delete(&mut admin, a, &topics, &mut done).await? && found_all;
+
+        output::report_json(|| {
+            json!({
+                "ok": is_ok, "dryRun": a.dry_run, "offsets": done.offsets,
+                "internalTopics": done.internal_topics,
+            })
+        });
+        Ok(is_ok)
     })
 }
 
@@ -209,6 +228,7 @@ async fn reset(
     a: &Arguments,
     to: &ResetOptions,
     topics: &BTreeMap<String, MetadataResponseTopic>,
+    done: &mut Done,
 ) -> Result<bool, AdminError> {
     if a.input_topics.is_empty() && a.intermediate_topics.is_empty() {
         print("No input or intermediate topics specified. Skipping seek.\n");
@@ -246,10 +266,16 @@ async fn reset(
         let groups = [id.clone()];
         let mut reset = Reset::new(to, &groups)?;
         reset.group(admin, id.clone(), partitions).await?;
+        let offsets = reset.into_offsets();
+        for (TopicPartition { topic, partition }, offset) in &offsets {
+            let object = json!({ "topic": topic, "partition": partition, "newOffset": offset });
+            done.offsets.push(object);
+        }
+
         let place = if kind == "input" { "to" } else { "to end" };
         print(&format!(
             "Following {kind} topics offsets will be reset {place} (for consumer group {id})\n{}",
-            shown(&reset.into_offsets())
+            shown(&offsets)
         ));
     }
     print("Done.\n");
@@ -268,6 +294,7 @@ async fn delete(
     admin: &mut Admin,
     a: &Arguments,
     topics: &BTreeMap<String, MetadataResponseTopic>,
+    done: &mut Done,
 ) -> Result<bool, AdminError> {
     let names = topics.keys().map(String::as_str);
     let internal: BTreeSet<&str> =
@@ -289,6 +316,8 @@ async fn delete(
     };
     let list: Vec<&str> = meant.iter().copied().collect();
     print(&format!("Deleting {which} internal topics [{}]\n", list.join(", ")));
+    done.internal_topics = list.into_iter().map(str::to_owned).collect();
+
     let mut deleted_all = true;
     if !a.dry_run {
         for (name, done) in delete_topics(admin, &meant).await? {

@@ -13,7 +13,7 @@ use super::{
             partitions::{LATEST, TopicPartition, by_topic},
         },
         new_offsets::available,
-        output::{note, print},
+        output::{self, note, print},
         table::{Cell, Table, Width, json},
     },
     Arguments, wanted,
@@ -62,7 +62,7 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
 /// Says what a reader should know of the state; whether there is anything to show.
 fn tell_state(id: &str, state: &str) -> bool {
     match state {
-        "Dead" => _ = print(&format!("\nError: Consumer group '{id}' does not exist.\n")),
+        "Dead" => output::missing_group("Consumer", id),
         "Empty" => note(&format!("\nConsumer group '{id}' has no active members.")),
         "Stable" => {}
         _ => note(&format!("\nWarning: Consumer group '{id}' is rebalancing.")),

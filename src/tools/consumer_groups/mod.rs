@@ -13,12 +13,13 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use regex::Regex;
+use serde_json::json;
 
 use super::{
     admin::{self, AdminError},
     args,
     new_offsets::reset::ResetOptions,
-    output::{error, exit_code, fail, note, print},
+    output::{self, error, exit_code, fail, note, print},
 };
 use crate::{
     base::{ErrorCode, re2::expand_quotes},
@@ -102,7 +103,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
             error(&format!("Executing consumer group command failed due to {why}"));
             // A group that does not exist is an answer to --describe, and scripts poll for it.
             let is_answer = arguments.describe && e.code() == Some(ErrorCode::GroupIdNotFound);
-            ExitCode::from(u8::from(!is_answer))
+            ExitCode::from(u8::from(!is_answer || output::fails_on_missing_group()))
         }
     }
 }
@@ -138,11 +139,17 @@ async fn wanted(admin: &mut admin::Admin, a: &Arguments) -> Result<Vec<String>, 
 
 fn validated(regex: &str) -> String {
     match Regex::new(&expand_quotes(regex)) {
-        Ok(_) => format!("The regular expression `{regex}` is valid.\n"),
+        Ok(_) => output::render(
+            format!("The regular expression `{regex}` is valid.\n"),
+            || json!({ "regex": regex, "valid": true, "reason": null }),
+        ),
         Err(e) => {
             let e = e.to_string();
             let why = e.lines().last().unwrap_or_default().trim_start_matches("error: ");
-            format!("The regular expression `{regex}` is invalid: {why}.\n")
+            output::render(
+                format!("The regular expression `{regex}` is invalid: {why}.\n"),
+                || json!({ "regex": regex, "valid": false, "reason": why }),
+            )
         }
     }
 }

@@ -32,7 +32,7 @@ use crate::{
 
 /// This tool helps to read data from Kafka topics and outputs it to standard output.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-console-consumer")]
+#[command(name = "kafka-console-consumer", arg = args::json_flag())]
 struct Arguments {
     /// The server(s) to connect to, in the form HOST1:PORT1,HOST2:PORT2.
     #[arg(long, value_name = "SERVERS")]

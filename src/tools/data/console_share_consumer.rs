@@ -21,7 +21,7 @@ use crate::{
 
 /// This tool helps to read data from Kafka topics using share groups and outputs it to standard output.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-console-share-consumer")]
+#[command(name = "kafka-console-share-consumer", arg = args::json_flag())]
 struct Arguments {
     /// The server(s) to connect to, in the form HOST1:PORT1,HOST2:PORT2.
     #[arg(long, value_name = "SERVERS")]

@@ -4,6 +4,7 @@
 use std::{collections::BTreeSet, path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::Parser;
+use serde_json::{Value, json};
 
 use super::{
     dates::DateFormat,
@@ -21,7 +22,7 @@ use crate::{
         now_ms,
     },
     os::OsEntropy,
-    output::{fail, print},
+    output::{self, fail, print},
 };
 
 const HEADER: &str = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, \
@@ -29,7 +30,7 @@ const HEADER: &str = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.s
 
 /// This tool is used to verify the consumer performance.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-consumer-perf-test")]
+#[command(name = "kafka-consumer-perf-test", arg = args::json_flag())]
 struct Arguments {
     /// The server(s) to connect to, in the form HOST1:PORT1,HOST2:PORT2.
     #[arg(long, value_name = "SERVERS")]
@@ -182,6 +183,11 @@ async fn measure(a: &Arguments, properties: &Properties) -> Result<(), String> {
         let columns = columns(all, all, ended - begun, joins.total);
         print(&format!("{}, {}, {columns}\n", date(begun), date(ended)));
     }
+    output::report_json(|| {
+        let mut total = all.to_json(ended - begun);
+        total["rebalanceMs"] = joins.total.into();
+        total
+    });
     if a.run.print_metrics {
         print(&metrics::table(&measured.values()));
     }
@@ -216,6 +222,15 @@ impl Volume {
     pub(super) fn a_second(&self, ms: i64) -> (f64, f64) {
         let seconds = ms as f64 / 1000.0;
         (self.mb() / seconds, self.records as f64 / seconds)
+    }
+
+    /// The result of a run of `ms` milliseconds.
+    pub(super) fn to_json(self, ms: i64) -> Value {
+        let (mb, records) = self.a_second(ms);
+        json!({
+            "type": "total", "records": self.records, "bytes": self.bytes, "elapsedMs": ms,
+            "recordsPerSecond": records, "mibPerSecond": mb,
+        })
     }
 
     /// What came since `before`.

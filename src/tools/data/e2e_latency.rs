@@ -4,6 +4,7 @@
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::Parser;
+use serde_json::json;
 use tokio::{sync::mpsc, time::Instant};
 
 use super::{
@@ -19,7 +20,7 @@ use crate::{
         fetched::Message,
         producer::{Delivery, Outgoing, Producer},
     },
-    output::{fail, print},
+    output::{self, fail, print},
 };
 
 /// How long a record may take.
@@ -29,7 +30,7 @@ const TOPIC_MAX: Duration = Duration::from_secs(10);
 
 /// This tool measures end-to-end latency in Kafka by sending messages and timing their reception.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-e2e-latency")]
+#[command(name = "kafka-e2e-latency", arg = args::json_flag())]
 struct Arguments {
     /// The server(s) to connect to, in the form HOST1:PORT1,HOST2:PORT2.
     #[arg(long, value_name = "SERVERS")]
@@ -119,7 +120,7 @@ async fn measure(a: &Arguments, mut all: Properties) -> Result<(), String> {
     for (key, value) in [
         ("bootstrap.servers", a.bootstrap_server.as_str()),
         ("acks", a.producer_acks.as_str()),
-        // Nothing waits for company.
+        // Batching would add to the measured latency.
         ("linger.ms", "0"),
         ("fetch.max.wait.ms", "500"),
         ("fetch.min.bytes", "1"),
@@ -215,15 +216,27 @@ fn results(mut latencies: Vec<Duration>) -> String {
     let count = u32::try_from(latencies.len()).unwrap_or(u32::MAX).max(1);
     let percentile = |per_mille: usize| {
         let at = latencies.len() * per_mille / 1000;
-        latencies.get(at).map_or(0, Duration::as_millis)
+        latencies.get(at).copied().unwrap_or_default()
     };
-    format!(
+    let text = format!(
         "Avg latency: {:.4} ms\nPercentiles: 50th = {}, 99th = {}, 99.9th = {}\n",
         (total / count).as_secs_f64() * 1000.0,
-        percentile(500),
-        percentile(990),
-        percentile(999)
-    )
+        percentile(500).as_millis(),
+        percentile(990).as_millis(),
+        percentile(999).as_millis()
+    );
+
+    let ms = |time: Duration| time.as_secs_f64() * 1000.0;
+    output::render(text, || {
+        json!({
+            "type": "total",
+            "records": latencies.len(),
+            "latencyMs": {
+                "average": ms(total / count), "p50": ms(percentile(500)),
+                "p99": ms(percentile(990)), "p999": ms(percentile(999)),
+            },
+        })
+    })
 }
 
 #[cfg(test)]

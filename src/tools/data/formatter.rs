@@ -3,13 +3,19 @@
 
 use std::{collections::BTreeMap, io::Write as _};
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::json;
 use vltava_schema::frame::Part;
 
 use super::{
     deserializer::Deserializer,
     serdes::{self, Decoder, format_of},
 };
-use crate::{client::fetched::Message, output::note, schema::Written};
+use crate::{
+    client::fetched::Message,
+    output::{self, note},
+    schema::Written,
+};
 
 /// A formatter, by its Java class.
 #[derive(Debug)]
@@ -181,7 +187,54 @@ impl Columns {
         })
     }
 
+    /// The whole record as one line. It is assembled as text, so that decoded numbers keep all digits.
+    fn write_json(
+        &self,
+        topic: &str,
+        message: &Message<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
+        let record = &message.record;
+        let mut members = vec![
+            member("topic", json!(topic)),
+            member("partition", message.partition),
+            member("offset", message.offset),
+            member("timestamp", message.timestamp),
+        ];
+        members.extend(message.deliveries.map(|count| member("deliveryCount", count)));
+
+        for (part, deserializer, bytes) in [
+            (Part::Key, self.key_deserializer, record.key),
+            (Part::Value, self.value_deserializer, record.value),
+        ] {
+            let decoded = match self.schemas.as_ref().filter(|(_, parts)| parts.contains(&part)) {
+                Some((decoder, _)) => decoder.decode(topic, part, record)?,
+                None => None,
+            };
+            members.push(match decoded {
+                // In JSON, a line break is never more than white space.
+                Some(json) => member(part.name(), json.replace(['\n', '\r'], " ")),
+                None => bytes_member(part.name(), deserializer, bytes)?,
+            });
+        }
+
+        let mut headers = Vec::new();
+        for (key, value) in record.headers() {
+            let key = bytes_member("key", Deserializer::Bytes, Some(key))?;
+            let value = bytes_member("value", self.headers_deserializer, value)?;
+            headers.push(format!("{{{key},{value}}}"));
+        }
+        members.push(member("headers", format!("[{}]", headers.join(","))));
+
+        let _ = writeln!(out, "{{{}}}", members.join(","));
+        Ok(())
+    }
+
     fn write(&self, topic: &str, message: &Message<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+        if output::is_json() {
+            return self.write_json(topic, message, out);
+        }
+
         let field = |deserializer: Deserializer, bytes: Option<&[u8]>, out: &mut Vec<u8>| {
             match bytes {
                 None => out.extend_from_slice(self.null_literal.as_bytes()),
@@ -262,6 +315,24 @@ impl Columns {
         }
         Ok(())
     }
+}
+
+fn member(name: &str, json: impl std::fmt::Display) -> String {
+    format!("\"{name}\":{json}")
+}
+
+/// A string or null. What is not UTF-8 becomes Base64, and a second member says so.
+fn bytes_member(
+    name: &str,
+    deserializer: Deserializer,
+    bytes: Option<&[u8]>,
+) -> Result<String, String> {
+    let Some(bytes) = bytes else { return Ok(member(name, "null")) };
+    let bytes = deserializer.read(bytes).map_err(|e| e.to_string())?;
+    Ok(match str::from_utf8(&bytes) {
+        Ok(text) => member(name, json!(text)),
+        Err(_) => format!(r#""{name}":"{}","{name}Encoding":"base64""#, STANDARD.encode(&bytes)),
+    })
 }
 
 #[cfg(test)]

@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::json;
+
+use crate::output;
+
 pub(super) fn table(values: &BTreeMap<String, f64>) -> String {
     let width = values.keys().map(|name| name.chars().count()).max().unwrap_or(0);
     let mut out = format!("\n{:width$}   Value\n", "Metric Name");
     out.extend(values.iter().map(|(name, value)| format!("{name:width$} : {value:.3}\n")));
-    out
+    output::render(out, || json!({ "type": "metrics", "metrics": values }))
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ use crate::{
 /// Transactions are used if a transactional id is given, by --transactional-id or as a property, or
 /// --transaction-duration-ms.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-producer-perf-test")]
+#[command(name = "kafka-producer-perf-test", arg = args::json_flag())]
 struct Arguments {
     /// The server(s) to connect to. Overrides the bootstrap.servers property.
     #[arg(long, value_name = "SERVERS")]

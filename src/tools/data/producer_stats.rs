@@ -1,5 +1,8 @@
-//! What `kafka-producer-perf-test` measures, and how it prints it (`ProducerPerformance.Stats`). Uses
-//! nothing.
+//! What `kafka-producer-perf-test` measures, and how it prints it (`ProducerPerformance.Stats`).
+
+use serde_json::json;
+
+use crate::output;
 
 /// Most latencies that are kept for percentiles: of more records each n-th counts.
 const SAMPLES_MAX: u64 = 500_000;
@@ -99,7 +102,7 @@ impl Stats {
             self.latencies.get(at).copied().unwrap_or_default()
         };
         let (records, mb, latency) = self.all.rates(now - self.begun);
-        format!(
+        let text = format!(
             "{}{} records sent, {records:.6} records/sec ({mb:.2} MB/sec), {latency:.2} ms avg \
              latency, {:.2} ms max latency, {} ms 50th, {} ms 95th, {} ms 99th, {} ms 99.9th.\n",
             self.all.records,
@@ -109,7 +112,19 @@ impl Stats {
             percentile(950),
             percentile(990),
             percentile(999)
-        )
+        );
+
+        output::render(text, || {
+            json!({
+                "type": if self.steady { "steadyState" } else { "total" },
+                "records": self.all.records, "bytes": self.all.bytes, "elapsedMs": now - self.begun,
+                "recordsPerSecond": records, "mibPerSecond": mb,
+                "latencyMs": {
+                    "average": latency, "max": self.all.latency_max, "p50": percentile(500),
+                    "p95": percentile(950), "p99": percentile(990), "p999": percentile(999),
+                },
+            })
+        })
     }
 }
 

@@ -197,7 +197,9 @@ pub(super) struct Decoder {
 impl Decoder {
     pub(super) fn new(all: &Properties) -> Result<Self, String> {
         let separator = || all.get("schema.id.separator").map_or("\t", String::as_str).to_owned();
-        let id_separator = is(all, &["print.schema.ids"], false).then(separator);
+        // An id behind the value would not be JSON.
+        let prints_ids = is(all, &["print.schema.ids"], false) && !crate::output::is_json();
+        let id_separator = prints_ids.then(separator);
         Ok(Self { remote: Remote::open(None, all)?, schemas: RefCell::default(), id_separator })
     }
 

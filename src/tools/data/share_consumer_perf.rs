@@ -25,7 +25,7 @@ use crate::{
         ClientError, now_ms,
         share::{ShareConsumer, Verdict},
     },
-    output::{fail, print},
+    output::{self, fail, print},
 };
 
 const HEADER: &str = "start.time, end.time, data.consumed.in.MB, MB.sec, nMsg.sec, \
@@ -33,7 +33,7 @@ const HEADER: &str = "start.time, end.time, data.consumed.in.MB, MB.sec, nMsg.se
 
 /// This tool is used to verify the share consumer performance.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-share-consumer-perf-test")]
+#[command(name = "kafka-share-consumer-perf-test", arg = args::json_flag())]
 struct Arguments {
     /// The server(s) to connect to, in the form HOST1:PORT1,HOST2:PORT2.
     #[arg(long, value_name = "SERVERS")]
@@ -120,6 +120,7 @@ async fn measure(a: &Arc<Arguments>, properties: &Properties) -> Result<(), Stri
         print(&too_few(a.run.timeout));
     }
     print(&format!("{}\n", columns(a, all, all, begun, ended)));
+    output::report_json(|| all.to_json(ended - begun));
     for one in measured.iter().filter(|_| a.run.print_metrics) {
         print(&metrics::table(&one.values()));
     }

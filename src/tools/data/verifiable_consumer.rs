@@ -24,7 +24,7 @@ use crate::{
 /// This tool consumes messages from a specific topic and emits consumer events (e.g. group rebalances,
 /// received messages, and offsets committed) as JSON objects to STDOUT.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-verifiable-consumer")]
+#[command(name = "kafka-verifiable-consumer", arg = args::json_flag())]
 struct Arguments {
     /// The server(s) to connect to, in the form HOST1:PORT1,HOST2:PORT2.
     #[arg(long, value_name = "SERVERS")]

@@ -32,7 +32,7 @@ use crate::{
 /// This tool produces increasing integers to the specified topic and prints JSON metadata to stdout on
 /// each "send" request, making externally visible which messages have been acked and which have not.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-verifiable-producer")]
+#[command(name = "kafka-verifiable-producer", arg = args::json_flag())]
 struct Arguments {
     /// The server(s) to connect to, in the form HOST1:PORT1,HOST2:PORT2.
     #[arg(long, value_name = "SERVERS")]

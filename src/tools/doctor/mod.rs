@@ -22,14 +22,14 @@ use clap::Parser;
 use self::outcome::{Check, Finding};
 use super::{
     args,
-    output::{fail, print},
+    output::{self, fail, print},
     server_file,
 };
 use crate::config::ServerConfig;
 
 /// Diagnose problems of a node and its cluster, and suggest fixes. Exits with 0 if there are none.
 #[derive(Debug, Parser)]
-#[command(name = "vltava doctor")]
+#[command(name = "vltava doctor", arg = args::json_flag())]
 #[group(id = "patient", required = true, multiple = true, args = ["file", "bootstrap_server"])]
 struct Arguments {
     /// The configuration file of a node on this machine. Checks its disks, resource limits and all
@@ -94,7 +94,7 @@ pub fn run(words: &[String], preflight: fn(&ServerConfig) -> Vec<String>) -> Exi
     }
 
     let verdict = outcome::verdict(&findings, arguments.strict);
-    let printed = print(&verdict.text);
+    let printed = output::report(&verdict.text, || outcome::to_json(&findings, &verdict));
     match asked {
         Err(e) => fail(&e),
         Ok(()) if verdict.is_success => printed,

@@ -10,6 +10,8 @@
 
 use std::fmt::{Display, Write as _};
 
+use serde_json::{Value, json};
+
 use crate::{admin::AdminError, base::ErrorCode};
 
 const ALL_CLEAR: &str = "nothing is wrong";
@@ -135,6 +137,27 @@ pub(super) fn verdict(findings: &[Finding], is_strict: bool) -> Verdict {
         Kind::Problem(_) | Kind::Failed => false,
     });
     Verdict { text: [notes, problems, gaps, summary].concat(), is_success }
+}
+
+pub(super) fn to_json(findings: &[Finding], verdict: &Verdict) -> Value {
+    let result = if findings.iter().any(Finding::is_problem) {
+        "problems"
+    } else if findings.iter().all(|finding| finding.kind == Kind::Note) {
+        "healthy"
+    } else {
+        "incomplete"
+    };
+
+    let objects = findings.iter().map(|Finding { what, kind }| {
+        let (kind, fix) = match kind {
+            Kind::Note => ("note", None),
+            Kind::Problem(fix) => ("problem", Some(fix)),
+            Kind::Failed => ("checkFailed", None),
+            Kind::OutOfReach => ("outOfReach", None),
+        };
+        json!({ "kind": kind, "message": what, "fix": fix })
+    });
+    json!({ "ok": verdict.is_success, "result": result, "findings": objects.collect::<Value>() })
 }
 
 #[cfg(test)]

@@ -179,7 +179,7 @@ fn check(a: &Arguments) -> Result<(), String> {
             &["execute"],
         ),
         ("preserve-throttles", a.preserve_throttles, &[], &["verify", "cancel"]),
-        ("json", a.json, &[], &["list"]),
+        ("json", a.json, &[], &["list", "generate", "verify"]),
     ];
     for (option, given, needed, allowed) in options {
         if !given && needed.contains(action) {

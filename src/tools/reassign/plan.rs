@@ -11,7 +11,7 @@ use super::{
     super::{
         admin::{Admin, AdminError, partitions::TopicPartition},
         args,
-        output::print,
+        output::{self, print},
     },
     Arguments,
     replicas::{self, Replica},
@@ -164,12 +164,16 @@ pub(super) async fn generate(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
     let dirs = replicas::dirs(admin, &current).await?;
     let dirs = dirs.into_iter().filter_map(|(r, dirs)| Some((r, dirs.current?))).collect();
     let current = Plan { replicas: current, dirs };
-    print(&format!(
-        "Current partition replica assignment\n{}\n\nProposed partition reassignment \
-         configuration\n{}\n",
-        current.text(),
-        Plan { replicas: proposed, ..Plan::default() }.text()
-    ));
+    let current = current.text();
+    let proposed = Plan { replicas: proposed, ..Plan::default() }.text();
+
+    print(&match output::is_json() {
+        true => format!("{{\"current\":{current},\"proposed\":{proposed}}}\n"),
+        false => format!(
+            "Current partition replica assignment\n{current}\n\nProposed partition reassignment \
+             configuration\n{proposed}\n"
+        ),
+    });
     Ok(())
 }
 

@@ -5,11 +5,12 @@ use std::{
     fmt::Write as _,
 };
 
+use serde_json::{Value, json};
+
 use super::{
     super::{
         admin::{Admin, AdminError, partitions::TopicPartition},
-        args,
-        output::print,
+        args, output,
     },
     Arguments, Move, moves,
     plan::Plan,
@@ -38,7 +39,27 @@ pub(super) async fn verify(
         false => replicas::dirs(admin, &wanted.replicas).await?,
     };
     let (dirs_text, dirs_move) = of_dirs(&wanted.dirs, &dirs);
-    print(&format!("{}{dirs_text}\n", of_partitions(&wanted.replicas, &moves, &current)));
+    let text = format!("{}{dirs_text}\n", of_partitions(&wanted.replicas, &moves, &current));
+    output::report(&text, || {
+        let partitions = wanted.replicas.iter().map(|(tp, target)| {
+            json!({
+                "topic": tp.topic, "partition": tp.partition, "inProgress": moves.contains_key(tp),
+                "replicas": current.get(tp), "targetReplicas": target,
+            })
+        });
+        let directories = wanted.dirs.iter().map(|(replica, target)| {
+            let found = dirs.get(replica);
+            json!({
+                "topic": replica.tp.topic, "partition": replica.tp.partition,
+                "broker": replica.broker, "targetLogDir": target,
+                "logDir": found.and_then(|dirs| dirs.current.as_ref()),
+                "futureLogDir": found.and_then(|dirs| dirs.future.as_ref()),
+            })
+        });
+        let partitions: Value = partitions.collect();
+        json!({ "partitions": partitions, "logDirs": directories.collect::<Value>() })
+    });
+
     if moves.is_empty() && !dirs_move && !a.preserve_throttles {
         throttles::clear(admin, &wanted.replicas).await?;
     }

@@ -24,12 +24,13 @@ use self::{
 use crate::{
     args,
     client::files::{read_properties, read_text},
+    output,
     table::pretty,
 };
 
 /// Manage the schemas of a schema registry.
 #[derive(Debug, Parser)]
-#[command(name = "vltava schemas")]
+#[command(name = "vltava schemas", arg = args::json_flag())]
 struct Arguments {
     /// The registry's URL [default: schema.registry.url, or http://localhost:8081].
     #[arg(long, global = true)]
@@ -49,9 +50,6 @@ enum Action {
         /// Include what is soft-deleted.
         #[arg(long)]
         deleted: bool,
-        /// Print JSON.
-        #[arg(long)]
-        json: bool,
     },
     /// Print a schema.
     Get {
@@ -151,16 +149,16 @@ pub(crate) fn run(words: &[String]) -> ExitCode {
 
 fn carry_out(remote: &Remote, action: &Action) -> Result<String, Error> {
     Ok(match action {
-        Action::List { subject: None, deleted, json } => {
+        Action::List { subject: None, deleted } => {
             let names: Vec<String> = remote.get(&format!("/subjects?deleted={deleted}"))?;
-            if *json {
+            if output::is_json() {
                 crate::table::json(names)
             } else {
                 names.into_iter().map(|name| name + "\n").collect()
             }
         }
-        Action::List { subject: Some(subject), deleted, json } => {
-            versions(remote, subject, *deleted, *json)?
+        Action::List { subject: Some(subject), deleted } => {
+            versions(remote, subject, *deleted, output::is_json())?
         }
         Action::Get { subject, number, id } => {
             let subject = subject.as_deref().unwrap_or_default();
@@ -170,28 +168,40 @@ fn carry_out(remote: &Remote, action: &Action) -> Result<String, Error> {
                 }
                 None => remote.version(subject, number)?,
             };
-            diff::pretty(&found.schema) + "\n"
+            output::render(diff::pretty(&found.schema) + "\n", || json!(found))
         }
         Action::Register(given) => {
             let done = given.post(remote, "")?;
             let version =
                 done.get("version").map(|n| format!(" as version {n}")).unwrap_or_default();
-            format!("Schema {} is registered under {}{version}.\n", done["id"], given.subject)
+            let text =
+                format!("Schema {} is registered under {}{version}.\n", done["id"], given.subject);
+            let data = json!({
+                "subject": given.subject, "id": done["id"], "version": done["version"],
+            });
+            output::render(text, || data)
         }
         Action::Check(given) => check(remote, given)?,
         Action::Diff { subject, old, new } => {
             let (old, new) = (side(remote, subject, old)?, side(remote, subject, new)?);
-            diff::lines(&old, &new).iter().map(|(mark, line)| format!("{mark} {line}\n")).collect()
+            let lines = diff::lines(&old, &new);
+            let text = lines.iter().map(|(mark, line)| format!("{mark} {line}\n")).collect();
+            output::render(text, || {
+                let lines = lines.iter().map(|(mark, line)| json!({ "mark": mark, "text": line }));
+                let lines: Value = lines.collect();
+                json!({ "subject": subject, "equal": old == new, "lines": lines })
+            })
         }
         Action::Delete { subject, number, permanent } => {
             let version =
                 number.as_ref().map(|n| format!("/versions/{}", escape(n))).unwrap_or_default();
             let path = format!("/subjects/{}{version}?permanent={permanent}", escape(subject));
             let verb = if *permanent { "Permanently deleted" } else { "Soft-deleted" };
-            format!(
-                "{verb} version(s) {} of {subject}.\n",
-                remote.send::<Value>("DELETE", &path, "")?
-            )
+            let deleted: Value = remote.send("DELETE", &path, "")?;
+            output::render(format!("{verb} version(s) {deleted} of {subject}.\n"), || {
+                let versions = if deleted.is_array() { deleted } else { json!([deleted]) };
+                json!({ "subject": subject, "versions": versions, "permanent": permanent })
+            })
         }
         Action::Config { subject, compatibility, policy, mode } => {
             let scope =
@@ -200,8 +210,15 @@ fn carry_out(remote: &Remote, action: &Action) -> Result<String, Error> {
                 note_other_contexts(remote);
             }
             let levels = [("compatibility", compatibility), ("compatibilityPolicy", policy)];
-            configure(remote, &format!("/config{scope}"), &levels)?
-                + &configure(remote, &format!("/mode{scope}"), &[("mode", mode)])?
+            let config = configure(remote, &format!("/config{scope}"), &levels)?;
+            let mode = configure(remote, &format!("/mode{scope}"), &[("mode", mode)])?;
+
+            let text = config
+                .iter()
+                .chain(&mode)
+                .map(|(key, value)| format!("{key}={}\n", value.to_string().trim_matches('"')))
+                .collect();
+            output::render(text, || config.into_iter().chain(mode).collect())
         }
         Action::Import(other) => match other.remote()? {
             Some(source) => other.copy(&Snapshot::of_registry(&source)?, Some(remote))?,
@@ -217,7 +234,7 @@ fn carry_out(remote: &Remote, action: &Action) -> Result<String, Error> {
 fn note_other_contexts(remote: &Remote) {
     let all: Vec<String> = remote.get("/contexts").unwrap_or_default();
     if let Some(other) = all.iter().find(|name| ![".", ".__GLOBAL"].contains(&name.as_str())) {
-        crate::output::note(&format!(
+        output::note(&format!(
             "note: this does not apply to other contexts, such as :{other}:. Name one, or \
              :.__GLOBAL: for all."
         ));
@@ -249,9 +266,14 @@ fn versions(remote: &Remote, subject: &str, deleted: bool, as_json: bool) -> Res
 fn check(remote: &Remote, given: &Given) -> Result<String, Error> {
     let (verdict, file, subject) =
         (given.post(remote, "/compatibility")?, given.file.display(), &given.subject);
-    if verdict["is_compatible"] != true {
-        let reasons =
-            verdict["messages"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let is_compatible = verdict["is_compatible"] == true;
+    let messages = &verdict["messages"];
+    output::report_json(
+        || json!({ "subject": subject, "compatible": is_compatible, "reasons": messages }),
+    );
+
+    if !is_compatible {
+        let reasons = messages.as_array().into_iter().flatten().filter_map(Value::as_str);
         let reasons: String = reasons.map(|reason| format!("\n  {reason}")).collect();
         return Err(local(format!("{file} is not compatible with {subject}:{reasons}")));
     }
@@ -276,18 +298,13 @@ fn configure(
     remote: &Remote,
     path: &str,
     changes: &[(&str, &Option<String>)],
-) -> Result<String, Error> {
+) -> Result<serde_json::Map<String, Value>, Error> {
     let body: Value =
         changes.iter().filter_map(|(key, value)| Some((*key, value.as_deref()?))).collect();
     if body != json!({}) {
         remote.send::<Value>("PUT", path, &body.to_string())?;
     }
-    let all: serde_json::Map<String, Value> =
-        remote.get(&format!("{path}?defaultToGlobal=true"))?;
-    Ok(all
-        .iter()
-        .map(|(key, value)| format!("{key}={}\n", value.to_string().trim_matches('"')))
-        .collect())
+    remote.get(&format!("{path}?defaultToGlobal=true"))
 }
 
 impl Given {
@@ -330,10 +347,12 @@ impl Other {
         Ok(match target {
             Some(remote) => {
                 let count = all.write_to_registry(remote, self.dry_run)?;
+                output::report_json(|| json!({ "dryRun": self.dry_run, "missing": count }));
                 format!("{verb} the {count} that were missing of {summary}. {scope}\n")
             }
             None => {
                 all.write_to_directory(Path::new(&self.place), self.dry_run)?;
+                output::report_json(|| json!({ "dryRun": self.dry_run, "directory": self.place }));
                 format!("{verb} {summary} to {}. {scope}\n", self.place)
             }
         })

@@ -10,7 +10,7 @@ mod skip;
 use std::{collections::BTreeSet, ops::Range, path::Path, process::ExitCode};
 
 use self::brokers::Brokers;
-pub use self::report::Report;
+pub use self::report::{CorruptOffsets, Report, Scanned};
 use super::{
     admin::{self, Admin, AdminError, Bootstrap, ClientProperties},
     args::joined,

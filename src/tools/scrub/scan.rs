@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::{Instant, sleep};
 
-use super::{Report, Scope, brokers::Brokers};
+use super::{CorruptOffsets, Report, Scanned, Scope, brokers::Brokers};
 use crate::{
     base::ErrorCode,
     output::note,
@@ -124,6 +124,20 @@ impl Scan {
 
     pub(super) fn report(&self, report: &mut Report) {
         for (id, state) in &self.states {
+            report.scanned.push(Scanned {
+                broker: Some(*id),
+                directory: None,
+                replicas: state.partitions_done.unsigned_abs(),
+                bytes: state.bytes_done.unsigned_abs(),
+            });
+            report.corrupt_offsets.extend(state.corrupt.iter().map(|c| CorruptOffsets {
+                broker: Some(*id),
+                topic: c.topic.clone(),
+                partition: c.partition,
+                from: c.from,
+                to: c.to,
+            }));
+
             report.checked.push(format!(
                 "broker {id}: {} replicas, {} bytes",
                 state.partitions_done, state.bytes_done

@@ -2,11 +2,13 @@
 
 use std::{ops::Range, process::ExitCode};
 
+use serde_json::{Value, json};
+
 use super::{Scope, SkipOptions, connect, partitions, scan::Scan, scrub};
 use crate::{
     admin::{Admin, AdminError, configs::Kind},
     base::Offset,
-    output::{fail, print},
+    output::{self, fail, print},
     wire::scrub::{ScrubRequest, action},
 };
 
@@ -56,6 +58,14 @@ pub(super) async fn run(
     for (id, why) in &brokers.failed {
         print(&format!("NOT CHECKED: broker {id} has a replica of {name}, but {why}\n"));
     }
+    output::report_json(|| {
+        let ranges = lost.iter().map(|range| json!({ "from": range.start, "to": range.end }));
+        json!({
+            "topic": topic, "partition": partition.state.partition_index,
+            "lostOffsets": ranges.collect::<Value>(), "uncheckedBrokers": brokers.failed,
+        })
+    });
+
     if lost.is_empty() {
         return Ok(match (affected.is_empty(), brokers.failed.is_empty()) {
             (true, true) => print(&format!("Nothing to skip: no replica of {name} is corrupt.\n")),

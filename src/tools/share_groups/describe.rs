@@ -13,7 +13,7 @@ use super::{
             share_groups::{described_at_once, starts_at_once},
         },
         args,
-        output::{note, print},
+        output::{self, note, print},
         table::{Table, Width, json},
     },
     Arguments, described, wanted,
@@ -77,7 +77,7 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
 fn tell_state(group: &ShareGroupDescribed) {
     let id = &group.group_id;
     match group.group_state.as_str() {
-        "Dead" => _ = print(&format!("\nError: Share group '{id}' does not exist.\n")),
+        "Dead" => output::missing_group("Share", id),
         "Empty" => note(&format!("\nShare group '{id}' has no active members.")),
         _ => {}
     }

@@ -13,7 +13,7 @@ use clap::Parser;
 use super::{
     admin::{self, Admin, AdminError},
     args,
-    output::{error, exit_code, fail, print},
+    output::{self, error, exit_code, fail, print},
     table::{Table, Width, json},
     when,
 };
@@ -120,7 +120,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
             error(&format!("Executing share group command failed due to {}", e.with_class()));
             // A group that does not exist is an answer to --describe, and scripts poll for it.
             let is_answer = arguments.describe && e.code() == Some(ErrorCode::GroupIdNotFound);
-            ExitCode::from(u8::from(!is_answer))
+            ExitCode::from(u8::from(!is_answer || output::fails_on_missing_group()))
         }
     }
 }

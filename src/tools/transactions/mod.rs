@@ -23,6 +23,7 @@ use crate::bootstrap::Servers;
 use crate::{
     base::{ErrorCode, ports::Clock as _},
     os::OsClock,
+    output,
     wire::api::{
         cluster::InitProducerIdRequest,
         offsets::{
@@ -44,7 +45,7 @@ struct Arguments {
     #[command(flatten)]
     servers: Servers,
     /// Print JSON.
-    #[arg(long)]
+    #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
     command: Command,
@@ -143,13 +144,17 @@ fn carry_out(a: &Arguments) -> Result<String, AdminError> {
                 Ok(table(PRODUCERS, found.iter().map(producer).collect(), a.json))
             }
             Command::FindHanging(scope) => hanging::find(&mut admin, scope, a.json).await,
-            Command::Abort(wanted) => abort(&mut admin, wanted).await.map(|()| String::new()),
+            Command::Abort(wanted) => abort(&mut admin, wanted).await.map(|()| aborted()),
             Command::ForceTerminateTransaction { transactional_id: id } => {
                 let what = format!("force terminate transactionalId `{id}`");
-                told(&what, terminate(&mut admin, id).await).map(|()| String::new())
+                told(&what, terminate(&mut admin, id).await).map(|()| aborted())
             }
         }
     })
+}
+
+fn aborted() -> String {
+    output::render(String::new(), || serde_json::json!({ "aborted": true }))
 }
 
 /// The result, or what failed and why.

@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use serde_json::{Value, json};
 
 use super::{
     Options,
@@ -22,7 +23,11 @@ use crate::{
         BatchHeader, ControlType, EndTxnMarker, Record, Records, Rules, Scratch, batch::check_crc,
         bootstrap::BOOTSTRAP_CHECKPOINT, records::section,
     },
-    tools::{output::print, progress::Progress, schema::Schema},
+    tools::{
+        output::{self, print},
+        progress::Progress,
+        schema::Schema,
+    },
 };
 
 /// Bytes that are read at once.
@@ -71,7 +76,9 @@ pub(super) fn dump(
         };
         let batch = batches.body(position, &header)?;
         let valid = check_crc(&header, batch);
-        let mut text = batch_line(&header, position, valid.is_ok());
+        let mut text = output::render(batch_line(&header, position, valid.is_ok()), || {
+            batch_json(&header, position, valid.is_ok())
+        });
         if let Err(why) = &valid {
             out.damage.push(format!("batch at position {position}: {why}"));
         }
@@ -110,6 +117,19 @@ fn batch_line(h: &BatchHeader, position: u64, is_valid: bool) -> String {
         CODECS.get(usize::from(h.codec())).unwrap_or(&"unknown"),
         h.crc,
     )
+}
+
+fn batch_json(h: &BatchHeader, position: u64, is_valid: bool) -> Value {
+    json!({
+        "type": "batch", "position": position, "size": h.size, "count": h.records_count,
+        "baseOffset": h.base_offset, "lastOffset": h.last_offset(),
+        "baseSequence": h.base_sequence, "lastSequence": h.last_sequence(),
+        "producerId": h.producer_id, "producerEpoch": h.producer_epoch,
+        "partitionLeaderEpoch": h.partition_leader_epoch, "deleteHorizonMs": h.delete_horizon_ms(),
+        "transactional": h.is_transactional(), "control": h.is_control(),
+        "timestampType": stamp(h), "maxTimestamp": h.max_timestamp,
+        "compression": CODECS.get(usize::from(h.codec())), "crc": h.crc, "valid": is_valid,
+    })
 }
 
 /// What a batch's timestamps are.
@@ -162,6 +182,17 @@ impl Walk<'_> {
                 gaps.insert(self.last, offset);
             }
             self.last = offset;
+            if output::is_json() {
+                let mut object = record_json(header, &record, offset);
+                if self.options.print && !header.is_control() {
+                    let decoded = self.decoder.decode(&record, offset);
+                    object["key"] = decoded.key.into();
+                    object["payloads"] = decoded.values.into();
+                }
+                let _ = writeln!(out, "{object}");
+                continue;
+            }
+
             let mut line = String::new();
             if !self.options.skip_record_metadata {
                 line += &record_line(header, &record, offset);
@@ -177,6 +208,24 @@ impl Walk<'_> {
         }
         Ok(())
     }
+}
+
+fn record_json(header: &BatchHeader, record: &Record<'_>, offset: Offset) -> Value {
+    let keys: Value = record.headers().map(|(key, _)| String::from_utf8_lossy(key)).collect();
+    let mut object = json!({
+        "type": "record", "offset": offset, "timestamp": timestamp(header, record),
+        "keySize": record.key.map(<[u8]>::len), "valueSize": record.value.map(<[u8]>::len),
+        "headerKeys": keys,
+    });
+
+    if header.is_control() {
+        object["controlType"] = record.key.and_then(ControlType::read).map(ControlType::id).into();
+        if let Some(marker) = EndTxnMarker::read(record) {
+            object["endTxnMarker"] = if marker.commit { "COMMIT" } else { "ABORT" }.into();
+            object["coordinatorEpoch"] = marker.coordinator_epoch.into();
+        }
+    }
+    object
 }
 
 fn record_line(header: &BatchHeader, record: &Record<'_>, offset: Offset) -> String {

@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeMap, fmt::Write as _, io, path::Path, sync::Arc};
 
+use serde_json::json;
+
 use super::{Options, data::largest_timestamp};
 use crate::{
     base::{
@@ -13,7 +15,7 @@ use crate::{
         producers::snapshot::{self, SNAPSHOT_BYTES_MAX},
     },
     os::OsFs,
-    tools::output::print,
+    tools::output::{self, print},
 };
 
 /// Longest index that is read: an offset index cannot have more than 2 GiB of positions.
@@ -119,7 +121,10 @@ pub(super) fn dump_offsets(path: &Path, options: &Options) -> io::Result<Mismatc
             out.offsets.insert(offset, found);
         }
         if !options.verify_only {
-            let _ = writeln!(text, "offset: {offset} position: {position}");
+            text += &output::render(
+                format!("offset: {offset} position: {position}\n"),
+                || json!({ "type": "offsetIndex", "offset": offset, "position": position }),
+            );
         }
     }
     print(&text);
@@ -179,7 +184,10 @@ pub(super) fn dump_times(path: &Path, options: &Options) -> io::Result<Mismatche
             found => out.not_found.push((offset, found.map_or(-1, |(last, _)| last))),
         }
         if !options.verify_only {
-            let _ = writeln!(text, "timestamp: {time} offset: {offset}");
+            text += &output::render(
+                format!("timestamp: {time} offset: {offset}\n"),
+                || json!({ "type": "timeIndex", "timestamp": time, "offset": offset }),
+            );
         }
         before = time;
     }
@@ -203,11 +211,14 @@ pub(super) fn dump_transactions(path: &Path) -> io::Result<()> {
             return damaged(format!("position {}: unsupported entry version", n * TXN_ENTRY));
         }
         let names = ["producerId", "firstOffset", "lastOffset", "lastStableOffset"];
-        text += "version: 0";
+        let mut line = "version: 0".to_owned();
+        let mut object = json!({ "type": "abortedTransaction" });
         for (name, field) in names.iter().zip(fields.as_chunks::<8>().0) {
-            let _ = write!(text, " {name}: {}", i64::from_be_bytes(*field));
+            let value = i64::from_be_bytes(*field);
+            let _ = write!(line, " {name}: {value}");
+            object[name] = value.into();
         }
-        text.push('\n');
+        text += &output::render(line + "\n", || object);
     }
     print(&text);
     match rest.len() {
@@ -227,6 +238,20 @@ pub(super) fn dump_producers(path: &Path) -> io::Result<()> {
     })?;
     let mut text = String::new();
     for (id, producer) in producers {
+        if output::is_json() {
+            let last = producer.batches().last();
+            let object = json!({
+                "type": "producer", "producerId": id, "producerEpoch": producer.epoch,
+                "coordinatorEpoch": producer.coordinator_epoch,
+                "currentTxnFirstOffset": producer.txn_first_offset,
+                "lastTimestamp": producer.last_timestamp,
+                "lastSequence": last.map(|batch| batch.last_sequence),
+                "lastOffset": last.map(|batch| batch.last_offset),
+            });
+            let _ = writeln!(text, "{object}");
+            continue;
+        }
+
         let _ = write!(
             text,
             "producerId: {id} producerEpoch: {} coordinatorEpoch: {} currentTxnFirstOffset: {} \

@@ -13,6 +13,7 @@ use std::{
 };
 
 use clap::Parser;
+use serde_json::json;
 
 use self::decode::{Decoder, Plain};
 use crate::{
@@ -22,13 +23,13 @@ use crate::{
     os::OsFs,
     tools::{
         args,
-        output::{fail, note, print},
+        output::{self, fail, note, print},
     },
 };
 
 /// Parse a log file and print its contents, for debugging a seemingly corrupt log segment.
 #[derive(Debug, Parser)]
-#[command(name = "kafka-dump-log", infer_long_args = true)]
+#[command(name = "kafka-dump-log", infer_long_args = true, arg = args::json_flag())]
 struct Arguments {
     /// REQUIRED: the data and index files, separated by commas.
     #[arg(long, value_name = "FILE,…", required = true, value_delimiter = ',')]
@@ -59,7 +60,8 @@ struct Arguments {
     #[arg(long, value_name = "CLASS", num_args = 0..=1, default_missing_value = "StringDecoder")]
     key_decoder_class: Option<String>,
     /// Decode the records as __consumer_offsets data.
-    #[arg(long)]
+    // The alias was an unambiguous prefix before `--output`.
+    #[arg(long, alias = "o")]
     offsets_decoder: bool,
     /// Decode the records as __transaction_state data.
     #[arg(long)]
@@ -128,12 +130,20 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     // What is odd is told at the end, when all files were printed.
     let (mut told, mut code) = (Vec::new(), ExitCode::SUCCESS);
     for path in &arguments.files {
-        print(&format!("Dumping {}\n", path.display()));
+        output::report(
+            &format!("Dumping {}\n", path.display()),
+            || json!({ "type": "file", "path": path.to_string_lossy() }),
+        );
         // Printed as plain text, metadata records would show their passwords.
         let decoder = if !named && is_metadata(path) { Decoder::Metadata } else { decoder };
-        if let Err(e) = dump(path, &options, decoder, &mut told) {
-            told.push(format!("{}: {e}", path.display()));
-            code = ExitCode::FAILURE;
+        match dump(path, &options, decoder, &mut told) {
+            // Kafka's tool exits with 0 after it has reported corruption.
+            Ok(false) if output::is_json() => code = ExitCode::FAILURE,
+            Ok(_) => {}
+            Err(e) => {
+                told.push(format!("{}: {e}", path.display()));
+                code = ExitCode::FAILURE;
+            }
         }
     }
     if !told.is_empty() && arguments.files.iter().any(|path| may_lack_appends(path)) {
@@ -160,13 +170,14 @@ fn is_metadata(path: &Path) -> bool {
         || std::path::absolute(path).is_ok_and(in_log)
 }
 
-/// Prints one file; what does not fit goes to `told`.
+/// Prints one file; what does not fit goes to `told`. Returns false if it found corruption.
 fn dump(
     path: &Path,
     options: &Options,
     decoder: Decoder,
     told: &mut Vec<String>,
-) -> io::Result<()> {
+) -> io::Result<bool> {
+    let earlier = told.len();
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     match name.rsplit_once('.').map_or("", |(_, suffix)| suffix) {
         names::LOG | "checkpoint" => {
@@ -179,14 +190,19 @@ fn dump(
             let gap = |(last, next)| format!("  {last} is followed by {next}");
             told.extend(odd.gaps.into_iter().map(gap));
             told.extend(odd.damage.iter().map(|what| format!("{}: {what}", path.display())));
+            // Compaction leaves gaps too.
+            return Ok(odd.damage.is_empty());
         }
         names::INDEX => tell(path, index::dump_offsets(path, options)?, told),
         names::TIME_INDEX => tell(path, index::dump_times(path, options)?, told),
         names::TXN_INDEX => index::dump_transactions(path)?,
         names::SNAPSHOT => index::dump_producers(path)?,
-        _ => told.push(format!("Ignoring unknown file {}", path.display())),
+        _ => {
+            told.push(format!("Ignoring unknown file {}", path.display()));
+            return Ok(true);
+        }
     }
-    Ok(())
+    Ok(told.len() == earlier)
 }
 
 /// In Kafka's words.

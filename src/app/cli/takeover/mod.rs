@@ -13,6 +13,7 @@ use std::{
 };
 
 use clap::{Args, Parser, Subcommand};
+use serde_json::{Value, json};
 
 use self::{node::Node, zookeeper::Zookeeper};
 pub(super) use self::{
@@ -28,12 +29,12 @@ use crate::{
     },
     os::{OsFs, process},
     takeover::{
-        self, WAYS_FROM_ZOOKEEPER, brokers,
+        self, WAYS_FROM_ZOOKEEPER, Weight, brokers,
         swap::{self, Way},
     },
     tools::{
         contents::{UNLISTED, contents},
-        output::note,
+        output::{self, note},
         server_file::CONFIG_BYTES_MAX,
     },
 };
@@ -53,9 +54,11 @@ struct Arguments {
 enum Command {
     /// Show what would be kept, changed and rejected. Writes nothing to the node's directories, and
     /// works while Apache Kafka is running.
+    #[command(arg = args::json_flag())]
     Plan(Plan),
     /// List the contents of a stopped node or a running cluster, or compare them with earlier
     /// lists. Reads every record.
+    #[command(arg = args::json_flag())]
     Verify(Verify),
     /// Convert the node's directories from Apache Kafka to Vltava.
     Run(Exchange),
@@ -206,18 +209,40 @@ fn show(node: &Node<'_>, plan: &takeover::Plan) -> bool {
         Way::ToVltava => ("Apache Kafka", "Vltava"),
         Way::ToKafka => ("Vltava", "Apache Kafka"),
     };
-    print(&format!(
+    let text = format!(
         "node {} of cluster {}, from {from} to {to}; metadata up to offset {} in epoch {}\n{}",
         node.config.node_id,
         plan.cluster_id,
         plan.metadata.id.end,
         plan.metadata.id.epoch,
         plan.findings
-    ));
+    );
+
+    let findings = plan.findings.0.iter().map(|finding| {
+        let kind = match finding.weight {
+            Weight::Keeps => "keeps",
+            Weight::Changes => "changes",
+            Weight::Edit => "edit",
+            Weight::Refuses => "refuses",
+        };
+        json!({ "kind": kind, "message": finding.text })
+    });
+    output::report(&text, || {
+        json!({
+            "ok": plan.findings.can_go(), "nodeId": node.config.node_id.0,
+            "clusterId": plan.cluster_id.to_string(), "from": from, "to": to,
+            "metadataOffset": plan.metadata.id.end, "metadataEpoch": plan.metadata.id.epoch,
+            "findings": findings.collect::<Value>(),
+        })
+    });
     plan.findings.can_go()
 }
 
 fn plan(a: &Plan) -> Result<ExitCode, String> {
+    if a.output.as_deref() == Some(Path::new("json")) {
+        note("warning: --output names a directory in this command. For JSON, pass --json");
+    }
+
     let next = a.on.with_sources(|sources, zookeeper| {
         if let Some(zookeeper) = zookeeper
             && files::lacks_roles(&node::keys(sources, false)?)
@@ -254,7 +279,8 @@ fn verify(a: &Verify) -> Result<ExitCode, String> {
         }
     };
     if a.against.is_empty() {
-        return Ok(print(&lines.iter().map(|line| format!("{line}\n")).collect::<String>()));
+        let text: String = lines.iter().map(|line| format!("{line}\n")).collect();
+        return Ok(output::report(&text, || json!({ "entries": entries(&lines) })));
     }
     let read = |file: &PathBuf| args::read_text(file, LIST_BYTES_MAX);
     let earlier = a.against.iter().map(read).collect::<Result<Vec<String>, _>>()?;
@@ -274,11 +300,25 @@ fn verify(a: &Verify) -> Result<ExitCode, String> {
     let gone = earlier.difference(&now).map(|line| format!("- {line}\n"));
     let new = now.difference(&earlier).map(|line| format!("+ {line}\n"));
     let differs: String = gone.chain(new).collect();
+
+    let data = || {
+        json!({
+            "matches": differs.is_empty(), "compared": now.len(),
+            "missing": entries(earlier.difference(&now)),
+            "added": entries(now.difference(&earlier)),
+        })
+    };
     if differs.is_empty() {
-        return Ok(print(&format!("all {} are the same\n", now.len())));
+        return Ok(output::report(&format!("all {} are the same\n", now.len()), data));
     }
-    print(&differs);
+    output::report(&differs, data);
     Ok(ExitCode::FAILURE)
+}
+
+/// The lines of a list. Each begins with its kind, and the rest is only compared as a whole.
+fn entries<'a>(lines: impl IntoIterator<Item = &'a String>) -> Value {
+    let parts = lines.into_iter().map(|line| line.split_once(' ').unwrap_or((line, "")));
+    parts.map(|(kind, digest)| json!({ "kind": kind, "digest": digest })).collect()
 }
 
 /// Removes from two lists what one of them could not know: an old Kafka has no topic ids, and no API for

@@ -68,6 +68,8 @@ pub(super) struct Step {
     pub(super) action: Action,
     /// Its line of the diff.
     pub(super) text: String,
+    /// Whether it changes configs so that records may be removed.
+    pub(super) shortens_retention: bool,
     /// Each with the word by which an error of the cluster names it. The last fits any error.
     places: Vec<(String, Place)>,
 }
@@ -108,7 +110,7 @@ impl Plan {
         place: Option<&Place>,
     ) {
         let places = place.map(|place| (String::new(), place.clone())).into_iter().collect();
-        self.steps.push(Step { stage, action, text, places });
+        self.steps.push(Step { stage, action, text, shortens_retention: false, places });
     }
 
     /// More places of the last step.
@@ -252,6 +254,9 @@ impl Planner<'_> {
         let place = place.filter(|_| is_located);
         self.add(stage, Change::Configs { kind, name: topic.to_owned(), changes }, text, place);
         self.plan.locate(places(declared).filter(|_| is_located));
+        if let Some(step) = self.plan.steps.last_mut() {
+            step.shortens_retention = !mark.is_empty();
+        }
     }
 
     fn cluster_configs(&mut self) {
