@@ -16,7 +16,7 @@ use super::{Page, layout::ids};
 use crate::{
     admin::{
         Admin, AdminError, KeyType,
-        partitions::{TopicPartition, address, by_topic},
+        partitions::{TopicPartition, address},
     },
     base::{ErrorCode, Uuid},
     wire::{
@@ -307,14 +307,14 @@ impl<'a> Cluster<'a> {
         isolation_level: i8,
     ) -> Offsets {
         let request = |id: i32| {
-            let own = leaders.iter().filter(|(_, (leader, _))| *leader == id);
-            let partition = |(partition_index, _)| ListOffsetsPartition {
+            let own = leaders.iter().filter(|(_, (leader, _))| *leader == id).map(|(tp, _)| tp);
+            let partition = |partition_index| ListOffsetsPartition {
                 partition_index,
                 timestamp,
                 ..Default::default()
             };
-            let topics = by_topic(own).into_iter().map(|(name, list)| ListOffsetsTopic {
-                name: name.to_owned(),
+            let topics = by_topic(own).map(|(name, list)| ListOffsetsTopic {
+                name,
                 partitions: list.into_iter().map(partition).collect(),
             });
             let topics: Vec<_> = topics.collect();
@@ -324,36 +324,48 @@ impl<'a> Cluster<'a> {
             is_needed.then_some((id, request))
         };
         let requests = self.unfenced().filter_map(request).collect();
-        let mut offsets = Offsets::new();
+        let mut offsets = Vec::new();
         for topic in self.ask_each(requests).await.into_iter().flat_map(|(_, r)| r.topics) {
             for p in topic.partitions.iter().filter(|p| p.error_code == ErrorCode::None) {
-                offsets.insert(TopicPartition::new(&*topic.name, p.partition_index), p.offset);
+                offsets.push((TopicPartition::new(&*topic.name, p.partition_index), p.offset));
             }
         }
-        offsets
+        // From sorted runs, a map is built without a search for each entry.
+        offsets.into_iter().collect()
     }
 
     /// The bytes on disk of these partitions, by partition and broker.
     pub(super) async fn sizes(&self, partitions: &Leaders) -> BTreeMap<(TopicPartition, i32), i64> {
-        let named =
-            by_topic(partitions.iter()).into_iter().map(|(name, list)| DescribableLogDirTopic {
-                topic: name.to_owned(),
-                partitions: list.into_iter().map(|(partition, _)| partition).collect(),
-            });
+        let named = by_topic(partitions.keys())
+            .map(|(topic, partitions)| DescribableLogDirTopic { topic, partitions });
         let topics = Some(named.collect::<Vec<_>>());
         let request = |id| (id, DescribeLogDirsRequest { topics: topics.clone() });
         let requests = self.unfenced().map(request).collect();
-        let mut sizes = BTreeMap::new();
+        let mut sizes = Vec::new();
         for (id, response) in self.ask_each(requests).await {
             for topic in response.results.into_iter().flat_map(|dir| dir.topics) {
                 for p in topic.partitions.iter().filter(|p| !p.is_future_key) {
                     let tp = TopicPartition::new(&*topic.name, p.partition_index);
-                    sizes.insert((tp, id), p.partition_size);
+                    sizes.push(((tp, id), p.partition_size));
                 }
             }
         }
-        sizes
+        sizes.into_iter().collect()
     }
+}
+
+/// Groups partitions that are in order, in one pass.
+fn by_topic<'a>(
+    partitions: impl Iterator<Item = &'a TopicPartition>,
+) -> impl Iterator<Item = (String, Vec<i32>)> {
+    let mut topics: Vec<(String, Vec<i32>)> = Vec::new();
+    for tp in partitions {
+        match topics.last_mut() {
+            Some((name, list)) if *name == tp.topic => list.push(tp.partition),
+            _ => topics.push((tp.topic.clone(), vec![tp.partition])),
+        }
+    }
+    topics.into_iter()
 }
 
 pub(super) fn topic_name(topic: &MetadataResponseTopic) -> &str {
@@ -361,14 +373,14 @@ pub(super) fn topic_name(topic: &MetadataResponseTopic) -> &str {
 }
 
 pub(super) fn leaders<'a>(topics: impl IntoIterator<Item = &'a MetadataResponseTopic>) -> Leaders {
-    let mut leaders = Leaders::new();
+    let mut leaders = Vec::new();
     for topic in topics {
         for p in &topic.partitions {
             let tp = TopicPartition::new(topic_name(topic), p.partition_index);
-            leaders.insert(tp, (p.leader_id, topic.topic_id));
+            leaders.push((tp, (p.leader_id, topic.topic_id)));
         }
     }
-    leaders
+    leaders.into_iter().collect()
 }
 
 /// An error that an outage causes, and that ends with it.

@@ -15,11 +15,12 @@ pub(super) const REFRESH_S: u32 = 10;
 pub(super) const STYLE: &str = include_str!("style.css");
 pub(super) const ICON: &str = include_str!("icon.svg");
 
-const VIEWS: [(&str, &str); 10] = [
+const VIEWS: [(&str, &str); 11] = [
     ("/", "Overview"),
     ("/brokers", "Brokers"),
     ("/topics", "Topics"),
     ("/schemas", "Schemas"),
+    ("/connect", "Connect"),
     ("/groups", "Groups"),
     ("/transactions", "Transactions"),
     ("/maintenance", "Maintenance"),

@@ -6,7 +6,7 @@
 //! * [`cluster`]: requests to brokers that may be down; [`lag`]: how far groups are behind.
 //! * [`records`]: browsing, search and tail; [`schemas`]: decoding; [`worker`]: their thread.
 //! * [`history`]: what the plots are made of, [`sampler_driver`] fills it, [`plot`] draws.
-//! * One file a view; [`actions`]: the forms that write.
+//! * One file a view; [`actions`]: the forms that write; [`connect`]: Kafka Connect.
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 
@@ -16,6 +16,7 @@ pub mod actions;
 mod assignments;
 mod brokers;
 mod cluster;
+pub mod connect;
 pub mod download;
 #[doc(hidden)]
 pub mod filter;
@@ -50,7 +51,11 @@ use std::{
 use maud::Markup;
 use tokio::{sync::Semaphore, time::timeout};
 
-pub use self::viewer::{Account, Viewer};
+pub use self::{
+    query::{href, under_prefix},
+    records::lines as record_lines,
+    viewer::{Account, Viewer},
+};
 use self::{
     cluster::{Cluster, unavailable},
     history::History,
@@ -93,6 +98,7 @@ pub struct Page {
     quorum_problem: Box<dyn Fn() -> Option<String> + Send + Sync>,
     registry: Option<Registry>,
     own_registry: Option<Arc<vltava_registry::Registry>>,
+    connect: Vec<connect::workers::Workers>,
     /// The brokers that did not respond when they were last queried.
     suspects: Mutex<BTreeSet<i32>>,
     scans: Semaphore,
@@ -144,6 +150,7 @@ impl Page {
             quorum_problem: Box::new(|| None),
             registry: None,
             own_registry: None,
+            connect: Vec::new(),
             suspects: Mutex::default(),
             scans: Semaphore::new(SCANS_MAX),
             walks: Arc::new(Semaphore::new(records::walk::WALKS_MAX)),
@@ -238,6 +245,8 @@ impl Page {
             "/topic" => self.topic(cluster, viewer, query).await,
             "/messages" => self.messages(cluster, viewer, query).await,
             "/schemas" => Ok(self.schemas(viewer, query).await),
+            "/connect" => Box::pin(self.connectors(viewer, query)).await,
+            "/connector" => Box::pin(self.connector(viewer, query)).await,
             "/groups" => groups::groups(cluster, viewer, query).await,
             "/group" => self.group(cluster, viewer, query).await,
             "/share-group" => self.share_group(cluster, viewer, query).await,

@@ -1,6 +1,22 @@
-//! What follows the question mark, and links that carry it. Synchronous.
+//! What follows the question mark, and links that carry it.
 
-use std::{collections::BTreeMap, str::FromStr};
+use std::{collections::BTreeMap, str::FromStr, sync::Arc};
+
+tokio::task_local! {
+    /// The path of the console's public URL, without a trailing slash.
+    static PREFIX: Arc<str>;
+}
+
+/// Runs `request` so that its links begin with `prefix`.
+pub fn under_prefix<F: Future>(prefix: Arc<str>, request: F) -> impl Future<Output = F::Output> {
+    PREFIX.scope(prefix, request)
+}
+
+/// Keeps this request's prefix for `work` on another thread.
+pub(super) fn keep_prefix<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
+    let prefix = PREFIX.try_with(Arc::clone).unwrap_or_default();
+    move || PREFIX.sync_scope(prefix, work)
+}
 
 /// The names and values of a query; of a name that comes twice the last value counts.
 #[derive(Debug, Clone, Default)]
@@ -36,14 +52,17 @@ impl Query {
 }
 
 /// The address of `path` for a browser. The empty path is that of the open page.
-pub(super) fn href(path: &str) -> String {
+#[must_use]
+pub fn href(path: &str) -> String {
     link(path, &[])
 }
 
 /// The same, with these names and values. Every link, form target and asset goes through here.
 pub(super) fn link(path: &str, values: &[(&str, &str)]) -> String {
+    let prefix = PREFIX.try_with(Arc::clone).ok().filter(|_| path.starts_with('/'));
+    let path = format!("{}{path}", prefix.unwrap_or_default());
     if values.is_empty() {
-        return path.to_owned();
+        return path;
     }
     let mut query = form_urlencoded::Serializer::for_suffix(format!("{path}?"), path.len() + 1);
     values.iter().for_each(|(name, value)| {

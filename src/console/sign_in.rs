@@ -5,9 +5,12 @@ use maud::html;
 use super::{
     Answer,
     layout::document,
-    query::{Query, href},
+    query::{Query, href, link},
 };
 use crate::config::{http::SignInMethods, jaas::Secret};
+
+/// All that a user learns about a rejected password or token.
+pub const INVALID_CREDENTIALS: &str = "invalid credentials";
 
 /// What a user signs in with.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,19 +29,41 @@ pub fn parse_form(body: &str) -> (Credential, String) {
         "" => Credential::Password(form.get("user").to_owned(), Secret::new(form.get("password"))),
         token => Credential::Token(Secret::new(token)),
     };
-    // Browsers read `//host` and `/\host` as another site.
-    let next = form.get("next");
+    (credential, next_view(form.get("next")).to_owned())
+}
+
+/// `next` if it is a view of the console, and otherwise the overview.
+#[must_use]
+pub fn next_view(next: &str) -> &str {
+    // Browsers read `//host` and `/\host` as another site, and `..` could leave the path prefix.
+    let path = next.split('?').next().unwrap_or_default();
     let is_view = matches!(next.as_bytes(), [b'/', b'a'..=b'z', ..])
         && next.bytes().all(|b| b.is_ascii_graphic())
+        && !path.contains(['.', '%'])
         && !next.starts_with("/sign-");
-    (credential, if is_view { next } else { "/" }.to_owned())
+    if is_view { next } else { "/" }
 }
 
 /// The form, which continues with the view `next`.
 #[must_use]
 pub fn render_form(methods: SignInMethods, next: &str, has_failed: bool) -> Answer {
+    render(methods, None, next, has_failed.then_some(INVALID_CREDENTIALS))
+}
+
+/// The same. `single_sign_on` is the URL that begins a sign-in with OpenID Connect.
+#[must_use]
+pub fn render(
+    methods: SignInMethods,
+    single_sign_on: Option<&str>,
+    next: &str,
+    failure: Option<&str>,
+) -> Answer {
     let content = html! {
-        @if has_failed { p.bad role="alert" { "Authentication failed: invalid credentials." } }
+        @if let Some(why) = failure { p.bad role="alert" { "Authentication failed: " (why) "." } }
+        // A link, because the content security policy lets no form lead to another site.
+        @if let Some(url) = single_sign_on {
+            p.actions { a href=(link(url, &[("next", next)])) { "Sign in with single sign-on" } }
+        }
         @if methods.password {
             form method="post" action=(href("/sign-in")) {
                 input type="hidden" name="next" value=(next);
@@ -70,7 +95,7 @@ pub fn render_form(methods: SignInMethods, next: &str, has_failed: bool) -> Answ
                 "restart the browser."
             }
         }
-        @if methods == SignInMethods::default() {
+        @if methods == SignInMethods::default() && single_sign_on.is_none() {
             p {
                 "No sign-in method is configured. An operator can name a listener with PLAIN, "
                 "SCRAM, OAUTHBEARER or (under HTTPS) client certificates in "

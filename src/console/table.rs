@@ -4,7 +4,7 @@
 //! task-local, which spares every view from passing it on. Without it, as in the preview of a form, a
 //! table has no links and shows every row.
 
-use std::{cell, cmp::Reverse, fmt::Display};
+use std::{cell, cmp::Reverse, fmt::Display, mem::replace};
 
 use maud::{Markup, html};
 
@@ -171,11 +171,11 @@ impl<const N: usize> Table<N> {
     }
 
     /// Rows without a value come last in both directions.
-    fn sort<T>(&mut self, items: &mut [T], cells: impl Fn(&T) -> [Cell; N]) {
+    fn sort<T>(&mut self, items: &mut [T], cell: impl Fn(&T, usize) -> Cell) {
         let Some(column) = self.sorted_column() else { return };
         let descends = self.descends(column);
         items.sort_by_cached_key(|item| {
-            let cell = &cells(item)[column];
+            let cell = cell(item, column);
             let is_partial = matches!(cell.value, Value::Amount(total, _) if total.is_partial);
             self.uncertain += usize::from(is_partial);
             match cell.key() {
@@ -187,7 +187,12 @@ impl<const N: usize> Table<N> {
 
     /// Sorts `items`, and keeps those of the requested page.
     pub(crate) fn select<T>(&mut self, items: &mut Vec<T>, cells: impl Fn(&T) -> [Cell; N]) {
-        self.sort(items, cells);
+        self.select_by(items, |item, column| replace(&mut cells(item)[column], Cell::EMPTY));
+    }
+
+    /// The same for a long list: `cell` builds only the cell of the sorted column.
+    pub(crate) fn select_by<T>(&mut self, items: &mut Vec<T>, cell: impl Fn(&T, usize) -> Cell) {
+        self.sort(items, cell);
         let Some(query) = &self.query else { return };
 
         // A list can shrink while its last page is open.
@@ -258,7 +263,8 @@ impl<const N: usize> Table<N> {
                 " is not fully known."
             } }
             (self.pager())
-            div.wide { table {
+            // Without the links of its head, a keyboard could not scroll it.
+            div.wide tabindex=[self.query.is_none().then_some(0)] { table {
                 thead { tr { @for column in 0..N { (self.head(column)) } } }
                 tbody { @for row in rows { tr {
                     @for (cell, class) in row.into_iter().zip(classes) {
@@ -290,7 +296,7 @@ pub(crate) fn whole_table<const N: usize>(
 ) -> Markup {
     let mut table = Table::new(columns);
     let mut rows: Vec<_> = rows.into_iter().collect();
-    table.sort(&mut rows, Clone::clone);
+    table.sort(&mut rows, |row, column| row[column].clone());
     table.render(rows)
 }
 

@@ -1,13 +1,13 @@
 //! Topics: their partitions, replicas, sizes, consumers and settings.
 
-use std::collections::BTreeMap;
+use std::{array::from_fn, collections::BTreeMap};
 
 use maud::html;
 
 use super::{
     Page, Shown, Viewer,
     brokers::settings,
-    cluster::{Cluster, Offsets, leaders, topic_name},
+    cluster::{Cluster, Leaders, Offsets, leaders, topic_name},
     history::current,
     lag::{group_table, measure, visible_groups},
     layout::{REFRESH_S, bad_if_any, bytes, document, figures, finder, ids, needs, number},
@@ -15,7 +15,7 @@ use super::{
     query::{Query, link},
     table::{
         Cell,
-        Column::{Links, Number, Text},
+        Column::{self, Links, Number, Text},
         Table, table,
     },
     total::Total,
@@ -40,20 +40,14 @@ struct Logs {
 }
 
 impl Logs {
-    async fn query(
-        cluster: &Cluster<'_>,
-        viewer: &Viewer,
-        topics: &[MetadataResponseTopic],
-    ) -> Self {
-        let leaders = leaders(topics);
-        Self {
-            starts: cluster.offsets(&leaders, EARLIEST).await,
-            ends: cluster.offsets(&leaders, LATEST).await,
-            sizes: if viewer.sees_cluster() {
-                cluster.sizes(&leaders).await
-            } else {
-                BTreeMap::new()
-            },
+    async fn add_offsets(&mut self, cluster: &Cluster<'_>, leaders: &Leaders) {
+        (self.starts, self.ends) =
+            tokio::join!(cluster.offsets(leaders, EARLIEST), cluster.offsets(leaders, LATEST));
+    }
+
+    async fn add_sizes(&mut self, cluster: &Cluster<'_>, viewer: &Viewer, leaders: &Leaders) {
+        if viewer.sees_cluster() {
+            self.sizes = cluster.sizes(leaders).await;
         }
     }
 
@@ -75,6 +69,40 @@ impl Logs {
         partitions.map(|tp| Some((self.ends.get(&tp)? - self.starts.get(&tp)?).max(0))).sum()
     }
 }
+
+/// A topic in the list.
+struct Row<'a> {
+    cluster: &'a Cluster<'a>,
+    viewer: &'a Viewer,
+    logs: &'a Logs,
+    topic: &'a MetadataResponseTopic,
+    name: &'a str,
+}
+
+type BuildCell = fn(&Row<'_>) -> Cell;
+
+const LIST: [(Column, BuildCell); 9] =
+    [
+        (Text("Topic"), |row| Cell::link(row.name, &link("/topic", &[("name", row.name)]))),
+        (Number("Partitions"), |row| Cell::integer(row.topic.partitions.len())),
+        (Number("Replicas"), |row| {
+            Cell::integer(row.topic.partitions.first().map_or(0, |p| p.replica_nodes.len()))
+        }),
+        (Number("Offline"), |row| Cell::problems(row.cluster.count_problems(row.topic).0)),
+        (Number("Under-replicated"), |row| Cell::problems(row.cluster.count_problems(row.topic).1)),
+        (Number("Offsets"), |row| Cell::amount(row.logs.offsets(row.topic), number)),
+        (Number("Size on disk"), |row| {
+            Cell::amount(row.logs.topic_size(row.topic), bytes).only_if(row.viewer.sees_cluster())
+        }),
+        (Number("Records in per second"), |row| {
+            let rates = row.cluster.page.with_history(|history| history.topic_rate(row.name));
+            Cell::amount(current(&rates, now_ms()), number)
+        }),
+        (Links, |row| {
+            Cell::link("Messages", &link("/messages", &[("topic", row.name)]))
+                .only_if(row.viewer.may(Operation::Read, ResourceKind::Topic, row.name))
+        }),
+    ];
 
 impl Cluster<'_> {
     /// Without a quorum the metadata keeps a dead broker as the leader.
@@ -113,55 +141,39 @@ impl Page {
     ) -> Shown {
         let find = query.get("find");
         let mut topics = viewer.list_topics(cluster).await?;
-        topics.retain(|t| query.finds(topic_name(t)));
+        topics.retain(|t| find.is_empty() || query.finds(topic_name(t)));
         topics.sort_by(|a, b| (a.is_internal, &a.name).cmp(&(b.is_internal, &b.name)));
         cluster.probe(|_| true).await;
 
-        let cells =
-            |t: &MetadataResponseTopic, logs: &Logs| {
-                let name = topic_name(t);
-                let (offline, lacking) = cluster.count_problems(t);
-                let rates = self.with_history(|h| h.topic_rate(name));
-                [
-                    Cell::link(name, &link("/topic", &[("name", name)])),
-                    Cell::integer(t.partitions.len()),
-                    Cell::integer(t.partitions.first().map_or(0, |p| p.replica_nodes.len())),
-                    Cell::problems(offline),
-                    Cell::problems(lacking),
-                    Cell::amount(logs.offsets(t), number),
-                    Cell::amount(logs.topic_size(t), bytes).only_if(viewer.sees_cluster()),
-                    Cell::amount(current(&rates, now_ms()), number),
-                    Cell::link("Messages", &link("/messages", &[("topic", name)]))
-                        .only_if(viewer.may(Operation::Read, ResourceKind::Topic, name)),
-                ]
-            };
-        let columns = [
-            Text("Topic"),
-            Number("Partitions"),
-            Number("Replicas"),
-            Number("Offline"),
-            Number("Under-replicated"),
-            Number("Offsets"),
-            Number("Size on disk"),
-            Number("Records in per second"),
-            Links,
-        ];
-
-        // The brokers are queried about all topics only if the order depends on it.
-        let mut table = Table::new(columns);
-        let logs = if table.is_sorted_by(&["Offsets", "Size on disk"]) {
-            let logs = Logs::query(cluster, viewer, &topics).await;
-            table.select(&mut topics, |topic| cells(topic, &logs));
-            logs
-        } else {
-            table.select(&mut topics, |topic| cells(topic, &Logs::default()));
-            Logs::query(cluster, viewer, &topics).await
+        let cell = |topic: &MetadataResponseTopic, logs: &Logs, column: usize| {
+            (LIST[column].1)(&Row { cluster, viewer, logs, topic, name: topic_name(topic) })
         };
 
+        // Of all topics, the brokers are queried only about what the order depends on.
+        let mut table = Table::new(LIST.map(|(column, _)| column));
+        let mut logs = Logs::default();
+        let by_offsets = table.is_sorted_by(&["Offsets"]);
+        let by_size = table.is_sorted_by(&["Size on disk"]);
+        if by_offsets {
+            logs.add_offsets(cluster, &leaders(&topics)).await;
+        } else if by_size {
+            logs.add_sizes(cluster, viewer, &leaders(&topics)).await;
+        }
+        table.select_by(&mut topics, |topic, column| cell(topic, &logs, column));
+
+        let shown = leaders(&topics);
+        if !by_offsets {
+            logs.add_offsets(cluster, &shown).await;
+        }
+        if !by_size {
+            logs.add_sizes(cluster, viewer, &shown).await;
+        }
+
+        let rows = topics.iter().map(|topic| from_fn(|column| cell(topic, &logs, column)));
         let content = html! {
             p.actions { (self.offer(viewer, &[("create-topic", "Create a topic")], &[])) }
             (finder("/topics", find, "Filter by name"))
-            (table.render(topics.iter().map(|topic| cells(topic, &logs))))
+            (table.render(rows))
             @if !viewer.sees_cluster() { (needs("Describe on the cluster for sizes")) }
         };
         Ok(document("/topics", "Topics", None, &content))
@@ -185,7 +197,11 @@ impl Page {
         }
         groups.retain(|group| !group.positions.is_empty());
         measure(cluster, &mut groups).await?;
-        let logs = Logs::query(cluster, viewer, std::slice::from_ref(&topic)).await;
+
+        let leaders = leaders([&topic]);
+        let mut logs = Logs::default();
+        logs.add_offsets(cluster, &leaders).await;
+        logs.add_sizes(cluster, viewer, &leaders).await;
         let configs = match may(Operation::DescribeConfigs) {
             true => settings(&cluster.local()?.configs(Kind::Topic, name, false).await?),
             false => needs("DescribeConfigs on the topic"),

@@ -13,7 +13,8 @@ use crate::{
     metadata::acls::{Acls, CLUSTER, Operation, ResourceKind},
     security::{
         audit,
-        authorizer::{Asker, Authorizer},
+        authorizer::{Asker, Authorizer, groups_of},
+        groups::Groups,
     },
     wire::api::metadata::MetadataResponseTopic,
 };
@@ -58,6 +59,17 @@ impl Viewer {
     pub fn registry_user(&self) -> vltava_registry::User {
         let Self { principal, host, acls, .. } = self.clone();
         vltava_registry::User { principal, host, acls }
+    }
+
+    /// Those of the user's token, if it has any and ACLs apply.
+    pub(super) fn groups(&self) -> Option<&Groups> {
+        groups_of(&self.acls.as_ref()?.0, &self.principal)
+    }
+
+    /// For `Credentials::acts_as`.
+    pub(super) fn identity(&self) -> Arc<(Principal, IpAddr)> {
+        let member = self.groups().map(|groups| groups.pack(&self.principal));
+        Arc::new((member.unwrap_or_else(|| self.principal.clone()), self.host))
     }
 
     fn asker(&self) -> Asker<'_> {
@@ -114,7 +126,10 @@ impl Viewer {
         };
         let name = if kind == ResourceKind::Cluster { String::new() } else { format!(" {name}") };
         let (Asker { principal, host }, kind) = (self.asker(), kind.name().to_lowercase());
-        let message = format!("{principal} at {host} needs {operation:?} on the {kind}{name}.");
+        let mut message = format!("{principal} at {host} needs {operation:?} on the {kind}{name}.");
+        if let Some(groups) = self.groups() {
+            message += &format!(" Groups: {}.", groups.names().collect::<Vec<_>>().join(", "));
+        }
         Err(AdminError::Refused { code, message: Some(message) })
     }
 

@@ -10,5 +10,5 @@ static CORE: Semaphore = Semaphore::const_new(1);
 pub(super) async fn run<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, String> {
-    vltava_registry::worker_driver::run(&CORE, work).await
+    vltava_registry::worker_driver::run(&CORE, crate::query::keep_prefix(work)).await
 }

@@ -13,21 +13,28 @@ use tokio::sync::Semaphore;
 use vltava_console::{Account, Viewer, sign_in::Credential};
 
 use super::{
+    cookies::Cookie,
     listener::Peer,
+    oidc::{Failure, Provider},
     origin,
     sessions::Sessions,
-    users::{self, User},
+    users::{self, Proof, User},
 };
 use crate::{
     base::Principal,
     config::{
         http::{AnonymousAccess, HTTPS, SignInMethods},
         jaas::Secret,
+        public_url::PublicUrl,
     },
     metrics::Subject,
     net::nonce,
     os::limits,
-    security::{audit::Attempt, authorizer::Authorizer},
+    security::{
+        audit::Attempt,
+        authorizer::{Authorizer, for_member},
+        groups::Groups,
+    },
 };
 
 /// Decides who a request is from.
@@ -37,7 +44,9 @@ pub(super) struct Access {
     authorizer: Option<Arc<Authorizer>>,
     /// The configured and the node's own host names.
     hosts: Vec<String>,
-    cookie_name: String,
+    pub(super) public: Option<PublicUrl>,
+    pub(super) provider: Option<Arc<Provider>>,
+    pub(super) cookie: Cookie,
     sessions: Mutex<Sessions>,
     /// The users of Authorization headers, by keyed digests of those: a password is hashed once.
     presented: Mutex<Sessions>,
@@ -49,24 +58,31 @@ pub(super) struct Access {
 impl Access {
     pub(super) fn new(subject: Arc<Subject>) -> Self {
         let settings = &subject.settings;
-        let (host, port) = settings.http_listener.clone().unwrap_or_default();
+        let (host, _) = settings.http_listener.clone().unwrap_or_default();
         let bound = settings.listeners.iter().map(|l| &l.endpoint);
         let own = bound.chain(&settings.advertised_listeners).map(|e| e.host.clone());
         let hosts =
             own.chain([host, limits::host_name()]).chain(settings.http.allowed_hosts.clone());
-        let prefix = if settings.https().is_some() { "__Host-" } else { "" };
+        // An invalid one has stopped the start.
+        let public = PublicUrl::of(&settings.layers).ok().flatten();
         Self {
             methods: settings.sign_in_methods(),
             authorizer: Authorizer::of(settings),
-            hosts: hosts.collect(),
-            // Nodes on one host share the browser's cookies.
-            cookie_name: format!("{prefix}vltava-{}-{port}", settings.node_id),
+            hosts: hosts.chain(public.as_ref().map(|url| url.host.clone())).collect(),
+            provider: Provider::of(&subject),
+            cookie: Cookie::of_session(settings, public.as_ref()),
+            public,
             sessions: Mutex::default(),
             presented: Mutex::default(),
             digest_keys: Default::default(),
             hashing: Arc::new(Semaphore::new(1)),
             subject,
         }
+    }
+
+    /// Whether a browser can begin a session.
+    pub(super) const fn has_sign_in(&self) -> bool {
+        self.methods.password || self.methods.token || self.provider.is_some()
     }
 
     pub(super) fn allows_host(&self, host: &str) -> bool {
@@ -83,65 +99,76 @@ impl Access {
             return Some(Viewer { host: peer.address, ..Viewer::unrestricted() });
         }
         let has_form = self.methods.password || self.methods.token;
-        let (principal, account) = if let Some(user) = self.resume_session(headers) {
-            (user.principal, Account::Session)
+        let session = self.resume_session(headers, peer).await;
+        let (principal, groups, account) = if let Some(user) = session {
+            (user.principal, user.groups, Account::Session)
         } else if let Some(credential) = parse_authorization(headers).filter(|_| has_form) {
-            (self.verify_once(headers, credential, peer).await?.principal, Account::Presented)
+            let user = self.verify_once(headers, credential, peer).await?;
+            (user.principal, user.groups, Account::Presented)
         } else if self.methods.certificate && peer.principal != Principal::anonymous() {
-            (peer.principal.clone(), Account::Presented)
+            (peer.principal.clone(), Groups::default(), Account::Presented)
         } else if anonymous == AnonymousAccess::Acls {
-            (Principal::anonymous(), if has_form { Account::Anonymous } else { Account::None })
+            let account = if self.has_sign_in() { Account::Anonymous } else { Account::None };
+            (Principal::anonymous(), Groups::default(), account)
         } else {
             return None;
         };
         let image = self.subject.broker.get()?.image();
-        let acls = self.authorizer.clone().map(|authorizer| (authorizer, image.acls().clone()));
+        let authorizer = self.authorizer.as_ref().map(|node| for_member(node, &principal, &groups));
+        let acls = authorizer.map(|authorizer| (authorizer, image.acls().clone()));
         Some(Viewer { principal, host: peer.address, acls, account })
     }
 
-    /// Begins a session and returns its Set-Cookie value; `None` if the credential is rejected.
-    pub(super) async fn sign_in(&self, credential: Credential, peer: &Peer) -> Option<String> {
-        let user = self.verify(credential, peer).await?;
+    /// Replaces the browser's session, and returns the Set-Cookie value.
+    pub(super) fn begin_session(&self, user: User, headers: &HeaderMap) -> String {
+        self.sign_out(headers);
+
         let id = nonce();
-        let cookie = self.format_cookie(&id, peer.claims_https);
+        let cookie = self.cookie.set(&id, headers);
         self.lock_sessions().insert(id, user, self.subject.now().mono);
-        Some(cookie)
+        cookie
     }
 
     /// Ends the request's session and returns the Set-Cookie value that deletes its cookie.
     pub(super) fn sign_out(&self, headers: &HeaderMap) -> String {
-        if let Some(id) = self.session_id(headers) {
+        if let Some(id) = self.cookie.read(headers) {
             self.lock_sessions().remove(id);
         }
-        format!("{}; Max-Age=0", self.format_cookie("", origin::claims_https(headers)))
-    }
-
-    fn format_cookie(&self, id: &str, claims_https: bool) -> String {
-        let is_https = claims_https || self.subject.settings.https().is_some();
-        let secure = if is_https { "; Secure" } else { "" };
-        format!("{}={id}; Path=/; HttpOnly; SameSite=Lax{secure}", self.cookie_name)
+        self.cookie.delete(headers)
     }
 
     fn lock_sessions(&self) -> MutexGuard<'_, Sessions> {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn session_id<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
-        // As bytes: the cookies of other applications on this host need not be ASCII.
-        let lines = headers.get_all(header::COOKIE).iter();
-        let cookies = lines.flat_map(|line| line.as_bytes().split(|b| *b == b';'));
-        let mut cookies = cookies.filter_map(|c| str::from_utf8(c).ok()?.trim().split_once('='));
-        cookies.find(|(name, _)| *name == self.cookie_name).map(|(_, id)| id)
-    }
-
-    fn resume_session(&self, headers: &HeaderMap) -> Option<User> {
-        let id = self.session_id(headers)?;
+    async fn resume_session(&self, headers: &HeaderMap, peer: &Peer) -> Option<User> {
+        let id = self.cookie.read(headers)?;
         let user = self.lock_sessions().get(id, self.subject.now().mono)?;
-        if user.is_valid(&self.subject, &self.subject.broker.get()?.image()) {
+
+        if let (Proof::Provider(grant), Some(provider)) = (&user.proof, &self.provider) {
+            match provider.confirm(grant).await {
+                Ok(groups) => return Some(User { groups, ..user }),
+                Err(Failure::Expired) => {}
+                Err(failure) => {
+                    self.log_provider_failure(&failure, peer);
+                    // The session goes on when the provider is back.
+                    if matches!(failure, Failure::Unavailable(_)) {
+                        return None;
+                    }
+                }
+            }
+        } else if user.is_valid(&self.subject, &self.subject.broker.get()?.image()) {
             return Some(user);
         }
+
         self.lock_sessions().remove(id);
         None
+    }
+
+    pub(super) fn log_provider_failure(&self, failure: &Failure, peer: &Peer) {
+        let listener = self.subject.settings.http_listener_name();
+        let attempt = Attempt { mechanism: Some("OIDC"), user: None };
+        attempt.log_failure(listener, peer.address, &failure.to_string());
     }
 
     async fn verify_once(
@@ -161,7 +188,8 @@ impl Access {
         self.verify(credential, peer).await.inspect(|user| lock().insert(id, user.clone(), now))
     }
 
-    async fn verify(&self, credential: Credential, peer: &Peer) -> Option<User> {
+    /// `None` if the credential is rejected.
+    pub(super) async fn verify(&self, credential: Credential, peer: &Peer) -> Option<User> {
         let permit = Arc::clone(&self.hashing).acquire_owned().await.ok()?;
         let (subject, address) = (Arc::clone(&self.subject), peer.address);
         // The task holds the permit and logs, because it goes on when the client disconnects.

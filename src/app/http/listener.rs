@@ -27,7 +27,6 @@ use tokio::{
     task::{AbortHandle, JoinSet},
 };
 
-use super::origin;
 use crate::{
     base::Principal,
     net::{
@@ -58,8 +57,6 @@ pub(super) struct Peer {
     pub(super) address: IpAddr,
     /// Anonymous without a client certificate.
     pub(super) principal: Principal,
-    /// Whether the request says that its client used HTTPS, which a proxy may have ended.
-    pub(super) claims_https: bool,
     has_progressed: Arc<AtomicBool>,
 }
 
@@ -183,7 +180,7 @@ async fn answer(
     };
     let Some(stream) = stream else { return };
     let principal = if is_provisional { Principal::anonymous() } else { stream.principal() };
-    let peer = Peer { address, principal, claims_https: false, has_progressed: Arc::default() };
+    let peer = Peer { address, principal, has_progressed: Arc::default() };
 
     let revoked = revocation(&stream, address);
     tokio::select! {
@@ -196,8 +193,7 @@ async fn serve(stream: Stream, peer: Peer, routes: Router, terms: Terms) {
     let has_progressed = Arc::clone(&peer.has_progressed);
     let routes = TowerToHyperService::new(routes);
     let service = service_fn(move |mut request: Request<Incoming>| {
-        let claims_https = origin::claims_https(request.headers());
-        request.extensions_mut().insert(Peer { claims_https, ..peer.clone() });
+        request.extensions_mut().insert(peer.clone());
         routes.call(request)
     });
     let mut http = http1::Builder::new();

@@ -7,18 +7,22 @@
 //! * `page`: the cluster in a browser; `download` streams its files.
 //! * `registry`: the schema registry, on a listener of its own; `bodies` limits its requests.
 //! * `strimzi`: what Strimzi's operator and probes request.
-//! * `access`, `users`, `sessions`, `origin`: who may use those two.
+//! * `access`, `users`, `sessions`, `cookies`, `origin`: who may use those two.
+//! * `sign_in`: the routes that begin and end a session; `oidc` calls the provider.
 
 mod access;
 mod bodies;
+mod cookies;
 mod download;
 mod health;
 mod listener;
+mod oidc;
 mod origin;
 mod page;
 mod registry;
 mod routes;
 mod sessions;
+mod sign_in;
 pub(crate) mod strimzi;
 mod users;
 

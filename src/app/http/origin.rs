@@ -25,13 +25,17 @@ pub(super) fn is_allowed<'a>(host: &str, mut patterns: impl Iterator<Item = &'a 
     host == "localhost" || host.parse::<IpAddr>().is_ok() || patterns.any(matches)
 }
 
-/// Whether a POST comes from the console itself, or from no browser.
-pub(super) fn is_same_origin(headers: &HeaderMap) -> bool {
+/// Whether a POST comes from the console itself, or from no browser. `public` is the origin of its
+/// public URL.
+pub(super) fn is_same_origin(headers: &HeaderMap, public: Option<&str>) -> bool {
     // It stays right behind a proxy that rewrites Host, but browsers omit it over plain HTTP.
     if let Some(site) = headers.get("sec-fetch-site") {
         return site == "same-origin";
     }
     headers.get(header::ORIGIN).is_none_or(|origin| {
+        if public.is_some_and(|public| origin == public) {
+            return true;
+        }
         let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
         origin.zip(headers.get(header::HOST)).is_some_and(|((_, origin), host)| host == origin)
     })

@@ -10,7 +10,7 @@ use axum::{
     body::to_bytes,
     extract::Request,
     http::{Method, StatusCode, Version, header},
-    response::{IntoResponse, Response},
+    response::{IntoResponse, Redirect, Response},
 };
 use tokio::sync::oneshot;
 use vltava_console::{
@@ -18,14 +18,14 @@ use vltava_console::{
     actions::{Attempt, Reply, Writers, progress},
     asset,
     download::Download,
-    sign_in::{parse_form, render_form},
+    href, under_prefix,
 };
 
 use super::{
     access::Access,
     download::Transfer,
     listener::{Peer, REQUEST_BYTES_MAX},
-    origin,
+    oidc, origin, sign_in,
 };
 use crate::{base::ErrorCode, metrics::Subject, security::audit::sanitize, telemetry};
 
@@ -33,6 +33,8 @@ use crate::{base::ErrorCode, metrics::Subject, security::audit::sanitize, teleme
 const FORM_BYTES_MAX: usize = 4 << 20;
 /// How long until a node that starts is looked at again.
 const START_PAUSE: Duration = Duration::from_secs(1);
+const OTHER_SITE: &str = "the form was submitted from another site; behind a proxy, set \
+    vltava.http.page.public.url to the address that browsers use\n";
 const NEEDS_CHUNKS: &str = "a download needs HTTP/1.1, because HTTP/1.0 cannot report that it is \
     incomplete; in nginx, set proxy_http_version 1.1\n";
 
@@ -63,7 +65,9 @@ impl Window {
         Some(self.page.get_or_init(|| {
             let writers = match settings.layers.get("vltava.http.page.writes") {
                 false => Writers::Nobody,
-                true if settings.is_secured() => Writers::Identified,
+                true if settings.is_secured() || self.access.provider.is_some() => {
+                    Writers::Identified
+                }
                 true => Writers::Anybody,
             };
             let page = Page::new(bootstrap, reasons)
@@ -75,7 +79,9 @@ impl Window {
                     crate::config::registry::address(settings)
                         .and_then(|_| self.subject.registry.get().cloned()),
                 );
-            Arc::new(page)
+            // Invalid keys have stopped the start.
+            let connect = crate::config::connect::Connect::of(&settings.layers).ok().flatten();
+            Arc::new(vltava_console::connect::attach(page, connect))
         }))
     }
 
@@ -87,12 +93,18 @@ impl Window {
             (header::REFERRER_POLICY, "same-origin"),
             (header::CACHE_CONTROL, "no-store"),
         ];
-        (headers, self.route(request, peer).await).into_response()
+        let response = under_prefix(self.prefix(), Box::pin(self.route(request, peer))).await;
+        (headers, response).into_response()
+    }
+
+    fn prefix(&self) -> Arc<str> {
+        self.access.public.as_ref().map(|url| Arc::from(&*url.prefix)).unwrap_or_default()
     }
 
     async fn route(&self, request: Request, peer: &Peer) -> Response {
         let (request, body) = request.into_parts();
-        let (headers, uri, methods) = (&request.headers, &request.uri, self.access.methods);
+        let headers = &request.headers;
+        let access = &*self.access;
         let Some(host) = origin::host_name(headers) else {
             return (StatusCode::BAD_REQUEST, "exactly one valid Host header is required\n")
                 .into_response();
@@ -107,30 +119,27 @@ impl Window {
             let text = "this node is not serving clients; see /readyz\n";
             return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
         };
-        match (request.method, uri.path()) {
-            (Method::POST, _) if !origin::is_same_origin(headers) => {
-                (StatusCode::FORBIDDEN, "the form was submitted from another site\n")
-                    .into_response()
+
+        // The proxy may or may not have removed the prefix.
+        let prefix = self.prefix();
+        let target = request.uri.path_and_query().map_or("/", |target| target.as_str());
+        let target = target.strip_prefix(&*prefix).filter(|t| t.starts_with('/')).unwrap_or(target);
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+
+        let public = access.public.as_ref().map(|url| &*url.origin);
+        match (request.method, path) {
+            (Method::POST, _) if !origin::is_same_origin(headers, public) => {
+                (StatusCode::FORBIDDEN, OTHER_SITE).into_response()
             }
             (Method::POST, "/sign-in") => {
                 let Ok(form) = to_bytes(body, REQUEST_BYTES_MAX).await else {
                     return too_large(REQUEST_BYTES_MAX);
                 };
-                let (credential, next) = parse_form(&String::from_utf8_lossy(&form));
-                let Some(cookie) = self.access.sign_in(credential, peer).await else {
-                    return respond(render_form(methods, &next, true));
-                };
-                // The new session replaces the one that this browser had.
-                self.access.sign_out(headers);
-                redirect(&next, &cookie)
+                sign_in::submit(access, &String::from_utf8_lossy(&form), headers, peer).await
             }
             (Method::POST, path) if path.starts_with("/do/") => {
                 let Some(viewer) = self.access.identify(headers, peer).await else {
-                    return respond(render_form(
-                        methods,
-                        path,
-                        headers.contains_key(header::AUTHORIZATION),
-                    ));
+                    return sign_in::demand(access, path, headers);
                 };
                 let Ok(form) = to_bytes(body, FORM_BYTES_MAX).await else {
                     return too_large(FORM_BYTES_MAX);
@@ -139,7 +148,8 @@ impl Window {
                 // A browser must not cut a change short, or hide it, by disconnecting.
                 let (sender, reply) = oneshot::channel();
                 let form = String::from_utf8_lossy(&form).into_owned();
-                tokio::spawn(async move { submit(&page, &viewer, &name, &form, sender).await });
+                let change = async move { submit(&page, &viewer, &name, &form, sender).await };
+                tokio::spawn(under_prefix(prefix, change));
                 match reply.await {
                     Ok(Reply::Form(answer)) => respond(answer),
                     Ok(Reply::Result(at)) => {
@@ -148,19 +158,19 @@ impl Window {
                     Err(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
                 }
             }
-            (Method::POST, "/sign-out") => redirect("/", &self.access.sign_out(headers)),
-            (Method::GET | Method::HEAD, "/sign-in") if methods.password || methods.token => {
-                respond(Answer { status: 200, ..render_form(methods, "/", false) })
+            (Method::POST, "/sign-out") => sign_in::end(access, headers),
+            (Method::GET | Method::HEAD, "/sign-in") if access.has_sign_in() => {
+                respond(Answer { status: 200, ..sign_in::form(access, "/", None) })
             }
+            (Method::GET, oidc::START) => sign_in::leave(access, query, headers, peer).await,
+            (Method::GET, oidc::CALLBACK) => sign_in::come_back(access, query, headers, peer).await,
             (Method::GET | Method::HEAD, path) => {
                 if let Some(file) = asset(path) {
                     return respond(file);
                 }
                 let Some(viewer) = self.access.identify(headers, peer).await else {
-                    let has_failed = headers.contains_key(header::AUTHORIZATION);
-                    return respond(render_form(methods, &uri.to_string(), has_failed));
+                    return sign_in::demand(access, target, headers);
                 };
-                let query = uri.query().unwrap_or_default();
                 match path {
                     "/download" if request.version < Version::HTTP_11 => {
                         (StatusCode::HTTP_VERSION_NOT_SUPPORTED, NEEDS_CHUNKS).into_response()
@@ -176,7 +186,13 @@ impl Window {
                         .into_response(),
                         Err(answer) => respond(answer),
                     },
-                    _ => respond(page.answer_for(&viewer, path, query).await),
+                    _ => match page.answer_for(&viewer, path, query).await {
+                        // The public URL without its last slash.
+                        Answer { status: 404, .. } if *target == *prefix => {
+                            Redirect::to(&href("/")).into_response()
+                        }
+                        answer => respond(answer),
+                    },
                 }
             }
             _ => (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET,HEAD")]).into_response(),
@@ -203,7 +219,7 @@ async fn submit(
     sender: oneshot::Sender<Reply>,
 ) {
     let mut post = Box::pin(async {
-        let (reply, attempt) = page.post(viewer, name, form).await;
+        let (reply, attempt) = vltava_console::actions::post(page, viewer, name, form).await;
         attempt.into_iter().for_each(|attempt| audit(viewer, attempt));
         reply
     });
@@ -245,16 +261,12 @@ fn audit(viewer: &Viewer, Attempt { action, resource, result, partial }: Attempt
     }
 }
 
-fn respond(Answer { status, content_type, body }: Answer) -> Response {
+pub(super) fn respond(Answer { status, content_type, body }: Answer) -> Response {
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     // A Basic challenge would make browsers cover the form with their own dialog.
     let challenge = [(header::WWW_AUTHENTICATE, "Bearer realm=\"Vltava\"")];
     let challenge = (status == StatusCode::UNAUTHORIZED).then_some(challenge);
     (status, challenge, [(header::CONTENT_TYPE, content_type)], body).into_response()
-}
-
-fn redirect(to: &str, cookie: &str) -> Response {
-    (StatusCode::SEE_OTHER, [(header::LOCATION, to), (header::SET_COOKIE, cookie)]).into_response()
 }
 
 /// Why this node's metadata may be out of date, if it may.

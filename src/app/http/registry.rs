@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use axum::{
     Extension, Router,
     extract::Request,
-    http::{HeaderMap, StatusCode, header},
+    http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse as _, Response},
 };
 use vltava_registry::{BODY_BYTES_MAX, Error, Registry};
@@ -81,12 +81,16 @@ async fn handle(
 /// replace some of them. Node.js sends the language `*`.
 fn is_from_other_site(access: &Access, headers: &HeaderMap) -> bool {
     let has_origin = headers.contains_key(header::ORIGIN);
+    let is_browser_agent = |agent: &HeaderValue| {
+        let agent = String::from_utf8_lossy(agent.as_bytes());
+        agent.starts_with("Mozilla/") && !agent.contains("PowerShell/")
+    };
     let is_browser = has_origin
         || headers.contains_key("sec-fetch-site")
         || headers.get(header::ACCEPT_LANGUAGE).is_some_and(|l| l != "*")
-        || headers.get(header::USER_AGENT).is_some_and(|a| a.as_bytes().starts_with(b"Mozilla/"));
+        || headers.get(header::USER_AGENT).is_some_and(is_browser_agent);
     (is_browser && !origin::host_name(headers).is_some_and(|host| access.allows_host(&host)))
-        || (has_origin && !origin::is_same_origin(headers))
+        || (has_origin && !origin::is_same_origin(headers, None))
 }
 
 fn respond(done: Result<String, Error>) -> Response {

@@ -48,7 +48,11 @@ mod tests {
 
     #[test]
     fn sessions_expire_and_a_user_evicts_only_their_own() {
-        let user = |name| User { principal: Principal::user(name), proof: Proof::Plain };
+        let user = |name| User {
+            principal: Principal::user(name),
+            groups: Default::default(),
+            proof: Proof::Plain,
+        };
         let mut sessions = Sessions::default();
         sessions.insert("a".to_owned(), user("alice"), Mono(0));
         (1..100).for_each(|n| sessions.insert(n.to_string(), user("bob"), Mono(n)));

@@ -4,10 +4,12 @@
 use std::sync::Arc;
 use vltava_console::sign_in::Credential;
 
+use super::oidc::Grant;
 use crate::{
     base::Principal,
     config::{
         jaas::Secret,
+        oauth::claim,
         sasl::{ListenerSasl, Login, Mechanism},
     },
     metadata::{
@@ -16,7 +18,10 @@ use crate::{
     },
     metrics::Subject,
     net::nonce,
-    security::login::{Client, Exchange, Known, Progress},
+    security::{
+        groups::Groups,
+        login::{Client, Exchange, Known, Progress, groups_of, with_groups},
+    },
 };
 
 const NOT_SERVING: &str = "the broker has not started";
@@ -25,6 +30,7 @@ const NOT_SERVING: &str = "the broker has not started";
 #[derive(Clone)]
 pub(super) struct User {
     pub(super) principal: Principal,
+    pub(super) groups: Groups,
     pub(super) proof: Proof,
 }
 
@@ -35,6 +41,8 @@ pub(super) enum Proof {
     Plain,
     Scram(ScramMechanism, Arc<ScramCredential>),
     Token(Secret),
+    /// The lock is held during a renewal, because a refresh token may work only once.
+    Provider(Arc<tokio::sync::Mutex<Grant>>),
 }
 
 impl User {
@@ -42,6 +50,8 @@ impl User {
     pub(super) fn is_valid(&self, subject: &Subject, image: &Image) -> bool {
         match &self.proof {
             Proof::Plain => true,
+            // That takes `Provider::confirm`.
+            Proof::Provider(_) => false,
             Proof::Scram(mechanism, stored) => {
                 image.scram().get(&self.principal.name, *mechanism) == Some(stored)
             }
@@ -78,7 +88,7 @@ pub(super) fn verify(subject: &Subject, credential: &Credential) -> Result<User,
             exchange(subject, &image, terms, &Login { mechanism, ..login.clone() }, token),
             proof,
         ) {
-            (Ok(principal), Some(proof)) => return Ok(User { principal, proof }),
+            (Ok((principal, groups)), Some(proof)) => return Ok(User { principal, groups, proof }),
             (Ok(_), None) => reasons.push(format!("{mechanism}: unknown user")),
             (Err(reason), _) => reasons.push(format!("{mechanism}: {reason}")),
         }
@@ -95,7 +105,7 @@ fn exchange(
     terms: &ListenerSasl,
     login: &Login,
     token: Option<&Secret>,
-) -> Result<Principal, String> {
+) -> Result<(Principal, Groups), String> {
     let (issuers, now_ms) =
         (&subject.broker.get().ok_or(NOT_SERVING)?.issuers, subject.now().wall_ms);
     let url = terms.tokens.as_ref().and_then(|terms| terms.keys.as_deref());
@@ -103,10 +113,16 @@ fn exchange(
     let known = Known { terms, image, token_key: None, issuer: &issuer, tickets: None, now_ms };
     let token = token.map(|token| token.expose().to_owned());
     let (mut client, mut message) = Client::new(login, token, nonce(), now_ms);
-    let mut server = Exchange::new(login.mechanism);
+    let settings = &subject.settings;
+    let mut listeners = settings.listeners.iter();
+    let listener = listeners.find(|l| l.sasl.as_deref().is_some_and(|s| std::ptr::eq(s, terms)));
+    let name = &listener.ok_or("the mechanism belongs to no listener")?.endpoint.name;
+    let mut server = with_groups(Exchange::new(login.mechanism), claim::groups(settings, name));
     loop {
         match server.receive(&message, &known, &nonce()).map_err(|refusal| refusal.why)? {
-            Progress::In(identity, _) => return Ok(identity.principal),
+            Progress::In(identity, _) => {
+                return Ok((identity.principal, groups_of(&server).clone()));
+            }
             Progress::Goes(challenge) => {
                 issuers.reload_if_needed(terms, &server);
                 message = client.receive(&challenge)?.ok_or("the exchange ended early")?;

@@ -6,6 +6,7 @@
 //! the audit line, that a form runs once (`once`), and only on the topic that it has shown (`seen`).
 
 mod access;
+mod connectors;
 mod current;
 mod draft;
 mod form;
@@ -21,7 +22,7 @@ mod topics;
 mod units;
 mod writer;
 
-use std::{collections::BTreeMap, str::FromStr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, str::FromStr, time::Duration};
 
 use futures::future::BoxFuture;
 use maud::{Markup, html};
@@ -113,7 +114,7 @@ enum Outcome {
 
 /// One submitted form.
 struct Call<'a> {
-    /// With the broker's own permissions: only for what a refusal depends on, and for decoding.
+    /// With the broker's own permissions: only for what a refusal depends on, decoding and Connect.
     node: &'a Page,
     /// The cluster as the user.
     page: Page,
@@ -137,6 +138,7 @@ fn find(name: &str) -> Option<&'static Action> {
         groups::ACTIONS,
         access::ACTIONS,
         schemas::ACTIONS,
+        connectors::ACTIONS,
     ];
     all.into_iter().flatten().find(|action| action.name == name)
 }
@@ -145,7 +147,17 @@ fn result_link(form: &str, ticket: &str) -> String {
     link(&format!("/do/{form}"), &[("result", ticket)])
 }
 
-/// To be polled beside [`Page::post`], which can outlast a request. If the form is a replay that takes
+/// Carries out the form `name`. The caller has checked that no other site has submitted it.
+pub async fn post(
+    page: &Page,
+    viewer: &Viewer,
+    name: &str,
+    body: &str,
+) -> (Reply, Option<Attempt>) {
+    page.post(viewer, name, body).await
+}
+
+/// To be polled beside [`post`], which can outlast a request. If the form is a replay that takes
 /// a while, returns the address of its progress, and an audit line in case the node never finishes it.
 pub async fn progress(
     page: &Page,
@@ -335,9 +347,9 @@ impl Page {
         }
     }
 
-    /// As [`Page::post`], with the result in place of the redirect to it.
+    /// As [`post`], with the result in place of the redirect to it.
     #[doc(hidden)]
-    #[deprecated(since = "0.5.0", note = "use `post`, whose result can be reloaded")]
+    #[deprecated(since = "0.5.0", note = "its result cannot be reloaded")]
     pub async fn submit(
         &self,
         viewer: &Viewer,
@@ -353,9 +365,7 @@ impl Page {
         }
     }
 
-    /// Carries out the form `name`. The caller has checked that no other site has submitted it.
-    #[doc(hidden)]
-    pub async fn post(&self, viewer: &Viewer, name: &str, body: &str) -> (Reply, Option<Attempt>) {
+    async fn post(&self, viewer: &Viewer, name: &str, body: &str) -> (Reply, Option<Attempt>) {
         let mut input = Query::parse(body);
         let mut attempt = None;
         let shown = match self.action(viewer, name) {
@@ -473,10 +483,8 @@ impl Page {
         runner: Option<&Runner>,
         partial: &mut Option<String>,
     ) -> Result<Outcome, AdminError> {
-        let credentials = Credentials {
-            acts_as: Some(Arc::new((viewer.principal.clone(), viewer.host))),
-            ..self.credentials.clone()
-        };
+        let credentials =
+            Credentials { acts_as: Some(viewer.identity()), ..self.credentials.clone() };
         let page = Self::new(self.bootstrap.clone(), |_| Vec::new())
             .coming_in(credentials)
             .with_own_registry(self.own_registry.clone());

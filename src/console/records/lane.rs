@@ -23,6 +23,8 @@ use crate::{
 /// What one batch may become when it is decompressed.
 const INFLATED_BYTES_MAX: usize = 32 << 20;
 pub(super) const FIRST_WINDOW: i64 = 64;
+/// A backward window grows up to this size. One that exceeds a response wastes that fetch.
+const WINDOW_BYTES: usize = super::fetch::BYTES_MAX / 4 * 3;
 
 /// What became of a record's transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,13 +121,21 @@ impl Lane {
         }
     }
 
+    /// How far back one fetch may go: it stays on one side of the last stable offset.
+    fn floor(&self) -> i64 {
+        let Range { start, end } = self.unread;
+        if end > self.stable_end { start.max(self.stable_end) } else { start }
+    }
+
     /// The offset of the next fetch, and whether it is `read_committed`. That one lists the aborted
     /// transactions, but ends at the last stable offset.
     pub(super) fn next_fetch(&self) -> (i64, bool) {
         let Range { start, end } = self.unread;
-        let floor = if end > self.stable_end { start.max(self.stable_end) } else { start };
-        let from =
-            if self.is_backward { floor.max(end.saturating_sub(self.window)) } else { start };
+        let from = if self.is_backward {
+            self.floor().max(end.saturating_sub(self.window))
+        } else {
+            start
+        };
         (from, from < self.stable_end)
     }
 
@@ -154,6 +164,12 @@ impl Lane {
             self.window = (reached - from).min((end - from) / 2).max(1);
             return work;
         }
+
+        // The first batch is taken whole, or a large one would be fetched once for each window.
+        let from = match whole.first().filter(|_| self.is_backward) {
+            Some((first, _)) => first.base_offset.max(self.floor()).min(from),
+            None => from,
+        };
         let outcomes = outcomes(&whole, fetched);
         let mut todo: Vec<_> = whole.iter().zip(outcomes).collect();
         todo.retain(|((h, _), _)| !h.is_control() && h.base_offset < end && h.next_offset() > from);
@@ -184,9 +200,13 @@ impl Lane {
             }
         }
         if self.is_backward {
-            // Compaction leaves gaps of any size.
-            if done.start == from && fetched.bytes.len() < super::fetch::BYTES_MAX / 4 {
-                self.window = self.window.saturating_mul(4);
+            // Compaction leaves gaps of any size. The batches after the window only fill the
+            // response up, and say nothing about its size.
+            let within = whole.iter().filter(|(header, _)| header.base_offset < end);
+            let bytes: usize = within.map(|(_, batch)| batch.len()).sum();
+            if done.start == from {
+                let growth = i64::try_from(WINDOW_BYTES / bytes.max(1)).unwrap_or(1);
+                self.window = self.window.saturating_mul(growth.clamp(1, 4));
             }
             self.unread.end = done.start;
         } else {

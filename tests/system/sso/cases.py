@@ -1,0 +1,164 @@
+"""What the console and the listeners accept from a provider, and what they reject."""
+import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+from urllib.parse import urlencode
+
+from clients.console.proxy import PREFIX, PUBLIC_URL
+from security.provider import SigningKey
+
+from .double import SECRET, Double
+from .site import OIDC, TOPICS, KafkaClient, Site, Visitor
+
+OF_DEV = {"dev-orders", "dev-payroll"}
+DELEGATION_TOKEN_REQUEST_NOT_ALLOWED = 64
+SHORT_LIFETIME = 6
+
+
+def begin(site: Site, provider: Double, view: str = "/") -> tuple[Visitor, str]:
+    visitor = Visitor(site.home)
+    response = visitor.request("sign-in/oidc?" + urlencode({"next": view}))
+    assert response.status == 303, response
+    return visitor, provider.authorize(response.location)
+
+
+def sign_in(site: Site, provider: Double, **claims: Any) -> Visitor:
+    provider.claims = claims
+    visitor, callback = begin(site, provider)
+    response = visitor.request(callback)
+    assert response.status == 303, response
+    return visitor
+
+
+def is_rejected(visitor: Visitor, callback: str, reason: str, status: int = 401) -> None:
+    response = visitor.request(callback)
+    assert response.status == status and reason in response.text, (reason, response)
+    assert visitor.topics() is None
+
+
+def groups_decide_everywhere(site: Site, provider: Double) -> None:
+    table: list[tuple[str, list[str], set[str]]] = [
+        ("a", ["dev"], OF_DEV), ("a", ["dev", "guests"], {"dev-orders"}), ("a", ["ops"], TOPICS),
+        ("a", ["guests", "root", "User:root", "Group:ops", "*"], set()), ("ops", ["guests"], set()), ("Group:ops", ["guests"], set()),
+    ]
+    for user, groups, expected in table:
+        token = provider.token(aud="kafka", sub=user, groups=groups)
+        assert site.connect(token).topics() == expected, (user, groups)
+        assert Visitor(site.home).topics(Authorization=f"Bearer {token}") == expected, (user, groups)
+        assert sign_in(site, provider, email=user, groups=groups).topics() == expected, (user, groups)
+
+
+def a_connection_cannot_keep_or_shed_groups(site: Site, provider: Double) -> None:
+    client = site.connect(provider.token(aud="kafka", groups=["ops"]))
+    assert client.topics() == TOPICS
+    assert client.create_delegation_token() == DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
+
+    assert client.authenticate(provider.token(aud="kafka", groups=None))
+    assert client.topics() == set()
+    assert client.create_delegation_token() == 0
+
+    incomplete = provider.token(aud="kafka", groups=None, _claim_names={"groups": "source"})
+    assert not KafkaClient(site.oauth_port, site.cleanup).authenticate(incomplete)
+
+
+def forms_run_with_the_groups(site: Site, provider: Double) -> None:
+    visitor = sign_in(site, provider, groups=["dev", "guests"])
+    assert visitor.create("dev-new").location.startswith(f"{PREFIX}/do/create-topic")
+    assert visitor.create("dev-forged", Origin="http://other.example").status == 403
+    visitor.create("dev-pay-2")
+    visitor.create("other")
+    assert set(site.tool("topics --list --exclude-internal").split()) == TOPICS | {"dev-new"}
+
+    cookies = dict(visitor.cookies)
+    assert visitor.request("sign-out", {}).location == f"{PREFIX}/"
+    visitor.cookies = cookies
+    assert visitor.topics() is None
+
+
+def a_sign_in_returns_only_to_the_console(site: Site, provider: Double) -> None:
+    for view, expected in [("/topic?name=a.b", "/topic?name=a.b"), ("//other.example", "/"), ("/a/../../../x", "/"), ("/a?" + "b" * 4000, "/")]:
+        visitor, callback = begin(site, provider, view)
+        assert visitor.request(callback).location == PREFIX + expected
+
+
+def wrong_responses_are_rejected(site: Site, provider: Double) -> None:
+    visitor, callback = begin(site, provider)
+    is_rejected(visitor, callback + "x", "the state is not")
+    is_rejected(visitor, callback.partition("&state")[0], "the state is not")
+    is_rejected(visitor, callback + "&iss=https://other.example", "another issuer")
+    is_rejected(visitor, callback + "&error=%3Cb%3E", "the provider says &lt;b&gt;")
+    is_rejected(Visitor(site.home), callback, "has not begun")
+
+    # PKCE: a code is useless in another browser, even with that browser's state.
+    other, own = begin(site, provider)
+    is_rejected(other, callback.partition("&")[0] + "&" + own.partition("&")[2], "invalid_grant")
+
+
+def wrong_tokens_are_rejected(site: Site, provider: Double) -> None:
+    table: list[tuple[dict[str, Any], str]] = [
+        ({"nonce": "other"}, "nonce mismatch"), ({"nonce": None}, "missing nonce"), ({"iss": "https://other.example"}, "Invalid issuer"),
+        ({"aud": "kafka"}, "Invalid audience"), ({"aud": ["console", "other"]}, "another audience"), ({"azp": "other"}, "another client"),
+        ({"exp": -1}, "expired"), ({"header": {"alg": "none"}}, "Signature"), ({"header": {"alg": "HS256"}}, "symmetric"),
+        ({"email_verified": "false"}, "not verified"), ({"email_verified": None}, "not verified"), ({"email": None}, "no text in the claim"),
+        ({"email": "ANONYMOUS"}, "reserved"), ({"groups": ["sales"]}, "allowed.groups"), ({"groups": ["dev", {}]}, "array of strings"),
+    ]
+    for provider.claims, reason in table:
+        is_rejected(*begin(site, provider), reason)
+
+    provider.claims = {}
+    provider.signer = SigningKey(provider.pki)
+    is_rejected(*begin(site, provider), "Signature")
+
+    log = (site.node.folder / "console.log").read_text()
+    assert "nonce mismatch" in log and SECRET not in log and "eyJ" not in log
+
+
+def a_session_follows_the_provider(site: Site, provider: Double) -> None:
+    moved, swapped, disabled = (sign_in(site, provider, exp=SHORT_LIFETIME) for _ in range(3))
+    time.sleep(SHORT_LIFETIME)
+
+    provider.is_down = True
+    assert moved.topics() is None
+    provider.is_down = False
+
+    # A refresh token works once, however many requests need it.
+    provider.claims = {"groups": ["guests"]}
+    with ThreadPoolExecutor() as pool:
+        assert list(pool.map(Visitor.topics, [moved] * 4)) == [set()] * 4
+
+    provider.claims = {"sub": "other"}
+    assert swapped.topics() is None
+    provider.claims = {}
+    provider.refresh_tokens.clear()
+    assert disabled.topics() is None
+
+
+def wrong_settings_stop_the_start(site: Site, _: Double) -> None:
+    for key, value, reason in [
+        (OIDC + "issuer", "", "also requires"), (PUBLIC_URL, "", "also requires"), (OIDC + "groups.claim.name", "", "also requires"),
+        ("vltava.http.page.anonymous", "all", "without a sign-in"), ("vltava.sasl.oauthbearer.groups.claim.name", "$..a", "a path such as"),
+    ]:
+        overrides = [word for pair in (site.node.changes | {key: value}).items() for word in ["--override", "=".join(pair)]]
+        done = subprocess.run([site.node.program, "server", "start", site.node.config, *overrides], capture_output=True, text=True, check=False)
+        assert done.returncode and key in done.stderr and reason in done.stderr, done.stderr
+
+
+def the_provider_may_change_its_keys_but_not_its_security(site: Site, provider: Double) -> None:
+    provider.published = provider.signer = SigningKey(provider.pki, "ES256", "next")
+    assert sign_in(site, provider, aud=["console", "other"], azp="console").topics() == OF_DEV
+
+    for metadata, reason in [({"issuer": "https://other.example"}, "unexpected issuer"),
+                             ({"jwks_uri": provider.issuer.replace("https", "http") + "/keys"}, "must use https")]:
+        provider.reset()
+        visitor, callback = begin(site, provider)
+        provider.metadata = metadata
+        is_rejected(visitor, callback, reason, 502)
+
+
+#: The last replaces the key that the listener has.
+ALL = [
+    groups_decide_everywhere, a_connection_cannot_keep_or_shed_groups, forms_run_with_the_groups, a_sign_in_returns_only_to_the_console,
+    wrong_responses_are_rejected, wrong_tokens_are_rejected, a_session_follows_the_provider, wrong_settings_stop_the_start,
+    the_provider_may_change_its_keys_but_not_its_security,
+]
