@@ -87,6 +87,7 @@ def topics(s: Session) -> None:
     s.has("topics --describe --topic orders", "retention.ms=5000000")
     s.act("topic?name=orders", "delete-topic", {}, "Deleted topic", "orders")
     s.has("topics --list", "orders", False)
+    s.shows("maintenance", "Restore", page="maintenance")
     s.act("maintenance", "undelete-topic", {}, "exists again")
     s.act("topic?name=orders", "empty-topic", {}, "Deleted all records", "orders")
     s.has("get-offsets --topic orders --time earliest", "orders:0:2\norders:1:2\norders:2:0")
@@ -133,8 +134,8 @@ def refusals(s: Session) -> None:
         source.kill()
 
 
-def check(visit: Any, folder: Path) -> None:
-    node = Vltava(folder, vltava_http_listener=f"127.0.0.1:{free_ports(1)[0]}")
+def check(visit: Any, folder: Path, console: dict[str, str]) -> None:
+    node = Vltava(folder, **console)
     try:
         start(node)
         session = Session(visit, node)

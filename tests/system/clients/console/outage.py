@@ -9,8 +9,9 @@ from urllib.error import URLError
 from urllib.request import urlopen
 
 from harness.cluster import Cluster
-from harness.node import binary, free_ports, until
+from harness.node import binary, until
 
+from .proxy import home
 from .records import cells, equal, row
 
 WARNING = "No controller quorum"
@@ -23,12 +24,12 @@ GROUPS = ["group-a", "group-b", "group-c"]
 class Outage:
     """Node 1 serves the console. `spread` has a partition on each broker, and `lost` one on broker 2 only."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, console: dict[str, str]) -> None:
         self.cluster = Cluster.make(folder, combined=3, program=binary(), namespaces=False, changes={
             "offsets.topic.num.partitions": "3", "group.initial.rebalance.delay.ms": "0"})
-        self.home = f"http://127.0.0.1:{free_ports(1)[0]}/"
+        self.home = home(console)
         with self.cluster.node(1).config.open("a") as config:
-            config.write(f"vltava.http.listener={self.home.rstrip('/')}\nvltava.http.page=true\n")
+            config.writelines(f"{key}={value}\n" for key, value in console.items())
         self.producers: list[subprocess.Popen[bytes]] = []
         self.before = ""
 

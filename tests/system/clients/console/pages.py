@@ -14,7 +14,7 @@ def lists(s: Session) -> None:
 
 def refresh(s: Session) -> None:
     def state_after_refresh() -> object:
-        return s.browser.run("""return import('/console.js').then(script => script.refresh()).then(() => [
+        return s.browser.run("""return import(document.scripts[0].src).then(script => script.refresh()).then(() => [
             document.querySelector('.figures dd').innerText, document.querySelector('details').open,
             document.activeElement.tagName, getSelection().toString()])""")
 
@@ -42,7 +42,7 @@ def forms(s: Session) -> None:
     offered = []
     for page in ["topics", "topic?name=orders", "topic?name=many-000", "group?id=billing", "acls"]:
         s.browser.open(s.home + page)
-        offered += cells(s.visit, "a[href^='/do/']")
+        offered += cells(s.visit, "a[href*='/do/']")
     equal(s.visit, "a tenant is offered only what the ACLs allow", offered, ["Produce"])
     s.become("admin")
 
@@ -51,7 +51,7 @@ def groups(s: Session) -> None:
     s.tool("consumer-groups --reset-offsets --group old --topic orders --to-latest --execute")
     s.act("group?id=old", "delete-offsets", {"topic": "orders:0,2"}, "Deleted 2 offsets", "old")
     s.browser.open(s.home + "group?id=old")
-    equal(s.visit, "the other offset stays", cells(s.visit, "td a[href^='/topic']"), ["orders-1"])
+    equal(s.visit, "the other offset stays", cells(s.visit, "td a[href*='/topic']"), ["orders-1"])
     s.act("group?id=old", "delete-group", {}, "Deleted group old", "old")
     s.tool("share-groups --reset-offsets --group old-share --topic orders --to-latest --execute")
     s.act("share-group?id=old-share", "delete-share-group", {}, "Deleted group old-share", "old-share")

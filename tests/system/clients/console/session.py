@@ -8,9 +8,9 @@ from urllib.request import Request, urlopen
 
 from harness.node import Vltava
 
+from . import proxy
 from .records import install
 
-ENTER = "\ue007"
 PRODUCE = """
 import ast, sys, confluent_kafka.admin
 config = {"bootstrap.servers": sys.argv[1], "enable.idempotence": True, "log_level": 3}
@@ -29,7 +29,7 @@ sys.exit(producer.flush(30))
 class Session:
     def __init__(self, visit: Any, node: Vltava) -> None:
         self.visit, self.browser, self.node = visit, visit.browser, node
-        self.home = f"http://{node.changes.get('vltava.http.listener')}/"
+        self.home = proxy.home(node.changes)
         self.cookies: dict[str, Any] = {}
 
     def tool(self, line: str) -> str:
@@ -44,13 +44,17 @@ class Session:
         self.fill({"user": user, "password": "p"})
         self.browser.follow("main button")
         cookie, = self.browser.call("GET", "/cookie")
-        self.cookies[user] = {"name": cookie["name"], "value": cookie["value"]}
+        self.cookies[user] = {key: cookie[key] for key in ["name", "value", "path"]}
 
     def fill(self, fields: dict[str, str]) -> None:
+        if not self.browser.has_mouse:
+            for name, value in fields.items():
+                self.browser.fill(f"main [name='{name}']", value)
+            return
         self.browser.run(f"for (const [name, value] of Object.entries({json.dumps(fields)}))"
                          "document.querySelector(`main [name='${name}']`).value = value")
 
-    def act(self, page: str, form: str, fields: dict[str, str], result: str, confirm: str = "") -> None:
+    def act(self, page: str, form: str, fields: dict[str, str], result: str, confirm: str = "", has_command: bool = True) -> None:
         """The form is filled in once. The tenant submits it first, and gets it back."""
         browser = self.browser
         if page:
@@ -66,7 +70,7 @@ class Session:
             self.fill({"password": fields["password"]} if "password" in fields else {})
             self.become(user)
             browser.follow("button[value=run]")
-            self.visit.sees(f"{form}-{user}{'-unconfirmed' if typed == 'other' else ''}", expected, "vltava ")
+            self.visit.sees(f"{form}-{user}{'-unconfirmed' if typed == 'other' else ''}", expected, "vltava " if has_command else "")
         lines = [line for line in (self.node.folder / "audit.log").read_text().splitlines() if f'"Console:{form}"' in line]
         self.visit.check(f"{form} is audited", 'FAILED" principal="User:tenant"' in lines[-2]
                          and 'SUCCESS" principal="User:admin"' in lines[-1], lines)
@@ -83,7 +87,7 @@ class Session:
         self.visit.check(f"{line}: {'' if is_there else 'no '}{part}", (part in said) == is_there, said)
 
     def press(self, selector: str) -> None:
-        self.browser.on(selector, lambda element: self.browser.call("POST", element + "/value", {"text": ENTER}))
+        self.browser.press(selector)
 
     def produce(self, topic: str, records: Sequence[object], create: Sequence[str] = ()) -> None:
         subprocess.run([install(), "-c", PRODUCE, self.node.bootstrap, topic, *create], input=repr(records), text=True,

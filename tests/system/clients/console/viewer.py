@@ -45,11 +45,20 @@ def downloads(s: Session) -> None:
     equal(s.visit, "JSON Lines has exact values", [(r["value"], r["valueEncoding"]) for r in s.download("topic=shop")],
           [(ORDER, "text"), ('@SUM(1),"x"\r\nend', "text"), (b64encode(b"\xff\0\1").decode(), "base64"), (None, "null")])
     s.browser.open(s.home + "messages?topic=shop&find=sum")
-    link = s.browser.run("return document.querySelector('a[href*=csv]').getAttribute('href')")
-    with s.get(link[1:]) as response:
+    link = s.browser.run("return document.querySelector('a[href*=csv]').href")
+    with s.get(link.removeprefix(s.home)) as response:
         rows = list(csv.DictReader(io.StringIO(response.read().decode(), newline="")))
     equal(s.visit, "CSV has the matches, and no formula", [(r["key"], r["value"]) for r in rows],
           [("'=1+1", '\'@SUM(1),"x"\r\nend')])
+    folder = s.node.folder / "downloads"
+    s.browser.devtools("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(folder))
+    s.press("a[href*=jsonl]")
+    until((folder / "shop.jsonl").exists, 30, "the browser's download", pause=0.05)
+
+    s.become("tenant")
+    for name, page in [("download", "download?format=csv"), ("tail", "messages?tail=1"), ("resend", "do/produce?from=0-0")]:
+        s.shows(f"{name}-tenant", "needs Read on the topic shop", page=f"{page}&topic=shop")
+    s.become("admin")
     s.shows("download-undecided", "Nothing was downloaded", "could not decode",
             page="download?topic=shop&format=csv&key-as=uuid&find=absent")
 
@@ -104,6 +113,7 @@ def tail(s: Session) -> None:
 
     s.press("#pause")
     gaps = re.findall(r"offsets (\d+) to (\d+) of partition (\d)", s.browser.text(".gap"))
+    s.visit.sees("tail-gap", "Gap")
     marked = [2 * at + int(partition) for first, last, partition in gaps for at in range(int(first), int(last) + 1)]
     shown = [json.loads(text)["n"] for text in cells(s.visit, "summary code:last-child")]
     s.visit.check("every record is either shown or in a gap", shown and sorted(marked + shown) == [*range(NUMBERS)], gaps)
@@ -142,6 +152,7 @@ def replays(s: Session) -> None:
     s.browser.follow("button[value=run]")
     s.visit.sees("replay-progress", "of 300 records are written")
     s.visit.goes_to("/do/stop-replay")
+    s.visit.sees("stop-replay")
     s.browser.follow("button[value=run]")
     s.visit.goes_to("/do/replay")
     await_result()
