@@ -3,9 +3,10 @@
 //! A query that is misread finds nothing, and that looks like an answer. So whatever is not clearly one
 //! of these forms is an error.
 
-use std::cmp::Ordering;
+use std::{cmp::Ordering, fmt};
 
-use serde_json::Value;
+use serde::de::{Deserializer as _, IgnoredAny, MapAccess, Visitor};
+use serde_json::{Map, Value};
 
 const DEPTH_MAX: usize = 20;
 /// Those that are the beginning of another come after it.
@@ -170,6 +171,29 @@ pub(crate) fn resolve<'a>(json: &'a Value, path: &str) -> Option<&'a Value> {
     })
 }
 
+/// Reads an object, and keeps only the fields that a filter names.
+struct Projection<'a>(&'a Filter);
+
+impl<'de> Visitor<'de> for Projection<'_> {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Value, A::Error> {
+        let mut kept = Map::new();
+        while let Some(name) = fields.next_key::<String>()? {
+            if self.0.names_field(&name) {
+                kept.insert(name, fields.next_value()?);
+            } else {
+                fields.next_value::<IgnoredAny>()?;
+            }
+        }
+        Ok(Value::Object(kept))
+    }
+}
+
 impl Filter {
     /// # Errors
     /// What was expected, and where.
@@ -197,12 +221,36 @@ impl Filter {
         }
     }
 
+    /// As much of a JSON document as the filter needs: skipping a field allocates nothing.
+    pub(crate) fn read(&self, bytes: &[u8]) -> serde_json::Result<Value> {
+        if !bytes.starts_with(b"{") {
+            return serde_json::from_slice(bytes);
+        }
+        let mut parser = serde_json::Deserializer::from_slice(bytes);
+        let kept = parser.deserialize_map(Projection(self))?;
+        parser.end().map(|()| kept)
+    }
+
+    fn names_field(&self, name: &str) -> bool {
+        match self {
+            Self::Any(all) | Self::All(all) => all.iter().any(|one| one.names_field(name)),
+            Self::Field(path, _) => path == name || path.split('.').next() == Some(name),
+        }
+    }
+
     /// Whether it may name a part of the record itself, such as `@key`.
     pub(crate) fn names_parts(&self) -> bool {
         match self {
             Self::Any(all) | Self::All(all) => all.iter().any(Self::names_parts),
             Self::Field(path, _) => path.starts_with('@'),
         }
+    }
+
+    /// Whether it names anything but those parts.
+    pub(crate) fn needs_json(&self) -> bool {
+        let is_part =
+            |path: &str| ["@key", "@value"].contains(&path) || path.starts_with("@header.");
+        !self.paths().iter().all(|path| is_part(path))
     }
 
     pub(crate) fn paths(&self) -> Vec<String> {

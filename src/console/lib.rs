@@ -51,17 +51,17 @@ use std::{
 use maud::Markup;
 use tokio::{sync::Semaphore, time::timeout};
 
-pub use self::{
-    query::{href, under_prefix},
-    records::lines as record_lines,
-    viewer::{Account, Viewer},
-};
 use self::{
     cluster::{Cluster, unavailable},
     history::History,
     layout::{Document, failure},
     query::Query,
     schemas::registry::{Origin, Registry},
+};
+pub use self::{
+    query::{href, under_prefix},
+    records::lines as record_lines,
+    viewer::{Account, Viewer},
 };
 use vltava_client::{
     admin, base, config, metadata, net, notice::harmless, now_ms, os, record, security, wire,

@@ -59,8 +59,8 @@ pub fn is_json() -> bool {
     JSON.get().is_some()
 }
 
-/// Whether describing a group that does not exist is a failure. In Kafka's tools it is not.
-pub(crate) fn fails_on_missing_group() -> bool {
+/// Whether a missing group or a partial result is a failure. In Kafka's tools it is not.
+pub(crate) fn is_strict() -> bool {
     JSON.get() == Some(&JsonOption::Output)
 }
 
@@ -130,10 +130,18 @@ pub(crate) fn error(text: &str) {
 
 /// Reports a group that an older broker describes as `Dead`.
 pub(crate) fn missing_group(kind: &str, id: &str) {
-    if fails_on_missing_group() {
+    if is_strict() {
         record_failure();
     }
     print(&format!("\nError: {kind} group '{id}' does not exist.\n"));
+}
+
+/// Says what a result lacks, where Kafka's tools are silent and a script would take it for complete.
+pub(crate) fn incomplete(what: &str) {
+    if is_strict() {
+        record_failure();
+        note(&format!("The result is incomplete: {what}."));
+    }
 }
 
 /// Sets [`exit_code`] for a failure that is reported in a table or a list.

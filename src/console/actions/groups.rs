@@ -16,6 +16,7 @@ use crate::{
         partitions::{TopicPartition, by_topic},
     },
     base::ErrorCode,
+    cluster::unavailable,
     layout::{count, number},
     metadata::acls::{Operation, ResourceKind},
     query::{href, link},
@@ -101,24 +102,30 @@ async fn delete_consumer_group(call: &mut Call<'_>) -> Result<Outcome, AdminErro
     let offsets = call.admin.committed(call.input.get("group")).await?;
     match preview(call, &offsets) {
         Some(preview) => Ok(preview),
-        None => delete_group(call).await,
+        None => delete_group(call, !offsets.is_empty()).await,
     }
 }
 
 async fn delete_share_group(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     // DeleteGroups would also take a consumer group, whose offsets this form has not shown.
     crate::admin::share_groups::described(&mut call.admin, call.input.get("group")).await?;
-    delete_group(call).await
+    delete_group(call, true).await
 }
 
-async fn delete_group(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
+async fn delete_group(call: &mut Call<'_>, has_existed: bool) -> Result<Outcome, AdminError> {
     let group = call.input.get("group");
     let request = DeleteGroupsRequest { groups_names: vec![group.to_owned()] };
     let response = call.admin.ask_coordinator(KeyType::Group, group, &request, |response| {
         response.results.first().map_or(ErrorCode::None, |result| result.error_code)
     });
     let result = response.await?.results.pop();
-    check(group, result.map_or(ErrorCode::RequestTimedOut, |result| result.error_code))?;
+    let code = result.map_or(ErrorCode::RequestTimedOut, |result| result.error_code);
+
+    // The request is retried, and an attempt that seemed to fail may have taken effect.
+    if code == ErrorCode::GroupIdNotFound && has_existed {
+        return Err(unavailable(format!("The coordinator no longer finds {group}.")));
+    }
+    check(group, code)?;
     Ok(Outcome::Done(format!("Deleted group {group}."), href("/groups")))
 }
 

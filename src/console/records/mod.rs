@@ -139,6 +139,7 @@ impl Page {
         let listed = if request.is_tail && !request.cursor.is_empty() { TAIL_SHOWN } else { SHOWN };
         Terms {
             wanted: request.wanted.clone(),
+            from_ms: request.time,
             form: request.form,
             decoders: request.decoders,
             output: Output::Messages,

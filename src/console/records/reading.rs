@@ -119,13 +119,10 @@ impl Reading<'_> {
             .chain(record.headers().flat_map(|(name, value)| [Some(name), value]))
             .flatten()
             .chain(numbers.iter().map(String::as_bytes));
-        if wanted.is_in(parts, || Self::named_parts(record, readable), unseen) {
+        if wanted.is_in(parts, || Self::named_parts(record, readable), unseen)? {
             return Ok(true);
         }
 
-        if readable.into_iter().flatten().any(|bytes| wanted.skips(bytes)) {
-            return Err("Too large for a search in JSON".to_owned());
-        }
         if self.has_schema_header(record) {
             return Err("Not decoded: its schema id is in a header".to_owned());
         }

@@ -52,6 +52,8 @@ pub(crate) struct Matches {
 #[derive(Debug, Clone)]
 pub(super) struct Terms {
     pub(super) wanted: Wanted,
+    /// Older records do not match. Timestamps can be out of order, so the first offset is not enough.
+    pub(super) from_ms: Option<i64>,
     pub(super) form: Form,
     /// For keys and for values.
     pub(super) decoders: [Decoder; 2],
@@ -121,7 +123,7 @@ pub(super) struct Scan {
     pub(super) examined: usize,
     /// The earliest and the latest timestamp of the examined records.
     pub(super) times: Option<(i64, i64)>,
-    /// Examined records that look framed and were not decoded, or were too large for a JSON search.
+    /// Examined records that look framed and were not decoded, or that a JSON search cannot parse.
     pub(super) opaque: usize,
     /// The fields of the query that no examined record has.
     pub(super) unseen: Vec<String>,
@@ -270,6 +272,9 @@ impl Scan {
             self.times = Some((first.min(timestamp), last.max(timestamp)));
         }
         if self.terms.output == Output::Committed && entry.outcome != Outcome::Final {
+            return;
+        }
+        if self.terms.from_ms.is_some_and(|from| timestamp < from) {
             return;
         }
 

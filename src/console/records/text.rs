@@ -169,40 +169,54 @@ impl Wanted {
         }
     }
 
-    /// Whether `bytes` are too large to be searched.
-    pub(super) fn skips(&self, bytes: &[u8]) -> bool {
-        matches!(self, Self::Field(..)) && bytes.len() > JSON_BYTES_MAX
-    }
-
     /// Whether the `parts` of a record have it. The paths that they have are removed from `unseen`.
     /// `named` gives the parts under their names.
+    ///
+    /// # Errors
+    /// Why a part that may match could not be searched.
     pub(super) fn is_in<'a>(
         &self,
         mut parts: impl Iterator<Item = &'a [u8]>,
         named: impl FnOnce() -> Vec<Value>,
         unseen: &mut Vec<String>,
-    ) -> bool {
+    ) -> Result<bool, String> {
         match self {
-            Self::All => true,
+            Self::All => Ok(true),
             Self::Text(text) => {
-                parts.any(|bytes| memmem::find(&bytes.to_ascii_lowercase(), text).is_some())
+                Ok(parts.any(|bytes| memmem::find(&bytes.to_ascii_lowercase(), text).is_some()))
             }
-            Self::Bytes(wanted) => parts.any(|bytes| memmem::find(bytes, wanted).is_some()),
+            Self::Bytes(wanted) => Ok(parts.any(|bytes| memmem::find(bytes, wanted).is_some())),
             Self::Field(filter) => {
                 let mut room = 2 * JSON_BYTES_MAX;
-                let parsed = parts.filter(|bytes| !self.skips(bytes)).filter_map(|bytes| {
-                    room = room.checked_sub(bytes.len())?;
-                    serde_json::from_slice(bytes).ok()
-                });
-                let mut documents: Vec<Value> = parsed.collect();
-                if filter.names_parts() {
-                    documents.extend(named());
+                let mut documents = if filter.names_parts() { named() } else { Vec::new() };
+                let mut failure = None;
+                for bytes in parts {
+                    match parse_json(filter, bytes, &mut room) {
+                        Ok(json) => documents.extend(json),
+                        Err(why) => failure = Some(why),
+                    }
                 }
+
                 unseen.retain(|path| documents.iter().all(|json| resolve(json, path).is_none()));
-                filter.matches(&documents)
+                let is_match = filter.matches(&documents);
+                failure.filter(|_| !is_match && filter.needs_json()).map_or(Ok(is_match), Err)
             }
         }
     }
+}
+
+/// `None` for what is not meant as JSON. Other parsers accept more than ours, such as `NaN` and half
+/// of a surrogate pair, so what begins like an object must not count as having no fields.
+fn parse_json(filter: &Filter, bytes: &[u8], room: &mut usize) -> Result<Option<Value>, String> {
+    let left = room.checked_sub(bytes.len()).filter(|_| bytes.len() <= JSON_BYTES_MAX);
+    *room = left.ok_or("Too large for a search in JSON")?;
+
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+    filter.read(bytes).map(Some).or_else(|error| {
+        let start = bytes.iter().filter(|b| !b.is_ascii_whitespace()).skip_while(|b| **b == b'[');
+        let is_object = start.take(2).eq(b"{\"") && bytes.contains(&b':');
+        if is_object { Err(format!("Not valid JSON: {error}")) } else { Ok(None) }
+    })
 }
 
 pub(crate) fn parse_hex(text: &str) -> Result<Vec<u8>, String> {
@@ -261,7 +275,10 @@ mod tests {
     #[test]
     fn what_is_wanted_is_found_in_each_form() {
         let found = |form, text: &str, bytes: &[u8]| {
-            Wanted::parse(form, text).unwrap().is_in([bytes].into_iter(), Vec::new, &mut Vec::new())
+            Wanted::parse(form, text)
+                .unwrap()
+                .is_in([bytes].into_iter(), Vec::new, &mut Vec::new())
+                .unwrap()
         };
         assert!(found(Form::Text, "VLTA", b"the Vltava"));
         assert!(!found(Form::Text, "vltava!", b"vltava"));

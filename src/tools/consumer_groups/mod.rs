@@ -103,7 +103,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
             error(&format!("Executing consumer group command failed due to {why}"));
             // A group that does not exist is an answer to --describe, and scripts poll for it.
             let is_answer = arguments.describe && e.code() == Some(ErrorCode::GroupIdNotFound);
-            ExitCode::from(u8::from(!is_answer || output::fails_on_missing_group()))
+            ExitCode::from(u8::from(!is_answer || output::is_strict()))
         }
     }
 }

@@ -14,7 +14,7 @@ use super::{
         partitions::{LATEST, TopicPartition, leaders},
     },
     args,
-    output::print,
+    output::{incomplete, print},
     table::{Table, Width, json},
 };
 pub(crate) use crate::admin::partitions::{Offsets, found};
@@ -140,7 +140,12 @@ pub(super) async fn available(
     partitions: &BTreeSet<TopicPartition>,
     timestamp: i64,
 ) -> Result<Offsets, AdminError> {
-    let led = partitions - &leaderless(admin, partitions).await?;
+    let offline = leaderless(admin, partitions).await?;
+    if !offline.is_empty() {
+        incomplete(&format!("no leader reports the offsets of {}", args::joined(&offline)));
+    }
+
+    let led = partitions - &offline;
     found(admin.offsets(&led, timestamp).await?)
 }
 

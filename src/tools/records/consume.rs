@@ -20,7 +20,7 @@ use vltava_console::record_lines::{self, DECODERS, Format, Search};
 
 use super::{
     Connection, execute,
-    printer::{Found, Printer, Selector, Stop},
+    printer::{Found, Printer, Selector, Stop, mark_incomplete},
     source::{Source, Spans, describe},
 };
 use crate::{
@@ -92,6 +92,16 @@ enum Layout {
     Values,
 }
 
+impl Layout {
+    const fn of_records(self) -> Option<Format> {
+        match self {
+            Self::Jsonl => Some(Format::JsonLines),
+            Self::Csv => Some(Format::Csv),
+            Self::Values => None,
+        }
+    }
+}
+
 fn parse_time(text: &str) -> Result<i64, &'static str> {
     // A year or epoch seconds would silently mean 1970.
     let is_short = text.parse().is_ok_and(|ms: i64| (1..10_000_000_000).contains(&ms));
@@ -101,9 +111,16 @@ fn parse_time(text: &str) -> Result<i64, &'static str> {
 }
 
 pub(crate) fn run(words: &[String]) -> ExitCode {
-    match args::parse(words) {
-        Ok(arguments) => execute(async move || Box::pin(consume(&arguments)).await),
-        Err(code) => code,
+    match args::parse::<Arguments>(words) {
+        Ok(arguments) => execute(async move || {
+            let result = Box::pin(consume(&arguments)).await;
+            result.inspect_err(|why| mark_incomplete(arguments.format.of_records(), why))
+        }),
+        Err(code) if code == ExitCode::SUCCESS => code,
+        Err(code) => {
+            mark_incomplete(Some(Format::JsonLines), "The options of vltava consume are invalid.");
+            code
+        }
     }
 }
 
@@ -120,11 +137,7 @@ async fn consume(arguments: &Arguments) -> Result<ExitCode, String> {
         topic: topic.clone(),
         search: Search::new(topic, find, form, key_as, value_as)?,
         times,
-        format: match arguments.format {
-            Layout::Jsonl => Some(Format::JsonLines),
-            Layout::Csv => Some(Format::Csv),
-            Layout::Values => None,
-        },
+        format: arguments.format.of_records(),
         registry: connection.registry(&properties)?,
     };
     let source = Source::open(topic, connection, &properties).await?;

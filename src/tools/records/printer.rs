@@ -81,7 +81,6 @@ fn look_up(registry: Option<&Remote>, topic: &str, part: Part, id: i32) -> Resul
 
 pub(super) struct Printer {
     screen: Screen,
-    format: Option<Format>,
     limit: Option<u64>,
     /// What to do about records that are not decoded.
     hint: &'static str,
@@ -100,7 +99,7 @@ impl Printer {
             Some(_) => "Choose a decoder with --key-as or --value-as.",
             None => "Pass --registry-url, or choose a decoder with --key-as or --value-as.",
         };
-        Self { screen, format, limit, hint, printed: 0, unsearched: 0, has_warned: false }
+        Self { screen, limit, hint, printed: 0, unsearched: 0, has_warned: false }
     }
 
     pub(super) fn print(&mut self, found: Found) -> Result<(), Stop> {
@@ -151,19 +150,18 @@ impl Printer {
 
     /// Prints what is left, after reading has ended with `outcome`.
     pub(super) fn finish(&mut self, outcome: Result<(), Stop>) -> Result<(), String> {
-        let result = match (outcome, self.flush()) {
+        match (outcome, self.flush()) {
             (Err(Stop::Failed(why)), _) | (_, Err(Stop::Failed(why))) => Err(why),
             _ => self.require_searched(),
-        };
-
-        // A file or a pipe does not keep the exit code, and must not pass for complete.
-        if let (Err(why), Some(format)) = (&result, self.format)
-            && self.printed > 0
-            && !io::stdout().is_terminal()
-        {
-            self.screen.room().extend(format.failure(why).bytes());
-            _ = self.flush();
         }
-        result
+    }
+}
+
+/// A file or a pipe does not keep the exit code, and must not pass for complete, or for an empty topic.
+pub(super) fn mark_incomplete(format: Option<Format>, why: &str) {
+    if let Some(format) = format.filter(|_| !io::stdout().is_terminal()) {
+        let mut screen = Screen::new();
+        screen.room().extend(format.failure(why).bytes());
+        _ = screen.flush();
     }
 }

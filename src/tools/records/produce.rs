@@ -31,6 +31,7 @@ use crate::{
 
 /// The topic's limit decides, not the client's default of 1 MiB.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
+const DEFAULT_BATCH_BYTES: usize = 16 << 10;
 
 /// Writes each line of the input to a topic: a value, or a whole record as vltava consume prints it.
 #[derive(Debug, Parser)]
@@ -121,7 +122,12 @@ async fn produce(arguments: &Arguments) -> Result<ExitCode, String> {
         .or_insert_with(|| REQUEST_BYTES_MAX.to_string());
 
     let registry = connection.registry(&properties)?;
-    let source = Source::open(topic, connection, &properties).await?;
+    let mut source = Source::open(topic, connection, &properties).await?;
+    // The client does not split a batch that the topic rejects.
+    if let Some(max) = source.batch_bytes_max().await.filter(|max| *max < DEFAULT_BATCH_BYTES) {
+        properties.entry("batch.size".to_owned()).or_insert_with(|| max.to_string());
+    }
+
     arguments.partition.map(|partition| source.check_partition(partition)).transpose()?;
     let lines = input::open(arguments.file.as_deref())?;
     if arguments.file.is_none() && io::stdin().is_terminal() {
@@ -159,6 +165,18 @@ async fn produce(arguments: &Arguments) -> Result<ExitCode, String> {
             note(&format!("Interrupted: it is unknown which lines before {next} were written."));
             return Ok(code);
         }
+    }
+
+    // The client goes on in a new topic of the same name.
+    let acknowledged = receipts.borrow().acknowledged;
+    if code == ExitCode::SUCCESS
+        && receipts.borrow().failed.is_empty()
+        && let Err(why) = writer.source.refresh().await
+    {
+        return Err(format!(
+            "{why}\nAcknowledged, but perhaps not in it: {}.",
+            records(acknowledged)
+        ));
     }
     Ok(writer.report(&receipts.borrow(), code))
 }

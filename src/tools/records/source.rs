@@ -15,6 +15,7 @@ use super::Connection;
 use crate::{
     admin::{
         Admin, AdminError, Bootstrap, ClientProperties,
+        configs::Kind,
         partitions::{EARLIEST, TopicPartition},
     },
     base::{ErrorCode, Uuid},
@@ -82,11 +83,17 @@ impl Source {
         let topic = match (found, self.id) {
             (None, None) => return Err(format!("Topic {name} does not exist.")),
             (Some(topic), id) if id.is_none_or(|id| id == topic.topic_id) => topic,
-            _ => return Err(format!("Topic {name} was deleted while it was read.")),
+            _ => return Err(format!("Topic {name} was deleted in the meantime.")),
         };
         self.id = Some(topic.topic_id);
         self.partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
         Ok(())
+    }
+
+    /// The topic's `max.message.bytes`, unless the user may not see it.
+    pub(super) async fn batch_bytes_max(&mut self) -> Option<usize> {
+        let configs = Box::pin(self.admin.configs(Kind::Topic, &self.topic, false)).await.ok()?;
+        configs.into_iter().find(|entry| entry.name == "max.message.bytes")?.value?.parse().ok()
     }
 
     pub(super) fn check_partition(&self, partition: i32) -> Result<i32, String> {

@@ -120,7 +120,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
             error(&format!("Executing share group command failed due to {}", e.with_class()));
             // A group that does not exist is an answer to --describe, and scripts poll for it.
             let is_answer = arguments.describe && e.code() == Some(ErrorCode::GroupIdNotFound);
-            ExitCode::from(u8::from(!is_answer || output::fails_on_missing_group()))
+            ExitCode::from(u8::from(!is_answer || output::is_strict()))
         }
     }
 }

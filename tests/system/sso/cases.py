@@ -99,7 +99,8 @@ def wrong_tokens_are_rejected(site: Site, provider: Double) -> None:
     table: list[tuple[dict[str, Any], str]] = [
         ({"nonce": "other"}, "nonce mismatch"), ({"nonce": None}, "missing nonce"), ({"iss": "https://other.example"}, "Invalid issuer"),
         ({"aud": "kafka"}, "Invalid audience"), ({"aud": ["console", "other"]}, "another audience"), ({"azp": "other"}, "another client"),
-        ({"exp": -1}, "expired"), ({"header": {"alg": "none"}}, "Signature"), ({"header": {"alg": "HS256"}}, "symmetric"),
+        ({"exp": -1}, "expired"), ({"nbf": 800}, "not valid yet"),
+        ({"header": {"alg": "none"}}, "Signature"), ({"header": {"alg": "HS256"}}, "symmetric"),
         ({"email_verified": "false"}, "not verified"), ({"email_verified": None}, "not verified"), ({"email": None}, "no text in the claim"),
         ({"email": "ANONYMOUS"}, "reserved"), ({"groups": ["sales"]}, "allowed.groups"), ({"groups": ["dev", {}]}, "array of strings"),
     ]

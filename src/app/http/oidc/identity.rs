@@ -16,6 +16,9 @@ use crate::{
     },
 };
 
+/// Kafka's default for OAUTHBEARER.
+const CLOCK_SKEW_SECONDS: i64 = 30;
+
 pub(super) struct Identity {
     /// The claim `sub`.
     pub(super) subject: String,
@@ -30,6 +33,7 @@ pub(super) fn verify(
     nonce: Option<&Nonce>,
     provider: &CoreProviderMetadata,
     config: &Oidc,
+    now_ms: i64,
 ) -> Result<Identity, String> {
     // As a public client, so that the client secret cannot sign a token.
     let client = ClientId::new(config.client_id.clone());
@@ -52,6 +56,10 @@ pub(super) fn verify(
     }
 
     let claims = claims_of(&token.to_string()).ok_or("has a duplicate claim")?;
+    if claims["nbf"].as_f64().is_some_and(|at| at > (now_ms / 1000 + CLOCK_SKEW_SECONDS) as f64) {
+        return Err("is not valid yet (nbf); check the clocks".to_owned());
+    }
+
     Ok(Identity {
         subject: verified.subject().to_string(),
         principal: principal(&claims, config)?,

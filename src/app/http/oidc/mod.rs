@@ -236,7 +236,8 @@ impl Provider {
 
         // Sign-ins are rare. With fresh keys for each, a rotation or a revocation applies at once.
         let metadata = &self.discover().await?.metadata;
-        let identity = identity::verify(token, nonce, metadata, &self.config);
+        let now_ms = self.subject.now().wall_ms;
+        let identity = identity::verify(token, nonce, metadata, &self.config, now_ms);
         identity.map_err(|why| Failure::Rejected(format!("the ID token {why}")))
     }
 
