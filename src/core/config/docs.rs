@@ -52,7 +52,8 @@ not repeat the prefix (`VLTAVA_LOG_LEVEL`). Prefix a key with
 The file may contain keys of other programs, and the environment may contain unrelated `VLTAVA_`
 variables, such as those that Kubernetes sets. As in Kafka, an unknown key is ignored; one warning
 suggests the closest known key. An unknown key that starts with `vltava.` fails startup, and so
-does a variable that nearly names one of those for TLS, JAAS, anonymous access, encryption or a
+does a variable that nearly names one of those for TLS, JAAS, OAuth, anonymous access,
+encryption or a
 read-only bucket.
 
 Values can be externalized: `${name:[path:]key}` is resolved by the provider `name` in

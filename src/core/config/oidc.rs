@@ -97,6 +97,10 @@ pub(super) fn is_enabled(config: &ServerConfig) -> bool {
 }
 
 pub(super) fn check(config: &ServerConfig, out: &mut Collector<'_>) {
+    for (key, _) in config.layers.fixed.iter().filter(|(key, _)| key.contains(PREFIX)) {
+        out.require(key.starts_with(PREFIX), key, || "takes no listener prefix".to_owned());
+    }
+
     match PublicUrl::of(&config.layers).and_then(|_| Oidc::of(&config.layers)) {
         Err((key, rule)) => out.add(&key, rule),
         Ok(None) => {}
@@ -110,8 +114,13 @@ pub(super) fn check(config: &ServerConfig, out: &mut Collector<'_>) {
             out.require(!is_open, "vltava.http.page.anonymous", || {
                 format!("shows everything without a sign-in: remove either it or {ISSUER}")
             });
+
+            let mut listeners = config.listeners.iter().map(|listener| &listener.endpoint.name);
             if oidc.groups_claim.is_some() {
                 claim::require_own_controllers(config, GROUPS_CLAIM, out);
+            } else if listeners.any(|name| claim::groups(config, name).is_some()) {
+                let why = "a sign-in without groups would escape the ACLs that deny them";
+                out.add(GROUPS_CLAIM, format!("must be set with {}: {why}", claim::GROUPS));
             }
         }
     }

@@ -37,7 +37,19 @@ impl Groups {
     /// # Errors
     /// What is wrong, to follow "the token".
     pub fn of_claims(claims: &Value, claim: &Claim) -> Result<Self, &'static str> {
+        let mut parent = claims;
+        for name in &claim.0 {
+            if !(parent.is_object() || parent.is_null()) {
+                return Err("has something else than an object on the path to its groups claim");
+            }
+            parent = &parent[name];
+        }
+
         let value = find_claim(claims, claim);
+        let as_path = || Claim(claim.to_string().split('.').map(str::to_owned).collect());
+        if value.is_none() && find_claim(claims, &as_path()).is_some() {
+            return Err("has its groups in a nested claim; begin the configured name with $.");
+        }
 
         // OpenID Connect Core, 5.6.2. Entra ID does this for a user with many groups.
         let is_elsewhere = |name: &String| {
@@ -120,6 +132,18 @@ mod tests {
             let expected = expected.map(Groups::from_iter);
             assert_eq!(Groups::of_claims(&claims, &claim).ok(), expected, "{claims}");
         }
+    }
+
+    #[test]
+    fn a_path_leads_only_through_objects() {
+        let claim = Claim(vec!["realm".to_owned(), "roles".to_owned()]);
+        let read = |realm| Groups::of_claims(&json!({"realm": realm}), &claim).ok();
+        assert_eq!(read(json!({"roles": ["a"]})), Some(Groups::from_iter(["a"])));
+        assert_eq!(read(json!(null)), Some(Groups::default()));
+        assert_eq!(read(json!([{"roles": ["a"]}])), None);
+
+        let dotted = Claim(vec!["realm.roles".to_owned()]);
+        assert!(Groups::of_claims(&json!({"realm": {"roles": ["a"]}}), &dotted).is_err());
     }
 
     #[test]

@@ -136,13 +136,21 @@ def a_session_follows_the_provider(site: Site, provider: Double) -> None:
 
 
 def wrong_settings_stop_the_start(site: Site, _: Double) -> None:
-    for key, value, reason in [
-        (OIDC + "issuer", "", "also requires"), (PUBLIC_URL, "", "also requires"), (OIDC + "groups.claim.name", "", "also requires"),
-        ("vltava.http.page.anonymous", "all", "without a sign-in"), ("vltava.sasl.oauthbearer.groups.claim.name", "$..a", "a path such as"),
-    ]:
-        overrides = [word for pair in (site.node.changes | {key: value}).items() for word in ["--override", "=".join(pair)]]
-        done = subprocess.run([site.node.program, "server", "start", site.node.config, *overrides], capture_output=True, text=True, check=False)
-        assert done.returncode and key in done.stderr and reason in done.stderr, done.stderr
+    def fails(changes: dict[str, str], reason: str, **variables: str) -> None:
+        overrides = [word for pair in (site.node.changes | changes).items() for word in ["--override", "=".join(pair)]]
+        done = subprocess.run([site.node.program, "server", "start", site.node.config, *overrides], env=variables,
+                              capture_output=True, text=True, check=False)
+        assert done.returncode and reason in done.stderr and "is ignored" not in done.stderr, done.stderr
+
+    groups = "vltava.sasl.oauthbearer.groups.claim.name"
+    for key in [OIDC + "issuer", PUBLIC_URL, OIDC + "groups.claim.name"]:
+        fails({key: ""}, f"also requires {key}")
+    fails({"vltava.http.page.anonymous": "all"}, "without a sign-in")
+    fails({groups: "$..a"}, "a path such as")
+    fails({OIDC + "groups.claim.name": "", OIDC + "allowed.groups": ""}, "would escape")
+    fails({f"listener.name.other.oauthbearer.{groups}": "g"}, "=g: there is no listener OTHER")
+    fails({f"listener.name.https.{OIDC}allowed.groups": "g"}, "takes no listener prefix")
+    fails({}, "OIDC_ALLOWED_GROUP", VLTAVA_HTTP_PAGE_OIDC_ALLOWED_GROUP="ops")
 
 
 def the_provider_may_change_its_keys_but_not_its_security(site: Site, provider: Double) -> None:

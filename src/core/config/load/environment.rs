@@ -69,7 +69,16 @@ pub(super) fn near_miss(rest: &str) -> Option<String> {
 /// one of our own keys then stops the start.
 pub(super) fn is_protection(variable: &str) -> bool {
     let key = variable.strip_prefix(PREFIX).and_then(key_of_variable).unwrap_or_default();
-    let parts = [".ssl.", ".jaas", ".anonymous", ".kms.", ".encryption", ".read.only"];
+    let parts = [
+        ".ssl.",
+        ".jaas",
+        ".anonymous",
+        ".kms.",
+        ".encryption",
+        ".read.only",
+        ".oidc.",
+        ".oauthbearer.",
+    ];
     key.starts_with("vltava.") && parts.iter().any(|part| key.contains(part))
 }
 

@@ -4,10 +4,11 @@ use std::fmt;
 
 use super::strimzi::parse_path;
 use crate::config::{
-    endpoint::listener_prefix, layers::Layers, roles::Collector, server::ServerConfig, tls::Broken,
+    endpoint::listener_prefix, layers::Layers, load::split_listener_prefix, roles::Collector,
+    server::ServerConfig, tls::Broken,
 };
 
-const GROUPS: &str = "vltava.sasl.oauthbearer.groups.claim.name";
+pub(in crate::config) const GROUPS: &str = "vltava.sasl.oauthbearer.groups.claim.name";
 
 /// Where a claim is, as the names of nested objects. It is never empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,6 +49,14 @@ pub fn groups(config: &ServerConfig, listener: &str) -> Option<Claim> {
 
 pub(in crate::config) fn check(config: &ServerConfig, out: &mut Collector<'_>) {
     for key in config.layers.fixed.iter().map(|(key, _)| key).filter(|key| key.ends_with(GROUPS)) {
+        // Elsewhere this is a warning, but here it would turn denials off.
+        let listener = split_listener_prefix(key).0.map(str::to_ascii_uppercase);
+        if let Some(name) = listener.filter(|_| config.roles.broker) {
+            let exists = config.listener(&name).is_some()
+                || config.controller_listener_names.contains(&name);
+            out.require(exists, key, || format!("there is no listener {name}"));
+        }
+
         match Claim::of(&config.layers, key) {
             Ok(None) => {}
             Ok(Some(_)) => require_own_controllers(config, key, out),
