@@ -53,7 +53,10 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         return fail("--group-type must be a valid group type.");
     }
     match carry_out(&arguments) {
-        Ok(table) if arguments.json => print(&json(table.objects())),
+        Ok(table) if arguments.json => {
+            print(&json(table.objects()));
+            crate::output::exit_code()
+        }
         Ok(table) => print(&text(&table)),
         Err(AdminError::Usage(text)) => fail(&text),
         Err(e) => {
@@ -66,7 +69,10 @@ pub(super) fn run(words: &[String]) -> ExitCode {
 
 fn carry_out(a: &Arguments) -> Result<Table, AdminError> {
     let mut admin = a.servers.admin(None)?;
-    let mut groups = admin::run(admin.groups(&[], &[]))?;
+    let mut groups = admin::run(async {
+        crate::coverage::of_groups(&mut admin).await?;
+        admin.groups(&[], &[]).await
+    })?;
     groups.retain(|g| is_shown(g, a));
     let row = |g: ListedGroup| {
         vec![g.group_id.into(), type_name(&g.group_type).into(), g.protocol_type.into()]

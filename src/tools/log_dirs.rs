@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{
     admin::{self, Admin, AdminError, partitions::address},
-    args, output, table,
+    args, coverage, table,
 };
 use crate::bootstrap::Servers;
 use crate::wire::api::cluster::{
@@ -69,8 +69,8 @@ async fn describe(
         )));
     }
     brokers.retain(|b| wanted.is_empty() || wanted.contains(&b.broker_id));
-    if wanted.is_empty() && output::is_strict() {
-        report_absent(admin, &all, topics).await?;
+    if wanted.is_empty() {
+        coverage::of_brokers(admin, Some(topics).filter(|topics| !topics.is_empty())).await?;
     }
 
     let mut found = Vec::new();
@@ -90,21 +90,6 @@ async fn describe(
              from brokers {ids}\n{all}"
         )
     })
-}
-
-/// The cluster does not list a broker that is down, but the replicas still name it.
-async fn report_absent(
-    admin: &mut Admin,
-    listed: &BTreeSet<i32>,
-    topics: &BTreeSet<&str>,
-) -> Result<(), AdminError> {
-    let metadata = admin.metadata(Some(topics).filter(|topics| !topics.is_empty())).await?;
-    let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
-    let holders: BTreeSet<i32> = partitions.flat_map(|p| &p.replica_nodes).copied().collect();
-    for broker in holders.difference(listed) {
-        output::incomplete(&format!("broker {broker} has replicas, and is down"));
-    }
-    Ok(())
 }
 
 fn object(broker: i32, answer: DescribeLogDirsResponse, topics: &BTreeSet<&str>) -> Value {

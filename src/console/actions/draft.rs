@@ -155,7 +155,8 @@ impl Page {
             let is_exact = written.encode_shown(json.as_bytes()).ok()? == payload;
             let again = latest.encode_shown(json.as_bytes()).ok()?;
             let is_same_type = latest.record_name(&again) == written.record_name(&payload);
-            (is_exact && is_same_type).then_some(json)
+            // Nor a string and bytes. The latest schema may only add fields at the end.
+            (is_exact && is_same_type && again.starts_with(&payload)).then_some(json)
         });
         json.await.ok()?
     }

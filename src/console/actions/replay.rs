@@ -288,7 +288,11 @@ impl Replay<'_> {
             );
         }
         if self.in_doubt > 0 {
-            text += &format!(" Any of the next {} matches may be written too.", self.in_doubt);
+            text += &format!(
+                " It is unknown which of the next {} matches were written; the count includes \
+                 those that were acknowledged.",
+                self.in_doubt
+            );
         }
         text
     }

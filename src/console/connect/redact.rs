@@ -77,6 +77,8 @@ pub(super) struct Redactor<'a> {
     words: BTreeSet<&'static str>,
     /// Config keys and public values.
     names: BTreeSet<&'a str>,
+    /// The hidden values that a name of an exception could be a part of.
+    secrets: Vec<&'a str>,
 }
 
 impl<'a> Redactor<'a> {
@@ -86,9 +88,13 @@ impl<'a> Redactor<'a> {
         let values = config.public().flat_map(|(_, value)| value.split(',')).map(str::trim);
         let mut names: BTreeSet<_> = keys.chain(values).collect();
 
+        let mut secrets = Vec::new();
         let is_separator = |c: char| !c.is_alphanumeric();
         for (_, value) in config.entries().filter(|(key, value)| !is_public(key, value)) {
             names.remove(value);
+            if value.contains("Exception") || value.contains("Error") {
+                secrets.push(value);
+            }
             // What precedes `=` names a parameter, as in a JDBC URL.
             for part in value.split_inclusive(is_separator).filter(|part| !part.ends_with('=')) {
                 let word = part.trim_end_matches(is_separator);
@@ -96,7 +102,7 @@ impl<'a> Redactor<'a> {
                 names.remove(word);
             }
         }
-        Self { words, names }
+        Self { words, names, secrets }
     }
 
     pub(super) fn trace(&self, trace: &str) -> String {
@@ -126,7 +132,7 @@ impl<'a> Redactor<'a> {
     fn allows(&self, token: &str) -> bool {
         let word = token.trim_start_matches(['(', '"', '\'']);
         let word = word.trim_end_matches([')', '"', '\'', '.', ',', ':', ';']);
-        is_exception(word)
+        (is_exception(word) && !self.secrets.iter().any(|secret| secret.contains(word)))
             || self.names.contains(word)
             || self.words.contains(&*word.to_lowercase())
     }
@@ -152,4 +158,16 @@ fn is_frame(text: &str) -> bool {
     let (file, line) = place.split_once(':').unwrap_or((place, "0"));
     let is_file = is_java_name(file, "._$") || ["Native Method", "Unknown Source"].contains(&file);
     is_java_name(method, "._$/<>") && is_file && is_number(line)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_is_hidden_even_if_it_looks_like_an_exception() {
+        let config: Config = serde_json::from_str(r#"{"password": "my.Secret1Error"}"#).unwrap();
+        let trace = Redactor::new(&config).trace("java.io.IOException: my.Secret1Error");
+        assert_eq!(trace, "java.io.IOException: [hidden]");
+    }
 }

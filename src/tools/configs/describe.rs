@@ -83,11 +83,13 @@ async fn names(admin: &mut Admin, kind: Kind) -> Result<BTreeSet<String>, AdminE
             admin.metadata(None).await?.topics.into_iter().filter_map(|t| t.name).collect()
         }
         Kind::Broker | Kind::BrokerLogger => {
+            crate::coverage::of_brokers(admin, None).await?;
             let brokers = admin.describe_cluster(false).await?.brokers;
             brokers.iter().map(|b| b.broker_id.to_string()).collect()
         }
         Kind::ClientMetrics => admin.config_resources(kind).await?.into_iter().collect(),
         Kind::Group => {
+            crate::coverage::of_groups(admin).await?;
             let groups = admin.groups(&[], &[]).await?.into_iter().map(|g| g.group_id);
             let mut names: BTreeSet<String> = groups.collect();
             names.extend(admin.config_resources(kind).await?);

@@ -109,7 +109,10 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         Err(code) => return code,
     };
     match carry_out(&arguments) {
-        Ok(text) => print(&text),
+        Ok(text) => {
+            print(&text);
+            crate::output::exit_code()
+        }
         Err(AdminError::Usage(text)) => fail(&text),
         Err(e) => {
             let args = told(words);

@@ -134,6 +134,7 @@ async fn wanted(admin: &mut admin::Admin, a: &Arguments) -> Result<Vec<String>, 
     if !a.all_groups {
         return Ok(a.group.clone());
     }
+    crate::coverage::of_groups(admin).await?;
     Ok(admin.consumer_groups(&[], &[]).await?.into_iter().map(|g| g.group_id).collect())
 }
 

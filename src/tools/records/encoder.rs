@@ -222,6 +222,12 @@ impl<'a> Encoder<'a> {
                  --{name}-schema none writes it as it is"
             )
         })?;
+        if self.choice != Choice::Auto && id != target {
+            return Err(format!(
+                "the {name} ({label}) has schema {id}, not {target}: only decoded records can be \
+                 converted, so consume them with a registry"
+            ));
+        }
         self.require_allowed(id)?;
         Ok(Some(bytes))
     }
@@ -236,9 +242,13 @@ impl<'a> Encoder<'a> {
     ) -> Result<Vec<u8>, String> {
         let json = field.json.unwrap_or(text);
         if self.choice != Choice::Auto {
-            return self
-                .target()?
-                .map_or_else(|| Ok(text.into()), |target| self.frame(target, json));
+            return match (self.target()?, &field.exact) {
+                (None, _) => Ok(text.into()),
+                (Some(target), Some(exact)) if self.message.is_none() => {
+                    self.reframe(target, exact, json)
+                }
+                (Some(target), _) => self.frame(target, json),
+            };
         }
 
         self.require_allowed(id)?;
@@ -258,9 +268,24 @@ impl<'a> Encoder<'a> {
         }
     }
 
+    /// The JSON does not determine these bytes: encoded again, it could take another branch of a union,
+    /// or become another Protobuf message.
+    fn reframe(&mut self, id: i32, exact: &[u8], json: &str) -> Result<Vec<u8>, String> {
+        let schema = self.schema(id)?;
+        let is_same = |payload: &&[u8]| schema.decode(payload).is_ok_and(|s| one_line(&s) == json);
+        if let Some(payload) = split_frame(exact).map(|(_, payload)| payload).filter(is_same) {
+            return Ok(join(id, payload));
+        }
+        Err(format!("with schema {id}, {}", self.edited()))
+    }
+
     fn edited(&self) -> String {
         let name = self.part.name();
-        format!("{name} differs from {name}Bytes: remove {name}Bytes to write an edited {name}")
+        format!(
+            "{name} differs from {name}Bytes: remove {name}Bytes to write the {name} as it is \
+             shown. A union then takes its first matching branch, and Protobuf its first message \
+             or --{name}-message"
+        )
     }
 
     fn frame(&mut self, id: i32, json: &str) -> Result<Vec<u8>, String> {

@@ -203,6 +203,11 @@ pub(super) struct Line<'a> {
 impl<'a> Line<'a> {
     /// `None` for a record of an aborted transaction.
     pub(super) fn parse(text: &'a str, layout: Layout) -> Result<Option<Self>, String> {
+        // Whatever format was expected, the last line of a failed export is no record.
+        let start = text.strip_prefix(r#"{"error":"#).unwrap_or(text).trim_start_matches('"');
+        if layout == Layout::Values && start.starts_with(INCOMPLETE) {
+            return Err(start.trim_end_matches(['"', '}']).to_owned());
+        }
         if layout == Layout::Values {
             return Ok(Some(Self { value: Field::plain(text), ..Self::default() }));
         }

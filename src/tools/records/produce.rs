@@ -123,8 +123,17 @@ async fn produce(arguments: &Arguments) -> Result<ExitCode, String> {
 
     let registry = connection.registry(&properties)?;
     let mut source = Source::open(topic, connection, &properties).await?;
+    let configs = source.configs().await;
+    let is_stamped = configs.get("message.timestamp.type").is_some_and(|t| t == "LogAppendTime");
+    if is_stamped && arguments.keep.contains(&Kept::Timestamp) {
+        return Err(format!(
+            "--keep timestamp has no effect: {topic} has message.timestamp.type=LogAppendTime."
+        ));
+    }
+
     // The client does not split a batch that the topic rejects.
-    if let Some(max) = source.batch_bytes_max().await.filter(|max| *max < DEFAULT_BATCH_BYTES) {
+    let max = configs.get("max.message.bytes").and_then(|max| max.parse::<usize>().ok());
+    if let Some(max) = max.filter(|max| *max < DEFAULT_BATCH_BYTES) {
         properties.entry("batch.size".to_owned()).or_insert_with(|| max.to_string());
     }
 
@@ -169,14 +178,11 @@ async fn produce(arguments: &Arguments) -> Result<ExitCode, String> {
 
     // The client goes on in a new topic of the same name.
     let acknowledged = receipts.borrow().acknowledged;
-    if code == ExitCode::SUCCESS
-        && receipts.borrow().failed.is_empty()
+    if acknowledged > 0
         && let Err(why) = writer.source.refresh().await
     {
-        return Err(format!(
-            "{why}\nAcknowledged, but perhaps not in it: {}.",
-            records(acknowledged)
-        ));
+        writer.report(&receipts.borrow(), ExitCode::FAILURE);
+        return Err(format!("{why}\nThe topic may lack the records that were written."));
     }
     Ok(writer.report(&receipts.borrow(), code))
 }

@@ -23,6 +23,7 @@ use crate::{
         fetched::{Part, Wanted},
         settings::Properties,
     },
+    record::batch::batches,
     wire::api::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic},
 };
 
@@ -40,6 +41,31 @@ pub(super) struct Source {
     /// How many the topic had at the last refresh.
     pub(super) partitions: i32,
     timeout: Duration,
+    epochs: BTreeMap<i32, Epochs>,
+}
+
+/// The offsets and the leader epoch of each batch in a partition's furthest response. After an unclean
+/// election the log can be as long as before, and only the epoch shows that it has other records.
+#[derive(Default)]
+struct Epochs(Vec<(Range<i64>, i32)>);
+
+impl Epochs {
+    fn note(&mut self, response: &[u8]) {
+        let headers = batches(response).map_while(Result::ok).map(|(header, _)| header);
+        let spans = headers.map(|h| (h.base_offset..h.next_offset(), h.partition_leader_epoch));
+        let new = Self(spans.collect());
+        if new.end() >= self.end() {
+            *self = new;
+        }
+    }
+
+    fn end(&self) -> Option<i64> {
+        self.0.last().map(|(offsets, _)| offsets.end)
+    }
+
+    fn before(&self, offset: i64) -> Option<i32> {
+        self.0.iter().rfind(|(offsets, _)| offsets.contains(&(offset - 1))).map(|(_, epoch)| *epoch)
+    }
 }
 
 fn is_retriable(error: &AdminError) -> bool {
@@ -66,6 +92,7 @@ impl Source {
             id: None,
             partitions: 0,
             timeout: Duration::from_secs(connection.timeout),
+            epochs: BTreeMap::new(),
         };
         source.refresh().await?;
         Ok(source)
@@ -90,10 +117,10 @@ impl Source {
         Ok(())
     }
 
-    /// The topic's `max.message.bytes`, unless the user may not see it.
-    pub(super) async fn batch_bytes_max(&mut self) -> Option<usize> {
-        let configs = Box::pin(self.admin.configs(Kind::Topic, &self.topic, false)).await.ok()?;
-        configs.into_iter().find(|entry| entry.name == "max.message.bytes")?.value?.parse().ok()
+    /// The topic's configs; none if the user may not see them.
+    pub(super) async fn configs(&mut self) -> BTreeMap<String, String> {
+        let configs = Box::pin(self.admin.configs(Kind::Topic, &self.topic, false)).await;
+        configs.into_iter().flatten().filter_map(|entry| Some((entry.name, entry.value?))).collect()
     }
 
     pub(super) fn check_partition(&self, partition: i32) -> Result<i32, String> {
@@ -155,7 +182,12 @@ impl Source {
             partitions: Vec::new(),
         };
         let bytes_max = (BUFFER_BYTES / self.partitions.max(1)).clamp(32 << 10, 1 << 20);
-        let request = |led: &BTreeSet<TopicPartition>| request(&topic, led, spans, bytes_max);
+        let epochs: BTreeMap<_, _> = spans
+            .iter()
+            .filter_map(|(index, span)| Some((*index, self.epochs.get(index)?.before(span.start)?)))
+            .collect();
+        let request =
+            |led: &BTreeSet<TopicPartition>| request(&topic, led, spans, &epochs, bytes_max);
         let results = |response: FetchResponse| {
             let all = response.responses.into_iter().flat_map(|topic| topic.partitions);
             all.map(|data| {
@@ -180,7 +212,14 @@ impl Source {
                     Err(e) if is_retriable(&e) && !is_late => continue,
                     Err(e) => return Err(format!("Failed to read {tp} at offset {from}: {e}")),
                 };
+                if let end @ 0.. = data.diverging_epoch.end_offset {
+                    return Err(format!(
+                        "{tp} was truncated to offset {end} or below, after it was read up to {from}."
+                    ));
+                }
+
                 let bytes = data.records.bytes().cloned().unwrap_or_default();
+                self.epochs.entry(tp.partition).or_default().note(&bytes);
                 let wanted = Wanted::committed(from, data.aborted_transactions.unwrap_or_default());
                 let part = Part::read((tp.topic.into(), tp.partition), &bytes, wanted);
                 parts
@@ -211,11 +250,13 @@ fn request(
     topic: &FetchTopic,
     led: &BTreeSet<TopicPartition>,
     spans: &Spans,
+    epochs: &BTreeMap<i32, i32>,
     partition_max_bytes: i32,
 ) -> FetchRequest {
     let partitions = led.iter().map(|tp| FetchPartition {
         partition: tp.partition,
         fetch_offset: spans[&tp.partition].start,
+        last_fetched_epoch: epochs.get(&tp.partition).copied().unwrap_or(-1),
         partition_max_bytes,
         ..FetchPartition::default()
     });

@@ -221,6 +221,7 @@ async fn share_groups(
     admin: &mut Admin,
     states: &[String],
 ) -> Result<Vec<ListedGroup>, AdminError> {
+    crate::coverage::of_groups(admin).await?;
     admin.groups(states, &["share".to_owned()]).await
 }
 

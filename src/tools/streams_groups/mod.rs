@@ -130,6 +130,7 @@ fn carry_out(a: &Arguments) -> Result<(), AdminError> {
 }
 
 async fn streams_groups(admin: &mut Admin) -> Result<Vec<ListedGroup>, AdminError> {
+    crate::coverage::of_groups(admin).await?;
     let mut groups = admin.groups(&[], &["Streams".to_owned()]).await?;
     // Brokers before 3.8 do not know types.
     groups.retain(|g| g.group_type.eq_ignore_ascii_case("streams"));

@@ -182,6 +182,7 @@ async fn list(admin: &mut Admin, a: &List, as_json: bool) -> Result<String, Admi
         transactional_id_pattern: a.transactional_id_pattern.clone(),
         ..Default::default()
     };
+    crate::coverage::of_transactions(admin).await?;
     let mut rows = Vec::new();
     for broker in admin.describe_cluster(false).await?.brokers {
         let answer = admin.ask_node(&address(&broker)?, &request).await?;
