@@ -1,5 +1,6 @@
 //! Lists that the running brokers give lack what only the others know. Kafka's tools do not say so, and
-//! ours keep their output; but with `--output json` such a list is a failure.
+//! ours keep their output; but with `--output json` such a list is a failure, and so is any change that
+//! relies on it.
 
 use std::collections::BTreeSet;
 
@@ -9,21 +10,24 @@ use crate::{
     output::{incomplete, is_strict},
 };
 
+const OFFSETS: &str = "__consumer_offsets";
+
 /// For a list of groups.
 pub(crate) async fn of_groups(admin: &mut Admin) -> Result<(), AdminError> {
-    of_coordinators(admin, "__consumer_offsets").await
+    if is_strict() { of_coordinators(admin, OFFSETS).await } else { Ok(()) }
+}
+
+/// For a change of all groups, besides [`of_groups`] for their list.
+pub(crate) async fn of_change(admin: &mut Admin) -> Result<(), AdminError> {
+    if is_strict() { Ok(()) } else { of_coordinators(admin, OFFSETS).await }
 }
 
 /// For a list of transactions.
 pub(crate) async fn of_transactions(admin: &mut Admin) -> Result<(), AdminError> {
-    of_coordinators(admin, "__transaction_state").await
+    if is_strict() { of_coordinators(admin, "__transaction_state").await } else { Ok(()) }
 }
 
 async fn of_coordinators(admin: &mut Admin, name: &str) -> Result<(), AdminError> {
-    if !is_strict() {
-        return Ok(());
-    }
-
     for topic in admin.metadata(Some(&[name].into())).await?.topics {
         if topic.partitions.iter().any(|partition| partition.leader_id < 0) {
             incomplete(&format!("a partition of {name} is offline, and so is its coordinator"));

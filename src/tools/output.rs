@@ -138,10 +138,8 @@ pub(crate) fn missing_group(kind: &str, id: &str) {
 
 /// Says what a result lacks, where Kafka's tools are silent and a script would take it for complete.
 pub(crate) fn incomplete(what: &str) {
-    if is_strict() {
-        record_failure();
-        note(&format!("The result is incomplete: {what}."));
-    }
+    record_failure();
+    note(&format!("The result is incomplete: {what}."));
 }
 
 /// Sets [`exit_code`] for a failure that is reported in a table or a list.

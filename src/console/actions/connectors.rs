@@ -135,6 +135,14 @@ impl Change {
             return Progress::Pending;
         }
 
+        // A stopped connector has no tasks, and starts them only after it runs itself.
+        if matches!(self, Self::Resume)
+            && before.connector.state == State::Stopped
+            && now.tasks.is_empty()
+        {
+            return Progress::Pending;
+        }
+
         let goals: &[State] = match self {
             Self::Pause => &[State::Paused],
             Self::Resume => &[State::Running],

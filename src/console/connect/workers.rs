@@ -176,7 +176,8 @@ impl Workers {
         }
     }
 
-    async fn get<T>(&self, path: &str) -> Result<(T, &Worker), AdminError>
+    /// A worker that has just started knows no connectors, so it is believed only if no other does.
+    async fn get<T>(&self, path: &str, is_empty: fn(&T) -> bool) -> Result<(T, &Worker), AdminError>
     where
         T: DeserializeOwned + Send + 'static,
     {
@@ -189,20 +190,25 @@ impl Workers {
         }
 
         let mut causes = Vec::new();
+        let mut absence = None;
         while let Some((index, result)) = attempts.next().await {
             match result {
+                Ok(found) if is_empty(&found) => absence = Some(Ok((found, &self.all[index]))),
                 Ok(found) => {
                     self.preferred.store(index, Relaxed);
                     return Ok((found, &self.all[index]));
                 }
                 Err(failure) if is_unknown_connector(&failure) => {
-                    return Err(AdminError::Usage(format!(
+                    absence = Some(Err(AdminError::Usage(format!(
                         "Connect cluster {} has no such connector, or has not started it yet.",
                         self.cluster
-                    )));
+                    ))));
                 }
                 Err(failure) => causes.push(self.all[index].explain(&failure)),
             }
+        }
+        if let Some(result) = absence {
+            return result;
         }
 
         let message =
@@ -211,15 +217,15 @@ impl Workers {
     }
 
     pub(super) async fn list(&self) -> Result<BTreeMap<String, Listed>, AdminError> {
-        Ok(self.get("/connectors?expand=status").await?.0)
+        Ok(self.get("/connectors?expand=status", BTreeMap::is_empty).await?.0)
     }
 
     /// With the worker that has responded.
     pub(crate) async fn status(&self, of: &ConnectorPath) -> Result<(Status, &Worker), AdminError> {
-        self.get(&format!("{}/status", of.0)).await
+        self.get(&format!("{}/status", of.0), |_| false).await
     }
 
     pub(super) async fn config(&self, of: &ConnectorPath) -> Result<Config, AdminError> {
-        Ok(self.get(&format!("{}/config", of.0)).await?.0)
+        Ok(self.get(&format!("{}/config", of.0), |_| false).await?.0)
     }
 }

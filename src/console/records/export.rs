@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::de::IgnoredAny;
 use serde_json::json;
-use vltava_schema::frame::join;
+use vltava_schema::frame::{join, split_frame};
 
 use super::{
     encoding::Encoding,
@@ -62,11 +62,15 @@ impl<'a> Part<'a> {
             return format!("\"{name}\":null,\"{name}Encoding\":{label}");
         };
 
+        let mut message = None;
         let (json, is_exact) = match Encoding::parse(self.encoding) {
             Some(Encoding::Schema { id, .. }) => {
                 let json = one_line(text);
                 let schema = schemas.get(&id).and_then(|found| found.as_ref().ok());
                 let payload = schema.and_then(|schema| schema.encode_shown(json.as_bytes()).ok());
+                // Its index means another message in a schema that has them in another order.
+                let protobuf = schema.filter(|schema| schema.format_name() == "Protobuf");
+                message = protobuf.and_then(|schema| schema.record_name(split_frame(raw)?.1));
                 // Alone, null stands for a tombstone.
                 let is_exact =
                     json != "null" && payload.is_some_and(|bytes| join(id, &bytes) == raw);
@@ -79,7 +83,10 @@ impl<'a> Part<'a> {
             _ => (embed(text), true),
         };
 
-        let members = format!("\"{name}\":{json},\"{name}Encoding\":{label}");
+        let mut members = format!("\"{name}\":{json},\"{name}Encoding\":{label}");
+        if let Some(message) = message {
+            members += &format!(",\"{name}Message\":{}", json!(message));
+        }
         if is_exact {
             members
         } else {

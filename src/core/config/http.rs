@@ -354,12 +354,28 @@ pub(super) fn check_tls(config: &ServerConfig, listener: &str, out: &mut Collect
     }
 }
 
+/// The first listener that accepts a token decides, so one without groups would drop their denials.
+pub(super) fn check_groups(config: &ServerConfig, out: &mut Collector<'_>) {
+    let takes_tokens = |l: &&Listener| l.sasl.as_ref().is_some_and(|sasl| sasl.tokens.is_some());
+    let listeners = config.sign_in_listeners().into_iter().filter(takes_tokens);
+    let (with, without): (Vec<_>, Vec<_>) = listeners
+        .map(|listener| &listener.endpoint.name)
+        .partition(|name| oauth::claim::groups(config, name).is_some());
+
+    if let Some((with, without)) = with.first().zip(without.first()) {
+        let key = oauth::claim::GROUPS;
+        let rule = format!("{with} has {key}, and {without} has not: set it for both, or list one");
+        out.add(SIGN_IN_LISTENERS, rule);
+    }
+}
+
 pub(super) fn check(config: &ServerConfig, out: &mut Collector<'_>) {
     check_tls(config, LISTENER, out);
     super::registry::check(config, out);
     super::policy::check(config, out);
     oauth::claim::check(config, out);
     oidc::check(config, out);
+    check_groups(config, out);
     let broken = [SchemaRegistry::of(&config.layers).err(), Connect::of(&config.layers).err()];
     for (key, rule) in broken.into_iter().flatten() {
         out.add(&key, rule);

@@ -141,6 +141,7 @@ pub(super) fn check(config: &ServerConfig, out: &mut Collector<'_>) {
         format!("port {port} is used by another listener")
     });
     http::check_tls(&own, LISTENER, out);
+    http::check_groups(&own, out);
 }
 
 /// A risk of the registry's configuration, with its fix.

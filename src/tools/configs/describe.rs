@@ -45,6 +45,7 @@ pub(super) async fn describe(
         Some(name) => {
             let there = all || name.is_empty() || names(admin, entity.kind).await?.contains(name);
             if !there {
+                check_coverage(admin, entity.kind).await?;
                 let kind = entity.singular();
                 return Ok(match as_json {
                     true => table::json(Vec::<Value>::new()),
@@ -56,6 +57,7 @@ pub(super) async fn describe(
             vec![name.clone()]
         }
         None => {
+            check_coverage(admin, entity.kind).await?;
             let mut names: Vec<String> = names(admin, entity.kind).await?.into_iter().collect();
             // Their defaults, too.
             names.extend((entity.kind == Kind::Broker).then(String::new));
@@ -76,6 +78,15 @@ pub(super) async fn describe(
     Ok(if as_json { table::json(objects) } else { out })
 }
 
+/// Reports what [`names`] may lack.
+async fn check_coverage(admin: &mut Admin, kind: Kind) -> Result<(), AdminError> {
+    match kind {
+        Kind::Broker | Kind::BrokerLogger => crate::coverage::of_brokers(admin, None).await,
+        Kind::Group => crate::coverage::of_groups(admin).await,
+        _ => Ok(()),
+    }
+}
+
 /// The names of all that there are.
 async fn names(admin: &mut Admin, kind: Kind) -> Result<BTreeSet<String>, AdminError> {
     Ok(match kind {
@@ -83,13 +94,11 @@ async fn names(admin: &mut Admin, kind: Kind) -> Result<BTreeSet<String>, AdminE
             admin.metadata(None).await?.topics.into_iter().filter_map(|t| t.name).collect()
         }
         Kind::Broker | Kind::BrokerLogger => {
-            crate::coverage::of_brokers(admin, None).await?;
             let brokers = admin.describe_cluster(false).await?.brokers;
             brokers.iter().map(|b| b.broker_id.to_string()).collect()
         }
         Kind::ClientMetrics => admin.config_resources(kind).await?.into_iter().collect(),
         Kind::Group => {
-            crate::coverage::of_groups(admin).await?;
             let groups = admin.groups(&[], &[]).await?.into_iter().map(|g| g.group_id);
             let mut names: BTreeSet<String> = groups.collect();
             names.extend(admin.config_resources(kind).await?);

@@ -14,7 +14,7 @@ use super::{
         partitions::{LATEST, TopicPartition, leaders},
     },
     args,
-    output::{incomplete, print},
+    output::{incomplete, is_strict, print},
     table::{Table, Width, json},
 };
 pub(crate) use crate::admin::partitions::{Offsets, found};
@@ -141,7 +141,7 @@ pub(super) async fn available(
     timestamp: i64,
 ) -> Result<Offsets, AdminError> {
     let offline = leaderless(admin, partitions).await?;
-    if !offline.is_empty() {
+    if is_strict() && !offline.is_empty() {
         incomplete(&format!("no leader reports the offsets of {}", args::joined(&offline)));
     }
 

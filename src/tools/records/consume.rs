@@ -245,6 +245,7 @@ impl Reader<'_> {
 
         let mut spans = Spans::new();
         let mut unstable = Spans::new();
+        let mut lasts = Spans::new();
         for (partition, start) in starts {
             let end = ends[&partition];
             let stable_end = stable_ends[&partition];
@@ -259,7 +260,11 @@ impl Reader<'_> {
             let first = Some(firsts[&partition]).filter(|first| *first >= 0).unwrap_or(stable_end);
             spans.insert(partition, first.max(offset)..stable_end);
             unstable.insert(partition, stable_end..end);
+            if self.arguments.follow && stable_end > start {
+                lasts.insert(partition, stable_end - 1..stable_end);
+            }
         }
+        self.source.learn_epochs(lasts).await;
 
         let unstable = describe(&unstable);
         if !unstable.is_empty() {

@@ -185,7 +185,11 @@ impl<'a> Encoder<'a> {
         let label = field.label.as_deref().unwrap_or("text");
         let encoding = Encoding::parse(label);
         if let Some(Encoding::Schema { format, id }) = encoding {
-            return self.encode_decoded(field, text, format, id).map(Some);
+            let bytes = self.encode_decoded(field, text, format, id)?;
+            if let (Some(message), None) = (&field.message, self.message) {
+                self.require_message(&bytes, message)?;
+            }
+            return Ok(Some(bytes));
         }
 
         let bytes = match &field.exact {
@@ -230,6 +234,20 @@ impl<'a> Encoder<'a> {
         }
         self.require_allowed(id)?;
         Ok(Some(bytes))
+    }
+
+    fn require_message(&mut self, bytes: &[u8], message: &str) -> Result<(), String> {
+        let framed = split_frame(bytes).filter(|_| self.choice != Choice::None);
+        let Some((id, payload)) = framed else { return Ok(()) };
+        let schema = self.schema(id)?;
+        match schema.record_name(payload) {
+            Some(other) if other != message && schema.format_name() == "Protobuf" => Err(format!(
+                "with schema {id}, this {message:.200} would become a {other}: choose with \
+                 --{}-message",
+                self.part.name()
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// For a field that was decoded with schema `id`.
@@ -283,8 +301,7 @@ impl<'a> Encoder<'a> {
         let name = self.part.name();
         format!(
             "{name} differs from {name}Bytes: remove {name}Bytes to write the {name} as it is \
-             shown. A union then takes its first matching branch, and Protobuf its first message \
-             or --{name}-message"
+             shown. A union then takes its first matching branch"
         )
     }
 

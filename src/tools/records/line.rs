@@ -10,13 +10,15 @@ use serde::{
 use serde_json::Deserializer;
 use vltava_console::record_lines::{Encoding, Format, INCOMPLETE};
 
-const FIELDS: [&str; 11] = [
+const FIELDS: [&str; 13] = [
     "key",
     "keyEncoding",
     "keyBytes",
+    "keyMessage",
     "value",
     "valueEncoding",
     "valueBytes",
+    "valueMessage",
     "headers",
     "partition",
     "offset",
@@ -128,6 +130,7 @@ impl<'a> Members<'a> {
             text: if is_embedded { Some(json.to_owned()) } else { self.get(name)? },
             // A null that was edited has no encoding.
             label: self.get(&format!("{name}Encoding"))?.filter(|label: &String| label != "null"),
+            message: self.get(&format!("{name}Message"))?,
             exact: exact.map(|text| to_bytes(&exact_name, &text, "base64")).transpose()?,
         })
     }
@@ -153,6 +156,8 @@ pub(super) struct Field<'a> {
     pub(super) text: Option<String>,
     /// The name of its encoding.
     pub(super) label: Option<String>,
+    /// The full name of its Protobuf message.
+    pub(super) message: Option<String>,
     /// The original bytes, where the text does not determine them.
     pub(super) exact: Option<Vec<u8>>,
 }

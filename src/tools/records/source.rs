@@ -236,6 +236,16 @@ impl Source {
         }
     }
 
+    /// Fetches `spans` only for their epochs, since the first pass may read nothing of a partition.
+    pub(super) async fn learn_epochs(&mut self, mut spans: Spans) {
+        // Retention may have taken them. A failure that lasts is reported by the next request.
+        while !spans.is_empty()
+            && let Ok(parts) = self.fetch(&spans).await
+        {
+            parts.iter().for_each(|part| _ = spans.remove(&part.partition.1));
+        }
+    }
+
     async fn explain_loss(&mut self, tp: &TopicPartition, from: i64) -> Result<String, String> {
         let start = self.offsets(&[tp.partition], Some(EARLIEST)).await?[&tp.partition];
         Ok(if start > from {

@@ -231,6 +231,9 @@ async fn wanted(admin: &mut Admin, a: &Arguments) -> Result<Vec<String>, AdminEr
         let mut seen = BTreeSet::new();
         return Ok(a.group.iter().filter(|id| seen.insert(*id)).cloned().collect());
     }
+    if !a.describe {
+        crate::coverage::of_change(admin).await?;
+    }
     Ok(share_groups(admin, &[]).await?.into_iter().map(|g| g.group_id).collect())
 }
 

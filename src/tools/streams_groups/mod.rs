@@ -142,6 +142,9 @@ async fn wanted(admin: &mut Admin, a: &Arguments) -> Result<Vec<String>, AdminEr
     if !a.all_groups {
         return Ok(a.group.clone());
     }
+    if !a.describe {
+        crate::coverage::of_change(admin).await?;
+    }
     Ok(streams_groups(admin).await?.into_iter().map(|g| g.group_id).collect())
 }
 

@@ -16,6 +16,16 @@ const POLICIES: &str = "P.name: 'ok-.*', P.partitions: 1..4, P.replicas: 1, P.ex
     P.configs: 'retention.ms:..1000', P.fixed: [segment.ms], P.protected: ok-1";
 
 #[test]
+fn an_older_topic_gets_more_partitions_on_its_way_to_a_policy() {
+    let node = Node::alone("");
+    node.create("older", 1);
+    apply(&node, &cluster_config("vltava.policy.topic.partitions: 6..8"), "").unwrap();
+
+    tool(&node, "topics --alter --topic older --partitions 3").unwrap();
+    assert!(tool(&node, "topics --alter --topic older --partitions 9").is_err());
+}
+
+#[test]
 fn policies_judge_the_resulting_state_on_every_path() {
     let node = Node::alone("vltava.topic.undelete.ms=600000\n");
     node.create("older", 9);

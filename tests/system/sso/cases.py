@@ -150,6 +150,9 @@ def wrong_settings_stop_the_start(site: Site, _: Double) -> None:
     fails({OIDC + "groups.claim.name": "", OIDC + "allowed.groups": ""}, "would escape")
     fails({f"listener.name.other.oauthbearer.{groups}": "g"}, "=g: there is no listener OTHER")
     fails({f"listener.name.https.{OIDC}allowed.groups": "g"}, "takes no listener prefix")
+    second = {key.replace(".oauth.", ".plaintext."): value for key, value in site.node.changes.items() if ".oauth." in key}
+    fails({**second, f"listener.name.plaintext.oauthbearer.{groups}": "", "vltava.http.page.sign.in.listeners": "PLAINTEXT,OAUTH",
+           "listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT,OAUTH:SASL_PLAINTEXT"}, "set it for both")
     fails({}, "OIDC_ALLOWED_GROUP", VLTAVA_HTTP_PAGE_OIDC_ALLOWED_GROUP="ops")
 
 

@@ -70,7 +70,8 @@ impl Turn<'_> {
         }
         self.check_partition_limit(&t.name, more, *validated)?;
         let configs = self.image().configs().topic(&t.name);
-        let before = state(&t.name, &configs);
+        let before =
+            TopicState { partitions: Some(topic.partitions.len()), ..state(&t.name, &configs) };
         self.check_policies(
             Some(before),
             TopicState { partitions: t.count.try_into().ok(), ..before },

@@ -78,6 +78,12 @@ def changes(s: Session, first: Worker, second: Worker) -> None:
 
 
 def failures(s: Session, first: Worker, second: Worker) -> None:
+    first.states["slow"] = ["STOPPED"]
+    submit(s, "resume-connector", "resume-stopped", "but the connector is RUNNING, with 1 task FAILED", connector="slow")
+    for new in [first, second]:
+        with patch.object(new, "states", {}):
+            read(s, "connect", "slow")
+
     first.states["sink"][1] = "FAILED"
     first.failures = second.failures = {"POST": 500, "/config": 409}
     before = len(writes(first, second))

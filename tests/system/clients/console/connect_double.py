@@ -62,6 +62,9 @@ class Worker(ThreadingHTTPServer):
                 return 200, CONFIG
             case ["PUT", "pause"]:
                 states = [state.replace("RUNNING", "PAUSED") for state in states]
+            case ["PUT", "resume"] if states == ["STOPPED"]:
+                states = ["RUNNING"]
+                threading.Timer(2, self.states.update, [{name: ["RUNNING", "FAILED"]}]).start()
             case ["PUT", "resume"]:
                 states = [state.replace("PAUSED", "RUNNING") for state in states]
             case ["POST", "restart?includeTasks=true&onlyFailed=true" | "restart?includeTasks=true&onlyFailed=false"]:
