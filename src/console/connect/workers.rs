@@ -176,7 +176,7 @@ impl Workers {
         }
     }
 
-    /// A worker that has just started knows no connectors, so it is believed only if no other does.
+    /// A worker that has just started knows no connectors, so an empty result waits for the others.
     async fn get<T>(&self, path: &str, is_empty: fn(&T) -> bool) -> Result<(T, &Worker), AdminError>
     where
         T: DeserializeOwned + Send + 'static,

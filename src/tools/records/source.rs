@@ -214,7 +214,7 @@ impl Source {
                 };
                 if let end @ 0.. = data.diverging_epoch.end_offset {
                     return Err(format!(
-                        "{tp} was truncated to offset {end} or below, after it was read up to {from}."
+                        "{tp} was truncated to offset {end} or below, but was read up to {from}."
                     ));
                 }
 
