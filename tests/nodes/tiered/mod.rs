@@ -116,10 +116,14 @@ fn run(node: &Node, more: &str) -> Result<String, String> {
 #[track_caller]
 fn await_saved(node: &Node, partition: &str, end: i64) {
     eventually(&format!("{partition} is in the bucket up to {end}"), || {
-        let plan = plan(node).unwrap_or_default();
-        let row = plan.lines().find(|line| line.starts_with(&format!("{partition} ")));
-        row.is_some_and(|row| row.split_whitespace().nth(2) == Some(&end.to_string()))
+        saved_end(node, partition) == Some(end)
     });
+}
+
+fn saved_end(node: &Node, partition: &str) -> Option<i64> {
+    let plan = plan(node).ok()?;
+    let row = plan.lines().find(|line| line.starts_with(&format!("{partition} ")))?;
+    row.split_whitespace().nth(2)?.parse().ok()
 }
 
 #[track_caller]

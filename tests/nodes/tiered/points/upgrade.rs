@@ -49,9 +49,13 @@ fn a_cluster_with_only_tiered_topics_begins_its_backup_with_points() {
     age(Some("1000"));
     await_first_point(node);
     await_saved(node, "t-0", 100);
+    tool(node, "backup now").unwrap();
+    write(node, 100..110);
+    await_saved(node, "t-0", 110);
 
     age(None);
     eventually("the points are outdated", || plan(node).is_err_and(|e| e.contains("--no-points")));
     eventually("they are removed", || tool(node, "backup expire --all --execute").is_ok());
-    await_saved(node, "t-0", 90);
+    // Until the first point the age applies to the tier, which may have uploaded the active segment.
+    eventually("only the tier is left", || matches!(saved_end(node, "t-0"), Some(90 | 100)));
 }
