@@ -12,7 +12,11 @@ use std::{
 use futures::future::join_all;
 use tokio::time::timeout;
 
-use super::{Page, layout::ids};
+use super::{
+    Page,
+    layout::ids,
+    reports::{Reports, Selection},
+};
 use crate::{
     admin::{
         Admin, AdminError, KeyType,
@@ -300,72 +304,78 @@ impl<'a> Cluster<'a> {
         self.list_offsets(leaders, crate::admin::partitions::LATEST, 1).await
     }
 
-    async fn list_offsets(
-        &self,
-        leaders: &Leaders,
-        timestamp: i64,
-        isolation_level: i8,
-    ) -> Offsets {
-        let request = |id: i32| {
-            let own = leaders.iter().filter(|(_, (leader, _))| *leader == id).map(|(tp, _)| tp);
-            let partition = |partition_index| ListOffsetsPartition {
-                partition_index,
-                timestamp,
-                ..Default::default()
-            };
-            let topics = by_topic(own).map(|(name, list)| ListOffsetsTopic {
-                name,
-                partitions: list.into_iter().map(partition).collect(),
-            });
-            let topics: Vec<_> = topics.collect();
-            let is_needed = !topics.is_empty();
-            let request =
-                ListOffsetsRequest { replica_id: -1, isolation_level, topics, timeout_ms: 3_000 };
-            is_needed.then_some((id, request))
-        };
-        let requests = self.unfenced().filter_map(request).collect();
-        let mut offsets = Vec::new();
-        for topic in self.ask_each(requests).await.into_iter().flat_map(|(_, r)| r.topics) {
-            for p in topic.partitions.iter().filter(|p| p.error_code == ErrorCode::None) {
-                offsets.push((TopicPartition::new(&*topic.name, p.partition_index), p.offset));
-            }
-        }
-        // From sorted runs, a map is built without a search for each entry.
-        offsets.into_iter().collect()
+    async fn list_offsets(&self, leaders: &Leaders, timestamp: i64, isolation: i8) -> Offsets {
+        let reports = self.report_offsets(&select_leaders(leaders), timestamp, isolation).await;
+        let known = leaders.iter().filter_map(|(tp, (leader, _))| {
+            Some((tp.clone(), reports.get(*leader, &tp.topic, tp.partition)?))
+        });
+        known.collect()
     }
 
-    /// The bytes on disk of these partitions, by partition and broker.
-    pub(super) async fn sizes(&self, partitions: &Leaders) -> BTreeMap<(TopicPartition, i32), i64> {
-        let named = by_topic(partitions.keys())
-            .map(|(topic, partitions)| DescribableLogDirTopic { topic, partitions });
-        let topics = Some(named.collect::<Vec<_>>());
-        let request = |id| (id, DescribeLogDirsRequest { topics: topics.clone() });
-        let requests = self.unfenced().map(request).collect();
-        let mut sizes = Vec::new();
+    pub(super) async fn report_offsets(
+        &self,
+        leaders: &Selection<'_>,
+        timestamp: i64,
+        isolation_level: i8,
+    ) -> Reports {
+        let partition = |index: &i32| ListOffsetsPartition {
+            partition_index: *index,
+            timestamp,
+            ..Default::default()
+        };
+        let request = |id| {
+            let topics = leaders.0.get(&id)?.iter().map(|(name, partitions)| ListOffsetsTopic {
+                name: (*name).to_owned(),
+                partitions: partitions.iter().map(partition).collect(),
+            });
+            let topics = topics.collect();
+            let request =
+                ListOffsetsRequest { replica_id: -1, isolation_level, topics, timeout_ms: 3_000 };
+            Some((id, request))
+        };
+        let requests = self.unfenced().filter_map(request).collect();
+
+        let mut reports = Reports::default();
         for (id, response) in self.ask_each(requests).await {
-            for topic in response.results.into_iter().flat_map(|dir| dir.topics) {
-                for p in topic.partitions.iter().filter(|p| !p.is_future_key) {
-                    let tp = TopicPartition::new(&*topic.name, p.partition_index);
-                    sizes.push(((tp, id), p.partition_size));
-                }
-            }
+            let topics = response.topics.into_iter().map(|topic| {
+                let known =
+                    topic.partitions.into_iter().filter(|p| p.error_code == ErrorCode::None);
+                (topic.name, known.map(|p| (p.partition_index, p.offset)).collect())
+            });
+            reports.insert(id, topics.collect());
         }
-        sizes.into_iter().collect()
+        reports
+    }
+
+    /// The bytes on disk of these replicas, or of all.
+    pub(super) async fn sizes(&self, mut replicas: Option<Selection<'_>>) -> Reports {
+        let topic = |(name, partitions): (&str, _)| DescribableLogDirTopic {
+            topic: name.to_owned(),
+            partitions,
+        };
+        let request = |id| {
+            let topics = match &mut replicas {
+                Some(selected) => Some(selected.0.remove(&id)?.into_iter().map(topic).collect()),
+                None => None,
+            };
+            Some((id, DescribeLogDirsRequest { topics }))
+        };
+        let requests = self.unfenced().filter_map(request).collect();
+
+        let mut reports = Reports::default();
+        for (id, response) in self.ask_each(requests).await {
+            let topics = response.results.into_iter().flat_map(|dir| dir.topics).map(|topic| {
+                let current = topic.partitions.into_iter().filter(|p| !p.is_future_key);
+                (topic.name, current.map(|p| (p.partition_index, p.partition_size)).collect())
+            });
+            reports.insert(id, topics.collect());
+        }
+        reports
     }
 }
 
-/// Groups partitions that are in order, in one pass.
-fn by_topic<'a>(
-    partitions: impl Iterator<Item = &'a TopicPartition>,
-) -> impl Iterator<Item = (String, Vec<i32>)> {
-    let mut topics: Vec<(String, Vec<i32>)> = Vec::new();
-    for tp in partitions {
-        match topics.last_mut() {
-            Some((name, list)) if *name == tp.topic => list.push(tp.partition),
-            _ => topics.push((tp.topic.clone(), vec![tp.partition])),
-        }
-    }
-    topics.into_iter()
+pub(super) fn select_leaders(leaders: &Leaders) -> Selection<'_> {
+    leaders.iter().map(|(tp, (leader, _))| (*leader, tp.topic.as_str(), tp.partition)).collect()
 }
 
 pub(super) fn topic_name(topic: &MetadataResponseTopic) -> &str {

@@ -3,9 +3,12 @@
 //! A query that is misread finds nothing, and that looks like an answer. So whatever is not clearly one
 //! of these forms is an error.
 
-use std::{cmp::Ordering, fmt};
+use std::{borrow::Cow, cmp::Ordering, fmt};
 
-use serde::de::{Deserializer as _, IgnoredAny, MapAccess, Visitor};
+use serde::{
+    Deserialize,
+    de::{Deserializer as _, IgnoredAny, MapAccess, Visitor},
+};
 use serde_json::{Map, Value};
 
 const DEPTH_MAX: usize = 20;
@@ -171,6 +174,11 @@ pub(crate) fn resolve<'a>(json: &'a Value, path: &str) -> Option<&'a Value> {
     })
 }
 
+/// A field's name, which is copied only if it has escapes.
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
+
 /// Reads an object, and keeps only the fields that a filter names.
 struct Projection<'a>(&'a Filter);
 
@@ -183,9 +191,9 @@ impl<'de> Visitor<'de> for Projection<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Value, A::Error> {
         let mut kept = Map::new();
-        while let Some(name) = fields.next_key::<String>()? {
+        while let Some(Name(name)) = fields.next_key()? {
             if self.0.names_field(&name) {
-                kept.insert(name, fields.next_value()?);
+                kept.insert(name.into_owned(), fields.next_value()?);
             } else {
                 fields.next_value::<IgnoredAny>()?;
             }
@@ -234,7 +242,9 @@ impl Filter {
     fn names_field(&self, name: &str) -> bool {
         match self {
             Self::Any(all) | Self::All(all) => all.iter().any(|one| one.names_field(name)),
-            Self::Field(path, _) => path == name || path.split('.').next() == Some(name),
+            Self::Field(path, _) => {
+                path.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+            }
         }
     }
 

@@ -29,6 +29,7 @@ mod overview;
 mod plot;
 mod query;
 mod records;
+mod reports;
 mod sampler_driver;
 #[doc(hidden)]
 pub mod schemas;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{
     Page, Viewer,
-    cluster::Cluster,
+    cluster::{Cluster, select_leaders},
     history::{SERIES_MAX, Sample},
     lag::{Group, add_lags, visible_groups},
 };
@@ -35,9 +35,9 @@ impl Page {
         let (cluster, mut sample) = (Cluster::open_patiently(self).await?, Sample::default());
         let (mut first, has_more) = cluster.first_leaders(PARTITIONS_MAX).await?;
         let at = now_ms();
-        let ends = cluster.offsets(&first, LATEST).await;
-        for tp in first.keys() {
-            let end = ends.get(tp).copied().filter(|end| *end >= 0);
+        let ends = cluster.report_offsets(&select_leaders(&first), LATEST, 0).await;
+        for (tp, (leader, _)) in &first {
+            let end = ends.get(*leader, &tp.topic, tp.partition).filter(|end| *end >= 0);
             sample.ends.entry(tp.topic.clone()).or_default().push(end);
         }
         if let Some(mut last) = sample.ends.last_entry().filter(|_| has_more) {
@@ -58,10 +58,10 @@ impl Page {
         if let Some(beyond) = sample.ends.keys().nth(sized) {
             first.retain(|tp, _| tp.topic < *beyond);
         }
-        let sizes = cluster.sizes(&first).await;
+        let sizes = cluster.sizes(Some(select_leaders(&first))).await;
         for (tp, (leader, _)) in first {
             let sum = sample.sizes.entry(tp.topic.clone()).or_default();
-            *sum = *sum + sizes.get(&(tp, leader)).copied().into();
+            *sum = *sum + sizes.get(leader, &tp.topic, tp.partition).into();
         }
         Ok((at, sample))
     }

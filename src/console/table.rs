@@ -15,6 +15,8 @@ use crate::{
 };
 
 const PAGE_ROWS: usize = 100;
+/// Numbers in names are padded to this length for sorting.
+const DIGITS_MAX: usize = 20;
 
 struct Request {
     query: Query,
@@ -113,11 +115,11 @@ impl Cell {
 
 /// So that `t-2` comes before `T-10`.
 fn natural(text: &str) -> Vec<u8> {
-    let mut key = Vec::new();
+    let mut key = Vec::with_capacity(text.len() + 2 * DIGITS_MAX);
     let text = text.to_lowercase();
     for run in text.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit()) {
         if run[0].is_ascii_digit() {
-            key.resize(key.len() + 20_usize.saturating_sub(run.len()), b'0');
+            key.resize(key.len() + DIGITS_MAX.saturating_sub(run.len()), b'0');
         }
         key.extend(run);
     }

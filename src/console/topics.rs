@@ -1,18 +1,19 @@
 //! Topics: their partitions, replicas, sizes, consumers and settings.
 
-use std::{array::from_fn, collections::BTreeMap};
+use std::{array::from_fn, slice::from_ref};
 
 use maud::html;
 
 use super::{
     Page, Shown, Viewer,
     brokers::settings,
-    cluster::{Cluster, Leaders, Offsets, leaders, topic_name},
+    cluster::{Cluster, topic_name},
     history::current,
     lag::{group_table, measure, visible_groups},
     layout::{REFRESH_S, bad_if_any, bytes, document, figures, finder, ids, needs, number},
     plot::plot,
     query::{Query, link},
+    reports::{Reports, Selection},
     table::{
         Cell,
         Column::{self, Links, Number, Text},
@@ -23,7 +24,7 @@ use super::{
 use crate::{
     admin::{
         configs::Kind,
-        partitions::{EARLIEST, LATEST, TopicPartition},
+        partitions::{EARLIEST, LATEST},
     },
     metadata::acls::{Operation, ResourceKind},
     now_ms,
@@ -33,40 +34,60 @@ use crate::{
 /// What the brokers report about the logs of some topics.
 #[derive(Default)]
 struct Logs {
-    starts: Offsets,
-    ends: Offsets,
-    /// By partition and broker; empty if the viewer may not see them.
-    sizes: BTreeMap<(TopicPartition, i32), i64>,
+    starts: Reports,
+    ends: Reports,
+    /// Empty if the viewer may not see them.
+    sizes: Reports,
+}
+
+fn select(
+    topics: &[MetadataResponseTopic],
+    brokers: fn(&MetadataResponsePartition) -> &[i32],
+) -> Selection<'_> {
+    let partitions = topics.iter().flat_map(|t| t.partitions.iter().map(|p| (topic_name(t), p)));
+    partitions
+        .flat_map(|(name, p)| brokers(p).iter().map(move |id| (*id, name, p.partition_index)))
+        .collect()
 }
 
 impl Logs {
-    async fn add_offsets(&mut self, cluster: &Cluster<'_>, leaders: &Leaders) {
-        (self.starts, self.ends) =
-            tokio::join!(cluster.offsets(leaders, EARLIEST), cluster.offsets(leaders, LATEST));
+    async fn add_offsets(&mut self, cluster: &Cluster<'_>, topics: &[MetadataResponseTopic]) {
+        let leaders = select(topics, |p| from_ref(&p.leader_id));
+        (self.starts, self.ends) = tokio::join!(
+            cluster.report_offsets(&leaders, EARLIEST, 0),
+            cluster.report_offsets(&leaders, LATEST, 0)
+        );
     }
 
-    async fn add_sizes(&mut self, cluster: &Cluster<'_>, viewer: &Viewer, leaders: &Leaders) {
+    /// Of `topics`, or of all.
+    async fn add_sizes(
+        &mut self,
+        cluster: &Cluster<'_>,
+        viewer: &Viewer,
+        topics: Option<&[MetadataResponseTopic]>,
+    ) {
         if viewer.sees_cluster() {
-            self.sizes = cluster.sizes(leaders).await;
+            let replicas = topics.map(|topics| select(topics, |p| &p.replica_nodes));
+            self.sizes = cluster.sizes(replicas).await;
         }
     }
 
     /// The bytes of all replicas of a partition.
-    fn size(&self, topic: &str, partition: &MetadataResponsePartition) -> Total {
-        let tp = TopicPartition::new(topic, partition.partition_index);
-        partition.replica_nodes.iter().map(|id| self.sizes.get(&(tp.clone(), *id)).copied()).sum()
+    fn size(&self, topic: &str, p: &MetadataResponsePartition) -> Total {
+        p.replica_nodes.iter().map(|id| self.sizes.get(*id, topic, p.partition_index)).sum()
     }
 
     fn topic_size(&self, topic: &MetadataResponseTopic) -> Total {
         topic.partitions.iter().map(|p| self.size(topic_name(topic), p)).sum()
     }
 
+    fn start_and_end(&self, topic: &str, p: &MetadataResponsePartition) -> [Option<i64>; 2] {
+        [&self.starts, &self.ends].map(|offsets| offsets.get(p.leader_id, topic, p.partition_index))
+    }
+
     fn offsets(&self, topic: &MetadataResponseTopic) -> Total {
-        let partitions = topic
-            .partitions
-            .iter()
-            .map(|p| TopicPartition::new(topic_name(topic), p.partition_index));
-        partitions.map(|tp| Some((self.ends.get(&tp)? - self.starts.get(&tp)?).max(0))).sum()
+        let spans = topic.partitions.iter().map(|p| self.start_and_end(topic_name(topic), p));
+        spans.map(|[start, end]| Some((end? - start?).max(0))).sum()
     }
 }
 
@@ -139,34 +160,41 @@ impl Page {
         viewer: &Viewer,
         query: &Query,
     ) -> Shown {
+        // Of all topics, the brokers are queried only about what the order depends on.
+        let mut table = Table::new(LIST.map(|(column, _)| column));
+        let by_name = table.is_sorted_by(&["Topic"]);
+        let by_offsets = table.is_sorted_by(&["Offsets"]);
+        let by_size = table.is_sorted_by(&["Size on disk"]);
+
+        let mut logs = Logs::default();
+        let (topics, ()) = tokio::join!(viewer.list_topics(cluster), async {
+            cluster.probe(|_| true).await;
+            if by_size {
+                logs.add_sizes(cluster, viewer, None).await;
+            }
+        });
         let find = query.get("find");
-        let mut topics = viewer.list_topics(cluster).await?;
+        let mut topics = topics?;
         topics.retain(|t| find.is_empty() || query.finds(topic_name(t)));
-        topics.sort_by(|a, b| (a.is_internal, &a.name).cmp(&(b.is_internal, &b.name)));
-        cluster.probe(|_| true).await;
+        if by_offsets {
+            logs.add_offsets(cluster, &topics).await;
+        }
 
         let cell = |topic: &MetadataResponseTopic, logs: &Logs, column: usize| {
             (LIST[column].1)(&Row { cluster, viewer, logs, topic, name: topic_name(topic) })
         };
+        topics.sort_by(|a, b| (a.is_internal, &a.name).cmp(&(b.is_internal, &b.name)));
+        table.select_by(&mut topics, |topic, column| match by_name {
+            // The order needs no link.
+            true => Cell::text(topic_name(topic)),
+            false => cell(topic, &logs, column),
+        });
 
-        // Of all topics, the brokers are queried only about what the order depends on.
-        let mut table = Table::new(LIST.map(|(column, _)| column));
-        let mut logs = Logs::default();
-        let by_offsets = table.is_sorted_by(&["Offsets"]);
-        let by_size = table.is_sorted_by(&["Size on disk"]);
-        if by_offsets {
-            logs.add_offsets(cluster, &leaders(&topics)).await;
-        } else if by_size {
-            logs.add_sizes(cluster, viewer, &leaders(&topics)).await;
-        }
-        table.select_by(&mut topics, |topic, column| cell(topic, &logs, column));
-
-        let shown = leaders(&topics);
         if !by_offsets {
-            logs.add_offsets(cluster, &shown).await;
+            logs.add_offsets(cluster, &topics).await;
         }
         if !by_size {
-            logs.add_sizes(cluster, viewer, &shown).await;
+            logs.add_sizes(cluster, viewer, Some(&topics)).await;
         }
 
         let rows = topics.iter().map(|topic| from_fn(|column| cell(topic, &logs, column)));
@@ -198,10 +226,9 @@ impl Page {
         groups.retain(|group| !group.positions.is_empty());
         measure(cluster, &mut groups).await?;
 
-        let leaders = leaders([&topic]);
         let mut logs = Logs::default();
-        logs.add_offsets(cluster, &leaders).await;
-        logs.add_sizes(cluster, viewer, &leaders).await;
+        logs.add_offsets(cluster, from_ref(&topic)).await;
+        logs.add_sizes(cluster, viewer, Some(from_ref(&topic))).await;
         let configs = match may(Operation::DescribeConfigs) {
             true => settings(&cluster.local()?.configs(Kind::Topic, name, false).await?),
             false => needs("DescribeConfigs on the topic"),
@@ -209,7 +236,7 @@ impl Page {
 
         let cells = |p: &&MetadataResponsePartition| {
             let index = p.partition_index.to_string();
-            let tp = TopicPartition::new(name, p.partition_index);
+            let [start, end] = logs.start_and_end(name, p);
             let messages = link("/messages", &[("topic", name), ("partition", &index)]);
             let health = if cluster.lagging_replicas(p).is_empty() { "" } else { "bad" };
             [
@@ -217,8 +244,8 @@ impl Page {
                 cluster.show_leader(p),
                 Cell::text(ids(&p.replica_nodes)),
                 Cell::styled(ids(&p.isr_nodes), health),
-                Cell::amount(logs.starts.get(&tp).copied(), number),
-                Cell::amount(logs.ends.get(&tp).copied(), number),
+                Cell::amount(start, number),
+                Cell::amount(end, number),
                 Cell::amount(logs.size(name, p), bytes).only_if(viewer.sees_cluster()),
                 Cell::link("Messages", &messages).only_if(may(Operation::Read)),
             ]

@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use memchr::memmem;
+use memchr::{memchr, memmem};
 use serde_json::Value;
 
 use super::decoder::hex;
@@ -183,7 +183,8 @@ impl Wanted {
         match self {
             Self::All => Ok(true),
             Self::Text(text) => {
-                Ok(parts.any(|bytes| memmem::find(&bytes.to_ascii_lowercase(), text).is_some()))
+                let has = |bytes: &[u8]| memmem::find(&bytes.to_ascii_lowercase(), text).is_some();
+                Ok(parts.any(|bytes| has(bytes) || unescaped(bytes).is_some_and(|b| has(&b))))
             }
             Self::Bytes(wanted) => Ok(parts.any(|bytes| memmem::find(bytes, wanted).is_some())),
             Self::Field(filter) => {
@@ -203,6 +204,33 @@ impl Wanted {
             }
         }
     }
+}
+
+/// With JSON's escapes decoded; `None` without a backslash. By default Python escapes all but ASCII,
+/// Go the symbols of HTML, and PHP slashes.
+fn unescaped(mut rest: &[u8]) -> Option<Vec<u8>> {
+    let mut text = Vec::new();
+    while let Some(at) = memchr(b'\\', rest) {
+        let (c, length) = escape(&rest[at..]).unwrap_or(('\\', 1));
+        text.extend(&rest[..at]);
+        text.extend(c.encode_utf8(&mut [0; 4]).bytes());
+        rest = &rest[at + length..];
+    }
+    (!text.is_empty()).then(|| [&text, rest].concat())
+}
+
+/// The character of the escape that `bytes` begin with, and its length.
+fn escape(bytes: &[u8]) -> Option<(char, usize)> {
+    const UNIT_BYTES: usize = r"\u0000".len();
+    if let Some(symbol @ (b'"' | b'\\' | b'/')) = bytes.get(1) {
+        return Some((char::from(*symbol), 2));
+    }
+
+    let units = bytes.chunks_exact(UNIT_BYTES).map_while(|unit| {
+        u16::from_str_radix(str::from_utf8(unit.strip_prefix(br"\u")?).ok()?, 16).ok()
+    });
+    let c = char::decode_utf16(units).next()?.ok()?;
+    Some((c, c.len_utf16() * UNIT_BYTES))
 }
 
 /// `None` for what is not meant as JSON. Other parsers accept more than ours, such as `NaN` and half
@@ -282,6 +310,9 @@ mod tests {
         };
         assert!(found(Form::Text, "VLTA", b"the Vltava"));
         assert!(!found(Form::Text, "vltava!", b"vltava"));
+        assert!(found(Form::Text, "plzeň/🍺 \"a", br#""Plze\u0148\/\ud83c\udf7a \"a\"""#));
+        assert!(!found(Form::Text, "ň", br"\\u0148 \ud83c \u014"));
+        assert!(found(Form::Json, "ň = 1", br#"{"\u0148":1}"#));
         assert!(found(Form::Hex, "0x00 fF", &[1, 0, 255]));
         assert!(!found(Form::Hex, "00ff01", &[0, 255]));
         let json = br#"{"order":{"id":42,"items":[{"name":"tea"}]}}"#;

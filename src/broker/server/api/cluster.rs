@@ -80,24 +80,33 @@ pub(crate) fn describe_log_dirs(
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
     let slots = match request.topics {
-        None => broker.replicas.all(),
+        None => {
+            let mut all = broker.replicas.all();
+            all.sort_by_cached_key(|slot| Arc::clone(&slot.topic));
+            all
+        }
         Some(topics) => {
             let named = topics.iter().flat_map(|t| t.partitions.iter().map(|p| (&t.topic, *p)));
             let named: BTreeSet<_> = named.collect();
             named.into_iter().filter_map(|(topic, p)| broker.replicas.by_name(topic, p)).collect()
         }
     };
-    let mut by_dir: Vec<BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>> =
-        vec![BTreeMap::new(); broker.replicas.dirs().len()];
+    let mut by_dir = vec![Vec::<DescribeLogDirsTopic>::new(); broker.replicas.dirs().len()];
     for slot in slots {
         for Usage { dir, bytes, lag, is_copy } in slot.usage() {
-            let partitions = by_dir[dir].entry(Arc::clone(&slot.topic)).or_default();
-            partitions.push(DescribeLogDirsPartition {
+            let partition = DescribeLogDirsPartition {
                 partition_index: slot.partition,
                 partition_size: i64::try_from(bytes).unwrap_or(i64::MAX),
                 offset_lag: lag,
                 is_future_key: is_copy,
-            });
+            };
+            match by_dir[dir].last_mut() {
+                Some(topic) if *topic.name == *slot.topic => topic.partitions.push(partition),
+                _ => by_dir[dir].push(DescribeLogDirsTopic {
+                    name: (*slot.topic).to_owned(),
+                    partitions: vec![partition],
+                }),
+            }
         }
     }
     // Below that version the controller does not know of cordons, and places replicas regardless.
@@ -113,17 +122,7 @@ pub(crate) fn describe_log_dirs(
         DescribeLogDirsResult {
             error_code,
             log_dir: dir.log_dir.path().display().to_string(),
-            topics: if error_code == ErrorCode::None {
-                topics
-                    .into_iter()
-                    .map(|(name, partitions)| DescribeLogDirsTopic {
-                        name: name.to_string(),
-                        partitions,
-                    })
-                    .collect()
-            } else {
-                Vec::new()
-            },
+            topics: if error_code == ErrorCode::None { topics } else { Vec::new() },
             total_bytes: bytes(space.map(|s| s.total)),
             usable_bytes: bytes(space.map(|s| s.usable)),
             is_cordoned: has_cordons && broker.replicas.is_cordoned(dir.id),

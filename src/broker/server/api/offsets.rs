@@ -104,12 +104,12 @@ fn bucket_timeout(broker: &Broker, request: &ListOffsetsRequest) -> Duration {
 
 /// Partitions that a request names more than once: it is not clear what it asks of them
 /// (`ListOffsetsRequest.duplicatePartitions`).
-fn named_twice(request: &ListOffsetsRequest) -> BTreeSet<(String, PartitionId)> {
+fn named_twice(request: &ListOffsetsRequest) -> BTreeSet<(&str, PartitionId)> {
     let all = request.topics.iter();
     let all = all.flat_map(|t| t.partitions.iter().map(|p| (t.name.as_str(), p.partition_index)));
-    let mut seen = BTreeSet::new();
-    let twice = all.filter(|key| !seen.insert(*key));
-    twice.map(|(topic, partition)| (topic.to_owned(), partition)).collect()
+    let mut all: Vec<_> = all.collect();
+    all.sort_unstable();
+    all.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0]).collect()
 }
 
 fn listed(broker: &Broker, caller: &Caller, request: &ListOffsetsRequest) -> ListOffsetsResponse {
@@ -123,7 +123,7 @@ fn listed(broker: &Broker, caller: &Caller, request: &ListOffsetsRequest) -> Lis
             .partitions
             .iter()
             .filter_map(|p| {
-                let found = match twice.get(&(topic.name.clone(), p.partition_index)) {
+                let found = match twice.get(&(topic.name.as_str(), p.partition_index)) {
                     Some(key) if !told.insert(key) => return None,
                     _ if denied.contains(&topic.name) => {
                         Err(ErrorCode::TopicAuthorizationFailed.into())
