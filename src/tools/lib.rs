@@ -51,6 +51,7 @@ mod transactions;
 mod when;
 
 use command::Command;
+pub use records::line::value_in_line;
 pub use vltava_client::coordinator_records as schema;
 use vltava_client::{
     self as client, admin, base, config, metadata, net, os, record, security, wire,

@@ -264,7 +264,7 @@ impl Reader<'_> {
                 lasts.insert(partition, stable_end - 1..stable_end);
             }
         }
-        self.source.learn_epochs(lasts).await;
+        self.source.learn_epochs(lasts).await?;
 
         let unstable = describe(&unstable);
         if !unstable.is_empty() {

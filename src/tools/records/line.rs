@@ -247,3 +247,10 @@ impl<'a> Line<'a> {
         }))
     }
 }
+
+/// The JSON of the value that `vltava produce` finds in a whole record, for its fuzz target.
+#[must_use]
+pub fn value_in_line(text: &str) -> Option<&str> {
+    let layout = Layout::detect_first(text).unwrap_or(Layout::Jsonl);
+    Line::parse(text, layout).ok()??.value.json
+}

@@ -9,7 +9,7 @@
 pub(crate) mod consume;
 mod encoder;
 mod input;
-mod line;
+pub(crate) mod line;
 mod printer;
 pub(crate) mod produce;
 mod source;

@@ -123,7 +123,14 @@ async fn produce(arguments: &Arguments) -> Result<ExitCode, String> {
 
     let registry = connection.registry(&properties)?;
     let mut source = Source::open(topic, connection, &properties).await?;
-    let configs = source.configs().await;
+    let configs = source.configs().await?;
+    if configs.is_none() && arguments.keep.contains(&Kept::Timestamp) {
+        return Err(format!(
+            "--keep timestamp needs DescribeConfigs on topic {topic}, to check that the brokers \
+             do not replace timestamps."
+        ));
+    }
+    let configs = configs.unwrap_or_default();
     let is_stamped = configs.get("message.timestamp.type").is_some_and(|t| t == "LogAppendTime");
     if is_stamped && arguments.keep.contains(&Kept::Timestamp) {
         return Err(format!(

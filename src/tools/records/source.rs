@@ -117,10 +117,13 @@ impl Source {
         Ok(())
     }
 
-    /// The topic's configs; none if the user may not see them.
-    pub(super) async fn configs(&mut self) -> BTreeMap<String, String> {
-        let configs = Box::pin(self.admin.configs(Kind::Topic, &self.topic, false)).await;
-        configs.into_iter().flatten().filter_map(|entry| Some((entry.name, entry.value?))).collect()
+    /// The topic's configs; `None` if the user may not see them.
+    pub(super) async fn configs(&mut self) -> Result<Option<BTreeMap<String, String>>, String> {
+        match Box::pin(self.admin.configs(Kind::Topic, &self.topic, false)).await {
+            Ok(all) => Ok(Some(all.into_iter().filter_map(|e| Some((e.name, e.value?))).collect())),
+            Err(e) if e.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(None),
+            Err(e) => Err(format!("Failed to read the configs of topic {}: {e}", self.topic)),
+        }
     }
 
     pub(super) fn check_partition(&self, partition: i32) -> Result<i32, String> {
@@ -237,13 +240,22 @@ impl Source {
     }
 
     /// Fetches `spans` only for their epochs, since the first pass may read nothing of a partition.
-    pub(super) async fn learn_epochs(&mut self, mut spans: Spans) {
-        // Retention may have taken them. A failure that lasts is reported by the next request.
-        while !spans.is_empty()
-            && let Ok(parts) = self.fetch(&spans).await
-        {
-            parts.iter().for_each(|part| _ = spans.remove(&part.partition.1));
+    pub(super) async fn learn_epochs(&mut self, mut spans: Spans) -> Result<(), String> {
+        while !spans.is_empty() {
+            match self.fetch(&spans).await {
+                Ok(parts) => parts.iter().for_each(|part| _ = spans.remove(&part.partition.1)),
+                Err(why) => {
+                    // Only retention is an excuse.
+                    let partitions: Vec<_> = spans.keys().copied().collect();
+                    let starts = self.offsets(&partitions, Some(EARLIEST)).await?;
+                    spans.retain(|partition, span| starts[partition] <= span.start);
+                    if spans.len() == partitions.len() {
+                        return Err(why);
+                    }
+                }
+            }
         }
+        Ok(())
     }
 
     async fn explain_loss(&mut self, tp: &TopicPartition, from: i64) -> Result<String, String> {

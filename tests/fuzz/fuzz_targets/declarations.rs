@@ -1,9 +1,10 @@
-//! Any text as a file of `vltava apply`, as a policy, and as a search in the console.
+//! Any text as a file of `vltava apply`, a policy, a search in the console, and a line of `vltava produce`.
 //!
 //! `scripts/fuzz/run declarations`
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
+use serde_json::Value;
 use vltava::config::policy::Policies;
 use vltava_console::filter::Filter;
 
@@ -15,5 +16,14 @@ fuzz_target!(|text: &str| {
     let (query, json) = text.split_once('\n').unwrap_or((text, "{}"));
     if let (Ok(filter), Ok(json)) = (Filter::parse(query), serde_json::from_str(json)) {
         _ = filter.matches(&[json]);
+    }
+
+    // From an empty corpus, the fuzzer would rarely get as far as a record.
+    for line in [text, &format!(r#"{{"valueEncoding":"text","value":{text}}}"#)] {
+        if let Some(value) = vltava_tools::value_in_line(line)
+            && let Ok(record) = serde_json::from_str::<Value>(line)
+        {
+            assert_eq!(serde_json::from_str::<Value>(value).unwrap(), record["value"]);
+        }
     }
 });
