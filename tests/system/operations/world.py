@@ -192,7 +192,8 @@ class World:
     def tool(self, *words: object, seconds: float | None = None) -> Output:
         servers = ",".join(f"{host}:{port}" for host, port in self.client.addresses())
         done = run(*words, "--bootstrap-server", servers, seconds=seconds)
-        if done != self._last_output and ("--json" not in words or not done.is_ok):
+        is_data = "--json" in words or words[0] == "consume"
+        if done != self._last_output and (not is_data or not done.is_ok):
             self.log(f"vltava {' '.join(map(str, words))}: {done.text}")
         self._last_output = done
         return done

@@ -22,6 +22,7 @@ from . import (
     placement,
     points,
     producers,
+    record_tools,
     recovery,
     restores,
     schemas,
@@ -30,7 +31,7 @@ from . import (
 
 #: Importing a module registers its steps.
 MODULES = [access, all_clear, bucket, console, consumers, declared, disks, forks, load, members, mirror, nodes, outages, placement,
-           points, producers, recovery, restores, schemas, topics]
+           points, producers, record_tools, recovery, restores, schemas, topics]
 
 
 def begin(world: World, features: Collection[str | None]) -> None:
