@@ -135,6 +135,8 @@ fn a_static_quorum_is_formatted_shown_and_left_alone() {
     s.expect(&["format", "-t", "abc", "-c", "static", "-g"], all, "", 0);
     let other = "Invalid cluster.id in: DIR/a/meta.properties. Expected xyz, but read abc";
     s.expect(&["format", "-t", "xyz", "-c", "static", "-g"], "", other, 1);
+    let crlf = r#"The cluster id "abc\r" has a control character: remove it."#;
+    s.expect(&["format", "-t", "abc\r", "-c", "static", "-g"], "", crlf, 1);
     assert_eq!(s.meta("a").directory_id, Some(id), "nothing was written anew");
     let first = s.first_checkpoint("b");
     assert_eq!(first.features[0], ("metadata.version".to_owned(), 33));

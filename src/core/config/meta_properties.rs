@@ -246,12 +246,25 @@ impl Ensemble {
         cluster_id: Option<&str>,
         node_id: Option<NodeId>,
     ) -> Result<(), IdentityError> {
+        if let Some(id) = cluster_id.filter(|id| has_control_character(id)) {
+            return Err(IdentityError::Mismatch(format!(
+                "The cluster id {id:?} has a control character: remove it."
+            )));
+        }
+
         let (mut cluster_id, mut node_id) = (cluster_id, node_id);
         let mut seen: BTreeMap<Uuid, &Path> = BTreeMap::new();
         for (dir, meta) in self.formatted() {
             let path = dir.join(META_PROPERTIES);
             let mismatch = |text: String| Err(IdentityError::Mismatch(text));
             if let Some(read) = meta.cluster_id.as_deref() {
+                if has_control_character(read) {
+                    return mismatch(format!(
+                        "Invalid cluster.id in: {}. {read:?} has a control character: correct it, \
+                         for example from another node's file.",
+                        path.display()
+                    ));
+                }
                 let expected = *cluster_id.get_or_insert(read);
                 if expected != read {
                     let path = path.display();
@@ -348,6 +361,11 @@ impl Ensemble {
     }
 }
 
+/// The quorum's requests carry the cluster id in an HTTP header, which allows only the tab.
+fn has_control_character(cluster_id: &str) -> bool {
+    cluster_id.contains(|c: char| c.is_ascii_control() && c != '\t')
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -411,6 +429,7 @@ mod tests {
         assert_eq!(identity.directory_ids.get(Path::new("/b")), Some(&Some(b)));
         for (second, text) in [
             (Some(meta("d", 1, b)), "Invalid cluster.id"),
+            (Some(meta("c\u{7f}", 1, b)), "has a control character"),
             (Some(meta("c", 2, b)), "Stored node id 2"),
             (Some(meta("c", 1, a)), "Duplicate directory ID"),
             (Some(meta("c", 1, Uuid::ONE)), "reserved"),
