@@ -4,7 +4,10 @@
 //! Two changes pass as in Confluent's registry, although validation can then fail: a new required
 //! property with a default, and a `oneOf` whose branches come to overlap.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::replace,
+};
 
 use super::{
     ALL, ANY, ARRAY, Bound, FRACTION, INTEGER, Id, Number, OBJECT, Rules, STRING, Schema, Types,
@@ -27,6 +30,7 @@ pub(crate) fn compare(
         reader,
         writer,
         is_swapped: false,
+        is_exact: false,
         is_lenient,
         budget,
         depth: 0,
@@ -66,12 +70,14 @@ fn under(name: &str, problems: Problems) -> impl Iterator<Item = (String, String
     problems.into_iter().map(move |(path, why)| (format!(".{name:.100}{path:.200}"), why))
 }
 
-type Question = (bool, Id, Data);
+type Question = (bool, bool, Id, Data);
 
 struct Comparison<'a> {
     reader: &'a Schema,
     writer: &'a Schema,
     is_swapped: bool,
+    /// Without Confluent's two exceptions: under `not` or `if` they would let other changes pass.
+    is_exact: bool,
     is_lenient: bool,
     budget: &'a mut Budget,
     depth: usize,
@@ -92,7 +98,8 @@ impl<'a> Comparison<'a> {
         if id == ANY || data.types == 0 {
             return Ok(Vec::new());
         }
-        let (question, earlier) = ((self.is_swapped, id, data.clone()), self.order.len());
+        let question = (self.is_swapped, self.is_exact, id, data.clone());
+        let earlier = self.order.len();
         if let Some(known) = self.known.get(&question) {
             return Ok(known.clone());
         }
@@ -168,8 +175,11 @@ impl<'a> Comparison<'a> {
         for member in &rules.all_of {
             all.extend(self.covers(*member, data.clone())?);
         }
-        for (branches, _) in &rules.choices {
+        for (branches, is_one_of) in &rules.choices {
             all.extend(self.some_branch(branches, data)?);
+            if *is_one_of && self.is_exact && !self.has_same_one_of(branches, written)? {
+                all.extend(problem("oneOf is changed"));
+            }
         }
         if !self.has_same_special(rules, written)? {
             let keywords: Vec<_> = rules.special.keys().copied().collect();
@@ -203,7 +213,7 @@ impl<'a> Comparison<'a> {
             rules.required.iter().filter(|n| !written.iter().any(|w| w.required.contains(*n)))
         {
             let own = rules.properties.get(name).map(|id| &self.reader.rules[*id]);
-            if is_declared(name) || !own.is_some_and(|own| own.has_default) {
+            if self.is_exact || is_declared(name) || !own.is_some_and(|own| own.has_default) {
                 let why = "it is required, but the data may lack it (REQUIRED_ATTRIBUTE_ADDED)";
                 all.extend(under(name, problem(why)));
             }
@@ -301,17 +311,44 @@ impl<'a> Comparison<'a> {
         Ok(true)
     }
 
+    fn are_equivalent(&mut self, ours: Id, theirs: Id) -> Result<bool, String> {
+        let was_exact = replace(&mut self.is_exact, true);
+        let mut is_same = true;
+        for (reading, writing) in [(ours, theirs), (theirs, ours)] {
+            is_same = is_same && self.covers(reading, Data::of([writing]))?.is_empty();
+            (self.reader, self.writer) = (self.writer, self.reader);
+            self.is_swapped ^= true;
+        }
+        self.is_exact = was_exact;
+        Ok(is_same)
+    }
+
+    /// Whether a `oneOf` of `written` has each of `branches`, in any order. No data is then in two.
+    fn has_same_one_of(&mut self, branches: &[Id], written: &[&Rules]) -> Result<bool, String> {
+        let choices = written.iter().flat_map(|rules| &rules.choices);
+        'choices: for (theirs, _) in choices.filter(|(_, is_one_of)| *is_one_of) {
+            let mut unpaired = theirs.clone();
+            'branches: for ours in branches {
+                for at in 0..unpaired.len() {
+                    if self.are_equivalent(*ours, unpaired[at])? {
+                        unpaired.remove(at);
+                        continue 'branches;
+                    }
+                }
+                continue 'choices;
+            }
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
     fn has_same_special(&mut self, rules: &Rules, written: &[&Rules]) -> Result<bool, String> {
         for other in written {
             let mut is_same = rules.special.keys().eq(other.special.keys())
                 && (rules.special.is_empty() || rules.contained == other.contained)
                 && (!rules.has_unevaluated() || self.evaluates_all(rules, other)?);
             for (ours, theirs) in rules.special.values().zip(other.special.values()) {
-                for (reading, writing) in [(*ours, *theirs), (*theirs, *ours)] {
-                    is_same = is_same && self.covers(reading, Data::of([writing]))?.is_empty();
-                    (self.reader, self.writer) = (self.writer, self.reader);
-                    self.is_swapped ^= true;
-                }
+                is_same = is_same && self.are_equivalent(*ours, *theirs)?;
             }
             if is_same {
                 return Ok(true);

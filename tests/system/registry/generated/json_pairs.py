@@ -22,6 +22,9 @@ RARE: list[tuple[dict[str, Any], dict[str, Any]]] = [
     ({**CLOSED, "anyOf": [{"properties": {"a": {}}}]}, CLOSED),
     ({**CLOSED, "additionalProperties": {"type": "integer"}, "items": {"type": "integer"}}, CLOSED),
     ({"const": {"a": 1}}, CLOSED),
+    # From seed 6165: the manual's two exceptions must not apply under `not`.
+    ({"not": {"oneOf": [{}, {}]}}, {"not": {"oneOf": [{"type": "string"}, {}]}}),
+    ({"not": {"required": ["a"], "properties": {"a": {"default": 1}}}}, {"not": {"minProperties": 0}}),
 ]
 
 
