@@ -1,5 +1,5 @@
-//! Puts the commit into the binary, for `--version` and the first log line, and keeps a static glibc
-//! from loading the host's NSS modules.
+//! Puts the commit into the binary, for `--version` and the first log line. In a static build it keeps
+//! glibc from loading the host's NSS modules, and rejects an OpenSSL that is not thread-safe.
 
 use std::{env, path::Path, process::Command};
 
@@ -10,18 +10,26 @@ fn git(words: &[&str]) -> Option<String> {
 
 fn link_static_nss() {
     const SOURCE: &str = "src/static_nss.c";
-    let has = |key, word| env::var(key).is_ok_and(|words| words.split(',').any(|w| w == word));
-    if has("CARGO_CFG_TARGET_ENV", "gnu") && has("CARGO_CFG_TARGET_FEATURE", "crt-static") {
-        println!("cargo::rerun-if-changed={SOURCE}");
-        // As an object: nothing refers to it, so the linker would leave it out of an archive.
-        for object in cc::Build::new().file(SOURCE).compile_intermediates() {
-            println!("cargo::rustc-link-arg-bins={}", object.display());
-        }
+    println!("cargo::rerun-if-changed={SOURCE}");
+    // As an object: nothing refers to it, so the linker would leave it out of an archive.
+    for object in cc::Build::new().file(SOURCE).compile_intermediates() {
+        println!("cargo::rustc-link-arg-bins={}", object.display());
     }
 }
 
+fn require_openssl_threads() {
+    const SOURCE: &str = "src/static_openssl.c";
+    println!("cargo::rerun-if-changed={SOURCE}");
+    cc::Build::new().includes(env::var_os("DEP_OPENSSL_INCLUDE")).file(SOURCE).expand();
+}
+
 fn main() {
-    link_static_nss();
+    let has = |key, word| env::var(key).is_ok_and(|words| words.split(',').any(|w| w == word));
+    if has("CARGO_CFG_TARGET_ENV", "gnu") && has("CARGO_CFG_TARGET_FEATURE", "crt-static") {
+        link_static_nss();
+        require_openssl_threads();
+    }
+
     println!("cargo::rerun-if-env-changed=VLTAVA_COMMIT");
     // Only a release is rebuilt for each commit: it would cost every test run a minute.
     let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
