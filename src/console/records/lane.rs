@@ -109,11 +109,7 @@ impl Lane {
     }
 
     pub(super) fn needs_fetch(&self) -> bool {
-        self.queue.is_empty() && self.has_more()
-    }
-
-    pub(super) fn has_more(&self) -> bool {
-        !self.unread.is_empty() && self.failure.is_none()
+        self.queue.is_empty() && !self.unread.is_empty() && self.failure.is_none()
     }
 
     /// The offsets that were not taken from the lane.
@@ -209,8 +205,8 @@ impl Lane {
             let within = whole.iter().filter(|(header, _)| header.base_offset < end);
             let bytes: usize = within.map(|(_, batch)| batch.len()).sum();
             if done.start == from {
-                let percent = i64::try_from(WINDOW_BYTES * 100 / bytes.max(1)).unwrap_or(0);
-                self.window = self.window.saturating_mul(percent.clamp(100, 400)) / 100;
+                let growth = i64::try_from(WINDOW_BYTES / bytes.max(1)).unwrap_or(1);
+                self.window = self.window.saturating_mul(growth.clamp(1, 4));
             }
             self.unread.end = done.start;
         } else {

@@ -20,9 +20,9 @@ mod text;
 mod view;
 pub(crate) mod walk;
 
-use std::{collections::BTreeMap, mem::take, ops::Range, pin::pin, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
-use futures::future::{Either, join_all, maybe_done, select};
+use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 
 pub(super) use self::{
@@ -35,7 +35,7 @@ pub(super) use self::{
 use self::{
     lane::Lane,
     request::Request,
-    scan::{Need, Position, Scan, Terms},
+    scan::{Need, Scan, Terms},
     text::{Form, Wanted},
     view::View,
 };
@@ -164,44 +164,22 @@ impl Page {
     ) -> Result<Scan, String> {
         let share = if scan.terms.wanted == Wanted::All { 2 << 20 } else { 8 << 20 };
         let bytes_max = (share / scan.lanes.len().max(1)).clamp(32 << 10, fetch::BYTES_MAX);
-        let fetch_all = |positions: Vec<Position>| {
-            join_all(positions.into_iter().map(move |position| async move {
-                let tp = TopicPartition::new(topic, position.partition);
-                (position, fetch::fetch(cluster, leaders, &tp, position.from, bytes_max).await)
-            }))
-        };
-
         let mut lookup_time = Duration::ZERO;
-        // Responses for lanes that still have records, and what to fetch during the next step.
-        let mut ready = BTreeMap::new();
-        let mut ahead = Vec::new();
         loop {
-            let step = worker::run(move || (scan.advance(), scan));
-            let mut reading = pin!(maybe_done(fetch_all(take(&mut ahead))));
             let need;
-            (need, scan) = match select(pin!(step), &mut reading).await {
-                Either::Left((done, _)) => done?,
-                Either::Right(((), step)) => step.await?,
-            };
-            if matches!(need, Need::Nothing) {
-                return Ok(scan);
-            }
-            (&mut reading).await;
-            ready.extend(reading.take_output().into_iter().flatten());
-
+            (need, scan) = worker::run(move || (scan.advance(), scan)).await?;
             match (need, &self.registry) {
                 (Need::Records(indexes), _) => {
-                    let needed = scan.positions(&indexes);
-                    let missing = needed.iter().filter(|at| !ready.contains_key(*at));
-                    let calls = fetch_all(missing.copied().collect());
-                    ready.extend(calls.await);
-                    let found = needed.iter().filter_map(|at| Some((at.lane, ready.remove(at)?)));
-                    scan.fetched = found.collect();
-
-                    if scan.reads_ahead(share) {
-                        ((), scan) = worker::run(move || (scan.accept_fetched(), scan)).await?;
-                        ahead = scan.positions(&indexes);
+                    let mut calls = Vec::new();
+                    for index in indexes {
+                        let Some(lane) = scan.lanes.get(index) else { continue };
+                        let (tp, at) =
+                            (TopicPartition::new(topic, lane.partition), lane.next_fetch());
+                        calls.push(async move {
+                            (index, fetch::fetch(cluster, leaders, &tp, at, bytes_max).await)
+                        });
                     }
+                    scan.fetched = join_all(calls).await;
                 }
                 (Need::Schema { id, may_query }, Some(registry)) => {
                     let (began, mut found) = (Instant::now(), registry.cached(id));

@@ -137,15 +137,6 @@ pub(super) struct Scan {
     is_merging: bool,
 }
 
-/// The next fetch of a lane.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Position {
-    pub(super) lane: usize,
-    pub(super) partition: i32,
-    /// As [`Lane::next_fetch`] gives it.
-    pub(super) from: (i64, bool),
-}
-
 impl Scan {
     pub(super) fn new(terms: Terms, lanes: Vec<Lane>) -> Self {
         Self {
@@ -239,22 +230,7 @@ impl Scan {
         }
     }
 
-    /// Where those of these lanes continue that can.
-    pub(super) fn positions(&self, indexes: &[usize]) -> Vec<Position> {
-        let position = |index: &usize| {
-            let lane = self.lanes.get(*index).filter(|lane| lane.has_more())?;
-            Some(Position { lane: *index, partition: lane.partition, from: lane.next_fetch() })
-        };
-        indexes.iter().filter_map(position).collect()
-    }
-
-    /// Whether to fetch up to `bytes` more while records are examined. Only a search is likely to
-    /// need them.
-    pub(super) fn reads_ahead(&self, bytes: usize) -> bool {
-        self.terms.wanted != Wanted::All && self.work + bytes < self.terms.work_max
-    }
-
-    pub(super) fn accept_fetched(&mut self) {
+    fn accept_fetched(&mut self) {
         let queued_max = match self.terms.wanted {
             Wanted::All if self.terms.output == Output::Messages => self.terms.records_max,
             _ => QUEUED_MAX / self.lanes.len().max(1),
