@@ -1,7 +1,7 @@
 //! A number that brokers report for each replica, such as an offset or a size. Synchronous.
 //!
 //! It keeps the shape of the requests and responses, because a map with a copy of the topic's name for
-//! each partition costs more than the requests themselves.
+//! each partition is slow to build and to search for a list of all topics.
 
 use std::collections::BTreeMap;
 
