@@ -33,15 +33,35 @@ fn zeros(bytes: usize) -> impl std::io::Read {
     std::io::repeat(0).take(bytes as u64)
 }
 
+/// `bytes` zeros in one gzip member. Compressing them all takes minutes in a debug build, so one
+/// flushed block is repeated.
+fn gzipped_zeros(bytes: usize) -> anyhow::Result<Vec<u8>> {
+    const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
+    const LAST_BLOCK: [u8; 2] = [3, 0];
+    let piece = vec![0; 1 << 20];
+    let mut block = flate2::write::DeflateEncoder::new(Vec::new(), flate2::Compression::best());
+    block.write_all(&piece)?;
+    block.flush()?;
+    let (mut piece_crc, mut crc) = (flate2::Crc::new(), flate2::Crc::new());
+    piece_crc.update(&piece);
+    let mut out = HEADER.to_vec();
+    for _ in 0..bytes / piece.len() {
+        out.extend(block.get_ref());
+        crc.combine(&piece_crc);
+    }
+    out.extend(LAST_BLOCK);
+    out.extend(crc.sum().to_le_bytes());
+    out.extend(crc.amount().to_le_bytes());
+    Ok(out)
+}
+
 /// Streams of a few hundred kilobytes that inflate to `bytes`.
 fn bombs(bytes: usize) -> anyhow::Result<Vec<(&'static str, Vec<u8>)>> {
-    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());
-    std::io::copy(&mut zeros(bytes), &mut gzip)?;
     let mut lz4 = lz4_flex::frame::FrameEncoder::new(Vec::new());
     std::io::copy(&mut zeros(bytes / 8), &mut lz4)?;
     let zstd = zstd::encode_all(zeros(bytes), 1)?;
     Ok(vec![
-        ("gzip bomb", batch(GZIP, 0, 1, &gzip.finish()?)),
+        ("gzip bomb", batch(GZIP, 0, 1, &gzipped_zeros(bytes)?)),
         ("lz4 bomb", batch(LZ4, 0, 1, &lz4.finish()?)),
         ("zstd bomb", batch(ZSTD, 0, 1, &zstd)),
     ])
