@@ -44,7 +44,7 @@ RECORDS = 20
 def read_yaml(path: Path) -> Document:
     """Scalars stay text, as compose takes `yes` and `9092:9092`."""
     directory = CACHE / PYYAML
-    with packages.lock:
+    with packages.lock():
         if not (directory / ".complete").exists():
             packages.fetch("pip", sys.executable, "-m", "pip", "install", "-q", "--upgrade", "--target",
                            directory, PYYAML)
@@ -97,7 +97,7 @@ def words_of(given: str | list[str] | None) -> list[str] | None:
 
 
 def zookeeper_jars() -> str:
-    with packages.lock:
+    with packages.lock():
         found = packages.fetch("Apache Kafka", ROOT / "scripts/peer/resolve", env={"KAFKA_VERSION": ZOOKEEPER_FROM})
     return f"{found.splitlines()[-1]}/lib/*"
 

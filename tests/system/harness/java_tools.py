@@ -61,13 +61,13 @@ def _java(classpath, what):
 
 def java_source(path):
     """The command that compiles a source file in memory and runs it with Kafka's jars."""
-    with packages.lock:
+    with packages.lock():
         return _java(f"{_home()}/lib/*", path)
 
 
 def java_command(name):
     """The command that runs a class of `scripts/matrix` with Kafka's jars."""
-    with packages.lock:
+    with packages.lock():
         home = _home()
         folder, ready = place("java", "Scenarios.java", "Tools.java")
         folder.mkdir(parents=True, exist_ok=True)

@@ -1,18 +1,27 @@
 """Clients from the package registries, kept in `node.CACHE` under a name that their pins give. Standard
 library only."""
+import fcntl
 import hashlib
 import os
 import shutil
 import subprocess
 import sys
-import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from .node import CACHE, ROOT, NotRun
 
 MATRIX = ROOT / "tests" / "system" / "clients" / "matrix"
-#: Held by who fills a folder that several may want.
-lock = threading.Lock()
+
+
+@contextmanager
+def lock() -> Iterator[None]:
+    """Serializes installations, among threads and among the steps that scripts/test runs concurrently."""
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with (CACHE / ".lock").open("w") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield
 
 
 def need(*programs):
@@ -45,14 +54,14 @@ def complete(folder):
 def debian(program, package=None):
     """Installs the Debian package with this program where it is missing and may be installed.
     `package`: its name, if that is not the program's."""
-    with lock:
+    with lock():
         if shutil.which(program) is None:
             _install(package or program)
 
 
 def openssl_headers():
     """What clients in C that speak TLS are built with."""
-    with lock:
+    with lock():
         if not Path("/usr/include/openssl/ssl.h").exists():
             _install("libssl-dev")
 
@@ -70,7 +79,7 @@ def kcat():
 
 def python():
     """A Python with the clients of `requirements.txt`."""
-    with lock:
+    with lock():
         folder, ready = place("python", "requirements.txt")
         if not ready:
             shutil.rmtree(folder, ignore_errors=True)
