@@ -26,7 +26,13 @@ use vltava_app::{
     },
 };
 
-use super::{Cluster, PATIENCE, clients, cluster::Home, eventually, ports::free_port, requests};
+use super::{
+    Cluster, PATIENCE, clients,
+    cluster::Home,
+    eventually,
+    ports::{free_port, is_listening},
+    requests,
+};
 
 pub(crate) const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAABA";
 
@@ -158,8 +164,16 @@ impl Node {
         self.await_listening();
     }
 
+    /// Waits for all of its listeners, which open one after another.
     pub(crate) fn await_listening(&self) {
         eventually(&format!("node {} listens", self.id), || self.dial().is_ok());
+
+        let config = fs::read_to_string(self.config()).unwrap_or_default();
+        let listeners = config.lines().rev().find_map(|line| line.strip_prefix("listeners="));
+        for listener in listeners.into_iter().flat_map(|list| list.split(',')) {
+            let port = listener.rsplit_once(':').unwrap().1.parse().unwrap();
+            eventually(&format!("node {} listens on {listener}", self.id), || is_listening(port));
+        }
     }
 
     /// To its clients' port, or its only one.
