@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::{self, Read as _, Write as _},
-    net::TcpStream,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpStream},
     path::PathBuf,
     process::{Child, Command, ExitStatus, Stdio},
     sync::Arc,
@@ -12,6 +12,7 @@ use std::{
 use bytes::Bytes;
 use rdkafka::ClientConfig;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use tokio::net::TcpSocket;
 use vltava_app::{
     base::{ErrorCode, Uuid},
     wire::{
@@ -26,13 +27,7 @@ use vltava_app::{
     },
 };
 
-use super::{
-    Cluster, PATIENCE, clients,
-    cluster::Home,
-    eventually,
-    ports::{free_port, is_listening},
-    requests,
-};
+use super::{Cluster, PATIENCE, clients, cluster::Home, eventually, ports::free_port, requests};
 
 pub(crate) const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAABA";
 
@@ -364,4 +359,14 @@ impl Drop for Node {
             let _ = process.wait();
         }
     }
+}
+
+/// Does not connect, which would count in the metrics and logs that tests check.
+fn is_listening(port: u16) -> bool {
+    let is_in_use = |socket: TcpSocket, host: IpAddr| {
+        socket.set_reuseaddr(true).unwrap();
+        socket.bind((host, port).into()).is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse)
+    };
+    is_in_use(TcpSocket::new_v4().unwrap(), Ipv4Addr::UNSPECIFIED.into())
+        || TcpSocket::new_v6().is_ok_and(|socket| is_in_use(socket, Ipv6Addr::LOCALHOST.into()))
 }

@@ -1,10 +1,6 @@
 //! Ports for the processes that tests start.
 
-use std::{
-    io::ErrorKind,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
-    sync::{Mutex, PoisonError},
-};
+use std::sync::{Mutex, PoisonError};
 
 use tokio::net::TcpSocket;
 
@@ -19,14 +15,4 @@ pub(crate) fn free_port() -> u16 {
     let port = socket.local_addr().unwrap().port();
     HELD.lock().unwrap_or_else(PoisonError::into_inner).push(socket);
     port
-}
-
-/// Does not connect, which would count in the metrics and logs that tests check.
-pub(super) fn is_listening(port: u16) -> bool {
-    let is_in_use = |socket: TcpSocket, host: IpAddr| {
-        socket.set_reuseaddr(true).unwrap();
-        socket.bind((host, port).into()).is_err_and(|e| e.kind() == ErrorKind::AddrInUse)
-    };
-    is_in_use(TcpSocket::new_v4().unwrap(), Ipv4Addr::UNSPECIFIED.into())
-        || TcpSocket::new_v6().is_ok_and(|socket| is_in_use(socket, Ipv6Addr::LOCALHOST.into()))
 }
