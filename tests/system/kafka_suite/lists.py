@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 HERE = Path(__file__).resolve().parent
-REASON = re.compile(r"(fail|may-fail|skip) "
+REASON = re.compile(r"(fail|may-fail|skip|may-skip) "
                     r"(fault|difference|wording|unreleased|internals|plug-in|setup): (.+\.)")
 
 
@@ -24,7 +24,7 @@ class Reason(NamedTuple):
     outcome: str
     kind: str
     sentence: str
-    #: The difference shows only with some timings.
+    #: The outcome depends on timing or on replica placement.
     may_pass: bool
 
 
@@ -62,7 +62,7 @@ def read_expected() -> dict[str, Reason]:
     for line in read_lines("expected.txt"):
         if match := REASON.fullmatch(line):
             reason = Reason(match[1].removeprefix("may-").upper(), match[2], match[3],
-                            may_pass=match[1] == "may-fail")
+                            may_pass=match[1].startswith("may-"))
         elif reason and re.fullmatch(r"  \S+", line) and line.strip() not in expected:
             expected[line.strip()] = reason
         else:
