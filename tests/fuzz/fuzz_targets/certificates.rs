@@ -17,10 +17,10 @@ use vltava::{
 static FILE: LazyLock<String> =
     LazyLock::new(|| format!("/dev/shm/vltava-fuzz-{}", std::process::id()));
 
-fn open(key: &str, value: &str) {
+fn open(keys: &[&str], value: &str) {
     let given = |asked: &str| match asked {
         "ssl.key.password" => Some((asked.to_owned(), "changeit".to_owned())),
-        _ => (asked == key).then(|| (key.to_owned(), value.to_owned())),
+        _ => keys.contains(&asked).then(|| (asked.to_owned(), value.to_owned())),
     };
     if let Ok(tls) = Tls::of(&given) {
         _ = Client::open(&tls, &OsFs);
@@ -30,11 +30,11 @@ fn open(key: &str, value: &str) {
 fuzz_target!(|data: &[u8]| {
     _ = Certificate::read(data);
     if OsFs.write_atomic(Path::new(&*FILE), data).is_ok() {
-        open("ssl.keystore.location", &FILE);
-        open("ssl.truststore.location", &FILE);
+        // Without a truststore, every input would parse all of the system's CAs.
+        open(&["ssl.keystore.location", "ssl.truststore.location"], &FILE);
     }
     if let Ok(text) = str::from_utf8(data) {
-        open("ssl.truststore.certificates", text);
+        open(&["ssl.truststore.certificates"], text);
         if let Ok(rules) = PrincipalRules::parse(text) {
             _ = rules.apply("CN=a,OU=b");
         }
