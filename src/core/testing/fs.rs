@@ -359,6 +359,7 @@ impl File for SimFile {
         }
         data[from..from + kept].copy_from_slice(&all[..kept]);
         *modified_ms = now_ms;
+        state.nodes[self.node].mark_dirty(from..from + kept);
         state.note("write", &self.path);
         struck?;
         state.take_room(grown)

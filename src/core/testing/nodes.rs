@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    ops::Range,
     path::{Component, Path},
 };
 
@@ -33,7 +34,7 @@ pub(super) enum Node {
     File {
         data: Vec<u8>,
         synced: Vec<u8>,
-        failed: Option<Vec<u8>>,
+        failed: Option<Vec<Option<u8>>>,
         modified_ms: i64,
     },
     Dir {
@@ -52,10 +53,19 @@ impl Node {
         Self::Dir { entries: BTreeMap::new(), synced: BTreeMap::new(), changes: Vec::new() }
     }
 
+    /// A write makes its pages dirty again, even if it changes no byte.
+    pub(super) fn mark_dirty(&mut self, written: Range<usize>) {
+        if let Self::File { failed: Some(failed), .. } = self {
+            failed.iter_mut().take(written.end).skip(written.start).for_each(|byte| *byte = None);
+        }
+    }
+
     /// Its content becomes durable, or fails to.
     pub(super) fn sync(&mut self, succeeds: bool) {
         match self {
-            Self::File { data, failed, .. } if !succeeds => *failed = Some(data.clone()),
+            Self::File { data, failed, .. } if !succeeds => {
+                *failed = Some(data.iter().copied().map(Some).collect());
+            }
             Self::File { data, synced, failed: Some(failed), .. } => {
                 *synced = sync_after_failure(data, synced, failed);
             }
@@ -143,11 +153,11 @@ fn tear(seeded: &mut Seeded, synced: &[u8], data: Vec<u8>) -> Vec<u8> {
     }
 }
 
-/// What a sync makes durable where an earlier one failed: only what has changed since.
-pub(super) fn sync_after_failure(data: &[u8], synced: &[u8], failed: &[u8]) -> Vec<u8> {
+/// What a sync makes durable where an earlier one failed: only what was written since.
+pub(super) fn sync_after_failure(data: &[u8], synced: &[u8], failed: &[Option<u8>]) -> Vec<u8> {
     let mut out = data.to_vec();
     for (at, byte) in out.iter_mut().enumerate() {
-        if failed.get(at) == Some(byte) {
+        if failed.get(at) == Some(&Some(*byte)) {
             *byte = synced.get(at).copied().unwrap_or(0);
         }
     }
