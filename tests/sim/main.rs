@@ -177,6 +177,18 @@ fn a_leader_that_crashes_and_registers_again_has_planned_no_handover() {
 }
 
 #[test]
+fn a_reverted_move_keeps_the_replicas_that_acknowledged() {
+    for seed in [6049, 6093] {
+        assert!(run_all(MANAGED_SEEDS + seed, 1, 1).is_empty());
+    }
+}
+
+#[test]
+fn a_journal_replay_is_repeated_after_its_sync_failed() {
+    assert!(run_all(6223, 1, 1).is_empty());
+}
+
+#[test]
 fn one_seed() {
     let Some(seed) = number("SEED") else { return };
     println!("{:#?}", Plan::of(seed));

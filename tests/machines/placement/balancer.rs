@@ -270,3 +270,51 @@ fn an_eligible_leader_replica_does_not_replace_the_in_sync_copy_of_a_deleted_top
     assert!(!removal.is_done);
     assert_has(&removal.blockers.join("\n"), "node 1 has the last copy of the deleted topic t");
 }
+
+/// Brokers 4 and 5 replace the dead brokers 2 and 3, and records are acknowledged by 1 and 4.
+fn half_evacuated() -> Fleet {
+    let mut f = Fleet::new(&[""; 5], &[&[1, 2, 3]], MIB);
+    f.w.set("t", "min.insync.replicas", "2");
+    for broker in [2, 3] {
+        f.disks.remove(&broker);
+    }
+    f.live(20_000);
+    for broker in [2, 3] {
+        f.manage(Action::Decommission, broker).unwrap();
+    }
+    f.live(3000);
+    assert_eq!(numbers(f.w.partition("t", 0).adding()), [4, 5]);
+    f.w.isr("t", 0, &[1, 4]);
+    f
+}
+
+fn cancel_evacuation(f: &mut Fleet) {
+    for broker in [2, 3] {
+        f.manage(Action::CancelDecommission, broker).unwrap();
+    }
+    f.live(1000);
+}
+
+#[test]
+fn a_cancelled_move_completes_with_the_replica_that_acknowledged() {
+    let mut f = half_evacuated();
+    cancel_evacuation(&mut f);
+    assert_eq!((f.count_on(4), f.count_on(5)), (1, 0));
+
+    f.w.confirm("t", 0);
+    f.live(1000);
+    let p = f.w.partition("t", 0);
+    assert_eq!((p.replicas.len(), numbers(&p.isr)), (3, vec![1, 4]));
+    assert!(f.w.image().management().moves().is_empty());
+}
+
+#[test]
+fn a_cancelled_move_keeps_an_eligible_replica_until_it_stalls() {
+    let mut f = half_evacuated();
+    f.w.isr("t", 0, &[1]);
+    cancel_evacuation(&mut f);
+    assert_eq!(f.count_on(4), 1);
+
+    f.live(130_000);
+    assert_eq!((f.count_on(4), f.w.partition("t", 0).replicas.len()), (0, 3));
+}

@@ -165,3 +165,23 @@ fn a_cancellation_that_removes_the_whole_isr_is_an_unclean_election() {
     let p = w.partition("t", 0);
     assert_eq!((w.led("t", 0).0, p.unclean_epoch()), (1, Some(p.leader_epoch)));
 }
+
+#[test]
+fn a_cancellation_leaves_acknowledged_records_on_min_insync_replicas() {
+    let mut w = world();
+    w.set("t", "min.insync.replicas", "2");
+    assert_eq!(w.reassign("t", 0, Some(&[1, 4, 5])), NONE);
+
+    // Broker 4 is in the ISR, and then an eligible leader replica.
+    for isr in [&[1, 4][..], &[1]] {
+        assert_eq!(w.isr("t", 0, isr), ErrorCode::None);
+        let (code, text) = w.reassign("t", 0, None);
+        assert_eq!(code, ErrorCode::InvalidReplicaAssignment);
+        assert!(text.unwrap().contains("without the new replicas [4]"));
+        assert_eq!(lies(&w).1, [4, 5]);
+    }
+
+    assert_eq!(w.isr("t", 0, &[1, 2, 4]), ErrorCode::None);
+    assert_eq!(w.reassign("t", 0, None), NONE);
+    assert_eq!(lies(&w), (vec![1, 2, 3], vec![], vec![]));
+}

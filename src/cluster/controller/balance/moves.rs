@@ -183,7 +183,10 @@ impl Turn<'_> {
     /// Ends a move where it began, if that is possible. A broker gives up a move between its
     /// directories when the record goes.
     pub(super) fn revert(&mut self, key: PartitionKey, m: &ReplicaMove) -> bool {
-        let is_reverted = is_local(m) || (m.directory.is_none() && self.revert_reassignment(key));
+        let progress = self.balancer.progress.get(&key);
+        let is_stalled = progress.is_some_and(|(_, at)| at.after_ms(STALL_MS) <= self.now.mono);
+        let is_reverted =
+            is_local(m) || (m.directory.is_none() && self.revert_reassignment(key, is_stalled));
         if is_reverted {
             self.balancer.usage.forget_move(key);
             self.draft.push(ManagementRecord::Move(key, None).into());

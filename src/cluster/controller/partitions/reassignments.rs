@@ -1,6 +1,7 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (KIP-455). A partition that moves
 //! first gains the replicas of its target; those that it leaves go once its leader confirms that
-//! the added ones are safe copies (`handover`). Otherwise the rules are those of
+//! the added ones are safe copies (`handover`). A cancellation must leave the committed records on
+//! `min.insync.replicas` replicas. Otherwise the rules are those of
 //! `ReplicationControlManager`, `PartitionReassignmentReplicas` and `PartitionReassignmentRevert`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -94,7 +95,7 @@ impl Turn<'_> {
             return Err(unknown(format!("Unable to find partition {name}:{number}.")));
         };
         let change = match &wanted.replicas {
-            None => self.take_back(topic, number, p),
+            None => self.cancel(topic, number, p),
             Some(target) => self.move_to(topic, number, p, &target.nodes, allow_factor_change),
         }?;
         let (key, factor) = ((topic.id, number), factor_of(p));
@@ -157,18 +158,93 @@ impl Turn<'_> {
         Some([emptied, next_epoch].map(Record::PartitionChange))
     }
 
-    /// Reverts a move of the balancer, unless only its new replicas are in sync, or one of them
-    /// leads and must first hand over.
+    /// The added replicas that have all committed records, if too few of the original ones do. They
+    /// have counted towards `min.insync.replicas`, so without them one failure could lose records.
+    fn needed_copies(&self, topic: &Topic, p: &PartitionRegistration) -> Vec<NodeId> {
+        let is_complete = |n: &NodeId| p.isr.contains(n) || p.elr().contains(n);
+        let min_isr = self.min_isr(&topic.name, original(p).count());
+        if original(p).filter(is_complete).count() >= min_isr {
+            return Vec::new();
+        }
+        p.adding().iter().copied().filter(is_complete).collect()
+    }
+
+    /// An operator's cancellation. A topic that allows unclean elections accepts the risk.
+    fn cancel(
+        &self,
+        topic: &Topic,
+        number: PartitionId,
+        p: &PartitionRegistration,
+    ) -> Result<Option<PartitionChange>, Refusal> {
+        let change = self.take_back(topic, number, p)?;
+        let needed = self.needed_copies(topic, p);
+        if needed.is_empty() || self.unclean_election(&topic.name) {
+            return Ok(change);
+        }
+
+        let text = format!(
+            "Unable to revert partition assignment for {}:{number}: without the new replicas {:?}, \
+             acknowledged records would be on fewer than min.insync.replicas replicas. Wait until \
+             the original replicas are in sync, or reassign the partition to running brokers.",
+            topic.name,
+            ids(&needed)
+        );
+        Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text))
+    }
+
+    /// Reverts a move of the balancer, unless its new replicas are needed, or one of them leads and
+    /// must first hand over. A stalled move keeps only those in the ISR: one on a dead broker would
+    /// block the partition's repair.
     pub(in crate::controller) fn revert_reassignment(
         &mut self,
         (id, number): PartitionKey,
+        is_stalled: bool,
     ) -> bool {
         let Some(topic) = self.image().topics().by_id(id) else { return false };
         let is_clean = |p: &&PartitionRegistration| original(p).any(|n| p.isr.contains(&n));
-        let p = topic.partition(number).map(AsRef::as_ref).filter(is_clean);
-        let change = p.and_then(|p| self.take_back(topic, number, p).ok().flatten());
+        let Some(p) = topic.partition(number).map(AsRef::as_ref).filter(is_clean) else {
+            return false;
+        };
+
+        let mut needed = self.needed_copies(topic, p);
+        needed.retain(|n| !is_stalled || p.isr.contains(n));
+        if !needed.is_empty() {
+            if let Some(change) = self.narrow(topic, number, p, needed) {
+                self.draft.push(Record::PartitionChange(change));
+            }
+            return false;
+        }
+
+        let change = self.take_back(topic, number, p).ok().flatten();
         let change = change.filter(|change| self.defer_to_leader(change).is_none());
         change.map(|change| self.draft.push(Record::PartitionChange(change))).is_some()
+    }
+
+    /// Reduces a move to the added replicas `kept`, so that it can complete without the others. An
+    /// original replica stays for each that is dropped, if possible one in the ISR.
+    fn narrow(
+        &self,
+        topic: &Topic,
+        number: PartitionId,
+        p: &PartitionRegistration,
+        kept: Vec<NodeId>,
+    ) -> Option<PartitionChange> {
+        let dropped: Vec<_> = p.adding().iter().filter(|n| !kept.contains(n)).collect();
+        if dropped.is_empty() {
+            return None;
+        }
+
+        let mut removing = p.removing().to_vec();
+        removing.sort_by_key(|n| p.isr.contains(n));
+        removing.truncate(removing.len().saturating_sub(dropped.len()));
+
+        let may_lead = |n| self.may_lead(p, n, Effect::default());
+        let rules = self.rules(topic, Election::Online);
+        ChangeBuilder::new(p, rules, &may_lead, &|n| self.default_dir(n))
+            .advice(self.advice((topic.id, number), p, rules, Effect::default()))
+            .replicas(p.replicas.iter().filter(|n| !dropped.contains(n)).copied().collect())
+            .reassigning(kept, removing)
+            .build(topic.id, number)
     }
 
     fn move_to(
