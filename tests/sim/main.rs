@@ -189,6 +189,11 @@ fn a_journal_replay_is_repeated_after_its_sync_failed() {
 }
 
 #[test]
+fn a_lost_first_segment_is_noticed_without_manifest_and_epochs() {
+    assert!(run_all(BAD_DISK_SEEDS + 6072, 1, 1).is_empty());
+}
+
+#[test]
 fn one_seed() {
     let Some(seed) = number("SEED") else { return };
     println!("{:#?}", Plan::of(seed));

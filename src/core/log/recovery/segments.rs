@@ -156,8 +156,9 @@ impl Log {
 
     /// The offset from which segments should exist; `None` if that is unknown.
     fn expected_start(&self) -> Option<Offset> {
-        // A power cut may have taken the manifest.
-        let fallback = self.epochs.first().filter(|_| self.integrity.lost_first_segment);
+        // A power cut may have taken the manifest, and a repaired log may have no epochs.
+        let marked = self.integrity.start_marker.map(|(_, start)| start);
+        let fallback = self.epochs.first().or(marked).filter(|_| self.integrity.lost_first_segment);
         // In a copy, retention may have come between an index and its segment.
         let fallback = fallback.filter(|_| !self.dir.is_copy());
         let start = self.integrity.expected.start.or(fallback)?.max(self.log_start);
