@@ -184,6 +184,13 @@ fn a_reverted_move_keeps_the_replicas_that_acknowledged() {
 }
 
 #[test]
+fn a_deleted_topic_survives_crashes_and_decommissions() {
+    for seed in [7075, 8268, 8409] {
+        assert!(run_all(MANAGED_SEEDS + seed, 1, 1).is_empty());
+    }
+}
+
+#[test]
 fn a_journal_replay_is_repeated_after_its_sync_failed() {
     assert!(run_all(6223, 1, 1).is_empty());
 }

@@ -223,6 +223,12 @@ fn a_decommission_leaves_enough_brokers_for_internal_topics_that_do_not_exist_ye
 
 /// Deletes `t`, decommissions brokers 1 and 2, and restores it. Returns the warnings.
 fn undelete_after_decommissions(f: &mut Fleet) -> String {
+    let undelete = delete_and_decommission(f);
+    f.send(undelete).unwrap().blockers.join("\n")
+}
+
+/// Returns the request that restores `t`.
+fn delete_and_decommission(f: &mut Fleet) -> pb::Manage {
     f.live(0);
     f.w.set("", "vltava.topic.undelete.ms", "3600000");
     let topic_id = bytes(f.w.topic_id("t"));
@@ -232,7 +238,26 @@ fn undelete_after_decommissions(f: &mut Fleet) -> String {
         f.send(pb::Manage { action, node, allow_fewer_racks, ..Default::default() }).unwrap();
     }
     let (action, name) = (Action::Undelete.into(), "t".to_owned());
-    f.send(pb::Manage { action, topic_id, name, ..Default::default() }).unwrap().blockers.join("\n")
+    pb::Manage { action, topic_id, name, ..Default::default() }
+}
+
+#[test]
+fn the_last_registered_copy_of_a_deleted_topic_counts_after_an_unclean_restart() {
+    let mut f = Fleet::new(&[""; 5], &[&[1, 2, 3, 4]], MIB);
+    let undelete = delete_and_decommission(&mut f);
+    for broker in [3, 4, 4] {
+        let disk = f.disks.remove(&broker).unwrap();
+        f.live(20_000);
+        f.w.start_in(broker, None);
+        f.disks.insert(broker, disk);
+    }
+
+    let removals = f.manage(Action::Decommission, 4).unwrap().decommissions;
+    assert_has(&removals[2].blockers.join("\n"), "node 4 has the last copy");
+    f.manage(Action::CancelDecommission, 4).unwrap();
+
+    f.send(undelete).unwrap();
+    assert_eq!(f.w.led("t", 0), (4, vec![4], vec![]));
 }
 
 #[test]
@@ -269,6 +294,27 @@ fn an_eligible_leader_replica_does_not_replace_the_in_sync_copy_of_a_deleted_top
     let removal = f.manage(Action::Decommission, 1).unwrap().decommissions.remove(0);
     assert!(!removal.is_done);
     assert_has(&removal.blockers.join("\n"), "node 1 has the last copy of the deleted topic t");
+}
+
+#[test]
+fn a_leader_that_crashed_does_not_replace_the_eligible_copy_of_a_deleted_topic() {
+    let mut f = Fleet::new(&[""; 3], &[&[1, 2]], MIB);
+    f.w.set("t", "min.insync.replicas", "2");
+    let disks = [2, 1].map(|broker| {
+        let disk = f.disks.remove(&broker).unwrap();
+        f.live(20_000);
+        disk
+    });
+    f.w.start(1);
+    f.disks.insert(1, disks[1]);
+    assert_eq!(numbers(f.w.partition("t", 0).elr()), [2]);
+    f.w.set("", "vltava.topic.undelete.ms", "3600000");
+    let topic_ids = vec![bytes(f.w.topic_id("t"))];
+    f.w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids }));
+
+    let removal = f.manage(Action::Decommission, 2).unwrap().decommissions.remove(0);
+    assert!(!removal.is_done);
+    assert_has(&removal.blockers.join("\n"), "node 2 has the last copy of the deleted topic t");
 }
 
 /// Brokers 4 and 5 replace the dead brokers 2 and 3, and records are acknowledged by 1 and 4.

@@ -195,13 +195,14 @@ impl Turn<'_> {
         };
         let kept = management.deleted().values().find(|kept| {
             (0..).zip(&kept.partitions).any(|(partition, p)| {
-                let nodes = [&p.isr[..], p.elr(), p.last_known_elr()].concat();
                 let keeps = |id| self.balancer.usage.keeps(id, (kept.topic.id, partition));
                 // The metadata does not know of files that were removed since.
                 let replaces = |id: &NodeId| stays(id) && (keeps(*id) || !keeps(node));
-                // An eligible leader replica lacks what the ISR took with acks=1 after it left.
-                let equals = if p.isr.contains(&node) { &p.isr[..] } else { &nodes[..] };
-                nodes.contains(&node) && !equals.iter().any(replaces)
+                // An eligible leader replica lacks what the ISR took with acks=1 after it left,
+                // and a last leader that is no longer eligible may lack committed records.
+                let ranks = [&p.isr[..], p.elr(), p.last_known_elr()];
+                let own = ranks.iter().position(|nodes| nodes.contains(&node));
+                own.is_some_and(|own| !ranks[..=own].iter().copied().flatten().any(replaces))
             })
         })?;
         let name = &kept.topic.name;
