@@ -131,8 +131,9 @@ perf("no server", "--topic made --num-records 1 --throughput -1 --record-size 1"
 reads = Tool("consumer-perf-test")
 reads("records", f"{TO} --topic orders --num-records 10", masks=NUMBERS)
 reads("by an old option", f"{TO} --topic orders --messages 10", masks=NUMBERS)
-reads("in detail", f"{TO} --topic orders --num-records 10 --show-detailed-stats --reporting-interval 100",
-      masks={**NUMBERS, r"^N-N-N N:N:N:N, N.*\n(?=N-)": ""})
+# The number of lines depends on the timing, and a run that is shorter than the interval prints none.
+reads("in detail", f"{TO} --topic orders --num-records 10 --show-detailed-stats --reporting-interval 1",
+      masks={**NUMBERS, r"^NNN N:N:N:N, N.*\n(?=NNN )": ""})
 reads("without a head", f"{TO} --topic orders --num-records 10 --hide-header", masks=NUMBERS)
 reads("more than there are", f"{TO} --topic events --num-records 999 --timeout 3000", masks=NUMBERS)
 reads("by pattern", f"{TO} --include orde.* --num-records 10", masks=NUMBERS)
