@@ -224,7 +224,9 @@ fn a_drain_does_not_fill_a_disk_that_shrinks_meanwhile_even_without_a_controller
     eventually("the sizes are reported", || ask("balance status").contains(" 29."));
     let filler = disk.0.join("filler");
     fs::write(&filler, vec![1; 65 << 20]).unwrap();
-    eventually("the filler is reported", || ask("balance status").contains(" 66 %"));
+    // Broker 2 reports the host's disk, which can be equally full.
+    let is_filled = |row: &str| row.starts_with("3 ") && row.contains(" 66 %");
+    eventually("the filler is reported", || ask("balance status").lines().any(is_filled));
     assert_fails(tool(cluster.node(2), "decommission 2"), "no log directory that could take it");
 
     fs::remove_file(&filler).unwrap();
