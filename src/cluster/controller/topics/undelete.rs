@@ -179,7 +179,7 @@ impl Turn<'_> {
                 if changes(old) {
                     let mut rest = old.exceptional.as_deref().cloned().unwrap_or_default();
                     rest.elr.retain(|id| *id != broker);
-                    // The others were removed because this one stayed. They lead only if they return.
+                    // Brokers that were removed may never return, so this copy stays eligible.
                     let is_gone = |id: NodeId| self.image().brokers().get(id).is_none();
                     if complete(old).into_iter().filter(|id| *id != broker).all(is_gone) {
                         rest.elr.push(broker);
