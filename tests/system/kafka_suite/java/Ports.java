@@ -51,7 +51,10 @@ public final class Ports implements ServerSocketFactory {
     private static synchronized int findFree() {
         for (int attempt = 0; attempt < COUNT; attempt++) {
             int port = FIRST + next++ % COUNT;
-            try (var probe = new ServerSocket(port, 1, InetAddress.getLoopbackAddress())) {
+            // It must not listen: a process that another thread is spawning holds it for a moment.
+            try (var probe = new Socket()) {
+                probe.setReuseAddress(true);
+                probe.bind(new InetSocketAddress(InetAddress.getLoopbackAddress(), port));
                 return port;
             } catch (IOException inUse) {
                 continue;
