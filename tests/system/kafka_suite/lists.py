@@ -28,6 +28,10 @@ class Reason(NamedTuple):
     may_pass: bool
 
 
+#: Those of one case, by outcome.
+Reasons = dict[str, Reason]
+
+
 class Result(NamedTuple):
     #: PASS, FAIL, SKIP, or ERROR for what is never expected: a panic, a hung worker.
     outcome: str
@@ -56,25 +60,25 @@ def read_classes() -> list[TestClass]:
     return [TestClass(name, int(seconds), *methods) for seconds, name, *methods in rows]
 
 
-def read_expected() -> dict[str, Reason]:
-    expected: dict[str, Reason] = {}
+def read_expected() -> dict[str, Reasons]:
+    expected: dict[str, Reasons] = {}
     reason = None
     for line in read_lines("expected.txt"):
         if match := REASON.fullmatch(line):
             reason = Reason(match[1].removeprefix("may-").upper(), match[2], match[3],
                             may_pass=match[1].startswith("may-"))
-        elif reason and re.fullmatch(r"  \S+", line) and line.strip() not in expected:
-            expected[line.strip()] = reason
+        elif reason and re.fullmatch(r"  \S+", line) and reason.outcome not in expected.get(line.strip(), {}):
+            expected.setdefault(line.strip(), {})[reason.outcome] = reason
         else:
             raise ValueError(f"expected.txt: neither a reason nor a new case: {line}")
     return expected
 
 
-def find_problem(result: Result, reason: Reason | None) -> str | None:
+def find_problem(result: Result, reasons: Reasons) -> str | None:
     """Why the result fails the run, if it does."""
-    if result.outcome == (reason.outcome if reason else "PASS"):
+    if result.outcome in reasons:
         return None
     if result.outcome == "PASS":
-        return None if reason and reason.may_pass else "passes: remove it from expected.txt"
-    listed = f"listed as {reason.outcome}" if reason else "not in expected.txt"
+        return None if all(reason.may_pass for reason in reasons.values()) else "passes: remove it from expected.txt"
+    listed = f"listed as {' or '.join(reasons)}" if reasons else "not in expected.txt"
     return f"{result.outcome}, {listed}: {result.detail}"

@@ -16,7 +16,7 @@ from harness.node import NotRun, binary
 
 from .build import build_class_path
 from .journal import Journal
-from .lists import Reason, Result, TestClass, find_problem, read_classes, read_expected
+from .lists import Reasons, Result, TestClass, find_problem, read_classes, read_expected
 from .worker import Worker, check_namespaces
 
 #: A sample takes only classes this short, so that its time is bounded for every seed.
@@ -114,7 +114,7 @@ def run_classes(journals: list[Journal], java_options: list[str], logs: Path, jo
 
 
 def find_gaps(journals: list[Journal], classes: list[TestClass],
-              expected: dict[str, Reason]) -> dict[str, str]:
+              expected: dict[str, Reasons]) -> dict[str, str]:
     """Classes that gave no or only some results, and listed cases that their class lacks."""
     gaps = {journal.test.name: "did not finish" if not journal.is_complete else "has no such case"
             for journal in journals if not (journal.is_complete and journal.results)}
@@ -125,14 +125,15 @@ def find_gaps(journals: list[Journal], classes: list[TestClass],
                    if case not in seen and case.partition(".")[0] not in unchecked}
 
 
-def report(results: list[Result], gaps: dict[str, str], expected: dict[str, Reason]) -> int:
+def report(results: list[Result], gaps: dict[str, str], expected: dict[str, Reasons]) -> int:
     """Prints the problems and the counts. Returns the number of problems."""
     problems = gaps | {result.case: problem for result in results
-                       if (problem := find_problem(result, expected.get(result.case)))}
+                       if (problem := find_problem(result, expected.get(result.case, {})))}
     for case, problem in sorted(problems.items()):
         print(f"FAILED {case}: {problem}")
-    good = [result.case for result in results if result.case not in problems]
-    reasons = [expected[case] for case in good if case in expected]
+    good = [result for result in results if result.case not in problems]
+    reasons = [listed.get(result.outcome) or next(iter(listed.values()))
+               for result in good if (listed := expected.get(result.case))]
     parts = []
     for outcome, title in [("FAIL", "expected failures"), ("SKIP", "expected skips")]:
         kinds = Counter(reason.kind for reason in reasons if reason.outcome == outcome)
