@@ -28,6 +28,7 @@ public final class Patcher {
             "org.apache.kafka.common.message.ApiMessageType", Patcher::hideUnreleasedVersions,
             "kafka.integration.KafkaServerTestHarness", Patcher::redirectCredentials,
             "kafka.api.EndToEndAuthorizationTest", Patcher::omitJmxCheck,
+            "org.apache.kafka.connect.runtime.WorkerConfig", Patcher::omitPluginScan,
             "org.junit.jupiter.api.AssertionUtils", Patcher::allowLenientComparison);
         for (var patch : patches.entrySet()) {
             CtClass type = ClassPool.getDefault().get(patch.getKey());
@@ -60,6 +61,15 @@ public final class Patcher {
         for (String name : List.of("stopForBroker", "stopForController")) {
             type.getDeclaredMethod(name).setBody("{}");
         }
+    }
+
+    /**
+     * Every Connect worker would scan the whole class path, which takes most of a test's timeout on
+     * a busy machine. The service manifests name the same plug-ins.
+     */
+    private static void omitPluginScan(CtClass type) throws Exception {
+        type.getDeclaredMethod("pluginDiscovery").setBody(
+            "return org.apache.kafka.connect.runtime.isolation.PluginDiscoveryMode.SERVICE_LOAD;");
     }
 
     private static void redirectPorts(CtClass type) throws Exception {
