@@ -4,6 +4,7 @@
 use std::{
     fs,
     io::{Read as _, Write as _},
+    net::TcpStream,
     thread::sleep,
     time::{Duration, Instant},
 };
@@ -13,6 +14,7 @@ use vltava_app::{
     wire::{
         api::{
             cluster::{FeatureUpdateKey, UpdateFeaturesRequest},
+            metadata::DescribeClusterRequest,
             quorum::{
                 DescribeQuorumRequest, QuorumPartitionRequest, QuorumTopicRequest,
                 RemoveRaftVoterRequest,
@@ -25,7 +27,7 @@ use vltava_app::{
 };
 
 use crate::harness::{
-    CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, ports::free_port, requests,
+    CLUSTER_ID, Cluster, Node, PATIENCE, Raw, Roles, eventually, ports::free_port, requests,
 };
 
 /// Creates a topic through one broker, trying again as applications do; how long it took. Clients send
@@ -94,6 +96,46 @@ fn three_combined_nodes_outlive_their_active_controller() {
 fn three_controllers_and_three_brokers_outlive_the_active_controller() {
     use Roles::{Broker, Controller};
     survives(&[Controller, Controller, Controller, Broker, Broker, Broker]);
+}
+
+#[tokio::test]
+async fn describe_cluster_waits_for_a_leader_only_for_the_java_client() {
+    const WAIT: Duration = Duration::from_secs(5);
+    let mut cluster = Cluster::with(&[Roles::Both; 3], "");
+    let follower = another(&cluster, cluster.active());
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    let mut alone = cluster.nodes.remove(follower);
+    alone.start();
+    eventually("the controller listens", || TcpStream::connect(alone.controller_address()).is_ok());
+
+    let leader_for = async |software: &str| {
+        let mut client = Raw::dial(alone.controller, PATIENCE).await.unwrap();
+        let versions = ApiVersionsRequest {
+            client_software_name: software.to_owned(),
+            client_software_version: "1".to_owned(),
+            ..Default::default()
+        };
+        client.ask(&versions, 3).await;
+
+        let began = Instant::now();
+        let request = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
+        let response = client.ask(&request, 1).await;
+        assert_eq!(response.brokers.len(), 3);
+        (response.controller_id, began.elapsed() >= WAIT)
+    };
+    assert_eq!(leader_for("vltava").await, (-1, false));
+    assert_eq!(leader_for("apache-kafka-java").await, (-1, true));
+
+    // On a busy machine, the election can take longer than one wait.
+    cluster.nodes.iter_mut().for_each(Node::start);
+    let began = Instant::now();
+    let leader = loop {
+        if let (leader, false) = leader_for("apache-kafka-java").await {
+            break leader;
+        }
+        assert!(began.elapsed() < PATIENCE, "every request waits until its timeout");
+    };
+    assert!((1..=3).contains(&leader), "{leader}");
 }
 
 #[test]

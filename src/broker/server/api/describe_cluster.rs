@@ -1,5 +1,9 @@
 //! DescribeCluster, on brokers and controllers.
 
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
 use crate::{
     base::ErrorCode,
     server::{
@@ -9,8 +13,12 @@ use crate::{
     wire::api::metadata::{DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse},
 };
 
+/// Enough for an election, or for the leader to reach a restarted controller.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
+const LEADER_POLL: Duration = Duration::from_millis(20);
+
 /// DescribeCluster: the brokers from a broker, the controllers from a controller (KIP-919).
-pub(crate) fn describe_cluster(
+pub(crate) async fn describe_cluster(
     node: &dyn Admin,
     caller: &Caller,
     request: DescribeClusterRequest,
@@ -26,6 +34,13 @@ pub(crate) fn describe_cluster(
             ..Default::default()
         };
     }
+
+    // If the response names no leader, Java's admin client does not ask again, and its requests time
+    // out. Our tools must not wait: they diagnose a lost quorum within short timeouts.
+    if node.role() == Role::Controller && caller.software.name == "apache-kafka-java" {
+        let _ = timeout(LEADER_WAIT_MAX, await_leader(node, caller)).await;
+    }
+
     let mut nodes = node.nodes(&caller.listener);
     nodes.retain(|n| request.include_fenced_brokers || !n.fenced);
     // A controller that clients could not find in the list would only confuse them.
@@ -42,6 +57,13 @@ pub(crate) fn describe_cluster(
             allowed::NOT_ASKED
         },
         ..Default::default()
+    }
+}
+
+/// Until the leader and its address are known.
+async fn await_leader(node: &dyn Admin, caller: &Caller) {
+    while !node.nodes(&caller.listener).iter().any(|n| n.id.0 == node.controller_for_clients()) {
+        sleep(LEADER_POLL).await;
     }
 }
 

@@ -216,7 +216,7 @@ pub(crate) static ROWS: &[Row] = rows! {
         in_time!(Admin, security::scram::alter_user_scram_credentials);
     DescribeQuorum: unaudited, Always, in_time!(Admin, quorum::describe_quorum);
     UpdateFeatures: audited, Always, in_time!(Admin, cluster::update_features);
-    DescribeCluster: unaudited, Never, at_once!(Admin, describe_cluster::describe_cluster);
+    DescribeCluster: unaudited, Never, in_time!(Admin, describe_cluster::describe_cluster);
     DescribeProducers: unaudited, Never, at_once!(offsets::describe_producers);
     UnregisterBroker: audited, Always, in_time!(Admin, cluster::unregister_broker);
     DescribeTransactions: unaudited, Never, at_once!(txn::describe_transactions);
