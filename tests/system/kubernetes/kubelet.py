@@ -90,6 +90,8 @@ class Pod:
         self.projected: dict[str, Files] = {}
         self.versions = itertools.count()
         self.token, self.address, self.pid = b"", "", 0
+        #: A container can write to its log before its pid is known here.
+        self.starting = threading.Lock()
         self.is_ready = self.is_gone = False
         #: Failed probes, failed hooks and exits, as the kubelet would report them.
         self.events: list[str] = []
@@ -242,9 +244,11 @@ class Pod:
 
     def exec(self, *command: str, seconds: float = 60) -> tuple[int, str]:
         """`kubectl exec`: the exit code and the output."""
+        with self.starting:
+            entering = self._entering()
         try:
             done = subprocess.run(
-                [*self._entering(), *command], env=self._environment(self.container), stdin=subprocess.DEVNULL,
+                [*entering, *command], env=self._environment(self.container), stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=seconds, check=False)
         except subprocess.TimeoutExpired:
             return 124, "timed out"
@@ -321,7 +325,8 @@ class Pod:
         is_main = container is self.container
         while self._grace_seconds() is None:
             self._sync_volumes()
-            process = self._start(container, network)
+            with self.starting:
+                process = self._start(container, network)
             if is_main:
                 self._report("Running", False)
             self._watch(process, is_main)
