@@ -75,8 +75,8 @@ impl Cluster {
     pub(crate) async fn of(n: i32, policy: LogPolicy) -> (Self, Vec<TcpListener>) {
         let (mut voters, mut listeners) = (Vec::new(), Vec::new());
         for id in 1..=n {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let port = listener.local_addr().unwrap().port();
+            let port = crate::ports::free_port();
+            let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
             voters.push(Voter {
                 id: NodeId(id),
                 directory_id: Uuid::ZERO,

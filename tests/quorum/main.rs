@@ -4,6 +4,8 @@
 mod cluster;
 mod corruption;
 mod lost_logs;
+#[path = "../nodes/harness/ports.rs"]
+mod ports;
 mod turmoil;
 mod voters;
 
@@ -517,8 +519,8 @@ async fn a_dead_broker_is_fenced_before_its_session_ends() {
     let source: Arc<dyn MetadataSource> = Arc::clone(&member.quorum) as _;
     let client = ControllerClient::new(Arc::clone(&source), timeouts());
     let (published, at) = tokio::sync::watch::channel(i64::MAX);
-    // Nobody listens on a port that was just given back.
-    let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
+    // Nobody listens on it.
+    let port = ports::free_port();
     let life = BrokerLifecycle::start(broker(70, port), client, at);
     life.set_ready();
     is(&life, BrokerState::Running).await;

@@ -65,10 +65,8 @@ impl Cluster {
     }
 
     async fn bind(&mut self, id: i32) -> TcpListener {
-        let port = self.ports.get(&id).copied().unwrap_or(0);
-        let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
-        self.ports.insert(id, listener.local_addr().unwrap().port());
-        listener
+        let port = *self.ports.entry(id).or_insert_with(crate::ports::free_port);
+        TcpListener::bind(("127.0.0.1", port)).await.unwrap()
     }
 
     /// Starts `id` on its disk with the given directory id; `first` are the voters that formatting
