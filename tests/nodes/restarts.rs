@@ -4,7 +4,7 @@
 use std::{
     collections::BTreeMap,
     fs,
-    net::TcpListener,
+    net::{TcpListener, TcpStream},
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
@@ -199,6 +199,20 @@ fn a_port_that_is_taken_is_named_once_with_the_process_that_has_it() {
     assert!(node.data.join(".kafka_cleanshutdown").exists(), "no recovery for that");
     drop(holder);
     node.restart();
+}
+
+#[test]
+fn a_port_that_an_outgoing_connection_has_is_reported_with_cause_and_fix() {
+    let mut node = Node::alone("");
+    node.stop();
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let outgoing = TcpStream::connect(server.local_addr().unwrap()).unwrap();
+    node.port = outgoing.local_addr().unwrap().port();
+    node.configure(&format!("controller.quorum.voters=1@{}", node.controller_address()));
+    let refusal = node.refusal();
+    for part in [&node.address(), "outgoing connection", "ip_local_port_range"] {
+        assert!(refusal.contains(part), "{refusal}");
+    }
 }
 
 #[test]

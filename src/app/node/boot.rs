@@ -103,7 +103,15 @@ pub enum NodeError {
 }
 
 fn by(holder: Option<&(i32, String)>) -> String {
-    holder.map(|(pid, name)| format!(" by process {pid} ({name})")).unwrap_or_default()
+    match holder {
+        Some((pid, name)) => {
+            format!(" by process {pid} ({name}): stop that process, or choose another port")
+        }
+        None => " by a process that this user cannot see, or by an open or recently closed \
+                 outgoing connection: find it with `ss -tanp`, or choose a port outside \
+                 net.ipv4.ip_local_port_range"
+            .to_owned(),
+    }
 }
 
 impl From<NetError> for NodeError {
