@@ -92,6 +92,7 @@ async fn fetch_once(
     }
     Ok(Fetched {
         bytes,
+        bytes_max,
         aborted: is_committed.then(|| part.aborted_transactions.unwrap_or_default()),
         visible_end: if is_committed { part.last_stable_offset } else { part.high_watermark },
     })

@@ -23,8 +23,8 @@ use crate::{
 /// What one batch may become when it is decompressed.
 const INFLATED_BYTES_MAX: usize = 32 << 20;
 pub(super) const FIRST_WINDOW: i64 = 64;
-/// A backward window grows up to this size. One that exceeds a response wastes that fetch.
-const WINDOW_BYTES: usize = super::fetch::BYTES_MAX / 4 * 3;
+/// A backward window grows to this share of a response. One that exceeds it wastes that fetch.
+const WINDOW_PERCENT: usize = 80;
 
 /// What became of a record's transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,6 +67,8 @@ impl Entry {
 #[derive(Debug, Default)]
 pub(super) struct Fetched {
     pub(super) bytes: Bytes,
+    /// The limit of the request.
+    pub(super) bytes_max: usize,
     /// Only a `read_committed` fetch has them.
     pub(super) aborted: Option<Vec<AbortedTransaction>>,
     /// The offset that the response could not go beyond.
@@ -109,7 +111,11 @@ impl Lane {
     }
 
     pub(super) fn needs_fetch(&self) -> bool {
-        self.queue.is_empty() && !self.unread.is_empty() && self.failure.is_none()
+        self.queue.is_empty() && self.can_fetch()
+    }
+
+    pub(super) fn can_fetch(&self) -> bool {
+        !self.unread.is_empty() && self.failure.is_none()
     }
 
     /// The offsets that were not taken from the lane.
@@ -128,7 +134,7 @@ impl Lane {
     }
 
     /// The offset of the next fetch, and whether it is `read_committed`. That one lists the aborted
-    /// transactions, but ends at the last stable offset.
+    /// transactions, but ends at the last stable offset. Only [`Self::accept`] changes the result.
     pub(super) fn next_fetch(&self) -> (i64, bool) {
         let Range { start, end } = self.unread;
         let from = if self.is_backward {
@@ -205,8 +211,9 @@ impl Lane {
             let within = whole.iter().filter(|(header, _)| header.base_offset < end);
             let bytes: usize = within.map(|(_, batch)| batch.len()).sum();
             if done.start == from {
-                let growth = i64::try_from(WINDOW_BYTES / bytes.max(1)).unwrap_or(1);
-                self.window = self.window.saturating_mul(growth.clamp(1, 4));
+                let percent = WINDOW_PERCENT * fetched.bytes_max / bytes.max(1);
+                let percent = i64::try_from(percent.clamp(100, 400)).unwrap_or(100);
+                self.window = self.window.saturating_mul(percent) / 100;
             }
             self.unread.end = done.start;
         } else {
@@ -362,7 +369,7 @@ mod tests {
             let aborted =
                 (from <= 4).then_some(AbortedTransaction { producer_id: 1, first_offset: 0 });
             let aborted = is_committed.then(|| aborted.into_iter().collect());
-            lane.accept(&Fetched { bytes, aborted, visible_end }, queued_max);
+            lane.accept(&Fetched { bytes, bytes_max: 1 << 20, aborted, visible_end }, queued_max);
             out.extend(lane.queue.drain(..).map(|entry| (entry.offset, entry.outcome)));
         }
         assert_eq!((lane.failure, lane.skipped), (None, None));
@@ -370,6 +377,28 @@ mod tests {
             out.reverse();
         }
         out
+    }
+
+    /// The lanes of a wide topic have small responses.
+    #[test]
+    fn reading_backwards_uses_most_of_each_response() {
+        let log: Vec<_> = (0..10_000).map(|n| data(2 * n, 1)).collect();
+        for per_fetch in [20, 100, 400] {
+            let (mut lane, mut fetches, mut records) = (Lane::new(0, 0..20_000, 0, true), 0, 0);
+            while lane.needs_fetch() {
+                let rest = &log[usize::try_from(lane.next_fetch().0 / 2).unwrap()..];
+                let bytes = rest[..per_fetch.min(rest.len())].concat().into();
+                let bytes_max = per_fetch * log[0].len();
+                lane.accept(
+                    &Fetched { bytes, bytes_max, aborted: None, visible_end: 20_000 },
+                    9999,
+                );
+                records += std::mem::take(&mut lane.queue).len();
+                fetches += 1;
+            }
+            assert_eq!(records, 20_000);
+            assert!(fetches * per_fetch < log.len() * 3 / 2, "{fetches} fetches of {per_fetch}");
+        }
     }
 
     #[test]

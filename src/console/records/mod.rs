@@ -12,6 +12,7 @@ mod fetch;
 mod lane;
 pub mod lines;
 mod list;
+mod pending;
 mod reading;
 mod request;
 mod scan;
@@ -22,7 +23,6 @@ pub(crate) mod walk;
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
-use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 
 pub(super) use self::{
@@ -34,6 +34,7 @@ pub(super) use self::{
 };
 use self::{
     lane::Lane,
+    pending::Pending,
     request::Request,
     scan::{Need, Scan, Terms},
     text::{Form, Wanted},
@@ -165,30 +166,37 @@ impl Page {
         let share = if scan.terms.wanted == Wanted::All { 2 << 20 } else { 8 << 20 };
         let bytes_max = (share / scan.lanes.len().max(1)).clamp(32 << 10, fetch::BYTES_MAX);
         let mut lookup_time = Duration::ZERO;
+        let mut pending = Pending::new();
         loop {
             let need;
-            (need, scan) = worker::run(move || (scan.advance(), scan)).await?;
+            (need, scan) = pending.during(worker::run(move || (scan.advance(), scan))).await?;
             match (need, &self.registry) {
                 (Need::Records(indexes), _) => {
-                    let mut calls = Vec::new();
-                    for index in indexes {
-                        let Some(lane) = scan.lanes.get(index) else { continue };
+                    let read = |lane: &Lane| {
                         let (tp, at) =
                             (TopicPartition::new(topic, lane.partition), lane.next_fetch());
-                        calls.push(async move {
-                            (index, fetch::fetch(cluster, leaders, &tp, at, bytes_max).await)
-                        });
+                        async move { fetch::fetch(cluster, leaders, &tp, at, bytes_max).await }
+                    };
+                    for &index in &indexes {
+                        pending.start(index, read(&scan.lanes[index]));
                     }
-                    scan.fetched = join_all(calls).await;
+                    for index in scan.lanes_ahead() {
+                        if pending.count() >= scan.fetches_ahead(bytes_max) {
+                            break;
+                        }
+                        pending.start(index, read(&scan.lanes[index]));
+                    }
+                    scan.fetched = pending.take(&indexes).await;
                 }
                 (Need::Schema { id, may_query }, Some(registry)) => {
                     let (began, mut found) = (Instant::now(), registry.cached(id));
                     let queries = found.is_none() && may_query && lookup_time < LOOKUP_TIME;
                     if queries {
-                        found = Some(registry.lookup(id).await);
+                        found = Some(pending.during(registry.lookup(id)).await);
                     }
                     if let Some(shared) = found {
-                        found = Some(registry.authorized(id, shared, viewer.registry_user()).await);
+                        let check = registry.authorized(id, shared, viewer.registry_user());
+                        found = Some(pending.during(check).await);
                     }
                     scan.add_schema(id, found, queries);
                     lookup_time += began.elapsed();

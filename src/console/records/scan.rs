@@ -103,7 +103,7 @@ pub(super) struct Message {
 }
 
 pub(super) enum Need {
-    /// A fetch for each of these lanes.
+    /// A fetch for each of these lanes. Without any, it is the moment for [`Scan::lanes_ahead`].
     Records(Vec<usize>),
     Schema {
         id: i32,
@@ -192,8 +192,34 @@ impl Scan {
         self.is_full() || self.work >= self.terms.work_max || Instant::now() >= self.deadline
     }
 
+    /// How many fetches of `bytes_max` may be pending before they are needed. None for a page that
+    /// will soon be full, or beyond the limit of work, in which each counts at least twice.
+    pub(super) fn fetches_ahead(&self, bytes_max: usize) -> usize {
+        if !self.is_long_search() {
+            return 0;
+        }
+        (self.terms.work_max.saturating_sub(self.work) / (2 * bytes_max)).min(PARALLEL_FETCHES)
+    }
+
+    /// The lanes that will need a fetch, those with the fewest records first.
+    pub(super) fn lanes_ahead(&self) -> Vec<usize> {
+        let mut all: Vec<_> =
+            (0..self.lanes.len()).filter(|i| self.lanes[*i].can_fetch()).collect();
+        all.sort_by_key(|index| self.lanes[*index].queue.len());
+        all
+    }
+
+    fn is_long_search(&self) -> bool {
+        self.terms.wanted != Wanted::All && self.examined > 0
+    }
+
     pub(super) fn advance(&mut self) -> Need {
-        self.accept_fetched();
+        if !self.fetched.is_empty() {
+            self.accept_fetched();
+            if self.is_long_search() {
+                return Need::Records(Vec::new());
+            }
+        }
         loop {
             let is_late = Instant::now() >= self.deadline;
             if self.is_full() || (is_late && self.examined > 0) {
