@@ -3,7 +3,10 @@
 //! It keeps the shape of the requests and responses, because a map with a copy of the topic's name for
 //! each partition is slow to build and to search for a list of all topics.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+};
 
 /// The partitions to query, by broker and topic.
 #[derive(Default)]
@@ -27,9 +30,28 @@ impl<'a> FromIterator<(i32, &'a str, i32)> for Selection<'a> {
 /// A topic, and the values of some of its partitions.
 type Topic = (String, Vec<(i32, i64)>);
 
-/// By broker, with topics and partitions in order.
+/// One broker's, with topics and partitions in order.
+struct Report {
+    topics: Vec<Topic>,
+    /// The index of the topic that was found last. A list looks up its topics in order.
+    last: AtomicUsize,
+}
+
+impl Report {
+    fn find(&self, topic: &str) -> Option<&Topic> {
+        let last = self.last.load(Relaxed);
+        let at = [last, last + 1]
+            .into_iter()
+            .find(|at| self.topics.get(*at).is_some_and(|(name, _)| name == topic))
+            .or_else(|| self.topics.binary_search_by_key(&topic, |(name, _)| name).ok())?;
+        self.last.store(at, Relaxed);
+        self.topics.get(at)
+    }
+}
+
+/// By broker.
 #[derive(Default)]
-pub(super) struct Reports(BTreeMap<i32, Vec<Topic>>);
+pub(super) struct Reports(BTreeMap<i32, Report>);
 
 impl Reports {
     /// The whole response of `broker`, in which a topic appears once for each log directory.
@@ -43,13 +65,12 @@ impl Reports {
             is_same
         });
         topics.iter_mut().for_each(|(_, values)| values.sort_unstable());
-        self.0.insert(broker, topics);
+        self.0.insert(broker, Report { topics, last: AtomicUsize::new(0) });
     }
 
     /// `None` if it is unknown.
     pub(super) fn get(&self, broker: i32, topic: &str, partition: i32) -> Option<i64> {
-        let topics = self.0.get(&broker)?;
-        let (_, values) = &topics[topics.binary_search_by_key(&topic, |(name, _)| name).ok()?];
+        let (_, values) = self.0.get(&broker)?.find(topic)?;
         let at = values.binary_search_by_key(&partition, |(index, _)| *index).ok()?;
         Some(values[at].1)
     }

@@ -94,11 +94,12 @@ impl Cell {
         if is_shown { self } else { Self::EMPTY }
     }
 
-    /// `None` if there is no value to compare.
-    fn key(&self) -> Option<(i64, Vec<u8>)> {
+    /// `None` if there is no value to compare. A number has no text, rather than an empty one: `memcmp`
+    /// is very slow on the dangling pointer of an empty vector with AVX-512.
+    fn key(&self) -> Option<(i64, Option<Vec<u8>>)> {
         match &self.value {
-            Value::Text(text) => Some((0, natural(text))),
-            Value::Amount(total, _) if !total.is_unknown() => Some((total.value, Vec::new())),
+            Value::Text(text) => Some((0, Some(natural(text)))),
+            Value::Amount(total, _) if !total.is_unknown() => Some((total.value, None)),
             Value::Amount(..) | Value::Absent => None,
         }
     }
