@@ -8,8 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from harness import packages
-
-from .build import SUITE, call, debian_base
+from releasing.build import SUITE, call, debian_base
 
 #: Only supported releases: the mirrors drop the others. The archive's check covers older versions of glibc.
 SUITES = ["bookworm", "trixie"]

@@ -1,1 +1,1 @@
-"""The image and the chart of a release, on their way to a registry: `scripts/release --image` and `scripts/publish`."""
+"""Tests of `scripts/publish` against a local registry, and of the workflows."""

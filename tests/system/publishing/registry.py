@@ -10,9 +10,9 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from containers.build import call
 from harness import packages
 from harness.node import CACHE, free_ports, until
+from releasing.build import call
 from security.pki import Pki
 
 USER = "publisher"

@@ -11,8 +11,9 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from containers.build import Buildah, call
 from harness.node import ROOT
+
+from .build import Buildah, call
 
 CHART = ROOT / "packaging/helm/vltava"
 #: The line of values.yaml with image.repository.

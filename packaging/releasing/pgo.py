@@ -4,9 +4,10 @@ import shutil
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from containers.build import call
 from harness import packages
 from harness.node import ROOT, target
+
+from .build import call
 
 #: Compiles with these environment variables, and returns the binary.
 Compile = Callable[[Mapping[str, str]], Path]
