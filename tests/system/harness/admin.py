@@ -107,7 +107,9 @@ class Administrator:
         self.topics = [f"{world.topic}-made-{n}" for n in range(2)]
         self.replication = min(3, len(world.cluster.brokers()))
         self.stop, self.last_change, self.counter = threading.Event(), 0, 0
-        self.hands = [threading.Thread(target=self._work) for _ in range(2)]
+        self.hands = [threading.Thread(target=self._run, args=[random.Random(random.random())])
+                      for _ in range(2)]
+        self.failure = None
 
     def start(self):
         for hand in self.hands:
@@ -121,6 +123,8 @@ class Administrator:
 
     def last_looks(self, lag_ms):
         """What every broker says once it must know of every change."""
+        if self.failure:
+            raise RuntimeError(f"the administrator failed: {self.failure!r}")
         time.sleep(max(0, self.last_change + lag_ms * 1000 + 200_000 - self.now()) / 1e6)
         for node in self.world.cluster.brokers():
             for topic in self.topics:
@@ -128,8 +132,14 @@ class Administrator:
             for key in SETTINGS:
                 self._look_at_setting(node, key)
 
-    def _work(self):
-        dice = random.Random(threading.get_ident())
+    def _run(self, dice):
+        try:
+            self._work(dice)
+        except Exception as error:
+            self.failure = error
+            raise
+
+    def _work(self, dice):
         while not self.stop.wait(dice.uniform(0.02, 0.2)):
             nodes = [n for n in self.world.cluster.brokers() if n.state() == "up"]
             if not nodes:

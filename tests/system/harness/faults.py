@@ -7,6 +7,13 @@ import time
 from .node import NotRun
 
 
+def elected(cluster, number, role):
+    """The node that the cluster named for a role. If it named none, the round fails and is not skipped."""
+    if number < 0:
+        raise RuntimeError(f"there is no {role}")
+    return cluster.node(number)
+
+
 class Fault:
     """What a round does. `on`: node ids; `cause`: what a failover time is filed under."""
 

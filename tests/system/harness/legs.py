@@ -33,6 +33,8 @@ def run(prepare, arguments, env):
             cells[words[1]] = (words[2], words[3])
     leg.wait()
     timer.cancel()
+    if leg.returncode:
+        cells["exit"] = ("fail", f"the leg ended with exit code {leg.returncode}")
     took = time.monotonic() - began
     errors.seek(0)
     cells["."] = (took, fetched, errors.read()[-2000:])

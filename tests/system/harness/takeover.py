@@ -89,10 +89,12 @@ class Node(Kafka):
     def exchange(self, command, given):
         """Runs the exchange, killed at random moments until it comes to its end; how often it was."""
         words = [self.program, "takeover", command, "-c", self.config, *given]
-        for kills in range(100):
+        # Drawn first, so that the number of kills does not change later draws.
+        delays = [random.uniform(0.001, 0.06) for _ in range(4)]
+        for kills, seconds in enumerate([*delays, 60]):
             process = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
             try:
-                said, _ = process.communicate(timeout=random.uniform(0.001, 0.06) if kills < 4 else 60)
+                said, _ = process.communicate(timeout=seconds)
             except subprocess.TimeoutExpired:
                 process.kill()
                 process.communicate()
@@ -100,7 +102,7 @@ class Node(Kafka):
             if process.returncode:
                 raise RuntimeError(f"takeover {command} on node {self.number}: {said.strip()}")
             return kills
-        raise RuntimeError("the exchange never ended")
+        raise RuntimeError("the exchange did not end within 60 s")
 
 
 def live(nodes, topics, running):

@@ -30,11 +30,12 @@ def install() -> None:
     """Puts the programs on PATH."""
     if shutil.which("micromamba"):
         prefix = CACHE / "-".join(["kubernetes", *(package.split("=")[1] for package in PACKAGES)])
-        if not (prefix / ".complete").exists():
-            shutil.rmtree(prefix, ignore_errors=True)
-            packages.fetch("micromamba", "micromamba", "create", "-y", "-q", "--no-deps", "-p", prefix,
-                           "--override-channels", "-c", "conda-forge", *PACKAGES)
-            packages.complete(prefix)
+        with packages.lock():
+            if not (prefix / ".complete").exists():
+                shutil.rmtree(prefix, ignore_errors=True)
+                packages.fetch("micromamba", "micromamba", "create", "-y", "-q", "--no-deps", "-p", prefix,
+                               "--override-channels", "-c", "conda-forge", *PACKAGES)
+                packages.complete(prefix)
         os.environ["PATH"] = f"{prefix / 'bin'}:{os.environ['PATH']}"
     if missing := [program for program in PROGRAMS if not shutil.which(program)]:
         raise NotRun(f"{', '.join(missing)} not found: put them on PATH, or install micromamba")

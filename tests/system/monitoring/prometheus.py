@@ -27,9 +27,10 @@ def install() -> None:
         return
     packages.need("apt-get")
     folder.mkdir(parents=True, exist_ok=True)
-    if os.geteuid() == 0:
-        packages.fetch("apt-get", "apt-get", "update", "-q")
-    packages.fetch("apt-get", "apt-get", "download", "-q", "prometheus", cwd=folder)
+    with packages.lock():
+        if os.geteuid() == 0:
+            packages.fetch("apt-get", "apt-get", "update", "-q")
+        packages.fetch("apt-get", "apt-get", "download", "-q", "prometheus", cwd=folder)
     for package in folder.glob("*.deb"):
         packages.fetch("dpkg-deb", "dpkg-deb", "--extract", package, folder)
         package.unlink()

@@ -161,15 +161,17 @@ def main() -> int:
         return 0
     # On SIGTERM it still kills its nodes and unmounts their disks.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    results: list[bool] = []
     try:
         if os.geteuid() != 0:
             raise NotRun("mounting disks needs root")
         jars = subprocess.run([ROOT / "scripts/peer/resolve"], stdout=subprocess.PIPE, text=True, check=True).stdout
         runner = Runner(options, of_kafka(jars.strip()))
         deadline = time.monotonic() + 60 * options.minutes
-        results = [runner.test(name, script) for name, script in takewhile(lambda _: time.monotonic() < deadline, scripts)]
+        for name, script in takewhile(lambda _: time.monotonic() < deadline, scripts):
+            results.append(runner.test(name, script))
     except NotRun as reason:
-        print(f"not run: {reason}\n0 passed, 0 failed, 1 skipped")
-        return 0
+        print(f"not run: {reason}\n{results.count(True)} passed, {results.count(False)} failed, 1 skipped")
+        return int(not all(results))
     print(f"{results.count(True)} passed, {results.count(False)} failed")
-    return int(not all(results))
+    return int(not results or not all(results))

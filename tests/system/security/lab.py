@@ -38,8 +38,9 @@ class Lab:
     @cached_property
     def kdc(self) -> Kdc:
         Kdc.install()
-        if not any(Path("/usr/lib").glob("*/sasl2/libgssapiv2.so")):
-            packages.fetch("apt-get", "apt-get", "install", "-y", "-q", "libsasl2-modules-gssapi-mit")
+        with packages.lock():
+            if not any(Path("/usr/lib").glob("*/sasl2/libgssapiv2.so")):
+                packages.fetch("apt-get", "apt-get", "install", "-y", "-q", "libsasl2-modules-gssapi-mit")
         self.cleanup.callback(self._kdc.stop)
         self._kdc.create().start()
         return self._kdc

@@ -109,10 +109,11 @@ class Feed:
 
 def file_connectors() -> Path:
     jars = CACHE / f"connect-file-{KAFKA}"
-    if not (jars / ".complete").exists():
-        packages.fetch("Maven", "mvn", "-B", "-q", "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy",
-                       f"-Dartifact=org.apache.kafka:connect-file:{KAFKA}", f"-DoutputDirectory={jars}")
-        packages.complete(jars)
+    with packages.lock():
+        if not (jars / ".complete").exists():
+            packages.fetch("Maven", "mvn", "-B", "-q", "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy",
+                           f"-Dartifact=org.apache.kafka:connect-file:{KAFKA}", f"-DoutputDirectory={jars}")
+            packages.complete(jars)
     return jars
 
 

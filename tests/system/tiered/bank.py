@@ -33,11 +33,13 @@ KEYS = {PREFIX + "backup.age.ms": str(AGE_SECONDS * 1000), "offsets.topic.num.pa
 
 def feed(stack: ExitStack, bootstrap: str) -> None:
     """Writes `NUMBER FROM TO CENTS`, 200 times a second."""
+    rng = random.Random(random.random())
+
     def send() -> None:
         for number in itertools.count():
-            source, target = random.sample(range(ACCOUNTS), 2)
+            source, target = rng.sample(range(ACCOUNTS), 2)
             try:
-                print(number, source, target, random.randint(1, 100_000), file=producer.stdin, flush=True)
+                print(number, source, target, rng.randint(1, 100_000), file=producer.stdin, flush=True)
             except (OSError, ValueError):
                 return
             time.sleep(0.005)

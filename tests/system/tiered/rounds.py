@@ -90,6 +90,8 @@ def faults(folder: Path, args: argparse.Namespace) -> None:
         for name, words in LOADS.items():
             errors = stack.enter_context(open(folder / f"{name}.stderr", "w"))
             command = [example(name), "load", "--bootstrap", cluster.bootstrap, *words, "--history", folder / f"{name}.jsonl"]
+            if name == "bank_load":
+                command += ["--seed", str(args.seed)]
             loads.append(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=errors))
             stack.callback(loads[-1].kill)
         histories = [folder / f"{name}.jsonl" for name in LOADS]

@@ -47,10 +47,11 @@ class Store:
 
 def conda(name: str, package: str) -> Path:
     folder = CACHE / f"conda-{name}"
-    if not (folder / ".complete").exists():
-        packages.need("micromamba")
-        packages.fetch("micromamba", "micromamba", "create", "-y", "-q", "-p", folder, "-c", "conda-forge", package)
-        packages.complete(folder)
+    with packages.lock():
+        if not (folder / ".complete").exists():
+            packages.need("micromamba")
+            packages.fetch("micromamba", "micromamba", "create", "-y", "-q", "-p", folder, "-c", "conda-forge", package)
+            packages.complete(folder)
     return folder / "bin"
 
 
@@ -128,6 +129,8 @@ class Proxy:
         self.delay, self.dropped, self.refused = (0.0, 0.0), 0.0, 0.0
         #: Of all requests together, and when the link is free again.
         self.bytes_per_second, self.busy_until = float("inf"), 0.0
+        #: Its own, so that the number of requests does not change the faults that a seed selects.
+        self.rng = random.Random(random.random())
         threading.Thread(target=asyncio.run, args=[self.serve()], daemon=True).start()
         until(lambda: listens(self.port), 10, "the proxy")
 
@@ -142,9 +145,9 @@ class Proxy:
             nonlocal is_dropped
             while data := await reader.read(1 << 20):
                 if data.startswith((b"GET /", b"PUT /", b"POST /", b"DELETE /", b"HEAD /")):
-                    await asyncio.sleep(random.uniform(*self.delay))
-                    is_dropped = random.random() < self.dropped
-                    if random.random() < self.refused:
+                    await asyncio.sleep(self.rng.uniform(*self.delay))
+                    is_dropped = self.rng.random() < self.dropped
+                    if self.rng.random() < self.refused:
                         writer.write(b"HTTP/1.1 503 Slow Down\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
                         return
                 self.busy_until = max(self.busy_until, time.monotonic()) + len(data) / self.bytes_per_second

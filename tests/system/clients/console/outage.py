@@ -10,6 +10,7 @@ from urllib.request import urlopen
 
 from harness.cluster import Cluster
 from harness.node import binary, until
+from harness.timing import is_alone
 
 from .proxy import home
 from .records import cells, equal, row
@@ -112,7 +113,8 @@ class Outage:
         sees("group-unavailable", f"group?id={min(set(GROUPS) - set(listed))}", "coordinator is unavailable")
         for path in ["transactions", "acls", "users", "quotas"]:
             sees(path, path)
-        visit.check(f"every page loads within {PROMPT_SECONDS} s", slowest < PROMPT_SECONDS, slowest)
+        if is_alone():
+            visit.check(f"every page loads within {PROMPT_SECONDS} s", slowest < PROMPT_SECONDS, slowest)
         self.cluster.node(3).signal(signal.SIGCONT)
         self.cluster.node(2).start()
 

@@ -236,8 +236,9 @@ def main(keep):
     CACHE.mkdir(parents=True, exist_ok=True)
     Kdc.install()
     packages.kcat()
-    if not list(Path("/usr/lib").glob("*/sasl2/libgssapiv2.so")):
-        packages.fetch("apt-get", "apt-get", "install", "-y", "-q", "libsasl2-modules-gssapi-mit")
+    with packages.lock():
+        if not list(Path("/usr/lib").glob("*/sasl2/libgssapiv2.so")):
+            packages.fetch("apt-get", "apt-get", "install", "-y", "-q", "libsasl2-modules-gssapi-mit")
     folder, passed, failed = Path(tempfile.mkdtemp(prefix="vltava-kerberos-")), 0, 0
     stage = Stage(folder)
     try:

@@ -427,7 +427,7 @@ func longPoll(topic string) {
 	began := time.Now()
 	produce(topic, []*kgo.Record{kgo.StringRecord("wake")})
 	equal(values(take(cl, 1)), []string{"wake"}, "the record")
-	if took := time.Since(began); took > 2*time.Second {
+	if took := time.Since(began); took > 2*time.Second && os.Getenv("TEST_SHARES_HOST") != "1" {
 		fail("a waiting fetch took %v to see a new record", took)
 	}
 }

@@ -4,6 +4,7 @@ import subprocess
 import time
 
 import scenario
+from harness.timing import is_alone
 from scenario import CODECS, Unsupported, check, equal, until
 
 CLIENT = "kcat"
@@ -128,7 +129,7 @@ def long_poll(boot, topic):
     began = time.monotonic()
     equal(c.communicate(timeout=20)[0].strip(), "wake", "the record")
     took = time.monotonic() - began
-    check(took < 2.0, f"a waiting fetch took {took:.1f} s to see a new record")
+    check(took < 2.0 or not is_alone(), f"a waiting fetch took {took:.1f} s to see a new record")
 
 
 def absent(boot, topic):

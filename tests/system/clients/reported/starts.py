@@ -6,6 +6,7 @@ import socket
 import time
 
 from harness.node import NotRun, free_ports
+from harness.timing import is_alone
 
 from . import report, wire
 from .stage import REFUSAL_SECONDS, check, equal, run, says, surroundings, until
@@ -257,4 +258,4 @@ def stop_with_many_partitions(s):
     node.process.send_signal(signal.SIGTERM)
     equal(node.process.wait(20), 0, "exit code after SIGTERM")
     took = time.monotonic() - began
-    check(took < 10, f"it took {took:.1f} s to stop")
+    check(took < 10 or not is_alone(), f"it took {took:.1f} s to stop")

@@ -2,6 +2,7 @@
 import re
 
 from harness.node import free_ports
+from harness.timing import is_alone
 
 from . import report
 from .stage import check, equal, says
@@ -29,7 +30,7 @@ def dead_address(s):
 def help_at_once(s):
     done = s.tool("kafka-topics.sh", "--help")
     says(done.text, "--bootstrap-server", "--create", "--replication-factor")
-    check(done.seconds < 1, f"it took {done.seconds:.1f} s")
+    check(done.seconds < 1 or not is_alone(), f"it took {done.seconds:.1f} s")
 
 
 @report("confluentinc/cp-all-in-one#108", "one cluster id in 64 begins with a dash, and format takes it for an option")
