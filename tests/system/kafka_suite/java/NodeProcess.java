@@ -5,7 +5,7 @@ import java.net.*;
 import java.nio.file.*;
 import java.time.*;
 import java.util.*;
-import java.util.concurrent.TimeUnit;
+import java.util.concurrent.*;
 import kafka.server.*;
 
 /**
@@ -16,6 +16,11 @@ final class NodeProcess {
     private static final int START_SECONDS = 60, STOP_SECONDS = 40;
     private static final Map<SharedServer, NodeProcess> ALL =
         Collections.synchronizedMap(new IdentityHashMap<>());
+    /** The exit value of a process that a signal ended is this plus the signal. */
+    private static final int SIGNALED = 128;
+    private static final int SIGTERM = 15;
+    /** The node id of each process, until the shim kills it or {@link #takeCrash} sees its end. */
+    private static final Map<Process, Integer> WATCHED = new ConcurrentHashMap<>();
     /** Where the current case keeps the properties and logs of its nodes. */
     static volatile Path caseDirectory;
 
@@ -54,6 +59,20 @@ final class NodeProcess {
         all().forEach(node -> node.stop(true));
         ALL.clear();
         Ports.releaseAll();
+    }
+
+    /** Describes a node that a signal ended since the last call. Its log may not show that. */
+    static Optional<String> takeCrash() {
+        String crash = null;
+        for (Process watched : WATCHED.keySet()) {
+            if (watched.isAlive()) continue;
+            Integer id = WATCHED.remove(watched);
+            int signal = watched.exitValue() - SIGNALED;
+            if (id != null && signal > 0 && signal != SIGTERM) {
+                crash = "node " + id + " was ended by signal " + signal;
+            }
+        }
+        return Optional.ofNullable(crash);
     }
 
     boolean wasStarted() {
@@ -151,6 +170,7 @@ final class NodeProcess {
         }
         builder.environment().put("KAFKA_OPTS", options.toString());
         process = builder.start();
+        WATCHED.put(process, id);
     }
 
     /** The test kit formats a directory with one id, and gives its server another in memory. */
@@ -164,23 +184,28 @@ final class NodeProcess {
         }
     }
 
+    private Process kill() {
+        WATCHED.remove(process);
+        return process.destroyForcibly();
+    }
+
     synchronized void stop(boolean kill) {
         ready = false;
         // JUnit interrupts a test that timed out, and its nodes still have to end.
         boolean interrupted = Thread.interrupted();
         try {
             if (isAlive()) {
-                if (kill) process.destroyForcibly();
+                if (kill) kill();
                 else process.destroy();
                 if (!process.waitFor(STOP_SECONDS, TimeUnit.SECONDS)) {
                     System.err.println("Killing node " + id + ": it did not stop in time");
-                    process.destroyForcibly().waitFor();
+                    kill().waitFor();
                 }
             }
             for (Closeable relay : relays) relay.close();
             relays.clear();
         } catch (IOException | InterruptedException error) {
-            process.destroyForcibly();
+            kill();
         }
         if (interrupted) Thread.currentThread().interrupt();
     }

@@ -9,11 +9,12 @@ import org.junit.platform.launcher.*;
 
 /**
  * Prints "OUTCOME, case, seconds, detail", separated by tabs, for each case of one class. A case
- * is named Class.method, with ".N" for the Nth invocation of the method. A panic in a node's log
- * is an ERROR, whatever the test says.
+ * is named Class.method, with ".N" for the Nth invocation of the method. A node's panic or crash
+ * is an ERROR, whatever the test says. The causes in expected.txt are matched against the detail.
  */
 final class Reporter implements TestExecutionListener {
-    private static final int DETAIL_LENGTH = 600;
+    /** Enough for both sides of a comparison of responses. */
+    private static final int DETAIL_LENGTH = 50_000;
     /** Messages of tests that read the JVM's metrics, or cast a {@link Fake}. */
     private static final String READS_INTERNALS =
         "(?s).*(Unable to find metric|_\\$\\$_jvst\\S+ cannot be cast).*";
@@ -56,7 +57,9 @@ final class Reporter implements TestExecutionListener {
         double seconds = test.isTest() ? (System.nanoTime() - startNanos) / 1e9 : 0;
         try {
             if (error != null) saveStackTrace(name, test, error);
+            Optional<String> crash = NodeProcess.takeCrash();
             if (hasPanic()) print("ERROR", name, seconds, "a node panicked");
+            else if (crash.isPresent()) print("ERROR", name, seconds, crash.get());
             else if (error == null) print("PASS", name, seconds, "");
             else if (Skip.firstReason != null) print("SKIP", name, seconds, Skip.firstReason);
             else print(isSkip(result, error) ? "SKIP" : "FAIL", name, seconds, describe(error));
@@ -84,7 +87,18 @@ final class Reporter implements TestExecutionListener {
     }
 
     private static String describe(Throwable error) {
-        return error + (error.getCause() == null ? "" : " <- " + rootCause(error));
+        String cause = error.getCause() == null ? "" : " <- " + rootCause(error);
+        return locate(error) + " " + error + cause;
+    }
+
+    /** The lines of Kafka's tests on the stack, outermost first: "[ATest:12 BaseTest:345]". */
+    private static String locate(Throwable error) {
+        Deque<String> lines = new ArrayDeque<>();
+        for (StackTraceElement frame : error.getStackTrace()) {
+            String file = String.valueOf(frame.getFileName()).replaceFirst("\\.\\w+$", "");
+            if (file.endsWith("Test")) lines.addFirst(file + ":" + frame.getLineNumber());
+        }
+        return "[" + String.join(" ", lines) + "]";
     }
 
     private static boolean isSkip(TestExecutionResult result, Throwable error) {
@@ -114,7 +128,7 @@ final class Reporter implements TestExecutionListener {
     }
 
     private void print(String outcome, String name, double seconds, String detail) {
-        String line = detail.replaceAll("\\s+", " ");
+        String line = detail.replaceAll("[\\s\\p{Cc}]+", " ");
         results.printf(Locale.ROOT, "%s\t%s\t%.1f\t%s%n", outcome, name, seconds,
             line.substring(0, Math.min(line.length(), DETAIL_LENGTH)));
     }
