@@ -1,5 +1,13 @@
 //! Memory for frames, over all connections: a budget for those above 64 KiB, and a few large
 //! buffers that go from hand to hand so that their pages stay warm.
+//!
+//! A frame takes its budget in steps, as its bytes arrive, so partial frames can hold all of it.
+//! One of them at a time may then finish on an overdraft. Hence they never all wait for each other, and
+//! memory stays within the budget plus one frame, which is also Kafka's bound. A sender that
+//! stalls keeps its part, even the overdraft, until the frame's deadline.
+//!
+//! Taking a frame's whole length at once cannot deadlock either, but then one slow sender of a
+//! large frame would block all others.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -20,11 +28,17 @@ const UNIT_BYTES: usize = 1024;
 pub struct Memory {
     budget: Arc<Semaphore>,
     budget_units: u32,
+    /// Has one permit, whose holder never waits for memory.
+    overdraft: Arc<Semaphore>,
     pool: Mutex<Vec<BytesMut>>,
 }
 
 /// A part of the budget; given back when dropped.
-pub(super) type Permit = OwnedSemaphorePermit;
+#[derive(Debug)]
+pub(super) struct Permit {
+    budget: OwnedSemaphorePermit,
+    overdraft: Option<OwnedSemaphorePermit>,
+}
 
 fn units(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
@@ -40,6 +54,7 @@ impl Memory {
         Self {
             budget: Arc::new(Semaphore::new(budget_units as usize)),
             budget_units,
+            overdraft: Arc::new(Semaphore::new(1)),
             pool: Mutex::default(),
         }
     }
@@ -50,16 +65,35 @@ impl Memory {
         self.budget.available_permits().saturating_mul(UNIT_BYTES)
     }
 
-    /// Waits for `bytes` of the budget. Dropping the future takes nothing.
+    /// Waits for `bytes` of the budget. Dropping the future takes nothing. A frame that already
+    /// has a permit must use [`Self::grow`].
     pub(super) async fn take(&self, bytes: usize) -> Option<Permit> {
         let n = units(bytes).min(self.budget_units);
-        Arc::clone(&self.budget).acquire_many_owned(n).await.ok()
+        let budget = Arc::clone(&self.budget).acquire_many_owned(n).await.ok()?;
+        Some(Permit { budget, overdraft: None })
+    }
+
+    /// Waits until `permit` covers `bytes` more. Dropping the future takes nothing.
+    pub(super) async fn grow(&self, permit: &mut Permit, bytes: usize) -> Option<()> {
+        if permit.overdraft.is_some() {
+            return Some(());
+        }
+
+        tokio::select! {
+            biased;
+            more = self.take(bytes) => permit.budget.merge(more?.budget),
+            overdraft = Arc::clone(&self.overdraft).acquire_owned() => {
+                permit.overdraft = Some(overdraft.ok()?);
+            }
+        }
+        Some(())
     }
 
     /// Takes `bytes` of the budget if they are there.
     pub(super) fn try_take(&self, bytes: usize) -> Option<Permit> {
         let n = units(bytes).min(self.budget_units);
-        Arc::clone(&self.budget).try_acquire_many_owned(n).ok()
+        let budget = Arc::clone(&self.budget).try_acquire_many_owned(n).ok()?;
+        Some(Permit { budget, overdraft: None })
     }
 
     fn pool(&self) -> std::sync::MutexGuard<'_, Vec<BytesMut>> {

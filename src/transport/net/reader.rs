@@ -222,11 +222,12 @@ impl FrameReader {
         }
         let target = self.target(total, have);
         if target > SMALL_BYTES && target > self.permit_bytes {
-            let more = self.memory.take(target - self.permit_bytes).await;
-            let more = more.ok_or(io::ErrorKind::BrokenPipe)?;
+            let more = target - self.permit_bytes;
+            let closed = io::ErrorKind::BrokenPipe;
             match &mut self.permit {
-                Some(permit) => permit.merge(more),
-                none => *none = Some(more),
+                // Boxed, because every connection's future would have room for this rare wait.
+                Some(permit) => Box::pin(self.memory.grow(permit, more)).await.ok_or(closed)?,
+                none => *none = Some(self.memory.take(more).await.ok_or(closed)?),
             }
             self.permit_bytes = target;
         }
@@ -252,12 +253,18 @@ impl FrameReader {
         if have < SMALL_BYTES {
             return SMALL_BYTES.min(total);
         }
+        // Only a sender that has filled its permit may get more, or the overdraft.
+        if have < self.permit_bytes {
+            return total.min(self.permit_bytes);
+        }
         total.min(GROWN_BYTES.max(have.saturating_mul(4)))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
 
     fn reader() -> FrameReader {
@@ -336,6 +343,32 @@ mod tests {
             assert!(r.is_bare());
         }
         assert!(places.iter().all(|p| *p == places[0]), "{places:?}");
+    }
+
+    #[test]
+    fn senders_at_the_same_pace_all_finish_within_the_memory_bound() {
+        const BUDGET: usize = 40 << 20;
+        for (count, len) in [(30, 5_000_000), (12, 30_000_000), (60, 1_000_000)] {
+            let memory = Arc::new(Memory::new(BUDGET, len));
+            let bytes = framed(len);
+            let reader = |_| FrameReader::new(Arc::clone(&memory), len);
+            let mut readers: Vec<_> = (0..count).map(reader).collect();
+
+            while !readers.is_empty() {
+                let mut has_advanced = false;
+                readers.retain_mut(|reader| {
+                    let rest = &bytes[reader.held_len()..];
+                    let mut packet = &rest[..rest.len().min(SMALL_BYTES)];
+                    has_advanced |= reader.fill(&mut packet).now_or_never().is_some();
+                    reader.next_frame().unwrap().is_none()
+                });
+
+                assert!(has_advanced, "{} frames of {len} wait for each other", readers.len());
+                let held: usize = readers.iter().map(FrameReader::held_len).sum();
+                assert!(held <= BUDGET + len + count * SMALL_BYTES, "{held} bytes");
+            }
+            assert_eq!(memory.available_bytes(), BUDGET);
+        }
     }
 
     #[test]

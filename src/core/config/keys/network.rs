@@ -49,7 +49,7 @@ keys! {
     /// Timeout, in milliseconds, for requests to another node.
     "request.timeout.ms": int(30_000) => request_timeout_ms: i32;
     /// Bytes of queued requests at which reading pauses; at least `socket.request.max.bytes`. -1
-    /// means 64 MiB (no limit in Kafka).
+    /// means that size, or 64 MiB if that is more (no limit in Kafka).
     "queued.max.request.bytes": long(-1) => queued_max_request_bytes: i64;
     /// Memory in bytes for large responses that are being built or sent, fetches aside. Past it, a
     /// request that describes configs, groups, offsets, producers or transactions gets
