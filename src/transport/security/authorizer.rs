@@ -66,6 +66,8 @@ pub struct Authorizer {
     open_without_rules: bool,
     /// The user of one session, and their groups, of which there is at least one.
     member: Option<(Principal, Groups)>,
+    /// Whether a name of those groups may be a list.
+    has_group_lists: bool,
 }
 
 /// The authorizer for a session of `user`, who is in `groups`. `node` is the node's own.
@@ -80,6 +82,7 @@ pub fn for_member(node: &Arc<Authorizer>, user: &Principal, groups: &Groups) -> 
     if own.super_users.iter().any(|principal| groups.include(principal)) {
         own.super_users.insert(user.clone());
     }
+    own.has_group_lists = groups.possible_lists().next().is_some();
     own.member = Some((user.clone(), groups.clone()));
     Arc::new(own)
 }
@@ -119,7 +122,10 @@ fn is_from(rule: &str, host: IpAddr) -> bool {
 
 /// Whether a rule is about who asks.
 fn concerns(acl: &Acl, asker: Asker<'_>, groups: Option<&Groups>) -> bool {
-    let is_member = groups.is_some_and(|groups| groups.include(&acl.principal));
+    let is_member = groups.is_some_and(|groups| match acl.permission {
+        Permission::Allow => groups.include(&acl.principal),
+        Permission::Deny => groups.may_include(&acl.principal),
+    });
     let everybody = &*acl.principal.kind == USER && &*acl.principal.name == WILDCARD;
     (everybody || is_member || acl.principal == *asker.principal) && is_from(&acl.host, asker.host)
 }
@@ -138,7 +144,12 @@ impl Authorizer {
     #[must_use]
     pub fn new(super_users: &str, open_without_rules: bool) -> Self {
         let users = super_users.split(';').filter_map(|text| text.trim().parse().ok());
-        Self { super_users: users.collect(), open_without_rules, member: None }
+        Self {
+            super_users: users.collect(),
+            open_without_rules,
+            member: None,
+            has_group_lists: false,
+        }
     }
 
     /// Whether `principal` is one of `super.users`.
@@ -177,6 +188,10 @@ impl Authorizer {
         let own = (&*asker.principal.kind, &*asker.principal.name);
         acls.patterns_for(kind, name, |rules| {
             any |= !rules.is_empty();
+            if self.has_group_lists {
+                // The index by principal finds no part of a name.
+                return rules.iter().for_each(|(_, acl)| consider(acl));
+            }
             let of_groups = groups.into_iter().flat_map(Groups::names).map(|name| (GROUP, name));
             for principal in [own, (USER, WILDCARD)].into_iter().chain(of_groups) {
                 of_principal(rules, principal).iter().for_each(|(_, acl)| consider(acl));

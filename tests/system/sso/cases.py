@@ -6,6 +6,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from clients.console.proxy import PREFIX, PUBLIC_URL
+from harness.node import until
 from security.provider import SigningKey
 
 from .double import SECRET, Double
@@ -60,6 +61,32 @@ def a_connection_cannot_keep_or_shed_groups(site: Site, provider: Double) -> Non
 
     incomplete = provider.token(aud="kafka", groups=None, _claim_names={"groups": "source"})
     assert not KafkaClient(site.oauth_port, site.cleanup).authenticate(incomplete)
+
+
+def no_form_of_the_claim_escapes_a_denial(site: Site, provider: Double) -> None:
+    table: list[tuple[dict[str, Any], str]] = [
+        ({"groups": "[dev, guests]"}, "in one string"), ({"groups": "dev,guests"}, "in one string"),
+        ({"groups": None, "hasgroups": "true"}, "only refers"),
+    ]
+    for provider.claims, reason in table:
+        assert not KafkaClient(site.oauth_port, site.cleanup).authenticate(provider.token(aud="kafka", **provider.claims))
+        is_rejected(*begin(site, provider), reason)
+
+    site.tool("acls --add --allow-principal User:reader --operation Describe --topic dev-payroll")
+    until(lambda: site.connect(provider.token(aud="kafka", sub="reader", groups="Domain Users")).topics() == {"dev-payroll"}, 30, "the ACL")
+    assert site.connect(provider.token(aud="kafka", sub="reader", groups="dev guests")).topics() == set()
+
+
+def groups_that_the_token_lacks_come_from_user_info(site: Site, provider: Double) -> None:
+    provider.user_info = 200, {"sub": "a", "groups": ["dev", "guests"]}
+    assert sign_in(site, provider, sub="a", groups=None).topics() == {"dev-orders"}
+
+    table: list[tuple[tuple[int, object], str, int]] = [
+        ((200, {"sub": "b", "groups": ["dev"]}), "another user", 401), ((200, {"sub": "a", "groups": "dev,guests"}), "in one string", 401),
+        ((200, {"sub": "a"}), "allowed.groups", 401), ((403, {"sub": "a"}), "UserInfo at", 502), ((503, {}), "UserInfo at", 502),
+    ]
+    for provider.user_info, reason, status in table:
+        is_rejected(*begin(site, provider), reason, status)
 
 
 def forms_run_with_the_groups(site: Site, provider: Double) -> None:
@@ -170,6 +197,7 @@ def the_provider_may_change_its_keys_but_not_its_security(site: Site, provider: 
 
 #: The last replaces the key that the listener has.
 ALL = [
+    no_form_of_the_claim_escapes_a_denial, groups_that_the_token_lacks_come_from_user_info,
     groups_decide_everywhere, a_connection_cannot_keep_or_shed_groups, forms_run_with_the_groups, a_sign_in_returns_only_to_the_console,
     wrong_responses_are_rejected, wrong_tokens_are_rejected, a_session_follows_the_provider, wrong_settings_stop_the_start,
     the_provider_may_change_its_keys_but_not_its_security,

@@ -23,6 +23,7 @@ class Double:
         self.published = SigningKey(pki)
         self.codes: dict[str, dict[str, str]] = {}
         self.refresh_tokens: set[str] = set()
+        self.access_token = token_hex()
         self.reset()
         double = self
 
@@ -52,6 +53,7 @@ class Double:
     def reset(self) -> None:
         self.claims: dict[str, Any] = {}
         self.metadata: dict[str, str] = {}
+        self.user_info: tuple[int, object] = 500, {}
         self.signer = self.published
         self.is_down = False
 
@@ -73,11 +75,14 @@ class Double:
             return 503, {}
         if path == "/keys":
             return 200, {"keys": [self.published.jwk()]}
+        if path == "/userinfo":
+            return self.user_info if authorization == f"Bearer {self.access_token}" else (401, {})
         if path == "/.well-known/openid-configuration":
             return 200, {
                 "issuer": self.issuer, "authorization_endpoint": f"{self.issuer}/authorize", "jwks_uri": f"{self.issuer}/keys",
                 "token_endpoint": f"{self.issuer}/token", "response_types_supported": ["code"], "subject_types_supported": ["public"],
-                "id_token_signing_alg_values_supported": ["RS256", "ES256", "HS256", "none"], **self.metadata,
+                "id_token_signing_alg_values_supported": ["RS256", "ES256", "HS256", "none"],
+                "userinfo_endpoint": f"{self.issuer}/userinfo", **self.metadata,
             }
         if authorization != "Basic " + b64encode(f"{CLIENT}:{quote_plus(SECRET)}".encode()).decode():
             return 401, {"error": "invalid_client"}
@@ -91,5 +96,5 @@ class Double:
 
         refresh_token = token_hex()
         self.refresh_tokens.add(refresh_token)
-        return 200, {"token_type": "Bearer", "access_token": token_hex(), "refresh_token": refresh_token,
+        return 200, {"token_type": "Bearer", "access_token": self.access_token, "refresh_token": refresh_token,
                      "id_token": self.token(**{"nonce": request.get("nonce")} | self.claims)}

@@ -25,6 +25,8 @@ pub(super) struct Identity {
     pub(super) principal: Principal,
     pub(super) groups: Groups,
     pub(super) expires_ms: i64,
+    /// The configured claim is not in the token, so `groups` may be incomplete.
+    pub(super) lacks_groups_claim: bool,
 }
 
 /// A renewed token needs no `nonce` (OpenID Connect Core, 12.2). An error follows "the ID token".
@@ -65,6 +67,8 @@ pub(super) fn verify(
         principal: principal(&claims, config)?,
         groups: groups(&claims, config)?,
         expires_ms: verified.expiration().timestamp_millis(),
+        lacks_groups_claim: (config.groups_claim.as_ref())
+            .is_some_and(|claim| find_claim(&claims, claim).is_none()),
     })
 }
 
@@ -94,14 +98,18 @@ fn principal(claims: &Value, config: &Oidc) -> Result<Principal, String> {
     Ok(principal)
 }
 
-fn groups(claims: &Value, config: &Oidc) -> Result<Groups, String> {
+pub(super) fn groups(claims: &Value, config: &Oidc) -> Result<Groups, String> {
     let Some(claim) = &config.groups_claim else { return Ok(Groups::default()) };
-    let groups = Groups::of_claims(claims, claim)?;
+    Ok(Groups::of_claims(claims, claim)?)
+}
 
+/// An error follows "the user".
+pub(super) fn admit(groups: &Groups, config: &Oidc) -> Result<(), String> {
+    let Some(claim) = &config.groups_claim else { return Ok(()) };
     let allowed = &config.allowed_groups;
     if !allowed.is_empty() && !groups.names().any(|name| allowed.iter().any(|a| a == name)) {
         let names: Vec<_> = groups.names().collect();
-        return Err(format!("has none of {PREFIX}allowed.groups; its claim {claim} is {names:?}"));
+        return Err(format!("has none of {PREFIX}allowed.groups; the claim {claim} is {names:?}"));
     }
-    Ok(groups)
+    Ok(())
 }

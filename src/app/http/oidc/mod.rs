@@ -238,7 +238,27 @@ impl Provider {
         let metadata = &self.discover().await?.metadata;
         let now_ms = self.subject.now().wall_ms;
         let identity = identity::verify(token, nonce, metadata, &self.config, now_ms);
-        identity.map_err(|why| Failure::Rejected(format!("the ID token {why}")))
+        let rejected = |what: &str, why: String| Failure::Rejected(format!("{what} {why}"));
+        let mut identity = identity.map_err(|why| rejected("the ID token", why))?;
+
+        // A provider may keep claims for UserInfo (Core, 5.4), as Okta does. A denial needs them.
+        if let Some(url) = metadata.userinfo_endpoint().filter(|_| identity.lacks_groups_claim) {
+            let claims = self.transport.user_info(url, tokens.access_token()).await;
+            let claims = claims.map_err(|why| {
+                Failure::Unavailable(format!(
+                    "the ID token has no groups claim, and UserInfo at {} failed: {why}",
+                    url.as_str()
+                ))
+            })?;
+            if claims["sub"] != identity.subject {
+                return Err(Failure::Rejected("the UserInfo response is of another user".into()));
+            }
+            let groups = identity::groups(&claims, &self.config);
+            identity.groups = groups.map_err(|why| rejected("the UserInfo response", why))?;
+        }
+
+        identity::admit(&identity.groups, &self.config).map_err(|why| rejected("the user", why))?;
+        Ok(identity)
     }
 
     async fn discover(&self) -> Result<Arc<Discovery>, Failure> {

@@ -4,7 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use axum::http::{Method, StatusCode, header};
 use futures::future::BoxFuture;
-use openidconnect::{AsyncHttpClient, HttpRequest, HttpResponse};
+use openidconnect::{AccessToken, AsyncHttpClient, HttpRequest, HttpResponse};
+use serde_json::Value;
 use tokio::{sync::Semaphore, time::timeout};
 
 use crate::{
@@ -15,7 +16,7 @@ use crate::{
 };
 
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
-/// The five requests of a sign-in must end before the listener's timeout.
+/// The requests of a sign-in must end before the listener's timeout.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Anyone can cause a request.
 const REQUESTS_MAX: usize = 4;
@@ -44,6 +45,20 @@ impl Transport {
         }
         let endpoint = url.split('?').next().unwrap_or_default();
         Err(format!("its endpoint {endpoint} must use https").into())
+    }
+
+    /// The library's own request would fail on a claim that we do not use, if its type is unusual.
+    pub(super) async fn user_info(&self, url: &str, token: &AccessToken) -> Result<Value, Failure> {
+        let request = axum::http::Request::get(url)
+            .header(header::AUTHORIZATION, format!("Bearer {}", token.secret()))
+            .body(Vec::new());
+        let response = self.call(request.map_err(|error| error.to_string())?).await?;
+        if response.status() != StatusCode::OK {
+            return Err(format!("HTTP {}", response.status()).into());
+        }
+
+        let claims = serde_json::from_slice(response.body());
+        claims.map_err(|_| "its response must be JSON, not signed or encrypted".to_owned().into())
     }
 
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
