@@ -11,8 +11,8 @@ use crate::{
 };
 
 /// Each release, with the newest data format that it reads.
-const RELEASES: [(&str, i8); 5] =
-    [("0.1.0", 1), ("0.2.0", 3), ("0.3.0", 6), ("0.4.0", 7), ("0.5.0", 10)];
+const RELEASES: [(&str, i8); 6] =
+    [("0.1.0", 1), ("0.2.0", 3), ("0.3.0", 6), ("0.4.0", 7), ("0.5.0", 10), ("0.6.0", 10)];
 
 /// Nothing for a broker that does not report its level, or is newer than this tool.
 pub(super) fn oldest_version(level: i8) -> Option<Finding> {
