@@ -542,7 +542,10 @@ fn committed_metadata_outlives_every_storm() {
     match std::env::var("TURMOIL_SEED").ok().and_then(|s| s.parse().ok()) {
         Some(seed) => one_seed(seed),
         None => {
-            (1..=std::env::var("STORMS").map_or(SEEDS, |n| n.parse().unwrap())).for_each(|seed| {
+            let number =
+                |name, default| std::env::var(name).map_or(default, |n| n.parse().unwrap());
+            let first: u64 = number("SEED", 1);
+            (first..first + number("STORMS", SEEDS)).for_each(|seed| {
                 println!("seed {seed}");
                 one_seed(seed);
             })

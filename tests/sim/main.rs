@@ -70,6 +70,7 @@ struct Totals {
 
 /// Runs `count` seeds from `first` on over all cores; the failures.
 fn run_all(first: u64, count: u64, jobs: usize) -> Vec<(u64, Violation)> {
+    assert!(count > 0 && jobs > 0, "SEEDS and JOBS must be at least 1");
     let (next, totals) = (AtomicU64::new(first), Totals::default());
     let bad = Mutex::new(Vec::new());
     thread::scope(|scope| {
@@ -202,7 +203,7 @@ fn a_lost_first_segment_is_noticed_without_manifest_and_epochs() {
 
 #[test]
 fn one_seed() {
-    let Some(seed) = number("SEED") else { return };
+    let seed = number("SEED").unwrap_or(1);
     println!("{:#?}", Plan::of(seed));
     match run(seed, true) {
         Ok(summary) => println!("{summary:?}"),

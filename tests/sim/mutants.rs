@@ -102,6 +102,7 @@ fn every_planted_bug_is_found() {
         }
     }
     assert!(missed.is_empty(), "not found: {missed:?}");
+    assert!(!winners.is_empty(), "MUTANT names no planted bug");
 
     let bad: Vec<_> = winners.into_iter().flat_map(|seed| run_all(seed, 1, 1)).collect();
     assert!(bad.is_empty(), "without a planted bug: {bad:?}");
@@ -152,10 +153,10 @@ fn every_planted_bug_of_tiered_storage_is_found() {
     ];
     let is_missed = |bug: &Mutant| {
         plant(Some(*bug));
-        let found = (1..=100).find_map(|seed| crate::tiered::run(seed).err());
+        let found = (1..=100).find_map(|seed| Some((seed, crate::tiered::run(seed).err()?)));
         plant(None);
         println!("{bug:?}: {found:?}");
-        found.is_none()
+        found.is_none_or(|(seed, _)| crate::tiered::run(seed).is_err())
     };
     assert_eq!(bugs.into_iter().filter(is_missed).collect::<Vec<_>>(), [], "not found");
 }
