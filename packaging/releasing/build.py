@@ -24,6 +24,7 @@ def call(*command: str | Path, **variables: str) -> str:
     return done.stdout.strip()
 
 
+@packages.lock("debian-base")
 def debian_base(suite: str, architecture: str, *more: str) -> Path:
     """The packages of debian:SUITE-slim and `more` as a tar file, from this machine's Debian mirror."""
     archive = CACHE / "-".join(["debian", suite, architecture, *more, "slim.tar"])

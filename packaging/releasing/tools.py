@@ -10,6 +10,7 @@ PACKAGES = {"actionlint": "actionlint=1.7.12", "crane": "crane=0.21.6", "helm": 
             "shellcheck": "shellcheck=0.11.0"}
 
 
+@packages.lock("micromamba")
 def install(*programs: str) -> None:
     """Puts the programs on PATH. Without micromamba, they must be there already."""
     if shutil.which("micromamba"):

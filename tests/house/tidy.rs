@@ -226,6 +226,19 @@ fn house_rules() {
     assert!(bad.is_empty(), "\n{}", bad.join("\n"));
 }
 
+/// An ignored test is in no JUnit report, so nothing would list it as skipped.
+#[test]
+fn only_the_writer_of_format_samples_is_ignored() {
+    let mut sources = Vec::new();
+    files(Path::new("src"), &mut sources);
+    files(Path::new("tests"), &mut sources);
+
+    let ignored = sources.iter().flat_map(|(path, text)| {
+        text.lines().filter(|line| line.trim().starts_with("#[ignore")).map(move |_| path)
+    });
+    assert_eq!(Vec::from_iter(ignored), ["tests/nodes/formats.rs"]);
+}
+
 #[test]
 fn the_map_of_the_tests_is_whole() {
     let map = fs::read_to_string("tests/README.md").unwrap();

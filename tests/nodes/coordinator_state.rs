@@ -50,7 +50,6 @@ fn offsets_do_not_apply_to_a_topic_that_was_created_again_while_their_coordinato
     node.make(&requests::place("__consumer_offsets", &[&[2]]));
     for topic in ["again", "stays"] {
         node.make(&requests::place(topic, &[&[1]]));
-        eventually("the coordinator knows it", || cluster.node(2).partition(topic, 0).is_some());
         consumer(node).commit(&at(topic, 50), CommitMode::Sync).unwrap();
     }
 

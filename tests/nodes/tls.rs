@@ -69,7 +69,7 @@ fn tool(node: &Node, client: &str, args: &[&str], input: &[u8]) -> Output {
     let server = safe(node);
     let (name, rest) = args.split_first().unwrap();
     // The way in stands before what is asked.
-    let mut ran = Command::new(env!("CARGO_BIN_EXE_vltava"));
+    let mut ran = Command::new(crate::harness::binary());
     ran.arg(name).arg("--command-config").arg(file);
     if !rest.contains(&"--bootstrap-controller") {
         ran.args(["--bootstrap-server", &server]);
@@ -437,7 +437,7 @@ fn the_end_of_a_certificate_is_told_before() {
 fn run(file: &Path, args: &[&str], input: &str) -> (bool, String) {
     let text = fs::read_to_string(file).unwrap();
     let servers = text.lines().find_map(|l| l.strip_prefix("bootstrap.servers=")).unwrap();
-    let mut ran = Command::new(env!("CARGO_BIN_EXE_vltava"))
+    let mut ran = Command::new(crate::harness::binary())
         .args([args[0], "--bootstrap-server", servers, "--command-config"])
         .arg(file)
         .args(&args[1..])
@@ -461,7 +461,7 @@ fn one_command_lays_out_a_secure_cluster() {
     let mut node = Cluster::unformatted(&[Roles::Both]).nodes.remove(0);
     let dir = node.dir.join("secure");
     let init = |more: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_vltava"));
+        let mut command = Command::new(crate::harness::binary());
         text_of(command.args(["storage", "init", "--secure"]).args(more).output().unwrap())
     };
     let said = init(&["--output", dir.to_str().unwrap()]);
@@ -483,7 +483,7 @@ fn one_command_lays_out_a_secure_cluster() {
         let text = if file == "server.properties" { text + &log } else { text };
         fs::write(dir.join(file), text).unwrap();
     }
-    let mut start = Command::new(env!("CARGO_BIN_EXE_vltava"));
+    let mut start = Command::new(crate::harness::binary());
     node.start_by(start.args(["server", "start"]).arg(dir.join("server.properties")));
     node.await_log("started");
 

@@ -27,7 +27,7 @@ fn one_node_serves_at_once_with_its_configs_and_without_the_environments() {
     let mut command = command("--config num.partitions=4 --config zookeeper.session.timeout.ms=1");
     command.env("VLTAVA_NODE_ID", "7").env("VLTAVA_LOG_RETENTION_MS", "12345");
     command.env("KAFKA_OPTS", "-Djava.security.auth.login.config=/no/such/file");
-    let mut dev = Controlled::of(1, &mut command);
+    let mut dev = Controlled::of(&mut command);
 
     assert_eq!(dev.ready["version"], 1);
     assert_eq!(dev.ready["clientConfig"], json!({}));

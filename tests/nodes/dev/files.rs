@@ -111,7 +111,7 @@ fn start(dir: &Path, nodes: usize, words: &str) -> Controlled {
     let file = dir.join("production.yaml");
     fs::write(&file, PRODUCTION).unwrap();
     let mut command = command(&format!("--nodes {nodes} {words}"));
-    Controlled::of(nodes, command.current_dir(dir).arg("--apply").arg(file))
+    Controlled::of(command.current_dir(dir).arg("--apply").arg(file))
 }
 
 #[test]

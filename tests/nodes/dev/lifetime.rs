@@ -20,7 +20,7 @@ fn the_end_of_input_and_sigterm_clean_up_before_the_exit() {
     for (name, is_used) in [("a b'c", true), ("a,b", false)] {
         let temporary = parent.path().join(name);
         fs::create_dir(&temporary).unwrap();
-        let mut dev = Controlled::of(1, command("").env("TMPDIR", &temporary));
+        let mut dev = Controlled::of(command("").env("TMPDIR", &temporary));
         assert_eq!(dev.directory().starts_with(&temporary), is_used, "{}", dev.notes());
 
         dev.on_node("pause", 1);
@@ -35,7 +35,7 @@ fn the_end_of_input_and_sigterm_clean_up_before_the_exit() {
 
 #[test]
 fn sigkill_of_its_process_group_leaves_nothing() {
-    let mut dev = Controlled::of(2, command("--nodes 2").process_group(0));
+    let mut dev = Controlled::of(command("--nodes 2").process_group(0));
     dev.on_node("pause", 2);
 
     kill("-KILL", &format!("-{}", dev.process.id()));
@@ -46,7 +46,7 @@ fn sigkill_of_its_process_group_leaves_nothing() {
 fn it_ends_with_its_parent_although_its_input_stays_open() {
     let mut shell = Command::new("sh");
     shell.args(["-c", r#""$0" dev --control; exit"#, BINARY]);
-    let mut dev = Controlled::of(1, &mut shell);
+    let mut dev = Controlled::of(&mut shell);
 
     dev.process.kill().unwrap();
     eventually("the nodes and the directory are gone", || is_gone(&dev));
@@ -62,7 +62,7 @@ fn a_given_directory_keeps_its_cluster() {
     };
 
     let port = ports_in_a_row(15_000);
-    let mut first = Controlled::of(1, &mut in_dir(&format!("--port {port}")));
+    let mut first = Controlled::of(&mut in_dir(&format!("--port {port}")));
     assert_eq!(first.text("bootstrapServers"), format!("127.0.0.1:{port}"));
     first.ok(json!({"request": "createTopic", "name": "t"}));
     produce(first.client(), "t", "kept").unwrap();
@@ -77,7 +77,7 @@ fn a_given_directory_keeps_its_cluster() {
     });
 
     assert!(failure(&mut in_dir("--secure")).contains("created without --secure"));
-    let mut second = Controlled::of(1, &mut in_dir(""));
+    let mut second = Controlled::of(&mut in_dir(""));
     assert_eq!(consume(second.client(), "t", 1), ["kept"]);
 
     second.on_node("pause", 1);

@@ -18,7 +18,7 @@ use rdkafka::{
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use crate::harness::{PATIENCE, turn::Turn};
+use crate::harness::PATIENCE;
 
 pub(super) const BINARY: &str = env!("CARGO_BIN_EXE_vltava");
 
@@ -29,7 +29,6 @@ pub(super) struct Controlled {
     pub(super) ready: Value,
     output: BufReader<ChildStdout>,
     stderr: NamedTempFile,
-    _turn: Turn,
 }
 
 pub(super) fn command(words: &str) -> Command {
@@ -58,17 +57,16 @@ pub(super) fn is_empty(dir: &Path) -> bool {
 
 impl Controlled {
     pub(super) fn start(nodes: usize, words: &str) -> Self {
-        Self::of(nodes, &mut command(&format!("--nodes {nodes} {words}")))
+        Self::of(&mut command(&format!("--nodes {nodes} {words}")))
     }
 
-    pub(super) fn of(nodes: usize, command: &mut Command) -> Self {
-        let turn = Turn::of(nodes);
+    pub(super) fn of(command: &mut Command) -> Self {
         let stderr = NamedTempFile::new().unwrap();
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(stderr.reopen().unwrap());
         let mut process = command.spawn().unwrap();
         let output = BufReader::new(process.stdout.take().unwrap());
 
-        let mut dev = Self { process, ready: Value::Null, output, stderr, _turn: turn };
+        let mut dev = Self { process, ready: Value::Null, output, stderr };
         dev.ready = dev.read_line();
         dev
     }

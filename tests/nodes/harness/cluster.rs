@@ -1,23 +1,33 @@
 //! Several nodes that know each other.
 
-use std::{fs, path::PathBuf, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::PathBuf,
+    sync::{Arc, Mutex, MutexGuard},
+};
 
 use rdkafka::ClientConfig;
 
 use super::{
     Node, Roles, clients, eventually,
     node::{CLUSTER_ID, overridden},
+    propagation::Member,
     requests,
-    turn::Turn,
 };
 
 /// What nodes of one cluster share; it goes with the last of them.
 pub(super) struct Home {
     dir: tempfile::TempDir,
-    _turn: Turn,
+    /// By the port for clients.
+    members: Mutex<BTreeMap<u16, Member>>,
 }
 
 impl Home {
+    pub(super) fn members(&self) -> MutexGuard<'_, BTreeMap<u16, Member>> {
+        self.members.lock().unwrap()
+    }
+
     /// A new folder for a node; two may have the same id.
     pub(super) fn folder(&self, id: i32) -> PathBuf {
         let mut dir = self.dir.path().join(id.to_string());
@@ -70,7 +80,7 @@ impl Cluster {
     /// Nodes that have a folder and ports, and nothing else.
     pub(crate) fn unformatted(roles: &[Roles]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let home = Arc::new(Home { dir, _turn: Turn::of(roles.len()) });
+        let home = Arc::new(Home { dir, members: Mutex::default() });
         let nodes = (1..).zip(roles).map(|(id, roles)| Node::new(&home, id, *roles)).collect();
         Self { nodes, home }
     }

@@ -10,16 +10,17 @@
 //! let mut raw = Raw::connect(&cluster.nodes[1]).await;
 //! ```
 //!
-//! A test has one cluster at a time: another waits for its turn (see `turn.rs`).
+//! `make`, `create`, `alter` and `restart` of a broker return when every live broker has the change;
+//! `propagation.rs` has the exceptions.
 
 pub(crate) mod authority;
 mod clients;
 mod cluster;
 mod node;
 pub(crate) mod ports;
+mod propagation;
 mod raw;
 pub(crate) mod requests;
-pub(crate) mod turn;
 
 use std::{
     thread::sleep,
@@ -28,7 +29,7 @@ use std::{
 
 pub(crate) use clients::read;
 pub(crate) use cluster::Cluster;
-pub(crate) use node::{CLUSTER_ID, Node, Roles};
+pub(crate) use node::{CLUSTER_ID, Node, Roles, binary};
 pub(crate) use raw::Raw;
 
 /// For what takes a moment, and far longer where the machine is slow.

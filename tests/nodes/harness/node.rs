@@ -27,15 +27,21 @@ use vltava_app::{
     },
 };
 
-use super::{Cluster, PATIENCE, clients, cluster::Home, eventually, ports::free_port, requests};
+use super::{
+    Cluster, PATIENCE, clients, cluster::Home, eventually, ports::free_port, propagation::Member,
+    requests,
+};
 
 pub(crate) const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAABA";
 
-/// The binary, in silence. `TESTED_BINARY` replaces cargo's own build.
+/// `TESTED_BINARY` replaces cargo's own build.
+pub(crate) fn binary() -> PathBuf {
+    std::env::var_os("TESTED_BINARY").unwrap_or_else(|| env!("CARGO_BIN_EXE_vltava").into()).into()
+}
+
+/// The binary, in silence.
 fn vltava(args: &[&str]) -> Command {
-    let built = env!("CARGO_BIN_EXE_vltava");
-    let mut command =
-        Command::new(std::env::var_os("TESTED_BINARY").unwrap_or_else(|| built.into()));
+    let mut command = Command::new(binary());
     command.args(args).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command
 }
@@ -70,7 +76,7 @@ pub(crate) struct Node {
     /// Where metrics and health may be served.
     pub(crate) http: u16,
     process: Option<Child>,
-    _home: Arc<Home>,
+    pub(super) home: Arc<Home>,
 }
 
 impl Node {
@@ -84,8 +90,9 @@ impl Node {
         let dir = home.folder(id);
         let data = dir.join("data");
         let [port, controller, http] = [(); 3].map(|()| free_port());
-        let _home = Arc::clone(home);
-        Self { id, roles, dir, data, port, controller, http, process: None, _home }
+        home.members().insert(port, Member { roles, pid: None, is_plaintext: false });
+        let home = Arc::clone(home);
+        Self { id, roles, dir, data, port, controller, http, process: None, home }
     }
 
     pub(crate) fn is_broker(&self) -> bool {
@@ -151,17 +158,27 @@ impl Node {
     pub(crate) fn start_by(&mut self, command: &mut Command) {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         self.process = Some(command.spawn().unwrap());
+
+        let config = fs::read_to_string(self.config()).unwrap_or_default();
+        let listener = format!("PLAINTEXT://{}", self.address());
+        let is_plaintext = config.split(['=', ',', '\n']).any(|word| word == listener)
+            && !config.contains("PLAINTEXT:S");
+        let pid = self.process.as_ref().map(Child::id);
+        self.home.members().insert(self.port, Member { roles: self.roles, pid, is_plaintext });
     }
 
-    /// Starts it and waits until it listens.
+    /// Starts it and waits until it listens, and with a quorum until every live broker lists it.
     pub(crate) fn restart(&mut self) {
         self.start();
         self.await_listening();
+        if self.has_quorum() {
+            self.await_metadata_everywhere();
+        }
     }
 
     /// Waits for all of its listeners, which open one after another.
     pub(crate) fn await_listening(&self) {
-        eventually(&format!("node {} listens", self.id), || self.dial().is_ok());
+        eventually(&format!("node {} listens", self.id), || dial(self.main_port()).is_ok());
 
         let config = fs::read_to_string(self.config()).unwrap_or_default();
         let listeners = config.lines().rev().find_map(|line| line.strip_prefix("listeners="));
@@ -171,10 +188,9 @@ impl Node {
         }
     }
 
-    /// To its clients' port, or its only one.
-    fn dial(&self) -> io::Result<TcpStream> {
-        let port = if self.is_broker() { self.port } else { self.controller };
-        TcpStream::connect(("127.0.0.1", port))
+    /// Its clients' port, or its only one.
+    fn main_port(&self) -> u16 {
+        if self.is_broker() { self.port } else { self.controller }
     }
 
     /// Starts it although it must refuse; tells what it says.
@@ -233,15 +249,7 @@ impl Node {
 
     /// The answer to one request, if there is one.
     pub(crate) fn try_ask<R: Request>(&self, request: &R, version: i16) -> Option<R::Response> {
-        let mut stream = self.dial().ok()?;
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        let frame = to_bytes(&encode_request(1, Some("test"), request, version).unwrap()).unwrap();
-        stream.write_all(&frame).ok()?;
-        let mut length = [0; 4];
-        stream.read_exact(&mut length).ok()?;
-        let mut frame = vec![0; usize::try_from(i32::from_be_bytes(length)).unwrap()];
-        stream.read_exact(&mut frame).ok()?;
-        Some(decode_response(&Bytes::from(frame), version).unwrap().1)
+        ask_at(self.main_port(), request, version)
     }
 
     pub(crate) fn ask<R: Request>(&self, request: &R, version: i16) -> R::Response {
@@ -257,6 +265,7 @@ impl Node {
     pub(crate) fn make(&self, topic: &CreateTopicsRequest) -> Uuid {
         let made = self.ask(topic, 7).topics.remove(0);
         assert_eq!(made.error_code, ErrorCode::None, "{made:?}");
+        self.await_metadata_everywhere();
         made.topic_id
     }
 
@@ -271,7 +280,11 @@ impl Node {
         resource: (i8, &str),
         keys: &[(&str, Option<&str>)],
     ) -> AlterConfigsResourceResponse {
-        self.ask(&requests::alter(resource, keys), 1).responses.remove(0)
+        let response = self.ask(&requests::alter(resource, keys), 1).responses.remove(0);
+        if response.error_code == ErrorCode::None {
+            self.await_configs_everywhere(resource);
+        }
+        response
     }
 
     /// Has the system forget what it holds of the files of `partition` in memory.
@@ -359,6 +372,22 @@ impl Drop for Node {
             let _ = process.wait();
         }
     }
+}
+
+pub(super) fn ask_at<R: Request>(port: u16, request: &R, version: i16) -> Option<R::Response> {
+    let mut stream = dial(port).ok()?;
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    let frame = to_bytes(&encode_request(1, Some("test"), request, version).unwrap()).unwrap();
+    stream.write_all(&frame).ok()?;
+    let mut length = [0; 4];
+    stream.read_exact(&mut length).ok()?;
+    let mut frame = vec![0; usize::try_from(i32::from_be_bytes(length)).unwrap()];
+    stream.read_exact(&mut frame).ok()?;
+    Some(decode_response(&Bytes::from(frame), version).unwrap().1)
+}
+
+fn dial(port: u16) -> io::Result<TcpStream> {
+    TcpStream::connect(("127.0.0.1", port))
 }
 
 /// Does not connect, which would count in the metrics and logs that tests check.

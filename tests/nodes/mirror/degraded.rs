@@ -100,7 +100,6 @@ fn a_coordinator_without_a_leader_is_a_difference() {
     source.make(&requests::place("__consumer_offsets", &[&[2]]));
     source.make(&requests::place("t", &[&[1]]));
     write(source, 50, -1);
-    eventually("the coordinator knows it", || clusters.node(2).partition("t", 0).is_some());
     consumer(source, "g").commit(&at("t", 0, 30), CommitMode::Sync).unwrap();
     clusters.node_mut(2).stop();
 

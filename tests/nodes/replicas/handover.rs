@@ -76,7 +76,6 @@ fn an_election_waits_until_the_preferred_replica_has_caught_up() {
 fn a_stop_hands_over_to_the_follower_that_has_everything() {
     let mut cluster = Cluster::with_brokers(3, "");
     cluster.node(2).place("t", &[&[2, 3, 4]]);
-    eventually("the successor has the topic", || cluster.node(4).partition("t", 0).is_some());
     cluster.node(3).freeze();
     write(cluster.node(2));
 

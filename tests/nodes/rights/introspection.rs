@@ -270,7 +270,7 @@ async fn the_manuals_sample_admits_only_access_tokens_for_the_broker() {
     }
 
     let node = guarded_with(&sample.replace(TYPE, "").replace("oauth.check.audience", "unused"));
-    let mut check = Command::new(env!("CARGO_BIN_EXE_vltava"));
+    let mut check = Command::new(crate::harness::binary());
     let checked = check.args(["config", "check", &node.config()]).output().unwrap().stderr;
     let checked = String::from_utf8(checked).unwrap();
     for what in ["audience", "type"] {

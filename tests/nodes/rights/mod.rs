@@ -127,7 +127,7 @@ fn guarded_with(more: &str) -> Node {
 
 /// What the binary prints on standard output.
 fn vltava(args: &[&str]) -> String {
-    let ran = Command::new(env!("CARGO_BIN_EXE_vltava")).args(args).output().unwrap();
+    let ran = Command::new(crate::harness::binary()).args(args).output().unwrap();
     String::from_utf8(ran.stdout).unwrap()
 }
 

@@ -73,7 +73,7 @@ fn start_controller(jwks: &str, variables: &[(&str, &str)]) -> Node {
          sasl.oauthbearer.expected.audience=kafka\n"
     ));
     node.format(CLUSTER_ID, &[]);
-    let mut command = Command::new(env!("CARGO_BIN_EXE_vltava"));
+    let mut command = Command::new(crate::harness::binary());
     command.args(["server", "start", &node.config()]).env_clear().envs(variables.iter().copied());
     node.start_by(&mut command);
     node.await_log("This node is the active controller");

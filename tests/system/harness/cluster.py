@@ -13,7 +13,9 @@ import shutil
 import signal
 import socket
 import subprocess
+import threading
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from . import probe
@@ -43,14 +45,13 @@ class Net:
     @staticmethod
     def why_not():
         """Why namespaces cannot be used here, or None."""
-        if os.geteuid() != 0:
-            return "network namespaces need root"
         for program in ["ip", "nsenter"]:
             if shutil.which(program) is None:
                 return f"{program} is not installed"
-        if not run("ip", "netns", "add", "vlprobe", check=False):
-            return "this kernel refuses network namespaces"
-        run("ip", "netns", "del", "vlprobe", check=False)
+        name = f"vlprobe{threading.get_native_id()}"
+        if not run("ip", "netns", "add", name, check=False):
+            return "network namespaces need root" if os.geteuid() else "this kernel refuses network namespaces"
+        run("ip", "netns", "del", name, check=False)
         return None
 
     def namespace(self, node):
@@ -189,6 +190,11 @@ class Node:
         except OSError:
             return False
 
+    def is_plaintext(self) -> bool:
+        keys = properties(self.config)
+        is_mapped = any(pair.startswith("PLAINTEXT:S") for pair in keys.get("listener.security.protocol.map", "").split(","))
+        return f"PLAINTEXT://{self.host}:{self.row['port']}" in keys["listeners"].split(",") and not is_mapped
+
     def wait_ready(self, seconds=30):
         """Milliseconds until it answers."""
         try:
@@ -308,7 +314,7 @@ class Cluster:
                 raise RuntimeError(f"format of node {node.id}: {done.stderr or done.stdout}")
 
     def up(self, seconds=60):
-        """Formats and starts all; milliseconds until every node answers."""
+        """Formats and starts all; milliseconds until every node answers. Returns when all list each other."""
         self.format()
         began = time.monotonic()
         for node in self.nodes.values():
@@ -316,7 +322,28 @@ class Cluster:
                 node.start()
         for node in self.nodes.values():
             node.wait_ready(seconds)
-        return (time.monotonic() - began) * 1000
+        took = (time.monotonic() - began) * 1000
+
+        ids = {node.id for node in self.brokers() if node.state() == "up"}
+        self.await_everywhere(lambda address: ids <= probe.metadata(address, [])[0].keys(), "all brokers", seconds)
+        return took
+
+    def await_everywhere(self, has_state: Callable[[tuple[str, int]], bool], what: str, seconds: float = 60) -> None:
+        """Waits for `has_state(address)` of each live broker. Those that need authentication are not asked."""
+        def is_done(node: Node) -> bool:
+            try:
+                return node.state() != "up" or not node.is_plaintext() or has_state(node.address)
+            except OSError:
+                return False
+
+        until(lambda: all(map(is_done, self.brokers())), seconds, f"{what} on every live broker", pause=0.01)
+
+    def create_topic(self, name: str, partitions: int = 1, replicas: int = -1, configs: dict[str, str] | None = None) -> None:
+        """Returns when every live broker has it."""
+        pairs = (configs or {}).items()
+        if code := self.ask(lambda address: probe.create_topics(address, [(name, partitions)], replicas, pairs))[name]:
+            raise probe.Refused(f"CreateTopics {name}", code)
+        self.await_everywhere(lambda address: name in probe.metadata(address, [name])[2], f"the topic {name}")
 
     def down(self):
         """Ends every process (SIGCONT, SIGTERM, then SIGKILL) and takes the namespaces away."""

@@ -6,22 +6,34 @@ import os
 import shutil
 import subprocess
 import sys
+import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 from .node import CACHE, ROOT, NotRun
 
 MATRIX = ROOT / "tests" / "system" / "clients" / "matrix"
+#: These write to one directory for the whole host.
+SHARED_INSTALLERS = {"apt-get", "mvn", "micromamba"}
+_held = threading.local()
 
 
 @contextmanager
-def lock() -> Iterator[None]:
-    """Serializes installations, among threads and among the steps that scripts/test runs concurrently."""
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with (CACHE / ".lock").open("w") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
+def lock(name: str = "packages") -> Iterator[None]:
+    """Serializes installations, among threads and among the steps that scripts/test runs concurrently. Reentrant."""
+    if getattr(_held, name, False):
         yield
+        return
+
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with (CACHE / f".{name}.lock").open("w") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        setattr(_held, name, True)
+        try:
+            yield
+        finally:
+            setattr(_held, name, False)
 
 
 def need(*programs):
@@ -32,8 +44,9 @@ def need(*programs):
 
 def fetch(what, *command, cwd=None, env=None):
     """Runs a package client; its failure is the reason why a leg is not run."""
-    done = subprocess.run(command, cwd=cwd, env={**os.environ, **(env or {})}, text=True,
-                          stdin=subprocess.DEVNULL, capture_output=True)
+    with lock(command[0]) if command[0] in SHARED_INSTALLERS else nullcontext():
+        done = subprocess.run(command, cwd=cwd, env={**os.environ, **(env or {})}, text=True,
+                              stdin=subprocess.DEVNULL, capture_output=True)
     if done.returncode:
         last = (done.stderr.strip() or done.stdout.strip()).splitlines()[-1:]
         raise NotRun(f"{what}: {' '.join(last)}")
@@ -90,6 +103,7 @@ def python():
     return folder / "bin" / "python"
 
 
+@lock("npm")
 def node_modules():
     """The environment in which Node finds the packages of `package.json`."""
     need("node", "npm")
@@ -103,6 +117,7 @@ def node_modules():
     return {"NODE_PATH": str(folder / "node_modules"), "KAFKAJS_NO_PARTITIONER_WARNING": "1"}
 
 
+@lock("go")
 def go_program(name, at, sources, *files):
     """A program that is built from `sources` in the folder `at`; `files` are all that it depends on."""
     need("go")

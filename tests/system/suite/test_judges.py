@@ -10,6 +10,7 @@ import pytest
 from harness import legs
 from harness.timing import is_alone
 
+pytestmark = pytest.mark.in_process
 FAULTS = Path(__file__).resolve().parents[1] / "faults"
 
 

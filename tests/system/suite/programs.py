@@ -1,0 +1,137 @@
+"""The system tests that are programs. Each is a step of scripts/test, and a case of `test_program`."""
+import shlex
+from dataclasses import dataclass
+from pathlib import Path
+
+#: The step of all tests that are not in this table.
+OTHER_TESTS = "pytest"
+
+RUN = "tests/system/run tests/system"
+BENCH = "tests/system/run tests/bench"
+MODEL = f"{RUN}/operations-model --shrink 0"
+REGRESSIONS = "tests/system/operations/regressions"
+
+
+@dataclass(frozen=True)
+class Program:
+    name: str
+    #: For a shell, in the root of the checkout.
+    command: str
+    markers: str = ""
+
+
+def regular(is_full: bool, seed: int) -> list[Program]:
+    """Those that CI runs. They start in this order: the long ones first, so that none runs alone at the end."""
+    def size(sample: object, whole: object) -> object:
+        return whole if is_full else sample
+
+    seeded = f"--seed {seed}"
+    full = size("", "--full")
+    return [
+        Program("tiered-rounds", f"scripts/tiered-rounds faults restore statuses aiven --rounds {size(2, 20)} {seeded}", "jvm"),
+        Program("test-packages", f"{RUN}/embedding-tests", "jvm"),
+        Program("operations-model", f"{MODEL} --replay {REGRESSIONS}/*.txt --seeds 7400 7402 7405", "root jvm"),
+        Program("image", "scripts/image", "root jvm"),
+        Program("helm-chart", f"scripts/deploy/chart {size('--only=values --only=manifests --only=secure', '--full')}", "root"),
+        Program("client-matrix", "scripts/client-matrix", "jvm"),
+        Program("strimzi", f"scripts/deploy/strimzi {full}", "root jvm"),
+        Program("page", f"scripts/page {full}", "jvm" if is_full else ""),
+        Program("healing-rounds", f"tests/system/healing-rounds resize {seeded}"),
+        Program("kafkas-own-tests", f"{RUN}/kafka-tests {size(f'--sample 8 {seeded}', '--part 1/4')}", "jvm"),
+        Program("registry-rounds", f"{RUN}/registry/rounds --jobs 1 --rounds {size(3, 30)}"),
+        Program("migration-guides", f"tests/system/migration-tests {size('--sample', 'guide')} {seeded}", "jvm"),
+        Program("monitoring", f"scripts/deploy/monitoring {size('', '--firing')}"),
+        Program("takeover-rounds", f"scripts/takeover-rounds --rounds {size(2, 10)} {seeded}", "jvm"),
+        Program("corruption-rounds", f"scripts/corruption-rounds {size('--sample 20', '')} {seeded}"),
+        Program("security-set-ups", f"tests/system/security-setups {size('--sample 12', '')} {seeded}", "jvm"),
+        Program("streams-rounds", f"scripts/streams-rounds --rounds {size(1, 3)} {seeded}", "jvm"),
+        Program("reports", "scripts/reports --quick"),
+        Program("client-matrix-logins", "scripts/client-matrix --security", "jvm"),
+        Program("authorisation-matrix", "scripts/authorisation-matrix --newest", "jvm"),
+        Program("takeover-from-zookeeper", f"scripts/takeover-rounds --zookeeper {seeded}", "jvm"),
+        Program("examples", f"{RUN}/manual/examples", "jvm"),
+        Program("kerberos", "scripts/client-matrix --kerberos", "jvm"),
+        Program("skipped-markers", f"scripts/takeover-rounds --skipped-markers {seeded}", "jvm"),
+        Program("debian-package", "scripts/package --try", "root"),
+        Program("publishing", f"{RUN}/publishing/publish-tests", "root"),
+        Program("recent-groups", f"{RUN}/clients/recent-groups", "jvm"),
+        Program("recent-share", f"{RUN}/clients/recent-share", "jvm"),
+        Program("tool-consumers", f"{RUN}/clients/tool-consumers"),
+        Program("tool-records", f"{RUN}/clients/tool-records"),
+        Program("registry-clients", f"{RUN}/registry/serializers {size('--only python,tools', '')}", "jvm" if is_full else ""),
+        Program("registry-oracles", f"{RUN}/registry/oracles --pairs {size(100, '10000 --extremes')} {seeded}", "jvm"),
+        Program("registry-protos", f"{RUN}/registry/protos", "jvm"),
+        Program("power-cut-rounds", f"scripts/power-rounds --rounds 3 {seeded}", "root"),
+        # How soon the node is back is for a benchmark to say; here only that it is, with every record.
+        Program("kill-9-rounds", f"scripts/kill-rounds --rounds 5 --preload 256 --ready-ms 30000 {seeded}"),
+        Program("dev-clusters", f"{RUN}/dev-clusters --clusters {size(16, 200)} {seeded}"),
+        Program("single-sign-on", f"{RUN}/single-sign-on"),
+        Program("tutorial", f"{RUN}/manual/tutorial"),
+        Program("command-line", f"{RUN}/command-line"),
+        Program("quickstart-of-a-cluster", "scripts/quickstart --cluster"),
+        Program("quickstart", "scripts/quickstart"),
+        Program("workflows", f"{RUN}/publishing/workflows"),
+        Program("book", "scripts/book"),
+        Program("malformed-input", f"scripts/fuzz/malformed --frames {size(5000, 20000)} {seeded}", "timing"),
+        Program("saturated-kills", f"{BENCH}/saturated-kills --rounds {size(2, 200)} {seeded}", "root timing"),
+        Program("cluster-fault-rounds", f"scripts/fault-rounds --rounds {size(3, 15)} {seeded}", "timing"),
+        Program("bank-rounds", f"scripts/bank-rounds --rounds 2 {seeded}", "timing"),
+    ]
+
+
+def slow(seed: int, logs: Path) -> list[Program]:
+    """Those that run only with --full, or by name."""
+    seeded = f"--seed {seed}"
+    saturated = f"{BENCH}/saturated-kills {seeded} --fault"
+    return [
+        Program("operations-model-slow", f"{MODEL} --replay {REGRESSIONS}/slow/*.txt", "root jvm"),
+        Program("operations-model-bucket", f"{MODEL} --replay {REGRESSIONS}/bucket/*.txt", "root jvm"),
+        Program("operations-model-search", f"{MODEL} --seeds {seed}-{seed + 999} --minutes 40", "root jvm"),
+        *(Program(f"kafkas-own-tests-{part}", f"{RUN}/kafka-tests --part {part}/4", "jvm") for part in [2, 3, 4]),
+        Program("migration-rounds", f"tests/system/migration-tests rounds {seeded}", "jvm"),
+        Program("migration-reports", f"tests/system/migration-tests --only '^(?!guide|rounds)' {seeded}", "jvm"),
+        Program("vanishing-leaders", f"tests/system/healing-rounds vanish {seeded}", "timing"),
+        Program("calm-under-load", f"tests/system/healing-rounds calm {seeded}", "timing"),
+        # Only that these two run: their figures need a quiet machine.
+        Program("scale-benchmark", "scripts/bench-scale --partitions 2000 --written 500 --idle-seconds 1"),
+        Program("workload-benchmark", "scripts/bench-vs-kafka --brokers vltava --only workloads --rows secure --runs 1 --seconds 1", "jvm"),
+        Program("instructions", f"{BENCH}/instructions", "timing"),
+        Program("registry-speed", f"{RUN}/registry/speed", "timing"),
+        Program("embedded-start", f"{BENCH}/embedded-start", "jvm timing"),
+        Program("capacity", f"{BENCH}/capacity --no-kafka --runs 1", "timing"),
+        Program("saturated-full-disk", f"{saturated} full-disk --rounds 6", "root timing"),
+        Program("saturated-cloned-files", f"{saturated} cloned-files --rounds 2", "root timing"),
+        Program("saturated-frozen-disk", f"{saturated} frozen-disk --rounds 6", "root timing"),
+        Program("saturated-power-cuts", f"{saturated} power-cut --rounds 200", "root timing"),
+        Program("keycloak", f"{RUN}/single-sign-on --keycloak", "jvm"),
+        Program("console-speed", f"{BENCH}/console", "timing"),
+        Program("apply-speed", f"{BENCH}/apply", "timing"),
+        Program("follower-reads", f"{BENCH}/follower-reads", "timing"),
+        Program("zones", f"{BENCH}/zones", "jvm timing"),
+        Program("power-cuts-on-xfs", f"scripts/power-rounds --rounds 10 --file-system xfs {seeded}", "root"),
+        Program("failover", "scripts/failover", "timing"),
+        Program("handovers", "scripts/handover-rounds planned cut recut", "timing"),
+        Program("compaction-rounds", f"scripts/compaction-rounds {seeded}"),
+        Program("group-churn", f"scripts/group-churn {seeded}", "timing"),
+        Program("rolling-upgrade", f"tests/system/with-last-release tests/system/healing-rounds upgrade {seeded} --old"),
+        Program("secure-upgrade", "tests/system/with-last-release tests/system/secure-upgrade"),
+        Program("release", f"scripts/release --try --output {shlex.quote(str(logs / 'release'))}", "root jvm"),
+        Program("dockerfile-stages", f"{RUN}/dockerfile-build", "root"),
+        Program("restore-drill", f"scripts/tiered-rounds drill bank {seeded}", "jvm timing"),
+        Program("takeover-broker-by-broker", f"scripts/takeover-rounds --rolling {seeded}", "jvm"),
+        Program("tiered-storage-on-azure", f"scripts/tiered-rounds restore --store azure {seeded}"),
+        Program("tiered-storage-on-google-cloud", f"scripts/tiered-rounds restore --store gs {seeded}"),
+        Program("mirror", f"scripts/takeover-rounds --mirror --rounds 2 {seeded}", "jvm"),
+        Program("tools-against-kafkas", "scripts/tools-vs-kafka", "jvm"),
+        Program("tools-degraded-cluster", "scripts/tools-vs-kafka --degraded", "jvm"),
+        Program("tools-against-kafka-3.9", "scripts/tools-vs-kafka --kafka-3.9", "jvm"),
+        Program("groups-with-java-members", f"{RUN}/clients/tool-consumers --java --only shared", "jvm"),
+    ]
+
+
+def programs(is_full: bool, seed: int, logs: Path, with_slow: bool) -> list[Program]:
+    return regular(is_full, seed) + (slow(seed, logs) if with_slow else [])
+
+
+if __name__ == "__main__":
+    print(OTHER_TESTS, *(program.name for program in programs(True, 1, Path(), with_slow=True)), sep="\n")
