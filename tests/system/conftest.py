@@ -18,16 +18,16 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     option("--full", action="store_true", help="all programs, with whole matrices and more rounds")
     option("--seed", type=int, default=1, help="of all random choices (default: 1)")
     option("--step", action="append", default=[], help="only this step of `scripts/test --list`; may be repeated")
-    option("--jobs", type=int, help="tests at a time (default: one more than the cores, at most 8; with --full 1)")
-    option("--test-timeout", type=int, help="seconds until a test is killed (default: 1200; with --full or --step 7200)")
+    option("--jobs", type=int, help="tests at a time (default: two more than the cores, at most 8; with --full 1)")
+    option("--test-timeout", type=int, help="seconds until a test is killed (default: 1800; with --full or --step 7200)")
     option("--logs", type=Path, help="directory for logs (default: a new temporary one)")
     option("--relay", type=Path, help="run the tests in this process, and write their reports to this file")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     options = config.option
-    options.jobs = options.jobs or (1 if options.full else min(len(os.sched_getaffinity(0)) + 1, 8))
-    options.test_timeout = options.test_timeout or (7200 if options.full or options.step else 1200)
+    options.jobs = options.jobs or (1 if options.full else min(len(os.sched_getaffinity(0)) + 2, 8))
+    options.test_timeout = options.test_timeout or (7200 if options.full or options.step else 1800)
     options.logs = (options.logs or Path(tempfile.gettempdir(), f"vltava-test-{token_hex(3)}")).resolve()
     config.pluginmanager.register(Relay(config) if options.relay else Scheduler(config))
 

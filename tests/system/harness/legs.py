@@ -7,8 +7,10 @@ import threading
 import time
 
 from .node import NotRun
+from .timing import is_alone
 
-LEG_SECONDS = 240
+#: Beside three other tests, a leg has a quarter of the CPU time.
+LEG_SECONDS = 240 if is_alone() else 960
 
 
 def run(prepare, arguments, env):

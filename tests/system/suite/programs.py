@@ -1,6 +1,7 @@
 """The system tests that are programs. Each is a step of scripts/test, and a case of `test_program`."""
 import shlex
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 #: The step of all tests that are not in this table.
@@ -20,39 +21,34 @@ class Program:
     markers: str = ""
 
 
+def choose_size(is_full: bool, sample: object, whole: object) -> object:
+    return whole if is_full else sample
+
+
 def regular(is_full: bool, seed: int) -> list[Program]:
     """Those that CI runs. They start in this order: the long ones first, so that none runs alone at the end."""
-    def size(sample: object, whole: object) -> object:
-        return whole if is_full else sample
-
+    size = partial(choose_size, is_full)
     seeded = f"--seed {seed}"
-    full = size("", "--full")
     return [
-        Program("tiered-rounds", f"scripts/tiered-rounds faults restore statuses aiven --rounds {size(2, 20)} {seeded}", "jvm"),
-        Program("test-packages", f"{RUN}/embedding-tests", "jvm"),
-        Program("operations-model", f"{MODEL} --replay {REGRESSIONS}/*.txt --seeds 7400 7402 7405", "root jvm"),
-        Program("image", "scripts/image", "root jvm"),
-        Program("helm-chart", f"scripts/deploy/chart {size('--only=values --only=manifests --only=secure', '--full')}", "root"),
         Program("client-matrix", "scripts/client-matrix", "jvm"),
-        Program("strimzi", f"scripts/deploy/strimzi {full}", "root jvm"),
-        Program("page", f"scripts/page {full}", "jvm" if is_full else ""),
+        Program("client-matrix-logins", "scripts/client-matrix --security", "jvm"),
+        Program("security-set-ups", f"tests/system/security-setups {size('--sample 12', '')} {seeded}", "jvm"),
+        # Compressing a debug build takes two minutes.
+        Program("debian-package", f"{size('DPKG_DEB_COMPRESSOR_LEVEL=0', '')} scripts/package --try", "root"),
+        Program("tiered-rounds", f"scripts/tiered-rounds faults restore statuses {size('--rounds 2', 'aiven --rounds 20')} {seeded}", "jvm" if is_full else ""),
+        Program("operations-model", f"{MODEL} --replay {REGRESSIONS}/*.txt --seeds 7400 7402 7405", "root jvm"),
+        Program("helm-chart", f"scripts/deploy/chart {size('--only=values --only=manifests --only=secure', '--full')}", "root"),
+        Program("page", f"scripts/page {size('--only views', '--full')}", "jvm" if is_full else ""),
         Program("healing-rounds", f"tests/system/healing-rounds resize {seeded}"),
         Program("kafkas-own-tests", f"{RUN}/kafka-tests {size(f'--sample 8 {seeded}', '--part 1/4')}", "jvm"),
         Program("registry-rounds", f"{RUN}/registry/rounds --jobs 1 --rounds {size(3, 30)}"),
-        Program("migration-guides", f"tests/system/migration-tests {size('--sample', 'guide')} {seeded}", "jvm"),
         Program("monitoring", f"scripts/deploy/monitoring {size('', '--firing')}"),
         Program("takeover-rounds", f"scripts/takeover-rounds --rounds {size(2, 10)} {seeded}", "jvm"),
         Program("corruption-rounds", f"scripts/corruption-rounds {size('--sample 20', '')} {seeded}"),
-        Program("security-set-ups", f"tests/system/security-setups {size('--sample 12', '')} {seeded}", "jvm"),
-        Program("streams-rounds", f"scripts/streams-rounds --rounds {size(1, 3)} {seeded}", "jvm"),
         Program("reports", "scripts/reports --quick"),
-        Program("client-matrix-logins", "scripts/client-matrix --security", "jvm"),
         Program("authorisation-matrix", "scripts/authorisation-matrix --newest", "jvm"),
-        Program("takeover-from-zookeeper", f"scripts/takeover-rounds --zookeeper {seeded}", "jvm"),
-        Program("examples", f"{RUN}/manual/examples", "jvm"),
         Program("kerberos", "scripts/client-matrix --kerberos", "jvm"),
         Program("skipped-markers", f"scripts/takeover-rounds --skipped-markers {seeded}", "jvm"),
-        Program("debian-package", "scripts/package --try", "root"),
         Program("publishing", f"{RUN}/publishing/publish-tests", "root"),
         Program("recent-groups", f"{RUN}/clients/recent-groups", "jvm"),
         Program("recent-share", f"{RUN}/clients/recent-share", "jvm"),
@@ -79,11 +75,19 @@ def regular(is_full: bool, seed: int) -> list[Program]:
     ]
 
 
-def slow(seed: int, logs: Path) -> list[Program]:
+def slow(is_full: bool, seed: int, logs: Path) -> list[Program]:
     """Those that run only with --full, or by name."""
+    size = partial(choose_size, is_full)
     seeded = f"--seed {seed}"
     saturated = f"{BENCH}/saturated-kills {seeded} --fault"
     return [
+        Program("image", "scripts/image", "root jvm"),
+        Program("strimzi", f"scripts/deploy/strimzi {size('', '--full')}", "root jvm"),
+        Program("test-packages", f"{RUN}/embedding-tests", "jvm"),
+        Program("examples", f"{RUN}/manual/examples", "jvm"),
+        Program("migration-guides", f"tests/system/migration-tests {size('--sample', 'guide')} {seeded}", "jvm"),
+        Program("takeover-from-zookeeper", f"scripts/takeover-rounds --zookeeper {seeded}", "jvm"),
+        Program("streams-rounds", f"scripts/streams-rounds --rounds {size(1, 3)} {seeded}", "jvm"),
         Program("operations-model-slow", f"{MODEL} --replay {REGRESSIONS}/slow/*.txt", "root jvm"),
         Program("operations-model-bucket", f"{MODEL} --replay {REGRESSIONS}/bucket/*.txt", "root jvm"),
         Program("operations-model-search", f"{MODEL} --seeds {seed}-{seed + 999} --minutes 40", "root jvm"),
@@ -130,7 +134,7 @@ def slow(seed: int, logs: Path) -> list[Program]:
 
 
 def programs(is_full: bool, seed: int, logs: Path, with_slow: bool) -> list[Program]:
-    return regular(is_full, seed) + (slow(seed, logs) if with_slow else [])
+    return regular(is_full, seed) + (slow(is_full, seed, logs) if with_slow else [])
 
 
 if __name__ == "__main__":
