@@ -42,11 +42,13 @@ struct Refused {
     /// When the bucket was first seen to have the token's successor. This broker's metadata may be
     /// about to get that too.
     succeeded_at: Option<Mono>,
+    /// The token names the next owner object, which a claim creates right after its commit.
+    awaits_object: bool,
 }
 
 impl From<String> for Refused {
     fn from(why: String) -> Self {
-        Self { why, succeeded_at: None }
+        Self { why, succeeded_at: None, awaits_object: false }
     }
 }
 
@@ -194,7 +196,9 @@ impl Tier {
             found => {
                 let may_be_late = found == Standing::Forked && token.covers >= 0;
                 let succeeded_at = may_be_late.then(|| self.clock.now().mono);
-                Err(Refused { why: self.refusal(token, newest.as_ref()).await, succeeded_at })
+                let next = newest.as_ref().map_or(0, |owner| owner.generation) + 1;
+                let why = self.refusal(token, newest.as_ref()).await;
+                Err(Refused { why, succeeded_at, awaits_object: token.generation == next })
             }
         }
     }
@@ -215,17 +219,21 @@ impl Tier {
                 if let (Err(new), Some(Check { result: Err(old), .. })) = (&mut result, &known) {
                     new.succeeded_at = new.succeeded_at.map(|at| old.succeeded_at.unwrap_or(at));
                 }
+                let first = known.map_or(began, |known| known.first);
+                let is_new = began < first.after_ms(PENDING_MS_MAX);
                 let valid_until = match result {
                     Ok(Standing::Owner) => began.after_ms(CHECK_LASTS_MS),
                     Ok(_) => began.after_ms(PENDING_CHECK_LASTS_MS),
+                    // A claim that has succeeded must apply at once, on every broker.
+                    Err(Refused { awaits_object: true, .. }) if is_new => began,
                     // Those who have waited for a failure need not each wait for another.
                     Err(_) => self.clock.now().mono.after_ms(CHECK_LASTS_MS),
                 };
-                Check { first: known.map_or(began, |k| k.first), token, valid_until, result }
+                Check { first, token, valid_until, result }
             }
         };
         let check = last.insert(check);
-        let standing = check.result.clone().map_err(|Refused { why, succeeded_at }| {
+        let standing = check.result.clone().map_err(|Refused { why, succeeded_at, .. }| {
             let is_early = succeeded_at.is_some_and(|at| asked < at.after_ms(APPLY_MS_MAX));
             if is_early { WAITING.to_owned() } else { why }
         })?;

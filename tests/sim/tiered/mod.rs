@@ -22,8 +22,11 @@ use vltava_app::{
     config::tier::TierConfig,
     log::{LogConfig, Origin},
     metadata::{
-        LeaderRecoveryState, PartitionRegistration, Record, record::PartitionChange, tiers::Head,
+        Delta, Image, LeaderRecoveryState, PartitionRegistration, Record,
+        record::PartitionChange,
+        tiers::{Head, TierRecord},
     },
+    net::bucket::Store as _,
     record::{Rules, Scratch, Validated},
     replica::{
         partition::{
@@ -437,4 +440,23 @@ fn seeds_hold() {
     let bad: Vec<_> = (first..first + count).filter_map(|seed| run(seed).err()).collect();
     assert!(bad.is_empty(), "{} of {count} seeds fail: {bad:#?}", bad.len());
     assert_eq!(run(first), run(first), "the same seed is the same run");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_check_during_a_claim_does_not_outlast_the_claim() {
+    let mut world = World::new(1);
+    world.brokers.iter_mut().for_each(|(_, tasks)| tasks.abort_all());
+    world.shared.bucket.weather.lock().unwrap().is_instant = true;
+    let tier = &world.brokers[0].0.tier;
+    let former = tier.claim(None, "cluster", "old.1.a.9").await.unwrap();
+    world.shared.bucket.create("vltava/heartbeat", "old.1.a.9 500".into()).await.unwrap();
+
+    let token = "new.2.b.9";
+    let mut committed = Delta::new(&Image::default());
+    committed.replay(&TierRecord::Owner(token.into()).into(), 0).unwrap();
+    let tiers = committed.image().tiers();
+    assert!(tier.check_owner(tiers).await.unwrap_err().contains("lacks this cluster's object"));
+
+    tier.claim(former.as_ref(), "cluster", token).await.unwrap();
+    assert_eq!(tier.check_owner(tiers).await, Ok(()));
 }
