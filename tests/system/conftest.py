@@ -43,6 +43,9 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 
 def step_of(item: pytest.Item) -> str:
+    if marker := item.get_closest_marker("step"):
+        return marker.args[0]
+
     parameters = item.callspec.params if hasattr(item, "callspec") else {}
     return parameters["program"].name if "program" in parameters else OTHER_TESTS
 

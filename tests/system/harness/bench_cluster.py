@@ -96,19 +96,19 @@ class ThreeKafka(Three):
     def pid_of(self, node):
         return int((self.folder / str(node) / "kafka.pid").read_text())
 
-    def _start(self, node):
+    def start_node(self, node, settings=SETTINGS, launcher=()):
         voters = ",".join(f"{n}@{HOST}:{p}" for n, p in self.controllers.items())
         env = {**os.environ, "KAFKA_NODE_ID": str(node), "KAFKA_VOTERS": voters, "KAFKA_RF": "3",
                "KAFKA_CONTROLLER_PORT": str(self.controllers[node]), "KAFKA_START_TIMEOUT": "0"}
-        done = subprocess.run([ROOT / "scripts" / "peer" / "start-kafka", str(self.ports[node]),
-                               self.folder / str(node), *(f"{k}={v}" for k, v in SETTINGS.items())],
+        done = subprocess.run([*launcher, ROOT / "scripts" / "peer" / "start-kafka", str(self.ports[node]),
+                               self.folder / str(node), *(f"{k}={v}" for k, v in settings.items())],
                               capture_output=True, text=True, env=env)
         if done.returncode:
             raise RuntimeError(f"Apache Kafka did not start: {done.stderr[-1000:]}")
 
     def start(self):
         for node in self.ports:
-            self._start(node)
+            self.start_node(node)
         for node, address in self.addresses().items():
             until(lambda: probe.answers(address), 120, f"Apache Kafka {node}", pause=0.05)
 
@@ -123,7 +123,7 @@ class ThreeKafka(Three):
         until(lambda: self._ended(node), 120, f"the end of Apache Kafka {node}", pause=0.05)
         # Nobody may have asked for its exit code, and then the number still looks taken.
         (self.folder / str(node) / "kafka.pid").unlink(missing_ok=True)
-        self._start(node)
+        self.start_node(node)
 
     def stop(self):
         for node in self.ports:

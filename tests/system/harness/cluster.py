@@ -165,11 +165,11 @@ class Node:
             return "down"
         return "paused" if letter in "Tt" else "up"
 
-    def start(self):
-        """Starts the process; does not wait for it."""
+    def start(self, launcher=()):
+        """Starts the process; does not wait for it. `launcher` is a command that execs its arguments."""
         if self.alive():
             raise RuntimeError(f"node {self.id} runs already")
-        command = [self.cluster.program, "server", "start", self.config]
+        command = [*launcher, self.cluster.program, "server", "start", self.config]
         if self.cluster.net:
             space = f"/run/netns/{self.cluster.net.namespace(self.id)}"
             command = ["nsenter", f"--net={space}", *command]

@@ -4,6 +4,8 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from pressure.cases import MATRIX
+
 #: The step of all tests that are not in this table.
 OTHER_TESTS = "pytest"
 
@@ -99,6 +101,8 @@ def slow(is_full: bool, seed: int, logs: Path) -> list[Program]:
         # Only that these two run: their figures need a quiet machine.
         Program("scale-benchmark", "scripts/bench-scale --partitions 2000 --written 500 --idle-seconds 1"),
         Program("workload-benchmark", "scripts/bench-vs-kafka --brokers vltava --only workloads --rows secure --runs 1 --seconds 1", "jvm"),
+        Program("pressure-saturation", "tests/bench/pressure --saturate --seconds 5", "timing"),
+        Program("pressure-soak", "tests/bench/pressure --soak 30", "timing"),
         Program("instructions", f"{BENCH}/instructions", "timing"),
         Program("registry-speed", f"{RUN}/registry/speed", "timing"),
         Program("embedded-start", f"{BENCH}/embedded-start", "jvm timing"),
@@ -138,4 +142,4 @@ def programs(is_full: bool, seed: int, logs: Path, with_slow: bool) -> list[Prog
 
 
 if __name__ == "__main__":
-    print(OTHER_TESTS, *(program.name for program in programs(True, 1, Path(), with_slow=True)), sep="\n")
+    print(OTHER_TESTS, *MATRIX, *(program.name for program in programs(True, 1, Path(), with_slow=True)), sep="\n")
