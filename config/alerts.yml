@@ -233,6 +233,15 @@ groups:
         annotations:
           summary: 'Group {{ $labels.consumergroup }} rebalanced {{ $value | humanize }} times in 10 minutes'
           description: 'The label reason of vltava_consumergroup_rebalances_total says why.'
+      # The average, so that one quiet scrape does not restart the wait.
+      - alert: Overloaded
+        expr: avg_over_time(vltava_overloaded[5m]) > 0.5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Requests wait for {{ $labels.resource }} on {{ $labels.instance }}'
+          description: '`vltava doctor` names the principals and client ids that use it. See docs/sizing.md#overload.'
       - alert: SlowFlushes
         expr: histogram_quantile(0.99, sum without (logDirectory) (rate(vltava_log_flush_duration_seconds_bucket[5m]))) > 1
         for: 10m

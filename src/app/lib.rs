@@ -8,7 +8,7 @@
 pub use vltava_broker::testing;
 pub use vltava_broker::{
     backup, base, config, controller, coordinator, log, metadata, net, os, pb, quorum, record,
-    replica, security, server, share, telemetry, tier, wire,
+    replica, sched, security, server, share, telemetry, tier, wire,
 };
 pub use vltava_histcheck as histcheck;
 

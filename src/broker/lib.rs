@@ -5,7 +5,8 @@
 #[cfg(any(test, feature = "sim"))]
 pub use vltava_cluster::testing;
 pub use vltava_cluster::{
-    base, config, controller, log, metadata, net, os, pb, quorum, record, security, telemetry, wire,
+    base, config, controller, log, metadata, net, os, pb, quorum, record, sched, security,
+    telemetry, wire,
 };
 
 pub mod backup;

@@ -18,7 +18,7 @@
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 
-pub use vltava_transport::{base, config, metadata, net, os, record, security, wire};
+pub use vltava_transport::{base, config, metadata, net, os, record, sched, security, wire};
 
 pub mod admin;
 mod batches;

@@ -5,7 +5,7 @@
 #[cfg(any(test, feature = "sim"))]
 pub use vltava_transport::testing;
 pub use vltava_transport::{
-    base, config, log, metadata, net, os, pb, record, security, telemetry, wire,
+    base, config, log, metadata, net, os, pb, record, sched, security, telemetry, wire,
 };
 
 pub mod controller;

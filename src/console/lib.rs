@@ -65,7 +65,7 @@ pub use self::{
     viewer::{Account, Viewer},
 };
 use vltava_client::{
-    admin, base, config, metadata, net, notice::harmless, now_ms, os, record, security, wire,
+    admin, base, config, metadata, net, notice::harmless, now_ms, os, record, sched, security, wire,
 };
 
 use crate::{

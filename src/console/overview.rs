@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     admin::AdminError,
+    admin::overload::{UNREPORTED, find_shortages},
     admin::scrubbers::describe_all,
     now_ms,
     wire::api::{
@@ -71,6 +72,7 @@ impl Page {
                 ("Offline", bad_if_any(offline)),
                 ("Under-replicated", bad_if_any(lacking)),
             ]))
+            @if viewer.sees_cluster() { (overload(cluster, &storage)) }
             (storage_problems(viewer, &storage))
             (plot("Records in per second", &self.with_history(|h| h.rate(viewer)), now_ms()))
             @if !groups.is_empty() {
@@ -103,6 +105,40 @@ impl Page {
                 Err(unknown("the active controller does not respond"))
             }
             Ok(result) => result,
+        }
+    }
+}
+
+/// The resources that brokers are short of; nothing if all unfenced brokers report none.
+fn overload(
+    cluster: &Cluster<'_>,
+    states: &BTreeMap<i32, Result<ScrubResponse, String>>,
+) -> Markup {
+    let mut shortages = Vec::new();
+    let mut unknown = Vec::new();
+    for id in cluster.brokers.iter().filter(|b| !b.is_fenced).map(|b| b.broker_id) {
+        let found = match states.get(&id) {
+            Some(Ok(state)) => find_shortages(id, &state.resources).ok_or(UNREPORTED),
+            Some(Err(why)) => Err(why.as_str()),
+            None if cluster.is_down(id) => Err("it does not respond"),
+            None => Err("it runs Apache Kafka or an older Vltava"),
+        };
+        match found {
+            Ok(found) => shortages.extend(found),
+            Err(why) => unknown.push((id, why)),
+        }
+    }
+
+    html! {
+        @for shortage in &shortages {
+            p.bad { "Overload: " (shortage.cause) }
+            ul {
+                @for line in &shortage.users { li { (line) } }
+                li { "fix: " (shortage.fix) }
+            }
+        }
+        @for (id, why) in unknown {
+            p.quiet { "The load of broker " (id) " is unknown: " (why) }
         }
     }
 }

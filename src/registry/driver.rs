@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 use serde_json::json;
 use tokio::{
-    sync::{Mutex, Semaphore},
+    sync::Mutex,
     task::spawn_blocking,
     time::{Instant, sleep, timeout, timeout_at},
 };
@@ -34,6 +34,7 @@ use crate::{
     },
     records::Setting,
     request::{Request, Route, View},
+    sched::pool,
     security::audit::sanitize,
     store::Store,
     subject, telemetry,
@@ -54,10 +55,6 @@ const AWAY_MAX: Duration = Duration::from_secs(600);
 const INFLATED_BYTES_MAX: usize = 64 << 20;
 /// Marks the records of this registry.
 const OWN_HEADER: &[u8] = b"vltava";
-
-/// Two each, so that one slow job holds nobody up.
-static REQUEST_CORES: Semaphore = Semaphore::const_new(2);
-static VALIDATION_CORES: Semaphore = Semaphore::const_new(2);
 
 thread_local! {
     static SCRATCH: RefCell<Scratch> = RefCell::default();
@@ -324,7 +321,7 @@ impl Registry {
         }
         let lineage = self.log.lineage();
         let foreign_id_max = self.log.foreign_id_max();
-        worker_driver::run(&REQUEST_CORES, move || work(&lineage, foreign_id_max, false))
+        worker_driver::run(&pool::SCHEMA_REQUESTS, move || work(&lineage, foreign_id_max, false))
             .await
             .map_err(|why| Error::new(Error::STORE, why))?
     }
@@ -492,7 +489,7 @@ impl Registry {
         let issues = |state: Arc<State>| {
             let (registry, topic, batch) = (Arc::clone(&self), Arc::clone(&topic), batch.clone());
             let producer = producer.clone();
-            worker_driver::run(&VALIDATION_CORES, move || {
+            worker_driver::run(&pool::SCHEMA_VALIDATION, move || {
                 let (store, cache, producer) = (&state.store, &registry.cache, Some(&producer));
                 let checker =
                     Checker { store, cache, topic: &topic, rules, is_inline: false, producer };

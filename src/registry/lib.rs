@@ -57,4 +57,4 @@ pub use port::{Appended, Chunk, Position, SchemaLog, Server};
 pub use request::{BODY_BYTES_MAX, Request};
 pub use validation::Rejection;
 use vltava_schema as schema;
-use vltava_transport::{base, config, metadata, record, security, telemetry};
+use vltava_transport::{base, config, metadata, record, sched, security, telemetry};

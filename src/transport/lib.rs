@@ -7,4 +7,5 @@ pub use vltava_core::testing;
 pub use vltava_core::{base, config, log, metadata, os, pb, record, telemetry, wire};
 
 pub mod net;
+pub mod sched;
 pub mod security;

@@ -102,9 +102,14 @@ fn three_controllers_and_three_brokers_outlive_the_active_controller() {
 async fn describe_cluster_waits_for_a_leader_only_for_the_java_client() {
     const WAIT: Duration = Duration::from_secs(5);
     let mut cluster = Cluster::with(&[Roles::Both; 3], "");
-    let follower = another(&cluster, cluster.active());
     cluster.nodes.iter_mut().for_each(Node::kill);
-    let mut alone = cluster.nodes.remove(follower);
+    // A node that learned of the leader without voting for it names that one after a restart.
+    let knows_no_leader = |node: &Node| {
+        let state = fs::read_to_string(node.data.join("__cluster_metadata-0/quorum-state"));
+        state.is_ok_and(|state| state.contains(r#""leaderId":-1"#))
+    };
+    let voter = cluster.nodes.iter().rposition(knows_no_leader).unwrap();
+    let mut alone = cluster.nodes.remove(voter);
     alone.start();
     eventually("the controller listens", || TcpStream::connect(alone.controller_address()).is_ok());
 

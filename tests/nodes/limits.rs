@@ -20,13 +20,14 @@ use tokio::{
 };
 use vltava_app::{
     base::ErrorCode,
+    testing::batches::Batch,
     wire::{
-        api::{sasl::SaslHandshakeRequest, versions::ApiVersionsRequest},
+        api::{produce::ProduceRequest, sasl::SaslHandshakeRequest, versions::ApiVersionsRequest},
         frame::{ApiKey, encode_request},
     },
 };
 
-use crate::harness::{Node, PATIENCE, Raw, eventually, requests};
+use crate::harness::{Node, PATIENCE, Raw, eventually, read, requests};
 
 /// Sets `name` for broker 1, or for all (""). `None` deletes it.
 async fn alter(
@@ -282,4 +283,46 @@ fn the_partition_limit_rejects_topics_and_partitions_but_not_internal_topics() {
     assert!(!topics("--create --topic c").0);
     assert!(topics("--delete --topic b").0);
     assert!(topics("--alter --topic a --partitions 10").0);
+}
+
+/// Batches for the first topic wait for a thread that recompresses them.
+fn with_a_recompressing_topic() -> Node {
+    let node = Node::alone("");
+    let configs = [("compression.type", "gzip"), ("message.timestamp.type", "LogAppendTime")];
+    node.make(&requests::with(requests::create("slow", 1, 1), &configs));
+    node.create("fast", 1);
+    node
+}
+
+#[tokio::test]
+async fn pipelined_batches_keep_their_order_while_they_are_recompressed() {
+    let node = with_a_recompressing_topic();
+    let mut raw = Raw::connect(&node).await;
+    for sequence in 0..40 {
+        let batch = Batch::of(1, [500_000, 10][sequence as usize % 2], 1).by(7, 0, sequence);
+        let mut request = requests::produce("slow", &batch, None);
+        request.topic_data.extend(requests::produce("fast", &batch, None).topic_data);
+        raw.send(&request, 9).await;
+    }
+
+    for offset in 0..40 {
+        let response = raw.receive::<ProduceRequest>(9).await.unwrap();
+        let results = response.responses.iter().map(|t| (&*t.name, &t.partition_responses[0]));
+        let results: Vec<_> = results.map(|(t, p)| (t, p.error_code, p.base_offset)).collect();
+        assert_eq!(results, ["slow", "fast"].map(|topic| (topic, ErrorCode::None, offset)));
+    }
+}
+
+#[tokio::test]
+async fn records_with_acks_0_are_appended_after_their_producer_has_closed() {
+    let node = with_a_recompressing_topic();
+    let request = requests::produce("slow", &Batch::of(1, 100_000, 1), None);
+    let request = ProduceRequest { acks: 0, ..request };
+
+    let mut raw = Raw::connect(&node).await;
+    for _ in 0..20 {
+        raw.send(&request, 9).await;
+    }
+    drop(raw);
+    eventually("all records", || read(node.client(), "slow", 1, 20).len() == 20);
 }

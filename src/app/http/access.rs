@@ -9,7 +9,7 @@ use std::{
 
 use axum::http::{HeaderMap, header};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use tokio::sync::Semaphore;
+
 use vltava_console::{Account, Viewer, sign_in::Credential};
 
 use super::{
@@ -30,6 +30,7 @@ use crate::{
     metrics::Subject,
     net::nonce,
     os::limits,
+    sched::pool,
     security::{
         audit::Attempt,
         authorizer::{Authorizer, for_member},
@@ -51,8 +52,6 @@ pub(super) struct Access {
     /// The users of Authorization headers, by keyed digests of those: a password is hashed once.
     presented: Mutex<Sessions>,
     digest_keys: [RandomState; 2],
-    /// Unlike on a SASL listener, the server hashes the password: guesses get one thread at most.
-    hashing: Arc<Semaphore>,
 }
 
 impl Access {
@@ -75,7 +74,7 @@ impl Access {
             sessions: Mutex::default(),
             presented: Mutex::default(),
             digest_keys: Default::default(),
-            hashing: Arc::new(Semaphore::new(1)),
+
             subject,
         }
     }
@@ -190,11 +189,9 @@ impl Access {
 
     /// `None` if the credential is rejected.
     pub(super) async fn verify(&self, credential: Credential, peer: &Peer) -> Option<User> {
-        let permit = Arc::clone(&self.hashing).acquire_owned().await.ok()?;
         let (subject, address) = (Arc::clone(&self.subject), peer.address);
-        // The task holds the permit and logs, because it goes on when the client disconnects.
-        let verified = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
+        // The job logs, because it goes on when the client disconnects.
+        let verified = pool::PASSWORDS.run(move || {
             let result = users::verify(&subject, &credential);
             let attempt = match credential {
                 Credential::Password(user, _) => {

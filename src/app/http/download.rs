@@ -12,6 +12,7 @@ use futures::stream;
 use vltava_console::{Page, download::Download};
 
 use super::{access::Access, listener::Peer};
+use crate::sched::threads;
 
 /// An error discards what hyper has buffered, so the line with the cause gets a head start.
 const FLUSH_PAUSE: Duration = Duration::from_millis(200);
@@ -31,7 +32,11 @@ impl IntoResponse for Transfer {
             (header::CONTENT_TYPE, self.download.content_type().to_owned()),
             (header::CONTENT_DISPOSITION, attachment),
         ];
-        (headers, Body::from_stream(stream::try_unfold(Some(self), advance))).into_response()
+        // The body is polled on the control runtime.
+        let next = |transfer| async {
+            threads::on_requests(advance(transfer)).await.ok_or(io::ErrorKind::Interrupted)?
+        };
+        (headers, Body::from_stream(stream::try_unfold(Some(self), next))).into_response()
     }
 }
 

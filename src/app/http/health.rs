@@ -20,6 +20,7 @@ use crate::{
     metrics::{Subject, printable},
     os::OsFs,
     quorum::QuorumDescription,
+    sched::threads,
 };
 
 /// What `/healthz` can be asked for.
@@ -81,12 +82,18 @@ pub(super) fn json(checks: &[Check]) -> String {
     format!("{value}\n")
 }
 
+/// A failed check if the node processes no requests at all. A slow node passes.
+pub(super) fn progress() -> Option<Check> {
+    let next = "check this node's disks (dmesg), and restart it if this persists";
+    threads::is_stuck().then(|| Check::bad("requests", "no request is being processed", next))
+}
+
 /// Whether clients may be sent to this node.
 pub(super) fn readiness(subject: &Subject) -> Vec<Check> {
     if subject.is_stopping() {
         return vec![Check::bad("node", "shutting down", "none: clients use other brokers")];
     }
-    let mut checks = Vec::new();
+    let mut checks = Vec::from_iter(progress());
     let is_broker = subject.settings.roles.broker;
     // Who serves goes on without a controller for a while.
     if !is_broker || subject.start_took().is_none() {
@@ -191,7 +198,7 @@ pub(super) fn checks(subject: &Subject, names: &[&str]) -> Vec<Check> {
     let held = is_held.then(|| Check::well("deletion", format!("{}; {}", hold::NOTICE, hold::FIX)));
     // Nor is this: a restart ends no transaction.
     let hanging = subject.transaction_warning().map(|text| Check::well("transactions", text));
-    names.iter().map(one).chain(held).chain(hanging).collect()
+    names.iter().map(one).chain(progress()).chain(held).chain(hanging).collect()
 }
 
 fn quorum(subject: &Subject) -> Check {

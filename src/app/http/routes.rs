@@ -1,4 +1,5 @@
-//! What is served under which path.
+//! What is served under which path. The listener and the probes run on the control runtime; metrics
+//! and the web console are client work.
 
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ use super::{
 use crate::{
     config::http::HTTPS,
     metrics::{self, Detail, Format, Subject, printable},
+    sched::{pool, threads},
 };
 
 /// What all answers are made from.
@@ -39,7 +41,7 @@ impl Bound {
         let served = Served { subject, scraping: Mutex::default() };
         let routes = Router::new()
             .route("/metrics", get(scrape))
-            .route("/livez", get(async || "ok\n"))
+            .route("/livez", get(live))
             .route("/readyz", get(ready))
             .route("/healthz", get(healthy))
             .with_state(Arc::new(served));
@@ -47,9 +49,11 @@ impl Bound {
         let shown = Arc::clone(&window);
         let routes =
             routes.fallback(async move |Extension(peer): Extension<Peer>, request: Request| {
-                shown.answer(request, &peer).await
+                let answer = Box::pin(async move { shown.answer(request, &peer).await });
+                threads::on_requests(answer).await.unwrap_or_else(stopping)
             });
-        self.serve_routes(routes, tls).beside(async move { window.keep_sampling().await })
+        let sampling = threads::on_requests(async move { window.keep_sampling().await });
+        self.serve_routes(routes, tls).beside(async move { _ = sampling.await })
     }
 
     /// Serves only the metrics of `subject`, without TLS.
@@ -57,6 +61,17 @@ impl Bound {
         let served = Arc::new(Served { subject, scraping: Mutex::default() });
         self.serve_routes(Router::new().route("/metrics", get(scrape)).with_state(served), None)
     }
+}
+
+async fn live() -> Response {
+    match health::progress() {
+        None => "ok\n".into_response(),
+        Some(check) => answer(&[check], &HeaderMap::new()),
+    }
+}
+
+fn stopping() -> Response {
+    (StatusCode::SERVICE_UNAVAILABLE, "the node is shutting down\n").into_response()
 }
 
 async fn unknown() -> (StatusCode, &'static str) {
@@ -93,9 +108,11 @@ async fn scrape(
     let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
     let format = Format::accepted(accept.unwrap_or_default());
     let _alone = served.scraping.lock().await;
-    match metrics::scrape(&served.subject, detail, format).await {
-        Ok(text) => ([(header::CONTENT_TYPE, format.content_type())], text).into_response(),
-        Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "the node is shutting down\n").into_response(),
+    let subject = Arc::clone(&served.subject);
+    match threads::on_requests(async move { metrics::scrape(&subject, detail, format).await }).await
+    {
+        Some(Ok(text)) => ([(header::CONTENT_TYPE, format.content_type())], text).into_response(),
+        Some(Err(_)) | None => stopping(),
     }
 }
 
@@ -117,7 +134,12 @@ async fn healthy(
     if asked.is_empty() {
         asked = health::CHECKS.to_vec();
     }
-    answer(&health::checks(&served.subject, &asked), &headers)
+
+    // They walk all partitions, and query the file systems.
+    let known = |name| health::CHECKS.into_iter().find(|check| *check == name);
+    let asked: Vec<_> = asked.into_iter().filter_map(known).collect();
+    let checks = pool::HEALTH.run(move || health::checks(&served.subject, &asked)).await;
+    checks.map_or_else(|_| stopping(), |checks| answer(&checks, &headers))
 }
 
 /// Each check in a line, as Kubernetes shows them; or JSON for who asks for it.

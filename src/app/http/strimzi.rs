@@ -67,7 +67,8 @@ async fn ready(State(subject): State<Arc<Subject>>) -> Response {
         && subject.leader().is_none()
         && subject.now().wall_ms.saturating_sub(subject.began_ms()) < JOIN_MS_MAX;
 
-    if subject.start_took().is_some() && !is_joining && subject.unapplied.borrow().is_none() {
+    let is_serving = subject.start_took().is_some() && health::progress().is_none();
+    if is_serving && !is_joining && subject.unapplied.borrow().is_none() {
         return StatusCode::NO_CONTENT.into_response();
     }
     (StatusCode::SERVICE_UNAVAILABLE, health::text(&health::readiness(&subject))).into_response()

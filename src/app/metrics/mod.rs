@@ -12,6 +12,7 @@ mod clients;
 pub mod docs;
 mod groups;
 mod node;
+mod overload;
 mod page;
 mod quorum;
 mod recent;
@@ -97,6 +98,7 @@ pub async fn scrape(
         page::render(format, move |page| {
             let replicas = topics::standing(&subject);
             node::write(&subject, &replicas, recent, page)?;
+            overload::write(&subject, page)?;
             quorum::write(&subject, recent, page)?;
             topics::write_traffic(&subject, detail, page)?;
             if let Some(broker) = subject.broker.get() {

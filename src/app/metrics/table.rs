@@ -202,6 +202,23 @@ metrics! {
         /// Operations that the authorizer denied. Entries filtered from a list are not counted.
         DENIALS: Counter "vltava_authorization_denials" ["resource_type"];
     }
+    "Overload" {
+        /// 1 if requests waited for the resource during at least half of the last 5 s, else 0. The
+        /// resources are `cpu`, `disk`, `request_memory` and `response_memory`.
+        OVERLOADED: Gauge "vltava_overloaded" ["resource"];
+        /// Requests that wait for the resource: the median of the last 5 s.
+        OVERLOAD_WAITING: Gauge "vltava_overload_waiting_requests" ["resource"];
+        /// The memory budget for requests, responses, tiered storage and compaction, in bytes.
+        MEMORY_BUDGET: Gauge "vltava_memory_budget_bytes";
+        /// Bytes of the budget that large requests or large responses hold.
+        MEMORY_USED: Gauge "vltava_memory_used_bytes" ["resource"];
+        /// Bytes of the budget that are set aside for large requests or large responses.
+        MEMORY_LIMIT: Gauge "vltava_memory_limit_bytes" ["resource"];
+        /// Threads of the process.
+        THREADS: Gauge "process_threads";
+        /// The maximum number of threads of the process.
+        THREADS_MAX: Gauge "vltava_threads_max";
+    }
     "Topics" {
         /// Records written by producers. The sample without a topic is the total, as in Kafka.
         RECORDS_IN: Counter "kafka_server_brokertopicmetrics_messagesin" ["topic"]

@@ -3,7 +3,7 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use tokio::{runtime::Handle, sync::Semaphore};
+use tokio::runtime::Handle;
 use vltava_client::admin::{Admin, Bootstrap, ClientProperties};
 use vltava_tools::apply;
 
@@ -16,6 +16,7 @@ use super::{
 use crate::{
     config::{ServerConfig, registry},
     net::NetError,
+    sched::pool,
     tools::health_check::Unapplied,
 };
 
@@ -53,7 +54,6 @@ pub(super) async fn run(node: &RunningNode, world: &World, held: Option<Unapplie
 }
 
 async fn attempt(running: &RunningBroker) -> Result<(), String> {
-    static THREAD: Semaphore = Semaphore::const_new(1);
     let (broker, config) = (&running.broker, &running.broker.settings);
     let path = |key| {
         Some(config.layers.get::<String>(key)).filter(|path| !path.is_empty()).map(PathBuf::from)
@@ -67,7 +67,7 @@ async fn attempt(running: &RunningBroker) -> Result<(), String> {
     let registry =
         registry::address(config).map(|_| (Arc::clone(&running.registry), Handle::current()));
     let log = |text: &str| text.lines().for_each(|line| tracing::info!("vltava.apply.dir: {line}"));
-    vltava_registry::worker_driver::run(&THREAD, move || {
+    vltava_registry::worker_driver::run(&pool::APPLY, move || {
         apply::at_start(dir, secrets, &admin, registry, &log)
     })
     .await?

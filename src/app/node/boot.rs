@@ -36,6 +36,10 @@ use crate::{
         Address, ControllerListener, DynamicVoters, Gate, LogPolicy, MetadataSource, Observer,
         ObserverSettings, Quorum, QuorumError, QuorumSettings, QuorumTimeouts, Voter, serve,
     },
+    sched::{
+        memory::{self, Plan},
+        threads::{self, Runtimes},
+    },
     security::tls::{Certificates, TlsError},
     server::{Controller, integrity::MetadataScrubber, issuers::Issuers, members::Members},
     takeover::join::Joined,
@@ -186,17 +190,8 @@ pub(crate) fn run_with(
     for warning in warnings {
         tracing::warn!("{warning}");
     }
-    let threads = std::thread::available_parallelism().map_or(2, usize::from).max(2);
-    let runtime = crate::net::standby::runtime_builder()
-        .worker_threads(threads)
-        .thread_name("vltava")
-        // Blocking work is short-lived; a large pool would only hold memory. A stalled
-        // directory keeps a few threads.
-        .max_blocking_threads(16 + 4 * config.log_dirs.len())
-        .enable_all()
-        .build()?;
-    let governor = super::workers::Governor::start(runtime.handle().clone())?;
-    let ended = runtime.block_on(async move {
+    memory::apply(&Plan::of(&config.layers));
+    Runtimes::start(&config)?.run(async move {
         let mut world = World {
             certificates: Arc::new(Certificates::open(&config, Arc::new(OsFs))?),
             fs: Arc::new(OsFs),
@@ -216,7 +211,8 @@ pub(crate) fn run_with(
         if let Some(subject) = &world.subject {
             subject.issuers.get_or_init(|| Arc::clone(&world.issuers));
         }
-        let (mut node, dirs) = begin(&config, &world).await?;
+        let (mut node, dirs) =
+            threads::spawning_on(threads::control(), Box::pin(begin(&config, &world))).await?;
         let log_dirs = node.log_dirs.clone();
         let started = tokio::select! {
             started = join(&config, &world, &mut node, dirs) => Some(started?),
@@ -254,11 +250,7 @@ pub(crate) fn run_with(
         shutdown::stop(node, &mut signals).await;
         tracing::info!("stopped");
         ended.and_then(|()| Ok(holding::check_closed(&log_dirs)?))
-    });
-    drop(governor);
-    // Threads that hang on a stalled disk cannot be joined.
-    runtime.shutdown_timeout(Duration::from_secs(1));
-    ended
+    })
 }
 
 /// Fewer open files are worth a word.

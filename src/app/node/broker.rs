@@ -49,6 +49,7 @@ use crate::{
         table::{Dir, ReplicaTable},
         upkeep_driver::{self, Intervals},
     },
+    sched::memory::Plan,
     security::quota::{self, Quotas, Window},
     server::{
         Broker, api::creation::Creations, client_metrics::ClientMetrics, context,
@@ -499,7 +500,7 @@ fn cleaner_settings(broker: &Broker, image: &Image) -> CleanerSettings {
     let logs = LogsConfig::read(|name| layers.value(name));
     CleanerSettings {
         threads: if logs.cleaner { logs.cleaner_threads } else { 0 },
-        dedupe_bytes: usize::try_from(logs.cleaner_dedupe_buffer_bytes).unwrap_or(0),
+        dedupe_bytes: Plan::of(&layers).compaction,
         load_factor: logs.cleaner_io_buffer_load_factor,
         buffer_bytes: logs.cleaner_io_buffer_bytes,
         bytes_per_second: logs.cleaner_io_max_bytes_per_second,

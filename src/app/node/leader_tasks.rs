@@ -11,6 +11,7 @@ use crate::{
         cut_off_driver, handover::driver::HandoverDriver, isr_driver::IsrDriver,
         kept_markers_driver, late_txns_driver, lease_driver,
     },
+    sched::threads,
     server::Broker,
 };
 
@@ -40,7 +41,8 @@ pub(super) fn start(tasks: &mut JoinSet<()>, broker: &Broker, stopping: &watch::
 
     let session = Duration::from_millis(config.cluster.session_timeout_ms.try_into().unwrap_or(0));
     cut_off_driver::start(tasks, table(), lifecycle.answered(), session, stopping.clone());
-    tasks.spawn(lease_driver::run(table(), lifecycle.lease(), broker.published.subscribe()));
+    let lease = lease_driver::run(table(), lifecycle.lease(), broker.published.subscribe());
+    tasks.spawn_on(lease, &threads::control());
 
     let timeout_max_ms = i64::from(config.transaction.max_timeout_ms);
     late_txns_driver::start(tasks, table(), timeout_max_ms, stopping.clone());
@@ -52,6 +54,6 @@ pub(super) fn watch_peers(tasks: &mut JoinSet<()>, broker: &Arc<Broker>) {
     let (sender, unreachable) = watch::channel(Vec::new());
     tasks.spawn(isolation_driver::run(Arc::clone(broker), unreachable));
     if witness_driver::is_enabled(&broker.settings) {
-        tasks.spawn(witness_driver::run(Arc::clone(broker), sender));
+        tasks.spawn_on(witness_driver::run(Arc::clone(broker), sender), &threads::control());
     }
 }

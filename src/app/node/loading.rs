@@ -82,13 +82,13 @@ pub fn load_all(
                 continue;
             }
             if !state.clean {
-                scope.spawn(settle);
+                spawn_or_run(scope, settle);
             }
             let workers = threads_per_dir.min(jobs.len());
             let jobs = Arc::new(Mutex::new(jobs));
             for _ in 0..workers {
                 let jobs = Arc::clone(&jobs);
-                scope.spawn(move || {
+                spawn_or_run(scope, move || {
                     loop {
                         let job = jobs.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
                         let Some(job) = job else { break };
@@ -397,6 +397,17 @@ impl Home<'_> {
         }
     }
 }
+
+/// Runs `work` on this thread if no other can start.
+fn spawn_or_run<'a>(
+    scope: &'a std::thread::Scope<'a, '_>,
+    work: impl FnOnce() + Clone + Send + 'a,
+) {
+    if std::thread::Builder::new().spawn_scoped(scope, work.clone()).is_err() {
+        work();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::path::Path;

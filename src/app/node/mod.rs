@@ -31,7 +31,6 @@ mod txn_broker;
 mod usage_driver;
 mod watchers;
 mod witness_driver;
-mod workers;
 
 pub(crate) use boot::run_with;
 pub use boot::{NodeError, run};

@@ -10,19 +10,19 @@ use crate::{
     metadata::{Image, ResourceType},
     net::{
         self, AddressRates, ConnLimits, ConnectionQuota, Listener, ListenerConfig, ListenerHandle,
-        Memory, Shared, serve_accepted,
+        Shared, serve_accepted,
     },
     node::NodeError,
     quorum::{KafkaConnections, MetadataSource},
+    sched::{
+        memory::{Budget, Plan, REQUESTS},
+        threads,
+    },
     security::tls::Certificates,
     server::{Broker, Clients, Controller, Requests, context},
 };
 
-/// Memory for requests if `queued.max.request.bytes` leaves it open: enough for many producers at
-/// full speed, small beside the page cache that holds the data.
-const REQUEST_MEMORY_BYTES: usize = 64 << 20;
-
-/// The same for the clients of a controller, who send small requests.
+/// Memory for the requests of a controller's clients, unless `queued.max.request.bytes` is set.
 const CONTROLLER_MEMORY_BYTES: usize = 8 << 20;
 /// Connections to a controller that may wait until they are let in.
 const ACCEPTED_MAX: usize = 64;
@@ -78,14 +78,6 @@ fn conn_limits(config: &ServerConfig) -> ConnLimits {
     }
 }
 
-/// Memory for requests, beside the count of connections.
-fn shared(config: &ServerConfig, memory_bytes: usize, quota: &Arc<ConnectionQuota>) -> Shared {
-    let asked = usize::try_from(config.net.queued_max_request_bytes).ok().filter(|n| *n > 0);
-    let frame_max = config.net.request_max_bytes;
-    let memory = Memory::new(asked.unwrap_or(memory_bytes), frame_max);
-    Shared { memory: Arc::new(memory), quota: Arc::clone(quota) }
-}
-
 /// Lets clients in.
 pub(crate) fn open(
     config: &ServerConfig,
@@ -93,7 +85,8 @@ pub(crate) fn open(
     broker: &Arc<Broker>,
     requests: &Option<Arc<Requests>>,
 ) -> Vec<ListenerHandle> {
-    let shared = shared(config, REQUEST_MEMORY_BYTES, &broker.connections);
+    let memory = net::memory::within(Arc::clone(&REQUESTS), Plan::of(&config.layers).buffers);
+    let shared = Shared { memory: Arc::new(memory), quota: Arc::clone(&broker.connections) };
     let serve = |listener: Listener| {
         let service = Clients::of_broker(Arc::clone(broker)).counted_in(requests.clone());
         service.serve(listener, shared.clone())
@@ -119,7 +112,11 @@ pub(crate) fn open_controller(
     let service = Arc::new(service);
     let quota = Arc::default();
     follow_limits(&quota, controller, metadata);
-    let shared = shared(config, CONTROLLER_MEMORY_BYTES, &quota);
+    let asked = usize::try_from(config.net.queued_max_request_bytes).ok().filter(|n| *n > 0);
+    let memory = net::memory::within(Budget::new(asked.unwrap_or(CONTROLLER_MEMORY_BYTES)), 0);
+    let shared = Shared { memory: Arc::new(memory), quota };
+    let runtime = threads::requests();
+    let _entered = runtime.enter();
     let handle = serve_accepted(terms, address, accepted, service, shared);
     let connections: KafkaConnections = Arc::new(move |stream, peer| {
         if to.try_send((stream, peer)).is_err() {

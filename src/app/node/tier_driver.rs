@@ -25,6 +25,7 @@ use crate::{
     net::bucket,
     pb::tier::{Backup, Commit, Config, Offsets},
     replica::{table::ReplicaTable, tiered::driver::is_janitor},
+    sched::memory::Plan,
     server::{Broker, context},
     tier::{
         Settings, Tier,
@@ -44,13 +45,17 @@ pub(crate) fn open(
     let location = Location::read(&config.layers).map_err(|(key, rule)| format!("{key} {rule}"))?;
     let Some(location) = location else { return Ok(None) };
     let store = bucket::open(&location, fs)?;
+    let plan = Plan::of(&config.layers);
     let settings = Settings {
         cluster_id: cluster_id.to_owned(),
-        cache_bytes: location.keys.cache_bytes.unsigned_abs(),
+        cache_bytes: plan.remote_cache as u64,
         encryption_key: location.encryption_key,
         is_single_threaded: false,
     };
     let tier = Tier::new(store, settings, Arc::clone(clock), Arc::clone(entropy));
+    // One upload must always fit.
+    tier.upload_memory
+        .forget_permits(Plan::FULL.uploads - plan.uploads.max(bucket::UPLOAD_BYTES_MAX));
     tier.read_only.store(location.keys.read_only, Relaxed);
     Ok(Some(tier))
 }

@@ -13,6 +13,7 @@ use crate::{
         identity::Directories,
     },
     os::service,
+    sched::threads,
     server::Requests,
 };
 
@@ -33,13 +34,15 @@ pub(crate) async fn begin(
     tokio::spawn(metrics::sample(Arc::downgrade(&subject)));
 
     let mut listeners = match agent {
-        Some(agent) => agent.serve(&subject).await?,
+        Some(agent) => threads::spawning_on(threads::control(), agent.serve(&subject)).await?,
         None => Vec::new(),
     };
     if let Some((host, port)) = &config.http_listener {
-        let bound = http::bind(host, *port).await?;
+        let control = threads::control();
+        let bound = threads::spawning_on(control.clone(), http::bind(host, *port)).await?;
         let scheme = config.http_listener_name().to_ascii_lowercase();
         tracing::info!("metrics: {scheme}://{}/metrics", bound.address());
+        let _entered = control.enter();
         listeners.push(bound.serve(subject));
     }
     Ok(listeners)

@@ -17,7 +17,8 @@ use crate::{
     metadata::{Endpoint, Image},
     net::{PeerClient, PeerConfig},
     replica::cut_off_driver::turn_away,
-    server::Broker,
+    sched::threads,
+    server::{Broker, scheduling::WITNESS_CLIENT_ID},
     wire::{api::versions::ApiVersionsRequest, frame::encode_request},
 };
 
@@ -63,7 +64,8 @@ async fn keep_probing(at: &Endpoint, config: &PeerConfig, heard: &watch::Sender<
     let mut pause = PROBE_INTERVAL;
     loop {
         if let Ok(mut peer) = PeerClient::connect(&at.host, at.port, config).await {
-            let request = || encode_request(0, Some("witness"), &ApiVersionsRequest::default(), 0);
+            let request =
+                || encode_request(0, Some(WITNESS_CLIENT_ID), &ApiVersionsRequest::default(), 0);
             while let Ok(frame) = request()
                 && peer.call(frame).await.is_ok()
             {
@@ -135,6 +137,7 @@ pub(super) async fn run(broker: Arc<Broker>, unreachable: watch::Sender<Vec<Node
     let (mut next, mut awake_since) = (Instant::now(), Instant::now());
     let mut was_alone = false;
     let mut logged = Vec::new();
+    let mut turning_away = JoinSet::new();
     loop {
         sleep_until(next).await;
         let (now, image) = (Instant::now(), broker.image());
@@ -174,8 +177,12 @@ pub(super) async fn run(broker: Arc<Broker>, unreachable: watch::Sender<Vec<Node
         if *unreachable.borrow() != lost {
             unreachable.send_replace(lost);
         }
-        if is_alone && !silent.is_empty() {
-            turn_away(&broker.replicas, CUT_OFF + slack);
+        turning_away.try_join_next();
+        if is_alone && !silent.is_empty() && turning_away.is_empty() {
+            // It takes the locks of partitions.
+            let table = Arc::clone(&broker.replicas);
+            let task = async move { turn_away(&table, CUT_OFF + slack) };
+            turning_away.spawn_on(task, &threads::requests());
         }
     }
 }

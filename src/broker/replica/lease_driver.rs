@@ -3,7 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
 
 use super::{
     lease::{Input, Lease},
@@ -12,6 +15,7 @@ use super::{
 use crate::{
     base::{Mono, Offset},
     controller::Granted,
+    sched::threads,
 };
 
 /// Runs until the heartbeats end. `published` follows the metadata that the replicas have applied.
@@ -20,6 +24,9 @@ pub async fn run(
     mut granted: watch::Receiver<Option<Granted>>,
     mut published: watch::Receiver<Offset>,
 ) {
+    let renewed = Arc::new(Notify::new());
+    let _releasing = threads::on_requests(release_held(Arc::clone(&table), Arc::clone(&renewed)));
+
     let mut lease = Lease::default();
     granted.mark_changed();
     published.mark_changed();
@@ -37,13 +44,22 @@ pub async fn run(
         let (until, now) = (lease.step(input), table.clock.now().mono);
         table.brokers.set_lease(until);
         if now < until {
-            for id in table.brokers.take_holding() {
-                let slot = table.by_name(&id.topic, id.partition);
-                slot.and_then(|slot| slot.update(move |partition| partition.release_held(now)));
-            }
+            renewed.notify_one();
         }
     }
     table.brokers.set_lease(Mono(0));
+}
+
+/// A task of its own, because it takes the locks of partitions.
+async fn release_held(table: Arc<ReplicaTable>, renewed: Arc<Notify>) {
+    loop {
+        renewed.notified().await;
+        let now = table.clock.now().mono;
+        for id in table.brokers.take_holding() {
+            let slot = table.by_name(&id.topic, id.partition);
+            slot.and_then(|slot| slot.update(move |partition| partition.release_held(now)));
+        }
+    }
 }
 
 fn input_of(table: &ReplicaTable, granted: Option<Granted>) -> Input {

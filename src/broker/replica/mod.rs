@@ -3,14 +3,14 @@
 //! work. Uses `base`, `config`, `record`, `log`, `metadata`.
 //!
 //! # Produce
-//! 1. `net/conn` takes a memory permit for the frame and reads it.
+//! 1. `net/conn` claims memory for the frame and reads it.
 //! 2. `server/dispatch` finds the API's row in `server/api/mod.rs`, checks the version and decodes;
 //!    batches stay `Bytes`.
-//! 3. `replica/table` locks the partition. `record/validate` checks the batch, and `log/producers`
-//!    checks for duplicates and sequence gaps.
+//! 3. `replica/produce` locks the partition. `record/validate` checks the batch, a costly one in a
+//!    pool without the lock. `log/producers` checks for duplicates and sequence gaps.
 //! 4. `log/log/append` writes once, or holds back: a patched 16-byte prefix (base offset, length, leader epoch,
 //!    all outside the CRC), then the rest from the request's buffer. The lock is released. So far
-//!    everything runs in connection order, on the thread that read the frame.
+//!    everything runs in connection order, and for a small request in the turn that read it.
 //! 5. acks=0 completes, and acks=1 if the broker has its lease (`replica/lease`) and is not handing
 //!    over (`replica/handover`). acks=all waits in `replica/waiters` for the high watermark, and in
 //!    durable mode for the flushed offset too.
@@ -56,6 +56,7 @@ pub mod life;
 pub mod lost_driver;
 pub mod partition;
 mod partition_map;
+pub(crate) mod produce;
 pub mod publish;
 pub mod quota;
 pub mod read;

@@ -1,13 +1,10 @@
 //! Carries out VltavaSync: compares replicas with their leaders' log ends, and syncs those that
 //! have them. See `partition/safe_copy`.
 
-use std::{sync::Arc, thread, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures::channel::oneshot;
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 
 use super::{
     integrity::{ReadBack, Scrubber},
@@ -17,12 +14,9 @@ use super::{
 use crate::{
     base::ErrorCode,
     log::{FlushDone, FlushTicket},
+    sched::pool::SYNC_REQUESTS,
     wire::safe_copy::{SyncReplica, SyncResult},
 };
-
-/// Requests that load logs, each on its own thread: on the runtime's small blocking pool they would
-/// starve the quorum.
-static DISK_REQUESTS: Semaphore = Semaphore::const_new(8);
 
 /// A request waits so long for its read-backs. Most take less, and the leader repeats it for others.
 const READ_BACK_WAIT: Duration = Duration::from_millis(500);
@@ -82,17 +76,8 @@ async fn sync_logs(
     table: &Arc<ReplicaTable>,
     replicas: Vec<SyncReplica>,
 ) -> Result<Vec<SyncResult>, ErrorCode> {
-    let permit = DISK_REQUESTS.acquire().await;
-    let (done, inspections) = oneshot::channel();
     let table = Arc::clone(table);
-    let thread = thread::Builder::new().name("sync-request".to_owned()).spawn(move || {
-        // The client may have disconnected.
-        _ = done.send(inspect(&table, &replicas));
-        drop(permit);
-    });
-    if let Err(e) = thread {
-        tracing::warn!("Failed to start a thread to sync replicas: {e}");
-    }
+    let inspections = SYNC_REQUESTS.run(move || inspect(&table, &replicas));
 
     let inspections = inspections.await.map_err(|_| ErrorCode::UnknownServerError)?;
     let mut results = Vec::with_capacity(inspections.len());

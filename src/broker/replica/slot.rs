@@ -11,6 +11,8 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
+    thread,
+    time::Duration,
 };
 
 use futures::channel::oneshot;
@@ -28,9 +30,13 @@ use crate::{
     base::{
         ErrorCode, LeaderEpoch, NodeId, Now, Offset, PartitionId, TopicPartition, Uuid,
         blocking::{self, Mutex, MutexGuard},
+        contention::Contention,
     },
-    log::{LogDir, ProducerEntry},
+    log::{LogDir, ProducerEntry, requests_in_io},
+    sched::threads::{self, BLOCKED_PER_DISK},
 };
+
+const CROWDED_PAUSE: Duration = Duration::from_millis(2);
 
 /// An offset, and the signal that it has come far enough, if it has not.
 pub type Awaited = Result<(Offset, Option<oneshot::Receiver<Committed>>), Refusal>;
@@ -61,6 +67,7 @@ pub struct Slot {
     target: AtomicUsize,
     log_dirs: Arc<[Arc<LogDir>]>,
     state: Mutex<Partition>,
+    contention: Contention,
     /// Applied in order by the next holder of `state`.
     deferred: Mutex<Vec<Update>>,
     /// Spares every request that lock.
@@ -136,6 +143,7 @@ impl Slot {
             target: AtomicUsize::new(dir),
             log_dirs,
             state: Mutex::new(state),
+            contention: Contention::default(),
             deferred: Mutex::default(),
             has_deferred: AtomicBool::new(false),
             traffic,
@@ -177,17 +185,32 @@ impl Slot {
         let stalled = || {
             self.is_stalled() || (waited.replace(true) && self.log_dirs[self.target()].is_stalled())
         };
-        let partition = blocking::lock_unless(&self.state, stalled);
+        let partition = self.contention.lock_unless(&self.state, stalled);
         Ok(self.apply_deferred(partition.ok_or(ErrorCode::KafkaStorageError)?))
     }
 
     /// Locks the partition for work that may touch the disk, unless that is stalled.
     pub(super) fn lock_for_io(&self) -> Result<MutexGuard<'_, Partition>, ErrorCode> {
+        // Unlike a wait in the disk, this one ends if the disk turns out to be stalled.
+        while self.is_disk_crowded(BLOCKED_PER_DISK) && !self.is_stalled() {
+            blocking::call(|| thread::sleep(CROWDED_PAUSE));
+        }
+
         let partition = self.try_lock()?;
         match self.is_stalled() || blocking::is_abandoned() {
             true => Err(ErrorCode::KafkaStorageError),
             false => Ok(partition),
         }
+    }
+
+    /// Whether a client's request should wait without a thread, before it locks the partition.
+    pub(crate) fn is_congested(&self) -> bool {
+        (self.contention.is_high() || self.is_disk_crowded(BLOCKED_PER_DISK / 2))
+            && !self.is_stalled()
+    }
+
+    fn is_disk_crowded(&self, requests: usize) -> bool {
+        threads::blocked() >= requests && requests_in_io(self.log_dir()) >= requests
     }
 
     /// Makes a change in memory that must not be lost. If the lock's holder hangs, this returns

@@ -2,7 +2,6 @@
 //! Never two partitions, never across a wait.
 
 use std::{
-    cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -11,9 +10,8 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use bytes::Bytes;
+
 use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard, ShardedLockWriteGuard};
-use futures::channel::oneshot;
 
 pub use super::slot::Slot;
 use super::{
@@ -21,10 +19,7 @@ use super::{
     dirs::{DirChoice, moves::Moves},
     isr_queue::IsrQueue,
     life::Life,
-    partition::{
-        Committed, Partition, Receipt, Refusal, Served,
-        lead::{FollowerRead, Producer},
-    },
+    partition::{Partition, Refusal, Served, lead::FollowerRead},
     partition_map::PartitionMap,
     quota::Quotas,
     read::shards::SessionShards,
@@ -36,18 +31,12 @@ use crate::{
         NodeId, Now, Offset, PartitionId, TopicPartition, Uuid, blocking,
         ports::{Clock, Entropy},
     },
-    log::{FlushDriver, LogDir, VerificationGuard, integrity::Manifest},
+    log::{FlushDriver, LogDir, integrity::Manifest},
     metadata::{self, Image},
-    record::Scratch,
 };
 
 /// A walk over all replicas releases the table after so many: a waiting writer blocks all requests.
 const WALK_STEP: usize = 1024;
-
-thread_local! {
-    /// Room to inflate in, one a thread: no batch allocates its own.
-    static SCRATCH: RefCell<Scratch> = RefCell::default();
-}
 
 /// A log directory of this broker.
 #[derive(Debug)]
@@ -263,6 +252,11 @@ impl ReplicaTable {
         self.read_slots().by_id.get((topic, partition)).cloned()
     }
 
+    /// See `Slot::is_congested`.
+    pub(crate) fn is_any_congested(&self, keys: impl Iterator<Item = (Uuid, PartitionId)>) -> bool {
+        keys.filter_map(|key| self.by_id(key.0, key.1)).any(|slot| slot.is_congested())
+    }
+
     /// The replica of a partition that a client names; `image` is the metadata that clients are
     /// shown.
     ///
@@ -390,62 +384,6 @@ impl ReplicaTable {
         (self.gone.counted(), by_topic.collect())
     }
 
-    /// Appends the batch of one partition of a Produce request; with it comes what to wait for
-    /// before the answer, if anything. `guard` is the word of the transaction's coordinator, for a
-    /// batch that begins a transaction in the partition.
-    ///
-    /// # Errors
-    /// What the client is told; nothing was written. `InvalidTxnState` if the batch would begin a
-    /// transaction without that word.
-    pub fn produce(
-        &self,
-        slot: &Arc<Slot>,
-        records: &Bytes,
-        guard: Option<VerificationGuard>,
-        acks: Acks,
-        api_version: i16,
-        now: Now,
-    ) -> Result<(Receipt, Option<oneshot::Receiver<Committed>>), Refusal> {
-        let producer = Producer { guard, acks, api_version, may_skip_batches: true };
-        let mut flushes = Vec::new();
-        let done = self.produce_for(producer, slot, records, now, &mut flushes);
-        self.flush_all(flushes);
-        done
-    }
-
-    /// Adds `slot` to `flushes` if it needs [`ReplicaTable::flush_all`].
-    pub(crate) fn produce_for(
-        &self,
-        producer: Producer,
-        slot: &Arc<Slot>,
-        records: &Bytes,
-        now: Now,
-        flushes: &mut Vec<Arc<Slot>>,
-    ) -> Result<(Receipt, Option<oneshot::Receiver<Committed>>), Refusal> {
-        let done = SCRATCH.with_borrow_mut(|scratch| {
-            let mut partition = slot.lock_for_io()?;
-            let receipt = partition.produce_for(producer, records, now, scratch)?;
-            let wait = match producer.acks {
-                Acks::None => None,
-                Acks::Leader => partition.await_leader_ack(receipt.last_offset, now.mono),
-                Acks::All => partition.await_committed(receipt.last_offset),
-            };
-            let (durable, lags) = (partition.flush_due(now), partition.begins_to_lag(now));
-            Ok::<_, Refusal>((receipt, wait, durable, lags))
-        });
-        if let Some(traffic) = &slot.traffic {
-            traffic.produced(records.len(), done.as_ref().map(|(receipt, ..)| receipt));
-        }
-        let (done, wait, durable, lags) = done?;
-        if lags {
-            self.isr.watch(slot);
-        }
-        if durable {
-            flushes.push(Arc::clone(slot));
-        }
-        Ok((done, wait))
-    }
-
     /// Serves a follower's fetch of one partition; with `first` the fetch is new and tells how far
     /// the follower is, else it has waited.
     ///
@@ -459,10 +397,20 @@ impl ReplicaTable {
         first: bool,
         now: Now,
     ) -> Result<Served, Refusal> {
-        if !first {
-            return partition.read_as_follower(read, now);
-        }
-        let found = partition.fetch_as_follower(read, now)?;
+        let served = partition.read_as_follower(read, now)?;
+        if first { self.note_fetch(slot, partition, read, served, now) } else { Ok(served) }
+    }
+
+    /// As `Partition::note_fetch`; the follower may join the ISR by it.
+    pub(super) fn note_fetch(
+        &self,
+        slot: &Arc<Slot>,
+        partition: &mut Partition,
+        read: &FollowerRead,
+        served: Served,
+        now: Now,
+    ) -> Result<Served, Refusal> {
+        let found = partition.note_fetch(read, served, now)?;
         if partition.wants_proposal(now) {
             self.isr.propose(slot);
         }

@@ -4,7 +4,8 @@
 //! Such a response is built entry by entry through a [`Tally`], and entries past the budget become
 //! errors. Encoded responses count until they are sent, so that clients that do not read cannot
 //! multiply the limit. The first MiB of each response is free: exhausting the budget denies other
-//! clients only their large responses.
+//! clients only their large responses. Responses that can wait for memory instead (`sched/memory`)
+//! cause no such errors before they are built.
 
 use std::{
     collections::BTreeSet,
@@ -16,6 +17,7 @@ use bytes::Bytes;
 use crate::{
     base::ErrorCode,
     config::ServerConfig,
+    sched::memory::{Plan, RESPONSES, SMALL_BYTES},
     server::context::Caller,
     wire::{Chunk, api::metadata::MetadataRequest, fields::Field},
 };
@@ -78,6 +80,7 @@ impl<'a> Tally<'a> {
             return Ok(());
         }
         if self.rejected == 0 {
+            RESPONSES.note_refusal();
             tracing::warn!(
                 host = %self.caller.host,
                 "Rejected part of a request: large responses exceed {KEY}"
@@ -93,8 +96,8 @@ impl<'a> Tally<'a> {
         let bytes = size_of::<T>() + entry.heap_bytes();
         self.bytes += bytes;
         if self.bytes > FREE_BYTES {
-            let read = || usize::try_from(self.settings.layers.get::<i64>(KEY));
-            let limit = *self.limit.get_or_insert_with(|| read().unwrap_or(usize::MAX));
+            let limit =
+                *self.limit.get_or_insert_with(|| Plan::of(&self.settings.layers).responses);
             self.is_exceeded |= self.charge.add(bytes) > limit;
         }
         entry
@@ -134,9 +137,11 @@ pub(super) fn hold(chunks: &mut [Chunk]) {
         }
     }
     for chunk in chunks {
-        if let Chunk::Bytes(bytes) = chunk
-            && bytes.len() > FREE_BYTES
-        {
+        let Chunk::Bytes(bytes) = chunk else { continue };
+        if bytes.len() > SMALL_BYTES {
+            *bytes = RESPONSES.charge(bytes.len()).attach(std::mem::take(bytes));
+        }
+        if bytes.len() > FREE_BYTES {
             let mut charge = Charge::default();
             charge.add(bytes.len());
             *bytes = Bytes::from_owner(Held(std::mem::take(bytes), charge));

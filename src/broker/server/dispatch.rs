@@ -24,6 +24,7 @@ use crate::{
         login::Login,
         pipeline::Pipeline,
         requests::Requests,
+        scheduling::Scheduling,
         throttle::Allowance,
         users::Acting,
     },
@@ -53,6 +54,22 @@ pub(crate) enum Outcome {
     Close,
 }
 
+impl Outcome {
+    /// The same outcome, which keeps `guard` until the request has taken effect.
+    pub(super) fn holding(mut self, guard: impl Send + 'static) -> Self {
+        if !matches!(self, Self::InTurn(_)) {
+            return self;
+        }
+        Self::InTurn(Box::pin(async move {
+            while let Self::InTurn(next) = self {
+                self = next.await;
+            }
+            drop(guard);
+            self
+        }))
+    }
+}
+
 impl Caller {
     /// The response as pieces of a frame; none if it cannot be encoded, which closes.
     pub(crate) fn chunks<M: Message>(&self, response: &M) -> Vec<Chunk> {
@@ -65,7 +82,7 @@ impl Caller {
             frame::encode_response(self.correlation_id, &response, self.version)
         };
         match encoded {
-            // Records are bounded by the limits of a fetch, and are mostly sent from files.
+            // Records are sent from files, or were counted when they were read.
             Ok(chunks)
                 if matches!(M::KEY, ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch) =>
             {
@@ -92,7 +109,7 @@ impl Caller {
 }
 
 /// What only nodes of the cluster ask is not limited.
-const fn is_exempt(key: ApiKey) -> bool {
+pub(super) const fn is_exempt(key: ApiKey) -> bool {
     matches!(
         key,
         ApiKey::WriteTxnMarkers
@@ -139,6 +156,7 @@ pub struct Session {
     allowance: Option<Arc<Allowance>>,
     has_fetched: bool,
     pipeline: Arc<Pipeline>,
+    scheduling: Scheduling,
     conn: u64,
     broker: Option<Arc<Broker>>,
 }
@@ -210,6 +228,7 @@ impl Service for Clients {
             client_id: "".into(),
             software: Arc::default(),
             pipeline: Arc::default(),
+            scheduling: Scheduling::new(),
             allowance: None,
             has_fetched: false,
             conn: conn.id,
@@ -378,6 +397,7 @@ impl Clients {
             let told = ApiVersionsRequest::decode(&mut Reader::clone(&r), header.version)?;
             session.introduce(told);
         }
+        session.scheduling.on_request(row.key, &caller);
         if let Some(authorizer) = &session.authorizer {
             let (image, role) = (self.admin.image(), self.admin.role());
             let access = Access::new(authorizer, (image, role), &caller, host, row.key);
@@ -406,7 +426,8 @@ impl Clients {
             "request"
         );
         let Some(pending) = row.audit.and_then(|begin| begin(&*self.admin, &caller, &r)) else {
-            return self.run(row, host, caller, request, r);
+            let outcome = self.run(row, host, caller, request, r)?;
+            return Ok(session.scheduling.free_early(row.key, request.len(), outcome));
         };
         self.run(row, host, caller, request, r).map(|outcome| pending.watch(outcome))
     }

@@ -22,13 +22,14 @@ use std::{
 };
 
 use futures::future::join_all;
-use tokio::{sync::Semaphore, task::spawn_blocking, time::sleep};
+use tokio::time::sleep;
 
 use super::{context::Broker, node_report, txn_verifier::TXN_TOPIC};
 use crate::{
     base::{ErrorCode, NodeId, Offset, PartitionId, Uuid},
     metadata::{Image, features::RECORDS_VERSION},
     replica::table::ReplicaTable,
+    sched::pool::TRANSACTION_SCANS,
     wire::scrub::{AwaitedMarker, HangingTransaction, ScrubRequest, ScrubResponse, action},
 };
 
@@ -36,8 +37,6 @@ use crate::{
 const INTERVAL: Duration = Duration::from_secs(5);
 /// So many transactions are named in a warning.
 const NAMED_MAX: usize = 5;
-/// One scan at a time: more could fill the runtime's small blocking pool, and starve the quorum.
-static SCANS: Semaphore = Semaphore::const_new(1);
 
 /// The result of a search.
 #[derive(Debug, Clone, Default)]
@@ -115,13 +114,8 @@ pub(super) async fn search_all(broker: &Broker) -> Search {
 }
 
 async fn scan(broker: &Broker, scope: Scope) -> Scan {
-    let permit = SCANS.acquire().await;
     let table = Arc::clone(&broker.replicas);
-    let scanned = spawn_blocking(move || {
-        let scan = scan_table(&table, scope);
-        drop(permit);
-        scan
-    });
+    let scanned = TRANSACTION_SCANS.run(move || scan_table(&table, scope));
     scanned.await.unwrap_or_else(|e| Scan { unknown: Some(e.to_string()), ..Scan::default() })
 }
 

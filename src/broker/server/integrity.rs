@@ -11,11 +11,9 @@ use std::{
     time::Duration,
 };
 
-use tokio::sync::{Semaphore, oneshot};
-
 use super::{
     context::{Broker, Caller},
-    hanging, node_report,
+    hanging, node_report, overload,
 };
 pub use crate::wire::scrub::ScrubCorruption;
 use crate::{
@@ -23,14 +21,12 @@ use crate::{
     log::LogDir,
     quorum::{MetadataFinding, MetadataSource},
     replica::integrity::Scrubber,
+    sched::pool::SCRUB_REQUESTS,
     wire::scrub::{METADATA_TOPIC, ScrubRequest, ScrubResponse, action},
 };
 
 /// The delay of the first scrub, and of the next one while a finding is unrepaired.
 const SHORT_DELAY: Duration = Duration::from_secs(60);
-/// Requests that wait for a disk, each on its own thread: on the runtime's small blocking pool they
-/// would starve the quorum.
-static DISK_REQUESTS: Semaphore = Semaphore::const_new(32);
 
 #[derive(Debug, Default)]
 struct State {
@@ -139,6 +135,7 @@ pub(super) async fn scrub(
 ) -> ScrubResponse {
     if request.action == action::DESCRIBE {
         let mut response = handle(&broker.scrubber, &broker.metadata_scrubber, &request);
+        response.resources = overload::describe();
         if request.wants_report {
             response.report = Box::pin(node_report::compile(broker, caller)).await;
         }
@@ -149,15 +146,10 @@ pub(super) async fn scrub(
     }
     let (replicas, metadata) =
         (Arc::clone(&broker.scrubber), Arc::clone(&broker.metadata_scrubber));
-    let (permit, (done, response)) = (DISK_REQUESTS.acquire().await, oneshot::channel());
-    let thread = thread::Builder::new().name("scrub-request".to_owned()).spawn(move || {
-        // The client may have disconnected.
-        _ = done.send(handle(&replicas, &metadata, &request));
-        drop(permit);
-    });
-    response.await.unwrap_or_else(|_| ScrubResponse {
+    let response = SCRUB_REQUESTS.run(move || handle(&replicas, &metadata, &request));
+    response.await.unwrap_or_else(|e| ScrubResponse {
         error_code: ErrorCode::UnknownServerError,
-        error_message: thread.err().map(|e| format!("failed to start a thread: {e}")),
+        error_message: Some(e.to_string()),
         ..ScrubResponse::default()
     })
 }

@@ -130,6 +130,11 @@ impl Allowance {
         self.used().pause
     }
 
+    /// Counts the time of another thread.
+    pub(super) fn worked(&self, busy: Duration) {
+        self.used().busy += busy;
+    }
+
     fn works(&self, at_work: bool) {
         let mut used = self.used();
         let now = Instant::now();

@@ -15,9 +15,10 @@ use crate::{
     base::{ErrorCode, Now, ports::FileSlice},
     replica::{
         partition::{Found, Isolation, Reading},
-        read::read_driver::{self, Pass, Seen},
+        read::read_driver::{Pass, Seen, Waits},
         wake_up::WakeUp,
     },
+    sched::turn,
 };
 
 /// Looks at one partition in a row, as long as what was read is for nobody.
@@ -174,9 +175,14 @@ impl ShareFetch {
     }
 
     /// Goes on from what the first look has `seen`, until there is something or `wait` is over.
-    pub async fn finish(&mut self, seen: Seen, wait: Duration) {
+    pub async fn finish(&mut self, mut seen: Seen, wait: Duration) {
         let (wake_up, request) = (Arc::clone(&self.wake_up), self.request);
-        read_driver::finish((&wake_up, request), wait, seen, |pass| self.look(pass)).await;
+        let mut waits = Waits::new(&wake_up, request, wait);
+        while let Some(pass) = waits.next_pass(seen).await {
+            let keys = || self.parts.iter().map(|part| part.key);
+            turn::wait_while(|| self.all.inner.replicas.is_any_congested(keys())).await;
+            seen = self.look(pass);
+        }
     }
 
     /// What became of each partition.

@@ -25,12 +25,11 @@ use crate::{
     config::jaas::Secret,
     metadata::tiers::Key,
     net::bucket::Store,
+    sched::memory::Plan,
 };
 
 /// Downloads in flight.
 const DOWNLOADS_MAX: usize = 64;
-/// The memory of all uploads.
-const UPLOADS_BYTES_MAX: usize = 64 << 20;
 
 /// What a [`Tier`] is made with.
 #[derive(Debug, Clone)]
@@ -141,7 +140,7 @@ impl Tier {
             backups: Counter::default(),
             copy_pace: Pace::default(),
             fetch_pace: Pace::default(),
-            upload_memory: Semaphore::new(UPLOADS_BYTES_MAX),
+            upload_memory: Semaphore::new(Plan::FULL.uploads),
             clock,
             entropy,
             runtime: Handle::current(),

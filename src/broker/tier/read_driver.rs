@@ -23,6 +23,7 @@ use crate::{
     net::bucket::StoreError,
     pb::tier::{List, Segment},
     record::batch::batches,
+    sched::{Flow, memory::RESPONSES},
 };
 
 /// Chunks that are read ahead of one reader: 100 MB/s needs ten in flight at 100 ms each.
@@ -43,7 +44,7 @@ pub(super) enum Item {
 /// Why there is no result now.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Miss {
-    /// It is being downloaded, or waits for room in the cache.
+    /// It is being downloaded, or waits for memory.
     Pending,
     /// Its download has just failed.
     Failed(StoreError),
@@ -97,6 +98,13 @@ impl File for Memory {
     fn in_memory(&self) -> Option<&Bytes> {
         Some(&self.0)
     }
+}
+
+/// A response keeps its chunks after the cache has evicted them, so they count as its memory.
+/// `None` if there is no room.
+fn counted(chunk: Bytes) -> Option<Bytes> {
+    let Some(flow) = Flow::current() else { return Some(chunk) };
+    Some(RESPONSES.try_claim_piece(&flow, chunk.len())?.attach(chunk))
 }
 
 fn slice(chunk: &Bytes, pos: usize, len: usize) -> FileSlice {
@@ -290,6 +298,11 @@ impl Remote<'_> {
             let (chunk, its_ahead) = match self.chunk(segment, &index, unread, 0) {
                 Err(_) if out.bytes > 0 => break,
                 found => found?,
+            };
+            let chunk = match counted(chunk) {
+                Some(chunk) => chunk,
+                None if out.bytes > 0 => break,
+                None => return Err(Miss::Pending),
             };
             let (mut start, mut end) = (0, 0);
             for (h, _) in batches(&chunk)

@@ -18,6 +18,7 @@ pub mod groups;
 mod log_ends;
 mod manage;
 pub mod node_principals;
+pub mod overload;
 pub mod partitions;
 mod properties;
 pub mod rules;

@@ -95,7 +95,7 @@ fn explain(error: &AdminError) -> String {
     }
 }
 
-/// The known corruption and directory state of each unfenced broker that can report them.
+/// The known corruption, directory state and load of each unfenced broker that can report them.
 pub async fn describe_all(
     admin: &Admin,
     nodes: &[DescribeClusterBroker],

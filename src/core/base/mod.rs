@@ -3,6 +3,7 @@
 
 pub mod blocking;
 pub mod civil;
+pub mod contention;
 pub mod counters;
 pub mod durations;
 pub mod error_code;

@@ -16,7 +16,7 @@
 //! - Old batches are verified before `sendfile`. It costs catch-up reads a copy and a CRC, but
 //!   librdkafka checks no CRC by default, and no client can detect a wrong base offset.
 //! - I/O stays on the calling thread, and a hung thread is replaced: a thread hand-off costs more
-//!   than an append. `log/dir/stall` flags the directory, `net/standby` replaces a blocked worker,
+//!   than an append. `log/dir/stall` flags the directory, `sched` replaces a blocked worker,
 //!   and `base/blocking` closes the stuck connection or restarts the fetcher. Code that serves
 //!   several directories uses `Slot::{try_lock, lock_for_io, update}` or `LogDir::run`.
 //! - A batch that repeats the sequence of an ended transaction gets OUT_OF_ORDER_SEQUENCE_NUMBER.
@@ -68,6 +68,7 @@ pub use clean::{
 pub use dir::{
     LogDir, OffsetFile,
     flush_driver::{FlushDone, FlushDriver},
+    requests_in_io,
     shelf::ShelfMarks,
     state::{CleanEntry, DirState, FoundPartition, Leftover},
 };
@@ -83,9 +84,10 @@ pub use log::{
     clean::Assignment,
     close::Closing,
     flush::{FlushMark, FlushTicket},
-    read::{FoundBatch, ReadSlices},
+    read::{FoundBatch, Limits as ReadLimits, ReadSlices},
     retention::{DeletionReason, Expired},
     tiered::{AbortEntry, Span, read_retained},
+    verified::Cursor,
 };
 pub use producers::{
     AbortedTxn, OpenTxn, ProducerEntry,

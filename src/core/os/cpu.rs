@@ -15,6 +15,12 @@ pub fn used() -> Duration {
     clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default()
 }
 
+/// What the calling thread has used since its start.
+#[must_use]
+pub fn used_by_thread() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
+}
+
 /// How long the machine's cores have been idle, in sum. `None` where the system does not say.
 #[must_use]
 pub fn idle() -> Option<Duration> {

@@ -6,6 +6,7 @@ pub mod cpu;
 pub mod fs;
 pub mod limits;
 pub mod mapping;
+pub mod memory;
 pub mod patient;
 pub mod process;
 pub mod service;

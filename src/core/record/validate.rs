@@ -104,6 +104,17 @@ pub fn validate(
     rewritten(&section, &walk, target, rules, context)
 }
 
+/// A batch that was validated earlier, with the present as its append time if it has one.
+#[must_use]
+pub fn renew_append_time(batch: Validated, rules: &Rules, context: ProduceContext) -> Validated {
+    match rules.timestamp_type {
+        TimestampType::CreateTime => batch,
+        TimestampType::LogAppendTime => {
+            restamped(&batch.batch, batch.header, rules, context, batch.max_timestamp)
+        }
+    }
+}
+
 /// The header of the one batch that `records` is.
 fn sole_batch(records: &[u8]) -> Result<BatchHeader, Refusal> {
     if records.is_empty() {

@@ -88,6 +88,29 @@ messages! {
         /// were searched.
         coordinated: Vec<i32> = 0.., tag 1;
         awaited_markers: Vec<AwaitedMarker> = 0.., tag 2;
+        /// For `DESCRIBE`: every resource, short or not. Empty means unknown, as from 0.5.0.
+        resources: Vec<ResourceLoad> = 0.., tag 3;
+    }
+
+    /// Something that requests can wait for.
+    part ResourceLoad {
+        /// As in the metric `vltava_overloaded`. Later versions may add names.
+        name: String;
+        /// Requests that have waited for it lately; 0 unless it is short.
+        waiting: i64;
+        /// This and the next are its heaviest users while it is short, the heaviest first.
+        principals: Vec<ResourceUser>;
+        clients: Vec<ResourceUser>;
+    }
+
+    /// A user of a resource. Both names are untrusted text.
+    part ResourceUser {
+        /// Empty for connections that have not authenticated yet.
+        principal: String;
+        /// Empty in [`ResourceLoad::principals`].
+        client_id: String;
+        /// Of what all connections use.
+        percent: i8;
     }
 
     /// What only a broker can tell `vltava doctor`.

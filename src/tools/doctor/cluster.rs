@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, path::Path};
 
 use super::{Check, Finding, listeners::Door};
 use crate::{
-    admin::{self, Admin, AdminError, ClientProperties},
+    admin::{self, Admin, AdminError, ClientProperties, overload},
     args::joined,
     base::ports::Clock as _,
     config_file::broker_configs,
@@ -130,8 +130,8 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
     Ok(())
 }
 
-/// Checks the storage of each broker. Returns those that respond, which the other checks ask: each of
-/// the rest is recorded here, once.
+/// Checks the storage and load of each broker. Returns those that respond, which the other checks
+/// ask: each of the rest is recorded here, once.
 async fn examine_brokers(
     client: &Admin,
     all: &[DescribeClusterBroker],
@@ -145,11 +145,13 @@ async fn examine_brokers(
         match states.remove(&id) {
             Some(Ok(state)) => {
                 out.extend(of_storage(id, &state));
+                out.extend(of_load(id, &state));
                 responding.push(broker.clone());
             }
             Some(Err(why)) => {
                 let what = format!("broker {id} was not checked for corrupt replicas: {why}");
                 out.push(Finding::new(what, "see its /healthz?integrity&disk"));
+                out.push(Finding::failed(load_subject(id), &why));
                 out.push(Finding::failed(subject, why));
             }
             None if broker.is_fenced => {
@@ -274,6 +276,23 @@ fn of_replication(
     };
     let hint = "kafka-topics.sh --describe --under-replicated-partitions lists the partitions";
     Some(Finding::new(what, format!("{fix}; {hint}")))
+}
+
+fn load_subject(id: i32) -> String {
+    format!("the load of broker {id}")
+}
+
+fn of_load(id: i32, state: &ScrubResponse) -> Vec<Finding> {
+    let Some(shortages) = overload::find_shortages(id, &state.resources) else {
+        return vec![Finding::out_of_reach(load_subject(id), overload::UNREPORTED)];
+    };
+
+    let finding = |shortage: overload::Shortage| {
+        let mut lines = vec![shortage.cause];
+        lines.extend(shortage.users);
+        Finding::new(lines.join("\n  "), shortage.fix)
+    };
+    shortages.into_iter().map(finding).collect()
 }
 
 fn of_storage(id: i32, state: &ScrubResponse) -> impl Iterator<Item = Finding> {

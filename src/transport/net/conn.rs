@@ -3,7 +3,9 @@
 
 use std::{
     collections::VecDeque,
+    future::poll_fn,
     io,
+    mem::take,
     pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll},
@@ -21,15 +23,19 @@ use tracing::{debug, warn};
 use super::{
     memory::Memory,
     owed::{self, Slot},
+    pace::{self, Pace},
     quota::IdleSince,
     reader::{Frame, FrameReader},
     service::{ConnInfo, ConnLimits, Dispatch, Payer, Response, Service},
     spin::{self, Spin},
-    stream::Stream,
+    stream::{self, Stream},
     tls::Session,
     writer::{Flushed, Writer},
 };
-use crate::base::blocking::{self, Replaceable};
+use crate::{
+    base::blocking::{self, Replaceable},
+    sched::{Flow, OnClose, memory, turn},
+};
 
 /// Answers wait for those of frames that are already here, and share a write, until so many bytes of
 /// frames were dealt with: a fraction of a millisecond.
@@ -40,8 +46,7 @@ const WAITING_BYTES_MAX: usize = 64 * 1024;
 const SMALL_ANSWER_BYTES: u64 = 4 * 1024;
 /// So long one connection may be waited for awake before others have their turn.
 const AWAKE_MAX: Duration = Duration::from_millis(1);
-/// A connection that has had requests for so long lets the other tasks of its thread run.
-const TURN_MAX: Duration = Duration::from_millis(2);
+
 /// A buffer is given up when nothing came for so long.
 const BUFFER_KEPT: Duration = Duration::from_secs(2);
 /// Bytes a second that a sender must reach at least.
@@ -69,6 +74,12 @@ enum End {
     SlowFrame { got: usize, need: usize, within: Duration },
     #[error("the peer read no response data for {0:?}")]
     Stalled(Duration),
+    #[error(
+        "it held {0} bytes that other clients were waiting for, and transferred almost nothing for \
+         {window:?}. Check that client and its network, or raise vltava.memory.budget.bytes",
+        window = pace::WINDOW
+    )]
+    Withholding(usize),
     #[error(transparent)]
     BadLength(#[from] super::reader::BadLength),
     #[error(transparent)]
@@ -102,8 +113,12 @@ struct Conn<'a, S: Service> {
     paused_until: Option<Instant>,
     /// While requests are waited for awake: when others are to have their turn.
     turn_at: Option<Instant>,
-    /// The time spent on requests since it last yielded.
-    worked: Duration,
+    flow: Arc<Flow>,
+    /// Whether it has just yielded: it then makes a step, however short its turn is.
+    has_yielded: bool,
+    /// The bytes of all dispatched frames.
+    received: u64,
+    pace: Pace,
     /// Told each time it begins to wait.
     idle: &'a IdleSince,
 }
@@ -135,7 +150,10 @@ pub(super) async fn serve<S: Service>(
         spin: Spin::default(),
         paused_until: None,
         turn_at: None,
-        worked: Duration::ZERO,
+        flow: Flow::current().unwrap_or_else(Flow::new),
+        has_yielded: false,
+        received: 0,
+        pace: Pace::default(),
         idle,
     };
     let (rd, wr) = socket.into_split();
@@ -151,7 +169,7 @@ pub(super) async fn serve<S: Service>(
     // Of another port each time: the same peer's next try is no other cause.
     let (listener, peer) = (&info.listener, info.peer.ip());
     match &end {
-        End::BadLength(_) | End::SlowFrame { .. } | End::Stalled(_) => {
+        End::BadLength(_) | End::SlowFrame { .. } | End::Stalled(_) | End::Withholding(_) => {
             warn!(%listener, %peer, "Connection closed: {end}");
         }
         End::Io(e) if e.kind() == io::ErrorKind::UnexpectedEof => {
@@ -169,10 +187,14 @@ impl<S: Service> Conn<'_, S> {
             match self.advance(wr) {
                 Ok(Flushed::Turn) => {
                     tokio::task::yield_now().await;
+                    self.has_yielded = true;
                     continue;
                 }
                 Ok(Flushed::Cold) => match self.writer.warm().await {
-                    Ok(()) => continue,
+                    Ok(()) => {
+                        self.pace.reset();
+                        continue;
+                    }
                     Err(e) => return e.into(),
                 },
                 Ok(Flushed::Done | Flushed::Full) => {}
@@ -200,6 +222,10 @@ impl<S: Service> Conn<'_, S> {
             self.arm(timer.as_mut());
             self.idle.set(self.is_idle().then_some(self.active_at));
             let may_read = self.may_read();
+            if !may_read {
+                self.reader.withdraw_claim();
+            }
+            let is_muted = self.flow.muted().is_some();
             let may_take = self.writer.memory_bytes() < WAITING_BYTES_MAX;
             let read = read_some(&mut self.reader, &mut rd, self.tls.as_deref_mut());
             tokio::select! {
@@ -207,18 +233,25 @@ impl<S: Service> Conn<'_, S> {
                 response = owed::next(&mut self.owed), if may_take && !self.owed.is_empty() => {
                     self.accept_all(response);
                 }
+                is_open = unmuted(&self.flow, wr), if is_muted => {
+                    if !is_open {
+                        return End::ByPeer;
+                    }
+                }
                 ready = wr.writable(), if !self.writer.is_empty() => {
                     if let Err(e) = ready {
                         return e.into();
                     }
                 }
                 read = read, if may_read => match read {
-                    Ok(0) => return End::ByPeer,
-                    Ok(_) => {}
+                    Ok(true) => {}
+                    // A pending request may have muted the connection during this wait.
+                    Ok(false) if self.flow.muted() == Some(OnClose::Finish) => {}
+                    Ok(false) => return End::ByPeer,
                     Err(e) => return e.into(),
                 },
                 () = timer.as_mut() => {
-                    if let Some(end) = self.overdue() {
+                    if let Some(end) = self.overdue(wr) {
                         return end;
                     }
                 }
@@ -238,7 +271,7 @@ impl<S: Service> Conn<'_, S> {
     /// the end of the stream and errors are left to the ordinary way.
     fn wait_awake(&mut self, wr: &OwnedWriteHalf) -> bool {
         let waits = self.may_dispatch() && self.is_idle() && self.reader.expects_small();
-        if self.tls.is_some() || !waits {
+        if self.tls.is_some() || !waits || turn::is_contended() {
             return false;
         }
         let reader = &mut self.reader;
@@ -249,23 +282,22 @@ impl<S: Service> Conn<'_, S> {
     /// Dispatches the frames that are here and writes what can be written.
     fn advance(&mut self, wr: &OwnedWriteHalf) -> Result<Flushed, End> {
         loop {
-            // A pipelining client is never waited for, and the runtime cannot preempt a task.
-            if self.worked >= TURN_MAX {
-                self.worked = Duration::ZERO;
-                return Ok(Flushed::Turn);
-            }
-            let (mut began, mut bytes) = (None, 0);
-            while bytes < COALESCED_BYTES_MAX && self.worked < TURN_MAX && self.may_dispatch() {
+            let mut bytes = 0;
+            let mut is_over = false;
+            while bytes < COALESCED_BYTES_MAX && self.reader.is_mid_frame() && self.may_dispatch() {
+                // A pipelining client is never waited for, and the runtime cannot preempt a task.
+                is_over = !take(&mut self.has_yielded) && turn::is_over();
+                if is_over {
+                    break;
+                }
                 let limit = self.service.frame_bytes_max(&self.session);
                 self.reader.limit(limit.unwrap_or(self.limits.frame_bytes_max));
                 let Some(frame) = self.reader.next_frame()? else { break };
                 bytes += frame.bytes.len();
                 self.dispatch(frame)?;
-                // Only what follows another request counts, so a client that waits never yields.
-                if let Some(previous) = began.replace(self.active_at) {
-                    self.worked += self.active_at.saturating_duration_since(previous);
-                }
             }
+            let was_held_back = bytes >= COALESCED_BYTES_MAX || !self.may_dispatch();
+
             let before = self.writer.written();
             let flushed = self.flush(wr)?;
             if self.writer.written() > before {
@@ -275,8 +307,11 @@ impl<S: Service> Conn<'_, S> {
                     self.spin.answered(self.active_at);
                 }
             }
-            let again = began.is_some() && flushed == Flushed::Done;
-            if !again || !self.may_dispatch() {
+
+            if is_over {
+                return Ok(Flushed::Turn);
+            }
+            if !was_held_back || flushed != Flushed::Done || !self.may_dispatch() {
                 return Ok(flushed);
             }
         }
@@ -294,8 +329,11 @@ impl<S: Service> Conn<'_, S> {
     }
 
     fn may_dispatch(&self) -> bool {
+        // A throttled client must not keep memory for the length of its pause.
+        let is_paused = self.paused_until.is_some() && !self.reader.has_claim();
         !self.draining
-            && self.paused_until.is_none()
+            && !is_paused
+            && self.flow.muted().is_none()
             && self.owed.len() < self.limits.in_flight_max
             && self.writer.memory_bytes() < WAITING_BYTES_MAX
     }
@@ -305,6 +343,11 @@ impl<S: Service> Conn<'_, S> {
         self.writer.is_empty() && self.may_dispatch()
     }
 
+    /// Whether the next bytes are up to the sender.
+    fn is_reading(&self) -> bool {
+        self.may_read() && !self.reader.needs_claim()
+    }
+
     fn dispatch(&mut self, frame: Frame) -> Result<(), End> {
         if blocking::is_abandoned() {
             return Err(End::Abandoned);
@@ -312,11 +355,16 @@ impl<S: Service> Conn<'_, S> {
         self.active_at = Instant::now();
         self.spin.arrived(self.active_at, self.limits.spin);
         self.frame_at = self.reader.is_mid_frame().then_some(self.active_at);
-        let Frame { bytes, permit } = frame;
-        match self.service.call(self.info, &mut self.session, bytes) {
+        self.received += frame.bytes.len() as u64;
+
+        let offered = frame.claim.map(|claim| self.flow.offer_request_memory(claim));
+        let dispatched = self.service.call(self.info, &mut self.session, frame.bytes);
+        let claim = offered.and_then(|()| self.flow.take_request_memory());
+
+        match dispatched {
             Dispatch::Ready(response) if self.owed.is_empty() => self.accept(response),
             Dispatch::Ready(response) => self.owed.push_back(Slot::Ready(response)),
-            Dispatch::Pending(future) => self.owed.push_back(Slot::Pending(future, permit)),
+            Dispatch::Pending(future) => self.owed.push_back(Slot::Pending(future, claim)),
             Dispatch::NoResponse => {}
             Dispatch::Close => return Err(End::ByService),
         }
@@ -371,7 +419,7 @@ impl<S: Service> Conn<'_, S> {
 
     /// The moment by which something must have happened.
     fn deadline(&self) -> Instant {
-        let reading = self.may_read();
+        let reading = self.is_reading();
         let idle_at = self.active_at + self.limits.idle;
         if let Some(until) = self.paused_until {
             return until;
@@ -388,21 +436,36 @@ impl<S: Service> Conn<'_, S> {
     /// Sets the timer if it would ring too late. One that rings too early is set anew then, which
     /// is cheaper than with every frame.
     fn arm(&mut self, timer: Pin<&mut Sleep>) {
-        if !self.reader.is_mid_frame() {
-            self.frame_at = None;
-        } else if self.frame_at.is_none() || !self.may_read() {
-            // The time in which we do not read is not the sender's.
-            self.frame_at = Some(Instant::now());
+        // The time in which we do not read is not the sender's.
+        let awaits_frame = self.reader.is_mid_frame() && self.is_reading();
+        self.frame_at = awaits_frame.then(|| self.frame_at.unwrap_or_else(Instant::now));
+
+        if (awaits_frame && self.reader.has_claim()) || !self.writer.is_empty() {
+            let moved = self.received + self.reader.held_len() as u64 + self.writer.written();
+            self.pace.on_wait(moved, Instant::now());
+        } else {
+            self.pace.reset();
         }
-        let deadline = self.deadline();
+
+        let deadline = self.pace.deadline().into_iter().fold(self.deadline(), Instant::min);
         if deadline < timer.deadline() || timer.is_elapsed() {
             timer.reset(deadline);
         }
     }
 
     /// What has not happened in time, if anything.
-    fn overdue(&mut self) -> Option<End> {
+    fn overdue(&mut self, wr: &OwnedWriteHalf) -> Option<End> {
         let now = Instant::now();
+        if self.pace.deadline().is_some_and(|deadline| deadline <= now)
+            && self.pace.on_deadline(pace::acknowledged(wr.as_ref()))
+        {
+            let budgets = [&self.reader.memory.budget, &*memory::RESPONSES];
+            let bytes = budgets.iter().map(|budget| budget.withheld_by(&self.flow)).sum();
+            if bytes > 0 {
+                return Some(End::Withholding(bytes));
+            }
+        }
+
         if now < self.deadline() {
             return None;
         }
@@ -410,7 +473,7 @@ impl<S: Service> Conn<'_, S> {
             self.active_at = now;
             return None;
         }
-        if self.may_read() && self.reader.is_mid_frame() {
+        if self.is_reading() && self.reader.is_mid_frame() {
             let (got, need) = (self.reader.held_len(), self.reader.frame_bytes());
             return Some(End::SlowFrame { got, need, within: self.frame_time() });
         }
@@ -423,7 +486,7 @@ impl<S: Service> Conn<'_, S> {
         if !self.writer.is_empty() {
             return Some(End::Stalled(self.limits.idle));
         }
-        if self.owed.is_empty() {
+        if self.owed.is_empty() && !self.reader.needs_claim() {
             return Some(End::Idle(self.limits.idle));
         }
         // It waits for us.
@@ -432,27 +495,43 @@ impl<S: Service> Conn<'_, S> {
     }
 }
 
-/// Reads what there is. Without a buffer it first waits for something to read, so that idle
-/// connections hold none.
+/// Waits until `flow` is no longer muted; false if its work is to be cancelled first. It needs no
+/// wake-up, as a mute ends while the pending responses are polled, just before this.
+async fn unmuted(flow: &Flow, wr: &OwnedWriteHalf) -> bool {
+    let mut closed = Box::pin(stream::closed(wr.as_ref()));
+    poll_fn(|cx| match flow.muted() {
+        None => Poll::Ready(true),
+        Some(OnClose::Finish) => Poll::Pending,
+        Some(OnClose::Cancel) => closed.as_mut().poll(cx).map(|()| false),
+    })
+    .await
+}
+
+/// Reads what there is, or claims the memory for it; false at the end of the stream. Without a
+/// buffer it first waits for something to read, so that idle connections hold none.
 async fn read_some(
     reader: &mut FrameReader,
     rd: &mut OwnedReadHalf,
     tls: Option<&mut Session>,
-) -> io::Result<usize> {
+) -> io::Result<bool> {
+    if reader.needs_claim() {
+        reader.claim().await;
+        return Ok(true);
+    }
     if let Some(tls) = tls {
         if reader.is_bare() && tls.peek().is_empty() {
             rd.readable().await?;
         }
-        return reader.fill(&mut Decrypted { tls, rd }).await;
+        return Ok(reader.fill(&mut Decrypted { tls, rd }).await? > 0);
     }
     while reader.is_bare() {
         rd.readable().await?;
         match rd.try_read_buf(reader.first_buffer()) {
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => reader.recall(),
-            done => return done,
+            done => return Ok(done? > 0),
         }
     }
-    reader.fill(rd).await
+    Ok(reader.fill(rd).await? > 0)
 }
 
 /// What arrives under TLS.

@@ -7,9 +7,9 @@ use tokio::net::TcpStream;
 
 use super::{
     tls::Session,
-    writer::{Flushed, TURN_BYTES, Writer, short_file},
+    writer::{Flushed, Writer, short_file},
 };
-use crate::wire::Chunk;
+use crate::{sched::turn, wire::Chunk};
 
 /// Bytes that are encrypted before they are sent: eight full records, which a core's own cache holds.
 const STEP_BYTES: usize = 128 * 1024;
@@ -29,14 +29,11 @@ impl Writer {
         socket: &TcpStream,
         tls: &mut Session,
     ) -> io::Result<Flushed> {
-        let mut turn = 0;
+        let before = self.written;
         loop {
             while tls.has_output() {
                 match tls.send(socket) {
-                    Ok(n) => {
-                        turn += n;
-                        self.written += n as u64;
-                    }
+                    Ok(n) => self.written += n as u64,
                     Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
                         self.sealed = true;
                         return Ok(Flushed::Full);
@@ -49,7 +46,7 @@ impl Writer {
             if self.queue.is_empty() {
                 return Ok(Flushed::Done);
             }
-            if turn >= TURN_BYTES {
+            if self.written > before && turn::is_over() {
                 return Ok(Flushed::Turn);
             }
             if !self.encrypt_step(tls)? {

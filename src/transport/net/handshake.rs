@@ -2,34 +2,35 @@
 //! are made on threads that may wait, few at a time, so that a thousand clients that come at once do not
 //! hold up those that are there.
 
-use std::{io, net::IpAddr, sync::LazyLock, thread::available_parallelism, time::Duration};
+use std::{io, net::IpAddr, time::Duration};
 
 use rustls::Connection;
 use tokio::{
     io::{AsyncReadExt as _, ReadBuf},
     net::TcpStream,
-    sync::Semaphore,
-    time::timeout,
+    time::{Instant, timeout_at},
 };
 use tracing::{debug, warn};
 
-use super::{stream::Stream, tls::Session};
-use crate::security::{
-    audit,
-    tls::{Client, Server, explain},
+use super::{
+    stream::{self, Stream},
+    tls::Session,
+};
+use crate::{
+    sched::{Class, Flow, pool::HANDSHAKES},
+    security::{
+        audit,
+        tls::{Client, Server, explain},
+    },
 };
 
-/// Whoever has not done its part by then is left.
+/// Whoever has not done its part by then is left. The time in our queue does not count.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Bytes that are taken in at a time: nothing large is held for somebody who is not known.
 const STEP_BYTES: usize = 4 * 1024;
 
 /// How often an open connection looks whether the CRLs have changed.
 const REVOCATION_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Half of the processors, at least one, may be at it.
-static AT_ONCE: LazyLock<Semaphore> =
-    LazyLock::new(|| Semaphore::new((available_parallelism().map_or(1, usize::from) / 2).max(1)));
 
 /// Why there is no connection.
 #[derive(Debug, thiserror::Error)]
@@ -73,19 +74,16 @@ pub async fn connect(socket: TcpStream, host: &str, tls: &Client) -> Result<Stre
     Ok(Stream { socket, tls: Some(Box::new(session)) })
 }
 
-/// As [`accept`], in time; what keeps TLS from coming about is told.
+/// As [`accept`]; what keeps TLS from coming about is told.
 pub async fn accept_or_tell(socket: TcpStream, tls: &Server, peer: IpAddr) -> Option<Stream> {
     // The peer's port is left out, as it is another each time: its next try is no other cause.
     let listener = tls.listener();
-    match timeout(HANDSHAKE_TIMEOUT, accept(socket, tls)).await {
-        Ok(Ok(stream)) => return Some(stream),
-        Ok(Err(Failure::Refused(why))) => audit::log_handshake_failure(listener, peer, &why),
+    match accept(socket, tls).await {
+        Ok(stream) => return Some(stream),
+        Err(Failure::Refused(why)) => audit::log_handshake_failure(listener, peer, &why),
         // Whoever looks whether the port is open goes away, too.
-        Ok(Err(Failure::Io(e))) => {
+        Err(Failure::Io(e)) => {
             debug!(listener, %peer, "Connection closed before the SSL handshake: {e}")
-        }
-        Err(_) => {
-            debug!(listener, %peer, "Connection closed: timed out waiting for the SSL handshake")
         }
     }
     None
@@ -106,12 +104,7 @@ pub fn revocation(stream: &Stream, peer: IpAddr) -> impl Future<Output = ()> + S
                 continue;
             }
             let admitted = admitted.clone();
-            // In a task of its own, like a step of the handshake.
-            let check = tokio::spawn(async move {
-                let _turn = AT_ONCE.acquire().await;
-                tokio::task::spawn_blocking(move || admitted.revoked_subject()).await
-            });
-            if let Ok(Ok(Some(subject))) = check.await {
+            if let Ok(Some(subject)) = HANDSHAKES.run(move || admitted.revoked_subject()).await {
                 let subject = audit::sanitize(&subject);
                 warn!(%peer, "Closing connection: the certificate of \"{subject}\" is revoked");
                 return;
@@ -124,35 +117,56 @@ async fn shake_hands(
     mut socket: TcpStream,
     connection: Connection,
 ) -> Result<(TcpStream, Session), Failure> {
+    let is_server = matches!(connection, Connection::Server(_));
+    // Whoever connects has a timeout of their own.
+    let mut deadline = is_server.then(|| Instant::now() + HANDSHAKE_TIMEOUT);
+    // Later steps may have an alert to report, or the first request.
+    let mut may_cancel = is_server;
     let (mut session, mut received) = (Session::new(connection), vec![0; STEP_BYTES]);
     loop {
-        send(&mut session, &socket).await?;
+        before(deadline, send(&mut session, &socket)).await?;
         if !session.connection().is_handshaking() {
             return Ok((socket, session));
         }
-        let n = socket.read(&mut received).await?;
+        let n = before(deadline, socket.read(&mut received)).await?;
         if n == 0 {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
-        // In a task of its own: who waits for a connection may leave its future alone for a while, which
-        // must not keep the turn of others meanwhile.
-        let step = tokio::spawn(async move {
-            let _turn = AT_ONCE.acquire().await;
-            tokio::task::spawn_blocking(move || {
-                let step = received.get(..n).unwrap_or_default();
-                let done = session.take_in(step, &mut ReadBuf::new(&mut []));
-                (session, received, done)
-            })
-            .await
+
+        let queued_at = Instant::now();
+        let step = HANDSHAKES.run(move || {
+            let step = received.get(..n).unwrap_or_default();
+            let done = session.take_in(step, &mut ReadBuf::new(&mut []));
+            (session, received, done)
         });
         let done;
-        (session, received, done) =
-            step.await.map_err(io::Error::other)?.map_err(io::Error::other)?;
+        (session, received, done) = tokio::select! {
+            biased;
+            step = Box::pin(step) => step.map_err(io::Error::other)?,
+            () = stream::closed(&socket), if may_cancel => {
+                return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+            }
+        };
+        deadline = deadline.map(|deadline| deadline + queued_at.elapsed());
+        if session.has_output() && std::mem::take(&mut may_cancel) {
+            Flow::current().inspect(|flow| flow.set_class(Class::Handshake));
+        }
+
         if let Err(e) = done {
             // The other side is told why, if it still listens.
             _ = session.send(&socket);
             return Err(e.into());
         }
+    }
+}
+
+async fn before<T>(
+    deadline: Option<Instant>,
+    io: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    match deadline {
+        Some(deadline) => timeout_at(deadline, io).await?,
+        None => io.await,
     }
 }
 

@@ -27,7 +27,10 @@ use super::{
     quota::{ConnectionQuota, NoPlace},
     stream::Stream,
 };
-use crate::security::tls::Server;
+use crate::{
+    sched::{Flow, turn::Turns},
+    security::tls::Server,
+};
 
 /// The pause after an accept that failed for want of descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -366,7 +369,7 @@ impl Accepting {
         let (limits, stop, tls) = (self.config.conn, self.stop.clone(), self.config.tls.clone());
         let (memory, service) = (Arc::clone(&self.shared.memory), Arc::clone(service));
         let place = slot.id();
-        let task = self.conns.spawn(async move {
+        let mut serving = Box::pin(async move {
             let mut stream = stream;
             if let Some(tls) = tls {
                 let mut stop = stop.clone();
@@ -385,7 +388,8 @@ impl Accepting {
             }
             drop(slot);
         });
-        quota.runs(place, task);
+        let turns = Turns::new(Flow::new());
+        quota.runs(place, self.conns.spawn(async move { turns.run(serving.as_mut()).await }));
         None
     }
 

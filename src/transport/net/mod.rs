@@ -1,5 +1,5 @@
 //! Kafka sockets: listen, connection loop, peer client. Knows frames, no API meaning. Waits.
-//! Uses `base`, `config`, `wire`, `security`.
+//! Uses `base`, `config`, `wire`, `security`, `sched`.
 //!
 //! * [`listener`]: one socket that accepts, its limits, its graceful end.
 //! * `conn`: one task a connection: frames in, answers out in request order.
@@ -33,12 +33,16 @@ pub mod listener;
 mod login;
 pub mod memory;
 mod owed;
+mod pace;
 pub mod peer;
 pub mod quota;
 mod reader;
 pub mod service;
 mod spin;
-pub mod standby;
+/// A released path.
+pub mod standby {
+    pub use crate::sched::threads::runtime_builder;
+}
 pub mod stream;
 mod tls;
 pub mod tokens;

@@ -10,14 +10,12 @@ use std::{
     task::{Context, Poll},
 };
 
-use super::{
-    memory::Permit,
-    service::{PendingResponse, Response},
-};
+use super::service::{PendingResponse, Response};
+use crate::sched::memory::Claim;
 
 pub(super) enum Slot {
     Ready(Response),
-    Pending(PendingResponse, #[expect(dead_code, reason = "held for its memory")] Option<Permit>),
+    Pending(PendingResponse, #[expect(dead_code, reason = "held for its memory")] Option<Claim>),
 }
 
 /// The first response. Later requests make progress meanwhile.

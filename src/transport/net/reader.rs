@@ -1,7 +1,7 @@
-//! Frames out of a stream of bytes. A buffer grows with what arrived, never on the word of a
-//! length: 64 KiB of a frame must be here before room for all of it is made.
+//! Frames out of a stream of bytes. A length alone claims no memory: 64 KiB of a frame must be here
+//! first, unless the previous frame was large too.
 
-use std::{io, sync::Arc};
+use std::{fmt, io, pin::Pin, sync::Arc};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use rustix::net::RecvFlags;
@@ -10,20 +10,19 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::memory::{Memory, Permit, SMALL_BYTES};
+use super::memory::Memory;
+use crate::sched::memory::{Claim, SMALL_BYTES};
 
 /// Bytes of the length in front of a frame.
 const LENGTH_BYTES: usize = 4;
 /// The first buffer of a connection.
 const FIRST_BYTES: usize = 4 * 1024;
-/// What a frame of which 64 KiB arrived may take at least.
-const GROWN_BYTES: usize = 4 << 20;
 
 /// A frame without its length, and the budget that its memory was counted to.
 #[derive(Debug)]
 pub(super) struct Frame {
     pub(super) bytes: Bytes,
-    pub(super) permit: Option<Permit>,
+    pub(super) claim: Option<Claim>,
 }
 
 /// A length that no frame has.
@@ -51,14 +50,23 @@ fn hint(size: i32) -> &'static str {
     }
 }
 
+/// A place in the budget's queue. It outlasts the read that asked for it.
+struct Claiming(Pin<Box<dyn Future<Output = Claim> + Send + Sync>>);
+
+impl fmt::Debug for Claiming {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Claiming")
+    }
+}
+
 /// Cuts frames out of what was read.
 #[derive(Debug)]
 pub(super) struct FrameReader {
     buf: BytesMut,
-    memory: Arc<Memory>,
-    permit: Option<Permit>,
-    /// Bytes that `permit` stands for.
-    permit_bytes: usize,
+    pub(super) memory: Arc<Memory>,
+    /// Covers the whole frame that `buf` begins with.
+    claim: Option<Claim>,
+    claiming: Option<Claiming>,
     /// Length of the frame that `buf` begins with, its own four bytes counted in.
     total: Option<usize>,
     /// The same of the frame before: the next is likely to be as long.
@@ -71,8 +79,8 @@ impl FrameReader {
         Self {
             buf: BytesMut::new(),
             memory,
-            permit: None,
-            permit_bytes: 0,
+            claim: None,
+            claiming: None,
             total: None,
             last_total: 0,
             frame_bytes_max,
@@ -105,8 +113,7 @@ impl FrameReader {
         self.last_total = total;
         let mut frame = self.buf.split_to(total);
         frame.advance(LENGTH_BYTES);
-        self.permit_bytes = 0;
-        Ok(Some(Frame { bytes: frame.freeze(), permit: self.permit.take() }))
+        Ok(Some(Frame { bytes: frame.freeze(), claim: self.claim.take() }))
     }
 
     /// Whether a part of a frame is here.
@@ -143,14 +150,12 @@ impl FrameReader {
             if buf.try_reclaim(self.last_total) {
                 self.memory.give(buf);
             }
-            self.drop_permit();
         }
     }
 
     /// Gives a first buffer back into which nothing came.
     pub(super) fn recall(&mut self) {
-        self.memory.give(std::mem::take(&mut self.buf));
-        self.drop_permit();
+        self.buf = BytesMut::new();
     }
 
     /// Gives up the buffer if nothing is in it, and forgets how long frames were.
@@ -158,35 +163,52 @@ impl FrameReader {
         if self.buf.is_empty() {
             self.buf = BytesMut::new();
             self.last_total = 0;
-            self.drop_permit();
         }
     }
 
-    fn drop_permit(&mut self) {
-        self.permit = None;
-        self.permit_bytes = 0;
-    }
-
-    /// A first buffer for bytes that are known to wait: a large one if the last frame was large
-    /// and one is at hand. May be called only while `is_bare`.
+    /// A first buffer for bytes that are known to wait. May be called only while `is_bare`.
     pub(super) fn first_buffer(&mut self) -> &mut BytesMut {
         debug_assert!(self.is_bare());
-        let size = self.last_total.max(FIRST_BYTES);
-        if size > SMALL_BYTES
-            && let Some(permit) = self.memory.try_take(size)
-            && let Some(buf) = self.memory.buffer(size)
-        {
-            (self.buf, self.permit, self.permit_bytes) = (buf, Some(permit), size);
-        } else {
-            self.buf.reserve(size.min(SMALL_BYTES));
-        }
+        self.buf.reserve(self.expected_bytes());
         &mut self.buf
+    }
+
+    /// The start of a large frame is copied to its own buffer, so little of it is read.
+    fn expected_bytes(&self) -> usize {
+        if self.last_total > SMALL_BYTES { FIRST_BYTES } else { self.last_total.max(FIRST_BYTES) }
+    }
+
+    /// Whether a part of the budget is held for the frame that has begun.
+    pub(super) fn has_claim(&self) -> bool {
+        self.claim.is_some()
+    }
+
+    /// Whether reading goes on only after [`Self::claim`].
+    pub(super) fn needs_claim(&self) -> bool {
+        let is_credible = self.buf.len() >= SMALL_BYTES || self.last_total > SMALL_BYTES;
+        self.total > Some(SMALL_BYTES) && self.claim.is_none() && is_credible
+    }
+
+    /// Waits for the memory of the frame that has begun. It keeps its place if it is dropped.
+    pub(super) async fn claim(&mut self) {
+        let bytes = self.frame_bytes();
+        let begin = || Claiming(Box::pin(Arc::clone(&self.memory.budget).claim(bytes)));
+        self.claim = Some(self.claiming.get_or_insert_with(begin).0.as_mut().await);
+        self.claiming = None;
+    }
+
+    /// Gives that place up, so that no memory is granted to a connection that is not read.
+    pub(super) fn withdraw_claim(&mut self) {
+        self.claiming = None;
     }
 
     /// Reads what there is, at most to the end of a frame that is large; 0 at the end of the
     /// stream. Waits for budget where a large frame needs it. Nothing is lost if it is dropped.
     pub(super) async fn fill(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
-        let room = self.prepare().await?;
+        if self.needs_claim() {
+            self.claim().await;
+        }
+        let room = self.prepare();
         from.read_buf(&mut (&mut self.buf).limit(room)).await
     }
 
@@ -210,29 +232,20 @@ impl FrameReader {
     }
 
     /// Makes room and says how much may be read.
-    async fn prepare(&mut self) -> io::Result<usize> {
+    fn prepare(&mut self) -> usize {
         let have = self.buf.len();
         let total = self.total.unwrap_or(0);
         if total <= SMALL_BYTES {
-            let size = self.last_total.clamp(FIRST_BYTES, SMALL_BYTES).max(total);
+            let size = self.expected_bytes().max(total);
             if self.buf.capacity() <= have || self.buf.capacity() < total {
                 self.buf.reserve(size.max(have + 1) - have);
             }
-            return Ok(self.buf.capacity() - have);
+            return self.buf.capacity() - have;
         }
-        let target = self.target(total, have);
-        if target > SMALL_BYTES && target > self.permit_bytes {
-            let more = target - self.permit_bytes;
-            let closed = io::ErrorKind::BrokenPipe;
-            match &mut self.permit {
-                // Boxed, because every connection's future would have room for this rare wait.
-                Some(permit) => Box::pin(self.memory.grow(permit, more)).await.ok_or(closed)?,
-                none => *none = Some(self.memory.take(more).await.ok_or(closed)?),
-            }
-            self.permit_bytes = target;
-        }
+
+        let target = if self.has_claim() { total } else { SMALL_BYTES };
         if self.buf.capacity() < target {
-            let pooled = if have <= SMALL_BYTES { self.memory.buffer(target) } else { None };
+            let pooled = if self.has_claim() { self.memory.buffer(target) } else { None };
             match pooled {
                 Some(mut buf) => {
                     buf.extend_from_slice(&self.buf);
@@ -241,23 +254,7 @@ impl FrameReader {
                 None => self.buf.reserve(target - have),
             }
         }
-        Ok(target.min(total) - have)
-    }
-
-    /// The buffer that a frame of `total` bytes may have, of which `have` arrived. A buffer at
-    /// hand is taken early: it costs nothing, and saves the copy.
-    fn target(&self, total: usize, have: usize) -> usize {
-        if self.buf.capacity() >= total && self.permit_bytes >= total {
-            return total;
-        }
-        if have < SMALL_BYTES {
-            return SMALL_BYTES.min(total);
-        }
-        // Only a sender that has filled its permit may get more, or the overdraft.
-        if have < self.permit_bytes {
-            return total.min(self.permit_bytes);
-        }
-        total.min(GROWN_BYTES.max(have.saturating_mul(4)))
+        target - have
     }
 }
 
@@ -291,7 +288,7 @@ mod tests {
                 assert!(r.fill(&mut from).await.unwrap() > 0);
             };
             assert!(frame.bytes[..] == framed(want)[4..], "{want}");
-            assert_eq!(frame.permit.is_some(), want + 4 > SMALL_BYTES, "{want}");
+            assert_eq!(frame.claim.is_some(), want + 4 > SMALL_BYTES, "{want}");
             drop(frame);
             r.recycle();
         }
@@ -309,13 +306,12 @@ mod tests {
         }
         assert!(r.held_bytes() <= SMALL_BYTES, "{}", r.held_bytes());
         assert_eq!(r.memory.available_bytes(), 16 << 20);
-        // With 64 KiB here it may take 4 MiB, not 8.
+        // With 64 KiB here it claims all.
         let mut more = &bytes[1000..SMALL_BYTES + 10];
         while r.fill(&mut more).await.unwrap() > 0 {
             assert!(r.next_frame().unwrap().is_none());
         }
-        assert!(r.held_bytes() <= GROWN_BYTES + SMALL_BYTES, "{}", r.held_bytes());
-        assert_eq!(r.memory.available_bytes(), (16 << 20) - GROWN_BYTES);
+        assert_eq!(r.memory.available_bytes(), (16 << 20) - bytes.len());
     }
 
     #[tokio::test]

@@ -142,3 +142,16 @@ impl AsyncWrite for Stream {
         Pin::new(&mut self.socket).poll_shutdown(cx)
     }
 }
+
+/// Completes soon after the peer has closed `socket`, without reading from it.
+pub(super) async fn closed(socket: &TcpStream) {
+    // Unread requests keep the socket ready, so it is polled. Short work is never cancelled.
+    const PAUSE: Duration = Duration::from_millis(250);
+    loop {
+        tokio::time::sleep(PAUSE).await;
+        let ready = socket.ready(tokio::io::Interest::READABLE).await;
+        if !ready.is_ok_and(|ready| !ready.is_read_closed()) {
+            return;
+        }
+    }
+}

@@ -13,7 +13,11 @@ use rustix::net::{SendAncillaryBuffer, SendFlags};
 use tokio::{io::Interest, net::TcpStream};
 
 use super::tls::Session;
-use crate::{base::ports::FileSlice, wire::Chunk};
+use crate::{
+    base::ports::FileSlice,
+    sched::{pool, turn},
+    wire::Chunk,
+};
 
 /// Pieces of memory in one write.
 const PIECES_MAX: usize = 32;
@@ -26,8 +30,6 @@ const PREFETCH_BYTES: usize = 4 << 20;
 /// Bytes that are copied at a time where there is no `sendfile`.
 const COPY_STEP_BYTES: usize = 256 * 1024;
 const PAGE_BYTES: u64 = 4096;
-/// Bytes after which other tasks of the thread get their turn.
-pub(super) const TURN_BYTES: usize = 8 << 20;
 
 /// How far a flush came.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,7 +106,7 @@ impl Writer {
         if let Some(tls) = tls {
             return self.flush_encrypted(socket, tls);
         }
-        let mut turn = 0;
+
         loop {
             self.join_short();
             let done = match self.queue.front() {
@@ -117,15 +119,12 @@ impl Writer {
                 Some(Chunk::File(_)) => self.load().map(|()| 0),
             };
             match done {
-                Ok(n) => {
-                    turn += n;
-                    self.written += n as u64;
-                }
+                Ok(n) => self.written += n as u64,
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => return Ok(Flushed::Full),
                 Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
                 Err(e) => return Err(e),
             }
-            if turn >= TURN_BYTES && !self.queue.is_empty() {
+            if !self.queue.is_empty() && turn::is_over() {
                 return Ok(Flushed::Turn);
             }
         }
@@ -176,7 +175,7 @@ impl Writer {
     pub(super) async fn warm(&mut self) -> io::Result<()> {
         let Some(Chunk::File(slice)) = self.queue.front() else { return Ok(()) };
         let (file, pos, len) = (Arc::clone(&slice.file), slice.pos, slice.len.min(PREFETCH_BYTES));
-        tokio::task::spawn_blocking(move || file.prefetch(pos, len)).await??;
+        pool::COLD_READS.run(move || file.prefetch(pos, len)).await.map_err(io::Error::other)??;
         // They are sent now, come what may: or it could go on for ever where memory is short.
         self.warm = len;
         Ok(())
@@ -200,7 +199,7 @@ impl Writer {
     }
 
     fn write_memory(&mut self, socket: &TcpStream) -> io::Result<usize> {
-        let (pieces, count) = self.pieces(usize::MAX);
+        let (pieces, count) = self.pieces(COPY_STEP_BYTES);
         // What a file follows waits for it, so that both leave in full segments.
         let more = self.queue.len() > count;
         let flags = if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL };

@@ -2,16 +2,18 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
-    time::{SystemTime, UNIX_EPOCH},
+    fs, io,
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
+    task::JoinSet,
 };
 use vltava_app::{
+    base::ErrorCode,
     config::{sasl::Login, tls::Tls},
     net::{Stream, handshake},
     os::OsFs,
@@ -19,10 +21,12 @@ use vltava_app::{
     wire::api::{
         acls::{DeleteAclsFilter, DeleteAclsRequest},
         sasl::{AlterUserScramCredentialsRequest, ScramCredentialDeletion},
+        versions::ApiVersionsRequest,
     },
+    wire::{codec::to_bytes, frame::encode_request, scrub::ScrubRequest},
 };
 
-use super::{Person, READ, UNSIGNED, client, guarded_with};
+use super::{DESCRIBE, Person, READ, UNSIGNED, client, guarded_with, vltava};
 use crate::harness::{
     Node, PATIENCE, authority::Authority, eventually, ports::free_port, requests::create,
 };
@@ -272,4 +276,77 @@ async fn the_cookie_is_secure_behind_a_proxy_that_ends_tls() {
             assert_eq!((status, response.contains("; Secure")), (303, is_secure), "{headers}");
         }
     }
+}
+
+/// Sends most of a 5 MB request, just fast enough to keep its memory while others wait.
+async fn send_slowly(port: u16, client_id: &str) -> io::Result<()> {
+    let request = ApiVersionsRequest::default();
+    let first = to_bytes(&encode_request(1, Some(client_id), &request, 0).unwrap()).unwrap();
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
+    stream.write_all(&first).await?;
+    // Once it responds, the broker knows the client id.
+    stream.read_i32().await?;
+
+    stream.write_i32(5_000_000).await?;
+    let chunk = vec![0; 32 * 1024];
+    for _ in 0..150 {
+        stream.write_all(&chunk).await?;
+        tokio::time::sleep(Duration::from_millis(400)).await;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn overload_names_its_users_only_to_those_who_may_describe_the_cluster() {
+    const CAUSE: &str = "broker 1 is short of request memory";
+    let (node, mut admin, mut root) = start("vltava.memory.budget.bytes=67108864\n").await;
+    let mut alice = admin.clone();
+    assert_eq!(admin.sign_in("user=root&password=root").0, 303);
+    assert_eq!(alice.sign_in("user=alice&password=alice").0, 303);
+    let doctor = || vltava(&["doctor", "--bootstrap-server", &node.address()]);
+    let gauge_is = |value: u8| {
+        let line = format!("vltava_overloaded{{resource=\"request_memory\"}} {value}");
+        admin.get("/metrics").1.contains(&line)
+    };
+    eventually("nothing is short", || gauge_is(0));
+
+    // The budget holds one of these requests.
+    let port = node.port;
+    let mut senders = JoinSet::<()>::new();
+    for _ in 0..4 {
+        senders.spawn(async move {
+            loop {
+                // On a busy host the broker may disconnect a sender as too slow.
+                _ = send_slowly(port, "<b>backfill\u{1b}").await;
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        });
+    }
+    eventually("the metric shows it", || gauge_is(1));
+    eventually("the console shows it", || {
+        let page = admin.get("/").1;
+        page.contains(CAUSE) && page.contains(r"&lt;b&gt;backfill\u{1b}")
+    });
+
+    let denied = node.ask(&ScrubRequest::default(), 0);
+    assert_eq!(denied.error_code, ErrorCode::ClusterAuthorizationFailed);
+    assert!(denied.resources.is_empty(), "{denied:?}");
+    for path in ["/", "/metrics"] {
+        let (status, text) = alice.get(path);
+        assert!(status == 200 && !text.contains("backfill"), "{text}");
+    }
+    let text = doctor();
+    assert!(text.contains("not checked: ") && !text.contains("backfill"), "{text}");
+
+    root.allow("ANONYMOUS", 4, "kafka-cluster", DESCRIBE).await;
+    eventually("doctor shows it", || {
+        let text = doctor();
+        let user = r#""<b>backfill\u{1b}" of "User:ANONYMOUS""#;
+        [CAUSE, user, "vltava.memory.budget.bytes"].iter().all(|part| text.contains(part))
+    });
+
+    drop(senders);
+    eventually("it clears", || {
+        gauge_is(0) && !admin.get("/").1.contains(CAUSE) && !doctor().contains(CAUSE)
+    });
 }

@@ -212,6 +212,7 @@ def node_faults() -> Iterator[Scenario]:
     introspections = 'vltava_oauth_introspection_failures_total{listener="SSL"}'
     registry, registry_max = "vltava_registry_bytes", {"vltava_registry_max_bytes": since(0, 100)}
     behind = 'vltava_mirror_records_behind{topic="t",partition="0"}'
+    overloaded = 'vltava_overloaded{resource="cpu"}'
     cases: list[tuple[str, int, dict[str, Value], dict[str, Value]]] = [
         ("LogDirectoryFailed", 0, *flag(f"kafka_log_logmanager_logdirectoryoffline{directory}")),
         ("LogDirectoryStalled", 1, *flag(f"vltava_log_directory_stalled{directory}")),
@@ -222,6 +223,7 @@ def node_faults() -> Iterator[Scenario]:
          {repaired: since(0, 0), "process_start_time_seconds": since(0, 0)}),
         ("DiskNearlyFull", 5, free(9), free(10)),
         ("GroupRebalancesOften", 14, {rebalances: lambda m: 3 * m}, {rebalances: since(3, 9)}),
+        ("Overloaded", 10, {overloaded: lambda m: int(m != 7)}, {overloaded: since(5, 0, 1)}),
         ("SlowFlushes", 11, flushes(20), flushes(5)),
         ("ProduceRefused", 6, {refused: lambda m: 600 * m}, {refused: since(6, 100_000)}),
         ("CertificateExpires", 60, {expiry: since(0, 13 * 86400)}, {expiry: since(0, 15 * 86400)}),

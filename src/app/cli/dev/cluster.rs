@@ -3,10 +3,7 @@
 use std::{convert::Infallible, path::Path, time::Duration};
 
 use futures::future::join_all;
-use tokio::{
-    sync::Semaphore,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 use vltava_tools::apply::dev::{self, User};
 
 use super::{
@@ -19,6 +16,7 @@ use super::{
 };
 use crate::{
     preflight::Use,
+    sched::pool,
     tools::{
         health_check::{self, Unapplied},
         output::{note, print},
@@ -95,8 +93,6 @@ impl Cluster {
         files: &Path,
         label: Option<String>,
     ) -> Result<(), String> {
-        static THREAD: Semaphore = Semaphore::const_new(1);
-
         let brokers: Vec<_> = self.nodes.iter().filter(|node| node.config.roles.broker).collect();
         let first = brokers.first().ok_or("no node is a broker")?;
         let target = dev::Target {
@@ -112,7 +108,7 @@ impl Cluster {
 
         let files = files.to_owned();
         let work = move || dev::apply(files, label, target, &say);
-        self.users = vltava_registry::worker_driver::run(&THREAD, work).await??;
+        self.users = vltava_registry::worker_driver::run(&pool::APPLY, work).await??;
         Ok(())
     }
 

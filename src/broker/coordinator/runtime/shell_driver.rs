@@ -27,7 +27,10 @@ use super::{
     ports::ShardLog,
     table::{Role, SharedSlot, Slot, Table, partition_for},
 };
-use crate::base::{ErrorCode, Mono, Now, PartitionId, ports::Clock};
+use crate::{
+    base::{ErrorCode, Mono, Now, PartitionId, ports::Clock},
+    sched::turn,
+};
 
 /// At most so many long logs are replayed at a time.
 const LOADS_ASIDE: usize = 4;
@@ -228,6 +231,7 @@ impl<H: Host> Shell<H> {
         call: Call<H>,
     ) -> Result<Reply<H>, ErrorCode> {
         let shared = self.slot(partition)?;
+        turn::wait_in_order(|| shared.is_congested()).await;
         let mut reply = self.submit(partition, &shared, call)?;
         loop {
             let evicted = self.inner.evicted.notified();

@@ -11,7 +11,8 @@ use crossbeam_utils::sync::ShardedLock;
 use super::calls::Token;
 use crate::base::{
     ErrorCode, PartitionId,
-    blocking::{self, Mutex, MutexGuard},
+    blocking::{Mutex, MutexGuard},
+    contention::Contention,
 };
 
 /// What a slot is.
@@ -77,6 +78,7 @@ pub struct SharedSlot<W, S>(Arc<Evictable<W, S>>);
 #[derive(Debug)]
 struct Evictable<W, S> {
     slot: Mutex<Slot<W, S>>,
+    contention: Contention,
     /// After an eviction, takes the place of `slot`, whose holder may hang on a stalled disk.
     gone: OnceLock<Mutex<Slot<W, S>>>,
 }
@@ -93,11 +95,16 @@ impl<W, S> SharedSlot<W, S> {
             if let Some(gone) = self.0.gone.get() {
                 return gone.lock();
             }
-            let slot = blocking::lock_unless(&self.0.slot, || self.is_evicted());
+            let slot = self.0.contention.lock_unless(&self.0.slot, || self.is_evicted());
             if let Some(slot) = slot.filter(|_| !self.is_evicted()) {
                 return slot;
             }
         }
+    }
+
+    /// Whether a request should wait without a thread, before it locks the slot.
+    pub(super) fn is_congested(&self) -> bool {
+        self.0.contention.is_high() && !self.is_evicted()
     }
 
     /// Whether [`Table::evict`] removed it.
@@ -136,7 +143,11 @@ impl<W, S> Table<W, S> {
         let mut slots = self.slots.write().unwrap_or_else(PoisonError::into_inner);
         let Some(shared) = slots.get(&partition).cloned() else {
             let slot = Mutex::new(Slot::new(epoch, Role::Loading));
-            let shared = SharedSlot(Arc::new(Evictable { slot, gone: OnceLock::new() }));
+            let shared = SharedSlot(Arc::new(Evictable {
+                slot,
+                contention: Contention::default(),
+                gone: OnceLock::new(),
+            }));
             slots.insert(partition, shared.clone());
             return Some(shared);
         };

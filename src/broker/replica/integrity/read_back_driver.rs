@@ -13,7 +13,6 @@ use std::{
     time::Duration,
 };
 
-use futures::channel::oneshot;
 use tokio::sync::Semaphore;
 
 use super::{
@@ -26,6 +25,7 @@ use crate::{
     log::integrity::LogAccess as _,
     metadata::tiers::Key,
     replica::table::Slot,
+    sched::pool::READ_BACKS,
     tier::{names::Folder, rebuild_driver::Wanted},
     wire::safe_copy::SyncReplica,
 };
@@ -35,8 +35,8 @@ const SCRUB_BYTES_PER_SECOND: u64 = 200 << 20;
 const PASSED_LIFETIME: Duration = Duration::from_secs(30);
 const FAILED_LIFETIME: Duration = Duration::from_secs(5);
 
-static SCRUBS: Semaphore = Semaphore::const_new(1);
-static LISTINGS: Semaphore = Semaphore::const_new(16);
+/// Requests to the bucket at a time.
+const LISTINGS_MAX: usize = 16;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::replica) enum ReadBack {
@@ -45,13 +45,22 @@ pub(in crate::replica) enum ReadBack {
     Failed(String),
 }
 
-/// Each with the time at which it is forgotten.
-#[derive(Debug, Default)]
-pub(super) struct ReadBacks(Mutex<BTreeMap<Key, (ReadBack, Mono)>>);
+#[derive(Debug)]
+pub(super) struct ReadBacks {
+    /// Each with the time at which it is forgotten.
+    outcomes: Mutex<BTreeMap<Key, (ReadBack, Mono)>>,
+    listings: Semaphore,
+}
+
+impl Default for ReadBacks {
+    fn default() -> Self {
+        Self { outcomes: Mutex::default(), listings: Semaphore::new(LISTINGS_MAX) }
+    }
+}
 
 impl ReadBacks {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, (ReadBack, Mono)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outcomes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -86,13 +95,12 @@ impl Scrubber {
 
     async fn check_copy(self: &Arc<Self>, key: Key) -> Result<(), String> {
         let slot = self.init.table.by_id(key.0, key.1).ok_or("it has no such replica")?;
-        check_bucket(&slot).await.map_err(|why| format!("{}: {why}", slot.id()))?;
+        check_bucket(&slot, &self.read_backs.listings)
+            .await
+            .map_err(|why| format!("{}: {why}", slot.id()))?;
 
-        let _turn = SCRUBS.acquire().await;
-        let (done, scrubbed) = oneshot::channel();
-        let scrub = move |scrubber: &Self| _ = done.send(scrubber.scrub_copy(&slot));
-        self.spawn("log-scrub", scrub).map_err(|e| format!("failed to start a thread: {e}"))?;
-        scrubbed.await.map_err(|_| "its scrub was interrupted")?
+        let scrubber = Arc::clone(self);
+        READ_BACKS.run(move || scrubber.scrub_copy(&slot)).await.map_err(|e| e.to_string())?
     }
 
     fn scrub_copy(&self, slot: &Slot) -> Result<(), String> {
@@ -109,13 +117,13 @@ impl Scrubber {
 }
 
 /// Whether this broker's bucket has a whole object for each remote segment, if the replica needs any.
-async fn check_bucket(slot: &Slot) -> Result<(), String> {
+async fn check_bucket(slot: &Slot, listings: &Semaphore) -> Result<(), String> {
     let remote = slot.try_lock().map_err(|_| "its log is busy")?.remote_part();
     let Some((tier, head)) = remote else { return Ok(()) };
     let tier =
         tier.ok_or_else(|| format!("it is in tiered storage, but the broker has no {URL}"))?;
 
-    let _turn = LISTINGS.acquire().await;
+    let _turn = listings.acquire().await;
     let folder = Folder::of((slot.topic_id, slot.partition), &head);
     let found = tier.find(&folder, Wanted::of(&head)).await.map_err(|e| e.to_string())?;
 

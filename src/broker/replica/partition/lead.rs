@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, Mutant, NodeId, Now, Offset, mutant},
-    log::{Origin, VerificationGuard},
+    log::{Cursor, Origin, VerificationGuard},
     metadata::PartitionRegistration,
     record::{BatchHeader, ProduceContext, Scratch, TimestampType, Validated, validate},
     replica::{settings::Writers, table::Acks},
@@ -168,26 +168,35 @@ impl Partition {
     ) -> Result<Receipt, Refusal> {
         let acks = if acks_all { Acks::All } else { Acks::Leader };
         let producer = Producer { guard, acks, api_version, may_skip_batches: true };
-        self.produce_for(producer, records, now, scratch)
+        let context = self.admit(producer, now)?;
+        let batch = validate(records, &self.settings.rules, context, scratch)?;
+        self.append_produced(producer, &batch, now)
     }
 
-    pub(in crate::replica) fn produce_for(
+    /// The checks that come before those of the batch.
+    pub(in crate::replica) fn admit(
         &mut self,
         producer: Producer,
-        records: &Bytes,
         now: Now,
-        scratch: &mut Scratch,
-    ) -> Result<Receipt, Refusal> {
+    ) -> Result<ProduceContext, Refusal> {
         self.check_append(producer.acks == Acks::All)?;
         self.check_cut_off(now.mono)?;
         self.check_writers()?;
         self.write_kept_markers(now)?;
-        let context = ProduceContext { now_ms: now.wall_ms, api_version: producer.api_version };
-        let batch = validate(records, &self.settings.rules, context, scratch)?;
+        Ok(ProduceContext { now_ms: now.wall_ms, api_version: producer.api_version })
+    }
+
+    /// To be called after [`Partition::admit`], under the same lock.
+    pub(in crate::replica) fn append_produced(
+        &mut self,
+        producer: Producer,
+        batch: &Validated,
+        now: Now,
+    ) -> Result<Receipt, Refusal> {
         if producer.may_skip_batches {
             self.check_gap(&batch.header, now)?;
         }
-        self.append(&batch, Origin::Client(producer.guard), now)
+        self.append(batch, Origin::Client(producer.guard), now)
     }
 
     fn check_gap(&mut self, batch: &BatchHeader, now: Now) -> Result<(), Refusal> {
@@ -339,7 +348,17 @@ impl Partition {
     /// `NotLeaderOrFollower`, `FencedLeaderEpoch`, `UnknownLeaderEpoch`: the follower looks at the
     /// metadata again. `OffsetOutOfRange`: it has to begin elsewhere. Storage errors.
     pub fn fetch_as_follower(&mut self, read: &FollowerRead, now: Now) -> Result<Served, Refusal> {
-        let mut got = self.read_as_follower(read, now)?;
+        let got = self.read_as_follower(read, now)?;
+        self.note_fetch(read, got, now)
+    }
+
+    /// Notes how far the follower is that `got` was read for.
+    pub(in crate::replica) fn note_fetch(
+        &mut self,
+        read: &FollowerRead,
+        mut got: Served,
+        now: Now,
+    ) -> Result<Served, Refusal> {
         if got.diverging.is_none()
             && let Role::Leader(leader) = &mut self.role
         {
@@ -362,6 +381,15 @@ impl Partition {
     /// # Errors
     /// As there.
     pub fn read_as_follower(&mut self, read: &FollowerRead, now: Now) -> Result<Served, Refusal> {
+        self.serve_follower(read, &mut Cursor::default(), now)
+    }
+
+    pub(in crate::replica) fn serve_follower(
+        &mut self,
+        read: &FollowerRead,
+        cursor: &mut Cursor,
+        now: Now,
+    ) -> Result<Served, Refusal> {
         self.check_leader(read.current_leader_epoch)?;
         if let Role::Leader(leader) = &self.role {
             let knows_epoch = read.current_leader_epoch >= 0;
@@ -377,7 +405,7 @@ impl Partition {
         if self.is_remote(read.fetch_offset) {
             return Err(ErrorCode::OffsetMovedToTieredStorage.into());
         }
-        let mut served = self.serve(reading, read.last_fetched_epoch, now)?;
+        let mut served = self.serve(reading, read.last_fetched_epoch, cursor, now)?;
         // A follower keeps no records whose epochs this log could not confirm.
         served.found.marks.log_start =
             served.found.marks.log_start.max(self.log.log_start_offset());

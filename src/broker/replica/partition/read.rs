@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mutant, Now, Offset, mutant},
-    log::{EpochEnd, LogError},
+    log::{Cursor, EpochEnd, LogError, ReadLimits},
 };
 
 impl Partition {
@@ -68,6 +68,16 @@ impl Partition {
     /// # Errors
     /// As there.
     pub fn read_if(&mut self, reading: Reading, now: Now) -> Result<Found, Refusal> {
+        self.read_on(reading, &mut Cursor::default(), now)
+    }
+
+    /// As [`Partition::read_if`], without verifying again what `cursor` has.
+    pub(in crate::replica) fn read_on(
+        &mut self,
+        reading: Reading,
+        cursor: &mut Cursor,
+        now: Now,
+    ) -> Result<Found, Refusal> {
         let Reading { from, isolation, .. } = reading;
         let marks = self.marks(now)?;
         let deleted = from < marks.log_start && !mutant(Mutant::ServeDeleted);
@@ -76,14 +86,14 @@ impl Partition {
             return Err(LogError::OutOfRange { offset, start, end }.into());
         }
         if self.is_remote(from) {
-            return self.read_remote(reading, marks, now);
+            return self.read_remote(reading, marks, now).inspect(|found| cursor.spend(found.len));
         }
         let upper = match isolation {
             Isolation::ReadUncommitted if mutant(Mutant::ServePastHighWatermark) => marks.log_end,
             Isolation::ReadCommitted if mutant(Mutant::ServePastLastStable) => marks.high_watermark,
             _ => marks.end(isolation),
         };
-        let found = self.read_below(reading, upper, marks, now);
+        let found = self.read_below(reading, upper, marks, cursor, now);
         found.map_err(|refusal| self.unless_repairable(refusal, isolation))
     }
 
@@ -92,19 +102,16 @@ impl Partition {
         reading: Reading,
         upper: Offset,
         marks: Marks,
+        cursor: &mut Cursor,
         now: Now,
     ) -> Result<Found, Refusal> {
         let Reading { from, max_bytes, at_least_one, isolation, may_wait } = reading;
         let mut found = Found::nothing(marks);
         let mut read_to = from;
         if from < upper {
-            let read = match isolation {
-                Isolation::LogEnd => {
-                    self.log.read_if(may_wait, from, upper, max_bytes, at_least_one, now)
-                }
-                _ => self.log.read_records(may_wait, from..upper, max_bytes, at_least_one, now),
-            };
-            let read = match read {
+            let limits = ReadLimits::new(upper, max_bytes, at_least_one, may_wait)
+                .skipping_empty(isolation != Isolation::LogEnd);
+            let read = match cursor.read(&mut self.log, from, limits, now) {
                 Err(LogError::Cold(slice)) => return Ok(Found { cold: Some(slice), ..found }),
                 read => read?,
             };
@@ -133,7 +140,8 @@ impl Partition {
             if let Err(LogError::Unreadable(range)) = &aborted
                 && (from + 1..upper).contains(&range.from)
             {
-                return self.read_below(reading, range.from, marks, now);
+                cursor.is_cut = false;
+                return self.read_below(reading, range.from, marks, &mut Cursor::default(), now);
             }
             found.aborted = Some(aborted?);
         }
@@ -149,12 +157,13 @@ impl Partition {
         &mut self,
         reading: Reading,
         last_epoch: LeaderEpoch,
+        cursor: &mut Cursor,
         now: Now,
     ) -> Result<Served, Refusal> {
         let diverging = self.divergence(reading.from, last_epoch, now)?;
         let found = match diverging {
             Some(_) => Found::nothing(self.marks(now)?),
-            None => self.read_if(reading, now)?,
+            None => self.read_on(reading, cursor, now)?,
         };
         Ok(Served { found, diverging, nearer: None })
     }

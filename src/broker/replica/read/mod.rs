@@ -1,12 +1,12 @@
-//! Fetches, answered: `session` tells which partitions are meant, `fetch` what is read of each, and
+//! Fetches, answered: `session` tells which partitions are meant, `sweep` what is read of each, and
 //! `read_driver` waits for the disk and for news.
 //!
 //! # Fetch
 //! 1. `replica/read/session` resolves the fetch session to partitions (KIP-227). It stores what the
 //!    client named; topics are looked up on each fetch.
-//! 2. `replica/read/fetch` reads each partition. `replica/partition/read` returns *file slices* up
+//! 2. `replica/read/sweep` reads each partition. `replica/partition/read` returns *file slices* up
 //!    to the high watermark or the last stable offset. A slice keeps its file open, so it survives
-//!    deletion. Batches older than a second are verified first (`log/segment/walk`).
+//!    deletion. Batches older than a second are verified first, once (`log/log/verified`).
 //! 3. `replica/read/read_driver` does the waiting, for share groups too. A blocking thread reads
 //!    uncached index pages, without the partition lock. A fetch with too little data waits on
 //!    wake-ups that it registered under each partition's lock (`replica/wake_up`), and rereads only
@@ -22,3 +22,4 @@ pub mod session;
 #[cfg(test)]
 mod session_test;
 pub(super) mod shards;
+pub(crate) mod sweep;

@@ -4,20 +4,21 @@
 use std::{future::poll_fn, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
-use tokio::{
-    task::spawn_blocking,
-    time::{Instant, timeout_at},
-};
+use tokio::time::{Instant, timeout_at};
 
-use super::fetch::Fetch;
+use super::{fetch::Fetch, sweep::Unfinished};
 use crate::{
     base::ports::FileSlice,
     metadata::Image,
     replica::{table::ReplicaTable, wake_up::WakeUp},
+    sched::{Mute, OnClose, memory::RESPONSES, pool::COLD_READS, turn},
 };
 
 /// So often a fetch has something read into memory before it waits for the disk itself.
 const WARMINGS_MAX: u32 = 8;
+/// A fetch waits so much longer for the memory of its first tiered records, because tools take an
+/// empty response for the log's end. It is half of the clients' request timeout.
+const MEMORY_WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// One pass over the partitions of a fetch. The first is the default.
 #[derive(Debug, Default)]
@@ -49,44 +50,115 @@ pub async fn finish(
     mut seen: Seen,
     mut look: impl FnMut(Pass) -> Seen,
 ) {
-    let deadline = Instant::now() + wait;
-    let (mut is_last, mut warmings) = (false, 0);
-    loop {
-        let (mut news, mut may_wait) = (Vec::new(), false);
+    let mut waits = Waits::new(wake_up, request, wait);
+    while let Some(pass) = waits.next_pass(seen).await {
+        seen = look(pass);
+    }
+}
+
+/// The waits of one request.
+pub(crate) struct Waits<'a> {
+    wake_up: &'a WakeUp,
+    request: u64,
+    deadline: Instant,
+    is_last: bool,
+    /// Reads into memory since the last progress.
+    warmings: u32,
+}
+
+impl<'a> Waits<'a> {
+    pub(crate) fn new(wake_up: &'a WakeUp, request: u64, wait: Duration) -> Self {
+        Self { wake_up, request, deadline: Instant::now() + wait, is_last: false, warmings: 0 }
+    }
+
+    /// Waits until another pass is worthwhile; `None` if the response is due.
+    pub(crate) async fn next_pass(&mut self, seen: Seen) -> Option<Pass> {
+        let Self { wake_up, request, .. } = *self;
         match seen {
             Seen::Cold(slices) => {
                 let read = move || slices.iter().try_for_each(|s| s.file.prefetch(s.pos, s.len));
                 // What fails here fails again in the next pass, and is told there.
-                let warmed = matches!(spawn_blocking(read).await, Ok(Ok(())));
-                warmings += 1;
+                let warmed = matches!(COLD_READS.run(read).await, Ok(Ok(())));
+                self.warmings += 1;
+
                 // Where memory is short, what was read may be gone again each time.
-                may_wait = !warmed || warmings >= WARMINGS_MAX;
+                let may_wait = !warmed || self.warmings >= WARMINGS_MAX;
+                Some(Pass { news: Vec::new(), may_wait, is_last: self.is_last })
             }
-            Seen::Little if !is_last => {
+            Seen::Little if !self.is_last => {
                 let woken = poll_fn(|cx| wake_up.poll_woken(request, cx));
-                let is_over = timeout_at(deadline, woken).await.is_err();
+                let is_over = timeout_at(self.deadline, woken).await.is_err()
+                    || Instant::now() >= self.deadline;
                 if is_over {
                     wake_up.release_high_watermarks();
                 }
+
                 // What has news from now on is the next request's.
                 let is_superseded = wake_up.is_superseded(request);
-                if !is_superseded {
-                    news = wake_up.take();
-                }
-                (is_last, warmings) = (is_over || is_superseded, 0);
+                let news = if is_superseded { Vec::new() } else { wake_up.take() };
+                (self.is_last, self.warmings) = (is_over || is_superseded, 0);
+                Some(Pass { news, may_wait: false, is_last: self.is_last })
             }
-            Seen::Enough | Seen::Little => return,
+            Seen::Enough | Seen::Little => None,
         }
-        seen = look(Pass { news, may_wait, is_last });
     }
 }
 
 impl Fetch {
     /// Goes on from what the first pass has `seen`, until there is an answer.
-    pub async fn finish(&mut self, table: &ReplicaTable, image: &ArcSwap<Image>, seen: Seen) {
-        let (wake_up, request) = (Arc::clone(&self.context.wake_up), self.context.request);
-        let (wait, look) = (self.ask.wait, |pass| self.look(table, image, pass, table.clock.now()));
-        finish((&wake_up, request), wait, seen, look).await;
+    pub async fn finish(&mut self, table: &ReplicaTable, image: &ArcSwap<Image>, mut seen: Seen) {
+        let wake_up = Arc::clone(&self.context.wake_up);
+        let mut waits = Waits::new(&wake_up, self.context.request, self.ask.wait);
+        let memory_deadline = waits.deadline + MEMORY_WAIT_MAX;
+        let mut most_verified = 0;
+
+        loop {
+            let memory = match self.only_awaits_bucket() && Instant::now() < memory_deadline {
+                true => {
+                    let claim = Box::pin(Arc::clone(&RESPONSES).claim_refused_piece());
+                    timeout_at(memory_deadline, claim).await.ok().flatten()
+                }
+                false => None,
+            };
+            let pass = match memory {
+                Some(_) => Some(Pass { is_last: waits.is_last, ..Pass::default() }),
+                None => waits.next_pass(seen).await,
+            };
+            let Some(pass) = pass else { return };
+
+            self.restart(table, &pass);
+            seen = match self.step(table, image) {
+                Ok(seen) => seen,
+                Err(unfinished) => self.complete_pass(table, image, unfinished).await,
+            };
+
+            if matches!(seen, Seen::Cold(_)) {
+                let verified = self.parts.iter().map(|part| part.cursor.bytes()).sum();
+                if verified > most_verified {
+                    (most_verified, waits.warmings) = (verified, 0);
+                }
+            }
+        }
+    }
+
+    /// Makes the remaining steps of a pass. The session's next request must not overtake them.
+    pub(crate) async fn complete_pass(
+        &mut self,
+        table: &ReplicaTable,
+        image: &ArcSwap<Image>,
+        mut unfinished: Unfinished,
+    ) -> Seen {
+        let _mute = Mute::new(OnClose::Cancel);
+        loop {
+            match unfinished {
+                Unfinished::Paused => turn::renew().await,
+                Unfinished::Congested(slot) => turn::wait_while(|| slot.is_congested()).await,
+            }
+            match self.step(table, image) {
+                Ok(seen) => return seen,
+                Err(next) => unfinished = next,
+            }
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use crate::{
             session::{PartitionFetch, SessionAsk},
         },
     },
+    sched::{Class, Flow, Mute, OnClose},
     security::quota::Limited,
     server::{
         api::leaders::Leaders,
@@ -47,6 +48,9 @@ pub(crate) fn fetch(
     let ask = ask(broker, &caller, request);
     if matches!(ask.reader, Reader::Follower { .. }) {
         caller.allowance = None;
+        if let Some(flow) = Flow::current().filter(|_| ask.allowed.is_none()) {
+            flow.set_class(Class::Replication);
+        }
     }
     if caller.allowance.as_ref().is_some_and(|allowance| allowance.withholds_records()) {
         return caller.ready(&match Fetch::skip(&broker.replicas, &ask, wanted, forgotten) {
@@ -54,18 +58,26 @@ pub(crate) fn fetch(
             Err(error_code) => FetchResponse { error_code, ..Default::default() },
         });
     }
-    let begun = Fetch::begin(&broker.replicas, &broker.image, ask, wanted, forgotten);
-    let (mut fetch, seen) = match begun {
-        Ok(begun) => begun,
+    let mut fetch = match Fetch::open(&broker.replicas, ask, wanted, forgotten) {
+        Ok(fetch) => fetch,
         Err(error_code) => {
             return caller.ready(&FetchResponse { error_code, ..Default::default() });
         }
     };
-    if matches!(seen, Seen::Enough) {
+    let first = fetch.step(&broker.replicas, &broker.image);
+    if matches!(first, Ok(Seen::Enough)) {
         return caller.ready(&respond(broker, &caller, fetch));
     }
+    // The connection would dispatch its next request before it polls this one.
+    let first = first.map_err(|unfinished| (unfinished, Mute::new(OnClose::Cancel)));
     let broker = Arc::clone(broker);
     Outcome::Later(Box::pin(async move {
+        let seen = match first {
+            Ok(seen) => seen,
+            Err((unfinished, _mute)) => {
+                fetch.complete_pass(&broker.replicas, &broker.image, unfinished).await
+            }
+        };
         fetch.finish(&broker.replicas, &broker.image, seen).await;
         caller.chunks(&respond(&broker, &caller, fetch))
     }))

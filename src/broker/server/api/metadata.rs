@@ -5,15 +5,17 @@ use std::{collections::BTreeSet, sync::Arc};
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    base::{ErrorCode, NodeId, Uuid, blocking, limits::TOPIC_NAME_LEN_MAX},
+    base::{ErrorCode, NodeId, Uuid, limits::TOPIC_NAME_LEN_MAX},
     metadata::{
         BrokerRegistration, Image, PartitionRegistration, Topic,
         acls::{Operation, ResourceKind},
     },
+    sched::{memory::SMALL_BYTES, pool::METADATA},
     server::{
         api::{allowed, creation, is_internal, isolated},
         context::{Admin as _, Broker, Caller},
         dispatch::Outcome,
+        offload,
     },
     wire::api::metadata::{
         Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
@@ -21,7 +23,6 @@ use crate::{
         MetadataRequest, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
         MetadataResponseTopic, TopicRequest,
     },
-    wire::codec::Chunk,
 };
 
 /// The first version that may ask by id, though the field is older.
@@ -49,23 +50,46 @@ pub(crate) fn metadata(broker: &Arc<Broker>, caller: Caller, request: MetadataRe
     if to_create(broker, &caller, &request).is_empty()
         && in_doubt(broker, &caller, &request).is_none()
     {
-        return Outcome::Ready(encoded(broker, &caller, &request));
+        return respond(broker, caller, request);
     }
     let broker = Arc::clone(broker);
-    Outcome::Later(Box::pin(async move {
+    Outcome::InTurn(Box::pin(async move {
         decided(&broker, &caller, &request).await;
         let missing = to_create(&broker, &caller, &request);
         if !missing.is_empty() {
             creation::create_for(&broker, &caller, &missing).await;
         }
-        encoded(&broker, &caller, &request)
+        respond(&broker, caller, request)
     }))
 }
 
 /// All topics of a large cluster take a second, which the worker's other tasks must not wait for.
-fn encoded(broker: &Broker, caller: &Caller, request: &MetadataRequest) -> Vec<Chunk> {
-    let encode = || caller.chunks(&answer(broker, caller, request));
-    if request.topics.is_none() { blocking::call(encode) } else { encode() }
+fn respond(broker: &Arc<Broker>, caller: Caller, request: MetadataRequest) -> Outcome {
+    let bytes = expected_bytes(&broker.image(), &caller, &request);
+    if bytes <= SMALL_BYTES {
+        return caller.ready(&answer(broker, &caller, &request));
+    }
+    let broker = Arc::clone(broker);
+    offload::respond(&METADATA, bytes, caller, move |caller| answer(&broker, caller, &request))
+}
+
+fn expected_bytes(image: &Image, caller: &Caller, request: &MetadataRequest) -> usize {
+    /// With three replicas.
+    const PARTITION_BYTES: usize = 44;
+    let topics = image.topics();
+    let Some(named) = request.topics.as_ref().filter(|t| caller.version > 0 || !t.is_empty())
+    else {
+        return topics.partition_count() * PARTITION_BYTES;
+    };
+
+    let found =
+        named.iter().map(|t| topics.by_id(t.topic_id).or_else(|| topics.by_name(t.name.as_ref()?)));
+    found
+        .map(|topic| {
+            topic.map_or(1, |topic| topic.partition_count().unsigned_abs() as usize)
+                * PARTITION_BYTES
+        })
+        .sum()
 }
 
 /// Whether some topic is not named by its name.

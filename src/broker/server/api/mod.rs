@@ -16,6 +16,7 @@ pub(crate) mod offsets;
 pub(crate) mod partitions;
 mod preprocess;
 pub(crate) mod produce;
+mod produce_append;
 #[doc(hidden)]
 pub mod produce_schemas;
 mod produce_txn;
@@ -33,12 +34,14 @@ pub(crate) mod versions;
 use std::sync::Arc;
 
 use crate::{
+    sched::pool,
     server::{
         audit,
         context::{Admin, Broker, Caller, Role},
         dispatch::Outcome,
         forward::Forward,
         guard::{self, Verdict},
+        offload,
     },
     wire::{
         codec::{DecodeError, Reader},
@@ -100,6 +103,23 @@ macro_rules! at_once {
             let mut request = Message::decode(r, caller.version)?;
             let verdict = guard::guard(&mut request, &caller);
             Ok(caller.ready(&verdict.settle(|| $handler(&**node, &caller, request))))
+        })
+    };
+}
+
+/// As `at_once`, for a handler whose work grows with the cluster. It must not wait for a disk.
+macro_rules! in_pool {
+    ($pool:ident, $handler:path) => {
+        in_pool!($pool, Broker, $handler)
+    };
+    ($pool:ident, $run:ident, $handler:path) => {
+        Run::$run(|node, caller, r| {
+            let mut request = Message::decode(r, caller.version)?;
+            let node = Arc::clone(node);
+            Ok(offload::respond(&pool::$pool, 0, caller, move |caller| {
+                let verdict = guard::guard(&mut request, caller);
+                verdict.settle(|| $handler(&*node, caller, request))
+            }))
         })
     };
 }
@@ -167,8 +187,8 @@ pub(crate) static ROWS: &[Row] = rows! {
     Heartbeat: unaudited, Never, in_time!(groups::classic::heartbeat);
     LeaveGroup: unaudited, Never, in_time!(groups::classic::leave_group);
     SyncGroup: unaudited, Never, in_time!(groups::classic::sync_group);
-    DescribeGroups: unaudited, Never, at_once!(groups::admin::describe_groups);
-    ListGroups: unaudited, Never, at_once!(groups::admin::list_groups);
+    DescribeGroups: unaudited, Never, in_pool!(DESCRIPTIONS, groups::admin::describe_groups);
+    ListGroups: unaudited, Never, in_pool!(DESCRIPTIONS, groups::admin::list_groups);
     SaslHandshake: unaudited, Never, at_once!(Admin, sasl::handshake);
     ApiVersions: unaudited, Never, at_once!(Admin, versions::api_versions);
     CreateTopics: audited, Always, in_time!(Admin, topics::create_topics);
@@ -181,10 +201,10 @@ pub(crate) static ROWS: &[Row] = rows! {
     EndTxn: unaudited, Never, in_time!(txn::end_txn);
     WriteTxnMarkers: audited, Never, in_time!(txn_markers::write_txn_markers);
     TxnOffsetCommit: unaudited, Never, by_itself!(groups::txn_offsets::txn_offset_commit);
-    DescribeAcls: unaudited, Never, at_once!(Admin, security::acls::describe_acls);
+    DescribeAcls: unaudited, Never, in_pool!(METADATA, Admin, security::acls::describe_acls);
     CreateAcls: audited, Always, in_time!(Admin, security::acls::create_acls);
     DeleteAcls: audited, Always, in_time!(Admin, security::acls::delete_acls);
-    DescribeConfigs: unaudited, Never, at_once!(Admin, configs::describe_configs);
+    DescribeConfigs: unaudited, Never, in_pool!(METADATA, Admin, configs::describe_configs);
     AlterConfigs: audited, UnlessLoggers, in_time!(Admin, configs::alter_configs);
     AlterReplicaLogDirs: audited, Never, at_once!(cluster::alter_replica_log_dirs);
     DescribeLogDirs: unaudited, Never, at_once!(cluster::describe_log_dirs);
@@ -219,16 +239,19 @@ pub(crate) static ROWS: &[Row] = rows! {
     DescribeCluster: unaudited, Never, in_time!(Admin, describe_cluster::describe_cluster);
     DescribeProducers: unaudited, Never, at_once!(offsets::describe_producers);
     UnregisterBroker: audited, Always, in_time!(Admin, cluster::unregister_broker);
-    DescribeTransactions: unaudited, Never, at_once!(txn::describe_transactions);
-    ListTransactions: unaudited, Never, at_once!(txn::list_transactions);
+    DescribeTransactions: unaudited, Never, in_pool!(DESCRIPTIONS, txn::describe_transactions);
+    ListTransactions: unaudited, Never, in_pool!(DESCRIPTIONS, txn::list_transactions);
     ConsumerGroupHeartbeat: unaudited, Never, in_time!(groups::consumer::consumer_group_heartbeat);
-    ConsumerGroupDescribe: unaudited, Never, at_once!(groups::consumer::consumer_group_describe);
+    ConsumerGroupDescribe: unaudited, Never,
+        in_pool!(DESCRIPTIONS, groups::consumer::consumer_group_describe);
     GetTelemetrySubscriptions: unaudited, Never, at_once!(client_metrics::subscriptions);
     PushTelemetry: unaudited, Never, at_once!(client_metrics::push);
-    ListConfigResources: unaudited, Never, at_once!(configs::list_config_resources);
-    DescribeTopicPartitions: unaudited, Never, at_once!(metadata::describe_topic_partitions);
+    ListConfigResources: unaudited, Never, in_pool!(METADATA, configs::list_config_resources);
+    DescribeTopicPartitions: unaudited, Never,
+        in_pool!(METADATA, metadata::describe_topic_partitions);
     ShareGroupHeartbeat: unaudited, Never, in_time!(groups::share::share_group_heartbeat);
-    ShareGroupDescribe: unaudited, Never, at_once!(groups::share::share_group_describe);
+    ShareGroupDescribe: unaudited, Never,
+        in_pool!(DESCRIPTIONS, groups::share::share_group_describe);
     ShareFetch: unaudited, Never, by_itself!(share_fetch::share_fetch);
     ShareAcknowledge: unaudited, Never, by_itself!(share_fetch::share_acknowledge);
     AddRaftVoter: audited, Always, in_time!(Admin, quorum::add_raft_voter);
@@ -240,7 +263,8 @@ pub(crate) static ROWS: &[Row] = rows! {
     DeleteShareGroupState: unaudited, Never, in_time!(share_state::delete);
     ReadShareGroupStateSummary: unaudited, Never, in_time!(share_state::summary);
     StreamsGroupHeartbeat: unaudited, Never, by_itself!(groups::streams::streams_group_heartbeat);
-    StreamsGroupDescribe: unaudited, Never, at_once!(groups::streams::streams_group_describe);
+    StreamsGroupDescribe: unaudited, Never,
+        in_pool!(DESCRIPTIONS, groups::streams::streams_group_describe);
     DescribeShareGroupOffsets: unaudited, Never,
         in_time!(groups::share_offsets::describe_share_group_offsets);
     AlterShareGroupOffsets: audited, Never,

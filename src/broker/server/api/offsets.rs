@@ -3,7 +3,6 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::channel::oneshot;
-use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use crate::{
     base::{ErrorCode, Offset, PartitionId},
@@ -15,11 +14,13 @@ use crate::{
         partition::{AWAITS_BUCKET, Committed, Isolation, Refusal, TimedOffset},
         table::{Slot, TopicRef},
     },
+    sched::pool::SEARCHES,
     server::{
         api::metadata::valid_topic_name,
         budget::{EXCEEDED, Tally},
         context::{Broker, Caller},
         dispatch::Outcome,
+        scheduling::unless_congested,
     },
     wire::api::offsets::{
         DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
@@ -30,10 +31,6 @@ use crate::{
         OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult, ProducerState,
     },
 };
-
-/// So many requests look for records by their time at once: each may hold an inflated batch, and the
-/// threads that may wait for the disk are few and needed by others.
-static SEARCHES: Semaphore = Semaphore::const_new(4);
 
 /// With this replica id, ListOffsets asks about the log of any replica, also a follower.
 const DEBUGGING_REPLICA_ID: i32 = -2;
@@ -49,6 +46,19 @@ pub(crate) fn list_offsets(
     caller: Caller,
     request: ListOffsetsRequest,
 ) -> Outcome {
+    let is_congested = |broker: &Broker, request: &ListOffsetsRequest| {
+        request.topics.iter().any(|t| {
+            let mut slots =
+                t.partitions.iter().flat_map(|p| find(broker, &t.name, p.partition_index));
+            slots.any(|slot| slot.is_congested())
+        })
+    };
+    unless_congested(broker, request, is_congested, |broker, request| {
+        look_up(broker, caller, request)
+    })
+}
+
+fn look_up(broker: &Arc<Broker>, caller: Caller, request: ListOffsetsRequest) -> Outcome {
     let mut asked = request.topics.iter().flat_map(|t| &t.partitions);
     let searches =
         asked.any(|p| matches!(p.timestamp, -3 | 0..) || unread_from(p.timestamp).is_some());
@@ -62,15 +72,10 @@ pub(crate) fn list_offsets(
     Outcome::Later(Box::pin(async move {
         let (began, mut pause) = (tokio::time::Instant::now(), BUCKET_PAUSES.0);
         loop {
-            let place = SEARCHES.acquire().await;
             let (own, shared) = (Arc::clone(&broker), Arc::clone(&asked));
-            let search = move || {
-                // Held until the thread is free, even if the client has gone.
-                let _place = place;
-                listed(&own, &shared.0, &shared.1)
-            };
+            let search = move || listed(&own, &shared.0, &shared.1);
             // Without an answer, as the process ends, the connection is closed.
-            let Ok(mut response) = spawn_blocking(search).await else { return Vec::new() };
+            let Ok(mut response) = SEARCHES.run(search).await else { return Vec::new() };
             if !awaits_bucket(&response)
                 || began.elapsed() + pause >= bucket_timeout(&broker, &asked.1)
             {
@@ -79,7 +84,7 @@ pub(crate) fn list_offsets(
                     .for_each(|p| p.error_code = ErrorCode::RequestTimedOut);
                 return asked.0.chunks(&response);
             }
-            // Without a place, so that a slow bucket delays no search of a local partition.
+            // Without a thread, so that a slow bucket delays no search of a local partition.
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(BUCKET_PAUSES.1);
         }

@@ -1,25 +1,22 @@
-//! Produce: stage one appends, in the order of the connection, on the thread that read the
-//! request; stage two waits for what `acks` asks for.
+//! Produce: stage one appends, in the order of the connection (`produce_append`); stage two waits for
+//! what `acks` asks for.
 
-use std::{collections::BTreeMap, mem::take, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use futures::channel::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    base::{ErrorCode, Now, blocking, wake},
-    metadata::{
-        acls::{Operation, ResourceKind},
-        backup::Backups,
-    },
+    base::ErrorCode,
+    metadata::acls::{Operation, ResourceKind},
     record::batch::claims_transaction,
     replica::{
-        partition::{Committed, Receipt, Refusal, lead::Producer},
+        partition::{Committed, Receipt, Refusal},
         table::{Acks, Slot, TopicRef},
     },
+    sched::{Mute, OnClose},
     server::{
-        api::{is_internal, leaders::Leaders, produce_schemas, produce_txn},
+        api::{leaders::Leaders, produce_append::Appends, produce_schemas, produce_txn},
         context::{Broker, Caller},
         dispatch::Outcome,
         txn_verifier::Admission,
@@ -28,11 +25,8 @@ use crate::{
         BatchIndexAndErrorMessage, PartitionProduceResponse, ProduceRequest, ProduceResponse,
         TopicProduceData, TopicProduceResponse,
     },
-    wire::records::Records,
 };
 
-/// The client id with which Kafka's admin client may write to internal topics.
-const ADMIN_CLIENT_ID: &str = "__admin_client";
 /// A replica that is given up tells who waits before the image with its new leader is shown, by so much
 /// at most.
 const SHOWN_WITHIN: Duration = Duration::from_millis(500);
@@ -42,7 +36,7 @@ const SHOWN_WITHIN: Duration = Duration::from_millis(500);
 pub(super) type Admitted = BTreeMap<(usize, usize), Admission>;
 
 /// An answer that waits for its partition: topic and partition in the response, and the signal.
-type Wait = (usize, usize, Arc<Slot>, oneshot::Receiver<Committed>);
+pub(super) type Wait = (usize, usize, Arc<Slot>, oneshot::Receiver<Committed>);
 
 /// How a request names a topic.
 pub(super) fn named(topic: &TopicProduceData, version: i16) -> TopicRef<'_> {
@@ -94,25 +88,35 @@ pub(super) fn append(
     broker: &Arc<Broker>,
     caller: Caller,
     acks: Acks,
-    mut request: ProduceRequest,
+    request: ProduceRequest,
     admitted: Admitted,
 ) -> Outcome {
-    let may_skip_batches = caller.software.is_librdkafka();
-    let producer = Producer { guard: None, acks, api_version: caller.version, may_skip_batches };
-    let mut stage = Stage {
-        broker,
-        caller: &caller,
-        producer,
-        admitted,
-        now: None,
-        waits: Vec::new(),
-        flushes: Vec::new(),
+    let limit = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let mut appends = Appends::new(&caller, acks, request, admitted);
+    let Err(pause) = appends.advance(broker, &caller) else {
+        return respond(broker, caller, acks, appends, limit);
     };
-    let append_all = || request.topic_data.drain(..).enumerate().map(|t| stage.topic(t)).collect();
-    let responses = wake::together(|| blocking::call(append_all));
-    let mut response = ProduceResponse { responses, ..Default::default() };
-    broker.replicas.flush_all(stage.flushes);
-    let waits = stage.waits;
+
+    let mute = Mute::new(if acks == Acks::None { OnClose::Finish } else { OnClose::Cancel });
+    let broker = Arc::clone(broker);
+    Outcome::InTurn(Box::pin(async move {
+        let _mute = mute;
+        match appends.finish(&broker, &caller, pause).await {
+            Ok(()) => respond(&broker, caller, acks, appends, limit),
+            Err(_) => Outcome::Close,
+        }
+    }))
+}
+
+/// Stage two.
+fn respond(
+    broker: &Arc<Broker>,
+    caller: Caller,
+    acks: Acks,
+    appends: Appends,
+    limit: Duration,
+) -> Outcome {
+    let (mut response, waits) = appends.into_results();
     if acks == Acks::None {
         let failed = response
             .responses
@@ -127,7 +131,6 @@ pub(super) fn append(
         return caller.ready(&response);
     }
     let broker = Arc::clone(broker);
-    let limit = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     Outcome::Later(Box::pin(async move {
         await_all(&mut response, waits, limit).await;
         if point_to_leaders(&broker, &caller, &mut response) {
@@ -141,72 +144,7 @@ pub(super) fn append(
     }))
 }
 
-struct Stage<'a> {
-    broker: &'a Arc<Broker>,
-    caller: &'a Caller,
-    producer: Producer,
-    admitted: Admitted,
-    /// At the last append.
-    now: Option<Now>,
-    waits: Vec<Wait>,
-    flushes: Vec<Arc<Slot>>,
-}
-
-impl Stage<'_> {
-    fn topic(&mut self, (at, mut topic): (usize, TopicProduceData)) -> TopicProduceResponse {
-        let partition_data = take(&mut topic.partition_data);
-        let named = named(&topic, self.caller.version);
-        let may = may_write(self.broker, self.caller, named);
-        let mut partition_responses = Vec::with_capacity(partition_data.len());
-        for data in partition_data {
-            let (index, place) = (data.index, (at, partition_responses.len()));
-            let records =
-                if let Records::Bytes(bytes) = data.records { bytes } else { Bytes::new() };
-            let (broker, caller) = (self.broker, self.caller);
-            let done = caller.pipeline.in_order((named, index), &records, || {
-                let slot = may.and_then(|()| broker.replicas.find(named, index, &broker.image))?;
-                self.append(&slot, &records, place)
-            });
-            partition_responses.push(answer(index, done));
-        }
-        let TopicProduceData { name, topic_id, .. } = topic;
-        TopicProduceResponse { name, topic_id, partition_responses }
-    }
-
-    /// A request reads the clock once. But `acks=1` relies on the lease, which may have ended
-    /// while an earlier append waited for the disk.
-    fn now(&mut self) -> Now {
-        let known = self.now.filter(|_| self.producer.acks != Acks::Leader);
-        *self.now.insert(known.unwrap_or_else(|| self.broker.clock.now()))
-    }
-
-    fn append(
-        &mut self,
-        slot: &Arc<Slot>,
-        records: &Bytes,
-        (topic, partition): (usize, usize),
-    ) -> Result<Receipt, Refusal> {
-        if is_internal(&slot.topic) && &*self.caller.client_id != ADMIN_CLIENT_ID {
-            return Err(ErrorCode::InvalidTopicException.into());
-        }
-        // Its partitions open one by one, and an abort of the restore removes them all.
-        if Backups::of(self.broker.image.load().tiers()).is_loading(slot.topic_id) {
-            let why =
-                format!("Topic {} is being restored: see `vltava backup status`.", slot.topic);
-            return Err(Refusal { message: Some(why), ..ErrorCode::LeaderNotAvailable.into() });
-        }
-
-        let now = self.now();
-        let guard = self.admitted.remove(&(topic, partition)).unwrap_or(Ok(None))?;
-        let producer = Producer { guard, ..self.producer };
-        let (receipt, wait) =
-            self.broker.replicas.produce_for(producer, slot, records, now, &mut self.flushes)?;
-        self.waits.extend(wait.map(|w| (topic, partition, Arc::clone(slot), w)));
-        Ok(receipt)
-    }
-}
-
-fn answer(index: i32, done: Result<Receipt, Refusal>) -> PartitionProduceResponse {
+pub(super) fn answer(index: i32, done: Result<Receipt, Refusal>) -> PartitionProduceResponse {
     match done {
         Ok(receipt) => PartitionProduceResponse {
             index,

@@ -68,7 +68,7 @@ pub(super) fn screen(
         let verdicts = places.into_iter().zip(futures::future::join_all(verdicts).await);
         let rejected = verdicts.filter_map(|(place, verdict)| Some((place, Err(verdict.err()?))));
         turn.reached().await;
-        next(&broker, caller, request, rejected.collect())
+        next(&broker, caller, request, rejected.collect()).holding(turn)
     }))
 }
 

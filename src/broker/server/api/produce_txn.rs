@@ -12,6 +12,7 @@ use crate::{
     metadata::acls,
     record::{BatchHeader, batch::claims_transaction},
     replica::{partition::Refusal, table::Acks},
+    sched::turn,
     server::{
         api::produce::{Admitted, append, may_write, named, refuse_all},
         context::{self, Broker, Caller},
@@ -53,7 +54,7 @@ pub(super) fn produce(
     };
     let operation = Operation::of_produce(caller.version);
     let writer = Writer { transactional_id, producer, operation };
-    if !broker.turns.is_taken(producer) {
+    if !broker.turns.is_taken(producer) && !is_congested(&batches.wanted) {
         let found = writer.begin(broker, &batches.wanted);
         if !found.iter().any(|f| matches!(f, Ok(Some(_)))) {
             let admitted = admitted(&writer, &batches, found, rejected);
@@ -66,8 +67,12 @@ pub(super) fn produce(
         place.reached().await;
         let found = verify(&broker, &writer, &batches.wanted).await;
         let admitted = admitted(&writer, &batches, found, rejected);
-        append(&broker, caller, acks, request, admitted)
+        append(&broker, caller, acks, request, admitted).holding(place)
     }))
+}
+
+fn is_congested(wanted: &[Wanted]) -> bool {
+    wanted.iter().any(|(slot, _)| slot.is_congested())
 }
 
 /// Finds the transactional batches of partitions that are here, and their producer.
@@ -114,6 +119,7 @@ async fn verify(broker: &Broker, writer: &Writer, wanted: &[Wanted]) -> Vec<Admi
     };
     let until = Instant::now() + ms("add.partitions.to.txn.retry.backoff.max.ms");
     loop {
+        turn::wait_while(|| is_congested(wanted)).await;
         let mut found = writer.begin(broker, wanted);
         broker.verifier.ask(broker, writer, wanted, &mut found).await;
         let busy = |f: &Admission| {

@@ -19,6 +19,7 @@ use crate::{
         api::leaders::Leaders,
         context::{Broker, Caller},
         dispatch::Outcome,
+        scheduling::unless_congested,
     },
     share::{
         acknowledge::{AckBatch, AckType, Rejection},
@@ -103,17 +104,23 @@ pub(crate) fn share_fetch(
     let known = if renews || is_withheld { Vec::new() } else { known };
     let ask = ask(broker, &caller, &request, session.clone(), mode, known);
     let wrong = if renews { BTreeMap::new() } else { wrong };
-    let (mut fetch, seen) = broker.share.fetch(ask);
     let answer = Answer { session, epoch, wrong };
-    if matches!(seen, Seen::Enough) && acks.is_empty() {
-        return caller.ready(&answer.of_fetch(broker, &caller, fetch, BTreeMap::new()));
-    }
-    let broker = Arc::clone(broker);
-    Outcome::Later(Box::pin(async move {
-        fetch.finish(seen, wait).await;
-        let acked = results(acks).await;
-        caller.chunks(&answer.of_fetch(&broker, &caller, fetch, acked))
-    }))
+
+    let is_congested = |broker: &Broker, ask: &ShareFetchAsk| {
+        broker.replicas.is_any_congested(ask.partitions.iter().copied())
+    };
+    unless_congested(broker, ask, is_congested, move |broker, ask| {
+        let (mut fetch, seen) = broker.share.fetch(ask);
+        if matches!(seen, Seen::Enough) && acks.is_empty() {
+            return caller.ready(&answer.of_fetch(broker, &caller, fetch, BTreeMap::new()));
+        }
+        let broker = Arc::clone(broker);
+        Outcome::Later(Box::pin(async move {
+            fetch.finish(seen, wait).await;
+            let acked = results(acks).await;
+            caller.chunks(&answer.of_fetch(&broker, &caller, fetch, acked))
+        }))
+    })
 }
 
 /// ShareAcknowledge.

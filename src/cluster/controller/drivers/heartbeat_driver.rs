@@ -18,6 +18,7 @@ use crate::{
     base::{ErrorCode, NodeId},
     pb::controller as pb,
     quorum::Leadership,
+    sched::threads,
 };
 
 /// Pause before the heartbeat after the one that said the broker has caught up.
@@ -166,13 +167,18 @@ impl Life {
 
     fn heartbeat(&mut self) -> pb::HeartbeatRequest {
         (self.told, self.sent) = (*self.published.borrow(), Instant::now());
+        let is_stuck = threads::is_stuck();
+        if is_stuck {
+            // The controller will elect others at once, and requests may resume before it responds.
+            self.lease.send_replace(None);
+        }
         let wishes = self.wished.borrow();
         let cordoned = wishes.cordoned_dirs.as_ref().filter(|_| self.caught_up);
         pb::HeartbeatRequest {
             broker_id: self.settings.node_id.0,
             broker_epoch: *self.epoch.borrow(),
             metadata_offset: self.told,
-            want_fence: !wishes.ready,
+            want_fence: !wishes.ready || is_stuck,
             want_shut_down: wishes.shut_down,
             offline_log_dirs: uuid_bytes(&wishes.offline_dirs),
             cordoned_log_dirs: cordoned.map(|ids| pb::DirList { ids: uuid_bytes(ids) }),

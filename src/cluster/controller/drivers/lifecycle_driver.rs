@@ -16,6 +16,7 @@ use crate::{
     controller::command::{SubmitBody, SubmitCommand},
     metadata::{Endpoint, VersionRange},
     pb::controller as pb,
+    sched::threads,
 };
 
 /// Pause before a registration that was refused is tried again; it doubles each time, up to the
@@ -138,7 +139,7 @@ impl BrokerLifecycle {
             silent_since: None,
             said: String::new(),
         };
-        let task = Mutex::new(Some(tokio::spawn(life.run())));
+        let task = Mutex::new(Some(threads::control().spawn(life.run())));
         Self { state, epoch, told_dirs, answered, lease, wanted_leaders, wishes, task }
     }
 

@@ -25,6 +25,7 @@ use tonic::{
 use crate::{
     net::handshake::{self, Failure},
     quorum::{settings::QuorumTimeouts, statistics::Metered, types::BadMessage},
+    sched::threads,
     security::tls::Client,
 };
 
@@ -125,6 +126,9 @@ pub(crate) fn channel(
         .http2_keep_alive_interval(silence)
         .keep_alive_timeout(silence);
     let (dial, authority) = (Arc::clone(dial), authority.to_owned());
+    // Heartbeats share the channel's tasks with whoever needed it first.
+    let control = threads::control();
+    let _entered = control.enter();
     Ok(endpoint.connect_with_connector_lazy(Connector {
         dial,
         authority,

@@ -105,6 +105,7 @@ keys! {
     "log.cleaner.threads": int(1).min(0).pool().broker() => cleaner_threads: usize;
     /// Total deduplication buffer size, in bytes, across cleaner threads; more than 1 MiB per
     /// thread.
+    /// Unless set, it scales with `vltava.memory.budget.bytes`.
     "log.cleaner.dedupe.buffer.size": long(134_217_728).cluster_wide().broker()
         => cleaner_dedupe_buffer_bytes: i64;
     /// Total I/O buffer size, in bytes, across cleaner threads.

@@ -48,10 +48,15 @@ keys! {
         => failed_authentication_delay_ms: i32;
     /// Timeout, in milliseconds, for requests to another node.
     "request.timeout.ms": int(30_000) => request_timeout_ms: i32;
+    /// Memory in bytes for requests, responses, tiered storage and compaction together; less than
+    /// 64 MiB counts as that. -1 means half of the cgroup's memory limit or a quarter of the host's
+    /// memory, and at most 704 MiB.
+    "vltava.memory.budget.bytes": long(-1).min(-1);
     /// Bytes of queued requests at which reading pauses; at least `socket.request.max.bytes`. -1
-    /// means that size, or 64 MiB if that is more (no limit in Kafka).
+    /// means a share of `vltava.memory.budget.bytes` (no limit in Kafka).
     "queued.max.request.bytes": long(-1) => queued_max_request_bytes: i64;
-    /// Memory in bytes for large responses that are being built or sent, fetches aside. Past it, a
+    /// Memory in bytes for large responses and for tiered records that are being sent. Unless set,
+    /// it scales with `vltava.memory.budget.bytes`. Past it, Fetch and Metadata requests wait, and a
     /// request that describes configs, groups, offsets, producers or transactions gets
     /// INVALID_REQUEST for its remaining entries. The configs of each topic are still returned once.
     "vltava.response.memory.max.bytes": long(268_435_456).min(1_048_576);

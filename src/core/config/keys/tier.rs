@@ -30,6 +30,7 @@ keys! {
     /// restored.
     "vltava.remote.storage.encryption.key": password().broker();
     /// Memory, in bytes, for records that are read from the bucket, with their indexes.
+    /// Unless set, it scales with `vltava.memory.budget.bytes`.
     "vltava.remote.storage.cache.bytes": long(100_663_296).min(8_388_608).broker()
         => cache_bytes: i64;
     /// How long, in milliseconds, a record of a tiered topic may wait for its upload, whatever

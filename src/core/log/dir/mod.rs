@@ -31,7 +31,6 @@ use std::{
     },
 };
 
-pub use self::opener::Opener;
 use self::{
     future::Futures,
     held::Holds,
@@ -43,6 +42,7 @@ use self::{
     stall::{Monitor, MonitoredFs},
     state::{CleanEntry, DirState, Leftover},
 };
+pub use self::{opener::Opener, stall::requests_in_io};
 use super::{
     checkpoint::{self, CHECKPOINT_BYTES_MAX},
     error::{LogError, is_full, is_missing},

@@ -39,7 +39,7 @@ impl Log {
     }
 
     /// Changes whenever the segments do, other than by an append.
-    fn rewrites(&self) -> (u32, u64) {
+    pub(super) fn rewrites(&self) -> (u32, u64) {
         (self.truncations, self.integrity.generation)
     }
 

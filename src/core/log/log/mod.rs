@@ -16,6 +16,7 @@ mod recent;
 pub(super) mod retention;
 pub(super) mod tiered;
 mod truncate;
+pub(super) mod verified;
 
 use std::{
     path::{Path, PathBuf},

@@ -2,14 +2,14 @@
 //! `UnifiedLog.fetchOffsetByTimestamp`). Every batch is verified before it is served, except those
 //! that were appended a moment ago.
 
-use std::{ops::Range, sync::Arc};
+use std::ops::Range;
 
-use super::{Home, Log};
+use super::{
+    Home, Log,
+    verified::{Cursor, SKIPPED_MAX, Skipped},
+};
 use crate::{
-    base::{
-        Mutant, Now, Offset, mutant,
-        ports::{File, FileSlice},
-    },
+    base::{Mutant, Now, Offset, mutant, ports::FileSlice},
     log::{error::LogError, segment::walk::Item},
     record::BatchHeader,
 };
@@ -29,30 +29,6 @@ pub struct ReadSlices {
     /// whole batches may stay below it; `usize::MAX` where waiting brings nothing, as more stands in the
     /// next segment (`DelayedFetch.tryComplete`).
     pub available: usize,
-}
-
-impl ReadSlices {
-    /// Adds the batch at `pos`, which follows the others in `file`.
-    fn push(&mut self, file: &Arc<dyn File>, pos: u64, h: &BatchHeader) {
-        if self.bytes == 0 {
-            self.base_offset = h.base_offset;
-        }
-        (self.bytes, self.upper) = (self.bytes + h.size, h.next_offset());
-        match self.slices.last_mut().filter(|last| last.pos + last.len as u64 == pos) {
-            Some(last) => last.len += h.size,
-            None => self.slices.push(FileSlice { file: Arc::clone(file), pos, len: h.size }),
-        }
-    }
-}
-
-/// Empty batches that one read skips at most, as it holds the partition's lock: 4 MB.
-const SKIPPED_MAX: usize = 65_536;
-
-/// The empty batches that a read has left out.
-#[derive(Debug, Default)]
-struct Skipped {
-    count: usize,
-    last: Option<ReadSlices>,
 }
 
 /// A batch that a search found.
@@ -96,7 +72,12 @@ impl Log {
         at_least_one: bool,
         now: Now,
     ) -> Result<ReadSlices, LogError> {
-        self.read_limited(from, Limits::new(upper, max_bytes, at_least_one, may_wait), now)
+        Cursor::default().read(
+            self,
+            from,
+            Limits::new(upper, max_bytes, at_least_one, may_wait),
+            now,
+        )
     }
 
     /// As [`Log::read_if`], for a consumer: without batches that have no records, on which kafka-go
@@ -115,13 +96,14 @@ impl Log {
         now: Now,
     ) -> Result<ReadSlices, LogError> {
         let limits = Limits::new(offsets.end, max_bytes, at_least_one, may_wait);
-        self.read_limited(offsets.start, Limits { skips_empty: true, ..limits }, now)
+        Cursor::default().read(self, offsets.start, limits.skipping_empty(true), now)
     }
 
-    fn read_limited(
+    pub(super) fn read_limited(
         &mut self,
         from: Offset,
         limits: Limits,
+        cursor: &mut Cursor,
         now: Now,
     ) -> Result<ReadSlices, LogError> {
         self.dir.check()?;
@@ -129,7 +111,7 @@ impl Log {
         if deleted || from > self.end {
             return Err(self.out_of_range(from));
         }
-        self.read_stored(from, limits, now)
+        self.read_stored(from, limits, cursor, now)
     }
 
     /// `from` is within a segment, or is the log end.
@@ -137,6 +119,7 @@ impl Log {
         &mut self,
         from: Offset,
         limits: Limits,
+        cursor: &mut Cursor,
         now: Now,
     ) -> Result<ReadSlices, LogError> {
         self.load(now)?;
@@ -151,7 +134,7 @@ impl Log {
                 break;
             }
             if !fresh || may_skip || !segment.holes().is_empty() {
-                match self.read_verified(at, from, limits, &mut skipped) {
+                match self.read_verified(at, from, limits, &mut skipped, cursor) {
                     Err(LogError::Unreadable(_)) if mutant(Mutant::CorruptionSkipped) => {}
                     Ok(None) => {}
                     Ok(Some(read)) => return Ok(read),
@@ -168,80 +151,6 @@ impl Log {
         }
         let nothing = ReadSlices { base_offset: from, upper: from, ..ReadSlices::default() };
         Ok(skipped.last.unwrap_or(nothing))
-    }
-
-    /// The verified batches of segment `at` from `from` on; `None` if it has none.
-    fn read_verified(
-        &mut self,
-        at: usize,
-        from: Offset,
-        limits: Limits,
-        skipped: &mut Skipped,
-    ) -> Result<Option<ReadSlices>, LogError> {
-        let Limits { upper, max_bytes, at_least_one, may_wait, skips_empty, .. } = limits;
-        let home = Home { may_wait, ..Home::of(&self.dir, &self.tp) };
-        let segment = &mut self.segments[at];
-        let (base, mut stop) = (segment.base, upper);
-        if let Some(hole) = segment.holes().iter().find(|h| h.overlaps(&(from..upper))) {
-            if hole.offsets.start <= from.max(base) {
-                return Err(hole.error(home, base));
-            }
-            stop = hole.offsets.start;
-        }
-        let mut out = ReadSlices { base_offset: from, upper: from, ..ReadSlices::default() };
-        if max_bytes == 0 && !at_least_one {
-            return Ok(Some(out));
-        }
-        let mut walk = segment.walk(home, from)?;
-        // The offset after the last batch that was taken or skipped.
-        let mut passed = from;
-        while passed < stop && skipped.count < SKIPPED_MAX {
-            // A batch that does not fit is not worth verifying.
-            let next = walk.peek().map_err(|e| segment.read_error(home, &walk, e))?;
-            let too_large =
-                next.is_some_and(|h| h.last_offset() >= from && out.bytes + h.size > max_bytes);
-            if too_large && (out.bytes > 0 || !at_least_one) {
-                out.available = max_bytes;
-                break;
-            }
-            match segment.step(home, &mut walk)? {
-                Some(Item::Batch(_, h)) if h.last_offset() < from => {}
-                Some(Item::Batch(pos, h)) => {
-                    let forced = out.bytes == 0 && at_least_one && h.base_offset < upper;
-                    if h.next_offset() > upper && !forced {
-                        break;
-                    }
-                    passed = h.next_offset();
-                    if skips_empty && h.records_count == 0 {
-                        let mut alone = ReadSlices { available: usize::MAX, ..Default::default() };
-                        alone.push(walk.file(), pos, &h);
-                        *skipped = Skipped { count: skipped.count + 1, last: Some(alone) };
-                        continue;
-                    }
-                    if out.bytes == 0 {
-                        walk.expect_bytes(max_bytes);
-                    }
-                    out.push(walk.file(), pos, &h);
-                }
-                Some(Item::Corrupt(hole)) if hole.offsets.end <= from => {}
-                Some(Item::Corrupt(hole)) if out.bytes == 0 && hole.offsets.start < upper => {
-                    return Err(hole.error(home, base));
-                }
-                Some(Item::Corrupt(_)) => stop = passed,
-                None if out.bytes == 0 => return Ok(None),
-                None => break,
-            }
-        }
-        // Only empty batches, and not for lack of space.
-        if out.bytes == 0 && out.available == 0 && skipped.count > 0 {
-            return Ok(if stop < upper { skipped.last.take() } else { None });
-        }
-        let ends_early = stop < upper || skipped.count >= SKIPPED_MAX;
-        if max_bytes > 0 && (ends_early || segment.next.is_some_and(|next| next < upper)) {
-            out.available = usize::MAX;
-        }
-        out.available = out.available.max(out.bytes);
-        Ok(Some(out))
     }
 
     /// The first batch from the log start on that may have a record with at least `timestamp`:
@@ -445,24 +354,28 @@ impl Log {
     }
 }
 
+/// The bounds of a read.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Limits {
+pub struct Limits {
     pos: u64,
     first_end: u64,
-    upper: Offset,
-    max_bytes: usize,
-    at_least_one: bool,
-    may_wait: bool,
-    skips_empty: bool,
+    pub(super) upper: Offset,
+    pub(super) max_bytes: usize,
+    pub(super) at_least_one: bool,
+    pub(super) may_wait: bool,
+    pub(super) skips_empty: bool,
 }
 
 impl Limits {
-    pub(super) const fn new(
-        upper: Offset,
-        max_bytes: usize,
-        at_least_one: bool,
-        may_wait: bool,
-    ) -> Self {
+    /// See [`Log::read_records`].
+    #[must_use]
+    pub const fn skipping_empty(self, skips_empty: bool) -> Self {
+        Self { skips_empty, ..self }
+    }
+
+    /// See [`Log::read_if`].
+    #[must_use]
+    pub const fn new(upper: Offset, max_bytes: usize, at_least_one: bool, may_wait: bool) -> Self {
         Self { pos: 0, first_end: 0, upper, max_bytes, at_least_one, may_wait, skips_empty: false }
     }
 }

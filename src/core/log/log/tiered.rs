@@ -54,6 +54,7 @@ pub fn read_retained(
     log.read_stored(
         offsets.start,
         super::read::Limits::new(offsets.end, max_bytes, true, may_wait),
+        &mut super::verified::Cursor::default(),
         now,
     )
 }

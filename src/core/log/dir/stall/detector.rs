@@ -97,6 +97,11 @@ impl<T> Detector<T> {
         last_slow.is_some()
     }
 
+    /// How many tasks have an operation in flight.
+    pub(super) fn tasks(&self) -> usize {
+        self.in_flight.iter().flatten().filter(|op| op.owner.is_some()).count()
+    }
+
     /// The tasks that hang on the stalled disk.
     pub(super) fn hanging(&self) -> impl Iterator<Item = &T> {
         let hangs = |op: &&Operation<T>| self.last_slow.is_some() && self.now - op.began > 1;

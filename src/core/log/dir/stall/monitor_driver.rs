@@ -152,6 +152,12 @@ impl Monitor {
     }
 }
 
+/// How many connections and fetchers are in a file operation of `dir`. It takes many locks.
+#[must_use]
+pub fn requests_in_io(dir: &LogDir) -> usize {
+    dir.monitor.detectors.iter().map(|shard| shard.0.lock().tasks()).sum()
+}
+
 fn start_helper() -> mpsc::Sender<Job> {
     let (sender, jobs) = mpsc::channel::<Job>();
     let thread = thread::Builder::new().name("log-dir-io".to_owned());

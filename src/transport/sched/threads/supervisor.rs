@@ -1,30 +1,48 @@
-//! The thread that observes the runtime for `demand`. It is no task, as it must run when none does.
+//! The thread that observes the request runtime. It is no task, as it must run when none does.
 
 use std::{
     io,
-    sync::mpsc::{self, Receiver, RecvTimeoutError, Sender},
+    sync::{
+        atomic::{AtomicBool, Ordering::Relaxed},
+        mpsc::{self, Receiver, RecvTimeoutError, Sender},
+    },
     thread,
     time::{Duration, Instant},
 };
 
-use tokio::runtime::{Handle, RuntimeMetrics};
+use tokio::{
+    runtime::{Handle, RuntimeMetrics},
+    task::JoinHandle,
+};
 
 use super::{
     demand::{Demand, Load, Tick},
     dormant::Dormant,
 };
-use crate::os::cpu;
+use crate::{
+    os::cpu,
+    sched::overload::{self, SAMPLE_INTERVAL},
+};
+
+static IS_STUCK: AtomicBool = AtomicBool::new(false);
+
+/// Whether the request runtime has not begun a new task for half a broker session.
+#[must_use]
+pub fn is_stuck() -> bool {
+    IS_STUCK.load(Relaxed)
+}
 
 /// Dropping it releases all dormant workers.
 #[derive(Debug)]
-pub(in crate::node) struct Governor {
+pub(super) struct Supervisor {
     _stop: Sender<()>,
 }
 
-impl Governor {
-    pub(in crate::node) fn start(runtime: Handle) -> io::Result<Self> {
+impl Supervisor {
+    pub(super) fn start(runtime: Handle, stuck_after: Duration) -> io::Result<Self> {
         let (stop, stopped) = mpsc::channel();
-        thread::Builder::new().name("workers".to_owned()).spawn(move || run(runtime, &stopped))?;
+        let thread = thread::Builder::new().name("supervisor".to_owned());
+        thread.spawn(move || run(&runtime, stuck_after, &stopped))?;
         Ok(Self { _stop: stop })
     }
 }
@@ -84,12 +102,45 @@ impl Reading {
     }
 }
 
-fn run(runtime: Handle, stopped: &Receiver<()>) {
+/// Notices a runtime that runs no task.
+struct Watchdog {
+    limit: Duration,
+    probe: JoinHandle<()>,
+    /// Counted in samples, so that a pause of the whole process is one of them.
+    unanswered: Duration,
+}
+
+impl Watchdog {
+    fn sample(&mut self, runtime: &Handle) {
+        if self.probe.is_finished() {
+            self.probe = runtime.spawn(async {});
+            self.unanswered = Duration::ZERO;
+        } else {
+            self.unanswered += SAMPLE_INTERVAL;
+        }
+
+        let is_stuck = self.unanswered >= self.limit;
+        match (IS_STUCK.swap(is_stuck, Relaxed), is_stuck) {
+            (false, true) => tracing::error!(
+                "No request has been processed for {:?}: this node gives up its partitions. Check \
+                 its disks (dmesg), and restart it if this persists",
+                self.limit
+            ),
+            (true, false) => tracing::info!("Requests are processed again"),
+            _ => {}
+        }
+    }
+}
+
+fn run(runtime: &Handle, stuck_after: Duration, stopped: &Receiver<()>) {
     let metrics = runtime.metrics();
-    let dormant = Dormant::new(runtime);
+    let dormant = Dormant::new(runtime.clone());
     let mut demand = Demand::new(metrics.num_workers());
     let mut last = Activity::of(&metrics);
     let mut window_start = Reading::now(&last);
+    let mut sampled_at = window_start.at;
+    let probe = runtime.spawn(async {});
+    let mut watchdog = Watchdog { limit: stuck_after, probe, unanswered: Duration::ZERO };
 
     while stopped.recv_timeout(demand.pause()) == Err(RecvTimeoutError::Timeout) {
         let activity = Activity::of(&metrics);
@@ -106,6 +157,12 @@ fn run(runtime: Handle, stopped: &Receiver<()>) {
             window_start = window_end;
         }
         dormant.set(demand.dormant());
+
+        if window_start.at - sampled_at >= SAMPLE_INTERVAL {
+            sampled_at = window_start.at;
+            watchdog.sample(runtime);
+            overload::sample();
+        }
     }
     dormant.set(0);
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use tokio::runtime::Handle;
 
-use crate::net::standby;
+use super::standby;
 
 #[derive(Debug, Default)]
 struct Count {
@@ -51,7 +51,9 @@ impl Dormant {
     fn block(&self) {
         // The empty task wakes a worker, which steals this one's tasks and takes over the wait for
         // sockets and timers.
-        standby::with_tasks_shared(|| drop(self.runtime.spawn(async {})));
+        if !standby::try_call(&mut || drop(self.runtime.spawn(async {}))) {
+            return;
+        }
 
         let mut count = self.count();
         count.blocked += 1;

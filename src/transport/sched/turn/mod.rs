@@ -1,0 +1,85 @@
+//! Shares the workers between connections.
+//!
+//! A *turn* is one poll of a connection's task. The runtime cannot preempt it, so long work asks
+//! [`is_over`] between its steps. Short turns alone are not enough: the runtime polls in order of
+//! arrival, and 200 turns of 2 ms delay every step of every request by 400 ms.
+//!
+//! So each task measures how long it waited for its turn. While turns begin late, tasks wait in
+//! the fair queue of the `gate` instead of the runtime's. The runtime's queue then stays short,
+//! which also serves the tasks that are no connections: fetchers, timers and metadata updates.
+
+mod gate;
+mod task;
+
+use std::{
+    cell::Cell,
+    sync::LazyLock,
+    time::{Duration, Instant},
+};
+
+pub(super) use self::gate::GATE;
+pub use self::task::Turns;
+use super::{Flow, Mute, OnClose};
+
+/// The first and the longest pause of [`wait_while`].
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+const PAUSE_MAX: Duration = Duration::from_millis(16);
+
+thread_local! {
+    /// The end of the turn on this thread.
+    static DEADLINE: Cell<Option<u64>> = const { Cell::new(None) };
+}
+
+/// Nanoseconds since the first call; never 0.
+#[expect(clippy::disallowed_methods, reason = "only real threads take turns")]
+fn now() -> u64 {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    super::nanos(START.elapsed()).max(1)
+}
+
+/// Whether the current connection should let others run. False outside of a turn.
+#[must_use]
+pub fn is_over() -> bool {
+    DEADLINE.get().is_some_and(|deadline| now() >= deadline)
+}
+
+/// Waits for the next turn, if this one is over.
+pub async fn renew() {
+    if is_over() {
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Whether connections are waiting for turns.
+#[must_use]
+pub fn is_contended() -> bool {
+    GATE.waiting() > 0
+}
+
+/// Waits without a thread for a congested lock or disk. It polls, because a waiter that was handed
+/// the lock would keep it idle until its next turn.
+pub async fn wait_while(mut is_congested: impl FnMut() -> bool) {
+    let mut pause = PAUSE_MIN;
+    while is_congested() {
+        tokio::time::sleep(pause).await;
+        pause = (pause * 2).min(PAUSE_MAX);
+    }
+}
+
+/// As [`wait_while`], for requests that may be pipelined: those of one connection return in the
+/// order of their calls. Otherwise a later offset commit could be overwritten by an earlier one.
+pub async fn wait_in_order(mut is_congested: impl FnMut() -> bool) {
+    let Some(flow) = Flow::current() else { return };
+    if flow.line.try_lock().is_ok() && !is_congested() {
+        return;
+    }
+
+    Box::pin(async {
+        // A client may close right after its last commit.
+        let _mute = Mute::new(OnClose::Finish);
+        // Out of budget, the runtime would make it yield before it has its place.
+        let _place = tokio::task::unconstrained(flow.line.lock()).await;
+        wait_while(is_congested).await;
+    })
+    .await;
+}

@@ -1,0 +1,236 @@
+//! Polls the task of one connection in turns, and measures them.
+
+use std::{
+    future::poll_fn,
+    mem::take,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    task::{Context, Poll, Wake, Waker},
+};
+
+use futures::task::AtomicWaker;
+
+use super::{
+    DEADLINE,
+    gate::{GATE, Gate, TURN_MIN, Waiter},
+    now,
+};
+use crate::{
+    os::cpu,
+    sched::{Flow, fair::Owner, nanos, usage},
+};
+
+/// The assumed length of a first turn, in nanoseconds like all times here.
+const FIRST_COST: u64 = 50_000;
+/// A connection's first turns say nothing about its next one. For so many it queues
+/// behind the known light ones, which a wave of new consumers would otherwise delay.
+const UNKNOWN_TURNS: u8 = 16;
+const UNKNOWN_HANDICAP: u64 = 2_000_000;
+/// A long turn is forgiven after so long without one.
+const FORGIVEN_AFTER: u64 = 1_000_000_000;
+/// The table of usage has a lock, so a connection adds to it in portions.
+const REPORTED_FROM: u64 = 2_000_000;
+
+/// Stands between the task and whatever wakes it.
+#[derive(Debug)]
+pub(super) struct Signal {
+    task: AtomicWaker,
+    /// The first wake-up since the last turn began; 0 if there was none.
+    woken_at: AtomicU64,
+    is_granted: AtomicBool,
+}
+
+impl Signal {
+    pub(super) fn grant(&self) {
+        self.is_granted.store(true, Ordering::Release);
+        self.task.wake();
+    }
+}
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        if self.woken_at.load(Ordering::Relaxed) == 0 {
+            self.woken_at.store(now(), Ordering::Relaxed);
+        }
+        self.task.wake();
+    }
+}
+
+/// The turns of one connection.
+#[derive(Debug)]
+pub struct Turns {
+    gate: &'static Gate,
+    flow: Arc<Flow>,
+    signal: Arc<Signal>,
+    waker: Waker,
+    is_queued: bool,
+
+    unknown_turns: u8,
+    last_cost: u64,
+    last_ended_at: u64,
+    /// Follows a rise of the cost at once, and a fall slowly.
+    estimate: u64,
+    unreported: u64,
+}
+
+impl Turns {
+    /// To be called before the task is spawned, as its first wait counts too.
+    #[must_use]
+    pub fn new(flow: Arc<Flow>) -> Self {
+        let signal = Arc::new(Signal {
+            task: AtomicWaker::new(),
+            woken_at: AtomicU64::new(now()),
+            is_granted: AtomicBool::new(false),
+        });
+        Self {
+            gate: &GATE,
+            flow,
+            waker: Arc::clone(&signal).into(),
+            signal,
+            is_queued: false,
+            unknown_turns: UNKNOWN_TURNS,
+            last_cost: FIRST_COST,
+            last_ended_at: 0,
+            estimate: FIRST_COST,
+            unreported: 0,
+        }
+    }
+
+    /// Runs `task` to its end.
+    pub async fn run(mut self, mut task: Pin<&mut (dyn Future<Output = ()> + Send)>) {
+        poll_fn(|cx| self.poll(task.as_mut(), cx)).await;
+    }
+
+    fn poll(
+        &mut self,
+        task: Pin<&mut (dyn Future<Output = ()> + Send)>,
+        cx: &Context<'_>,
+    ) -> Poll<()> {
+        self.signal.task.register(cx.waker());
+        if self.is_queued && !self.signal.is_granted.swap(false, Ordering::Acquire) {
+            return Poll::Pending;
+        }
+
+        let began = now();
+        let waited = match self.signal.woken_at.load(Ordering::Relaxed) {
+            0 => 0,
+            woken_at => began.saturating_sub(woken_at.max(self.last_ended_at)),
+        };
+        let was_queued = take(&mut self.is_queued);
+        if !was_queued && self.gate.is_closed(waited, began) && !self.flow.is_replication() {
+            self.enqueue(began);
+            return Poll::Pending;
+        }
+
+        // Wall time would charge a pause of the process, such as a cgroup's throttling, to whoever
+        // was running. CPU time takes a system call, so it is read only under overload.
+        let cpu_before = was_queued.then(cpu::used_by_thread);
+        let length = self.gate.turn_length();
+        self.signal.woken_at.store(0, Ordering::Relaxed);
+        DEADLINE.set(Some(began + length));
+        let poll = || task.poll(&mut Context::from_waker(&self.waker));
+        let polled = Flow::scope(Some(Arc::clone(&self.flow)), poll);
+        DEADLINE.set(None);
+
+        self.last_ended_at = now();
+        self.gate.on_turn_ended(waited, self.last_ended_at);
+        self.charge(match cpu_before {
+            Some(before) => nanos(cpu::used_by_thread().saturating_sub(before)),
+            None => (self.last_ended_at - began).min(length),
+        });
+        polled
+    }
+
+    fn enqueue(&mut self, now: u64) {
+        if now - self.last_ended_at >= FORGIVEN_AFTER {
+            self.last_cost = self.last_cost.min(TURN_MIN);
+        }
+
+        self.is_queued = true;
+        let waiter = Waiter { signal: Arc::clone(&self.signal), estimate: self.estimate };
+        let handicap = if self.unknown_turns > 0 { UNKNOWN_HANDICAP } else { 0 };
+        self.gate.push(Owner { handicap, ..self.flow.owner() }, self.last_cost, waiter);
+    }
+
+    fn charge(&mut self, cost: u64) {
+        // A coarse clock, as in gVisor, often reads 0, and the queue's clock would stand still.
+        self.last_cost = cost.max(1000);
+        self.estimate = cost.max(self.estimate / 4 * 3);
+
+        self.unknown_turns = self.unknown_turns.saturating_sub(1);
+        self.unreported += cost;
+        if self.unreported >= REPORTED_FROM {
+            self.report();
+        }
+    }
+
+    fn report(&mut self) {
+        let client = self.flow.client();
+        usage::CPU.lock().add(client, take(&mut self.unreported));
+    }
+}
+
+impl Drop for Turns {
+    fn drop(&mut self) {
+        self.report();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{pin::pin, time::Duration};
+
+    use tokio::{runtime::Builder, sync::mpsc, task::JoinHandle};
+
+    use super::*;
+
+    fn spawn(
+        gate: &'static Gate,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> JoinHandle<()> {
+        let mut turns = Turns::new(Flow::new());
+        turns.gate = gate;
+        tokio::spawn(async move { turns.run(pin!(task)).await })
+    }
+
+    /// It counts turns, so the machine's speed does not matter.
+    #[test]
+    fn a_quiet_connection_waits_for_few_turns_of_a_hundred_busy_ones() {
+        static GATE: Gate = Gate::new();
+        static BUSY_TURNS: AtomicU64 = AtomicU64::new(0);
+        let (requests, mut received) = mpsc::unbounded_channel();
+        let busy = async |requests: mpsc::UnboundedSender<u64>| loop {
+            let until = cpu::used_by_thread() + Duration::from_micros(500);
+            while cpu::used_by_thread() < until {}
+
+            let turn = BUSY_TURNS.fetch_add(1, Ordering::SeqCst);
+            if turn > 300 && turn.is_multiple_of(70) {
+                _ = requests.send(turn);
+                // Displaces the quiet task from the runtime's slot for the next one.
+                tokio::spawn(async {});
+            }
+            tokio::task::yield_now().await;
+        };
+        let quiet = async move {
+            for _ in 0..10 {
+                let sent_at = received.recv().await.unwrap();
+                let turns = BUSY_TURNS.load(Ordering::SeqCst) - sent_at;
+                assert!(turns <= 16, "it waited for {turns} turns");
+            }
+        };
+
+        Builder::new_multi_thread().worker_threads(1).build().unwrap().block_on(async {
+            tokio::spawn(GATE.dispatch());
+            let quiet = spawn(&GATE, quiet);
+            (0..100).for_each(|_| drop(spawn(&GATE, busy(requests.clone()))));
+            quiet.await.unwrap();
+        });
+    }
+}
