@@ -96,7 +96,7 @@ pub enum NodeError {
     #[error("{0}: {1}")]
     Io(PathBuf, #[source] std::io::Error),
     /// The system refuses a thread, a signal handler or a runtime.
-    #[error("operating system error: {0}")]
+    #[error("operating system error: {}{}", .0, limit_hint(.0))]
     System(#[from] std::io::Error),
     /// The bootstrap checkpoint cannot be read.
     #[error("{0}")]
@@ -104,6 +104,14 @@ pub enum NodeError {
     /// The broker could not register in time, or its controller failed for good.
     #[error("{0}")]
     Ended(String),
+}
+
+/// A refused thread is only "Resource temporarily unavailable".
+fn limit_hint(error: &std::io::Error) -> &'static str {
+    match error.kind() {
+        std::io::ErrorKind::WouldBlock => ". Raise the limit of processes (ulimit -u, pids.max)",
+        _ => "",
+    }
 }
 
 fn by(holder: Option<&(i32, String)>) -> String {

@@ -100,10 +100,17 @@ impl<T: Clone> Cache<T> {
         }
     }
 
+    /// A huge chunk counts as all that records may hold. More would evict the list and the layout
+    /// without which it cannot be found.
+    fn counted(&self, id: &Id, bytes: u64) -> u64 {
+        let most = if id.1.is_some() { self.budget / 8 * 7 } else { u64::MAX };
+        bytes.min(most).max(BYTES_MIN)
+    }
+
     /// Makes room for the download of an absent item. Read-ahead may hold only half of the budget,
     /// and records leave an eighth to the lists and layouts that lead to them.
     pub(super) fn admit(&mut self, id: Id, bytes: u64, is_ahead: bool) -> bool {
-        let bytes = bytes.max(BYTES_MIN);
+        let bytes = if is_ahead { bytes.max(BYTES_MIN) } else { self.counted(&id, bytes) };
         let eighths = if is_ahead {
             4
         } else if id.1.is_some() {
@@ -125,11 +132,11 @@ impl<T: Clone> Cache<T> {
 
     /// Ends a download, with the item's real size.
     pub(super) fn complete(&mut self, id: Id, result: Result<(T, u64), StoreError>, now: Mono) {
-        let Some(entry) = self.entries.get_mut(&id) else { return };
         let (state, bytes, hold_ms) = match result {
-            Ok((item, bytes)) => (State::Ready(item), bytes.max(BYTES_MIN), HOLD_MS),
+            Ok((item, bytes)) => (State::Ready(item), self.counted(&id, bytes), HOLD_MS),
             Err(error) => (State::Failed(error), BYTES_MIN, FAILURE_MS),
         };
+        let Some(entry) = self.entries.get_mut(&id) else { return };
         self.bytes = self.bytes - entry.bytes + bytes;
         self.held_bytes = self.held_bytes - entry.bytes + bytes;
         let until = now.after_ms(hold_ms);

@@ -30,6 +30,8 @@ use crate::{
 
 /// Downloads in flight.
 const DOWNLOADS_MAX: usize = 64;
+/// From a directory each takes a blocking thread. Many would crowd out the workers and periodic work.
+const DIRECTORY_READS_MAX: usize = 4;
 
 /// What a [`Tier`] is made with.
 #[derive(Debug, Clone)]
@@ -132,6 +134,8 @@ impl Tier {
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
     ) -> Arc<Self> {
+        let is_directory = store.url("").starts_with("file:");
+        let downloads = if is_directory { DIRECTORY_READS_MAX } else { DOWNLOADS_MAX };
         Arc::new(Self {
             store,
             copies: Counter::default(),
@@ -146,7 +150,7 @@ impl Tier {
             runtime: Handle::current(),
             cache: blocking::Mutex::new(cache::Cache::new(settings.cache_bytes)),
             settings,
-            downloads: Semaphore::new(DOWNLOADS_MAX),
+            downloads: Semaphore::new(downloads),
             on_loaded: OnceLock::new(),
             ownership: tokio::sync::Mutex::default(),
             broker_epoch: OnceLock::new(),

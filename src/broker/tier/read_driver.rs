@@ -287,6 +287,7 @@ impl Remote<'_> {
         segment: &Segment,
         from: Offset,
         (max_bytes, at_least_one): (usize, bool),
+        wants_aborts: bool,
         out: &mut RemoteRead,
     ) -> Result<bool, Miss> {
         let index = self.index(segment)?;
@@ -294,16 +295,12 @@ impl Remote<'_> {
         let (first, mut ahead) =
             (chunks.partition_point(|c| c.offset <= from).saturating_sub(1), 0);
         let (mut unread, mut is_full) = (first, false);
-        while unread < chunks.len() && !is_full {
+        while unread < chunks.len() && !is_full && out.bytes < max_bytes.max(1) {
             let (chunk, its_ahead) = match self.chunk(segment, &index, unread, 0) {
                 Err(_) if out.bytes > 0 => break,
                 found => found?,
             };
-            let chunk = match counted(chunk) {
-                Some(chunk) => chunk,
-                None if out.bytes > 0 => break,
-                None => return Err(Miss::Pending),
-            };
+            let (bytes_before, next_before) = (out.bytes, out.next);
             let (mut start, mut end) = (0, 0);
             for (h, _) in batches(&chunk)
                 .map_while(Result::ok)
@@ -319,13 +316,25 @@ impl Remote<'_> {
                 }
                 end += h.size;
             }
-            out.slices.extend((end > start).then(|| slice(&chunk, start, end - start)));
+            if end > start {
+                match counted(chunk) {
+                    Some(chunk) => out.slices.push(slice(&chunk, start, end - start)),
+                    None if bytes_before == 0 => return Err(Miss::Pending),
+                    None => (out.bytes, out.next, is_full) = (bytes_before, next_before, true),
+                }
+            }
             ahead = ahead.max(its_ahead);
             if !is_full {
-                self.release(segment, unread);
                 unread += 1;
             }
         }
+
+        // The chunks stay held until nothing else is missing, or that download could evict them.
+        if wants_aborts && out.bytes > 0 {
+            self.collect_aborts(segment.clone(), Arc::clone(&index), from, out)?;
+        }
+        (first..unread).for_each(|number| self.release(segment, number));
+
         if out.bytes > 0 {
             // It grows while a reader goes on, so that a look at one record costs little.
             self.read_ahead(segment.clone(), unread, (ahead * 4 + 4).min(AHEAD_MAX));
@@ -337,11 +346,11 @@ impl Remote<'_> {
     fn collect_aborts(
         &self,
         mut segment: Segment,
+        mut index: Arc<SegmentIndex>,
         from: Offset,
         out: &mut RemoteRead,
     ) -> Result<(), Miss> {
         loop {
-            let index = self.index(&segment)?;
             let is_missed = |marker| mutant(Mutant::TierAbortMissed) && marker >= segment.sum().end;
             let among = index.layout.aborts.iter().filter(|a| {
                 a.last_offset >= from && a.first_offset < out.next && !is_missed(a.last_offset)
@@ -359,6 +368,7 @@ impl Remote<'_> {
                 out.needs_local_aborts = true;
                 return Ok(());
             };
+            index = self.index(&next)?;
             segment = next;
         }
     }
@@ -379,10 +389,7 @@ impl Remote<'_> {
             return Ok(out);
         }
         while let Some(segment) = self.segment(at, i64::MIN)? {
-            if self.read_in(&segment, at, limit, &mut out)? {
-                if wants_aborts && out.bytes > 0 {
-                    self.collect_aborts(segment, from, &mut out)?;
-                }
+            if self.read_in(&segment, at, limit, wants_aborts, &mut out)? {
                 return Ok(out);
             }
             at = segment.sum().end;

@@ -159,10 +159,12 @@ pub(super) async fn serve<S: Service>(
     let (rd, wr) = socket.into_split();
     let wr = Arc::new(wr);
     let (socket, peer) = (Arc::clone(&wr), info.peer.ip());
+    let (flow, budget) = (Arc::clone(&conn.flow), Arc::clone(&conn.reader.memory.budget));
     // The request's outcome is unknown and responses are ordered, so the client has to reconnect.
     let close = move || {
         warn!(%peer, "Closing connection: {}", End::Abandoned);
         _ = rustix::net::shutdown((*socket).as_ref(), rustix::net::Shutdown::Both);
+        [&budget, &*memory::RESPONSES].into_iter().for_each(|budget| budget.write_off(&flow));
     };
     let end = Replaceable::run(pin!(conn.run(rd, &wr, stop)), close).await;
     let end = end.unwrap_or(End::Abandoned);
@@ -356,6 +358,7 @@ impl<S: Service> Conn<'_, S> {
         self.spin.arrived(self.active_at, self.limits.spin);
         self.frame_at = self.reader.is_mid_frame().then_some(self.active_at);
         self.received += frame.bytes.len() as u64;
+        self.flow.count_request();
 
         let offered = frame.claim.map(|claim| self.flow.offer_request_memory(claim));
         let dispatched = self.service.call(self.info, &mut self.session, frame.bytes);
@@ -441,8 +444,7 @@ impl<S: Service> Conn<'_, S> {
         self.frame_at = awaits_frame.then(|| self.frame_at.unwrap_or_else(Instant::now));
 
         if (awaits_frame && self.reader.has_claim()) || !self.writer.is_empty() {
-            let moved = self.received + self.reader.held_len() as u64 + self.writer.written();
-            self.pace.on_wait(moved, Instant::now());
+            self.pace.on_wait(self.moved(), Instant::now());
         } else {
             self.pace.reset();
         }
@@ -453,17 +455,35 @@ impl<S: Service> Conn<'_, S> {
         }
     }
 
+    /// The bytes of its life, in both directions.
+    fn moved(&self) -> u64 {
+        self.received + self.reader.held_len() as u64 + self.writer.written()
+    }
+
+    /// Fails if the peer is too slow for the memory that it holds.
+    fn check_pace(&mut self, wr: &OwnedWriteHalf, now: Instant) -> Result<(), End> {
+        let before = self.writer.written();
+        let flushed = self.flush(wr)?;
+        if self.writer.written() > before {
+            self.active_at = now;
+        }
+        self.pace.on_wait(self.moved(), now);
+        let awaits_peer = flushed == Flushed::Full || self.writer.written() == before;
+        let is_slow = awaits_peer && self.pace.deadline() <= Some(now);
+        self.pace.reset();
+
+        let budgets = [&self.reader.memory.budget, &*memory::RESPONSES];
+        let bytes = budgets.iter().map(|budget| budget.withheld_by(&self.flow)).sum();
+        if is_slow && bytes > 0 { Err(End::Withholding(bytes)) } else { Ok(()) }
+    }
+
     /// What has not happened in time, if anything.
     fn overdue(&mut self, wr: &OwnedWriteHalf) -> Option<End> {
         let now = Instant::now();
         if self.pace.deadline().is_some_and(|deadline| deadline <= now)
-            && self.pace.on_deadline(pace::acknowledged(wr.as_ref()))
+            && let Err(end) = self.check_pace(wr, now)
         {
-            let budgets = [&self.reader.memory.budget, &*memory::RESPONSES];
-            let bytes = budgets.iter().map(|budget| budget.withheld_by(&self.flow)).sum();
-            if bytes > 0 {
-                return Some(End::Withholding(bytes));
-            }
+            return Some(end);
         }
 
         if now < self.deadline() {

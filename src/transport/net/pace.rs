@@ -5,26 +5,11 @@
 
 use std::time::Duration;
 
-use nix::{getsockopt_impl, libc, sockopt_impl, sys::socket::getsockopt};
-use tokio::{net::TcpStream, time::Instant};
+use tokio::time::Instant;
 
 /// Longer than a few retransmissions, and far shorter than the request timeout of those who wait.
 pub(super) const WINDOW: Duration = Duration::from_secs(2);
 const BYTES_MIN: u64 = 32 * 1024;
-
-sockopt_impl!(
-    /// Linux's `tcp_info`, up to and including `tcpi_bytes_acked`.
-    TcpInfo,
-    GetOnly,
-    libc::IPPROTO_TCP,
-    libc::TCP_INFO,
-    [u64; 16]
-);
-
-/// The bytes that the peer's kernel has received; 0 where the system does not say.
-pub(super) fn acknowledged(socket: &TcpStream) -> u64 {
-    getsockopt(socket, TcpInfo).map_or(0, |[.., bytes]| bytes)
-}
 
 #[derive(Debug, Clone, Copy)]
 struct Mark {
@@ -36,8 +21,6 @@ struct Mark {
 pub(super) struct Pace {
     /// The last progress; `None` unless the connection waits for its peer.
     mark: Option<Mark>,
-    /// At the last deadline.
-    acknowledged: u64,
 }
 
 impl Pace {
@@ -52,14 +35,7 @@ impl Pace {
         self.mark = None;
     }
 
-    /// Whether the peer is too slow. A socket takes no writes until a third of its buffer is free,
-    /// so a reader is also judged by the bytes that TCP has `acknowledged`.
-    pub(super) const fn on_deadline(&mut self, acknowledged: u64) -> bool {
-        self.reset();
-        acknowledged < std::mem::replace(&mut self.acknowledged, acknowledged) + BYTES_MIN
-    }
-
-    /// When [`Self::on_deadline`] is due.
+    /// From then on the peer is too slow.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.mark.map(|mark| mark.at + WINDOW)
     }
@@ -68,25 +44,6 @@ impl Pace {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[tokio::test]
-    async fn a_reader_that_drains_the_sockets_buffer_is_not_slow() {
-        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let (mut server, _) = listener.accept().await.unwrap();
-
-        let mut bytes = vec![0; 40_000];
-        server.write_all(&bytes).await.unwrap();
-        client.read_exact(&mut bytes).await.unwrap();
-        // This carries the acknowledgement.
-        client.write_u8(0).await.unwrap();
-        server.read_u8().await.unwrap();
-
-        let mut pace = Pace::default();
-        assert_eq!(acknowledged(&server), 40_000);
-        assert_eq!([40_000, 40_100].map(|bytes| pace.on_deadline(bytes)), [false, true]);
-    }
 
     #[test]
     fn a_trickle_is_no_progress() {

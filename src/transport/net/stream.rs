@@ -155,3 +155,17 @@ pub(super) async fn closed(socket: &TcpStream) {
         }
     }
 }
+
+/// Calls `write`, even if the reactor has the socket as full. The kernel reports a socket as writable
+/// only when a third of its buffer is free, so a slow reader would look like a stalled one (`pace`).
+pub(super) fn write_now(
+    socket: &TcpStream,
+    mut write: impl FnMut() -> io::Result<usize>,
+) -> io::Result<usize> {
+    let mut is_tried = false;
+    let result = socket.try_io(tokio::io::Interest::WRITABLE, || {
+        is_tried = true;
+        write()
+    });
+    if is_tried { result } else { write() }
+}

@@ -198,11 +198,11 @@ struct Direct<'a>(&'a TcpStream);
 
 impl Write for Direct<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.try_write(bytes)
+        self.write_vectored(&[IoSlice::new(bytes)])
     }
 
     fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.0.try_write_vectored(pieces)
+        super::stream::write_now(self.0, || Ok(rustix::io::writev(self.0, pieces)?))
     }
 
     fn flush(&mut self) -> io::Result<()> {

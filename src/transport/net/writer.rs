@@ -10,9 +10,9 @@ use std::{
 
 use bytes::{Buf as _, BytesMut};
 use rustix::net::{SendAncillaryBuffer, SendFlags};
-use tokio::{io::Interest, net::TcpStream};
+use tokio::net::TcpStream;
 
-use super::tls::Session;
+use super::{stream::write_now, tls::Session};
 use crate::{
     base::ports::FileSlice,
     sched::{pool, turn},
@@ -204,7 +204,7 @@ impl Writer {
         let more = self.queue.len() > count;
         let flags = if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL };
         let pieces = pieces.get(..count).unwrap_or_default();
-        let n = socket.try_io(Interest::WRITABLE, || {
+        let n = write_now(socket, || {
             let mut control = SendAncillaryBuffer::default();
             Ok(rustix::net::sendmsg(socket, pieces, &mut control, flags)?)
         })?;
@@ -231,9 +231,7 @@ impl Writer {
         let Some(fd) = slice.file.fd() else { return Ok(0) };
         let count = slice.len.min(FILE_STEP_BYTES);
         let mut at = slice.pos;
-        let n = socket.try_io(Interest::WRITABLE, || {
-            Ok(rustix::fs::sendfile(socket, fd, Some(&mut at), count)?)
-        })?;
+        let n = write_now(socket, || Ok(rustix::fs::sendfile(socket, fd, Some(&mut at), count)?))?;
         if n == 0 {
             return Err(short_file(slice));
         }

@@ -23,8 +23,6 @@ const SWEEP_SLACK: usize = 64;
 pub(super) struct Owner {
     pub(super) group: u64,
     pub(super) flow: u64,
-    /// How far ahead of the clock the flow begins. It is no cost, so its group does not pay for it.
-    pub(super) handicap: u64,
 }
 
 /// Names an item in the queue. The cheapest sorts first.
@@ -32,7 +30,7 @@ pub(super) struct Owner {
 pub(super) struct Ticket {
     pub(super) cost: u64,
     position: Position,
-    group: u64,
+    pub(super) group: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,14 +60,14 @@ impl<T> Group<T> {
     }
 
     /// Returns the flow's new tag.
-    fn charge(&mut self, owner: Owner, cost: u64) -> u64 {
+    fn charge(&mut self, flow: u64, cost: u64) -> u64 {
         if self.flow_tags.len() > self.sweep_at {
             self.flow_tags.retain(|_, tag| *tag > self.clock);
             self.sweep_at = 2 * self.flow_tags.len() + SWEEP_SLACK;
         }
 
-        let tag = self.flow_tags.entry(owner.flow).or_default();
-        *tag = (self.clock + owner.handicap).max(*tag) + cost.min(FLOW_COST_MAX);
+        let tag = self.flow_tags.entry(flow).or_default();
+        *tag = self.clock.max(*tag) + cost.min(FLOW_COST_MAX);
         *tag
     }
 }
@@ -122,16 +120,17 @@ impl<T> FairQueue<T> {
 
         self.arrivals += 1;
         self.len += 1;
-        let position = Position { tag: group.charge(owner, cost), arrival: self.arrivals };
+        let position = Position { tag: group.charge(owner.flow, cost), arrival: self.arrivals };
         group.entries.insert(position, Entry { cost, item });
         Ticket { cost, position, group: owner.group }
     }
 
-    /// The item that [`Self::pop`] would return.
-    pub(super) fn peek(&self) -> Option<Ticket> {
-        let &(_, group) = self.waiting.first()?;
-        let (&position, entry) = self.groups.get(&group)?.entries.first_key_value()?;
-        Some(Ticket { cost: entry.cost, position, group })
+    /// The first item of each group, beginning with the one that [`Self::pop`] would return.
+    pub(super) fn heads(&self) -> impl Iterator<Item = Ticket> {
+        self.waiting.iter().filter_map(|&(_, group)| {
+            let (&position, entry) = self.groups.get(&group)?.entries.first_key_value()?;
+            Some(Ticket { cost: entry.cost, position, group })
+        })
     }
 
     pub(super) fn pop(&mut self) -> Option<T> {
@@ -173,7 +172,7 @@ mod tests {
     type Queue = FairQueue<(Owner, u64)>;
 
     fn add(queue: &mut Queue, group: u64, flow: u64, cost: u64) -> Ticket {
-        let owner = Owner { group, flow, handicap: 0 };
+        let owner = Owner { group, flow };
         queue.push(owner, cost, (owner, cost))
     }
 
@@ -234,24 +233,13 @@ mod tests {
     }
 
     #[test]
-    fn a_known_flow_passes_a_wave_of_unknown_ones() {
-        let mut queue = Queue::new();
-        for flow in 1..=200 {
-            let owner = Owner { group: 0, flow, handicap: MS };
-            queue.push(owner, MS / 50, (owner, 0));
-        }
-        add(&mut queue, 0, 0, MS / 5);
-        assert_eq!(queue.pop().unwrap().0.flow, 0);
-    }
-
-    #[test]
     fn a_ticket_cancels_only_its_own_item() {
         let mut queue = Queue::new();
         let first = add(&mut queue, 1, 1, MS);
         let second = add(&mut queue, 2, 2, 2 * MS);
 
         assert!(queue.cancel(first).is_some());
-        assert_eq!(queue.peek(), Some(second));
+        assert_eq!(queue.heads().next(), Some(second));
         assert!(queue.pop().is_some());
         add(&mut queue, 2, 2, 2 * MS);
         assert!(queue.cancel(second).is_none());

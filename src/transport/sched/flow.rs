@@ -72,6 +72,8 @@ pub struct Flow {
     client: Mutex<Client>,
     principal_hash: AtomicU64,
     class: AtomicU8,
+    /// Dispatched since its last turn ended.
+    pub(super) requests: AtomicU32,
     /// The live [`Mute`]s, by their [`OnClose`].
     mutes: [AtomicU32; 2],
     /// The memory of the request that is being dispatched.
@@ -93,6 +95,7 @@ impl Flow {
             client: Mutex::default(),
             principal_hash: AtomicU64::new(HASHER.hash_one(())),
             class: AtomicU8::new(Class::Bulk as u8),
+            requests: AtomicU32::new(0),
             mutes: Default::default(),
             request_memory: Mutex::default(),
             piece: Mutex::default(),
@@ -141,7 +144,11 @@ impl Flow {
 
     pub(super) fn owner(&self) -> Owner {
         let group = self.principal_hash.load(Relaxed) ^ u64::from(self.class.load(Relaxed));
-        Owner { group, flow: self.id, handicap: 0 }
+        Owner { group, flow: self.id }
+    }
+
+    pub(crate) fn count_request(&self) {
+        self.requests.fetch_add(1, Relaxed);
     }
 
     /// `None` unless it is muted.

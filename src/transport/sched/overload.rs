@@ -11,6 +11,9 @@ const SAMPLES: usize = 10;
 /// Use of the CPU and the disks counts half after so many samples.
 const HALF_LIFE_SAMPLES: usize = 4;
 
+/// Less disk time explains no shortage. Requests that hang on a stalled disk are not in it.
+const DISK_NANOS_MIN: u64 = 500_000_000;
+
 static HISTORY: Mutex<History> = Mutex::new(History::new());
 
 /// What clients can wait for.
@@ -52,7 +55,9 @@ impl Resource {
     pub fn users(self) -> Users {
         let usage = match self {
             Self::Cpu => usage::CPU.lock().clone(),
-            Self::Disk => usage::DISK.lock().clone(),
+            Self::Disk => Some(usage::DISK.lock().clone())
+                .filter(|usage| usage.total >= DISK_NANOS_MIN)
+                .unwrap_or_else(usage::Usage::new),
             Self::RequestMemory => memory::REQUESTS.usage(),
             Self::ResponseMemory => memory::RESPONSES.usage(),
         };

@@ -46,7 +46,7 @@ impl<K: Ord + Clone> Table<K> {
 /// Principals are counted by themselves too, because many clients have a random id.
 #[derive(Debug, Clone)]
 pub(super) struct Usage {
-    total: u64,
+    pub(super) total: u64,
     principals: Table<Option<Principal>>,
     clients: Table<Client>,
 }

@@ -230,3 +230,18 @@ fn kafka_19952_expired_files_go_while_the_bucket_is_down_and_the_lag_is_shown() 
         offset(node, LOCAL) == 270 && bucket.objects(".log").len() == 1
     });
 }
+
+#[test]
+fn batches_about_as_large_as_the_cache_are_read() {
+    let (cluster, _bucket) = start(1, "vltava.remote.storage.cache.bytes=8388608\n");
+    let node = cluster.node(1);
+    create(node, &[("internal.segment.bytes", "20000000"), ("max.message.bytes", "20000000")]);
+    for megabytes in [6, 6, 6, 9, 9, 9] {
+        send(node, 0, &Batch::of(1, megabytes * 1_000_000, now_ms()));
+    }
+    await_offset(node, LOCAL, 5);
+
+    for at in 0..5 {
+        eventually("the next batch", || end_of(&fetch(node, &[at], 1 << 20)[0]) == Some(at + 1));
+    }
+}

@@ -4,7 +4,8 @@
 use std::{future::poll_fn, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
-use tokio::time::{Instant, timeout_at};
+use futures::future::OptionFuture;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{fetch::Fetch, sweep::Unfinished};
 use crate::{
@@ -19,6 +20,7 @@ const WARMINGS_MAX: u32 = 8;
 /// A fetch waits so much longer for the memory of its first tiered records, because tools take an
 /// empty response for the log's end. It is half of the clients' request timeout.
 const MEMORY_WAIT_MAX: Duration = Duration::from_secs(15);
+const MEMORY_PAUSE: Duration = Duration::from_millis(500);
 
 /// One pass over the partitions of a fetch. The first is the default.
 #[derive(Debug, Default)]
@@ -71,6 +73,15 @@ impl<'a> Waits<'a> {
         Self { wake_up, request, deadline: Instant::now() + wait, is_last: false, warmings: 0 }
     }
 
+    /// Goes on for a little after the time is over, unless the client has moved on.
+    fn prolong(&mut self, seen: Seen) -> Seen {
+        if !matches!(seen, Seen::Enough) || self.wake_up.is_superseded(self.request) {
+            return seen;
+        }
+        (self.deadline, self.is_last) = (Instant::now() + MEMORY_PAUSE, false);
+        Seen::Little
+    }
+
     /// Waits until another pass is worthwhile; `None` if the response is due.
     pub(crate) async fn next_pass(&mut self, seen: Seen) -> Option<Pass> {
         let Self { wake_up, request, .. } = *self;
@@ -112,19 +123,37 @@ impl Fetch {
         let memory_deadline = waits.deadline + MEMORY_WAIT_MAX;
         let mut most_verified = 0;
 
+        let (mut claiming, mut memory) = (None, None);
+
         loop {
-            let memory = match self.only_awaits_bucket() && Instant::now() < memory_deadline {
-                true => {
-                    let claim = Box::pin(Arc::clone(&RESPONSES).claim_refused_piece());
-                    timeout_at(memory_deadline, claim).await.ok().flatten()
+            if self.only_awaits_bucket() && Instant::now() < memory_deadline {
+                if claiming.is_none()
+                    && let Some(claim) = Arc::clone(&RESPONSES).claim_refused_piece()
+                {
+                    // The last grant has brought no records, and the next may come at once.
+                    let pause = memory.take().map(|_| sleep(MEMORY_PAUSE));
+                    claiming = Some(Box::pin(async move {
+                        OptionFuture::from(pause).await;
+                        claim.await
+                    }));
                 }
-                false => None,
-            };
-            let pass = match memory {
-                Some(_) => Some(Pass { is_last: waits.is_last, ..Pass::default() }),
-                None => waits.next_pass(seen).await,
+                if claiming.is_some() || memory.is_some() {
+                    seen = waits.prolong(seen);
+                }
+            }
+
+            let pass = tokio::select! {
+                biased;
+                Some(granted) = OptionFuture::from(claiming.as_mut()) => {
+                    (claiming, memory) = (None, Some(granted));
+                    Some(Pass::default())
+                }
+                pass = waits.next_pass(seen) => pass,
             };
             let Some(pass) = pass else { return };
+            if memory.is_some() || pass.is_last {
+                self.retry_bucket();
+            }
 
             self.restart(table, &pass);
             seen = match self.step(table, image) {

@@ -106,6 +106,11 @@ impl Fetch {
         !self.is_due && self.parts.iter().any(Part::awaits_bucket) && self.bytes() == 0
     }
 
+    /// Has the next pass try those again.
+    pub(super) fn retry_bucket(&mut self) {
+        self.parts.iter_mut().filter(|part| part.awaits_bucket()).for_each(|part| part.done = None);
+    }
+
     /// Whether it should respond with what it has.
     fn is_overdue(&self, now: Now) -> bool {
         now.mono.since(self.began) > self.ask.wait + READING_MAX
@@ -142,9 +147,7 @@ impl Fetch {
         for Part { look, done, is_unknown, cursor } in parts.iter_mut().skip(self.sweep.next) {
             // Records are read again, lest the answer become too long; the unknown is looked for.
             let found = done.as_ref().and_then(|done| Some(&done.result.as_ref().ok()?.found));
-            let awaits_bucket = done.as_ref().is_some_and(|done| done.awaits_bucket);
-            if *is_unknown || awaits_bucket || found.is_some_and(|f| f.len > 0 || f.cold.is_some())
-            {
+            if *is_unknown || found.is_some_and(|f| f.len > 0 || f.cold.is_some()) {
                 *done = None;
             }
             if let Some(done) = done {

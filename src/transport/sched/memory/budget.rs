@@ -1,6 +1,6 @@
 //! A `ledger` that tasks wait for, and that knows its holders.
 
-use std::{collections::BTreeMap, mem::take, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, mem::take, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tokio::{sync::oneshot, time::Instant};
@@ -8,7 +8,11 @@ use tokio::{sync::oneshot, time::Instant};
 use super::ledger::{Grant, Ledger};
 use crate::{
     base::blocking::Mutex,
-    sched::{Flow, fair::Ticket, usage::Usage},
+    sched::{
+        Flow,
+        fair::{Owner, Ticket},
+        usage::Usage,
+    },
 };
 
 /// A request that was refused memory counts as waiting for so long, as its client will retry.
@@ -21,17 +25,41 @@ struct Waiter {
 }
 
 #[derive(Debug)]
-struct Holder {
-    flow: Arc<Flow>,
-    bytes: usize,
+struct Holding {
+    flow: Option<Arc<Flow>>,
+    grant: Grant,
+}
+
+/// The id of a flow, or 0, and the number of a claim.
+type Key = (u64, u64);
+
+const fn keys_of(flow: &Flow) -> RangeInclusive<Key> {
+    (flow.id, 0)..=(flow.id, u64::MAX)
+}
+
+fn owner_of(flow: Option<&Flow>) -> Owner {
+    flow.map(Flow::owner).unwrap_or_default()
 }
 
 #[derive(Debug)]
 struct State {
     ledger: Ledger<Waiter>,
-    /// By flow id.
-    holders: BTreeMap<u64, Holder>,
+    /// Exactly the grants that the ledger counts.
+    holdings: BTreeMap<Key, Holding>,
+    claims: u64,
     refused_at: Option<Instant>,
+}
+
+impl State {
+    fn held_by(&self, flow: &Flow) -> usize {
+        self.holdings.range(keys_of(flow)).map(|(_, holding)| holding.grant.bytes).sum()
+    }
+
+    fn release(&mut self, keys: RangeInclusive<Key>) {
+        for (_, holding) in self.holdings.extract_if(keys, |_, _| true) {
+            self.ledger.release(holding.grant);
+        }
+    }
 }
 
 /// Memory that connections share. Every claim is made for the current flow.
@@ -45,8 +73,7 @@ pub struct Budget {
 #[must_use]
 pub struct Claim {
     budget: Arc<Budget>,
-    grant: Grant,
-    flow_id: Option<u64>,
+    key: Key,
 }
 
 /// Carries a refusal from a read, which cannot wait, to its driver; and the driver's claim back.
@@ -55,7 +82,7 @@ pub(in crate::sched) enum Piece {
     #[default]
     None,
     Refused(usize),
-    Granted(Claim),
+    Granted(Claim, usize),
 }
 
 /// Releases a granted piece that no read has taken.
@@ -64,7 +91,7 @@ struct Offer(Arc<Flow>);
 impl Drop for Offer {
     fn drop(&mut self) {
         let mut piece = self.0.piece.lock();
-        if matches!(*piece, Piece::Granted(_)) {
+        if matches!(*piece, Piece::Granted(..)) {
             *piece = Piece::None;
         }
     }
@@ -84,7 +111,7 @@ impl Budget {
     #[must_use]
     pub fn new(capacity: usize) -> Arc<Self> {
         let ledger = Ledger::new(capacity);
-        let state = State { ledger, holders: BTreeMap::new(), refused_at: None };
+        let state = State { ledger, holdings: BTreeMap::new(), claims: 0, refused_at: None };
         Arc::new(Self { state: Mutex::new(state) })
     }
 
@@ -113,31 +140,36 @@ impl Budget {
         }
 
         let (granted, claim) = oneshot::channel();
-        let owner = flow.as_ref().map(|flow| flow.owner()).unwrap_or_default();
+        let owner = owner_of(flow.as_deref());
         let waiter = Waiter { flow, granted };
         let _queued = Queued(&self, self.change(|s| s.ledger.enqueue(owner, bytes, waiter)));
         claim.await.unwrap_or_else(|_| unreachable!("only its own task cancels a waiter"))
     }
 
     fn try_claim(self: &Arc<Self>, bytes: usize) -> Option<Claim> {
+        let flow = Flow::current();
         let mut state = self.state.lock();
-        let grant = state.ledger.try_take(bytes)?;
-        Some(self.record(&mut state, Flow::current(), grant))
+        let grant = state.ledger.try_take(owner_of(flow.as_deref()).group, bytes)?;
+        Some(self.record(&mut state, flow, grant))
     }
 
     /// Claims the next piece of a response that may as well end here. A flow gets no further piece
     /// once it has a quarter of what is free, so responses shrink as their number grows.
     pub fn try_claim_piece(self: &Arc<Self>, flow: &Arc<Flow>, bytes: usize) -> Option<Claim> {
         let mut piece = flow.piece.lock();
-        if let Piece::Granted(_replaced) = take(&mut *piece) {
-            // It may be another piece than the one that was refused.
-            return Some(self.charge(bytes));
+        // It may be another piece than the one that was refused.
+        if let Piece::Granted(claim, granted) = take(&mut *piece)
+            && granted >= bytes
+        {
+            return Some(claim);
         }
 
         let mut state = self.state.lock();
-        let held = state.holders.get(&flow.id).map_or(0, |holder| holder.bytes);
+        let held = state.held_by(flow);
         let has_room = held <= state.ledger.main_free() / 4;
-        let Some(grant) = has_room.then(|| state.ledger.try_take(bytes)).flatten() else {
+        let Some(grant) =
+            has_room.then(|| state.ledger.try_take(flow.owner().group, bytes)).flatten()
+        else {
             if held == 0 {
                 state.refused_at = Some(Instant::now());
                 *piece = Piece::Refused(bytes);
@@ -149,20 +181,29 @@ impl Budget {
 
     /// Waits for the piece that the current flow was just refused, if any. While the result lives,
     /// its next [`Self::try_claim_piece`] succeeds.
-    pub async fn claim_refused_piece(self: Arc<Self>) -> Option<impl Send> {
+    pub fn claim_refused_piece(self: Arc<Self>) -> Option<impl Future<Output: Send> + Send> {
         let flow = Flow::current()?;
-        let Piece::Refused(bytes) = take(&mut *flow.piece.lock()) else { return None };
+        let Piece::Refused(bytes) = *flow.piece.lock() else { return None };
+        *flow.piece.lock() = Piece::None;
 
-        let claim = self.claim(bytes).await;
-        *flow.piece.lock() = Piece::Granted(claim);
-        Some(Offer(flow))
+        Some(async move {
+            let claim = self.claim(bytes).await;
+            *flow.piece.lock() = Piece::Granted(claim, bytes);
+            Offer(flow)
+        })
     }
 
     /// Counts `bytes` that are allocated already, even beyond the capacity.
     pub fn charge(self: &Arc<Self>, bytes: usize) -> Claim {
+        let flow = Flow::current();
         let mut state = self.state.lock();
-        let grant = state.ledger.force(bytes);
-        self.record(&mut state, Flow::current(), grant)
+        let grant = state.ledger.force(owner_of(flow.as_deref()).group, bytes);
+        self.record(&mut state, flow, grant)
+    }
+
+    /// Stops counting what `flow` holds, as its task hangs on a stalled disk. Such tasks are bounded.
+    pub(crate) fn write_off(self: &Arc<Self>, flow: &Flow) {
+        self.change(|state| state.release(keys_of(flow)));
     }
 
     /// Notes that a request has failed for lack of this memory.
@@ -170,35 +211,32 @@ impl Budget {
         self.state.lock().refused_at = Some(Instant::now());
     }
 
-    /// How many wait for it. A recent refusal, or an excess by several holders, counts as one.
+    /// How many wait for it. A recent refusal, or an excess by several claims, counts as one.
     pub(in crate::sched) fn waiting(&self) -> usize {
-        let State { ledger, holders, refused_at } = &*self.state.lock();
+        let State { ledger, holdings, refused_at, .. } = &*self.state.lock();
         let has_refused = refused_at.is_some_and(|at| at.elapsed() < REFUSAL_LASTS);
-        let is_exceeded = ledger.used() > ledger.capacity && holders.len() > 1;
+        let is_exceeded = ledger.used() > ledger.capacity && holdings.len() > 1;
         ledger.waiting().max(usize::from(has_refused || is_exceeded))
     }
 
     /// The bytes that `flow` holds while others wait.
     pub(crate) fn withheld_by(&self, flow: &Flow) -> usize {
-        let held = self.state.lock().holders.get(&flow.id).map(|holder| holder.bytes);
-        held.filter(|_| self.waiting() > 0).unwrap_or(0)
+        if self.waiting() > 0 { self.state.lock().held_by(flow) } else { 0 }
     }
 
     pub(in crate::sched) fn usage(&self) -> Usage {
         let mut usage = Usage::new();
-        for holder in self.state.lock().holders.values() {
-            usage.add(holder.flow.client(), holder.bytes as u64);
+        for Holding { flow, grant } in self.state.lock().holdings.values() {
+            usage.add(flow.as_deref().map(Flow::client).unwrap_or_default(), grant.bytes as u64);
         }
         usage
     }
 
     fn record(self: &Arc<Self>, state: &mut State, flow: Option<Arc<Flow>>, grant: Grant) -> Claim {
-        let flow = flow.filter(|_| grant.bytes > 0);
-        let flow_id = flow.as_ref().map(|flow| flow.id);
-        if let Some(flow) = flow {
-            state.holders.entry(flow.id).or_insert(Holder { flow, bytes: 0 }).bytes += grant.bytes;
-        }
-        Claim { budget: Arc::clone(self), grant, flow_id }
+        state.claims += 1;
+        let key = (owner_of(flow.as_deref()).flow, state.claims);
+        state.holdings.insert(key, Holding { flow, grant });
+        Claim { budget: Arc::clone(self), key }
     }
 
     /// Makes a change, and then serves the waiters whose claims fit.
@@ -233,20 +271,13 @@ impl Claim {
 
 impl std::fmt::Debug for Claim {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Claim").field(&self.grant.bytes).finish()
+        f.debug_tuple("Claim").field(&self.key).finish()
     }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        self.budget.change(|state| {
-            state.ledger.release(self.grant);
-
-            let id = self.flow_id?;
-            let holder = state.holders.get_mut(&id)?;
-            holder.bytes -= self.grant.bytes;
-            if holder.bytes == 0 { state.holders.remove(&id) } else { None }
-        });
+        self.budget.change(|state| state.release(self.key..=self.key));
     }
 }
 
@@ -264,14 +295,18 @@ mod tests {
         let held = Flow::scope(Some(Arc::clone(&holder)), || budget.charge(10 * MIB));
         assert_eq!(budget.withheld_by(&holder), 0);
 
-        let [mut large, mut small] = [8, 2].map(|n| Arc::clone(&budget).claim(n * MIB).boxed());
-        assert!((&mut large).now_or_never().is_none() && (&mut small).now_or_never().is_none());
-        assert_eq!(budget.withheld_by(&holder), 10 * MIB);
+        Flow::scope(Some(Flow::new()), || {
+            let [mut large, mut small] = [8, 2].map(|n| Arc::clone(&budget).claim(n * MIB).boxed());
+            assert!((&mut large).now_or_never().is_none() && (&mut small).now_or_never().is_none());
+            assert_eq!(budget.withheld_by(&holder), 10 * MIB);
 
-        drop(large);
-        assert_eq!(budget.used(), 12 * MIB);
-        drop((small, held));
-        assert_eq!((budget.used(), budget.state.lock().holders.len()), (0, 0));
+            drop(large);
+            assert_eq!(budget.used(), 12 * MIB);
+            budget.write_off(&holder);
+            assert_eq!(budget.used(), 2 * MIB);
+            drop((small, held));
+            assert_eq!((budget.used(), budget.state.lock().holdings.len()), (0, 0));
+        });
     }
 
     #[test]
@@ -293,14 +328,17 @@ mod tests {
 
         Flow::scope(Some(Flow::new()), || {
             assert!(piece().is_none());
-            let mut waiting = Arc::clone(&budget).claim_refused_piece().boxed();
+            let mut waiting = Arc::clone(&budget).claim_refused_piece().unwrap().boxed();
             assert!((&mut waiting).now_or_never().is_none());
 
             drop(unread);
-            let _offer = waiting.now_or_never().flatten().unwrap();
+            let _offer = waiting.now_or_never().unwrap();
             let others = || Flow::scope(Some(Flow::new()), piece);
             let _rest: Vec<_> = std::iter::from_fn(others).collect();
-            assert!(piece().is_some());
+            let used = budget.used();
+            let _piece = piece().unwrap();
+            assert_eq!(budget.used(), used);
+            assert!(others().is_none());
         });
         assert_eq!(budget.used(), 0);
     }

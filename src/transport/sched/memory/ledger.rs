@@ -3,8 +3,11 @@
 //! Three quarters are granted strictly in fair order, so that a large claim cannot starve. The rest
 //! is a reserve, of which a claim may take a quarter of what is free. Claims of one size therefore
 //! always leave room for smaller ones, however many they are and however long they stay.
+//!
+//! Memory cannot be taken back from a slow sender. So one claim at a time may overdraw the budget,
+//! if its principal has nothing of the main part.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::sched::fair::{FairQueue, Owner, Ticket};
 
@@ -12,7 +15,14 @@ use crate::sched::fair::{FairQueue, Owner, Ticket};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Grant {
     pub(super) bytes: usize,
-    is_of_reserve: bool,
+    source: Source,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Main { group: u64 },
+    Reserve,
+    Overdraft,
 }
 
 #[derive(Debug)]
@@ -20,7 +30,10 @@ pub(super) struct Ledger<T> {
     pub(super) capacity: usize,
     /// Above three quarters of `capacity` only by a single grant, or by force.
     main_used: usize,
+    /// The same by group, without zeros.
+    main_by_group: BTreeMap<u64, usize>,
     reserve_used: usize,
+    overdraft: usize,
     queue: FairQueue<T>,
     /// The same waiters.
     by_size: BTreeSet<Ticket>,
@@ -31,14 +44,16 @@ impl<T> Ledger<T> {
         Self {
             capacity,
             main_used: 0,
+            main_by_group: BTreeMap::new(),
             reserve_used: 0,
+            overdraft: 0,
             queue: FairQueue::new(),
             by_size: BTreeSet::new(),
         }
     }
 
     pub(super) const fn used(&self) -> usize {
-        self.main_used + self.reserve_used
+        self.main_used + self.reserve_used + self.overdraft
     }
 
     pub(super) const fn waiting(&self) -> usize {
@@ -50,33 +65,44 @@ impl<T> Ledger<T> {
     }
 
     /// Grants `bytes` if that delays no waiter.
-    pub(super) const fn try_take(&mut self, bytes: usize) -> Option<Grant> {
-        self.take(bytes, self.waiting() == 0)
+    pub(super) fn try_take(&mut self, group: u64, bytes: usize) -> Option<Grant> {
+        match self.waiting() == 0 && self.fits_main(bytes) {
+            true => Some(self.force(group, bytes)),
+            false => self.take_reserve(bytes),
+        }
     }
 
-    const fn take(&mut self, bytes: usize, is_first: bool) -> Option<Grant> {
-        // A claim above the capacity is granted alone.
-        if is_first && (bytes <= self.main_free() || self.main_used == 0) {
-            return Some(self.force(bytes));
-        }
+    /// A claim above the capacity is granted alone.
+    const fn fits_main(&self, bytes: usize) -> bool {
+        bytes <= self.main_free() || self.main_used == 0
+    }
 
+    const fn take_reserve(&mut self, bytes: usize) -> Option<Grant> {
         if bytes > (self.capacity / 4).saturating_sub(self.reserve_used) / 4 {
             return None;
         }
         self.reserve_used += bytes;
-        Some(Grant { bytes, is_of_reserve: true })
+        Some(Grant { bytes, source: Source::Reserve })
     }
 
     /// Grants `bytes` whether or not they are free.
-    pub(super) const fn force(&mut self, bytes: usize) -> Grant {
+    pub(super) fn force(&mut self, group: u64, bytes: usize) -> Grant {
         self.main_used += bytes;
-        Grant { bytes, is_of_reserve: false }
+        *self.main_by_group.entry(group).or_default() += bytes;
+        Grant { bytes, source: Source::Main { group } }
     }
 
-    pub(super) fn release(&mut self, grant: Grant) {
-        let used = if grant.is_of_reserve { &mut self.reserve_used } else { &mut self.main_used };
-        assert!(*used >= grant.bytes, "a grant is released once");
-        *used -= grant.bytes;
+    pub(super) fn release(&mut self, Grant { bytes, source }: Grant) {
+        assert!(self.used() >= bytes, "a grant is released once");
+        match source {
+            Source::Main { group } => {
+                self.main_used -= bytes;
+                let rest = self.main_by_group.remove(&group).filter(|held| *held > bytes);
+                self.main_by_group.extend(rest.map(|held| (group, held - bytes)));
+            }
+            Source::Reserve => self.reserve_used -= bytes,
+            Source::Overdraft => self.overdraft = 0,
+        }
     }
 
     pub(super) fn enqueue(&mut self, owner: Owner, bytes: usize, waiter: T) -> Ticket {
@@ -93,15 +119,26 @@ impl<T> Ledger<T> {
     /// A waiter whose claim fits. To be called after every change, until it is `None`.
     pub(super) fn grant_next(&mut self) -> Option<(T, Grant)> {
         assert_eq!(self.by_size.len(), self.waiting());
-        let first = self.queue.peek()?;
-        if let Some(grant) = self.take(first.cost as usize, true) {
+        let first = self.queue.heads().next()?;
+        let bytes = first.cost as usize;
+        let main = self.fits_main(bytes).then(|| self.force(first.group, bytes));
+        if let Some(grant) = main.or_else(|| self.take_reserve(bytes)) {
             self.by_size.remove(&first);
             return Some((self.queue.pop()?, grant));
         }
 
         let smallest = *self.by_size.first()?;
-        let grant = self.take(smallest.cost as usize, false)?;
-        Some((self.cancel(smallest)?, grant))
+        if let Some(grant) = self.take_reserve(smallest.cost as usize) {
+            return Some((self.cancel(smallest)?, grant));
+        }
+
+        if self.overdraft > 0 {
+            return None;
+        }
+        let shut_out =
+            self.queue.heads().find(|head| !self.main_by_group.contains_key(&head.group))?;
+        self.overdraft = shut_out.cost as usize;
+        Some((self.cancel(shut_out)?, Grant { bytes: self.overdraft, source: Source::Overdraft }))
     }
 }
 
@@ -117,24 +154,40 @@ mod tests {
     fn holders_of_any_size_leave_room_for_a_smaller_claim() {
         for size in [200_000, 1 << 20, 5 << 20, 100 << 20] {
             let mut ledger = Ledger::new(CAPACITY);
-            while ledger.try_take(size).is_some() {}
+            while ledger.try_take(0, size).is_some() {}
             ledger.enqueue(Owner::default(), size, ());
 
-            assert!(ledger.try_take(100_000).is_some(), "{size}");
+            assert!(ledger.try_take(0, 100_000).is_some(), "{size}");
         }
     }
 
     #[test]
     fn the_reserve_serves_waiters_behind_a_large_one() {
         let mut ledger = Ledger::new(CAPACITY);
-        ledger.try_take(20 << 20).unwrap();
+        ledger.try_take(0, 20 << 20).unwrap();
         ledger.enqueue(Owner::default(), 20 << 20, "large");
-        let burst: Vec<_> = std::iter::from_fn(|| ledger.try_take(1 << 20)).collect();
+        let burst: Vec<_> = std::iter::from_fn(|| ledger.try_take(0, 1 << 20)).collect();
         ledger.enqueue(Owner::default(), 1 << 20, "small");
         assert_eq!(ledger.grant_next(), None);
 
         ledger.release(burst[0]);
         assert_eq!(ledger.grant_next(), Some(("small", burst[0])));
+    }
+
+    #[test]
+    fn slow_senders_do_not_shut_out_another_principal() {
+        let mut ledger = Ledger::new(CAPACITY);
+        while ledger.try_take(0, 5 << 20).is_some() {}
+        for group in [0, 1, 1] {
+            ledger.enqueue(Owner { group, ..Owner::default() }, 5 << 20, group);
+        }
+
+        for _ in 0..2 {
+            let (group, grant) = ledger.grant_next().unwrap();
+            assert_eq!((group, ledger.grant_next()), (1, None));
+            ledger.release(grant);
+        }
+        assert_eq!(ledger.grant_next(), None);
     }
 
     proptest! {
@@ -145,9 +198,9 @@ mod tests {
             let mut ledger = Ledger::new(CAPACITY);
             let mut held = Vec::new();
             for (flow, (group, exponent, _)) in (0..).zip(claims.clone()) {
-                match ledger.try_take(1 << exponent) {
+                match ledger.try_take(group, 1 << exponent) {
                     Some(grant) => held.push(grant),
-                    None => _ = ledger.enqueue(Owner { group, flow, handicap: 0 }, 1 << exponent, ()),
+                    None => _ = ledger.enqueue(Owner { group, flow }, 1 << exponent, ()),
                 }
             }
 
@@ -155,7 +208,8 @@ mod tests {
                 held.extend(std::iter::from_fn(|| ledger.grant_next()).map(|((), grant)| grant));
                 let largest = held.iter().map(|grant| grant.bytes).max();
                 prop_assert!(largest.is_some(), "waiters without a holder");
-                prop_assert!(ledger.used() <= CAPACITY.max(CAPACITY / 4 + largest.unwrap()));
+                let bound = CAPACITY.max(CAPACITY / 4 + largest.unwrap()) + ledger.overdraft;
+                prop_assert!(ledger.used() <= bound);
                 ledger.release(held.swap_remove(pick % held.len()));
             }
             prop_assert_eq!((ledger.used(), ledger.waiting()), (0, 0));

@@ -30,6 +30,18 @@ pub static RESPONSES: LazyLock<Arc<Budget>> = LazyLock::new(|| Budget::new(Plan:
 
 /// Sizes the budgets of this process. To be called before it serves.
 pub fn apply(plan: &Plan) {
+    if *plan != Plan::FULL {
+        // DescribeConfigs shows the defaults of the keys, not their scaled values.
+        let Plan { requests, responses, remote_cache, compaction, .. } = plan;
+        tracing::info!(
+            total = plan.total(),
+            requests,
+            responses,
+            remote_cache,
+            compaction,
+            "Memory budget in bytes"
+        );
+    }
     REQUESTS.resize(plan.requests);
     RESPONSES.resize(plan.responses);
 }

@@ -42,7 +42,7 @@ impl Plan {
     pub fn of(layers: &Layers) -> Self {
         Self::within(memory::limit(), |key| {
             layers.given(key)?;
-            usize::try_from(layers.get::<i64>(key)).ok().filter(|bytes| *bytes > 0)
+            usize::try_from(layers.get::<i64>(key)).ok()
         })
     }
 
@@ -54,7 +54,7 @@ impl Plan {
         let budget = given("vltava.memory.budget.bytes").unwrap_or(default).max(BUDGET_MIN);
 
         let share = |part: usize| budget / (full.total() / MIB) * (part / MIB);
-        let part = |key, part| given(key).unwrap_or_else(|| share(part));
+        let part = |key, part| given(key).filter(|bytes| *bytes > 0).unwrap_or_else(|| share(part));
         Self {
             requests: part("queued.max.request.bytes", full.requests),
             buffers: share(full.buffers),

@@ -32,7 +32,7 @@ use tokio::{
 use super::runtimes::with_blocking_thread;
 use crate::{
     base::blocking,
-    sched::{Flow, nanos, usage},
+    sched::{Flow, turn, usage},
 };
 
 /// A worker is replaced after one to two of these in a single call.
@@ -164,7 +164,7 @@ impl Standby {
 
         BLOCKED.fetch_sub(1, Ordering::Relaxed);
         if let Some(client) = Flow::current().map(|flow| flow.client()) {
-            usage::DISK.lock().add(client, nanos(INTERVAL));
+            usage::DISK.lock().add(client, turn::overrun());
         }
         None
     }

@@ -9,6 +9,7 @@
 //! which also serves the tasks that are no connections: fetchers, timers and metadata updates.
 
 mod gate;
+mod profile;
 mod task;
 
 use std::{
@@ -41,6 +42,11 @@ fn now() -> u64 {
 #[must_use]
 pub fn is_over() -> bool {
     DEADLINE.get().is_some_and(|deadline| now() >= deadline)
+}
+
+/// The nanoseconds since the turn was over.
+pub(super) fn overrun() -> u64 {
+    DEADLINE.get().map_or(0, |deadline| now().saturating_sub(deadline))
 }
 
 /// Waits for the next turn, if this one is over.

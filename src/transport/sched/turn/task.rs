@@ -15,23 +15,16 @@ use futures::task::AtomicWaker;
 
 use super::{
     DEADLINE,
-    gate::{GATE, Gate, TURN_MIN, Waiter},
+    gate::{GATE, Gate, Waiter},
     now,
+    profile::Profile,
 };
 use crate::{
     os::cpu,
-    sched::{Flow, fair::Owner, nanos, usage},
+    sched::{Flow, nanos, usage},
 };
 
-/// The assumed length of a first turn, in nanoseconds like all times here.
-const FIRST_COST: u64 = 50_000;
-/// A connection's first turns say nothing about its next one. For so many it queues
-/// behind the known light ones, which a wave of new consumers would otherwise delay.
-const UNKNOWN_TURNS: u8 = 16;
-const UNKNOWN_HANDICAP: u64 = 2_000_000;
-/// A long turn is forgiven after so long without one.
-const FORGIVEN_AFTER: u64 = 1_000_000_000;
-/// The table of usage has a lock, so a connection adds to it in portions.
+/// The table of usage has a lock, so a connection adds to it in portions of nanoseconds.
 const REPORTED_FROM: u64 = 2_000_000;
 
 /// Stands between the task and whatever wakes it.
@@ -72,11 +65,8 @@ pub struct Turns {
     waker: Waker,
     is_queued: bool,
 
-    unknown_turns: u8,
-    last_cost: u64,
+    profile: Profile,
     last_ended_at: u64,
-    /// Follows a rise of the cost at once, and a fall slowly.
-    estimate: u64,
     unreported: u64,
 }
 
@@ -95,10 +85,8 @@ impl Turns {
             waker: Arc::clone(&signal).into(),
             signal,
             is_queued: false,
-            unknown_turns: UNKNOWN_TURNS,
-            last_cost: FIRST_COST,
+            profile: Profile::new(),
             last_ended_at: 0,
-            estimate: FIRST_COST,
             unreported: 0,
         }
     }
@@ -149,22 +137,15 @@ impl Turns {
     }
 
     fn enqueue(&mut self, now: u64) {
-        if now - self.last_ended_at >= FORGIVEN_AFTER {
-            self.last_cost = self.last_cost.min(TURN_MIN);
-        }
-
+        let (owner, cost) = self.profile.place(self.flow.owner(), now - self.last_ended_at);
+        let waiter = Waiter { signal: Arc::clone(&self.signal), estimate: self.profile.estimate };
         self.is_queued = true;
-        let waiter = Waiter { signal: Arc::clone(&self.signal), estimate: self.estimate };
-        let handicap = if self.unknown_turns > 0 { UNKNOWN_HANDICAP } else { 0 };
-        self.gate.push(Owner { handicap, ..self.flow.owner() }, self.last_cost, waiter);
+        self.gate.push(owner, cost, waiter);
     }
 
     fn charge(&mut self, cost: u64) {
-        // A coarse clock, as in gVisor, often reads 0, and the queue's clock would stand still.
-        self.last_cost = cost.max(1000);
-        self.estimate = cost.max(self.estimate / 4 * 3);
+        self.profile.on_turn(cost, self.flow.requests.swap(0, Ordering::Relaxed));
 
-        self.unknown_turns = self.unknown_turns.saturating_sub(1);
         self.unreported += cost;
         if self.unreported >= REPORTED_FROM {
             self.report();
@@ -211,7 +192,7 @@ mod tests {
             while cpu::used_by_thread() < until {}
 
             let turn = BUSY_TURNS.fetch_add(1, Ordering::SeqCst);
-            if turn > 300 && turn.is_multiple_of(70) {
+            if turn > 1000 && turn.is_multiple_of(70) {
                 _ = requests.send(turn);
                 // Displaces the quiet task from the runtime's slot for the next one.
                 tokio::spawn(async {});
@@ -221,6 +202,7 @@ mod tests {
         let quiet = async move {
             for _ in 0..10 {
                 let sent_at = received.recv().await.unwrap();
+                Flow::current().unwrap().count_request();
                 let turns = BUSY_TURNS.load(Ordering::SeqCst) - sent_at;
                 assert!(turns <= 16, "it waited for {turns} turns");
             }

@@ -1,0 +1,96 @@
+//! What a connection's past turns say about its next one. A state machine.
+//!
+//! An equal share is too little for a quiet client beside 200 that catch up: on a small node it is
+//! a millisecond in each second. So a principal's connections queue in three groups with equal
+//! shares: new ones, those with short requests, and those with long ones.
+
+use super::gate::TURN_MIN;
+use crate::sched::fair::Owner;
+
+/// The assumed length of a first turn, in nanoseconds like all times here.
+const FIRST_COST: u64 = 50_000;
+/// A connection is new for so many turns, which say little about its next one.
+const UNKNOWN_TURNS: u8 = 16;
+/// A long turn is forgiven after so long without one.
+const FORGIVEN_AFTER: u64 = 1_000_000_000;
+/// A short request takes no more than this on average.
+const SHORT_REQUEST: u64 = 1_000_000;
+/// Requests count as long from this excess on. Short ones reduce it, so one slow request does not.
+const LONG_FROM: u64 = 12_000_000;
+const FIRST_EXCESS: u64 = LONG_FROM - 2 * SHORT_REQUEST;
+const EXCESS_MAX: u64 = 2 * LONG_FROM;
+
+#[derive(Debug)]
+pub(super) struct Profile {
+    unknown_turns: u8,
+    last_cost: u64,
+    /// Follows a rise of the cost at once, and a fall slowly.
+    pub(super) estimate: u64,
+    /// The cost of its recent requests beyond [`SHORT_REQUEST`] each.
+    excess: u64,
+}
+
+impl Profile {
+    pub(super) const fn new() -> Self {
+        Self {
+            unknown_turns: UNKNOWN_TURNS,
+            last_cost: FIRST_COST,
+            estimate: FIRST_COST,
+            excess: FIRST_EXCESS,
+        }
+    }
+
+    pub(super) fn on_turn(&mut self, cost: u64, requests: u32) {
+        self.unknown_turns = self.unknown_turns.saturating_sub(1);
+        // A coarse clock, as in gVisor, often reads 0, and the queue's clock would stand still.
+        self.last_cost = cost.max(1000);
+        self.estimate = cost.max(self.estimate / 4 * 3);
+
+        let allowed = u64::from(requests) * SHORT_REQUEST;
+        self.excess = (self.excess + cost).saturating_sub(allowed).min(EXCESS_MAX);
+    }
+
+    /// As whom it queues, and at what cost, `idle` after its last turn.
+    pub(super) fn place(&self, mut owner: Owner, idle: u64) -> (Owner, u64) {
+        // The lowest byte has the class.
+        if self.excess >= LONG_FROM {
+            owner.group ^= 1 << 8;
+        } else if self.unknown_turns > 0 {
+            owner.group ^= 2 << 8;
+        }
+
+        let cost_max = if idle >= FORGIVEN_AFTER { TURN_MIN } else { u64::MAX };
+        (owner, self.last_cost.min(cost_max))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sched::fair::FairQueue;
+
+    #[test]
+    fn short_requests_get_half_of_the_turns_beside_200_long_or_new_ones() {
+        for reconnects in [false, true] {
+            let mut queue = FairQueue::new();
+            let push = |queue: &mut FairQueue<_>, flow, profile: Profile| {
+                let (owner, cost) = profile.place(Owner { flow, ..Owner::default() }, 0);
+                queue.push(owner, cost, (flow, profile));
+            };
+            (0..=200).for_each(|flow| push(&mut queue, flow, Profile::new()));
+
+            let mut short_turns = 0_u32;
+            for turn in 0..10_000 {
+                let (flow, mut profile) = queue.pop().unwrap();
+                short_turns += u32::from(flow == 0 && turn >= 8000);
+                profile.on_turn(500_000, u32::from(flow == 0));
+                push(
+                    &mut queue,
+                    flow,
+                    if reconnects && flow > 0 { Profile::new() } else { profile },
+                );
+            }
+            assert!(short_turns.abs_diff(1000) <= 20, "{short_turns}");
+        }
+    }
+}
