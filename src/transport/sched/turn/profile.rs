@@ -70,7 +70,7 @@ mod tests {
     use crate::sched::fair::FairQueue;
 
     #[test]
-    fn short_requests_get_half_of_the_turns_beside_200_long_or_new_ones() {
+    fn short_requests_get_half_of_the_cpu_beside_200_long_or_new_ones() {
         for reconnects in [false, true] {
             let mut queue = FairQueue::new();
             let push = |queue: &mut FairQueue<_>, flow, profile: Profile| {
@@ -79,18 +79,21 @@ mod tests {
             };
             (0..=200).for_each(|flow| push(&mut queue, flow, Profile::new()));
 
-            let mut short_turns = 0_u32;
+            let mut used = [0_u64; 2];
             for turn in 0..10_000 {
                 let (flow, mut profile) = queue.pop().unwrap();
-                short_turns += u32::from(flow == 0 && turn >= 8000);
-                profile.on_turn(500_000, u32::from(flow == 0));
-                push(
-                    &mut queue,
-                    flow,
-                    if reconnects && flow > 0 { Profile::new() } else { profile },
-                );
+                // A connection takes a second turn to notice that its client has gone.
+                let closes = reconnects && flow > 0 && profile.unknown_turns < UNKNOWN_TURNS;
+                let cost = if closes { FIRST_COST } else { 500_000 };
+                if turn >= 8000 {
+                    used[usize::from(flow > 0)] += cost;
+                }
+
+                profile.on_turn(cost, u32::from(flow == 0));
+                push(&mut queue, flow, if closes { Profile::new() } else { profile });
             }
-            assert!(short_turns.abs_diff(1000) <= 20, "{short_turns}");
+            // A turn is charged with the next one, so the others can be a round ahead.
+            assert!(used[0].abs_diff(used[1]) <= 201 * 500_000, "{used:?}");
         }
     }
 }
