@@ -12,7 +12,7 @@
 //! principals first, and then between their connections. [`overload`] reports who waits for whom.
 //!
 //! Invariants:
-//! - Without overload a small request enters no queue, and takes no lock of this module.
+//! - Without overload a small request enters no queue of this module.
 //! - The control runtime takes no lock of a partition or a coordinator.
 //! - Nobody waits for a budget while holding a part of it for the same request.
 //!
