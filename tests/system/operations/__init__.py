@@ -14,6 +14,7 @@ faults show when two of them meet. The oracle is therefore a model of what the m
   watch       stalls and elections that no step has asked for
   world       all of those together: retries, the current faults, and violations
   checks      the cluster against the model
+  overload    clients that keep the brokers short of memory while the steps run
   history     the same run for `vltava histcheck`, as a second opinion
   steps/      what clients, operators and faults do, by subject
   runner      the command line

@@ -34,6 +34,7 @@ SETTINGS = {
 }
 REPLICATED = {"share.coordinator.state.topic.replication.factor": "3", "min.insync.replicas": "1"}
 TOOL_SECONDS = 300
+MIN_BUDGET_BYTES = 64 << 20
 AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS;User:broker",
@@ -103,6 +104,8 @@ class Deployment:
                 self.configure(node, AUTHORIZER)
             if layout.synced:
                 self.configure(node, {"log.flush.interval.messages": 1})
+            if layout.min_memory:
+                self.configure(node, {"vltava.memory.budget.bytes": MIN_BUDGET_BYTES})
         #: The highest use of each disk since its entry was reset, in percent.
         self.peaks = dict.fromkeys(self.disks, 0.0)
         stop = threading.Event()

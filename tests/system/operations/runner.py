@@ -15,7 +15,7 @@ import time
 import traceback
 from collections.abc import Iterator
 from contextlib import ExitStack
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatch
 from itertools import chain, takewhile
 from pathlib import Path
@@ -129,6 +129,8 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--feature", action="append", default=[], choices=search.features(),
                         help="enable this in every seed")
     parser.add_argument("--only", action="store_true", help="enable no other features")
+    parser.add_argument("--overload", action="store_true",
+                        help="run the same steps with the minimum memory budget, beside clients that exhaust it")
     parser.add_argument("--known", action="append", default=[], metavar="KIND",
                         help="print violations of this kind (a glob) and go on")
     parser.add_argument("--shrink", type=float, default=600, metavar="SECONDS", help="for each failure; 0 for none")
@@ -153,9 +155,15 @@ def generate(options: argparse.Namespace) -> Iterator[tuple[str, Script]]:
         yield " ".join([f"--seeds {number}", *flags]), search.generate(number, options.feature, options.steps, not options.only)
 
 
+def add_overload(name: str, script: Script) -> tuple[str, Script]:
+    return f"{name} --overload", Script(replace(script.layout, min_memory=1, pressure=1), script.calls)
+
+
 def main() -> int:
     options = parse()
-    scripts = chain(options.scripts.items(), generate(options))
+    scripts: Iterator[tuple[str, Script]] = chain(options.scripts.items(), generate(options))
+    if options.overload:
+        scripts = (add_overload(name, script) for name, script in scripts)
     if options.print:
         print("\n".join(f"# {name}\n{script}" for name, script in scripts), end="")
         return 0

@@ -62,6 +62,10 @@ class Layout:
     #: If a step needs a bucket. `old`: as after an upgrade from 0.4.0. `often`: a restore point every second.
     #: `rare`: only those that a step or a stop asks for.
     backup: str = "old"
+    #: 1: the nodes have the minimum memory budget.
+    min_memory: int = 0
+    #: 1: the clients of `overload` run beside all steps.
+    pressure: int = 0
 
 
 @dataclass(frozen=True)

@@ -93,6 +93,7 @@ def slow(is_full: bool, seed: int, logs: Path) -> list[Program]:
         Program("operations-model-slow", f"{MODEL} --replay {REGRESSIONS}/slow/*.txt", "root jvm"),
         Program("operations-model-bucket", f"{MODEL} --replay {REGRESSIONS}/bucket/*.txt", "root jvm"),
         Program("operations-model-search", f"{MODEL} --seeds {seed}-{seed + 999} --minutes 40", "root jvm"),
+        Program("operations-model-overload", f"{MODEL} --overload --seeds {seed}-{seed + 999} --minutes 6", "root jvm"),
         *(Program(f"kafkas-own-tests-{part}", f"{RUN}/kafka-tests --part {part}/4", "jvm") for part in [2, 3, 4]),
         Program("migration-rounds", f"tests/system/migration-tests rounds {seeded}", "jvm"),
         Program("migration-reports", f"tests/system/migration-tests --only '^(?!guide|rounds)' {seeded}", "jvm"),

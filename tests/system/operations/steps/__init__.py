@@ -2,7 +2,7 @@
 from collections.abc import Collection
 from contextlib import suppress
 
-from .. import checks, history
+from .. import checks, history, overload
 from ..script import TOPICS, Skip
 from ..world import World
 from . import (
@@ -42,6 +42,8 @@ def begin(world: World, features: Collection[str | None]) -> None:
         world.deployment.format(node)
     world.start(world.deployment.nodes.values())
     world.await_replicas()
+    if world.deployment.layout.pressure:
+        overload.begin(world)
 
 
 def end(world: World, features: Collection[str | None]) -> None:
@@ -66,5 +68,7 @@ def end(world: World, features: Collection[str | None]) -> None:
     scans = {partition: checks.records(world, partition) for partition in world.model.partitions()}
     history.check({partition: scan for partition, scan in scans.items() if scan}, world.deployment.folder / "history.jsonl")
     checks.healthy(world)
+    if world.deployment.layout.pressure:
+        overload.finish(world)
     if "bucket" in features:
         points.finish(world)
