@@ -41,7 +41,8 @@ def produce(login, topic, values):
 
 def consume(login, topic, group, values):
     consumer = KafkaConsumer(topic, group_id=group, auto_offset_reset="earliest", **settings(login))
-    cell.take(lambda: [r.value.decode() for records in consumer.poll(500).values() for r in records], values)
+    # kafka-python 3.0 can lose its assignment if a poll times out during a join.
+    cell.take(lambda: [r.value.decode() for records in consumer.poll(cell.PATIENCE * 1000).values() for r in records], values)
     consumer.close()
 
 

@@ -42,11 +42,13 @@ def reader(boot, **conf):
 
 
 def take(c, count, seconds=20.0):
+    """Each poll waits as long as it may: kafka-python 3.0 stays without heartbeats and partitions if a poll
+    times out during a rejoin that its own metadata update has caused."""
     out = []
     end = time.monotonic() + seconds
     while len(out) < count:
         check(time.monotonic() < end, f"only {len(out)} of {count} records in {seconds} s")
-        for records in c.poll(timeout_ms=500).values():
+        for records in c.poll(timeout_ms=seconds * 1000).values():
             out.extend(records)
     return out[:count]
 
@@ -125,7 +127,7 @@ def group(boot, topic):
             for records in c.poll(timeout_ms=200).values():
                 seen.extend(r.value.decode() for r in records)
     first.subscribe([topic])
-    until(lambda: poll(first) or len(seen) == 40, "40 records by one member")
+    seen.extend(r.value.decode() for r in take(first, 40))
     equal(sorted(seen, key=int), [str(i) for i in range(40)], "records")
     first.commit()
     second.subscribe([topic])
@@ -379,7 +381,7 @@ def exactly_once(boot, topic):
 
     def step():
         nonlocal count, aborted
-        polled = c.poll(timeout_ms=500)
+        polled = c.poll(timeout_ms=20_000)  # See `take`.
         if not polled:
             return
         p.begin_transaction()
