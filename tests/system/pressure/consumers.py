@@ -13,13 +13,15 @@ from .wire import KIB, MIB
 
 
 class CatchUp(Pressure):
-    """200 consumers each read 1 MiB of each of 50 partitions, in batches of 200 bytes."""
+    """200 consumers keep fetching 1 MiB of each of 50 partitions, in batches of 200 bytes."""
 
     name = "catch-up"
     clients = 200
     unit = "MB"
     can_saturate = True
     batch_bytes = 200
+    #: librdkafka's socket.timeout.ms.
+    TIMEOUT_SECONDS = 60
 
     def prepare(self) -> None:
         partitions = range(50)
@@ -28,17 +30,16 @@ class CatchUp(Pressure):
         self.nodes.create_topic(self.name, [[TARGET]] * len(partitions))
         self.nodes.fill(self.name, partitions, batch, batches)
 
-        self.backlog = len(partitions) * batches * len(batch)
         self.frame = self.encode(wire.fetch(self.name, partitions, 0))
 
     async def run_client(self, number: int) -> None:
         async with connect(self.nodes.target) as connection:
-            # A broker that sends smaller responses has to send more of them.
-            received = 0
-            while self.is_on or received < self.backlog:
+            while self.holds():
+                began = time.monotonic()
                 if size := (await connection.fetch(self.frame)).record_bytes:
-                    received += size
                     self.count(number, size / 1e6)
+                if time.monotonic() - began > self.TIMEOUT_SECONDS:
+                    self.errors["a fetch took longer than a client waits"] += 1
 
 
 class CatchUpLargeBatches(CatchUp):

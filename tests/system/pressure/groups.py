@@ -132,6 +132,33 @@ class Committers(GroupPressure):
                 self.count(number)
 
 
+class PipelinedCommitters(GroupPressure):
+    """200 clients of one group each send five commits without waiting. The last one must count."""
+
+    name = "pipelined-commits"
+    clients = 200
+    partitions = 200
+    PIPELINED = 5
+
+    async def run_client(self, number: int) -> None:
+        fetch = self.encode(Request(9, 1, string(self.group) + array([string(self.name) + array([int32(number)])])))
+        last = 0
+        async with connect(self.coordinator) as connection:
+            while self.continues(number):
+                offsets = range(last + 1, last + 1 + self.PIPELINED)
+                last = offsets[-1]
+                await connection.send(b"".join(self.encode(wire.commit(self.group, self.name, [number], offset)) for offset in offsets))
+                for _ in offsets:
+                    wire.check_commit(await connection.read_response())
+
+                response = await connection.request(fetch)
+                response.take("i")
+                response.string()
+                if response.take("iiq")[2] != last:
+                    raise OSError("an earlier commit has overwritten a later one")
+                self.count(number, self.PIPELINED)
+
+
 class ClassicRebalances(GroupPressure):
     """1,000 members join a classic group, whose leader starts one rebalance after the other."""
 

@@ -3,9 +3,11 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import suppress
 
+from harness import probe
+
 from . import wire
 from .connection import connect
-from .deployment import NODES, TARGET
+from .deployment import NODES, SETUP_SECONDS, TARGET
 from .load import Pressure
 from .wire import KIB, MIB
 
@@ -53,6 +55,30 @@ class Recompression(Producers):
 
     def prepare(self) -> None:
         self.spread(10, wire.text_batch(900), configs={"compression.type": "gzip"})
+
+
+class DepartingProducers(Producers):
+    """100 producers send five batches with acks=0 to a topic that compresses them, and close. All must arrive."""
+
+    name = "departing-producers"
+    clients = 100
+    unit = "records"
+    BATCHES = 5
+    RECORDS = 100
+
+    def prepare(self) -> None:
+        self.spread(1, wire.text_batch(self.RECORDS), acks=0, configs={"compression.type": "gzip"})
+
+    async def press(self) -> None:
+        while self.holds():
+            await super().press()
+            while await asyncio.to_thread(probe.offset, self.nodes.target, self.name, 0, timeout=SETUP_SECONDS) < self.amount:
+                await asyncio.sleep(0.05)
+
+    async def run_client(self, number: int) -> None:
+        async with connect(self.nodes.target) as connection:
+            await connection.send(self.frames[0] * self.BATCHES)
+        self.count(number, self.BATCHES * self.RECORDS)
 
 
 class SharedPartition(Producers):
@@ -105,6 +131,7 @@ class LargeRequests(Pressure):
     unit = "MB"
     largest_request = 5_000_000
     SLICE_BYTES = 64 * KIB
+    SLICE_PAUSE_SECONDS = 0.002
 
     def prepare(self) -> None:
         partitions = range(self.largest_request // 1_000_000)
@@ -121,7 +148,7 @@ class LargeRequests(Pressure):
         async with connect(self.nodes.target) as connection:
             for start in range(0, len(self.frame), self.SLICE_BYTES):
                 await connection.send(self.frame[start:start + self.SLICE_BYTES])
-                await asyncio.sleep(0.002)
+                await asyncio.sleep(self.SLICE_PAUSE_SECONDS)
             wire.check_produce(await connection.read_response())
         self.count(number, len(self.frame) / 1e6)
 
@@ -132,6 +159,15 @@ class HugeRequests(LargeRequests):
     name = "huge-requests"
     clients = 12
     largest_request = 30_000_000
+
+
+class SlowSenders(LargeRequests):
+    """200 producers take three seconds for each request of 1 MB, and together exceed the request memory."""
+
+    name = "slow-senders"
+    clients = 200
+    largest_request = 1_000_000
+    SLICE_PAUSE_SECONDS = 0.2
 
 
 class SilentSenders(Pressure):

@@ -121,8 +121,8 @@ def fetch(topic: str, partitions: Iterable[int], offset: int, max_bytes: int = M
     return Request(1, 4, struct.pack(">iiiib", -1, wait_ms, min_bytes, 50 * MIB, 0) + array([string(topic) + rows]))
 
 
-def commit(group: str, topic: str, partitions: Iterable[int]) -> Request:
-    rows = array(struct.pack(">iq", partition, 0) + string("") for partition in partitions)
+def commit(group: str, topic: str, partitions: Iterable[int], offset: int = 0) -> Request:
+    rows = array(struct.pack(">iq", partition, offset) + string("") for partition in partitions)
     return Request(8, 5, string(group) + int32(-1) + string("") + array([string(topic) + rows]))
 
 
