@@ -30,6 +30,7 @@ broker:
     size: 20Gi
     # "" is the default class, and "-" is no class.
     storageClass: ""
+  # The memory budget is half of the limit, or else of the request.
   resources:
     requests: {cpu: 250m, memory: 512Mi}
   nodeSelector: {}

@@ -181,6 +181,10 @@ class Pod:
             source = variable.get("valueFrom", {})
             if secret := source.get("secretKeyRef"):
                 value = base64.b64decode(self.kubelet.secrets[self.namespace, secret["name"]]["data"][secret["key"]]).decode()
+            elif resource := source.get("resourceFieldRef"):
+                kind, name = resource["resource"].split(".")
+                quantity = container["resources"][kind][name]
+                value = str((int(quantity[:-2]) << {"Mi": 20, "Gi": 30}[quantity[-2:]]) // int(resource["divisor"]))
             elif source:
                 value = self._field(source["fieldRef"]["fieldPath"])
             else:

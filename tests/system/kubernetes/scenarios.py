@@ -54,7 +54,9 @@ def secure(release: Release) -> Iterator[str]:
     endpoints = release.admin("cluster list-endpoints")
     assert re.findall(r"^(\d) .* (zone-\w)", endpoints, re.MULTILINE) == \
         [("0", "zone-a"), ("1", "zone-b"), ("2", "zone-c")], endpoints
-    assert "log.retention.bytes=10000000000 " in release.admin("configs --describe --broker 0 --all")
+    configs = release.admin("configs --describe --broker 0 --all")
+    assert "log.retention.bytes=10000000000 " in configs
+    assert f"vltava.memory.budget.bytes={256 << 20} " in configs
     yield "three nodes form a cluster, each in the rack of its Kubernetes node"
 
     release.create_topic()

@@ -51,6 +51,12 @@ cat /mnt/properties/server.properties > "$server"
 ) >> "$server"
 echo "security.protocol=$CHART_NODE_PROTOCOL" > "$client"
 
+# A node sees a limit, but not a request, and a pod above its request is evicted first.
+if [[ -v CHART_MEMORY_REQUEST ]] && ((CHART_MEMORY_REQUEST / 2 < 704 << 20)) &&
+  ! grep -q '^vltava\.memory\.budget\.bytes=' "$server"; then
+  echo "vltava.memory.budget.bytes=$((CHART_MEMORY_REQUEST / 2))" >> "$server"
+fi
+
 if [[ $CHART_NODE_PROTOCOL == *SSL ]]; then
   write_keystore
   grep -E '^ssl\.(keystore|truststore|endpoint|enabled|cipher)\.' "$server" >> "$client"

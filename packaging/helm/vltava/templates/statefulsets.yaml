@@ -139,6 +139,10 @@ spec:
               value: {{ include "vltava.nodeProtocol" . }}
             - name: CHART_STOP_TIMEOUT
               value: {{ int .Values.safeToStopTimeoutSeconds | quote }}
+            {{- if and (($pool.resources).requests).memory (not (($pool.resources).limits).memory) }}
+            - name: CHART_MEMORY_REQUEST
+              valueFrom: {resourceFieldRef: {resource: requests.memory, divisor: "1"}}
+            {{- end }}
             {{- if .Values.auth.nodeSecret }}
             - name: CHART_NODE_SECRET_KEY
               value: {{ .Values.auth.nodeSecretKey | quote }}
