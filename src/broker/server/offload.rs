@@ -50,7 +50,9 @@ fn run(
             let _entered = runtime.enter();
             encode()
         };
-        // Without a response the connection is closed.
-        pool.run(job).await.unwrap_or_default()
+        pool.run(job).await.unwrap_or_else(|error| {
+            tracing::warn!("Closing a connection without a response: {error}");
+            Vec::new()
+        })
     }))
 }

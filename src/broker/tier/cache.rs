@@ -1,6 +1,9 @@
 //! What was downloaded, within a budget that also counts downloads in flight. An item is *held*
 //! until it has been read, so that many readers cannot evict each other's items before any is
 //! served: those who find no room wait.
+//!
+//! A chunk has at least one batch, so it can be too large to ever fit beside the read-ahead of
+//! others. One such chunk at a time is kept outside of the budget.
 
 use std::collections::BTreeMap;
 
@@ -43,12 +46,14 @@ pub(super) struct Cache<T> {
     /// The held entries that have arrived.
     by_hold: BTreeMap<(Mono, u64), Id>,
     uses: u64,
+    /// The chunk outside of the budget. It may have been evicted.
+    overdraft: Option<Id>,
 }
 
 impl<T: Clone> Cache<T> {
     pub(super) fn new(budget: u64) -> Self {
         let (entries, by_use, by_hold) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Self { budget, bytes: 0, held_bytes: 0, entries, by_use, by_hold, uses: 0 }
+        Self { budget, bytes: 0, held_bytes: 0, entries, by_use, by_hold, uses: 0, overdraft: None }
     }
 
     pub(super) const fn bytes(&self) -> u64 {
@@ -100,17 +105,25 @@ impl<T: Clone> Cache<T> {
         }
     }
 
-    /// A huge chunk counts as all that records may hold. More would evict the list and the layout
-    /// without which it cannot be found.
+    /// Gives the overdraft to `id`, unless its chunk is still held.
+    fn take_overdraft(&mut self, id: &Id) -> bool {
+        if let Some(entry) = self.overdraft.as_ref().and_then(|last| self.entries.get(last)) {
+            let Some(last) = self.by_use.remove(&entry.used) else { return false };
+            self.bytes -= entry.bytes;
+            self.entries.remove(&last);
+        }
+        self.overdraft = Some(id.clone());
+        true
+    }
+
     fn counted(&self, id: &Id, bytes: u64) -> u64 {
-        let most = if id.1.is_some() { self.budget / 8 * 7 } else { u64::MAX };
-        bytes.min(most).max(BYTES_MIN)
+        if self.overdraft.as_ref() == Some(id) { BYTES_MIN } else { bytes.max(BYTES_MIN) }
     }
 
     /// Makes room for the download of an absent item. Read-ahead may hold only half of the budget,
     /// and records leave an eighth to the lists and layouts that lead to them.
     pub(super) fn admit(&mut self, id: Id, bytes: u64, is_ahead: bool) -> bool {
-        let bytes = if is_ahead { bytes.max(BYTES_MIN) } else { self.counted(&id, bytes) };
+        self.overdraft.take_if(|evicted| *evicted == id);
         let eighths = if is_ahead {
             4
         } else if id.1.is_some() {
@@ -118,10 +131,14 @@ impl<T: Clone> Cache<T> {
         } else {
             8
         };
-        let is_alone = self.held_bytes == 0 && !is_ahead;
-        if self.held_bytes.saturating_add(bytes) > self.budget / 8 * eighths && !is_alone {
+        let fits =
+            self.held_bytes.saturating_add(bytes.max(BYTES_MIN)) <= self.budget / 8 * eighths;
+        let is_huge = !is_ahead && bytes > self.budget / 4;
+        if !(fits || (is_huge && self.take_overdraft(&id))) {
             return false;
         }
+
+        let bytes = self.counted(&id, bytes);
         (self.bytes, self.held_bytes, self.uses) =
             (self.bytes + bytes, self.held_bytes + bytes, self.uses + 1);
         self.entries
@@ -176,9 +193,21 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_remembered_briefly_and_a_huge_item_is_loaded_alone() {
+    fn huge_chunks_wait_only_for_each_other() {
+        let mut cache = Cache::new(8 * MIB);
+        assert!(cache.admit(id(0), MIB, true) && cache.admit(id(1), 30 * MIB, false));
+        cache.complete(id(1), Ok((0, 30 * MIB)), Mono(0));
+        assert!(cache.admit(id(2), MIB, false) && !cache.admit(id(3), 30 * MIB, false));
+
+        cache.release(&id(1));
+        assert!(!cache.admit(id(3), 30 * MIB, true) && cache.admit(id(3), 30 * MIB, false));
+        assert_eq!((cache.get(&id(1), Mono(0)), cache.bytes()), (None, 2 * MIB + BYTES_MIN));
+    }
+
+    #[test]
+    fn a_failure_is_remembered_briefly() {
         let (mut cache, error) = (Cache::<u8>::new(8 * MIB), StoreError::Missing("s".into()));
-        assert!(cache.admit(id(0), 100 * MIB, false) && !cache.admit(id(1), 1, false));
+        assert!(cache.admit(id(0), 100 * MIB, false));
         cache.complete(id(0), Err(error.clone()), Mono(0));
         assert_eq!(cache.get(&id(0), Mono(0)), Some(State::Failed(error)));
         assert_eq!((cache.get(&id(0), Mono(0).after_ms(FAILURE_MS)), cache.bytes()), (None, 0));

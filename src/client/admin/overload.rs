@@ -27,6 +27,10 @@ pub fn find_shortages(broker: i32, resources: &[ResourceLoad]) -> Option<Vec<Sho
 fn explain(broker: i32, resource: &ResourceLoad) -> Shortage {
     let (name, fix) = match resource.name.as_str() {
         "cpu" => ("CPU", "set client quotas for its heaviest users, or give the broker more CPU"),
+        // Requests that hang have no measured use.
+        "disk" if resource.clients.is_empty() => {
+            ("disk I/O", "check whether a disk is slow or stalled")
+        }
         "disk" => ("disk I/O", "set client quotas for its heaviest users, or use a faster disk"),
         "request_memory" => (
             "request memory",

@@ -34,7 +34,7 @@ use super::{
 };
 use crate::{
     base::blocking::{self, Replaceable},
-    sched::{Flow, OnClose, memory, turn},
+    sched::{Client, Flow, OnClose, memory, turn},
 };
 
 /// Answers wait for those of frames that are already here, and share a write, until so many bytes of
@@ -166,12 +166,18 @@ pub(super) async fn serve<S: Service>(
         _ = rustix::net::shutdown((*socket).as_ref(), rustix::net::Shutdown::Both);
         [&budget, &*memory::RESPONSES].into_iter().for_each(|budget| budget.write_off(&flow));
     };
+    let flow = Arc::clone(&conn.flow);
     let end = Replaceable::run(pin!(conn.run(rd, &wr, stop)), close).await;
     let end = end.unwrap_or(End::Abandoned);
     // Of another port each time: the same peer's next try is no other cause.
     let (listener, peer) = (&info.listener, info.peer.ip());
     match &end {
-        End::BadLength(_) | End::SlowFrame { .. } | End::Stalled(_) | End::Withholding(_) => {
+        End::Withholding(_) => {
+            let Client { principal, id } = flow.client();
+            let principal = principal.map(|principal| principal.to_string());
+            warn!(%listener, %peer, principal, client_id = &*id, "Connection closed: {end}");
+        }
+        End::BadLength(_) | End::SlowFrame { .. } | End::Stalled(_) => {
             warn!(%listener, %peer, "Connection closed: {end}");
         }
         End::Io(e) if e.kind() == io::ErrorKind::UnexpectedEof => {

@@ -85,14 +85,10 @@ impl Writer {
 
     fn encrypt_file(&mut self, room: usize, tls: &mut Session) -> io::Result<usize> {
         let Some(Chunk::File(slice)) = self.queue.front() else { return Ok(0) };
-        let warm = self.warm > 0;
         let n = READ.with_borrow_mut(|buffer| {
             buffer.resize(STEP_BYTES, 0);
             let step = buffer.get_mut(..room.min(slice.len)).unwrap_or_default();
-            let n = match warm {
-                true => slice.file.read_at(step, slice.pos)?,
-                false => slice.file.read_at_nowait(step, slice.pos)?,
-            };
+            let n = slice.file.read_at_nowait(step, slice.pos)?;
             if n == 0 {
                 return Err(short_file(slice));
             }

@@ -5,17 +5,16 @@
 use std::{
     collections::VecDeque,
     io::{self, IoSlice},
-    sync::Arc,
 };
 
-use bytes::{Buf as _, BytesMut};
+use bytes::{Buf as _, Bytes};
 use rustix::net::{SendAncillaryBuffer, SendFlags};
 use tokio::net::TcpStream;
 
 use super::{stream::write_now, tls::Session};
 use crate::{
-    base::ports::FileSlice,
-    sched::{pool, turn},
+    base::{blocking, ports::FileSlice},
+    sched::{cold, turn},
     wire::Chunk,
 };
 
@@ -28,7 +27,9 @@ const FILE_STEP_BYTES: usize = 1 << 20;
 /// Bytes of a file that are read ahead where they are not in memory.
 const PREFETCH_BYTES: usize = 4 << 20;
 /// Bytes that are copied at a time where there is no `sendfile`.
-const COPY_STEP_BYTES: usize = 256 * 1024;
+const COPY_STEP_BYTES: usize = 128 * 1024;
+/// Bytes of memory in one write.
+const WRITE_STEP_BYTES: usize = 256 * 1024;
 const PAGE_BYTES: u64 = 4096;
 
 /// How far a flush came.
@@ -50,9 +51,6 @@ pub(super) struct Writer {
     pub(super) queue: VecDeque<Chunk>,
     memory_bytes: usize,
     pub(super) written: u64,
-    /// Bytes of the file in front that [`Writer::warm`] had read: they are sent without another look.
-    pub(super) warm: usize,
-    copy: BytesMut,
     /// Encrypted bytes wait, too.
     pub(super) sealed: bool,
 }
@@ -111,7 +109,7 @@ impl Writer {
             self.join_short();
             let done = match self.queue.front() {
                 None => return Ok(Flushed::Done),
-                Some(Chunk::File(slice)) if self.warm == 0 && is_cold(slice) => {
+                Some(Chunk::File(slice)) if is_cold(slice) => {
                     return Ok(Flushed::Cold);
                 }
                 Some(Chunk::Bytes(_)) => self.write_memory(socket),
@@ -141,7 +139,7 @@ impl Writer {
             (len, count) = (len + chunk.len(), count + 1);
             has_file |= matches!(chunk, Chunk::File(_));
         }
-        if !has_file || self.warm > 0 {
+        if !has_file {
             return;
         }
         let mut joined = Vec::with_capacity(len);
@@ -174,10 +172,14 @@ impl Writer {
     /// Those of the file.
     pub(super) async fn warm(&mut self) -> io::Result<()> {
         let Some(Chunk::File(slice)) = self.queue.front() else { return Ok(()) };
-        let (file, pos, len) = (Arc::clone(&slice.file), slice.pos, slice.len.min(PREFETCH_BYTES));
-        pool::COLD_READS.run(move || file.prefetch(pos, len)).await.map_err(io::Error::other)??;
-        // They are sent now, come what may: or it could go on for ever where memory is short.
-        self.warm = len;
+        let read = |slice: FileSlice| {
+            slice.file.prefetch(slice.pos, slice.len.min(PREFETCH_BYTES))?;
+            // Where memory is short, the pages may be gone again before they are sent. With a copy
+            // of the first ones it makes progress even then, and no worker waits for the disk.
+            copy_step(&slice)
+        };
+        let bytes = cold::run(slice.clone(), read).await?;
+        self.replace_file_start(bytes);
         Ok(())
     }
 
@@ -199,7 +201,7 @@ impl Writer {
     }
 
     fn write_memory(&mut self, socket: &TcpStream) -> io::Result<usize> {
-        let (pieces, count) = self.pieces(COPY_STEP_BYTES);
+        let (pieces, count) = self.pieces(WRITE_STEP_BYTES);
         // What a file follows waits for it, so that both leave in full segments.
         let more = self.queue.len() > count;
         let flags = if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL };
@@ -231,7 +233,9 @@ impl Writer {
         let Some(fd) = slice.file.fd() else { return Ok(0) };
         let count = slice.len.min(FILE_STEP_BYTES);
         let mut at = slice.pos;
-        let n = write_now(socket, || Ok(rustix::fs::sendfile(socket, fd, Some(&mut at), count)?))?;
+        // Pages between the two that `is_cold` has probed can be missing.
+        let mut send = || rustix::fs::sendfile(socket, fd, Some(&mut at), count);
+        let n = write_now(socket, || Ok(blocking::call(&mut send)?))?;
         if n == 0 {
             return Err(short_file(slice));
         }
@@ -244,31 +248,34 @@ impl Writer {
         let Some(Chunk::File(slice)) = self.queue.front_mut() else { return };
         slice.pos += n as u64;
         slice.len -= n;
-        self.warm = self.warm.saturating_sub(n);
         if slice.len == 0 {
             self.queue.pop_front();
-            self.warm = 0;
         }
     }
 
     /// Puts the next bytes of a file without a descriptor in front of the queue.
     fn load(&mut self) -> io::Result<()> {
-        let Some(Chunk::File(slice)) = self.queue.front_mut() else { return Ok(()) };
-        self.copy.clear();
-        self.copy.resize(slice.len.min(COPY_STEP_BYTES), 0);
-        let n = slice.file.read_at(&mut self.copy, slice.pos)?;
-        if n == 0 {
-            return Err(short_file(slice));
-        }
-        slice.pos += n as u64;
-        slice.len -= n;
-        if slice.len == 0 {
-            self.queue.pop_front();
-        }
-        self.memory_bytes += n;
-        self.queue.push_front(Chunk::Bytes(self.copy.split_to(n).freeze()));
+        let Some(Chunk::File(slice)) = self.queue.front() else { return Ok(()) };
+        self.replace_file_start(copy_step(slice)?);
         Ok(())
     }
+
+    fn replace_file_start(&mut self, copy: Bytes) {
+        self.take_file(copy.len());
+        self.memory_bytes += copy.len();
+        self.queue.push_front(Chunk::Bytes(copy));
+    }
+}
+
+/// The first bytes of `slice`. It may wait for the disk.
+fn copy_step(slice: &FileSlice) -> io::Result<Bytes> {
+    let mut bytes = vec![0; slice.len.min(COPY_STEP_BYTES)];
+    let count = slice.file.read_at(&mut bytes, slice.pos)?;
+    if count == 0 {
+        return Err(short_file(slice));
+    }
+    bytes.truncate(count);
+    Ok(bytes.into())
 }
 
 /// Whether `sendfile` would have to wait for the disk, as far as both ends of its step tell.

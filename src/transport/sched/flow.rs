@@ -125,7 +125,7 @@ impl Flow {
         self.principal_hash.store(HASHER.hash_one(principal), Relaxed);
     }
 
-    pub(super) fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         self.client.lock().clone()
     }
 

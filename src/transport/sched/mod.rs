@@ -23,6 +23,7 @@
 //!   than a small request, and it serves in order of arrival.
 //! - Default quotas. Any fixed rate is too low for an idle broker, or too high for a busy one.
 
+pub mod cold;
 mod fair;
 mod flow;
 pub mod memory;

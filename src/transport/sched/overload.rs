@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::{Client, memory, pool, threads, turn::GATE, usage};
+use super::{Client, cold, memory, pool, threads, turn::GATE, usage};
 use crate::base::{Principal, blocking::Mutex};
 
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -67,7 +67,7 @@ impl Resource {
     fn take_waiting(self) -> usize {
         match self {
             Self::Cpu => GATE.take_backlog() + pool::waiting_for(self),
-            Self::Disk => threads::blocked() + pool::waiting_for(self),
+            Self::Disk => threads::blocked() + cold::waiting() + pool::waiting_for(self),
             Self::RequestMemory => memory::REQUESTS.waiting(),
             Self::ResponseMemory => memory::RESPONSES.waiting(),
         }

@@ -2,7 +2,7 @@
 //!
 //! Each kind of job has its own pool, so that one that hangs or floods delays no other kind. Jobs
 //! wait in fair order, and one whose caller has gone is dropped unless it has begun. Threads start
-//! on demand, and end when idle.
+//! on demand, and end when idle. The pools for reads from disks are in `cold`.
 
 use std::{
     io,
@@ -48,8 +48,6 @@ pools! {
     DESCRIPTIONS: "descriptions", 2, Kind::Clients(Cpu);
     /// Signs and verifies for TLS.
     HANDSHAKES: "handshakes", (threads::cores() / 2).max(1), Kind::Clients(Cpu);
-    /// Reads records into the page cache.
-    COLD_READS: "cold-reads", 16, Kind::Clients(Disk);
     /// Finds offsets by timestamp. Each job may hold a decompressed batch.
     SEARCHES: "searches", 4, Kind::Clients(Disk);
     /// Serves checksums and records to replicas that repair themselves.
@@ -88,7 +86,7 @@ pub(super) fn threads_max() -> usize {
 /// The queued jobs of clients.
 pub(super) fn waiting_for(resource: Resource) -> usize {
     let pools = ALL.iter().filter(|pool| pool.kind == Kind::Clients(resource));
-    pools.map(|pool| pool.state().queue.len()).sum()
+    pools.map(|pool| pool.waiting()).sum()
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -150,6 +148,14 @@ impl Pool {
             state: Mutex::new(State { queue: FairQueue::new(), threads: 0, idle: 0 }),
             filled: Condvar::new(),
         }
+    }
+
+    pub(super) const fn for_disk(name: &'static str, size: fn() -> usize) -> Self {
+        Self::new(name, size, Kind::Clients(Disk))
+    }
+
+    pub(super) fn waiting(&self) -> usize {
+        self.state().queue.len()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -162,7 +162,9 @@ impl Machine for Shard {
 
     fn next_deadline(&self) -> Mono {
         let wake = self.wakes.first().map(|(at, _)| *at);
-        let late = self.pending.iter().map(|p| p.deadline).min();
+        // Deadlines ascend, except that a fetch of loaded offsets can renew the first.
+        let armed = self.pending.iter().map(|p| p.deadline).filter(|at| *at != Mono::NEVER);
+        let late = armed.take(2).min();
         let consumers = self.consumers.timers.next();
         wake.into_iter().chain(late).chain([consumers]).fold(self.sweep_at, Mono::min)
     }

@@ -12,7 +12,7 @@ use crate::{
     base::ports::FileSlice,
     metadata::Image,
     replica::{table::ReplicaTable, wake_up::WakeUp},
-    sched::{Mute, OnClose, memory::RESPONSES, pool::COLD_READS, turn},
+    sched::{Mute, OnClose, cold, memory::RESPONSES, turn},
 };
 
 /// So often a fetch has something read into memory before it waits for the disk itself.
@@ -87,9 +87,8 @@ impl<'a> Waits<'a> {
         let Self { wake_up, request, .. } = *self;
         match seen {
             Seen::Cold(slices) => {
-                let read = move || slices.iter().try_for_each(|s| s.file.prefetch(s.pos, s.len));
                 // What fails here fails again in the next pass, and is told there.
-                let warmed = matches!(COLD_READS.run(read).await, Ok(Ok(())));
+                let warmed = cold::prefetch(slices).await.is_ok();
                 self.warmings += 1;
 
                 // Where memory is short, what was read may be gone again each time.

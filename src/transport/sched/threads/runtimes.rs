@@ -21,7 +21,7 @@ use super::{BLOCKED_PER_DISK, cores, standby, supervisor::Supervisor};
 use crate::{
     base::blocking::Mutex,
     config::ServerConfig,
-    sched::{pool, turn::GATE},
+    sched::{cold, pool, turn::GATE},
 };
 
 /// One may be busy with a large change of the metadata.
@@ -116,7 +116,8 @@ impl Runtimes {
         // Each worker has a standby, and its first thread joins the blocking pool if it is replaced.
         let of_runtimes = 3 * (workers + CONTROL_WORKERS) + blocking + CONTROL_BLOCKING_THREADS;
         let fixed = FIXED_PER_NODE + FIXED_PER_DIRECTORY * dirs + config.logs.cleaner_threads;
-        THREADS_MAX.store(of_runtimes + blocked + pool::threads_max() + fixed, Relaxed);
+        let pools = pool::threads_max() + cold::THREADS_PER_DEVICE * dirs;
+        THREADS_MAX.store(of_runtimes + blocked + pools + fixed, Relaxed);
 
         let mut builder = standby::runtime_builder();
         let control =

@@ -89,3 +89,31 @@ pub async fn wait_in_order(mut is_congested: impl FnMut() -> bool) {
     })
     .await;
 }
+
+#[cfg(test)]
+mod tests {
+    use std::{pin::pin, sync::Arc};
+
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_request_does_not_overtake_one_that_met_a_congested_lock() {
+        let flow = Flow::new();
+        let is_congested = Cell::new(true);
+        let wait = || wait_in_order(|| is_congested.get());
+        let (mut first, mut second) = (pin!(wait()), pin!(wait()));
+
+        Flow::scope(Some(Arc::clone(&flow)), || {
+            assert_eq!(first.as_mut().now_or_never(), None);
+            is_congested.set(false);
+            assert_eq!(second.as_mut().now_or_never(), None);
+        });
+        assert_eq!(flow.muted(), Some(OnClose::Finish));
+
+        first.await;
+        second.await;
+        assert_eq!(flow.muted(), None);
+    }
+}

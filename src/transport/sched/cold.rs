@@ -1,0 +1,80 @@
+//! Reads that miss the page cache. Each device has its own pool, so that a slow or hung one delays
+//! only its own readers.
+
+use std::{collections::BTreeMap, io};
+
+use rustix::fs::{AtFlags, StatxFlags, statx};
+
+use super::pool::Pool;
+use crate::base::{blocking::Mutex, ports::FileSlice};
+
+/// Enough to keep the queue of a network volume filled.
+pub(super) const THREADS_PER_DEVICE: usize = 16;
+
+/// Major and minor number; `None` if they are unknown.
+type Device = Option<(u32, u32)>;
+
+/// A pool is never removed: devices are as few as log directories, and idle threads end.
+static POOLS: Mutex<BTreeMap<Device, &'static Pool>> = Mutex::new(BTreeMap::new());
+
+fn device_of(slice: &FileSlice) -> Device {
+    // Unlike fstat, this never waits for the server of a network file system.
+    let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
+    let status = statx(slice.file.fd()?, c"", flags, StatxFlags::empty()).ok()?;
+    Some((status.stx_dev_major, status.stx_dev_minor))
+}
+
+fn pool_of(device: Device) -> &'static Pool {
+    let create = || Pool::for_disk("cold-reads", || THREADS_PER_DEVICE);
+    POOLS.lock().entry(device).or_insert_with(|| Box::leak(Box::new(create())))
+}
+
+/// The reads that wait for a thread.
+pub(super) fn waiting() -> usize {
+    POOLS.lock().values().map(|pool| pool.waiting()).sum()
+}
+
+/// Runs `read` on a thread that may wait for the device of `slice`.
+pub(crate) async fn run<T: Send + 'static>(
+    slice: FileSlice,
+    read: impl FnOnce(FileSlice) -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    pool_of(device_of(&slice)).run(|| read(slice)).await.map_err(io::Error::other)?
+}
+
+/// Reads `slices` into the page cache. Each is a job, so that other readers get their turns.
+///
+/// # Errors
+/// Those of the files, and the lack of a thread.
+pub async fn prefetch(slices: Vec<FileSlice>) -> io::Result<()> {
+    for slice in slices {
+        run(slice, |slice| slice.file.prefetch(slice.pos, slice.len)).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, OnceLock};
+
+    use futures::{FutureExt as _, future::join_all};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_hung_device_does_not_delay_another() {
+        let thawed = Arc::new(OnceLock::<()>::new());
+        let hang = |_| {
+            let thawed = Arc::clone(&thawed);
+            Box::pin(pool_of(Some((u32::MAX, 0))).run(move || *thawed.wait()))
+        };
+        let mut hung: Vec<_> = (0..3 * THREADS_PER_DEVICE).map(hang).collect();
+        assert!(hung.iter_mut().all(|read| read.now_or_never().is_none()));
+
+        assert_eq!(pool_of(Some((u32::MAX, 1))).run(|| 7).await.unwrap(), 7);
+        assert!(waiting() >= 2 * THREADS_PER_DEVICE);
+
+        thawed.set(()).unwrap();
+        assert!(join_all(hung).await.iter().all(Result::is_ok));
+    }
+}
