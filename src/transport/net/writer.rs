@@ -51,6 +51,8 @@ pub(super) struct Writer {
     pub(super) queue: VecDeque<Chunk>,
     memory_bytes: usize,
     pub(super) written: u64,
+    /// What remains of the bytes that were read ahead for the file in front.
+    prefetched: usize,
     /// Encrypted bytes wait, too.
     pub(super) sealed: bool,
 }
@@ -172,13 +174,18 @@ impl Writer {
     /// Those of the file.
     pub(super) async fn warm(&mut self) -> io::Result<()> {
         let Some(Chunk::File(slice)) = self.queue.front() else { return Ok(()) };
-        let read = |slice: FileSlice| {
-            slice.file.prefetch(slice.pos, slice.len.min(PREFETCH_BYTES))?;
-            // Where memory is short, the pages may be gone again before they are sent. With a copy
-            // of the first ones it makes progress even then, and no worker waits for the disk.
+        let (device, slice) = (slice.file.device(), slice.clone());
+        // Where memory is short, pages are evicted before they are sent. They are not read ahead
+        // twice: the copy makes progress even then, and no worker waits for the disk.
+        let is_new = self.prefetched < slice.len.min(FILE_STEP_BYTES);
+        let ahead = is_new.then_some(slice.len.min(PREFETCH_BYTES));
+        let read = move || {
+            ahead.map_or(Ok(()), |len| slice.file.prefetch(slice.pos, len))?;
             copy_step(&slice)
         };
-        let bytes = cold::run(slice.clone(), read).await?;
+
+        let bytes = cold::run(device, read).await?;
+        self.prefetched = ahead.unwrap_or(self.prefetched);
         self.replace_file_start(bytes);
         Ok(())
     }
@@ -248,6 +255,7 @@ impl Writer {
         let Some(Chunk::File(slice)) = self.queue.front_mut() else { return };
         slice.pos += n as u64;
         slice.len -= n;
+        self.prefetched = self.prefetched.saturating_sub(n);
         if slice.len == 0 {
             self.queue.pop_front();
         }

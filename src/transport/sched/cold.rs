@@ -3,26 +3,17 @@
 
 use std::{collections::BTreeMap, io};
 
-use rustix::fs::{AtFlags, StatxFlags, statx};
-
 use super::pool::Pool;
 use crate::base::{blocking::Mutex, ports::FileSlice};
 
 /// Enough to keep the queue of a network volume filled.
 pub(super) const THREADS_PER_DEVICE: usize = 16;
 
-/// Major and minor number; `None` if they are unknown.
-type Device = Option<(u32, u32)>;
+/// `None` if it is unknown.
+type Device = Option<u64>;
 
 /// A pool is never removed: devices are as few as log directories, and idle threads end.
 static POOLS: Mutex<BTreeMap<Device, &'static Pool>> = Mutex::new(BTreeMap::new());
-
-fn device_of(slice: &FileSlice) -> Device {
-    // Unlike fstat, this never waits for the server of a network file system.
-    let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
-    let status = statx(slice.file.fd()?, c"", flags, StatxFlags::empty()).ok()?;
-    Some((status.stx_dev_major, status.stx_dev_minor))
-}
 
 fn pool_of(device: Device) -> &'static Pool {
     let create = || Pool::for_disk("cold-reads", || THREADS_PER_DEVICE);
@@ -34,21 +25,26 @@ pub(super) fn waiting() -> usize {
     POOLS.lock().values().map(|pool| pool.waiting()).sum()
 }
 
-/// Runs `read` on a thread that may wait for the device of `slice`.
+/// Runs `read` on a thread that may wait for `device`.
 pub(crate) async fn run<T: Send + 'static>(
-    slice: FileSlice,
-    read: impl FnOnce(FileSlice) -> io::Result<T> + Send + 'static,
+    device: Device,
+    read: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    pool_of(device_of(&slice)).run(|| read(slice)).await.map_err(io::Error::other)?
+    pool_of(device).run(read).await.map_err(io::Error::other)?
 }
 
-/// Reads `slices` into the page cache. Each is a job, so that other readers get their turns.
+/// Reads `slices` into the page cache, in one job for each device. If the slices of all fetches
+/// took turns, the first would be evicted from a small cache before the last had arrived.
 ///
 /// # Errors
 /// Those of the files, and the lack of a thread.
 pub async fn prefetch(slices: Vec<FileSlice>) -> io::Result<()> {
+    let mut by_device: BTreeMap<Device, Vec<FileSlice>> = BTreeMap::new();
     for slice in slices {
-        run(slice, |slice| slice.file.prefetch(slice.pos, slice.len)).await?;
+        by_device.entry(slice.file.device()).or_default().push(slice);
+    }
+    for (device, slices) in by_device {
+        run(device, move || slices.iter().try_for_each(|s| s.file.prefetch(s.pos, s.len))).await?;
     }
     Ok(())
 }
@@ -66,12 +62,12 @@ mod tests {
         let thawed = Arc::new(OnceLock::<()>::new());
         let hang = |_| {
             let thawed = Arc::clone(&thawed);
-            Box::pin(pool_of(Some((u32::MAX, 0))).run(move || *thawed.wait()))
+            Box::pin(pool_of(Some(u64::MAX)).run(move || *thawed.wait()))
         };
         let mut hung: Vec<_> = (0..3 * THREADS_PER_DEVICE).map(hang).collect();
         assert!(hung.iter_mut().all(|read| read.now_or_never().is_none()));
 
-        assert_eq!(pool_of(Some((u32::MAX, 1))).run(|| 7).await.unwrap(), 7);
+        assert_eq!(pool_of(Some(u64::MAX - 1)).run(|| 7).await.unwrap(), 7);
         assert!(waiting() >= 2 * THREADS_PER_DEVICE);
 
         thawed.set(()).unwrap();

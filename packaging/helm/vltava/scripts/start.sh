@@ -54,7 +54,8 @@ echo "security.protocol=$CHART_NODE_PROTOCOL" > "$client"
 # A node sees a limit, but not a request, and a pod above its request is evicted first.
 if [[ -v CHART_MEMORY_REQUEST ]] && ((CHART_MEMORY_REQUEST / 2 < 704 << 20)) &&
   ! grep -q '^vltava\.memory\.budget\.bytes=' "$server"; then
-  echo "vltava.memory.budget.bytes=$((CHART_MEMORY_REQUEST / 2))" >> "$server"
+  # Not in the file, where an older image would reject it.
+  export VLTAVA_MEMORY_BUDGET_BYTES=${VLTAVA_MEMORY_BUDGET_BYTES:-$((CHART_MEMORY_REQUEST / 2))}
 fi
 
 if [[ $CHART_NODE_PROTOCOL == *SSL ]]; then

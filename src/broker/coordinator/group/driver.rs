@@ -33,6 +33,7 @@ use crate::{
     },
     metadata::Image,
     record::{Codec, Compression},
+    sched::turn,
 };
 
 /// The groups this broker coordinates. A cheap handle; clones share everything.
@@ -86,12 +87,12 @@ impl Host for GroupHost {
                     });
                 });
             }
-            Effect::InitializeShares(asked) => shell.spawn(async move {
+            Effect::InitializeShares(asked) => shell.spawn(turn::follow_up(async move {
                 let codes = later.initialize_shares(&asked).await;
                 later.tell(partition, &shared, |shard, now, out| {
                     shard.shares_initialized(asked.id, codes, now, out);
                 });
-            }),
+            })),
             Effect::Rebalance(Rebalance { group, epoch, member, why, .. }) => {
                 let (group, member) = (&*group, member.as_deref().unwrap_or_default());
                 tracing::info!(group, epoch, member, why, "Preparing to rebalance group");

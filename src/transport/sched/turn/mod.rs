@@ -19,7 +19,7 @@ use std::{
 };
 
 pub(super) use self::gate::GATE;
-pub use self::task::Turns;
+pub use self::task::{Turns, follow_up};
 use super::{Flow, Mute, OnClose};
 
 /// The first and the longest pause of [`wait_while`].

@@ -3,7 +3,7 @@
 use std::{
     future::poll_fn,
     mem::take,
-    pin::Pin,
+    pin::{Pin, pin},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     os::cpu,
-    sched::{Flow, nanos, usage},
+    sched::{Class, Flow, nanos, usage},
 };
 
 /// The table of usage has a lock, so a connection adds to it in portions of nanoseconds.
@@ -67,7 +67,18 @@ pub struct Turns {
 
     profile: Profile,
     last_ended_at: u64,
-    unreported: u64,
+    /// `None` if no client is to blame.
+    unreported: Option<u64>,
+}
+
+/// Makes a task that a request has left behind take turns too: such tasks are as many as clients.
+/// All of them together have one share. To be called before the task is spawned.
+pub fn follow_up(task: impl Future<Output = ()> + Send) -> impl Future<Output = ()> + Send {
+    let flow = Flow::new();
+    flow.set_class(Class::InterBroker);
+    let mut turns = Turns::new(flow);
+    turns.unreported = None;
+    async move { turns.run(pin!(task)).await }
 }
 
 impl Turns {
@@ -87,7 +98,7 @@ impl Turns {
             is_queued: false,
             profile: Profile::new(),
             last_ended_at: 0,
-            unreported: 0,
+            unreported: Some(0),
         }
     }
 
@@ -146,15 +157,16 @@ impl Turns {
     fn charge(&mut self, cost: u64) {
         self.profile.on_turn(cost, self.flow.requests.swap(0, Ordering::Relaxed));
 
-        self.unreported += cost;
-        if self.unreported >= REPORTED_FROM {
+        self.unreported = self.unreported.map(|sum| sum + cost);
+        if self.unreported >= Some(REPORTED_FROM) {
             self.report();
         }
     }
 
     fn report(&mut self) {
+        let Some(unreported) = &mut self.unreported else { return };
         let client = self.flow.client();
-        usage::CPU.lock().add(client, take(&mut self.unreported));
+        usage::CPU.lock().add(client, take(unreported));
     }
 }
 
@@ -166,7 +178,7 @@ impl Drop for Turns {
 
 #[cfg(test)]
 mod tests {
-    use std::{pin::pin, time::Duration};
+    use std::time::Duration;
 
     use tokio::{runtime::Builder, sync::mpsc, task::JoinHandle};
 
