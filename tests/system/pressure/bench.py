@@ -19,7 +19,7 @@ from pathlib import Path
 from harness.cluster import find_program
 from harness.node import NotRun
 
-from . import cases, runner, saturation
+from . import cases, runner, saturation, series
 from .conditions import CONDITIONS
 from .deployment import KAFKA
 from .runner import Options, Result
@@ -42,6 +42,7 @@ def parse_arguments() -> argparse.Namespace:
     option("--keep", action="store_true", help="keep the logs of cases that pass too")
     mode = parser.add_mutually_exclusive_group().add_argument
     mode("--saturate", action="store_true", help="ten times the saturating clients must keep 80 %% of the throughput")
+    mode("--series", action="store_true", help="only measure single pressures, one after the other on the same nodes")
     mode("--soak", type=float, metavar="MINUTES", help="run the pressure `churn` for this long")
     args = parser.parse_intermixed_args()
 
@@ -53,6 +54,8 @@ def parse_arguments() -> argparse.Namespace:
             cases.parse(case)
         except KeyError as name:
             parser.error(f"no pressure or condition is named {name}: see --help")
+        if args.series and case not in cases.PRESSURES:
+            parser.error(f"--series takes single pressures without a condition, not {case}")
         if args.saturate and case.partition("@")[0] not in saturating:
             parser.error(f"--saturate takes one of {', '.join(saturating)}")
 
@@ -63,26 +66,30 @@ def parse_arguments() -> argparse.Namespace:
     return args
 
 
-def run(case: str, server: str, args: argparse.Namespace) -> Result | None:
+def run(names: list[str], server: str, args: argparse.Namespace) -> dict[str, Result]:
+    """On one cluster: a case, or a series."""
     warm_up = args.warm_up if args.warm_up is not None else 30 if server == KAFKA else 1
     options = Options(60 * args.soak if args.soak else args.seconds, warm_up, args.scale, checks_recovery=not args.no_recovery)
     directory = Path(tempfile.mkdtemp(prefix="vltava-pressure-"))
-    print(f"{case} on {server}, in {directory}", flush=True)
+    print(f"{', '.join(names)} on {server}, in {directory}", flush=True)
 
     try:
-        result = (saturation.run if args.saturate else runner.run)(case, server, directory, options)
+        if args.series:
+            results = series.run(names, server, directory, options)
+        else:
+            results = {names[0]: (saturation.run if args.saturate else runner.run)(names[0], server, directory, options)}
     except NotRun as reason:
         print(f"  not run: {reason}", flush=True)
         shutil.rmtree(directory)
-        return None
+        return {}
     except (OSError, RuntimeError) as error:
         traceback.print_exc()
-        result = Result([f"the case did not finish: {error}"])
+        results = {name: Result([f"the case did not finish: {error}"]) for name in names}
 
-    print(result, flush=True)
-    if not (result.problems or args.keep or args.soak):
+    print(*results.values(), sep="\n", flush=True)
+    if not (any(result.problems for result in results.values()) or args.keep or args.soak):
         shutil.rmtree(directory)
-    return result
+    return results
 
 
 def compare(results: dict[tuple[str, str], list[Result]], args: argparse.Namespace) -> list[str]:
@@ -105,9 +112,10 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
     results: dict[tuple[str, str], list[Result]] = defaultdict(list)
-    for case, number in itertools.product(args.cases, range(args.runs)):
+    by_cluster = [args.cases] if args.series else [[case] for case in args.cases]
+    for names, number in itertools.product(by_cluster, range(args.runs)):
         for server in reversed(args.server) if number % 2 else args.server:
-            if result := run(case, server, args):
+            for case, result in run(names, server, args).items():
                 results[case, server].append(result)
 
     slower = [] if args.saturate else compare(results, args)
