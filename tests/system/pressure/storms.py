@@ -55,6 +55,7 @@ class TlsStorm(Pressure):
     clients = 1500
     unit = "connections"
     can_saturate = True
+    STARTED_TOGETHER = 50
 
     def configure(self) -> None:
         # With RSA the server has most of the work.
@@ -73,6 +74,16 @@ class TlsStorm(Pressure):
         async with connect(self.address) as connection:
             await connection.start_tls(self.context, self.address[0])
             wire.check("ApiVersions", (await connection.request(self.encode(wire.API_VERSIONS))).take("h"))
+
+    async def press(self) -> None:
+        # The hellos cost this one thread seconds. If all clients connected first, the last would be silent past
+        # the broker's handshake timeout on a busy host, which separate clients are not.
+        clients = []
+        for number in range(self.clients):
+            clients.append(asyncio.create_task(self.retry_client(number)))
+            if number % self.STARTED_TOGETHER == 0:
+                await asyncio.sleep(0)
+        await asyncio.gather(*clients)
 
     async def run_client(self, number: int) -> None:
         while self.continues(number):
