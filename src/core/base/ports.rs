@@ -169,12 +169,6 @@ pub trait File: Send + Sync + fmt::Debug {
         None
     }
 
-    /// The number of its device, if that is known without waiting.
-    #[doc(hidden)]
-    fn device(&self) -> Option<u64> {
-        None
-    }
-
     /// The descriptor, for `sendfile`; `None` where there is none (simulation).
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         None

@@ -141,15 +141,6 @@ impl File for OsFile {
         Ok(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
     }
 
-    fn device(&self) -> Option<u64> {
-        use rustix::fs::{AtFlags, StatxFlags, makedev, statx};
-
-        // Unlike fstat, this never waits for the server of a network file system.
-        let flags = AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC;
-        let status = statx(&self.0, c"", flags, StatxFlags::empty()).ok()?;
-        Some(makedev(status.stx_dev_major, status.stx_dev_minor))
-    }
-
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         Some(self.0.as_fd())
     }

@@ -3,6 +3,7 @@
 pub mod access;
 pub mod clock;
 pub mod cpu;
+pub mod device;
 pub mod fs;
 pub mod limits;
 pub mod mapping;

@@ -174,7 +174,7 @@ impl Writer {
     /// Those of the file.
     pub(super) async fn warm(&mut self) -> io::Result<()> {
         let Some(Chunk::File(slice)) = self.queue.front() else { return Ok(()) };
-        let (device, slice) = (slice.file.device(), slice.clone());
+        let (device, slice) = (cold::device_of(slice), slice.clone());
         // Where memory is short, pages are evicted before they are sent. They are not read ahead
         // twice: the copy makes progress even then, and no worker waits for the disk.
         let is_new = self.prefetched < slice.len.min(FILE_STEP_BYTES);

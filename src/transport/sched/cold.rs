@@ -4,7 +4,10 @@
 use std::{collections::BTreeMap, io};
 
 use super::pool::Pool;
-use crate::base::{blocking::Mutex, ports::FileSlice};
+use crate::{
+    base::{blocking::Mutex, ports::FileSlice},
+    os::device,
+};
 
 /// Enough to keep the queue of a network volume filled.
 pub(super) const THREADS_PER_DEVICE: usize = 16;
@@ -14,6 +17,11 @@ type Device = Option<u64>;
 
 /// A pool is never removed: devices are as few as log directories, and idle threads end.
 static POOLS: Mutex<BTreeMap<Device, &'static Pool>> = Mutex::new(BTreeMap::new());
+
+/// Like `sendfile`, it needs the descriptor, for which a segment writes out its held-back appends.
+pub(crate) fn device_of(slice: &FileSlice) -> Device {
+    slice.file.fd().and_then(device::number)
+}
 
 fn pool_of(device: Device) -> &'static Pool {
     let create = || Pool::for_disk("cold-reads", || THREADS_PER_DEVICE);
@@ -41,7 +49,7 @@ pub(crate) async fn run<T: Send + 'static>(
 pub async fn prefetch(slices: Vec<FileSlice>) -> io::Result<()> {
     let mut by_device: BTreeMap<Device, Vec<FileSlice>> = BTreeMap::new();
     for slice in slices {
-        by_device.entry(slice.file.device()).or_default().push(slice);
+        by_device.entry(device_of(&slice)).or_default().push(slice);
     }
     for (device, slices) in by_device {
         run(device, move || slices.iter().try_for_each(|s| s.file.prefetch(s.pos, s.len))).await?;

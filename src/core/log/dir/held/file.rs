@@ -324,10 +324,6 @@ impl File for HeldFile {
         self.file.modified_ms()
     }
 
-    fn device(&self) -> Option<u64> {
-        self.file.device()
-    }
-
     /// Without one, the caller reads the bytes instead.
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.write_out().ok()?;

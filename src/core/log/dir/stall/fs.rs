@@ -210,10 +210,6 @@ impl File for MonitoredFile {
         self.file().is_ok_and(File::is_sole)
     }
 
-    fn device(&self) -> Option<u64> {
-        self.file.as_ref()?.device()
-    }
-
     fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.file.as_ref()?.fd()
     }
