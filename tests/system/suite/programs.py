@@ -42,7 +42,6 @@ def regular(is_full: bool, seed: int) -> list[Program]:
         Program("helm-chart", f"scripts/deploy/chart {size('--only=values --only=manifests --only=secure', '--full')}", "root"),
         Program("page", f"scripts/page {size('--only views', '--full')}", "jvm" if is_full else ""),
         Program("healing-rounds", f"tests/system/healing-rounds resize {seeded}"),
-        Program("kafkas-own-tests", f"{RUN}/kafka-tests {size(f'--sample 8 {seeded}', '--part 1/4')}", "jvm"),
         Program("registry-rounds", f"{RUN}/registry/rounds --jobs 1 --rounds {size(3, 30)}"),
         Program("monitoring", f"scripts/deploy/monitoring {size('', '--firing')}"),
         Program("takeover-rounds", f"scripts/takeover-rounds --rounds {size(2, 10)} {seeded}", "jvm"),
@@ -70,6 +69,8 @@ def regular(is_full: bool, seed: int) -> list[Program]:
         Program("quickstart", "scripts/quickstart"),
         Program("workflows", f"{RUN}/publishing/workflows"),
         Program("book", "scripts/book"),
+        # They have time limits of their own, such as one second to authenticate and join a group.
+        Program("kafkas-own-tests", f"{RUN}/kafka-tests {size(f'--sample 8 {seeded}', '--part 1/4')}", "jvm timing"),
         Program("malformed-input", f"scripts/fuzz/malformed --frames {size(5000, 20000)} {seeded}", "timing"),
         Program("saturated-kills", f"{BENCH}/saturated-kills --rounds {size(2, 200)} {seeded}", "root timing"),
         Program("cluster-fault-rounds", f"scripts/fault-rounds --rounds {size(3, 15)} {seeded}", "timing"),
