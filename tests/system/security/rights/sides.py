@@ -13,6 +13,8 @@ from .ways import Ways
 
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required"
+#: As in Kafka's clients. Kafka itself takes seconds to create the ACLs, and other tests share the host.
+SETUP_TIMEOUT_SECONDS = 30
 KINDS = {"topic": 2, "group": 3, "cluster": 4, "txn": 5, "user": 7}
 OPERATIONS = ["ALL", "READ", "WRITE", "CREATE", "DELETE", "ALTER", "DESCRIBE", "CLUSTER_ACTION", "DESCRIBE_CONFIGS",
               "ALTER_CONFIGS", "IDEMPOTENT_WRITE", "CREATE_TOKENS", "DESCRIBE_TOKENS", "TWO_PHASE_COMMIT"]
@@ -152,6 +154,8 @@ class Side:
         if asker.way:
             return getattr(self.ways, asker.way)(asker)
         line = self.connect(self.safe if asker.door == BROKER else self.node.controller_port, asker.host)
+        if asker == ROOT:
+            line.settimeout(SETUP_TIMEOUT_SECONDS)
         steps = []
         if asker.is_outside:
             steps = OUTSIDE[asker.column]
