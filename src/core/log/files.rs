@@ -26,6 +26,12 @@ struct Cached {
 #[derive(Debug, Clone, Default)]
 pub struct FileRef(Weak<Cached>);
 
+impl FileRef {
+    pub(super) fn is_open(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+}
+
 #[derive(Debug, Default)]
 struct Slots {
     cells: Vec<Option<Arc<Cached>>>,

@@ -4,6 +4,9 @@
 //! New entries gather in memory and go out in one write when there are many, when the segment is
 //! sealed, or never if the process dies: recovery makes them anew. A full disk only means that
 //! they stay in memory longer.
+//!
+//! Only reading keeps the file open. A partition that is consumed at its end takes one descriptor,
+//! however long it has been written to.
 
 use std::{io, sync::Arc};
 
@@ -38,6 +41,8 @@ pub(super) struct EntryFile<const N: usize> {
     stored: u32,
     pending: Vec<u8>,
     created: bool,
+    /// The last entry in the file, if this process wrote it: every append asks for it.
+    last_stored: Option<[u8; N]>,
     /// Where the next search begins: who reads a log in order looks behind the last place.
     near: u32,
     file: FileRef,
@@ -111,7 +116,12 @@ impl<const N: usize> EntryFile<N> {
         if self.is_stored() {
             return Ok(());
         }
+        let is_being_read = self.file.is_open();
         let file = self.open(home, base, OpenMode::Create)?;
+        if !is_being_read {
+            self.close(home.dir.files());
+        }
+
         let at = u64::from(self.stored) * N as u64;
         let written = if self.created { Ok(()) } else { file.set_len(at) };
         written
@@ -119,6 +129,7 @@ impl<const N: usize> EntryFile<N> {
             .map_err(|e| home.fault("writing", base, Self::SUFFIX, e))?;
         self.stored += self.pending_len();
         self.created = true;
+        self.last_stored = self.pending.last_chunk().copied();
         self.pending = Vec::new();
         Ok(())
     }
@@ -160,6 +171,9 @@ impl<const N: usize> EntryFile<N> {
         home: Home<'_>,
         base: Offset,
     ) -> Result<Option<[u8; N]>, LogError> {
+        if let Some(last) = self.pending.last_chunk().copied().or(self.last_stored) {
+            return Ok(Some(last));
+        }
         match self.len().checked_sub(1) {
             Some(n) => self.get(home, base, n).map(Some),
             None => Ok(None),
@@ -211,6 +225,7 @@ impl<const N: usize> EntryFile<N> {
             return Ok(());
         }
         self.pending = Vec::new();
+        self.last_stored = None;
         let file = self.open(home, base, OpenMode::ReadWrite)?;
         file.set_len(u64::from(n) * N as u64)
             .map_err(|e| home.fault("cutting", base, Self::SUFFIX, e))?;
@@ -221,6 +236,7 @@ impl<const N: usize> EntryFile<N> {
     /// Drops all entries; the file, if any, is emptied when entries are stored.
     pub(super) fn reset(&mut self) {
         (self.stored, self.created) = (0, false);
+        self.last_stored = None;
         self.pending = Vec::new();
     }
 
@@ -309,6 +325,28 @@ mod tests {
     use super::*;
     use crate::base::{TopicPartition, ports::Fs as _};
     use crate::log::fixture::{dir, sim};
+
+    #[test]
+    fn only_reading_keeps_the_file_open() {
+        let fs = sim(1);
+        fs.create_dir_all(Path::new("/data/t-0")).unwrap();
+        let (dir, tp) = (dir(&fs), TopicPartition::new("t", 0));
+        let home = Home::of(&dir, &tp);
+        let mut index = OffsetIndex::default();
+
+        index.push([1; 8]);
+        index.store(home, 0).unwrap();
+        assert_eq!(index.last(home, 0).unwrap(), Some([1; 8]));
+        assert_eq!(dir.files().open_files(), 0);
+
+        index.split(home, 0, |_| true).unwrap();
+        index.push([2; 8]);
+        index.store(home, 0).unwrap();
+        assert_eq!(dir.files().open_files(), 1);
+
+        index.truncate(home, 0, 1).unwrap();
+        assert_eq!(index.last(home, 0).unwrap(), Some([1; 8]));
+    }
 
     #[test]
     fn searches_from_any_place_find_the_same() {
