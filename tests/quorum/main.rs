@@ -6,6 +6,7 @@ mod corruption;
 mod lost_logs;
 #[path = "../nodes/harness/ports.rs"]
 mod ports;
+mod slow_disks;
 mod turmoil;
 mod voters;
 

@@ -156,7 +156,7 @@ async fn accept(socket: TcpListener, routes: Router, tls: Option<Arc<Server>>, t
         }
         open.push_back(connections.spawn(answer(
             stream,
-            from.ip(),
+            from.ip().to_canonical(),
             routes.clone(),
             tls.clone(),
             terms,

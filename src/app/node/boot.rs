@@ -3,8 +3,6 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use tokio::net::TcpListener;
-
 use crate::{
     base::{
         NodeId, Uuid,
@@ -20,7 +18,7 @@ use crate::{
     log::LogError,
     metadata::{Endpoint, Position, Record, VersionRange, features, loader::image_of},
     metrics::Subject,
-    net::{ListenerHandle, NetError},
+    net::{Listener, ListenerConfig, ListenerHandle, NetError},
     node::{
         broker::{self, RunningBroker},
         certificates, holding,
@@ -459,13 +457,9 @@ async fn start_controller(
     for listener in config.listeners.iter().filter(|l| l.for_controllers) {
         let at = &listener.endpoint;
         let host = if at.host.is_empty() { "0.0.0.0" } else { at.host.as_str() };
-        let socket = TcpListener::bind((host, at.port)).await;
-        let socket = socket.map_err(|source| NetError::Bind {
-            listener: at.name.clone(),
-            address: format!("{host}:{}", at.port),
-            source,
-        })?;
-        bound.push((at.name.clone(), socket));
+        let terms =
+            ListenerConfig { backlog: 1024, ..ListenerConfig::new(&*at.name, host, at.port) };
+        bound.push((at.name.clone(), Listener::bind(terms).await?.into_socket()));
     }
     let port = bound.first().and_then(|(_, s)| s.local_addr().ok()).map_or(0, |a| a.port());
     let settings = QuorumSettings {

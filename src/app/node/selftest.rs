@@ -6,7 +6,11 @@ use std::{sync::Arc, time::Duration};
 use tokio::net::TcpStream;
 
 use crate::{
-    net::handshake::{self, Failure},
+    net::{
+        dial,
+        handshake::{self, Failure},
+        resolver,
+    },
     server::Broker,
 };
 
@@ -18,7 +22,9 @@ pub(crate) async fn dial_back(broker: Arc<Broker>) {
     let Some(own) = image.brokers().get(broker.node_id) else { return };
     for at in &own.endpoints {
         let (name, host, port) = (&at.name, &at.host, at.port);
-        let dialled = TcpStream::connect((&**host, port));
+        // Slow DNS is no fault of advertised.listeners.
+        _ = resolver::resolve(host, port).await;
+        let dialled = dial::connect(host, port);
         let why = match tokio::time::timeout(TIMEOUT, dialled).await {
             Ok(Ok(socket)) => {
                 if **name == *broker.settings.inter_broker_listener {

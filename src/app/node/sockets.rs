@@ -1,7 +1,7 @@
 //! The broker's listeners, from the configuration to open sockets; and the connections of a
 //! controller's listener that speak Kafka.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use tokio::sync::mpsc;
 
@@ -47,8 +47,13 @@ pub(crate) async fn bind(
     config: &ServerConfig,
     certificates: &Certificates,
 ) -> Result<Bound, NodeError> {
-    let (mut listeners, mut names) = (Vec::new(), Vec::new());
-    for l in config.listeners.iter().filter(|l| !l.for_controllers) {
+    // Wildcards last: one that shares its port with an IPv6 listener (KIP-797) takes only IPv4.
+    let mut all: Vec<_> =
+        config.listeners.iter().filter(|l| !l.for_controllers).enumerate().collect();
+    all.sort_by_key(|(_, l)| net::listener::is_wildcard(&l.endpoint.host));
+
+    let mut bound = BTreeMap::new();
+    for (position, l) in all {
         let at = &l.endpoint;
         let name: Arc<str> = at.name.as_str().into();
         let mut terms = ListenerConfig::new(Arc::clone(&name), at.host.clone(), at.port);
@@ -62,9 +67,10 @@ pub(crate) async fn bind(
         terms.congestion_control.clone_from(&l.congestion_control);
         terms.conn = conn_limits(config);
         terms.tls = certificates.server(&at.name);
-        listeners.push(Listener::bind(terms).await?);
-        names.push(name);
+        bound.insert(position, (Listener::bind(terms).await?, name));
     }
+
+    let (listeners, names) = bound.into_values().unzip();
     Ok(Bound(listeners, names))
 }
 

@@ -3,14 +3,13 @@
 //! too, unless no listener authenticates and they connect from a host of the cluster.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     net::{IpAddr, SocketAddr},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use tokio::{net::lookup_host, sync::watch};
 
 use crate::{
     base::Principal,
@@ -19,7 +18,7 @@ use crate::{
         Image,
         acls::{CLUSTER, Operation, ResourceKind},
     },
-    net::nonce,
+    net::{nonce, resolver},
     quorum::Gate,
     security::{
         authorizer::{Asker, Authorizer},
@@ -28,22 +27,6 @@ use crate::{
     },
     server::{context::Admin, controller::Controller},
 };
-
-/// How long a resolved host name is reused: short, because a restarted pod has a new address.
-const LOOKUP_TTL: Duration = Duration::from_secs(1);
-
-/// The addresses of a host, once they are resolved. The sender is dropped when they are stale.
-type Lookup = watch::Receiver<Option<Vec<IpAddr>>>;
-
-fn resolve(host: String) -> Lookup {
-    let (resolved, lookup) = watch::channel(None);
-    tokio::spawn(async move {
-        let found = lookup_host((host.as_str(), 0)).await.into_iter().flatten();
-        resolved.send_replace(Some(found.map(|at| at.ip().to_canonical()).collect()));
-        tokio::time::sleep(LOOKUP_TTL).await;
-    });
-    lookup
-}
 
 /// See the file's head.
 #[derive(Debug)]
@@ -54,8 +37,6 @@ pub struct Members {
     authorizer: Option<Arc<Authorizer>>,
     /// What the cluster begins with: the nodes' own passwords are there before there is a quorum.
     bootstrap: Arc<Image>,
-    /// Shared by all connections, so that strangers cannot multiply DNS queries.
-    lookups: Mutex<BTreeMap<String, Lookup>>,
 }
 
 impl Members {
@@ -67,13 +48,12 @@ impl Members {
             listener: listener.to_owned(),
             terms: controller.settings.listener(listener).and_then(|l| l.sasl.clone()),
             authorizer: Authorizer::of(&controller.settings),
-            lookups: Mutex::default(),
             bootstrap: Arc::clone(bootstrap),
         }
     }
 
-    /// The addresses of all controllers and registered brokers.
-    fn cluster_hosts(&self) -> Vec<Lookup> {
+    /// The hosts of all controllers and registered brokers.
+    fn cluster_hosts(&self) -> BTreeSet<String> {
         let (image, settings) = (self.image(), &self.controller.settings);
         let brokers = image.brokers().iter().flat_map(|b| &b.endpoints);
         let controllers = image.brokers().controllers().flat_map(|c| &c.endpoints);
@@ -83,10 +63,7 @@ impl Members {
         // A controller without metadata knows the others only from its configuration.
         hosts.extend(settings.voters.iter().map(|voter| voter.host.clone()));
         hosts.extend(settings.bootstrap_servers.iter().map(|(host, _)| host.clone()));
-        let mut lookups = self.lookups.lock().unwrap_or_else(PoisonError::into_inner);
-        lookups.retain(|_, lookup| lookup.has_changed().is_ok());
-        let lookup = |host| lookups.entry(host).or_insert_with_key(|h| resolve(h.clone())).clone();
-        hosts.into_iter().map(lookup).collect()
+        hosts
     }
 
     /// The newest metadata that says who somebody is.
@@ -157,9 +134,9 @@ impl Gate for Members {
 
     fn admits_host(&self, host: IpAddr) -> BoxFuture<'_, bool> {
         let host = host.to_canonical();
-        let matches = move |mut lookup: Lookup| async move {
-            let found = lookup.wait_for(Option::is_some).await;
-            found.is_ok_and(|found| found.iter().flatten().any(|address| *address == host))
+        let matches = move |name: String| async move {
+            let found = resolver::resolve_current(&name, 0).await;
+            found.is_ok_and(|found| found.iter().any(|at| at.ip().to_canonical() == host))
         };
         Box::pin(async move {
             if !self.controller.settings.admits_nodes_by_host() {

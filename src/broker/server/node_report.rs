@@ -48,6 +48,12 @@ pub(super) enum PeerError {
     Silent,
 }
 
+impl PeerError {
+    fn late(host: &str) -> Self {
+        crate::net::resolver::explain_timeout(host).map_or(Self::Silent, Self::Failed)
+    }
+}
+
 impl From<NetError> for PeerError {
     fn from(error: NetError) -> Self {
         match error.authentication() {
@@ -127,7 +133,8 @@ pub(super) async fn call<R: Request>(
     let config = PeerConfig { credentials: broker.credentials.clone(), ..PeerConfig::new() };
     let exchange =
         async { PeerClient::connect(&at.host, at.port, &config).await?.call(frame).await };
-    let response = timeout(PEER_TIMEOUT, exchange).await.map_err(|_| PeerError::Silent)??;
+    let response =
+        timeout(PEER_TIMEOUT, exchange).await.map_err(|_| PeerError::late(&at.host))??;
 
     let decoded = decode_response::<R::Response>(&response, 0);
     decoded.map(|(_, response)| response).map_err(|e| PeerError::Failed(e.to_string()))
@@ -153,7 +160,7 @@ async fn probe_controller(broker: &Broker, image: &Image, voter: &Voter) -> Peer
             Some(PeerError::Rejected(e.to_string()))
         }
         Ok(Err(e)) => Some(PeerError::Failed(format!("{}: {e}", voter.authority()))),
-        Err(_) => Some(PeerError::Silent),
+        Err(_) => Some(PeerError::late(&voter.host)),
     };
 
     // After a takeover, the registration is Apache Kafka's until the controller has replaced it.

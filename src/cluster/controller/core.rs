@@ -284,6 +284,19 @@ impl Core {
         }
     }
 
+    /// The responses to the heartbeats of `brokers`, with their epochs, have left after a commit.
+    pub(super) fn responded(&mut self, brokers: &[(NodeId, i64)], now: Now) {
+        let Some(active) = &mut self.active else { return };
+        for (broker, epoch) in brokers {
+            active.sessions.responded(*broker, *epoch, now.mono);
+        }
+    }
+
+    /// Whether it hears no broker at all, and has postponed fencing them.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.active.as_ref().is_some_and(|active| active.sessions.is_in_doubt())
+    }
+
     /// When [`Core::on_deadline`] has something to do if nothing happens before.
     #[must_use]
     pub fn next_deadline(&self) -> Mono {

@@ -191,8 +191,13 @@ impl Quorum {
         let timeouts = settings.timeouts;
         let peers = Peers::new(caller.clone(), timeouts, configured);
         let suspect = Arc::clone(&log.disk().suspect);
-        let network =
-            Network { suspect, caller: caller.clone(), timeouts, peers: Arc::clone(&peers) };
+        let network = Network {
+            suspect,
+            truce: Arc::clone(&log.truce),
+            caller: caller.clone(),
+            timeouts,
+            peers: Arc::clone(&peers),
+        };
         let raft = match launch(&settings, config, network, lent.clone(), machine).await {
             Ok(raft) => raft,
             Err(e) => {

@@ -13,7 +13,7 @@
 //! - The metadata log is an ordinary log. Raft entries are in `__cluster_metadata-0`, written by
 //!   the `log` module with group-committed fsync (offset = Raft index, leader epoch = term). The
 //!   vote is a small file, replaced by write, fsync, rename and directory fsync.
-//! - openraft 0.10 (pinned alpha) for streaming append, leader transfer and heartbeat metrics.
+//! - openraft 0.10 for streaming append, leader transfer and heartbeat metrics.
 //!   Every openraft type stays inside `quorum`.
 //! - redb caches the applied image, not sled: sled 0.34 has had no release since 2021 and its flush
 //!   lost data in tests; redb is maintained, pure Rust and crash-safe. Durability does not depend

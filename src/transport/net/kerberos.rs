@@ -12,7 +12,7 @@ use std::{
 
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{TcpStream, UdpSocket, lookup_host},
+    net::{TcpStream, UdpSocket},
     sync::watch,
     task::spawn_blocking,
     time::timeout,
@@ -314,7 +314,7 @@ impl Tickets {
 impl Route {
     async fn exchange(&self, request: &[u8]) -> io::Result<Vec<u8>> {
         let mut outcome = Err(io::Error::other("the host name resolves to no address"));
-        for address in lookup_host((self.host.as_str(), self.port)).await? {
+        for address in super::resolver::resolve(&self.host, self.port).await? {
             outcome = match self.is_udp {
                 true => exchange_udp(address, request).await,
                 false => exchange_tcp(address, request).await,

@@ -120,9 +120,9 @@ pub fn configure(
     tokio::spawn(async move {
         let mut complete = limits.clone();
         for (host, n) in named {
-            match tokio::net::lookup_host((host.as_str(), 0)).await {
+            match super::resolver::resolve(&host, 0).await {
                 Ok(found) => {
-                    complete.overrides.extend(found.map(|at| (at.ip().to_canonical(), n)));
+                    complete.overrides.extend(found.iter().map(|at| (at.ip().to_canonical(), n)));
                 }
                 Err(e) => tracing::warn!(
                     "Ignoring {host} in max.connections.per.ip.overrides: failed to resolve it: {e}"

@@ -25,6 +25,7 @@ use super::{
     handshake::{accept_or_tell, revocation},
     memory::Memory,
     quota::{ConnectionQuota, NoPlace},
+    resolver,
     stream::Stream,
 };
 use crate::{
@@ -113,7 +114,10 @@ impl Listener {
         for address in addresses(&config.host, config.port).await.map_err(fail)? {
             let socket = open(&config, address)?.map_err(fail);
             match socket.and_then(|s| {
-                let address = s.local_addr().map_err(fail)?;
+                let bound = s.local_addr().map_err(fail)?;
+                // `0.0.0.0` is reported as it was configured.
+                let configured = resolver::literal(&config.host);
+                let address = configured.map_or(bound, |ip| SocketAddr::new(ip, bound.port()));
                 Ok((s, address))
             }) {
                 Ok((socket, address)) => return Ok(Self { socket, address, config }),
@@ -176,7 +180,7 @@ impl Source {
     async fn accept(&mut self) -> io::Result<Accepted> {
         match self {
             Self::Socket(socket) => {
-                socket.accept().await.map(|(socket, peer)| (socket.into(), peer))
+                socket.accept().await.map(|(socket, peer)| (socket.into(), canonical(peer)))
             }
             Self::Accepted(accepted) => match accepted.recv().await {
                 Some(connection) => Ok(connection),
@@ -187,13 +191,27 @@ impl Source {
     }
 }
 
+/// An IPv4 peer of a wildcard listener has a mapped IPv6 address. This gives the IPv4 address.
+#[must_use]
+pub fn canonical(mut address: SocketAddr) -> SocketAddr {
+    address.set_ip(address.ip().to_canonical());
+    address
+}
+
+/// What to bind, in the order of preference. A wildcard takes both families, as in Java.
 async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    if host.is_empty() {
-        // Both families where there are two, as Java binds.
-        return Ok(vec![([0u16; 8], port).into(), ([0u8; 4], port).into()]);
+    let (both, ipv4) = (([0u16; 8], port).into(), ([0u8; 4], port).into());
+    match is_wildcard(host) {
+        true if resolver::is_ipv4_only() => Ok(vec![ipv4]),
+        true => Ok(vec![both, ipv4]),
+        false => resolver::resolve(host, port).await,
     }
-    let host = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);
-    Ok(tokio::net::lookup_host((host, port)).await?.collect())
+}
+
+/// Whether a listener on `host` takes IPv6 beside IPv4, if the port is free there.
+#[must_use]
+pub fn is_wildcard(host: &str) -> bool {
+    matches!(host, "" | "0.0.0.0")
 }
 
 /// The outer error ends the attempt to bind, the inner one only this address.
@@ -223,6 +241,10 @@ fn open(config: &ListenerConfig, at: SocketAddr) -> Result<io::Result<TcpListene
         done.map_err(|e| refused(key, name, e.into()))?;
     }
     Ok((|| {
+        if at.is_ipv6() && is_wildcard(&config.host) {
+            // Whatever net.ipv6.bindv6only says.
+            rustix::net::sockopt::set_ipv6_v6only(&socket, false)?;
+        }
         socket.set_reuseaddr(true)?;
         socket.set_nodelay(true)?;
         socket.set_keepalive(true)?;
@@ -357,7 +379,7 @@ impl Accepting {
         if !self.has_descriptors(&stream.socket, peer) {
             return None;
         }
-        let Ok(local) = stream.socket.local_addr() else { return None };
+        let Ok(local) = stream.socket.local_addr().map(canonical) else { return None };
         if self.config.congestion_control.is_none() && peer.ip() == local.ip() {
             // There is no path to model or to share: pacing would only cost CPU. Where it is
             // refused, the system's own does.

@@ -11,6 +11,7 @@
 //! * [`credentials`]: how to come in at another node's listener.
 //! * [`tokens`]: what to come in with where tokens are asked for; [`fetch`] has them from elsewhere.
 //! * `kerberos`: service tickets from the KDC.
+//! * [`resolver`] looks names up, and [`dial`] connects to their addresses.
 //! * [`peer`]: a client for frames: the self-test of listeners, follower fetch.
 //!
 //! # Decisions
@@ -24,6 +25,7 @@ pub mod bucket;
 mod conn;
 pub mod credentials;
 pub mod descriptors;
+pub mod dial;
 mod encrypted;
 pub mod fetch;
 pub mod handshake;
@@ -37,6 +39,7 @@ mod pace;
 pub mod peer;
 pub mod quota;
 mod reader;
+pub mod resolver;
 pub mod service;
 mod spin;
 /// A released path.

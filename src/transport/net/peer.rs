@@ -4,17 +4,20 @@
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use rustix::net::sockopt;
 use tokio::{
-    net::TcpStream,
-    time::{Instant, timeout},
+    net::TcpSocket,
+    time::{Instant, timeout, timeout_at},
 };
 
 use super::{
     Credentials, NetError,
+    dial::{self, MoveWatch},
     handshake::{self, Failure},
     memory::Memory,
     reader::FrameReader,
+    resolver,
     stream::Stream,
     writer::{Flushed, Writer},
 };
@@ -28,7 +31,7 @@ const SILENCE_MS: u32 = 5_000;
 /// The terms of a client.
 #[derive(Debug, Clone)]
 pub struct PeerConfig {
-    /// Time to connect.
+    /// Time to connect, after the name has been looked up.
     pub connect_timeout: Duration,
     /// Time for an answer to come whole (`request.timeout.ms`).
     pub request_timeout: Duration,
@@ -69,6 +72,7 @@ impl Default for PeerConfig {
 #[derive(Debug)]
 pub struct PeerClient {
     address: String,
+    origin: Box<Origin>,
     stream: Stream,
     reader: FrameReader,
     writer: Writer,
@@ -80,29 +84,33 @@ pub struct PeerClient {
     pub(super) login_due: Option<Instant>,
 }
 
+/// What is needed to connect again.
+#[derive(Debug)]
+struct Origin {
+    host: String,
+    port: u16,
+    config: PeerConfig,
+    watch: MoveWatch,
+}
+
 impl PeerClient {
     /// Connects to the first address of `host` that answers, and logs in.
     ///
     /// # Errors
-    /// `Connect`, `Tls`, or `TimedOut`; with a login those of [`PeerClient::call`], too, and `Login`.
+    /// `Connect` or `Tls`; with a login those of [`PeerClient::call`], too, and `Login`.
     pub async fn connect(host: &str, port: u16, config: &PeerConfig) -> Result<Self, NetError> {
         let address = format!("{host}:{port}");
-        let host = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);
-        let opened = async {
-            let socket = open(host, port, config).await?;
-            match &config.credentials.tls {
-                None => Ok(socket.into()),
-                Some(tls) => Box::pin(handshake::connect(socket, host, tls)).await,
-            }
+        let host = resolver::unbracketed(host);
+        let stream = match Box::pin(open(host, port, config)).await {
+            Ok(stream) => stream,
+            Err(Failure::Refused(why)) => return Err(NetError::Tls { address, why }),
+            Err(Failure::Io(source)) => return Err(NetError::Connect { address, source }),
         };
-        let stream = match timeout(config.connect_timeout, opened).await {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(Failure::Refused(why))) => return Err(NetError::Tls { address, why }),
-            Ok(Err(Failure::Io(source))) => return Err(NetError::Connect { address, source }),
-            Err(_) => return Err(timed_out(address, config.connect_timeout)),
-        };
+
+        let watch = MoveWatch::default();
         let mut peer = Self {
             address,
+            origin: Box::new(Origin { host: host.to_owned(), port, config: config.clone(), watch }),
             stream,
             reader: FrameReader::new(Arc::clone(&config.memory), config.frame_bytes_max),
             writer: Writer::default(),
@@ -113,6 +121,9 @@ impl PeerClient {
         };
         peer.log_in().await?;
         Box::pin(peer.act_as()).await?;
+
+        // Only now: an authentication cannot continue on another connection.
+        peer.origin.watch = MoveWatch::start(host, &peer.stream.socket);
         Ok(peer)
     }
 
@@ -143,9 +154,14 @@ impl PeerClient {
     /// # Errors
     /// `TimedOut`, `Broken`; `BadAnswer` if `request` is no request; `Login`.
     pub async fn send(&mut self, request: Vec<Chunk>) -> Result<(), NetError> {
+        if self.awaited.is_empty() && self.origin.watch.has_moved() {
+            self.follow_move().await;
+        }
         if self.awaited.is_empty() && self.login_due.is_some_and(|at| at <= Instant::now()) {
             self.login_due = None;
+            let watch = std::mem::take(&mut self.origin.watch);
             Box::pin(self.log_in()).await?;
+            self.origin.watch = watch;
         }
         let Some(id) = correlation_id(&request) else {
             return Err(self.bad_answer("nothing: the request has no header".to_owned()));
@@ -183,6 +199,19 @@ impl PeerClient {
         }
     }
 
+    /// Replaces the connection with one to the name's new address, or keeps it if that fails.
+    /// Boxed, because connecting sends requests.
+    fn follow_move(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Origin { host, port, config, watch } = &mut *self.origin;
+            *watch = MoveWatch::start(host, &self.stream.socket);
+            let replaced = timeout(dial::MOVE_TIMEOUT, Self::connect(host, *port, config)).await;
+            if let Ok(Ok(peer)) = replaced {
+                *self = peer;
+            }
+        })
+    }
+
     async fn frame(&mut self) -> Result<Bytes, NetError> {
         loop {
             match self.reader.next_frame() {
@@ -216,30 +245,31 @@ fn timed_out(address: String, within: Duration) -> NetError {
     NetError::TimedOut { address, ms: within.as_millis() }
 }
 
-async fn open(host: &str, port: u16, config: &PeerConfig) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name resolves to no address");
-    for address in tokio::net::lookup_host((host, port)).await? {
-        let socket = if address.is_ipv4() {
-            tokio::net::TcpSocket::new_v4()?
-        } else {
-            tokio::net::TcpSocket::new_v6()?
-        };
-        if let Some(n) = config.receive_buffer_bytes {
-            socket.set_recv_buffer_size(n)?;
+async fn open(host: &str, port: u16, config: &PeerConfig) -> Result<Stream, Failure> {
+    let addresses = resolver::resolve(host, port).await?;
+    let deadline = Instant::now() + config.connect_timeout;
+    let late = |step: &str| {
+        let ms = config.connect_timeout.as_millis();
+        io::Error::new(io::ErrorKind::TimedOut, format!("the {step} timed out after {ms} ms"))
+    };
+
+    let prepare = |socket: &TcpSocket| {
+        if let Some(bytes) = config.receive_buffer_bytes {
+            socket.set_recv_buffer_size(bytes)?;
         }
-        socket.set_nodelay(true)?;
-        notice_silence(&socket)?;
-        match socket.connect(address).await {
-            Ok(stream) => return Ok(stream),
-            Err(e) => last = e,
-        }
-    }
-    Err(last)
+        notice_silence(socket)
+    };
+    let socket = timeout_at(deadline, dial::connect_any(addresses, prepare)).await;
+    let socket = socket.map_err(|_| late("TCP connection"))??;
+
+    let Some(tls) = &config.credentials.tls else { return Ok(socket.into()) };
+    let stream = timeout_at(deadline, handshake::connect(socket, host, tls)).await;
+    stream.map_err(|_| late("TLS handshake"))?
 }
 
 /// Has the connection end soon after the other side falls silent. TCP alone tries ever more rarely: after
 /// a network was cut for 13 s, its next try may be 12 s after it is whole again.
-fn notice_silence(socket: &tokio::net::TcpSocket) -> io::Result<()> {
+fn notice_silence(socket: &TcpSocket) -> io::Result<()> {
     socket.set_keepalive(true)?;
     sockopt::set_tcp_keepidle(socket, PROBE_INTERVAL)?;
     sockopt::set_tcp_keepintvl(socket, PROBE_INTERVAL)?;

@@ -196,6 +196,10 @@ impl Turn<'_> {
 
     /// Fences the broker that has been silent for longest, if its session has ended.
     pub(in crate::controller) fn end_one_session(&mut self) {
+        // With a session timeout of the operator's own, only the session counts.
+        if self.policy.trusts_witnesses {
+            self.sessions.doubt_if_all_are_silent(self.now.mono);
+        }
         let Some((broker, epoch)) = self.sessions.first_expired(self.now.mono) else { return };
         match self.broker_at(broker, epoch) {
             Ok(_) => self.broker_gone(broker, epoch),

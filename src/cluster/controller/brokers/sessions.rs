@@ -33,20 +33,30 @@ pub(super) struct Contact {
     pub(super) stops: bool,
 }
 
+/// How long a controller that hears no broker at all suspects itself, and ends no session.
+const DOUBT_MS: i64 = 60_000;
+
 /// All sessions.
 #[derive(Debug)]
 pub(in crate::controller) struct Sessions {
     timeout_ms: i64,
     by_broker: BTreeMap<NodeId, Session>,
+    /// No session ends before this.
+    grace_until: Mono,
+    /// All brokers fell silent together, and none has been heard since.
+    is_in_doubt: bool,
 }
 
 impl Sessions {
+    const fn new(timeout_ms: i64) -> Self {
+        Self { timeout_ms, by_broker: BTreeMap::new(), grace_until: Mono(0), is_in_doubt: false }
+    }
+
     /// Every unfenced broker of `image` counts as just heard of. The broker in this very process
     /// does not keep its id by that: nobody else has it, and a new incarnation of it says that the
     /// old one ended with the process before.
     pub(in crate::controller) fn of(image: &Image, settings: &Settings, now: Mono) -> Self {
-        let timeout_ms = settings.session_timeout_ms;
-        let mut sessions = Self { timeout_ms, by_broker: BTreeMap::new() };
+        let mut sessions = Self::new(settings.session_timeout_ms);
         for b in image.brokers().iter() {
             sessions.by_broker.insert(
                 b.id,
@@ -79,6 +89,11 @@ impl Sessions {
 
     /// A heartbeat came.
     pub(super) fn touch(&mut self, broker: NodeId, epoch: i64, said: Contact, now: Mono) {
+        if std::mem::take(&mut self.is_in_doubt) {
+            // The others are probably about to get through as well.
+            self.grace_until = self.grace_until.min(now.after_ms(self.timeout_ms / 2));
+        }
+
         let fresh = Session {
             epoch,
             contact: None,
@@ -95,6 +110,29 @@ impl Sessions {
         s.holds_id = true;
         s.stops = said.stops;
         s.metadata_offset = said.offset;
+    }
+
+    /// The response to a heartbeat has left only now, and the broker sent no other meanwhile.
+    pub(in crate::controller) fn responded(&mut self, broker: NodeId, epoch: i64, now: Mono) {
+        if let Some(s) = self.by_broker.get_mut(&broker).filter(|s| s.epoch == epoch) {
+            s.contact = s.contact.map(|contact| contact.max(now));
+        }
+    }
+
+    /// Postpones the end of sessions if several brokers, and all that there are, are silent. The
+    /// fault is then probably on the way to this controller. Fencing them could move no partition
+    /// to a broker that is heard, and would stop those that still serve clients.
+    pub(super) fn doubt_if_all_are_silent(&mut self, now: Mono) {
+        let contacts = || self.by_broker.values().filter_map(|s| s.contact);
+        let are_silent = contacts().all(|contact| contact.after_ms(self.timeout_ms / 2) < now);
+        if !self.is_in_doubt && self.next_end() <= now && are_silent && contacts().count() > 1 {
+            self.is_in_doubt = true;
+            self.grace_until = now.after_ms(DOUBT_MS);
+        }
+    }
+
+    pub(in crate::controller) const fn is_in_doubt(&self) -> bool {
+        self.is_in_doubt
     }
 
     /// Whether this incarnation asked to shut down when it was last heard of.
@@ -153,7 +191,7 @@ impl Sessions {
         self.by_broker
             .iter()
             .filter_map(|(id, s)| Some((s.contact?, *id, s.epoch)))
-            .filter(|(contact, ..)| self.end_of(*contact) <= now)
+            .filter(|(contact, ..)| self.end_of(*contact).max(self.grace_until) <= now)
             .min()
             .map(|(_, id, epoch)| (id, epoch))
     }
@@ -161,7 +199,7 @@ impl Sessions {
     /// When the next session ends if nothing is heard.
     pub(in crate::controller) fn next_end(&self) -> Mono {
         let contacts = self.by_broker.values().filter_map(|s| s.contact);
-        contacts.min().map_or(Mono::NEVER, |c| self.end_of(c))
+        contacts.min().map_or(Mono::NEVER, |c| self.end_of(c).max(self.grace_until))
     }
 
     /// The broker entered controlled shutdown with the entry at `offset`.
@@ -215,7 +253,7 @@ mod tests {
     }
 
     fn sessions() -> Sessions {
-        Sessions { timeout_ms: 9000, by_broker: BTreeMap::new() }
+        Sessions::new(9000)
     }
 
     fn said(offset: Offset) -> Contact {
@@ -277,6 +315,38 @@ mod tests {
         assert_eq!(s.first_expired(ms(17_000)), Some((NODE, 5)));
         s.touch(NODE, 5, said(7), ms(10_100));
         assert_eq!(s.next_end(), ms(19_000), "no session is made longer");
+    }
+
+    #[test]
+    fn a_controller_that_hears_nobody_suspects_itself() {
+        let expired = |s: &mut Sessions, at| {
+            s.doubt_if_all_are_silent(ms(at));
+            s.first_expired(ms(at)).map(|(broker, _)| broker.0)
+        };
+        let mut s = sessions();
+        (1..=3).for_each(|id| s.touch(NodeId(id), 5, said(7), ms(0)));
+        assert_eq!((expired(&mut s, 9000), s.next_end()), (None, ms(69_000)));
+
+        s.touch(NODE, 5, said(7), ms(20_000));
+        s.touch(NodeId(2), 5, said(7), ms(22_000));
+        assert_eq!(expired(&mut s, 24_499), None);
+        assert_eq!(expired(&mut s, 24_500), Some(3), "the others are heard");
+
+        s.end(NodeId(3));
+        assert_eq!(expired(&mut s, 29_000), None);
+        assert_eq!(expired(&mut s, 89_000), Some(1), "the doubt ends");
+    }
+
+    #[test]
+    fn the_wait_for_a_response_is_no_silence() {
+        let mut s = sessions();
+        s.touch(NODE, 5, said(7), ms(0));
+        s.responded(NODE, 5, ms(10_000));
+        s.responded(NODE, 4, ms(11_000));
+        assert_eq!(s.next_end(), ms(19_000));
+        s.end(NODE);
+        s.responded(NODE, 5, ms(12_000));
+        assert_eq!(s.next_end(), Mono::NEVER);
     }
 
     #[test]

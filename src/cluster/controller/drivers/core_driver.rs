@@ -49,6 +49,13 @@ struct Ask {
     answer: oneshot::Sender<Reply>,
 }
 
+impl Ask {
+    fn heartbeat_sender(&self) -> Option<(NodeId, i64)> {
+        let Command::Heartbeat(request) = &self.command else { return None };
+        Some((NodeId(request.broker_id), request.broker_epoch))
+    }
+}
+
 /// Puts questions to this node's controller. Clones share it.
 #[derive(Debug, Clone)]
 pub struct ControllerHandle {
@@ -377,6 +384,7 @@ impl Run {
         let mut waiting = Waiting::new();
         // All that is known of brokers' lives comes before any of them is given up.
         asks.extend(std::iter::from_fn(|| self.signed.try_recv().ok()).take(QUEUED_MAX));
+        let heard: Vec<_> = asks.iter().filter_map(Ask::heartbeat_sender).collect();
         loop {
             for ask in asks.drain(..) {
                 if matches!(ask.command, Command::Submit(SubmitCommand::Manage(_))) {
@@ -400,9 +408,17 @@ impl Run {
             if draft.image().management().leaving().next().is_some() {
                 self.core.set_voters(quorum_driver::voters(&self.quorum, now.wall_ms));
             }
+            let was_in_doubt = self.core.is_in_doubt();
             self.core.on_deadline(&mut draft, now);
+            if self.core.is_in_doubt() && !was_in_doubt {
+                tracing::warn!(
+                    "No heartbeat of any broker arrives, so fencing is postponed. Check that brokers \
+                     can resolve and reach this controller"
+                );
+            }
         }
         self.commit(epoch, draft, waiting).await;
+        self.core.responded(&heard, self.clock.now());
         if let Some(voter) = self.core.voter_to_remove()
             && self.removal.as_ref().is_none_or(JoinHandle::is_finished)
         {

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     base::{ErrorCode, NodeId},
+    net::resolver,
     pb::controller as pb,
     quorum::Leadership,
     sched::threads,
@@ -34,6 +35,11 @@ const SILENCE_MAX: Duration = Duration::from_secs(4);
 /// It does not wait for that if the quorum's processes have been gone for this time: one of them may
 /// be back soon.
 const GONE_AFTER: Duration = Duration::from_millis(500);
+/// A stream has at least so long to open, however short the interval of heartbeats is.
+const OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+/// A response waits for the controller's commits, and so for its disks. A dead controller is noticed
+/// earlier, by the connection's pings or by its successor.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A day that never comes, for calls that are bounded by something else.
 const FAR: Duration = Duration::from_secs(86_400);
 
@@ -64,6 +70,7 @@ impl Life {
     pub(super) async fn beat(&mut self) -> Ended {
         let mut search = Search::default();
         loop {
+            self.client.source().voters().iter().for_each(|voter| resolver::prefetch(&voter.host));
             let patience = if self.wished.borrow().shut_down { GONE_AFTER } else { FAR };
             let far = Instant::now() + patience;
             let ended = if let Some(carrier) = self.client.carrier().cloned() {
@@ -124,7 +131,7 @@ impl Life {
     }
 
     async fn one_stream(&mut self, controller: NodeId, mut client: Client) -> Ended {
-        let patience = self.settings.heartbeat_interval;
+        let patience = self.settings.heartbeat_interval.max(OPEN_TIMEOUT_MIN);
         let mut leadership = self.client.source().leadership();
         leadership.mark_unchanged();
         let (beats, outgoing) = mpsc::channel(1);
@@ -133,14 +140,20 @@ impl Life {
         // There is room: the channel is new.
         let _ = beats.try_send(self.heartbeat());
         let opening = client.heartbeat(ReceiverStream::new(outgoing));
-        let replies = match tokio::time::timeout(patience, opening).await {
+        let opened = tokio::select! {
+            opened = tokio::time::timeout(patience, opening) => opened,
+            leader = client_driver::moved_from(controller, &mut leadership) => {
+                return Ended::Moved(Some(leader.0));
+            }
+        };
+        let replies = match opened {
             Ok(Ok(opened)) => opened.into_inner(),
             Ok(Err(status)) => return Ended::Silent(status.to_string()),
             Err(_) => return silent(),
         };
         let mut stream = Stream { controller, beats, replies, leadership };
         loop {
-            let reply = match tokio::time::timeout(patience, stream.next()).await {
+            let reply = match tokio::time::timeout(RESPONSE_TIMEOUT, stream.next()).await {
                 Ok(Ok(reply)) => reply,
                 Ok(Err(ended)) => return ended,
                 Err(_) => return silent(),

@@ -8,16 +8,14 @@ use std::{
     collections::BTreeMap,
     io,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
-use tokio::net::TcpStream;
-
 use super::core_driver::ControllerHandle;
-use crate::{base::NodeId, metadata::Endpoint};
+use crate::{base::NodeId, metadata::Endpoint, net::dial};
 
 /// An address that does not answer within this time proves nothing.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(250);
@@ -131,9 +129,7 @@ async fn look_after(controller: ControllerHandle, broker: NodeId, epoch: i64) {
 /// every one may be meant for this network.
 async fn refused(endpoints: &[Endpoint]) -> bool {
     let dials = endpoints.iter().map(|e| async {
-        let host = Arc::clone(&e.host);
-        let dial = TcpStream::connect((&*host, e.port));
-        match tokio::time::timeout(DIAL_TIMEOUT, dial).await {
+        match tokio::time::timeout(DIAL_TIMEOUT, dial::connect(&e.host, e.port)).await {
             Ok(Err(e)) => matches!(
                 e.kind(),
                 io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset

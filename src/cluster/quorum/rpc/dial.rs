@@ -13,17 +13,18 @@ use std::{
 
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
-};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::{
     codegen::{Service, http::Uri},
     transport::{Channel, Endpoint},
 };
 
 use crate::{
-    net::handshake::{self, Failure},
+    net::{
+        dial::{self, MoveWatch},
+        handshake::{self, Failure},
+        resolver,
+    },
     quorum::{settings::QuorumTimeouts, statistics::Metered, types::BadMessage},
     sched::threads,
     security::tls::Client,
@@ -47,9 +48,10 @@ pub struct TcpDial;
 impl Dial for TcpDial {
     fn dial(&self, authority: String) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> {
         Box::pin(async move {
-            let stream = TcpStream::connect(authority).await?;
-            stream.set_nodelay(true)?;
-            Ok(Box::new(stream) as Box<dyn Connection>)
+            let (host, port) = split(&authority)?;
+            let stream = dial::connect(host, port).await?;
+            let watch = MoveWatch::start(host, &stream);
+            Ok(Box::new(Watched { stream, watch }) as Box<dyn Connection>)
         })
     }
 }
@@ -62,17 +64,65 @@ impl Dial for TlsDial {
     fn dial(&self, authority: String) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> {
         let tls = Arc::clone(&self.0);
         Box::pin(async move {
-            let socket = TcpStream::connect(&authority).await?;
-            socket.set_nodelay(true)?;
-            let host = authority.rsplit_once(':').map_or(&*authority, |(host, _)| host);
-            let host = host.trim_start_matches('[').trim_end_matches(']');
+            let (host, port) = split(&authority)?;
+            let socket = dial::connect(host, port).await?;
+            let watch = MoveWatch::start(host, &socket);
             match handshake::connect(socket, host, &tls).await {
-                Ok(stream) => Ok(Box::new(stream) as Box<dyn Connection>),
+                Ok(stream) => Ok(Box::new(Watched { stream, watch }) as Box<dyn Connection>),
                 Err(Failure::Refused(why)) => Err(io::Error::new(io::ErrorKind::InvalidData, why)),
                 Err(Failure::Io(e)) => Err(e),
             }
         })
     }
+}
+
+fn split(authority: &str) -> io::Result<(&str, u16)> {
+    let parts = authority.rsplit_once(':');
+    let parts =
+        parts.and_then(|(host, port)| Some((resolver::unbracketed(host), port.parse().ok()?)));
+    parts.ok_or_else(|| io::Error::other(format!("{authority} is not host:port")))
+}
+
+/// A connection that breaks when its name has moved, so that its channel connects again.
+struct Watched<S> {
+    stream: S,
+    watch: MoveWatch,
+}
+
+impl<S: Connection> AsyncRead for Watched<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        to: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.watch.has_moved() {
+            return Poll::Ready(Err(io::Error::other("its name resolves to another address")));
+        }
+        Pin::new(&mut self.stream).poll_read(cx, to)
+    }
+}
+
+impl<S: Connection> AsyncWrite for Watched<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+fn timed_out(authority: &str) -> io::Error {
+    let dns = split(authority).ok().and_then(|(host, _)| resolver::explain_timeout(host));
+    io::Error::new(io::ErrorKind::TimedOut, dns.as_deref().unwrap_or("connecting timed out"))
 }
 
 /// Dials for a gRPC channel.
@@ -96,13 +146,14 @@ impl Service<Uri> for Connector {
     fn call(&mut self, _: Uri) -> Self::Future {
         let (dialled, timeout) = (self.dial.dial(self.authority.clone()), self.timeout);
         let metered = self.metered;
+        let authority = self.authority.clone();
         Box::pin(async move {
             match tokio::time::timeout(timeout, dialled).await {
                 Ok(Ok(connection)) if metered => {
                     Ok(TokioIo::new(Box::new(Metered(connection)) as Box<dyn Connection>))
                 }
                 Ok(connection) => connection.map(TokioIo::new),
-                Err(_) => Err(io::ErrorKind::TimedOut.into()),
+                Err(_) => Err(timed_out(&authority)),
             }
         })
     }

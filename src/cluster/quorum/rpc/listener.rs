@@ -35,6 +35,7 @@ use crate::{
     net::{
         Descriptors, Stream,
         handshake::{self, accept_or_tell},
+        listener::canonical,
     },
     quorum::rpc::login::{self, Gate},
     security::{
@@ -142,6 +143,7 @@ async fn accept(listener: TcpListener, entrance: Entrance, stopping: watch::Rece
             }
             Ok((stream, from)) => {
                 fails = false;
+                let from = canonical(from);
                 let entrance = entrance.clone();
                 unknown.spawn(async move {
                     let sorted = sort(stream, from, &entrance);

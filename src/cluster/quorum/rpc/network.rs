@@ -9,7 +9,7 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
         TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
@@ -34,7 +34,8 @@ use crate::{
         settings::{QuorumTimeouts, Voter},
         statistics::STATISTICS,
         storage::checkpoint::CheckpointFile,
-        types::{self, BadMessage, Peer, RaftCheckpoint, TypeConfig, Vote},
+        types::{self, BadMessage, LogId, Peer, RaftCheckpoint, TypeConfig, Vote},
+        upkeep::truce::Truce,
     },
 };
 
@@ -43,6 +44,9 @@ use crate::{
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// A controller that may be gone is dialled for so long.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
+/// For a response that waits for the peer's disk: a retry would only wait for it again. A dead peer
+/// is noticed earlier, by the connection's pings.
+const DISK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Bytes of a checkpoint in one part.
 pub(crate) const PART_BYTES: usize = 256 * 1024;
 
@@ -186,6 +190,7 @@ impl Interceptor for Caller {
 pub(crate) struct Network {
     /// Notified when a checkpoint turns out to be corrupt.
     pub(crate) suspect: Arc<tokio::sync::Notify>,
+    pub(crate) truce: Arc<Truce>,
     pub(crate) caller: Caller,
     pub(crate) timeouts: QuorumTimeouts,
     pub(crate) peers: Arc<Peers>,
@@ -198,6 +203,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
         self.peers.learn(target, node);
         PeerLink {
             suspect: Arc::clone(&self.suspect),
+            truce: Arc::clone(&self.truce),
             caller: self.caller.clone(),
             timeouts: self.timeouts,
             target,
@@ -210,6 +216,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 #[derive(Debug)]
 pub(crate) struct PeerLink {
     suspect: Arc<tokio::sync::Notify>,
+    truce: Arc<Truce>,
     caller: Caller,
     timeouts: QuorumTimeouts,
     target: NodeId,
@@ -237,9 +244,8 @@ impl Line {
 
 impl PeerLink {
     fn client(&self) -> RpcResult<Line> {
-        let (channel, directory, number) = self.peers.channel(self.target).ok_or_else(|| {
-            RPCError::Unreachable(Unreachable::from_string("invalid peer address"))
-        })?;
+        let (channel, directory, number) =
+            self.peers.channel(self.target).ok_or_else(|| unreachable("invalid peer address"))?;
         let client = RaftClient::new(channel)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -255,7 +261,12 @@ impl PeerLink {
         answer: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> RpcResult<T> {
         STATISTICS.requests.add(1);
-        match tokio::time::timeout(timeout, answer).await {
+        let outcome = tokio::select! {
+            biased;
+            outcome = tokio::time::timeout(timeout, answer) => outcome,
+            () = self.until_replaced(number) => return Err(unreachable("the peer has moved")),
+        };
+        match outcome {
             Ok(Ok(reply)) => {
                 STATISTICS.responses.add(1);
                 self.peers.heard(self.target, number, None);
@@ -271,6 +282,13 @@ impl PeerLink {
                     timeout,
                 }))
             }
+        }
+    }
+
+    /// Returns once the peer is called at another address than that of line `number`.
+    async fn until_replaced(&self, number: u64) {
+        while self.peers.is_in_use(self.target, number) {
+            tokio::time::sleep(self.timeouts.request).await;
         }
     }
 
@@ -292,20 +310,25 @@ impl PeerLink {
     async fn ask_vote(
         &self,
         rpc: VoteRequest<TypeConfig>,
-        option: &RPCOption,
         only_ask: bool,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
         let mut line = self.client()?;
         let request = line.sign(pb::VoteRequest {
             vote: Some(types::vote_to_pb(&rpc.vote)),
             last_log_id: rpc.last_log_id.as_ref().map(types::log_id_to_pb),
-            leadership_transfer: rpc.leadership_transfer,
+            leadership_transfer: rpc.leadership_transfer_from.is_some(),
         });
-        let (ttl, number) = (option.hard_ttl(), line.number);
+        let number = line.number;
         let reply = if only_ask {
-            self.call(number, RPCTypes::Vote, ttl, line.client.pre_vote(request)).await?
+            self.call(
+                number,
+                RPCTypes::PreVote,
+                self.timeouts.request,
+                line.client.pre_vote(request),
+            )
+            .await?
         } else {
-            self.call(number, RPCTypes::Vote, ttl, line.client.vote(request)).await?
+            self.call(number, RPCTypes::Vote, DISK_TIMEOUT, line.client.vote(request)).await?
         };
         vote_reply(reply).map_err(senseless)
     }
@@ -354,6 +377,10 @@ fn root(e: &(dyn std::error::Error + 'static)) -> String {
     last.to_string()
 }
 
+fn unreachable(why: &str) -> RPCError<TypeConfig> {
+    RPCError::Unreachable(Unreachable::from_string(why))
+}
+
 fn senseless(e: BadMessage) -> RPCError<TypeConfig> {
     RPCError::Network(NetworkError::new(&e))
 }
@@ -394,8 +421,8 @@ impl RaftNetworkV2<TypeConfig> for PeerLink {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
+        _option: RPCOption,
+    ) -> RpcResult<AppendResult<TypeConfig>> {
         let mut line = self.client()?;
         let batches: Result<Vec<Bytes>, _> = rpc.entries.iter().map(entry::encode).collect();
         let batches = batches.map_err(|e| RPCError::Network(NetworkError::new(&e)))?;
@@ -405,27 +432,33 @@ impl RaftNetworkV2<TypeConfig> for PeerLink {
             batches,
             leader_commit: rpc.leader_commit.as_ref().map(types::log_id_to_pb),
         });
-        let ttl = option.hard_ttl().max(self.timeouts.request);
         let number = line.number;
         let answer = line.client.append(request);
-        let reply = self.call(number, RPCTypes::AppendEntries, ttl, answer).await?;
-        append_reply(reply).map_err(senseless)
+        let reply = self.call(number, RPCTypes::AppendEntries, DISK_TIMEOUT, answer).await?;
+        append_reply(reply, &rpc).map_err(senseless)
     }
 
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        self.ask_vote(rpc, &option, false).await
+        self.ask_vote(rpc, false).await
     }
 
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        self.ask_vote(rpc, &option, true).await
+        // Again afterwards, since a grant starts an election.
+        let check = || match self.truce.holds() {
+            true => Err(unreachable("this member waits for its disk")),
+            false => Ok(()),
+        };
+        check()?;
+        let response = self.ask_vote(rpc, true).await?;
+        check().map(|()| response)
     }
 
     async fn full_snapshot(
@@ -477,12 +510,27 @@ impl RaftNetworkV2<TypeConfig> for PeerLink {
     }
 }
 
-fn append_reply(reply: pb::AppendReply) -> Result<AppendEntriesResponse<TypeConfig>, BadMessage> {
+/// The last entry that a follower has if it accepts `request`.
+pub(super) fn last_sent(request: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
+    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
+}
+
+fn append_reply(
+    reply: pb::AppendReply,
+    request: &AppendEntriesRequest<TypeConfig>,
+) -> Result<AppendResult<TypeConfig>, BadMessage> {
     use pb::append_reply::Result as Answer;
     Ok(match reply.result.ok_or(BadMessage("append result"))? {
-        Answer::Success(_) => AppendEntriesResponse::Success,
-        Answer::Partial(p) => AppendEntriesResponse::PartialSuccess(types::log_id_from_pb(p.last)?),
-        Answer::Conflict(_) => AppendEntriesResponse::Conflict,
-        Answer::HigherVote(v) => AppendEntriesResponse::HigherVote(types::vote_from_pb(Some(v))?),
+        Answer::Success(_) => Ok(last_sent(request)),
+        Answer::Partial(partial) => {
+            let last = types::log_id_from_pb(partial.last)?;
+            let was_sent = (request.prev_log_id..=last_sent(request)).contains(&last);
+            Ok(was_sent.then_some(last).ok_or(BadMessage("last appended entry"))?)
+        }
+        Answer::Conflict(_) => {
+            let log_id = request.prev_log_id.ok_or(BadMessage("conflicting entry"))?;
+            Err(AppendError::Conflict { log_id, hint: None })
+        }
+        Answer::HigherVote(vote) => Err(AppendError::HigherVote(types::vote_from_pb(Some(vote))?)),
     })
 }

@@ -166,7 +166,7 @@ impl Peers {
 
     /// Whether `id` is still called on this line. What becomes of a call on another one comes late, and
     /// says nothing of the address that it has now.
-    fn is_in_use(&self, id: NodeId, line: u64) -> bool {
+    pub(crate) fn is_in_use(&self, id: NodeId, line: u64) -> bool {
         self.known().get(&id).is_some_and(|k| k.line == line)
     }
 

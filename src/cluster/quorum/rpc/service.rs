@@ -8,14 +8,14 @@ use openraft::{
     ServerState,
     async_runtime::watch::WatchReceiver as _,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
+        AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
         VoteResponse,
     },
 };
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use super::{
-    network::NOT_LEADER,
+    network::{NOT_LEADER, last_sent},
     peer_check::{PeerCheck, Visitor},
 };
 use crate::{
@@ -32,7 +32,7 @@ use crate::{
             checkpoint::{CheckpointDir, Incoming},
             log_store::LogStore,
         },
-        types::{self, BadMessage, CheckpointMeta, LogId, RaftCheckpoint, TypeConfig},
+        types::{self, BadMessage, CheckpointMeta, LogId, RaftCheckpoint, TypeConfig, Vote},
         upkeep::attend::{Granted, LeaderHeard},
         voters::{VoterChanges, recall, standing::Standings},
     },
@@ -72,11 +72,13 @@ impl RaftService {
         self.peer_check.admit_controller(meta, voters.membership())
     }
 
-    /// The answer to a candidate that may not have this member's vote, whatever Raft says.
-    fn refusal(&self, last: Option<LogId>) -> Option<Response<pb::VoteReply>> {
-        let vote = self.raft.server_metrics().borrow_watched().vote;
-        let no = VoteResponse::new(vote, None, false);
-        (!self.standings.votes_for(last)).then(|| vote_reply(&no))
+    fn own_vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
+    }
+
+    /// The response to a candidate that may not have this member's vote, whatever Raft says.
+    fn refusal(&self) -> Response<pb::VoteReply> {
+        vote_reply(&VoteResponse::new(self.own_vote(), None, false))
     }
 
     /// Takes the log from who leads in `epoch` only if this member's promises allow it.
@@ -99,11 +101,15 @@ impl RaftService {
     }
 }
 
-fn vote_request(r: pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, BadMessage> {
+/// The wire says only that a leader has asked for the election. That is the leader of the epoch
+/// before, since an epoch has at most one; `own` is its vote if this member follows it.
+fn vote_request(r: pb::VoteRequest, own: Vote) -> Result<VoteRequest<TypeConfig>, BadMessage> {
+    let vote = types::vote_from_pb(r.vote)?;
+    let follows_predecessor = own.committed && own.leader_id.term == vote.leader_id.term - 1;
     Ok(VoteRequest {
-        vote: types::vote_from_pb(r.vote)?,
+        vote,
         last_log_id: types::log_id_from_pb(r.last_log_id)?,
-        leadership_transfer: r.leadership_transfer,
+        leadership_transfer_from: (r.leadership_transfer && follows_predecessor).then_some(own),
     })
 }
 
@@ -125,15 +131,14 @@ fn append_request(r: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfi
     })
 }
 
-fn append_reply(r: AppendEntriesResponse<TypeConfig>) -> Response<pb::AppendReply> {
+/// `sent`: the last entry of the request.
+fn append_reply(r: AppendResult<TypeConfig>, sent: Option<LogId>) -> Response<pb::AppendReply> {
     use pb::append_reply::Result as Answer;
     let result = match r {
-        AppendEntriesResponse::Success => Answer::Success(pb::Done {}),
-        AppendEntriesResponse::PartialSuccess(last) => {
-            Answer::Partial(pb::Partial { last: last.as_ref().map(types::log_id_to_pb) })
-        }
-        AppendEntriesResponse::Conflict => Answer::Conflict(pb::Done {}),
-        AppendEntriesResponse::HigherVote(v) => Answer::HigherVote(types::vote_to_pb(&v)),
+        Ok(last) if last == sent => Answer::Success(pb::Done {}),
+        Ok(last) => Answer::Partial(pb::Partial { last: last.as_ref().map(types::log_id_to_pb) }),
+        Err(AppendError::Conflict { .. }) => Answer::Conflict(pb::Done {}),
+        Err(AppendError::HigherVote(v)) => Answer::HigherVote(types::vote_to_pb(&v)),
     };
     Response::new(pb::AppendReply { result: Some(result) })
 }
@@ -145,9 +150,9 @@ impl raft_server::Raft for RaftService {
         request: Request<pb::VoteRequest>,
     ) -> Result<Response<pb::VoteReply>, Status> {
         self.admit(request.metadata())?;
-        let request = vote_request(request.into_inner())?;
-        if let Some(no) = self.refusal(request.last_log_id) {
-            return Ok(no);
+        let request = vote_request(request.into_inner(), self.own_vote())?;
+        if !self.standings.votes_for(request.last_log_id) {
+            return Ok(self.refusal());
         }
         let answer = self.raft.vote(request).await;
         Ok(self.voted(&answer.map_err(stopped)?))
@@ -158,12 +163,16 @@ impl raft_server::Raft for RaftService {
         request: Request<pb::VoteRequest>,
     ) -> Result<Response<pb::VoteReply>, Status> {
         self.admit(request.metadata())?;
-        let request = vote_request(request.into_inner())?;
+        let request = vote_request(request.into_inner(), self.own_vote())?;
         let has = request.last_log_id;
-        if let Some(no) = self.refusal(has) {
-            return Ok(no);
+        if !self.standings.votes_for(has) || self.log.truce.holds() {
+            return Ok(self.refusal());
         }
         let answer = self.raft.pre_vote(request).await.map_err(stopped)?;
+        // The request may have been queued behind a vote.
+        if self.log.truce.holds() {
+            return Ok(self.refusal());
+        }
         if !answer.vote_granted && answer.last_log_id > has {
             self.granted.overtook();
         }
@@ -182,15 +191,17 @@ impl raft_server::Raft for RaftService {
         self.admit_leader(epoch)?;
         let is_complete = self.standings.stands();
         let entries = request.entries.len() as u64;
+        let sent = last_sent(&request);
+        let _waiting = self.log.truce.begin();
         let answer = self.raft.append_entries(request).await.map_err(stopped)?;
-        if matches!(answer, AppendEntriesResponse::Success) {
+        if answer.is_ok() {
             STATISTICS.fetched.add(entries);
         }
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(answer, Err(AppendError::HigherVote(_))) {
             self.heard.note(leader);
             self.commit_point.note(epoch, commit, is_complete);
         }
-        Ok(append_reply(answer))
+        Ok(append_reply(answer, sent))
     }
 
     async fn install_checkpoint(

@@ -7,7 +7,11 @@ use std::{
     fmt::Debug,
     io,
     ops::{Bound, RangeBounds},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+        mpsc,
+    },
     time::Duration,
 };
 
@@ -16,12 +20,16 @@ use openraft::{
     OptionalSend, RaftLogReader,
     storage::{IOFlushed, LogState, RaftLogStorage},
 };
-use tokio::sync::{oneshot, watch};
+use tokio::{
+    sync::{oneshot, watch},
+    time::Instant,
+};
 
 use super::disk::Disk;
 use crate::quorum::{
     entry,
     types::{self, Entry, LogId, TypeConfig, Vote},
+    upkeep::truce::Truce,
 };
 
 /// A read ends after about this many bytes, in bytes of batches.
@@ -32,6 +40,7 @@ const TAIL_BYTES: usize = 512 * 1024;
 const IDLE: Duration = Duration::from_secs(1);
 /// And is looked after again when there is nothing to write for so long.
 const IDLE_AGAIN: Duration = Duration::from_secs(60);
+const SLOW_SYNC: Duration = Duration::from_secs(1);
 
 /// What the writer thread is asked to do, in this order.
 pub(crate) enum Io {
@@ -45,6 +54,8 @@ pub(crate) enum Io {
     Truncate { last: Option<u64>, done: Done },
     /// Drop all entries up to this one.
     Purge { upto: LogId, done: Done },
+    /// The same, for an entry that the log has. After a failure the next one drops them.
+    Trim { upto: LogId },
     /// Make all that was asked before durable.
     Flush { done: Done },
     /// End.
@@ -193,6 +204,7 @@ fn gone() -> io::Error {
 pub(crate) struct LogStore {
     shared: Arc<Shared>,
     io: Way,
+    pub(crate) truce: Arc<Truce>,
     /// See [`LogStore::lend`]. The last field, so that it is dropped after the directory.
     _loan: Option<watch::Receiver<()>>,
 }
@@ -264,7 +276,7 @@ impl LogStore {
             ..Tail::default()
         };
         let shared = Arc::new(Shared { tail: Mutex::new(tail), disk });
-        let writer = Writer { shared: Arc::clone(&shared) };
+        let writer = Writer { shared: Arc::clone(&shared), was_slow: AtomicBool::new(false) };
         let (io, handle) = if own_thread {
             let (io, asked) = mpsc::channel();
             let thread = std::thread::Builder::new().name("quorum-log".to_owned());
@@ -273,7 +285,7 @@ impl LogStore {
             (Way::Here(Arc::new(writer)), None)
         };
         let thread = WriterThread { io: io.clone(), shared: Arc::clone(&shared), handle };
-        Ok((Self { shared, io, _loan: None }, thread))
+        Ok((Self { shared, io, truce: Arc::default(), _loan: None }, thread))
     }
 
     /// A clone for work that nobody joins: Raft's shutdown waits only for its core, and an aborted
@@ -394,6 +406,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = *vote;
+        let _waiting = self.truce.begin();
         self.ask(|done| Io::Vote { vote, done }).await?;
         self.shared.tail().vote = Some(vote);
         Ok(())
@@ -429,8 +442,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        let replaces_log = self.bounds().1 <= upto.index;
         self.shared.tail().purge(upto);
-        self.ask(|done| Io::Purge { upto, done }).await
+        if replaces_log {
+            return self.ask(|done| Io::Purge { upto, done }).await;
+        }
+
+        // This only frees space, and Raft would send no heartbeat while it waits for the syncs.
+        self.io.send(Io::Trim { upto })
     }
 }
 
@@ -438,6 +457,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 #[derive(Debug)]
 struct Writer {
     shared: Arc<Shared>,
+    was_slow: AtomicBool,
 }
 
 impl Writer {
@@ -498,12 +518,25 @@ impl Writer {
                 last = end;
             }
         }
+        let began = Instant::now();
         let result = written.and_then(|()| self.shared.disk.flush());
+        self.report_if_slow(began.elapsed());
         if result.is_ok() {
             self.shared.tail().flushed(last + 1);
         }
         for done in waiting {
             done.io_completed(copy(&result));
+        }
+    }
+
+    fn report_if_slow(&self, took: Duration) {
+        let is_slow = took >= SLOW_SYNC;
+        if !self.was_slow.swap(is_slow, Ordering::Relaxed) && is_slow {
+            tracing::warn!(
+                "A sync of the metadata log took {} ms, which delays elections and metadata \
+                 changes. Check the disk of metadata.log.dir for throttling",
+                took.as_millis()
+            );
         }
     }
 
@@ -517,6 +550,12 @@ impl Writer {
             }
             Io::Truncate { last, done } => done.send(disk.truncate(last.map_or(0, |l| l + 1))),
             Io::Purge { upto, done } => done.send(disk.purge(&upto)),
+            Io::Trim { upto } => {
+                if let Err(e) = disk.purge(&upto) {
+                    tracing::error!("Failed to delete the metadata log below its snapshot: {e}");
+                }
+                Ok(())
+            }
             Io::Flush { done } => done.send(disk.flush()),
             Io::Append { .. } | Io::Stop => Ok(()),
         };

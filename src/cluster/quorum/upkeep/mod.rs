@@ -5,6 +5,7 @@
 pub(super) mod attend;
 pub(super) mod followers;
 pub(super) mod handover;
+pub(super) mod truce;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -67,7 +67,7 @@ impl Recall {
         loop {
             tokio::time::sleep(self.timeouts.fetch / 4).await;
             if !self.changes.is_dynamic() && self.is_forgotten() {
-                self.ask_all(&mut channels).await;
+                self.ask_all(&mut channels, PATIENCE).await;
             }
         }
     }
@@ -127,7 +127,9 @@ impl Recall {
         let started = Instant::now();
         let (mut pause, mut say) = (AGAIN, started + SAID_AFTER);
         while let Standing::Away { forgot } = self.standings.now() {
-            let answers = self.ask_all(channels).await;
+            // Each round waits longer, until it is long enough for a slow network.
+            let patience = (started.elapsed() / 4).min(self.timeouts.request).max(PATIENCE);
+            let answers = self.ask_all(channels, patience).await;
             let own = Own {
                 forgot,
                 last: self.raft.data_metrics().borrow_watched().last_log,
@@ -195,7 +197,7 @@ impl Recall {
     }
 
     /// Asks all other controllers at once.
-    async fn ask_all(&self, channels: &mut Channels) -> Vec<Answer> {
+    async fn ask_all(&self, channels: &mut Channels, patience: Duration) -> Vec<Answer> {
         let voters = self.changes.voters();
         let others = voters.iter().filter(|v| v.id != self.own.id).map(Voter::authority);
         let own = self.own.authority();
@@ -208,7 +210,7 @@ impl Recall {
                 let channel = self.caller.channel(&at, &self.timeouts).ok()?;
                 channels.insert(at.clone(), channel);
             }
-            channels.get(&at).cloned().map(|channel| self.ask(at, channel))
+            channels.get(&at).cloned().map(|channel| self.ask(at, channel, patience))
         });
         let answers = futures::future::join_all(calls.collect::<Vec<_>>()).await;
         let by_id = answers.into_iter().flatten().map(|a| (a.id, a));
@@ -217,11 +219,11 @@ impl Recall {
     }
 
     /// What another voter says; `None` if it says nothing, or is no voter.
-    async fn ask(&self, at: String, channel: Channel) -> Option<Answer> {
+    async fn ask(&self, at: String, channel: Channel, patience: Duration) -> Option<Answer> {
         let node = Some(types::voter_to_pb(&self.own));
         let request = self.caller.sign(pb::RecallRequest { node });
         let mut client = RaftClient::new(channel);
-        let reply = match timeout(PATIENCE, client.recall(request)).await.ok()? {
+        let reply = match timeout(patience, client.recall(request)).await.ok()? {
             Ok(reply) => reply.into_inner(),
             Err(status) => {
                 if stranger::is_suspect(&status) {

@@ -34,6 +34,9 @@ pub use self::{
 /// producers and consumers wait without a thread, which leaves the rest to fetchers and coordinators.
 pub const BLOCKED_PER_DISK: usize = 16;
 
+/// Name look-ups at a time. They have their own threads, since a name server can hold each for long.
+pub(crate) const RESOLVER_THREADS: usize = 16;
+
 /// The cores that this process may use, by its affinity and its cgroup's quota.
 pub(super) fn cores() -> usize {
     static CORES: LazyLock<usize> =

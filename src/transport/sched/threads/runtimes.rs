@@ -17,7 +17,7 @@ use tokio::{
     task::{JoinSet, unconstrained},
 };
 
-use super::{BLOCKED_PER_DISK, cores, standby, supervisor::Supervisor};
+use super::{BLOCKED_PER_DISK, RESOLVER_THREADS, cores, standby, supervisor::Supervisor};
 use crate::{
     base::blocking::Mutex,
     config::ServerConfig,
@@ -116,7 +116,7 @@ impl Runtimes {
         // Each worker has a standby, and its first thread joins the blocking pool if it is replaced.
         let of_runtimes = 3 * (workers + CONTROL_WORKERS) + blocking + CONTROL_BLOCKING_THREADS;
         let fixed = FIXED_PER_NODE + FIXED_PER_DIRECTORY * dirs + config.logs.cleaner_threads;
-        let pools = pool::threads_max() + cold::THREADS_PER_DEVICE * dirs;
+        let pools = pool::threads_max() + cold::THREADS_PER_DEVICE * dirs + RESOLVER_THREADS;
         THREADS_MAX.store(of_runtimes + blocked + pools + fixed, Relaxed);
 
         let mut builder = standby::runtime_builder();

@@ -1,0 +1,323 @@
+//! Name look-ups that outlive the requests that need them.
+//!
+//! A look-up takes 5 s for each name server that is down, which is longer than most timeouts between
+//! nodes. So it runs on a thread of its own, once for all who ask, and its answer is kept: a retry
+//! finds it, and later connections use it while DNS is slow or fails.
+//!
+//! There is no TTL. While DNS responds within [`WAIT_IF_KNOWN`], every connection has a new answer.
+//! A DNS client library would not see what `nsswitch.conf` configures.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    env, io,
+    net::{IpAddr, SocketAddr, ToSocketAddrs as _},
+    sync::{Arc, LazyLock},
+    thread,
+    time::Duration,
+};
+
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
+};
+
+use crate::{base::blocking::Mutex, config::load::java, sched::threads::RESOLVER_THREADS};
+
+/// A look-up that takes longer leaves its callers with the previous answer, if there is one.
+const WAIT_IF_KNOWN: Duration = Duration::from_millis(100);
+/// An outcome is reused for so long, so that retries and strangers cannot multiply queries.
+const REUSE: Duration = Duration::from_millis(500);
+const SLOW: Duration = Duration::from_secs(1);
+/// Beyond so many names, the one that was looked up longest ago is dropped.
+const NAMES_MAX: usize = 4096;
+
+static SYSTEM: LazyLock<Arc<Resolver>> = LazyLock::new(|| Resolver::new(ask_system));
+
+/// The addresses of `host`: those of the last successful look-up, if this one is slow or fails.
+///
+/// # Errors
+/// No look-up of the name has succeeded yet, and this one failed.
+pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    SYSTEM.resolve(host, port).await
+}
+
+/// The addresses that `host` has now, however long that takes. For decisions about access.
+///
+/// # Errors
+/// The look-up failed.
+pub async fn resolve_current(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    SYSTEM.resolve_current(host, port).await
+}
+
+/// Starts a look-up if `host` has no answer yet, so that a failover will not wait for DNS.
+pub fn prefetch(host: &str) {
+    if literal(host).is_none() && !SYSTEM.inspect(host, |name| !name.addresses.is_empty()) {
+        SYSTEM.look_up(host);
+    }
+}
+
+/// The reason for a timeout, if a connection to `host` is still waiting for DNS.
+#[must_use]
+pub fn explain_timeout(host: &str) -> Option<String> {
+    let waits = SYSTEM.inspect(host, |name| name.ended.is_none() && name.addresses.is_empty());
+    waits.then(|| format!("the DNS look-up of {host} has not finished; check the name servers"))
+}
+
+/// Whether `java.net.preferIPv4Stack` is set, with which Kafka uses no IPv6.
+pub(super) fn is_ipv4_only() -> bool {
+    static IS_SET: LazyLock<bool> = LazyLock::new(|| {
+        let text = |word: &std::ffi::OsStr| word.to_string_lossy().into_owned();
+        let all: Vec<_> = env::vars_os().map(|(name, value)| (text(&name), text(&value))).collect();
+        java::property(&all, "java.net.preferIPv4Stack")
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    });
+    *IS_SET
+}
+
+/// `host` without the brackets of an IPv6 address.
+#[must_use]
+pub fn unbracketed(host: &str) -> &str {
+    host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host)
+}
+
+pub(super) fn literal(host: &str) -> Option<IpAddr> {
+    unbracketed(host).parse().ok()
+}
+
+fn ask_system(host: &str) -> io::Result<Vec<SocketAddr>> {
+    let found = (unbracketed(host), 0).to_socket_addrs()?;
+    let usable: Vec<_> = found.filter(|at| at.is_ipv4() || !is_ipv4_only()).collect();
+    if usable.is_empty() {
+        return Err(io::Error::other("no IPv4 address, and java.net.preferIPv4Stack is set"));
+    }
+    Ok(usable)
+}
+
+/// What is known of one name.
+#[derive(Debug)]
+struct Name {
+    /// Of the last look-up that succeeded. The ports mean nothing.
+    addresses: Vec<SocketAddr>,
+    began: Instant,
+    /// `None` while the last look-up is queued or running.
+    ended: Option<Instant>,
+    /// Of the last look-up that ended.
+    failure: Option<String>,
+    was_slow: bool,
+}
+
+impl Name {
+    fn at_port(&self, port: u16) -> Vec<SocketAddr> {
+        let mut addresses = self.addresses.clone();
+        addresses.iter_mut().for_each(|address| address.set_port(port));
+        addresses
+    }
+
+    fn outcome(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        match &self.failure {
+            Some(why) => Err(io::Error::other(format!("DNS look-up of {host}: {why}"))),
+            None => Ok(self.at_port(port)),
+        }
+    }
+
+    /// Returns a warning if the look-up was worse than the one before.
+    fn finish(&mut self, outcome: io::Result<Vec<SocketAddr>>, took: Duration) -> Option<String> {
+        let had_failed = self.failure.take().is_some();
+        let was_slow = std::mem::replace(&mut self.was_slow, took > SLOW);
+        self.ended = Some(Instant::now());
+
+        match outcome {
+            Ok(addresses) => {
+                self.addresses = addresses;
+                (self.was_slow && !was_slow).then(|| format!("took {} ms", took.as_millis()))
+            }
+            Err(error) => {
+                self.failure = Some(error.to_string());
+                let last = self.addresses.first().filter(|_| !had_failed)?.ip();
+                Some(format!("failed, so {last} stays in use: {error}"))
+            }
+        }
+    }
+}
+
+#[derive(Default)]
+struct State {
+    names: BTreeMap<String, watch::Sender<Name>>,
+    /// Has each name at most once. While it is not empty, there is a thread.
+    queue: VecDeque<(String, watch::Sender<Name>)>,
+    threads: usize,
+}
+
+type Source = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
+
+struct Resolver {
+    source: Box<Source>,
+    state: Mutex<State>,
+}
+
+impl Resolver {
+    fn new(
+        source: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        Arc::new(Self { source: Box::new(source), state: Mutex::new(State::default()) })
+    }
+
+    async fn resolve(self: &Arc<Self>, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+        if !self.inspect(host, |name| !name.addresses.is_empty()) {
+            return self.resolve_current(host, port).await;
+        }
+
+        let mut name = self.look_up(host);
+        let deadline = name.borrow().began + WAIT_IF_KNOWN;
+        _ = timeout_at(deadline, name.wait_for(|name| name.ended.is_some())).await;
+        Ok(name.borrow().at_port(port))
+    }
+
+    async fn resolve_current(
+        self: &Arc<Self>,
+        host: &str,
+        port: u16,
+    ) -> io::Result<Vec<SocketAddr>> {
+        if let Some(address) = literal(host) {
+            return Ok(vec![SocketAddr::new(address, port)]);
+        }
+
+        let mut name = self.look_up(host);
+        let name = name.wait_for(|name| name.ended.is_some()).await.map_err(io::Error::other)?;
+        name.outcome(host, port)
+    }
+
+    fn inspect(&self, host: &str, test: impl FnOnce(&Name) -> bool) -> bool {
+        self.state.lock().names.get(host).is_some_and(|name| test(&name.borrow()))
+    }
+
+    /// Starts a look-up, unless one is running or has just ended.
+    fn look_up(self: &Arc<Self>, host: &str) -> watch::Receiver<Name> {
+        let began = Instant::now();
+        let mut state = self.state.lock();
+        let name = match state.names.get(host) {
+            Some(name) if name.borrow().ended.is_none_or(|at| began < at + REUSE) => {
+                return name.subscribe();
+            }
+            Some(name) => {
+                name.send_modify(|name| (name.began, name.ended) = (began, None));
+                name.clone()
+            }
+            None => state.add(host, began),
+        };
+
+        if state.threads < RESOLVER_THREADS {
+            let resolver = Arc::clone(self);
+            match thread::Builder::new().name("resolver".to_owned()).spawn(move || resolver.work())
+            {
+                Ok(_) => state.threads += 1,
+                Err(_) if state.threads > 0 => {}
+                Err(error) => {
+                    let error = io::Error::other(format!("failed to start a thread: {error}"));
+                    name.send_modify(|name| _ = name.finish(Err(error), Duration::ZERO));
+                    return name.subscribe();
+                }
+            }
+        }
+        state.queue.push_back((host.to_owned(), name.clone()));
+        name.subscribe()
+    }
+
+    fn work(&self) {
+        while let Some((host, name)) = self.take_next() {
+            let began = Instant::now();
+            let outcome = (self.source)(&host);
+
+            let mut warning = None;
+            name.send_modify(|name| warning = name.finish(outcome, began.elapsed()));
+            if let Some(warning) = warning {
+                tracing::warn!("The DNS look-up of {host} {warning}. Check the name servers");
+            }
+        }
+    }
+
+    /// `None` ends the calling thread.
+    fn take_next(&self) -> Option<(String, watch::Sender<Name>)> {
+        let mut state = self.state.lock();
+        let next = state.queue.pop_front();
+        state.threads -= usize::from(next.is_none());
+        next
+    }
+}
+
+impl State {
+    fn add(&mut self, host: &str, began: Instant) -> watch::Sender<Name> {
+        if self.names.len() >= NAMES_MAX {
+            let ended = self.names.iter().filter_map(|(host, n)| Some((n.borrow().ended?, host)));
+            if let Some(oldest) = ended.min().map(|(_, host)| host.clone()) {
+                self.names.remove(&oldest);
+            }
+        }
+
+        let addresses = Vec::new();
+        let name = Name { addresses, began, ended: None, failure: None, was_slow: false };
+        self.names.entry(host.to_owned()).or_insert_with(|| watch::Sender::new(name)).clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use futures::FutureExt as _;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    /// Each look-up lasts until the test sends its outcome.
+    fn scripted() -> (Arc<Resolver>, mpsc::Sender<io::Result<Vec<SocketAddr>>>) {
+        let (respond, outcomes) = mpsc::channel();
+        let outcomes = Mutex::new(outcomes);
+        let next = move |_: &str| outcomes.lock().recv().map_err(io::Error::other)?;
+        (Resolver::new(next), respond)
+    }
+
+    fn at(host: u8) -> Vec<SocketAddr> {
+        vec![([192, 0, 2, host], 9).into()]
+    }
+
+    #[tokio::test]
+    async fn retries_share_one_look_up_and_get_its_late_answer() {
+        let (resolver, respond) = scripted();
+        for _ in 0..100 {
+            assert!(resolver.resolve("a", 9).now_or_never().is_none());
+        }
+        assert_eq!(resolver.state.lock().threads, 1);
+
+        respond.send(Ok(at(1))).unwrap();
+        assert_eq!(resolver.resolve("a", 9).await.unwrap(), at(1));
+    }
+
+    #[tokio::test]
+    async fn the_last_answer_serves_connections_but_grants_no_access() {
+        let (resolver, respond) = scripted();
+        respond.send(Ok(at(1))).unwrap();
+        resolver.resolve("a", 9).await.unwrap();
+
+        sleep(REUSE).await;
+        assert_eq!(resolver.resolve("a", 9).await.unwrap(), at(1), "DNS is slow");
+        let fail = async { respond.send(Err(io::Error::other("down"))).unwrap() };
+        let (current, ()) = tokio::join!(resolver.resolve_current("a", 9), fail);
+        assert_eq!(current.unwrap_err().to_string(), "DNS look-up of a: down");
+        assert_eq!(resolver.resolve("a", 9).await.unwrap(), at(1), "DNS fails");
+
+        sleep(REUSE).await;
+        let change = async { respond.send(Ok(at(2))).unwrap() };
+        let (current, ()) = tokio::join!(resolver.resolve_current("a", 9), change);
+        assert_eq!(current.unwrap(), at(2));
+        assert_eq!(resolver.resolve("a", 9).await.unwrap(), at(2));
+    }
+
+    #[tokio::test]
+    async fn threads_are_bounded_and_an_address_needs_none() {
+        let (resolver, _respond) = scripted();
+        (0..100).for_each(|n| drop(resolver.look_up(&format!("host-{n}"))));
+        assert_eq!(resolver.state.lock().threads, RESOLVER_THREADS);
+        assert_eq!(resolver.resolve("[::1]", 9).await.unwrap()[0].to_string(), "[::1]:9");
+    }
+}
