@@ -3,14 +3,14 @@
 //! its keys.
 
 use super::{
-    FileCache, Log, LogConfig, LogDir, LogError, OffsetFile, Recovery,
+    FileCache, Log, LogConfig, LogDir, LogError, OffsetFile, Origin, Recovery,
     clean::clean_test::{clean, compacting, newest, rows, terms},
     fixture::{append, at, dir, open, read_all, sim, small},
 };
 use crate::{
     base::{Offset, TopicPartition},
     record::{
-        BatchBuilder,
+        BatchBuilder, BatchHeader,
         batch::{assign, batches},
     },
     testing::{batches::Batch, clock::Seeded, fs::SimFs},
@@ -46,11 +46,18 @@ impl Model {
         self.log.log_end_offset()
     }
 
+    /// The batches of the idempotent producer, newest first.
+    fn produced(all: &[(Offset, Vec<u8>)]) -> impl Iterator<Item = (BatchHeader, &[u8])> {
+        let all = all.iter().rev().map(|(_, b)| (BatchHeader::read(b).unwrap(), b.as_slice()));
+        all.filter(|(header, _)| header.has_producer_id())
+    }
+
     fn append(&mut self) {
         let (count, bytes) = (1 + self.seeded.below(5), self.seeded.below(300));
         self.ms += self.seeded.below(50) as i64;
         let stamp = self.ms - self.seeded.below(100) as i64;
-        let batch = Batch::of(count, bytes, stamp).at(0, self.epoch);
+        let last = Self::produced(&self.batches).next().map_or(-1, |(h, _)| h.last_sequence());
+        let batch = Batch::of(count, bytes, stamp).by(7, 0, last + 1).at(0, self.epoch);
         let end = self.end();
         if self.seeded.one_in(20) {
             self.fs.set_room(Some(self.seeded.below(400) as u64));
@@ -197,6 +204,15 @@ impl Model {
         }
         self.check_times();
         self.check_epochs();
+        self.check_retries();
+    }
+
+    fn check_retries(&mut self) {
+        for (header, bytes) in Self::produced(&self.batches).take(5) {
+            let origin = Origin::Client(None);
+            let retry = self.log.append_leader(bytes, &header, self.epoch, origin, at(self.ms));
+            assert_eq!(retry.unwrap().base_offset, header.base_offset);
+        }
     }
 
     fn check_times(&mut self) {

@@ -318,9 +318,7 @@ impl World {
             }
             Err(_) if p.window[n].reqs.last() != Some(&req) => {}
             Err(ErrorCode::OutOfOrderSequenceNumber) if n == 0 && p.out_of_order > 8 => {
-                // With acks=1 what it was told may be gone with a leader. And of the batches before
-                // a snapshot a broker that starts anew remembers only the last, as Kafka's does:
-                // the others are known to be written, but not where.
+                // With acks=1 what it was told may be gone with a leader.
                 self.give_up(p);
             }
             Err(code) => {

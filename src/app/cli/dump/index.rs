@@ -227,12 +227,13 @@ pub(super) fn dump_transactions(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Prints what a log remembers of its producers.
+/// Prints what a log remembers of its producers: a line per entry, as Kafka's tool does.
 ///
 /// # Errors
 /// The file cannot be read, or is damaged.
 pub(super) fn dump_producers(path: &Path) -> io::Result<()> {
-    let producers = snapshot::decode(&OsFs.read(path, SNAPSHOT_BYTES_MAX)?).ok_or_else(|| {
+    let bytes = OsFs.read(path, SNAPSHOT_BYTES_MAX)?;
+    let producers = snapshot::entries(&bytes).ok_or_else(|| {
         let why = "the snapshot is truncated or has a checksum mismatch";
         io::Error::new(io::ErrorKind::InvalidData, why)
     })?;

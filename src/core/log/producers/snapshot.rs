@@ -1,6 +1,11 @@
 //! The bytes of a `.snapshot` file (`ProducerSnapshot.json`, `ProducerStateManager.writeSnapshot`):
-//! version, CRC-32C of what follows it, count, then 46 bytes a producer. Only the last batch of
-//! each survives.
+//! version, CRC-32C of what follows it, count, then entries of 46 bytes with one batch each.
+//!
+//! Kafka writes one entry per producer, so after a load it rejects a retry of the four batches
+//! before the last, which is fatal for librdkafka. We write one entry per remembered batch, oldest
+//! first. Kafka and Vltava up to 0.5.0 put the entries into a map in that order, and so end up with
+//! the entry that they would have written. A second file was rejected: it could disagree with the
+//! snapshot, and would have to follow it through every deletion, move and upload.
 
 use std::{io, path::Path};
 
@@ -23,19 +28,18 @@ pub fn encode<'a>(producers: impl Iterator<Item = (i64, &'a ProducerEntry)>) -> 
     let mut out = vec![0; HEADER_BYTES];
     let mut count = 0i32;
     for (id, e) in producers {
-        let last = e.batches().last().copied();
         let none = SeenBatch { last_sequence: -1, last_offset: -1, offset_delta: 0, timestamp: 0 };
-        let last = last.unwrap_or(none);
-        out.extend_from_slice(&id.to_be_bytes());
-        out.extend_from_slice(&e.epoch.to_be_bytes());
-        out.extend_from_slice(&last.last_sequence.to_be_bytes());
-        out.extend_from_slice(&last.last_offset.to_be_bytes());
-        out.extend_from_slice(&last.offset_delta.to_be_bytes());
-        out.extend_from_slice(&e.last_timestamp.to_be_bytes());
-        out.extend_from_slice(&e.coordinator_epoch.to_be_bytes());
-        out.extend_from_slice(&e.txn_first_offset.unwrap_or(-1).to_be_bytes());
+        let (last, earlier) = e.batches().split_last().unwrap_or((&none, &[]));
+        for batch in earlier {
+            // Kafka expires each entry by itself while it loads: none may outlive the last.
+            let timestamp = batch.timestamp.min(e.last_timestamp);
+            encode_entry(&mut out, id, e, SeenBatch { timestamp, ..*batch });
+            count += 1;
+        }
+        encode_entry(&mut out, id, e, SeenBatch { timestamp: e.last_timestamp, ..*last });
         count += 1;
     }
+
     out[..2].copy_from_slice(&VERSION.to_be_bytes());
     out[CRC_FROM..HEADER_BYTES].copy_from_slice(&count.to_be_bytes());
     let crc = crc32c(&out[CRC_FROM..]);
@@ -43,9 +47,37 @@ pub fn encode<'a>(producers: impl Iterator<Item = (i64, &'a ProducerEntry)>) -> 
     out
 }
 
+fn encode_entry(out: &mut Vec<u8>, id: i64, producer: &ProducerEntry, batch: SeenBatch) {
+    out.extend_from_slice(&id.to_be_bytes());
+    out.extend_from_slice(&producer.epoch.to_be_bytes());
+    out.extend_from_slice(&batch.last_sequence.to_be_bytes());
+    out.extend_from_slice(&batch.last_offset.to_be_bytes());
+    out.extend_from_slice(&batch.offset_delta.to_be_bytes());
+    out.extend_from_slice(&batch.timestamp.to_be_bytes());
+    out.extend_from_slice(&producer.coordinator_epoch.to_be_bytes());
+    out.extend_from_slice(&producer.txn_first_offset.unwrap_or(-1).to_be_bytes());
+}
+
 /// Reads a snapshot; `None` if it is torn, of another version or otherwise damaged.
 #[must_use]
 pub fn decode(bytes: &[u8]) -> Option<Vec<(i64, ProducerEntry)>> {
+    let mut producers: Vec<(i64, ProducerEntry)> = Vec::new();
+    for (id, entry) in entries(bytes)? {
+        match producers.last_mut() {
+            Some((known_id, known)) if *known_id == id => {
+                known.set_epoch(entry.epoch);
+                entry.batches().iter().for_each(|batch| known.push(*batch));
+                *known = ProducerEntry { batches: known.batches, count: known.count, ..entry };
+            }
+            _ => producers.push((id, entry)),
+        }
+    }
+    Some(producers)
+}
+
+/// As [`decode`], but entry by entry, as Kafka reads them.
+#[must_use]
+pub fn entries(bytes: &[u8]) -> Option<impl Iterator<Item = (i64, ProducerEntry)>> {
     let version = i16::from_be_bytes(*bytes.first_chunk()?);
     let crc = stored_crc(bytes)?;
     let count = i32::from_be_bytes(*bytes.get(CRC_FROM..)?.first_chunk()?);
@@ -54,7 +86,7 @@ pub fn decode(bytes: &[u8]) -> Option<Vec<(i64, ProducerEntry)>> {
     if version != VERSION || !fits || crc32c(bytes.get(CRC_FROM..)?) != crc {
         return None;
     }
-    Some(body.chunks_exact(ENTRY_BYTES).filter_map(decode_entry).collect())
+    Some(body.chunks_exact(ENTRY_BYTES).filter_map(decode_entry))
 }
 
 /// The CRC in a snapshot's header.
@@ -115,6 +147,39 @@ mod tests {
         want[2..6].copy_from_slice(&crc);
         assert_eq!(bytes, want);
         assert_eq!(decode(&bytes).unwrap(), [(7, e)]);
+    }
+
+    /// A producer in a transaction, with a batch at each of these times.
+    fn producer(timestamps: &[i64]) -> ProducerEntry {
+        let mut producer = ProducerEntry::new(3, 2, *timestamps.last().unwrap());
+        producer.txn_first_offset = Some(0);
+        for (last_sequence, &timestamp) in (0i32..).zip(timestamps) {
+            let last_offset = i64::from(last_sequence);
+            producer.push(SeenBatch { last_sequence, last_offset, offset_delta: 0, timestamp });
+        }
+        producer
+    }
+
+    #[test]
+    fn every_remembered_batch_survives() {
+        let all = [
+            (1, producer(&[10, 20, 30, 40, 50, 60])),
+            (2, ProducerEntry::new(0, 5, 1)),
+            (3, producer(&[10, 20])),
+        ];
+        let bytes = encode(all.iter().map(|(id, producer)| (*id, producer)));
+        assert_eq!(decode(&bytes).unwrap(), all);
+    }
+
+    #[test]
+    fn kafka_loads_the_last_batch_or_expires_the_producer() {
+        let written = producer(&[10, 90, 30]);
+        let bytes = encode([(7, &written)].into_iter());
+        let read: Vec<_> = entries(&bytes).unwrap().map(|(_, entry)| entry).collect();
+
+        assert_eq!(read[2].batches(), &written.batches()[2..]);
+        assert!(read.iter().map(|entry| entry.last_timestamp).eq([10, 30, 30]));
+        assert!(read.iter().all(|entry| entry.txn_first_offset == Some(0)));
     }
 
     #[test]

@@ -471,7 +471,7 @@ mod tests {
     fn producers_survive_by_snapshot_and_replay() {
         let fs = sim(1);
         drop(filled(&fs));
-        let repeated = Batch::of(1, 1500, 60).by(7, 0, 6);
+        let repeated = Batch::of(1, 1500, 20).by(7, 0, 2);
         let next = Batch::of(1, 10, 60).by(7, 0, 7);
         let check = |mut log: Log| {
             assert!(append(&mut log, &repeated, 0).unwrap().duplicate_of.is_some());
