@@ -6,6 +6,7 @@ mod corruption;
 mod lost_logs;
 #[path = "../nodes/harness/ports.rs"]
 mod ports;
+mod retries;
 mod slow_disks;
 mod turmoil;
 mod voters;
@@ -360,11 +361,11 @@ impl ConfigSchema for AnyConfig {
     }
 }
 
-fn core(id: i32, cluster: &Cluster) -> Core {
+fn core(id: i32, voters: &[Voter]) -> Core {
     Core::new(Settings {
         node: NodeId(id),
         cluster_id: "cluster".into(),
-        controllers: cluster.voters.iter().map(|v| v.id).collect(),
+        controllers: voters.iter().map(|v| v.id).collect(),
         session_timeout_ms: 9000,
         rebalance_interval_ms: Some(300_000),
         unclean_interval_ms: 300_000,
@@ -385,7 +386,8 @@ impl Cluster {
     async fn controller(&self, id: i32, listener: TcpListener) -> Member {
         let quorum = Arc::new(self.open(id).await.unwrap());
         let clock = Arc::new(OsClock::new());
-        let (driver, handle) = ControllerDriver::start(core(id, self), Arc::clone(&quorum), clock);
+        let (driver, handle) =
+            ControllerDriver::start(core(id, &self.voters), Arc::clone(&quorum), clock);
         let routes = service_driver::add_to(quorum.routes(), handle.clone());
         let listener = serve(listener, None, None, routes, Arc::new(|_, _| {})).unwrap();
         Member { quorum, listener, controller: Some((driver, handle)) }

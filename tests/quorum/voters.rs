@@ -5,10 +5,12 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::{net::TcpListener, time::timeout};
 use vltava_app::{
-    base::{NodeId, Uuid},
+    base::{ErrorCode, NodeId, Uuid},
+    controller::{ControllerDriver, command::SubmitCommand, service_driver},
     log::{FileCache, LogDir},
     metadata::{ConfigResource, Record},
     os::{OsClock, OsFs},
+    pb::controller as pb,
     quorum::{
         Address, ControllerEndpoint, ControllerListener, DynamicVoters, LogPolicy, MetadataSource,
         Observer, ObserverSettings, ProposeError, Quorum, QuorumDescription, QuorumSettings,
@@ -368,5 +370,44 @@ async fn a_voter_that_moved_is_found_again() {
     c.described(|d| d.endpoints.iter().any(|v| v.id.0 == moved && v.port == port)).await;
     let offset = c.commit("moved").await;
     reaches(&*c.members[&moved].quorum, offset).await;
+    c.all_down().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retry_of_a_voter_change_succeeds_and_a_second_request_fails() {
+    let mut c = Cluster::new(false);
+    c.up(1, &[1]).await;
+    let (_, leader) = c.leader().await;
+    let (driver, controller) =
+        ControllerDriver::start(crate::core(1, &[]), leader, Arc::new(OsClock::new()));
+    c.up(2, &[]).await;
+    c.described(|d| d.observers.len() == 1 && d.observers[0].log_end_offset > 1).await;
+
+    let directory_id = bytes::Bytes::copy_from_slice(&key(2).directory_id.0);
+    let ControllerEndpoint { name, host, port } = c.endpoint(2).remove(0);
+    let add = SubmitCommand::AddVoter(pb::AddVoter {
+        id: 2,
+        directory_id: directory_id.clone(),
+        endpoints: vec![pb::Endpoint { name, host, port: port.into(), security_protocol: 0 }],
+        timeout_ms: 30_000,
+    });
+    let remove = SubmitCommand::RemoveVoter(pb::RemoveVoter { id: 2, directory_id });
+
+    for (id, command, expected) in [
+        (1u8, &add, ErrorCode::None),
+        (1, &add, ErrorCode::None),
+        (2, &add, ErrorCode::DuplicateVoter),
+        (3, &remove, ErrorCode::None),
+        (3, &remove, ErrorCode::None),
+        (4, &remove, ErrorCode::VoterNotFound),
+    ] {
+        let request =
+            pb::SubmitRequest { command: Some(command.clone()), request_id: vec![id; 16].into() };
+        let reply = service_driver::respond(&controller, request).await.unwrap();
+        assert_eq!(reply.error, i32::from(expected.code()), "request {id}: {reply:?}");
+        c.voters_are(if *command == add { &[1, 2][..] } else { &[1][..] }).await;
+    }
+
+    driver.shutdown().await;
     c.all_down().await;
 }

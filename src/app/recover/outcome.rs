@@ -145,6 +145,7 @@ fn carried_over(mut record: Record) -> Option<Record> {
         Record::Topic { .. }
         | Record::Partition(_)
         | Record::RegisterController(_)
+        | Record::Receipt(_)
         | Record::Management(ManagementRecord::BalanceRun(_)) => return None,
         // They follow their topic, whose name may change.
         Record::Config { resource, .. } if resource.kind == ResourceType::Topic => return None,

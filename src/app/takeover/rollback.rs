@@ -361,6 +361,7 @@ fn for_kafka(mut record: Record) -> Option<Record> {
         Record::Partition(p) => p.state.clear_unclean_epoch(),
         Record::RegisterController(_)
         | Record::UnregisterController { .. }
+        | Record::Receipt(_)
         | Record::Tier(_)
         | Record::Management(_) => return None,
         Record::RegisterBroker(broker) => {

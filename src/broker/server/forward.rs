@@ -32,6 +32,8 @@ use crate::{
 
 /// How long an answer waits at most for this broker's own image to show what the command did.
 const PUBLISH_WAIT: Duration = Duration::from_secs(2);
+/// What the request id adds to a command: tag, length and 16 bytes.
+const REQUEST_ID_BYTES: usize = 19;
 
 /// Why a command as a whole was not carried out.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,7 +115,9 @@ pub(crate) fn check_size(command: &Command) -> Result<(), Failure> {
         // An election or a reassignment may name every partition of the cluster.
         _ => 0,
     };
-    if entries <= COMMAND_ENTRIES_MAX && command.encoded_len() <= COMMAND_BYTES_MAX {
+    if entries <= COMMAND_ENTRIES_MAX
+        && command.encoded_len() + REQUEST_ID_BYTES <= COMMAND_BYTES_MAX
+    {
         return Ok(());
     }
     Err(Failure::new(

@@ -119,6 +119,13 @@ impl Outcome {
         self
     }
 
+    pub(super) const fn submit_reply(&self) -> Option<&pb::SubmitReply> {
+        match &self.reply {
+            Reply::Submit(reply) => Some(reply),
+            Reply::Heartbeat(_) | Reply::Nothing => None,
+        }
+    }
+
     /// The answer to a submitted command that failed as a whole.
     pub fn refused(refusal: &Refusal) -> Self {
         Self::of(Reply::Submit(pb::SubmitReply {

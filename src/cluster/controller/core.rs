@@ -356,7 +356,7 @@ impl Core {
         }
     }
 
-    fn turn<'a>(&'a mut self, draft: &'a mut Draft, now: Now) -> Option<Turn<'a>> {
+    pub(super) fn turn<'a>(&'a mut self, draft: &'a mut Draft, now: Now) -> Option<Turn<'a>> {
         let active = self.active.as_mut()?;
         let wall = Mono::default().after_ms(now.wall_ms);
         let mono = if mutant(Mutant::WallClockSessions) { wall } else { now.mono };
@@ -388,7 +388,7 @@ impl Core {
 }
 
 impl Turn<'_> {
-    fn submit(&mut self, command: SubmitCommand) -> Outcome {
+    pub(super) fn submit(&mut self, command: SubmitCommand) -> Outcome {
         match command {
             SubmitCommand::RegisterBroker(c) => self.register_broker(&c),
             SubmitCommand::UnregisterBroker(c) => self.unregister_broker(&c),

@@ -9,6 +9,9 @@ use crate::metadata::{Delta, Image, Record, record};
 
 use super::{command::Refusal, topics::policies::Compiled};
 
+/// Groups are joined up to this size. A larger entry would take long to replicate.
+const JOINED_BYTES_MAX: usize = METADATA_BATCH_BYTES_MAX / 2;
+
 /// Records in the making. Later commands of the same round see what earlier ones wrote.
 #[derive(Debug)]
 pub struct Draft {
@@ -115,6 +118,23 @@ impl Draft {
         Ok(())
     }
 
+    /// Makes one group of the records from index `first` on, unless they are too large for that.
+    pub(super) fn join_from(&mut self, first: usize) {
+        let records = &self.records[first..];
+        if records.iter().map(record::encoded_len).sum::<usize>() > JOINED_BYTES_MAX {
+            return;
+        }
+
+        let mut joined = 0;
+        while joined < records.len()
+            && let Some(len) = self.groups.pop()
+        {
+            joined += len;
+        }
+        assert_eq!(joined, records.len(), "a group begins at record {first}");
+        self.groups.push(joined);
+    }
+
     fn replay(&mut self, record: Record) {
         let offset: Offset = self.delta.base().position.offset + 1;
         let result = self.delta.replay(&record, offset);
@@ -143,6 +163,19 @@ mod tests {
         let one = record::encoded_len(&topic("a", 1));
         let sizes: Vec<_> = draft.into_entries(one * 2).iter().map(Vec::len).collect();
         assert_eq!(sizes, [1, 2, 1]);
+    }
+
+    #[test]
+    fn joined_groups_share_an_entry_if_they_fit() {
+        for (name_bytes, expected) in [(1, vec![1, 3]), (JOINED_BYTES_MAX, vec![1, 2, 1])] {
+            let mut draft = Draft::new(&Arc::new(Image::default()));
+            draft.push(topic("a", 1));
+            draft.push_group(vec![topic("b", 2), topic("c", 3)]).unwrap();
+            draft.push(topic(&"d".repeat(name_bytes), 4));
+            draft.join_from(1);
+            let sizes: Vec<usize> = draft.into_entries(1).iter().map(Vec::len).collect();
+            assert_eq!(sizes, expected);
+        }
     }
 
     #[test]

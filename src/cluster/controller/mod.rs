@@ -28,6 +28,7 @@ mod features;
 mod index;
 mod partitions;
 mod producer_ids;
+mod retries;
 mod schema;
 mod security;
 mod topics;
@@ -48,4 +49,5 @@ pub use drivers::{
     service_driver,
 };
 pub use partitions::handover::required_copies;
+pub use retries::{Attempt, handle_once};
 pub use schema::{ConfigSchema, EffectiveConfig};

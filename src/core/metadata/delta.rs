@@ -224,6 +224,7 @@ impl Delta {
         let (next, touched) = (&mut self.next, &mut self.touched);
         match record {
             Record::NoOp => {}
+            Record::Receipt(receipt) => next.receipts.set(receipt),
             Record::FeatureLevel { name, level } => {
                 if *level < 0 {
                     let name = Arc::clone(name);

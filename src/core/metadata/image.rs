@@ -11,6 +11,7 @@ use super::{
     features::{ELR_VERSION, Features},
     management::Management,
     quotas::ClientQuotas,
+    receipts::Receipts,
     record::Record,
     tiers::Tiers,
     topics::Topics,
@@ -36,7 +37,8 @@ impl Default for Position {
     }
 }
 
-/// All metadata at a position. Two nodes at the same position have equal images.
+/// All metadata at a position. Two nodes at the same position have equal images, except for
+/// receipts that an older version has dropped.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Image {
     /// Where in the log it stands.
@@ -52,6 +54,7 @@ pub struct Image {
     pub(super) tokens: DelegationTokens,
     pub(super) management: Management,
     pub(super) tiers: Tiers,
+    pub(super) receipts: Receipts,
 }
 
 impl Image {
@@ -156,6 +159,7 @@ impl Image {
             .chain(self.tokens.records())
             .chain(self.management.records())
             .chain(self.tiers.records())
+            .chain(self.receipts.records())
     }
 
     /// Whether eligible leader replicas are kept (`eligible.leader.replicas.version` >= 1).

@@ -24,6 +24,7 @@ pub mod loader;
 pub mod management;
 mod management_codec;
 pub mod quotas;
+pub mod receipts;
 pub mod record;
 mod record_codec;
 mod security_codec;

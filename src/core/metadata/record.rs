@@ -12,6 +12,7 @@ use super::{
     credentials::{DelegationToken, ScramCredential, ScramMechanism},
     management::ManagementRecord,
     quotas::{Limit, QuotaEntity},
+    receipts::Receipt,
     tiers::TierRecord,
     topics::LeaderRecoveryState,
 };
@@ -135,6 +136,8 @@ pub enum Record {
     Management(ManagementRecord),
     /// Tiered storage.
     Tier(TierRecord),
+    /// The controller's reply to a request, for its retries.
+    Receipt(Receipt),
 }
 
 impl Record {
@@ -143,6 +146,7 @@ impl Record {
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::NoOp => "NoOp",
+            Self::Receipt(_) => "Receipt",
             Self::FeatureLevel { .. } => "FeatureLevel",
             Self::RegisterBroker(_) => "RegisterBroker",
             Self::BrokerRegistrationChange(_) => "BrokerRegistrationChange",

@@ -16,6 +16,7 @@ use super::{
     configs::{ConfigResource, ResourceType},
     management::ManagementRecord,
     management_codec::{self, decommission_from_pb, deleted_from_pb, move_from_pb},
+    receipts::Receipt,
     record::{
         BrokerRegistrationChange, Partition, PartitionChange, Record, RegisterBroker,
         RegisterController,
@@ -156,7 +157,8 @@ fn leader_to_pb(leader: Option<NodeId>) -> i32 {
 
 fn to_pb(record: &Record) -> pb::Record {
     let kind = match record {
-        Record::NoOp => Kind::NoOp(pb::NoOp {}),
+        Record::NoOp => Kind::NoOp(pb::NoOp { receipt: None }),
+        Record::Receipt(r) => Kind::NoOp(pb::NoOp { receipt: Some(r.to_pb()) }),
         Record::FeatureLevel { name, level } => {
             Kind::FeatureLevel(pb::FeatureLevel { name: name.to_string(), level: (*level).into() })
         }
@@ -382,7 +384,8 @@ impl Check {
 
 fn from_pb(record: pb::Record) -> Result<Record, RecordError> {
     Ok(match record.kind.ok_or(RecordError::UnknownKind)? {
-        Kind::NoOp(_) => Record::NoOp,
+        Kind::NoOp(pb::NoOp { receipt: None }) => Record::NoOp,
+        Kind::NoOp(pb::NoOp { receipt: Some(r) }) => Record::Receipt(Receipt::from_pb(&r)?),
         Kind::FeatureLevel(r) => {
             let level = Check("FeatureLevel").level("level", r.level)?;
             Record::FeatureLevel { name: r.name.into(), level }

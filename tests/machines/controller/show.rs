@@ -52,6 +52,7 @@ fn state(p: &PartitionRegistration) -> String {
 pub(crate) fn show(r: &Record, update: &vltava_app::metadata::Update) -> String {
     match r {
         Record::NoOp => "no-op".to_owned(),
+        Record::Receipt(_) => "receipt".to_owned(),
         Record::FeatureLevel { name, level } => format!("feature {name} {level}"),
         Record::RegisterBroker(b) => {
             let dirs: Vec<String> = b.log_dirs.iter().map(short_dir).collect();

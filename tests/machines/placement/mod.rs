@@ -8,4 +8,5 @@ mod leadership;
 mod reachability;
 mod reassignments;
 mod reports;
+mod retries;
 mod world;

@@ -7,12 +7,13 @@ use bytes::Bytes;
 use vltava_app::base::{ErrorCode, Mono, NodeId, Now, Uuid};
 use vltava_app::controller::command::{SubmitBody, SubmitCommand};
 use vltava_app::controller::{
-    Command, ConfigSchema, Core, Draft, EffectiveConfig, Policy, Reply, Settings, TopicDefaults,
+    Attempt, Command, ConfigSchema, Core, Draft, EffectiveConfig, Policy, Reply, Settings,
+    TopicDefaults, handle_once,
 };
 use vltava_app::metadata::configs::Properties;
 use vltava_app::metadata::{
     ConfigResource, Image, LeaderRecoveryState, Loader, PartitionRegistration, Position, Record,
-    ResourceType,
+    ResourceType, loader::image_of,
 };
 use vltava_app::pb::controller as pb;
 
@@ -33,8 +34,15 @@ impl ConfigSchema for AnyKey {
         Ok(())
     }
 
-    fn effective_topic(&self, _: &Properties, _: &Properties) -> Vec<EffectiveConfig> {
-        Vec::new()
+    fn effective_topic(&self, topic: &Properties, _: &Properties) -> Vec<EffectiveConfig> {
+        let configs = topic.iter().map(|(name, value)| EffectiveConfig {
+            name: name.clone(),
+            value: Some(value.clone()),
+            source: 1,
+            read_only: false,
+            sensitive: false,
+        });
+        configs.collect()
     }
 }
 
@@ -187,6 +195,29 @@ impl World {
             Reply::Submit(reply) => reply,
             other => panic!("{other:?}"),
         }
+    }
+
+    /// As [`World::submit`], with a request id.
+    pub(crate) fn submit_once(
+        &mut self,
+        attempt: Attempt,
+        command: SubmitCommand,
+    ) -> pb::SubmitReply {
+        let mut draft = Draft::new(self.loader.image());
+        let now = self.now();
+        let outcome = handle_once(&mut self.core, attempt, command, &mut draft, now);
+        self.commit(draft);
+        match outcome.settle(self.loader.image()) {
+            Reply::Submit(reply) => reply,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// A controller takes over that has only a snapshot of the metadata.
+    pub(crate) fn activate_from_snapshot(&mut self) {
+        let image = image_of(self.image().position, self.image().to_records()).unwrap();
+        self.loader = Loader::new(Arc::new(image));
+        self.activate();
     }
 
     /// When the core wants to be called, in milliseconds.

@@ -158,6 +158,7 @@ fn one(record: &Record, version: i16) -> String {
     let o = Object::new();
     let (kind, data) = match record {
         Record::NoOp => ("NO_OP", o),
+        Record::Receipt(receipt) => ("RECEIPT", o.uuid("requestId", receipt.request_id)),
         Record::FeatureLevel { name, level } => {
             ("FEATURE_LEVEL", o.text("name", name).raw("featureLevel", level))
         }

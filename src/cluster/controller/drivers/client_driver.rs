@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use tokio::{sync::watch, time::Instant};
 use tonic::{Code, Status, service::interceptor::InterceptedService, transport::Channel};
 
@@ -18,8 +19,8 @@ use crate::{
     quorum::{Caller, Leadership, MetadataSource, QuorumTimeouts, Voter, channel_to},
 };
 
-/// A leader that removes itself as a voter hands over before it responds. A retry at its successor
-/// would fail with VOTER_NOT_FOUND, so its response is awaited for this much longer.
+/// A leader that removes itself as a voter hands over before it responds. A retry at a successor
+/// of 0.5.0 would fail with VOTER_NOT_FOUND, so its response is awaited for this much longer.
 const HANDOVER_GRACE: Duration = Duration::from_secs(2);
 
 /// Why a command has no answer.
@@ -124,7 +125,8 @@ impl ControllerClient {
     }
 
     /// Submits a command and waits at most `timeout` for its answer. Tries again as long as
-    /// nobody leads, the leader moved or cannot be reached.
+    /// nobody leads, the leader moved or cannot be reached. A retry gets the result of the first
+    /// execution (`controller/retries`).
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -140,6 +142,7 @@ impl ControllerClient {
                 return answer;
             }
         }
+        let request_id = Bytes::copy_from_slice(&rand::random::<u128>().to_be_bytes());
         let mut search = Search::default();
         let mut last = "no controller is known".to_owned();
         loop {
@@ -148,7 +151,10 @@ impl ControllerClient {
             };
             let mut leadership = self.shared.source.leadership();
             leadership.mark_unchanged();
-            let request = pb::SubmitRequest { command: Some(command.clone()) };
+            let request = pb::SubmitRequest {
+                command: Some(command.clone()),
+                request_id: request_id.clone(),
+            };
             let moved = async {
                 let leader = moved_from(asked, &mut leadership).await;
                 if matches!(&command, SubmitCommand::RemoveVoter(voter) if voter.id == asked.0) {

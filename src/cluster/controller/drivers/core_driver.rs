@@ -4,6 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::JoinHandle,
@@ -16,15 +17,16 @@ use super::{
     stall_detector_driver::StallDetector,
 };
 use crate::{
-    base::{ErrorCode, LeaderEpoch, Mono, NodeId, counters, ports::Clock},
+    base::{ErrorCode, LeaderEpoch, Mono, NodeId, Uuid, counters, ports::Clock},
     controller::{
         brokers::lease,
         changes::Changes,
         command::{Command, Outcome, Refusal, Reply, SubmitCommand},
         core::Core,
         draft::Draft,
+        retries::{Attempt, handle_once},
     },
-    metadata::{Image, Update},
+    metadata::{Image, Update, receipts},
     pb::controller as pb,
     quorum::{
         Leadership, MetadataSource as _, PeerCheck, ProposeError, Quorum, Subscription, Voter,
@@ -46,6 +48,8 @@ const LONGEST_WAIT: Duration = Duration::from_secs(3600);
 #[derive(Debug)]
 struct Ask {
     command: Command,
+    /// Of a submitted command that its sender may retry.
+    attempt: Option<Attempt>,
     answer: oneshot::Sender<Reply>,
 }
 
@@ -80,16 +84,58 @@ impl ControllerHandle {
     /// Waits for a command's answer. If this node does not lead, or stops leading before the answer
     /// is known, that is NOT_CONTROLLER with the leader's id.
     pub async fn submit(&self, command: SubmitCommand) -> pb::SubmitReply {
-        let command = match quorum_driver::answer(&self.quorum, command).await {
+        self.execute(None, command).await
+    }
+
+    /// As [`ControllerHandle::submit`], for a request that may be a retry.
+    pub(super) async fn submit_once(
+        &self,
+        request_id: Uuid,
+        command: SubmitCommand,
+    ) -> pb::SubmitReply {
+        if matches!(command, SubmitCommand::AddVoter(_) | SubmitCommand::RemoveVoter(_)) {
+            return self.change_voters(request_id, command).await;
+        }
+        self.execute(Some(request_id), command).await
+    }
+
+    /// The receipt is committed first, and proves that the request was there before its effect.
+    async fn change_voters(&self, request_id: Uuid, command: SubmitCommand) -> pb::SubmitReply {
+        if quorum_driver::is_outstanding(&self.quorum, &command) {
+            let receipt = self.decide(Some(request_id), command.clone(), None).await;
+            if receipt.error != 0 {
+                return receipt;
+            }
+        }
+
+        // Also for a retry: the quorum responds only once an earlier change is committed.
+        let reply = self.execute(None, command.clone()).await;
+        let redundant = [ErrorCode::DuplicateVoter, ErrorCode::VoterNotFound];
+        let is_retry = redundant.iter().any(|code| reply.error == i32::from(code.code()))
+            && !quorum_driver::is_outstanding(&self.quorum, &command)
+            && receipts::find(&self.image(), request_id).is_some();
+        if is_retry { self.decide(Some(request_id), command, None).await } else { reply }
+    }
+
+    async fn execute(&self, request_id: Option<Uuid>, command: SubmitCommand) -> pb::SubmitReply {
+        // Boxed, or every caller's future would contain that of Raft's membership change.
+        let command = match quorum_driver::answer(&self.quorum, command).boxed().await {
             Ok(reply) => return reply,
             Err(command) => command,
         };
-        let reply = self.decide(command).await;
-        handover_driver::settle(reply, |command| self.decide(command)).await
+        let reply = self.decide(request_id, command, None).await;
+        let repeat = |command, partial| self.decide(request_id, command, Some(partial));
+        handover_driver::settle(reply, repeat).await
     }
 
-    async fn decide(&self, command: SubmitCommand) -> pb::SubmitReply {
-        match put(&self.asks, Command::Submit(command)).await {
+    async fn decide(
+        &self,
+        request_id: Option<Uuid>,
+        command: SubmitCommand,
+        partial: Option<pb::SubmitReply>,
+    ) -> pb::SubmitReply {
+        let attempt = request_id.map(|request_id| Attempt { request_id, partial });
+        match put(&self.asks, Command::Submit(command), attempt).await {
             Some(Reply::Submit(reply)) => reply,
             _ => refused(self.leadership().leader),
         }
@@ -97,7 +143,7 @@ impl ControllerHandle {
 
     /// Waits for the answer to a heartbeat; otherwise as [`ControllerHandle::submit`].
     pub async fn heartbeat(&self, request: pb::HeartbeatRequest) -> pb::HeartbeatReply {
-        match put(&self.signs, Command::Heartbeat(request)).await {
+        match put(&self.signs, Command::Heartbeat(request), None).await {
             Some(Reply::Heartbeat(reply)) => self.with_lease(reply),
             _ => pb::HeartbeatReply {
                 error: i32::from(ErrorCode::NotController.code()),
@@ -118,12 +164,12 @@ impl ControllerHandle {
 
     /// A broker's process is known to be gone.
     pub async fn broker_gone(&self, broker: NodeId, epoch: i64) {
-        put(&self.signs, Command::BrokerGone { broker, epoch }).await;
+        put(&self.signs, Command::BrokerGone { broker, epoch }, None).await;
     }
 
     /// A broker's heartbeat stream broke.
     pub(super) async fn disconnected(&self, broker: NodeId, epoch: i64) {
-        put(&self.signs, Command::Disconnected { broker, epoch }).await;
+        put(&self.signs, Command::Disconnected { broker, epoch }, None).await;
     }
 
     pub(super) fn lines(&self) -> &Lines {
@@ -158,9 +204,13 @@ impl ControllerHandle {
     }
 }
 
-async fn put(queue: &mpsc::Sender<Ask>, command: Command) -> Option<Reply> {
+async fn put(
+    queue: &mpsc::Sender<Ask>,
+    command: Command,
+    attempt: Option<Attempt>,
+) -> Option<Reply> {
     let (answer, reply) = oneshot::channel();
-    queue.send(Ask { command, answer }).await.ok()?;
+    queue.send(Ask { command, attempt, answer }).await.ok()?;
     reply.await.ok()
 }
 
@@ -390,7 +440,12 @@ impl Run {
                 if matches!(ask.command, Command::Submit(SubmitCommand::Manage(_))) {
                     self.core.set_voters(quorum_driver::voters(&self.quorum, now.wall_ms));
                 }
-                let outcome = self.core.handle(ask.command, &mut draft, now);
+                let outcome = match (ask.command, ask.attempt) {
+                    (Command::Submit(command), Some(attempt)) => {
+                        handle_once(&mut self.core, attempt, command, &mut draft, now)
+                    }
+                    (command, _) => self.core.handle(command, &mut draft, now),
+                };
                 waiting.push((outcome, ask.answer));
             }
             if draft.bytes() >= ROUND_BYTES || waiting.len() >= ROUND_COMMANDS {

@@ -6,10 +6,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::{
-    base::ErrorCode,
     controller::{
         command::{SubmitBody, SubmitCommand},
-        partitions::handover::AWAITS_HANDOVER,
+        retries::{complete, topics_of, waits},
     },
     pb::controller as pb,
 };
@@ -19,22 +18,10 @@ const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// The request fails for those that still wait if no leader has handed over for so long.
 const NO_PROGRESS_MAX: Duration = Duration::from_secs(8);
 
-fn results_of(reply: &mut pb::SubmitReply) -> &mut [pb::TopicPartitionResults] {
-    match &mut reply.reply {
-        Some(SubmitBody::ElectLeaders(body)) => &mut body.topics,
-        Some(SubmitBody::AlterPartitionReassignments(body)) => &mut body.topics,
-        _ => &mut [],
-    }
-}
-
-fn waits(result: &pb::PartitionResult) -> bool {
-    result.error == i32::from(AWAITS_HANDOVER.code())
-}
-
 /// The request for the partitions of `reply` that wait, in their order, and their number.
-fn repetition(reply: &mut pb::SubmitReply) -> Option<(SubmitCommand, usize)> {
+fn repetition(reply: &pb::SubmitReply) -> Option<(SubmitCommand, usize)> {
     let is_election = matches!(reply.reply, Some(SubmitBody::ElectLeaders(_)));
-    let topics = results_of(reply).iter().filter_map(|t| {
+    let topics = topics_of(reply).iter().filter_map(|t| {
         let partitions: Vec<_> =
             t.partitions.iter().filter(|p| waits(p)).map(|p| p.partition).collect();
         (!partitions.is_empty()).then(|| pb::TopicPartitions { topic: t.topic.clone(), partitions })
@@ -58,15 +45,15 @@ fn repetition(reply: &mut pb::SubmitReply) -> Option<(SubmitCommand, usize)> {
     (count > 0).then_some((command, count))
 }
 
-/// Completes `reply`, with `submit` for the repetitions.
+/// Completes `reply`, with `submit` for the repetitions, which also gets the reply so far.
 pub(super) async fn settle<F: Future<Output = pb::SubmitReply>>(
     mut reply: pb::SubmitReply,
-    submit: impl Fn(SubmitCommand) -> F,
+    submit: impl Fn(SubmitCommand, pb::SubmitReply) -> F,
 ) -> pb::SubmitReply {
     let mut pause = PAUSE_MIN;
     let mut fewest = usize::MAX;
     let mut progressed = Instant::now();
-    while let Some((command, count)) = repetition(&mut reply) {
+    while let Some((command, count)) = repetition(&reply) {
         if count < fewest {
             fewest = count;
             progressed = Instant::now();
@@ -76,20 +63,11 @@ pub(super) async fn settle<F: Future<Output = pb::SubmitReply>>(
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
 
-        let mut next = submit(command).await;
+        let next = submit(command, reply.clone()).await;
         if next.error != 0 {
             return next;
         }
-        reply.offset = next.offset;
-
-        let news = results_of(&mut next).iter().flat_map(|t| &t.partitions);
-        let old = results_of(&mut reply).iter_mut().flat_map(|t| &mut t.partitions);
-        for (old, new) in old.filter(|p| waits(p)).zip(news) {
-            *old = match new.error == i32::from(ErrorCode::ElectionNotNeeded.code()) {
-                true => pb::PartitionResult { partition: new.partition, ..Default::default() },
-                false => new.clone(),
-            };
-        }
+        complete(&mut reply, &next);
     }
     reply
 }

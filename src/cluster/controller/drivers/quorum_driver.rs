@@ -64,6 +64,16 @@ pub(super) async fn answer(
     })
 }
 
+/// Whether `command` adds a voter that the quorum lacks, or removes one that it has.
+pub(super) fn is_outstanding(quorum: &Quorum, command: &SubmitCommand) -> bool {
+    let is_voter = |key: VoterKey| quorum.voters().iter().any(|voter| voter.key() == key);
+    match command {
+        SubmitCommand::AddVoter(c) => !is_voter(voter_key(c.id, &c.directory_id)),
+        SubmitCommand::RemoveVoter(c) => is_voter(voter_key(c.id, &c.directory_id)),
+        _ => false,
+    }
+}
+
 /// The controller decides on kraft.version, but the quorum knows whether its voters can be recorded.
 fn with_voters(quorum: &Quorum, command: SubmitCommand) -> SubmitCommand {
     match command {

@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status, Streaming, service::Routes};
 
 use super::{core_driver::ControllerHandle, lines_driver};
 use crate::{
-    base::{ErrorCode, NodeId, limits::COMMAND_BYTES_MAX},
+    base::{ErrorCode, NodeId, Uuid, limits::COMMAND_BYTES_MAX},
     pb::controller::{self as pb, controller_server},
 };
 
@@ -20,6 +20,20 @@ pub fn add_to(routes: Routes, controller: ControllerHandle) -> Routes {
         .max_decoding_message_size(COMMAND_BYTES_MAX)
         .max_encoding_message_size(COMMAND_BYTES_MAX);
     routes.add_service(service)
+}
+
+/// The reply to `request`; `None` if this version does not know its command.
+pub async fn respond(
+    controller: &ControllerHandle,
+    request: pb::SubmitRequest,
+) -> Option<pb::SubmitReply> {
+    let request_id = <[u8; 16]>::try_from(&request.request_id[..]).ok().map(Uuid);
+    let command = request.command?;
+    Some(match request_id {
+        Some(request_id) => controller.submit_once(request_id, command).await,
+        // Brokers up to 0.5.0 send none.
+        None => controller.submit(command).await,
+    })
 }
 
 struct ControllerService {
@@ -35,9 +49,8 @@ impl controller_server::Controller for ControllerService {
         request: Request<pb::SubmitRequest>,
     ) -> Result<Response<pb::SubmitReply>, Status> {
         self.controller.peer_check().check_cluster(request.metadata())?;
-        let command = request.into_inner().command;
-        let command = command.ok_or_else(|| Status::unimplemented("unknown command"))?;
-        Ok(Response::new(self.controller.submit(command).await))
+        let reply = respond(&self.controller, request.into_inner()).await;
+        reply.map(Response::new).ok_or_else(|| Status::unimplemented("unknown command"))
     }
 
     type HeartbeatStream = Replies;

@@ -218,6 +218,23 @@ impl Turn<'_> {
         Ok(())
     }
 
+    /// Adds the effective configs, which a receipt omits, to the reply to `c`.
+    pub(super) fn add_shown_configs(
+        &self,
+        c: &pb::CreateTopics,
+        reply: &mut pb::CreateTopicsReply,
+    ) {
+        let requested: BTreeMap<&str, &pb::CreatableTopic> =
+            c.topics.iter().map(|t| (t.name.as_str(), t)).collect();
+        for result in reply.topics.iter_mut().filter(|t| t.error == 0 && t.topic_config_error == 0)
+        {
+            if let Some(Ok(configs)) = requested.get(result.name.as_str()).copied().map(configs_of)
+            {
+                result.configs = self.shown_configs(&configs);
+            }
+        }
+    }
+
     fn shown_configs(&self, configs: &Properties) -> Vec<pb::CreatableTopicConfig> {
         let cluster = self.image().configs().keys_of(&ConfigResource::all_brokers());
         let all = self.settings.schema.effective_topic(configs, &cluster);

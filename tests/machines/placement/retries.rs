@@ -1,0 +1,86 @@
+//! Does a broker's retry get the first reply from the next controller, and change nothing?
+
+use bytes::Bytes;
+use vltava_app::{
+    base::{ErrorCode, Uuid},
+    controller::{
+        Attempt,
+        command::{SubmitBody, SubmitCommand},
+    },
+    pb::controller as pb,
+};
+
+use super::world::World;
+
+fn attempt(request: u8) -> Attempt {
+    Attempt { request_id: Uuid([request; 16]), partial: None }
+}
+
+fn create(names: &[&str]) -> SubmitCommand {
+    let topics = names.iter().map(|name| pb::CreatableTopic {
+        name: (*name).to_owned(),
+        num_partitions: 1,
+        replication_factor: 1,
+        configs: vec![pb::ConfigEntry { name: "retention.ms".into(), value: Some("7".into()) }],
+        ..Default::default()
+    });
+    let describable = vec![names[0].to_owned()];
+    let topics = topics.collect();
+    SubmitCommand::CreateTopics(pb::CreateTopics { topics, describable, validate_only: false })
+}
+
+#[test]
+fn a_retry_gets_the_first_reply_whatever_came_in_between() {
+    let mut w = World::with(true, &[1, 2, 3]);
+    w.create("old", &[&[1]]);
+    let topic_ids = vec![Bytes::copy_from_slice(&w.topic_id("old").0)];
+    let topics =
+        vec![pb::CreatePartitionsTopic { name: "old".into(), count: 2, ..Default::default() }];
+    let commands = [
+        create(&["a", "b", "old"]),
+        SubmitCommand::CreatePartitions(pb::CreatePartitions { topics, validate_only: false }),
+        SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids }),
+        SubmitCommand::UnregisterBroker(pb::UnregisterBroker { broker_id: 3 }),
+    ];
+    let mut executed = Vec::new();
+    for (command, request) in commands.into_iter().zip(1u8..) {
+        let first = w.submit_once(attempt(request), command.clone());
+        executed.push((request, command, first));
+    }
+
+    w.activate_from_snapshot();
+    let offset = w.image().position.offset;
+    for (request, command, first) in executed {
+        assert_eq!(w.submit_once(attempt(request), command), pb::SubmitReply { offset, ..first });
+    }
+
+    let second = w.submit_once(attempt(9), create(&["a"]));
+    let Some(SubmitBody::CreateTopics(body)) = &second.reply else { panic!("{second:?}") };
+    assert_eq!(body.topics[0].error, i32::from(ErrorCode::TopicAlreadyExists.code()));
+    assert_eq!(second.offset, offset, "a rejection writes nothing");
+}
+
+#[test]
+fn a_retry_continues_a_cancellation_that_waited_for_a_handover() {
+    let mut w = World::with(true, &[1, 2, 3]);
+    w.hands_over = true;
+    w.create("t", &[&[1]]);
+    w.reassign("t", 0, Some(&[2, 3]));
+    w.isr("t", 0, &[1, 2]);
+    w.hand_over(w.proposal("t", 0, &[], Some(2)));
+    w.beat(2);
+    let partitions = vec![pb::ReassignablePartition { partition: 0, replicas: None }];
+    let cancel = SubmitCommand::AlterPartitionReassignments(pb::AlterPartitionReassignments {
+        topics: vec![pb::ReassignableTopic { topic: "t".into(), partitions }],
+        allow_replication_factor_change: true,
+    });
+
+    let waiting = w.submit_once(attempt(1), cancel.clone());
+    w.live(1, &[1, 2, 3]);
+    assert_eq!(w.submit_once(attempt(1), cancel.clone()).reply, waiting.reply);
+
+    let done = w.submit_once(Attempt { partial: Some(waiting), ..attempt(1) }, cancel.clone());
+    assert_eq!(w.led("t", 0), (1, vec![1], vec![]));
+    w.activate_from_snapshot();
+    assert_eq!(w.submit_once(attempt(1), cancel).reply, done.reply);
+}
