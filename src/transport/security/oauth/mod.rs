@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use self::claims::time;
 pub use self::keys::KeySet;
-use crate::config::oauth::{TokenClient, TokenTerms};
+use crate::config::oauth::{TokenClient, TokenTerms, strimzi::StrimziTerms};
 
 mod claims;
 pub(crate) mod introspection;
@@ -119,6 +119,34 @@ pub fn check(
     if terms.introspection().is_some() {
         return Err(Refused::Token("it is too long for introspection"));
     }
+    let keys = terms.keys.is_some().then_some(keys);
+    let jwt = decode(token, keys, terms.strimzi.as_ref(), now_ms)?;
+    claims::validate(&jwt.claims, terms, now_ms)
+}
+
+/// The content of a JWT.
+pub struct Jwt {
+    /// The JOSE header.
+    pub header: Value,
+    /// None of them has been validated.
+    pub claims: Value,
+}
+
+/// The content of a token that one of `keys` has signed. The caller must validate the claims.
+///
+/// # Errors
+/// It is malformed, or has no such signature.
+pub fn verify_signature(token: &str, keys: &KeySet, now_ms: i64) -> Result<Jwt, Refused> {
+    decode(token, Some(keys), None, now_ms)
+}
+
+/// Without `keys`, the token must be unsigned.
+fn decode(
+    token: &str,
+    keys: Option<&KeySet>,
+    strimzi: Option<&StrimziTerms>,
+    now_ms: i64,
+) -> Result<Jwt, Refused> {
     let parts: Vec<&str> = token.split('.').collect();
     let [header, claims, signature] = parts[..] else {
         return Err(Refused::Token("expected three parts"));
@@ -133,7 +161,7 @@ pub fn check(
         return Err(Refused::Token("its header has critical extensions (crit)"));
     }
     let algorithm = text(&fields, "alg").unwrap_or_default();
-    if terms.keys.is_some() {
+    if let Some(keys) = keys {
         let is_text = |name: &&str| fields.get(name).is_none_or(|v| v.is_string() || v.is_null());
         if !["kid", "cty", "x5t", "x5t#S256"].iter().all(is_text) {
             return Err(Refused::Token("kid, cty or a thumbprint in its header is not a string"));
@@ -142,7 +170,7 @@ pub fn check(
         if matches!(content_type.as_str(), "jwt" | "application/jwt") {
             return Err(Refused::Token("nested tokens (cty) are not supported"));
         }
-        let key = match &terms.strimzi {
+        let key = match strimzi {
             None => keys.select(&fields)?,
             Some(strimzi) => keys.select_as_strimzi(&fields, strimzi, now_ms)?,
         };
@@ -154,7 +182,7 @@ pub fn check(
     }
     let claims = json(claims)
         .ok_or(Refused::Token("its claims are not valid JSON, or have a duplicate name"))?;
-    claims::validate(&claims, terms, now_ms)
+    Ok(Jwt { header: fields, claims })
 }
 
 /// The claims of a JWT that has been verified.
@@ -195,7 +223,8 @@ pub fn request(client: &TokenClient) -> (String, String) {
 }
 
 /// HTTP Basic authentication of an OAuth client, which encodes both parts (RFC 6749, section 2.3.1).
-pub(crate) fn client_authorization(id: &str, secret: &str) -> String {
+#[must_use]
+pub fn client_authorization(id: &str, secret: &str) -> String {
     let encode = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
     basic_authorization(&encode(id), &encode(secret))
 }
