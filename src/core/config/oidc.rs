@@ -16,6 +16,33 @@ pub const PREFIX: &str = "vltava.http.page.oidc.";
 const ISSUER: &str = "vltava.http.page.oidc.issuer";
 const GROUPS_CLAIM: &str = "vltava.http.page.oidc.groups.claim.name";
 const ALLOWED_GROUPS: &str = "vltava.http.page.oidc.allowed.groups";
+const PARAMETERS: &str = "vltava.http.page.oidc.authorization.parameters";
+
+/// The console sets these, or relies on their absence.
+const RESERVED_PARAMETERS: [&str; 11] = [
+    "client_id",
+    "code_challenge",
+    "code_challenge_method",
+    "nonce",
+    "redirect_uri",
+    "request",
+    "request_uri",
+    "response_mode",
+    "response_type",
+    "scope",
+    "state",
+];
+
+/// How the client secret is sent (OpenID Connect Core, 9).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AuthMethod {
+    /// By what the provider offers, which may be more than it accepts from this client.
+    Auto,
+    /// In the `Authorization` header.
+    Basic,
+    /// In the form.
+    Post,
+}
 
 /// The provider, and this client of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +53,10 @@ pub struct Oidc {
     pub client_id: String,
     /// `None` for a public client.
     pub client_secret: Option<Secret>,
+    /// How that secret is sent.
+    pub auth_method: AuthMethod,
+    /// Additional names and values for the authorization request.
+    pub parameters: Vec<(String, String)>,
     /// Besides `openid`.
     pub scopes: Vec<String>,
     /// The claim with the user's name.
@@ -80,6 +111,12 @@ impl Oidc {
             client_id: text("client.id")
                 .ok_or_else(|| lacks(ISSUER, "vltava.http.page.oidc.client.id"))?,
             client_secret: text("client.secret").map(Secret::new),
+            auth_method: match text("client.auth.method").as_deref() {
+                Some("client_secret_basic") => AuthMethod::Basic,
+                Some("client_secret_post") => AuthMethod::Post,
+                _ => AuthMethod::Auto,
+            },
+            parameters: parameters(layers)?,
             scopes: scopes.filter(|scope| *scope != "openid").map(str::to_owned).collect(),
             user_claim: user_claim.unwrap_or_else(|| Claim(vec!["sub".to_owned()])),
             user_prefix: text("user.prefix").unwrap_or_default(),
@@ -90,6 +127,25 @@ impl Oidc {
             tls,
         }))
     }
+}
+
+fn parameters(layers: &Layers) -> Result<Vec<(String, String)>, Broken> {
+    let entries: Vec<String> = layers.get(PARAMETERS);
+    let mut parameters = Vec::new();
+    for entry in &entries {
+        let (name, value) = entry.split_once('=').unwrap_or_default();
+        let name = name.trim();
+        if name.is_empty() {
+            let rule = "must be a list of NAME=VALUE, such as access_type=offline,prompt=consent";
+            return Err((PARAMETERS.to_owned(), rule.to_owned()));
+        }
+        if RESERVED_PARAMETERS.contains(&name) {
+            let rule = format!("cannot set {name}, on which the sign-in depends: remove it");
+            return Err((PARAMETERS.to_owned(), rule));
+        }
+        parameters.push((name.to_owned(), value.trim().to_owned()));
+    }
+    Ok(parameters)
 }
 
 pub(super) fn is_enabled(config: &ServerConfig) -> bool {

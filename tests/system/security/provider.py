@@ -43,7 +43,7 @@ class SigningKey:
     def token(self, header: Json | None = None, **changes: object) -> str:
         """A JWT for alice. Integer claims are seconds from now, and None removes a claim."""
         claims = {"iss": ISSUER, "aud": AUDIENCE, "sub": "alice", "iat": 0, "exp": 7200, **changes}
-        claims = {name: int(time.time()) + v if isinstance(v, int) else v for name, v in claims.items()}
+        claims = {name: int(time.time()) + v if type(v) is int else v for name, v in claims.items()}
         header = {"alg": self.algorithm, "kid": self.kid, "typ": "JWT", **(header or {})}
         text = ".".join(base64url(json.dumps(without_nulls(part)).encode()) for part in [header, claims])
         return f"{text}.{'' if header['alg'] == 'none' else base64url(self._sign(text))}"

@@ -124,31 +124,79 @@ def wrong_responses_are_rejected(site: Site, provider: Double) -> None:
 
 def wrong_tokens_are_rejected(site: Site, provider: Double) -> None:
     table: list[tuple[dict[str, Any], str]] = [
-        ({"nonce": "other"}, "nonce mismatch"), ({"nonce": None}, "missing nonce"), ({"iss": "https://other.example"}, "Invalid issuer"),
-        ({"aud": "kafka"}, "Invalid audience"), ({"aud": ["console", "other"]}, "another audience"), ({"azp": "other"}, "another client"),
+        ({"nonce": "other"}, "nonce mismatch"), ({"nonce": None}, "missing nonce"), ({"iss": "https://other.example"}, "another issuer"),
+        ({"aud": "kafka"}, "another audience"), ({"aud": ["console", "other"]}, "another audience"), ({"azp": "other"}, "another client"),
         ({"exp": -1}, "expired"), ({"nbf": 800}, "not valid yet"),
-        ({"header": {"alg": "none"}}, "Signature"), ({"header": {"alg": "HS256"}}, "symmetric"),
-        ({"email_verified": "false"}, "not verified"), ({"email_verified": None}, "not verified"), ({"email": None}, "no text in the claim"),
+        ({"aud": "kafka", "azp": "console"}, "another audience"), ({"aud": None}, "another audience"), ({"iss": None}, "another issuer"),
+        ({"exp": None}, "the claim exp"), ({"exp": "soon"}, "the claim exp"), ({"exp": -1e300}, "expired"),
+        ({"iat": None}, "the claim iat"), ({"sub": ["a"]}, "the claim sub"),
+        ({"header": {"alg": "none"}}, "signature is invalid"), ({"header": {"alg": "HS256"}}, "signature is invalid"),
+        ({"header": {"typ": "at+jwt"}}, "(typ)"), ({"header": {"crit": ["a"]}}, "(crit)"),
+        ({"email_verified": "false"}, "not verified"), ({"email_verified": False, "xms_edov": True}, "not verified"),
+        ({"email_verified": None}, "not verified"), ({"email": None}, "no text in the claim"),
         ({"email": "ANONYMOUS"}, "reserved"), ({"groups": ["sales"]}, "allowed.groups"), ({"groups": ["dev", {}]}, "array of strings"),
     ]
+    provider.user_info = 200, {"sub": "alice"}
     for provider.claims, reason in table:
         is_rejected(*begin(site, provider), reason)
 
     provider.claims = {}
     provider.signer = SigningKey(provider.pki)
-    is_rejected(*begin(site, provider), "Signature")
+    is_rejected(*begin(site, provider), "signature is invalid")
 
     log = (site.node.folder / "console.log").read_text()
     assert "nonce mismatch" in log and SECRET not in log and "eyJ" not in log
 
 
+def unused_fields_may_have_any_type(site: Site, provider: Double) -> None:
+    provider.fields = {"expires_in": "3599", "scope": ["openid"]}
+    assert sign_in(site, provider, amr="pwd", address="Prague", updated_at="yesterday", name=["A", "B"]).topics() == OF_DEV
+
+
+def a_malformed_response_fails_only_the_sign_in(site: Site, provider: Double) -> None:
+    provider.claims = {"groups": None}
+    for path in ["/.well-known/openid-configuration", "/token", "/keys", "/userinfo"]:
+        for response in [(200, b"\xff<html>"), (200, b"[" * 10_000), (400, b"")]:
+            visitor, callback = begin(site, provider)
+            provider.responses = {path: response}
+            is_rejected(visitor, callback, path, 502)
+            provider.responses = {}
+
+    table: list[tuple[dict[str, object], str, int]] = [
+        ({"id_token": None}, "no ID token", 401), ({"id_token": "é.."}, "malformed", 401), ({"access_token": "a\nb"}, "UserInfo at", 502),
+    ]
+    for provider.fields, reason, status in table:
+        is_rejected(*begin(site, provider), reason, status)
+
+    provider.reset()
+    provider.responses = {"/keys": (200, {"keys": [None, provider.published.jwk(n="")]})}
+    is_rejected(*begin(site, provider), "2048 bits")
+
+
 def a_session_follows_the_provider(site: Site, provider: Double) -> None:
-    moved, swapped, disabled = (sign_in(site, provider, exp=SHORT_LIFETIME) for _ in range(3))
+    moved, swapped, disabled, extended, *ended = (sign_in(site, provider, exp=SHORT_LIFETIME) for _ in range(7))
     time.sleep(SHORT_LIFETIME)
 
     provider.is_down = True
     assert moved.topics() is None
     provider.is_down = False
+    for status in [400, 200]:
+        provider.responses = {"/token": (status, {"error": "temporarily_unavailable"})}
+        assert moved.topics() is None
+    provider.reset()
+
+    # Without an ID token, only UserInfo can tell the groups.
+    provider.fields = {"id_token": None}
+    assert extended.topics() is None
+    provider.user_info = 200, {"sub": "alice", "groups": ["dev", "guests"]}
+    assert extended.topics() == {"dev-orders"}
+    responses: list[object] = [{"sub": "alice"}, {"sub": "alice", "groups": ["sales"]}, {"sub": "other", "groups": ["dev"]}]
+    for visitor, user_info in zip(ended, responses, strict=True):
+        provider.user_info = 200, user_info
+        assert visitor.topics() is None
+    assert "UserInfo has no groups claim" in (site.node.folder / "console.log").read_text()
+    provider.reset()
+    assert all(visitor.topics() is None for visitor in ended)
 
     # A refresh token works once, however many requests need it.
     provider.claims = {"groups": ["guests"]}
@@ -173,6 +221,8 @@ def wrong_settings_stop_the_start(site: Site, _: Double) -> None:
     for key in [OIDC + "issuer", PUBLIC_URL, OIDC + "groups.claim.name"]:
         fails({key: ""}, f"also requires {key}")
     fails({"vltava.http.page.anonymous": "all"}, "without a sign-in")
+    fails({OIDC + "authorization.parameters": "offline"}, "NAME=VALUE")
+    fails({OIDC + "authorization.parameters": "prompt=consent,nonce=1"}, "cannot set nonce")
     fails({groups: "$..a"}, "a path such as")
     fails({OIDC + "groups.claim.name": "", OIDC + "allowed.groups": ""}, "would escape")
     fails({f"listener.name.other.oauthbearer.{groups}": "g"}, "=g: there is no listener OTHER")
@@ -184,8 +234,11 @@ def wrong_settings_stop_the_start(site: Site, _: Double) -> None:
 
 
 def the_provider_may_change_its_keys_but_not_its_security(site: Site, provider: Double) -> None:
-    provider.published = provider.signer = SigningKey(provider.pki, "ES256", "next")
-    assert sign_in(site, provider, aud=["console", "other"], azp="console").topics() == OF_DEV
+    provider.published = provider.signer = SigningKey(provider.pki, "ES384", "next")
+    is_rejected(*begin(site, provider), "does not list")
+    for algorithm in ["ES512", "ES256"]:
+        provider.published = provider.signer = SigningKey(provider.pki, algorithm, "next")
+        assert sign_in(site, provider, aud=["console", "other"], azp="console").topics() == OF_DEV
 
     for metadata, reason in [({"issuer": "https://other.example"}, "unexpected issuer"),
                              ({"jwks_uri": provider.issuer.replace("https", "http") + "/keys"}, "must use https")]:
@@ -199,6 +252,7 @@ def the_provider_may_change_its_keys_but_not_its_security(site: Site, provider: 
 ALL = [
     no_form_of_the_claim_escapes_a_denial, groups_that_the_token_lacks_come_from_user_info,
     groups_decide_everywhere, a_connection_cannot_keep_or_shed_groups, forms_run_with_the_groups, a_sign_in_returns_only_to_the_console,
+    unused_fields_may_have_any_type, a_malformed_response_fails_only_the_sign_in,
     wrong_responses_are_rejected, wrong_tokens_are_rejected, a_session_follows_the_provider, wrong_settings_stop_the_start,
     the_provider_may_change_its_keys_but_not_its_security,
 ]

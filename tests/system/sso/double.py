@@ -12,7 +12,7 @@ from urllib.parse import parse_qsl, quote_plus, urlencode, urlsplit
 
 from clients.logins.authority import base64url
 from security.pki import Pki
-from security.provider import SigningKey
+from security.provider import SigningKey, without_nulls
 
 CLIENT, SECRET = "console", "s3cr+t:/"
 
@@ -31,7 +31,7 @@ class Double:
             def do_GET(self) -> None:
                 form = dict(parse_qsl(self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()))
                 status, document = double.respond(self.path, self.headers["Authorization"], form)
-                body = json.dumps(document).encode()
+                body = document if isinstance(document, bytes) else json.dumps(document).encode()
                 self.send_response(status)
                 self.send_header("Content-Length", str(len(body)))
                 self.end_headers()
@@ -56,6 +56,11 @@ class Double:
         self.user_info: tuple[int, object] = 500, {}
         self.signer = self.published
         self.is_down = False
+        self.wants_secret_in_form = False
+        #: Changes to the token response. None removes a field.
+        self.fields: dict[str, object] = {}
+        #: Whole responses, by path.
+        self.responses: dict[str, tuple[int, object]] = {}
 
     def token(self, **changes: Any) -> str:
         claims: dict[str, Any] = {"iss": self.issuer, "aud": CLIENT, "email": "a@example.com", "email_verified": "true", "groups": ["dev"]}
@@ -73,6 +78,8 @@ class Double:
     def respond(self, path: str, authorization: str | None, form: dict[str, str]) -> tuple[int, object]:
         if self.is_down:
             return 503, {}
+        if path in self.responses:
+            return self.responses[path]
         if path == "/keys":
             return 200, {"keys": [self.published.jwk()]}
         if path == "/userinfo":
@@ -81,11 +88,17 @@ class Double:
             return 200, {
                 "issuer": self.issuer, "authorization_endpoint": f"{self.issuer}/authorize", "jwks_uri": f"{self.issuer}/keys",
                 "token_endpoint": f"{self.issuer}/token", "response_types_supported": ["code"], "subject_types_supported": ["public"],
-                "id_token_signing_alg_values_supported": ["RS256", "ES256", "HS256", "none"],
+                "id_token_signing_alg_values_supported": ["RS256", "ES256", "ES512", "HS256", "none"],
+                "token_endpoint_auth_methods_supported": ["client_secret_basic", "client_secret_post"],
                 "userinfo_endpoint": f"{self.issuer}/userinfo", **self.metadata,
             }
-        if authorization != "Basic " + b64encode(f"{CLIENT}:{quote_plus(SECRET)}".encode()).decode():
+
+        basic = "Basic " + b64encode(f"{CLIENT}:{quote_plus(SECRET)}".encode()).decode()
+        credentials = (None, CLIENT, SECRET) if self.wants_secret_in_form else (basic, None, None)
+        if (authorization, form.get("client_id"), form.get("client_secret")) != credentials:
             return 401, {"error": "invalid_client"}
+        if form.get("grant_type") != ("authorization_code" if "code" in form else "refresh_token"):
+            return 400, {"error": "unsupported_grant_type"}
 
         request = self.codes.pop(form.get("code", ""), {})
         challenge = base64url(sha256(form.get("code_verifier", "").encode()).digest())
@@ -96,5 +109,5 @@ class Double:
 
         refresh_token = token_hex()
         self.refresh_tokens.add(refresh_token)
-        return 200, {"token_type": "Bearer", "access_token": self.access_token, "refresh_token": refresh_token,
-                     "id_token": self.token(**{"nonce": request.get("nonce")} | self.claims)}
+        return 200, without_nulls({"token_type": "Bearer", "access_token": self.access_token, "refresh_token": refresh_token,
+                                   "id_token": self.token(**{"nonce": request.get("nonce")} | self.claims), **self.fields})

@@ -1,33 +1,39 @@
-//! Sign-in with OpenID Connect: the authorization code flow with PKCE, by the `openidconnect` crate.
+//! Sign-in with OpenID Connect: the authorization code flow with PKCE.
 //!
 //! - A session counts only while its ID token is valid. It is then renewed with the refresh token,
 //!   so a user whom the provider has disabled or moved loses access within one token lifetime.
 //! - A sign-in that is under way is stored in the browser. In the node, anonymous requests could
 //!   evict it. The cookie needs no signature: the provider binds its code to the verifier.
 //! - The provider is first called for a sign-in, so its outage does not delay the node's start.
+//! - The `openidconnect` crate reads the metadata and builds the authorization request, but reads
+//!   no token: it lacks ES512, and fails on an unusual type in a field that we do not use.
+//!   Signatures are verified as on OAUTHBEARER listeners.
 
 mod identity;
+mod tokens;
 mod transport;
 
-use std::{sync::Arc, time::Duration};
+use std::{fmt::Display, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use openidconnect::{
-    AuthType, AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointMaybeSet,
-    EndpointNotSet, EndpointSet, IssuerUrl, Nonce, OAuth2TokenResponse as _, PkceCodeChallenge,
-    PkceCodeVerifier, RedirectUrl, RefreshToken, RequestTokenError, Scope, TokenResponse as _,
-    core::{
-        CoreAuthenticationFlow, CoreClient, CoreClientAuthMethod, CoreProviderMetadata,
-        CoreRequestTokenError, CoreTokenResponse,
-    },
+    AuthorizationCode, ClientId, CsrfToken, IssuerUrl, Nonce, PkceCodeChallenge, PkceCodeVerifier,
+    RedirectUrl, Scope,
+    core::{CoreAuthenticationFlow, CoreClient, CoreProviderMetadata},
     url::form_urlencoded,
 };
+use serde_json::Value;
 use tokio::{sync::Mutex, time::Instant};
 
-use self::{identity::Identity, transport::Transport};
+use self::{identity::Identity, tokens::Tokens, transport::Transport};
 use super::users::{Proof, User};
-use crate::{config::oidc::Oidc, metrics::Subject, net::fetch, security::groups::Groups};
+use crate::{
+    config::oidc::Oidc,
+    metrics::Subject,
+    net::fetch::Request,
+    security::{groups::Groups, oauth::KeySet},
+};
 
 pub(super) const START: &str = "/sign-in/oidc";
 pub(super) const CALLBACK: &str = "/sign-in/callback";
@@ -36,15 +42,6 @@ pub(super) const CALLBACK: &str = "/sign-in/callback";
 const ENDPOINTS_AGE_MAX: Duration = Duration::from_secs(60);
 /// With more, the cookie would exceed the 4 KiB that browsers and nginx take.
 const NEXT_BYTES_MAX: usize = 1500;
-
-type Client = CoreClient<
-    EndpointSet,
-    EndpointNotSet,
-    EndpointNotSet,
-    EndpointNotSet,
-    EndpointMaybeSet,
-    EndpointMaybeSet,
->;
 
 /// The user sees its text, so it holds no token or secret.
 #[derive(Debug, thiserror::Error)]
@@ -57,27 +54,12 @@ pub(super) enum Failure {
     Expired,
 }
 
-/// An error with its sources, where the library has the details.
-fn describe(error: &dyn std::error::Error) -> String {
-    let chain = std::iter::successors(Some(error), |error| error.source());
-    chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+fn unavailable(why: impl Display) -> Failure {
+    Failure::Unavailable(why.to_string())
 }
 
-fn unavailable(error: impl std::error::Error) -> Failure {
-    Failure::Unavailable(describe(&error))
-}
-
-fn of_token_request(error: CoreRequestTokenError<fetch::Failure>) -> Failure {
-    match error {
-        RequestTokenError::ServerResponse(response) => {
-            Failure::Rejected(format!("the provider has issued no token: {response}"))
-        }
-        // The parser's message could quote a token.
-        RequestTokenError::Parse(error, _) => {
-            Failure::Unavailable(format!("its token response is malformed at `{}`", error.path()))
-        }
-        other => unavailable(other),
-    }
+fn unavailable_at(url: &str, why: impl Display) -> Failure {
+    Failure::Unavailable(format!("{url}: {why}"))
 }
 
 pub(super) fn parameter(query: &str, name: &str) -> Option<String> {
@@ -114,7 +96,7 @@ impl Pending {
 /// What the provider has last said about the user of a session.
 pub(super) struct Grant {
     identity: Identity,
-    refresh_token: Option<RefreshToken>,
+    refresh_token: Option<String>,
 }
 
 struct Discovery {
@@ -143,16 +125,23 @@ impl Provider {
 
     /// The URL to send the browser to, and what it must bring back.
     pub(super) async fn begin(&self, next: &str) -> Result<(String, Pending), Failure> {
-        let client = self.client().await?;
+        let metadata = self.recent_discovery().await?.metadata.clone();
+        let id = ClientId::new(self.config.client_id.clone());
+        let callback = RedirectUrl::new(self.config.console.join(CALLBACK)).map_err(unavailable)?;
+        let client =
+            CoreClient::from_provider_metadata(metadata, id, None).set_redirect_uri(callback);
 
         let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
         let flow = CoreAuthenticationFlow::AuthorizationCode;
-        let (url, state, nonce) = client
+        let (mut url, state, nonce) = client
             .authorize_url(flow, CsrfToken::new_random, Nonce::new_random)
             .add_scopes(self.config.scopes.iter().cloned().map(Scope::new))
             .set_pkce_challenge(challenge)
             .url();
         self.transport.check_scheme(url.as_str()).map_err(unavailable)?;
+        for (name, value) in &self.config.parameters {
+            url.query_pairs_mut().append_pair(name, value);
+        }
 
         let next = if next.len() > NEXT_BYTES_MAX { "/" } else { next };
         Ok((url.into(), Pending { state, nonce, verifier, next: next.to_owned() }))
@@ -162,15 +151,19 @@ impl Provider {
     pub(super) async fn finish(&self, pending: Pending, query: &str) -> Result<User, Failure> {
         let code = self.read_response(&pending, query).map_err(Failure::Rejected)?;
 
-        let client = self.client().await?;
-        let request = client.exchange_code(code).map_err(unavailable)?;
-        let request = request.set_pkce_verifier(pending.verifier);
-        let tokens = request.request_async(&self.transport).await.map_err(of_token_request)?;
+        let callback = self.config.console.join(CALLBACK);
+        let form = [
+            ("grant_type", "authorization_code"),
+            ("code", code.secret().as_str()),
+            ("code_verifier", pending.verifier.secret().as_str()),
+            ("redirect_uri", callback.as_str()),
+        ];
+        let tokens = self.request_tokens(&form).await?;
 
         let identity = self.identify(&tokens, Some(&pending.nonce)).await?;
         let principal = identity.principal.clone();
         let groups = identity.groups.clone();
-        let grant = Grant { identity, refresh_token: tokens.refresh_token().cloned() };
+        let grant = Grant { identity, refresh_token: tokens.refresh };
         Ok(User { principal, groups, proof: Proof::Provider(Arc::new(Mutex::new(grant))) })
     }
 
@@ -209,11 +202,13 @@ impl Provider {
 
     async fn renew(&self, grant: &mut Grant) -> Result<Groups, Failure> {
         let refresh_token = grant.refresh_token.clone().ok_or(Failure::Expired)?;
-        let client = self.client().await?;
-        let request = client.exchange_refresh_token(&refresh_token).map_err(unavailable)?;
-        let tokens = request.request_async(&self.transport).await.map_err(of_token_request)?;
-        if let Some(rotated) = tokens.refresh_token() {
+        let form = [("grant_type", "refresh_token"), ("refresh_token", refresh_token.as_str())];
+        let tokens = self.request_tokens(&form).await?;
+        if let Some(rotated) = &tokens.refresh {
             grant.refresh_token = Some(rotated.clone());
+        }
+        if tokens.id.is_none() {
+            return self.extend(&mut grant.identity, &tokens).await;
         }
 
         let identity = self.identify(&tokens, None).await?;
@@ -226,67 +221,104 @@ impl Provider {
         Ok(grant.identity.groups.clone())
     }
 
-    async fn identify(
-        &self,
-        tokens: &CoreTokenResponse,
-        nonce: Option<&Nonce>,
-    ) -> Result<Identity, Failure> {
-        let missing = || Failure::Rejected("the provider has issued no ID token".to_owned());
-        let token = tokens.id_token().ok_or_else(missing)?;
-
-        // Sign-ins are rare. With fresh keys for each, a rotation or a revocation applies at once.
-        let metadata = &self.discover().await?.metadata;
-        let now_ms = self.subject.now().wall_ms;
-        let identity = identity::verify(token, nonce, metadata, &self.config, now_ms);
-        let rejected = |what: &str, why: String| Failure::Rejected(format!("{what} {why}"));
-        let mut identity = identity.map_err(|why| rejected("the ID token", why))?;
-
-        // A provider may keep claims for UserInfo (Core, 5.4), as Okta does. A denial needs them.
-        if let Some(url) = metadata.userinfo_endpoint().filter(|_| identity.lacks_groups_claim) {
-            let claims = self.transport.user_info(url, tokens.access_token()).await;
-            let claims = claims.map_err(|why| {
-                Failure::Unavailable(format!(
-                    "the ID token has no groups claim, and UserInfo at {} failed: {why}",
-                    url.as_str()
-                ))
-            })?;
-            if claims["sub"] != identity.subject {
-                return Err(Failure::Rejected("the UserInfo response is of another user".into()));
-            }
-            let groups = identity::groups(&claims, &self.config);
-            identity.groups = groups.map_err(|why| rejected("the UserInfo response", why))?;
+    /// A renewal needs no ID token (Core, 12.2). It then vouches for the user, but not for groups.
+    async fn extend(&self, identity: &mut Identity, tokens: &Tokens) -> Result<Groups, Failure> {
+        if self.config.groups_claim.is_some() {
+            let occasion = "the renewal has no ID token";
+            let user_info = self.user_info(tokens, &identity.subject, occasion).await?;
+            let groups = identity::renewed_groups(&user_info, &self.config);
+            identity.groups = groups.map_err(Failure::Rejected)?;
         }
 
-        identity::admit(&identity.groups, &self.config).map_err(|why| rejected("the user", why))?;
-        Ok(identity)
+        // Not by `expires_in`: an access token may last much longer than an ID token.
+        identity.expires_ms = self.subject.now().wall_ms.saturating_add(identity.lifetime_ms);
+        Ok(identity.groups.clone())
     }
 
+    async fn request_tokens(&self, grant: &[(&str, &str)]) -> Result<Tokens, Failure> {
+        let discovery = self.recent_discovery().await?;
+        tokens::request(grant, &discovery.metadata, &self.config, &self.transport).await
+    }
+
+    async fn identify(&self, tokens: &Tokens, nonce: Option<&Nonce>) -> Result<Identity, Failure> {
+        let missing = || Failure::Rejected("the provider has issued no ID token".to_owned());
+        let token = tokens.id.as_deref().ok_or_else(missing)?;
+
+        // Sign-ins are rare. With fresh keys for each, a rotation or a revocation applies at once.
+        let discovery = self.discover().await?;
+        let metadata = &discovery.metadata;
+        let url = metadata.jwks_uri().url().as_str();
+        let document = self.get(url).await?;
+        let keys = KeySet::parse(&document).map_err(|why| unavailable_at(url, why))?;
+
+        let now_ms = self.subject.now().wall_ms;
+        let candidate = identity::verify(token, nonce, metadata, &keys, &self.config, now_ms)
+            .map_err(|why| Failure::Rejected(format!("the ID token {why}")))?;
+
+        let user_info = match candidate.missing_claim() {
+            None => Value::Null,
+            Some(claim) => {
+                let occasion = format!("the ID token has no {claim}");
+                self.user_info(tokens, candidate.subject(), &occasion).await?
+            }
+        };
+        candidate.complete(&user_info, &self.config).map_err(Failure::Rejected)
+    }
+
+    /// Null if the provider has no such endpoint. `occasion` tells in an error why it was needed.
+    async fn user_info(
+        &self,
+        tokens: &Tokens,
+        subject: &str,
+        occasion: &str,
+    ) -> Result<Value, Failure> {
+        let discovery = self.recent_discovery().await?;
+        let Some(endpoint) = discovery.metadata.userinfo_endpoint() else { return Ok(Value::Null) };
+        let url = endpoint.url().as_str();
+
+        let bearer = format!("Bearer {}", tokens.access);
+        let request = Request { authorization: Some(bearer.as_str()), form: None };
+        let response = self.transport.send(url, request).await;
+
+        let failed = |why: &str| {
+            Failure::Unavailable(format!("{occasion}, and UserInfo at {url} failed: {why}"))
+        };
+        let body = response.map_err(|why| failed(&why.to_string()))?;
+        let claims: Value = serde_json::from_slice(&body)
+            .map_err(|_| failed("its response must be JSON, not signed or encrypted"))?;
+        if claims["sub"].as_str() != Some(subject) {
+            return Err(Failure::Rejected("the UserInfo response is of another user".to_owned()));
+        }
+        Ok(claims)
+    }
+
+    /// The library's discovery would also fetch the keys, in a form that only it can use.
     async fn discover(&self) -> Result<Arc<Discovery>, Failure> {
         let issuer = IssuerUrl::new(self.config.issuer.clone()).map_err(unavailable)?;
-        let metadata = CoreProviderMetadata::discover_async(issuer, &self.transport).await;
-        let metadata = metadata.map_err(unavailable)?;
+        let url = issuer.join(".well-known/openid-configuration").map_err(unavailable)?;
+        let document = self.get(url.as_str()).await?;
+
+        let metadata: CoreProviderMetadata = serde_json::from_slice(&document)
+            .map_err(|why| unavailable_at(url.as_str(), format!("malformed metadata: {why}")))?;
+        let named = metadata.issuer().as_str();
+        if named != self.config.issuer {
+            let why = format!("unexpected issuer {named}; the configured one must be identical");
+            return Err(unavailable_at(url.as_str(), why));
+        }
 
         let discovery = Arc::new(Discovery { at: Instant::now(), metadata });
         self.discovery.store(Some(Arc::clone(&discovery)));
         Ok(discovery)
     }
 
-    async fn client(&self) -> Result<Client, Failure> {
-        let discovery = match self.discovery.load_full() {
-            Some(known) if known.at.elapsed() < ENDPOINTS_AGE_MAX => known,
-            _ => self.discover().await?,
-        };
+    async fn recent_discovery(&self) -> Result<Arc<Discovery>, Failure> {
+        match self.discovery.load_full() {
+            Some(known) if known.at.elapsed() < ENDPOINTS_AGE_MAX => Ok(known),
+            _ => self.discover().await,
+        }
+    }
 
-        let methods = discovery.metadata.token_endpoint_auth_methods_supported();
-        let has_basic =
-            methods.is_none_or(|m| m.contains(&CoreClientAuthMethod::ClientSecretBasic));
-        let auth_type = if has_basic { AuthType::BasicAuth } else { AuthType::RequestBody };
-
-        let id = ClientId::new(self.config.client_id.clone());
-        let secret = self.config.client_secret.as_ref();
-        let secret = secret.map(|secret| ClientSecret::new(secret.expose().to_owned()));
-        let callback = RedirectUrl::new(self.config.console.join(CALLBACK)).map_err(unavailable)?;
-        let client = CoreClient::from_provider_metadata(discovery.metadata.clone(), id, secret);
-        Ok(client.set_auth_type(auth_type).set_redirect_uri(callback))
+    async fn get(&self, url: &str) -> Result<Vec<u8>, Failure> {
+        self.transport.send(url, Request::default()).await.map_err(|why| unavailable_at(url, why))
     }
 }

@@ -36,6 +36,13 @@ keys! {
     "vltava.http.page.oidc.client.id": string();
     /// The secret of that client, unless it is a public one.
     "vltava.http.page.oidc.client.secret": password();
+    /// How the client secret is sent to the provider. `auto` is `client_secret_basic`, unless the
+    /// provider does not offer that.
+    "vltava.http.page.oidc.client.auth.method": string("auto")
+        .one_of(&["auto", "client_secret_basic", "client_secret_post"]);
+    /// Additional parameters of the authorization request, each as `NAME=VALUE` without URL
+    /// encoding, such as `access_type=offline`.
+    "vltava.http.page.oidc.authorization.parameters": list("");
     /// Scopes that the web console requests besides `openid`.
     "vltava.http.page.oidc.scopes": list("profile,email");
     /// Claim of the ID token that contains the user name. Users must not be able to change it.
