@@ -117,6 +117,15 @@ class Site:
         self.tool("acls --add --allow-principal Group:dev --operation All --topic dev- --resource-pattern-type prefixed")
         self.tool("acls --add --deny-principal Group:guests --operation All --topic dev-pay --resource-pattern-type prefixed")
 
+    def restart(self, keys: dict[str, str]) -> None:
+        """With these keys for single sign-on, apart from those that lead to the provider."""
+        node = self.node
+        kept = {OIDC + name for name in ["issuer", "client.id", "client.secret", "ssl.truststore.location"]}
+        node.changes = keys | {key: value for key, value in node.changes.items() if key in kept or not key.startswith(OIDC)}
+        node.stop()
+        node.start()
+        until(lambda: Visitor(self.home).request("sign-in").status == 200, 60, "the console", node.alive, 0.05)
+
     def tool(self, line: str) -> str:
         return subprocess.check_output([self.node.program, *line.split(), "--bootstrap-server", self.node.bootstrap], text=True)
 
