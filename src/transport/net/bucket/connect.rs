@@ -4,10 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use object_store::{
     BackoffConfig, ClientOptions, ObjectStore, RetryConfig,
-    aws::{AmazonS3Builder, Checksum},
-    azure::MicrosoftAzureBuilder,
+    aws::Checksum,
     client::{HttpClient, HttpConnector},
-    gcp::GoogleCloudStorageBuilder,
     local::LocalFileSystem,
 };
 
@@ -15,6 +13,7 @@ use super::{
     Store,
     cloud::Cloud,
     directory::Directory,
+    environment::Environment,
     progress::{Patient, STALL_TIMEOUT},
     read_only::ReadOnly,
     responses::Corrected,
@@ -67,8 +66,12 @@ fn virtual_hosted(endpoint: &str, bucket: &str) -> Result<String, Box<dyn std::e
     Ok(url.as_str().trim_end_matches('/').to_owned())
 }
 
-fn client(at: &Location, fs: &dyn Fs) -> Result<Arc<dyn ObjectStore>, Box<dyn std::error::Error>> {
-    let (keys, secret) = (&at.keys, at.secret_access_key.as_ref().map(|key| key.expose()));
+fn client(
+    at: &Location,
+    environment: Environment,
+    fs: &dyn Fs,
+) -> Result<Arc<dyn ObjectStore>, Box<dyn std::error::Error>> {
+    let (keys, secret) = (&at.keys, at.secret_access_key.as_ref().map(|key| key.expose().trim()));
     let endpoint = keys.endpoint.as_deref().map(|url| url.trim_end_matches('/').to_owned());
     let http = || {
         let client = fetch::pooled_client(endpoint.as_deref(), fs)?;
@@ -81,10 +84,11 @@ fn client(at: &Location, fs: &dyn Fs) -> Result<Arc<dyn ObjectStore>, Box<dyn st
     }
     // Credentials of the environment must not mix with configured ones.
     let is_configured = secret.is_some() || keys.credentials_file.is_some();
+    let environment = if is_configured { Environment::default() } else { environment };
+
     Ok(match &at.service {
         Service::S3(bucket) => {
-            let builder =
-                if is_configured { AmazonS3Builder::new() } else { AmazonS3Builder::from_env() };
+            let builder = environment.s3(at)?;
             let endpoint = match &endpoint {
                 Some(url) if keys.s3_virtual_hosted => Some(virtual_hosted(url, bucket)?),
                 other => other.clone(),
@@ -93,7 +97,7 @@ fn client(at: &Location, fs: &dyn Fs) -> Result<Arc<dyn ObjectStore>, Box<dyn st
                 builder,
                 with_endpoint(endpoint),
                 with_virtual_hosted_style_request(keys.s3_virtual_hosted.then_some(true)),
-                with_token(keys.session_token.as_ref().map(|token| token.expose())),
+                with_token(keys.session_token.as_ref().map(|token| token.expose().trim())),
                 with_region(&keys.region),
                 with_access_key_id(&keys.access_key_id),
                 with_secret_access_key(secret),
@@ -109,11 +113,7 @@ fn client(at: &Location, fs: &dyn Fs) -> Result<Arc<dyn ObjectStore>, Box<dyn st
             )
         }
         Service::Google(bucket) => {
-            let builder = if is_configured {
-                GoogleCloudStorageBuilder::new()
-            } else {
-                GoogleCloudStorageBuilder::from_env()
-            };
+            let builder = environment.google(at)?;
             let builder = with!(
                 builder,
                 with_base_url(&endpoint),
@@ -128,11 +128,7 @@ fn client(at: &Location, fs: &dyn Fs) -> Result<Arc<dyn ObjectStore>, Box<dyn st
             )
         }
         Service::Azure(container) => {
-            let builder = if is_configured {
-                MicrosoftAzureBuilder::new()
-            } else {
-                MicrosoftAzureBuilder::from_env()
-            };
+            let builder = environment.azure(at)?;
             let builder = with!(
                 builder,
                 with_endpoint(endpoint.clone()),
@@ -161,7 +157,15 @@ fn client(at: &Location, fs: &dyn Fs) -> Result<Arc<dyn ObjectStore>, Box<dyn st
 /// # Errors
 /// Its settings cannot be used.
 pub fn open(at: &Location, fs: &Arc<dyn Fs>) -> Result<Arc<dyn Store>, String> {
-    let client = client(at, &**fs).map_err(|e| format!("{URL}={}: {e}", at.url))?;
+    open_with(at, Environment::of_process(), fs)
+}
+
+fn open_with(
+    at: &Location,
+    environment: Environment,
+    fs: &Arc<dyn Fs>,
+) -> Result<Arc<dyn Store>, String> {
+    let client = client(at, environment, &**fs).map_err(|e| format!("{URL}={}: {e}", at.url))?;
     let base = match &at.service {
         Service::S3(bucket) => format!("s3://{bucket}"),
         Service::Google(bucket) => format!("gs://{bucket}"),
@@ -189,8 +193,61 @@ fn share(store: impl Store + 'static, at: &Location) -> Arc<dyn Store> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
+    use std::ffi::OsString;
+
+    use tokio::net::TcpListener;
+
     use super::*;
+    use crate::{
+        config::{Layers, Sources, load::load},
+        os::OsFs,
+    };
+
+    pub(in crate::net) fn location(text: &str) -> Location {
+        let loaded = load(&Sources { path: "f", text, ..Sources::default() }).unwrap();
+        Location::read(&Layers::fixed(loaded.settings)).unwrap().unwrap()
+    }
+
+    /// Stands in for a store, and for the services that issue its credentials.
+    pub(in crate::net) struct Server {
+        listener: TcpListener,
+        pub(in crate::net) url: String,
+    }
+
+    impl Server {
+        pub(in crate::net) async fn start() -> Self {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let url = format!("http://{}", listener.local_addr().unwrap());
+            Self { listener, url }
+        }
+
+        pub(in crate::net) fn open(
+            &self,
+            scheme: &str,
+            variables: &[(&str, &str)],
+        ) -> Result<Arc<dyn Store>, String> {
+            let url = self.url.as_str();
+            let text = format!("{URL}={scheme}://bucket\nvltava.remote.storage.endpoint={url}");
+            // No test may reach the metadata service of the host.
+            let metadata = [("AWS_METADATA_ENDPOINT", url), ("IDENTITY_ENDPOINT", url)];
+            let all = metadata.iter().chain(variables);
+            let all = all.map(|&(name, value)| (OsString::from(name), OsString::from(value)));
+
+            let fs: Arc<dyn Fs> = Arc::new(OsFs);
+            open_with(&location(&text), Environment(all.collect()), &fs)
+        }
+
+        /// Responds to one request, and returns it.
+        pub(in crate::net) async fn respond(&self, head: &str, body: &str) -> String {
+            let request = Box::pin(fetch::tests::serve(&self.listener, head, body));
+            tokio::time::timeout(STALL_TIMEOUT, request).await.expect("a request")
+        }
+
+        pub(in crate::net) async fn accept_put(&self) -> String {
+            self.respond("200 OK\r\nETag: \"1\"", "").await
+        }
+    }
 
     #[test]
     fn a_virtual_hosted_bucket_is_part_of_the_host_name() {

@@ -4,6 +4,7 @@ mod causes;
 mod cloud;
 mod connect;
 mod directory;
+mod environment;
 mod progress;
 mod read_only;
 mod responses;
