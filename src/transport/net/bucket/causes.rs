@@ -96,7 +96,7 @@ impl Cause {
         } else if self.has(&["of type InvalidContentType"]) {
             "the server does not use TLS: check the scheme of vltava.remote.storage.endpoint"
         } else if self.has(&["invalid list response"])
-            || (self.has(&["list request"]) && self.has_code(&["NoSuchKey"]))
+            || (self.has(&["list request", "list-type=2"]) && self.has_code(&["NoSuchKey"]))
         {
             "check that vltava.remote.storage.endpoint names only the server, without the bucket"
         } else if self.has(&["no progress for"]) {

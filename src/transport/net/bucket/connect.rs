@@ -73,11 +73,12 @@ fn client(
 ) -> Result<Arc<dyn ObjectStore>, Box<dyn std::error::Error>> {
     let (keys, secret) = (&at.keys, at.secret_access_key.as_ref().map(|key| key.expose().trim()));
     let endpoint = keys.endpoint.as_deref().map(|url| url.trim_end_matches('/').to_owned());
-    let http = || {
+    let connector = || {
         let client = fetch::pooled_client(endpoint.as_deref(), fs)?;
-        Ok::<_, String>(Patient { client, stall_timeout: STALL_TIMEOUT })
+        let client = Patient { client, stall_timeout: STALL_TIMEOUT };
+        let is_s3 = matches!(at.service, Service::S3(_));
+        Ok::<_, String>(Connector(HttpClient::new(Corrected { client, is_s3 })))
     };
-    let connector = || http().map(HttpClient::new).map(Connector);
     let kms_key_id = keys.s3_kms_key_id.as_ref().filter(|id| !id.is_empty());
     if kms_key_id.is_some() && !matches!(at.service, Service::S3(_)) {
         return Err("vltava.remote.storage.s3.kms.key.id applies only to s3://: remove it".into());
@@ -108,12 +109,13 @@ fn client(
                 builder
                     .with_bucket_name(bucket)
                     .with_retry(retries())
-                    .with_http_connector(Connector(HttpClient::new(Corrected(http()?))))
+                    .with_http_connector(connector()?)
                     .build()?,
             )
         }
         Service::Google(bucket) => {
-            let builder = environment.google(at)?;
+            // Bulk deletes need the JSON API, which an endpoint of the XML API may lack.
+            let builder = environment.google(at)?.with_disable_bulk_delete(true);
             let builder = with!(
                 builder,
                 with_base_url(&endpoint),

@@ -14,10 +14,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, future::BoxFuture, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::client::{
     HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpResponseBody,
-    HttpService,
 };
 use reqwest::{
     Body, Method,
@@ -119,20 +118,6 @@ impl Patient {
         *whole.status_mut() = response.status();
         *whole.headers_mut() = std::mem::take(response.headers_mut());
         Ok(whole)
-    }
-}
-
-impl HttpService for Patient {
-    // The expansion of `async_trait`.
-    fn call<'a, 'call>(
-        &'a self,
-        request: HttpRequest,
-    ) -> BoxFuture<'call, Result<HttpResponse, HttpError>>
-    where
-        'a: 'call,
-        Self: 'call,
-    {
-        Box::pin(self.exchange(request))
     }
 }
 
