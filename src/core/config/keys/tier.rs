@@ -22,7 +22,7 @@ keys! {
     "vltava.remote.storage.secret.access.key": password().broker();
     /// The session token of temporary S3 credentials. It is read once, at the start.
     "vltava.remote.storage.session.token": password().broker() => session_token: Option<Secret>;
-    /// The JSON file of a Google Cloud service account.
+    /// The JSON file of a Google Cloud service account or external account.
     "vltava.remote.storage.credentials.file": string().broker().path()
         => credentials_file: Option<String>;
     /// At least 32 random characters, the same on all brokers. It encrypts the metadata and group

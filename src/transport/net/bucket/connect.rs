@@ -14,6 +14,7 @@ use super::{
     cloud::Cloud,
     directory::Directory,
     environment::Environment,
+    federation,
     progress::{Patient, STALL_TIMEOUT},
     read_only::ReadOnly,
     responses::Corrected,
@@ -69,12 +70,12 @@ fn virtual_hosted(endpoint: &str, bucket: &str) -> Result<String, Box<dyn std::e
 fn client(
     at: &Location,
     environment: Environment,
-    fs: &dyn Fs,
+    fs: &Arc<dyn Fs>,
 ) -> Result<Arc<dyn ObjectStore>, Box<dyn std::error::Error>> {
     let (keys, secret) = (&at.keys, at.secret_access_key.as_ref().map(|key| key.expose().trim()));
     let endpoint = keys.endpoint.as_deref().map(|url| url.trim_end_matches('/').to_owned());
     let connector = || {
-        let client = fetch::pooled_client(endpoint.as_deref(), fs)?;
+        let client = fetch::pooled_client(endpoint.as_deref(), &**fs)?;
         let client = Patient { client, stall_timeout: STALL_TIMEOUT };
         let is_s3 = matches!(at.service, Service::S3(_));
         Ok::<_, String>(Connector(HttpClient::new(Corrected { client, is_s3 })))
@@ -116,11 +117,9 @@ fn client(
         Service::Google(bucket) => {
             // Bulk deletes need the JSON API, which an endpoint of the XML API may lack.
             let builder = environment.google(at)?.with_disable_bulk_delete(true);
-            let builder = with!(
-                builder,
-                with_base_url(&endpoint),
-                with_service_account_path(&keys.credentials_file)
-            );
+            let builder = with!(builder, with_base_url(&endpoint));
+            let builder =
+                federation::add_credentials(builder, keys.credentials_file.as_deref(), fs)?;
             Arc::new(
                 builder
                     .with_bucket_name(bucket)
@@ -167,7 +166,7 @@ fn open_with(
     environment: Environment,
     fs: &Arc<dyn Fs>,
 ) -> Result<Arc<dyn Store>, String> {
-    let client = client(at, environment, &**fs).map_err(|e| format!("{URL}={}: {e}", at.url))?;
+    let client = client(at, environment, fs).map_err(|e| format!("{URL}={}: {e}", at.url))?;
     let base = match &at.service {
         Service::S3(bucket) => format!("s3://{bucket}"),
         Service::Google(bucket) => format!("gs://{bucket}"),

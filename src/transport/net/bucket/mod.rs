@@ -5,6 +5,7 @@ mod cloud;
 mod connect;
 mod directory;
 mod environment;
+mod federation;
 mod progress;
 mod read_only;
 mod responses;

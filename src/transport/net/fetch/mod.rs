@@ -175,11 +175,11 @@ pub async fn send(
     exchange(&client, url, request, bytes_max).await
 }
 
-fn parse(url: &str) -> Result<Url, String> {
+pub(super) fn parse(url: &str) -> Result<Url, String> {
     Url::parse(url).map_err(|e| format!("invalid URL: {e}"))
 }
 
-async fn client_for(
+pub(super) async fn client_for(
     url: &Url,
     request: &Request<'_>,
     tls: &Tls,
@@ -235,7 +235,7 @@ async fn exchange(
     receive(builder, request.authorization, bytes_max).await
 }
 
-async fn receive(
+pub(super) async fn receive(
     mut builder: reqwest::RequestBuilder,
     authorization: Option<&str>,
     bytes_max: usize,
