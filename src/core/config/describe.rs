@@ -30,7 +30,7 @@ pub struct ConfigEntry {
     pub name: String,
     /// The effective value; `None` for null and for what must not be shown.
     pub value: Option<String>,
-    /// Whether it needs a restart to change.
+    /// Whether it needs a restart to change; of a topic, whether it is valid only in this cluster.
     pub read_only: bool,
     /// The layer that the value comes from.
     pub source: ConfigSource,
@@ -72,7 +72,9 @@ fn topic_entry(key: &Key, overrides: &BTreeMap<String, String>, layers: &Layers)
     ConfigEntry {
         name: key.name.to_owned(),
         value,
-        read_only: false,
+        // MirrorMaker 2 copies every config but the read-only ones. Apache Kafka rejects these, and
+        // on another Vltava they would reject MirrorMaker's own records. They can still be altered.
+        read_only: key.name.starts_with("vltava.") || super::registry::is_topic_key(key.name),
         source: synonyms.first().map_or(ConfigSource::Default, |s| s.source),
         sensitive: key.is_sensitive(),
         synonyms,
@@ -221,7 +223,18 @@ mod tests {
         assert_eq!(plain.value.as_deref(), Some("604800000"));
         assert_eq!((plain.source, plain.synonyms.len()), (ConfigSource::Default, 0));
         let all = describe_topic(&BTreeMap::new(), &l);
-        assert!(all.iter().all(|e| e.name != "internal.segment.bytes" && !e.read_only));
+        assert!(all.iter().all(|e| e.name != "internal.segment.bytes"));
+    }
+
+    #[test]
+    fn mirror_maker_copies_only_the_topic_configs_of_apache_kafka() {
+        let every = keys::topic_keys().map(|key| (key.name.to_owned(), "1".to_owned())).collect();
+        for overrides in [BTreeMap::new(), every] {
+            for entry in describe_topic(&overrides, &layers("")) {
+                let is_ours = ["vltava.", "confluent."].iter().any(|p| entry.name.starts_with(p));
+                assert_eq!(entry.read_only, is_ours, "{}", entry.name);
+            }
+        }
     }
 
     #[test]

@@ -106,6 +106,7 @@ def slow(is_full: bool, seed: int, logs: Path) -> list[Program]:
         Program("pressure-saturation", "tests/bench/pressure --saturate --seconds 5", "timing"),
         Program("pressure-soak", "tests/bench/pressure --soak 30", "timing"),
         Program("instructions", f"{BENCH}/instructions", "timing"),
+        Program("mirror-maker", f"{RUN}/registry/mirror-maker", "jvm"),
         Program("registry-speed", f"{RUN}/registry/speed", "timing"),
         Program("embedded-start", f"{BENCH}/embedded-start", "jvm timing"),
         Program("capacity", f"{BENCH}/capacity --no-kafka --runs 1", "timing"),
