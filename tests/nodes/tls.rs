@@ -431,6 +431,21 @@ fn the_end_of_a_certificate_is_told_before() {
     assert!(
         metrics.contains("vltava_certificate_expiry_timestamp_seconds{listener=\"PLAINTEXT\"} ")
     );
+    node.await_log("replace the file");
+
+    // A Secret's certificate arrives as text.
+    node.kill();
+    let pem = fs::read_to_string(node.dir.join("node.pem")).unwrap();
+    let config = fs::read_to_string(node.config()).unwrap();
+    let mut config = config.replace("ssl.keystore.location=", "ssl.keystore.type=PEM\n#");
+    for (key, label) in [("key", "PRIVATE KEY"), ("certificate.chain", "CERTIFICATE")] {
+        let block = pem.split("-----BEGIN").find(|block| block.contains(label)).unwrap();
+        config +=
+            &format!("\nssl.keystore.{key}=-----BEGIN{}\n", block.trim_end().replace('\n', "\\n"));
+    }
+    fs::write(node.config(), config).unwrap();
+    node.start();
+    node.await_log("renew it in the Secret");
 }
 
 /// A tool as the file of a client says.

@@ -10,7 +10,7 @@ use crate::{
     net::{Credentials, PeerConfig, Tickets, Tokens},
     node::boot::{NodeError, World},
     quorum::{Dial, LoginDial, TcpDial, TlsDial},
-    security::tls::{Certificates, Renewal},
+    security::tls::{Certificates, Renewal, has_keystore_file},
 };
 
 /// How often files are looked at.
@@ -133,17 +133,22 @@ async fn renew(world: &World, layers: Layers, now: u64) {
 fn warn_of_ends(held: &Certificates, now: u64) {
     for (listener, own) in held.shown().filter(|(_, own)| own.until < now + WARN_BEFORE_S) {
         let (subject, date) = (&own.subject, date(own.until));
+        let fix = if has_keystore_file(held, listener) {
+            "replace the file, which is reloaded without a restart"
+        } else {
+            "renew it in the Secret or config that it comes from, and restart the node unless \
+             that config is dynamic"
+        };
+
         match own.until.checked_sub(now) {
             Some(left) => tracing::warn!(
                 listener,
-                "The certificate of \"{subject}\" expires in {} days, on {date}: replace the \
-                 file, which is reloaded without a restart",
+                "The certificate of \"{subject}\" expires in {} days, on {date}: {fix}",
                 left / DAY_S
             ),
             None => tracing::error!(
                 listener,
-                "The certificate of \"{subject}\" expired on {date}, and clients reject it: \
-                 replace the file, which is reloaded without a restart"
+                "The certificate of \"{subject}\" expired on {date}, and clients reject it: {fix}"
             ),
         }
     }

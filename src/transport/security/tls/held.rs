@@ -199,6 +199,13 @@ pub fn crl_health(certificates: &Certificates) -> impl Iterator<Item = (&str, Cr
     held.filter_map(|(name, held)| Some((name.as_str(), held.crls.as_ref()?.health())))
 }
 
+/// Whether the keystore of a listener is a file, and not PEM text from a config or a Secret.
+#[must_use]
+pub fn has_keystore_file(certificates: &Certificates, listener: &str) -> bool {
+    let Some(held) = certificates.held.get(listener) else { return false };
+    held.seen().tls.own.as_ref().is_some_and(|store| matches!(store.place, Place::File(_)))
+}
+
 impl Held {
     fn open(
         name: &str,
