@@ -448,6 +448,26 @@ fn the_end_of_a_certificate_is_told_before() {
     node.await_log("renew it in the Secret");
 }
 
+#[test]
+fn a_fips_configuration_of_openssl_is_named_at_the_start() {
+    const FIPS: &str = "openssl_conf=a\n[a]\nalg_section=b\n[b]\ndefault_properties=fips=yes\n";
+    let node = Cluster::unformatted(&[Roles::Both]).nodes.into_iter().next().unwrap();
+    let own = Authority::new("ca").sign("node", &["localhost"]);
+    fs::write(node.dir.join("node.pem"), own).unwrap();
+    fs::write(node.dir.join("fips.cnf"), FIPS).unwrap();
+    let controller = node.controller_address();
+    node.configure(&format!(
+        "controller.quorum.voters=1@{controller}\ninter.broker.listener.name=PLAINTEXT\n\
+         listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT\n\
+         ssl.keystore.location=DIR/node.pem\nssl.truststore.location=DIR/node.pem\n"
+    ));
+
+    let mut start = Command::new(crate::harness::binary());
+    start.args(["server", "start", &node.config()]).env("OPENSSL_CONF", node.dir.join("fips.cnf"));
+    let error = text(start.output().unwrap().stderr);
+    assert!(error.contains("fips.cnf leaves OpenSSL without algorithms"), "{error}");
+}
+
 /// A tool as the file of a client says.
 fn run(file: &Path, args: &[&str], input: &str) -> (bool, String) {
     let text = fs::read_to_string(file).unwrap();

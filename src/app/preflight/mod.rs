@@ -24,7 +24,10 @@ use crate::{
         access::{self, Owner},
         process,
     },
-    security::{kerberos::Keytab, tls::Certificates},
+    security::{
+        kerberos::Keytab,
+        tls::{Certificates, check_openssl},
+    },
 };
 
 const LOCK: &str = ".lock";
@@ -72,6 +75,10 @@ pub(crate) fn cannot_switch(error: &io::Error) -> String {
 pub(crate) fn files(config: &ServerConfig) -> Vec<String> {
     let mut out: Vec<String> = config.not_built_yet().iter().map(ToString::to_string).collect();
     out.extend(Certificates::open(config, Arc::new(OsFs)).err().map(|e| e.to_string()));
+    let mut tokens = config.listeners.iter().filter_map(|l| l.sasl.as_ref()?.tokens.as_ref());
+    if tokens.any(|terms| terms.keys.is_some()) {
+        out.extend(check_openssl().err());
+    }
     let kerberos = config.listeners.iter().filter_map(|l| l.sasl.as_ref()?.kerberos.as_ref());
     out.extend(kerberos.filter_map(|terms| keytab(terms, &OsFs).err()));
     out.dedup();

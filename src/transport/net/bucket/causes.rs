@@ -5,6 +5,8 @@
 
 use std::error::Error;
 
+use crate::security::tls::check_openssl;
+
 /// Of the request, and of the response, which is an XML document.
 const REQUEST_CHARS_MAX: usize = 400;
 const RESPONSE_CHARS_MAX: usize = 400;
@@ -117,6 +119,11 @@ impl Cause {
 
     /// The fix, if the cause is a known one, and the details.
     pub(super) fn describe(&self) -> String {
+        if self.has(&["peer certificate"])
+            && let Err(why) = check_openssl()
+        {
+            return format!("{why}. {}", self.details());
+        }
         self.fix().map_or_else(|| self.details(), |fix| format!("{fix}. {}", self.details()))
     }
 }

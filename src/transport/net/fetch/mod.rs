@@ -18,7 +18,7 @@ use crate::{
     },
     security::{
         oauth::client_authorization,
-        tls::{Client, explain},
+        tls::{Client, check_openssl, explain},
     },
 };
 
@@ -313,7 +313,8 @@ fn describe(error: reqwest::Error) -> String {
     let mut next: Option<&(dyn Error + 'static)> = Some(&error);
     while let Some(cause) = next {
         if let Some(failure) = cause.downcast_ref::<rustls::Error>() {
-            return format!("SSL handshake failed: {}", explain(failure));
+            let why = check_openssl().err().unwrap_or_else(|| explain(failure));
+            return format!("SSL handshake failed: {why}");
         }
         // The `source` of an `io::Error` skips the error that it wraps.
         next = match cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use der::Any;
 use openssl::{
+    hash::{MessageDigest, hash},
     nid::Nid,
     pkey::{HasParams, HasPublic, Id, PKey, PKeyRef, Private},
     provider::Provider,
@@ -13,6 +14,25 @@ use openssl::{
 const MODULUS_BITS_MIN: u32 = 2048;
 /// The curves that Java 17 supports.
 const CURVES: [Nid; 3] = [Nid::X9_62_PRIME256V1, Nid::SECP384R1, Nid::SECP521R1];
+
+/// Checks that OpenSSL has algorithms. It loads the host's configuration, which can select a
+/// provider that this build lacks. Every key then looks malformed.
+///
+/// # Errors
+/// The cause and the fix.
+pub fn check_openssl() -> Result<(), String> {
+    if hash(MessageDigest::sha256(), b"probe").is_ok() {
+        return Ok(());
+    }
+    let file = std::env::var_os("OPENSSL_CONF").map_or_else(
+        || "the host's openssl.cnf".to_owned(),
+        |path| format!("OPENSSL_CONF={}", path.to_string_lossy()),
+    );
+    Err(format!(
+        "{file} leaves OpenSSL without algorithms, as a FIPS configuration does. Vltava has no \
+         FIPS mode: set OPENSSL_CONF=/dev/null for it"
+    ))
+}
 
 /// Makes DES, RC2 and RC4 available: old tools encrypted keys and stores with them.
 pub(super) fn enable_legacy_ciphers() {

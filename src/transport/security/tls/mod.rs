@@ -34,6 +34,7 @@ pub use self::{
     client::Client,
     failures::explain,
     held::{Certificates, Renewal, crl_health, has_keystore_file},
+    key::check_openssl,
     revocation::CrlHealth,
     server::Server,
 };

@@ -118,6 +118,8 @@ fn failed(store: &Store, why: String) -> TlsError {
 }
 
 fn read(store: &Store, fs: &dyn Fs, role: Role) -> Result<Content, TlsError> {
+    key::check_openssl().map_err(|why| failed(store, why))?;
+
     let content = match &store.place {
         Place::Text(text) => {
             from_pem(text.expose(), store.key_password.as_ref().map(Secret::expose), role)
