@@ -14,3 +14,14 @@ jobs:
     uses: ./.github/workflows/full.yml
     with:
       seed: ${{ inputs.seed }}
+  # Not a step of scripts/test: it needs RustSec's database, and its result changes without a commit.
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v6
+      - uses: ./.github/actions/toolchains
+      - run: |
+          source scripts/provide.sh
+          provide cargo-deny 0.19.0
+          cargo-deny check advisories
