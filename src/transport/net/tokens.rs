@@ -3,7 +3,10 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use tokio::{sync::Mutex, time::sleep};
+use tokio::{
+    sync::Mutex,
+    time::{sleep, timeout},
+};
 
 use super::{
     fetch::{self, Failure, Request},
@@ -21,6 +24,11 @@ const ANSWER_MAX: usize = 1024 * 1024;
 const RETRY: Duration = Duration::from_millis(100);
 /// So often it is tried.
 const TRIES: u32 = 5;
+/// How long a connection waits for a refresh while the current token is usable. A slow provider
+/// would otherwise take all of the connection's own timeout.
+const REFRESH_WAIT: Duration = Duration::from_millis(250);
+/// A token with less time left could expire during the authentication.
+const USABLE_MS_MIN: i64 = 5000;
 
 /// A token and its times, in milliseconds since the Unix epoch.
 #[derive(Clone)]
@@ -34,7 +42,10 @@ struct Held {
 pub struct Tokens {
     source: Arc<TokenSource>,
     fs: Arc<dyn Fs>,
+    /// Never locked during a request.
     held: Mutex<Option<Held>>,
+    /// Locked during a refresh, so that there is one at a time.
+    refresh: Mutex<()>,
 }
 
 impl fmt::Debug for Tokens {
@@ -56,7 +67,12 @@ impl Tokens {
     #[must_use]
     pub fn of(login: &Login, fs: &Arc<dyn Fs>) -> Option<Arc<Self>> {
         let source = login.source.as_ref().map(Arc::clone)?;
-        Some(Arc::new(Self { source, fs: Arc::clone(fs), held: Mutex::new(None) }))
+        Some(Arc::new(Self {
+            source,
+            fs: Arc::clone(fs),
+            held: Mutex::new(None),
+            refresh: Mutex::new(()),
+        }))
     }
 
     /// A token that is good for a while.
@@ -66,12 +82,30 @@ impl Tokens {
     pub(super) async fn token(self: &Arc<Self>) -> Result<String, String> {
         // Who asks may not be polled for long, as gRPC's client, while others wait for the same token.
         let this = Arc::clone(self);
-        let fetched = tokio::spawn(async move { this.renewed().await });
-        fetched.await.map_err(|e| e.to_string())?
+        let mut fetched = tokio::spawn(async move { this.renewed().await });
+        if let Ok(done) = timeout(REFRESH_WAIT, &mut fetched).await {
+            return done.map_err(|e| e.to_string())?;
+        }
+
+        match self.usable().await {
+            Some(token) => Ok(token),
+            None => fetched.await.map_err(|e| e.to_string())?,
+        }
+    }
+
+    async fn usable(&self) -> Option<String> {
+        let held = self.held.lock().await.clone()?;
+        (held.ends.saturating_sub(now_ms()) > USABLE_MS_MIN).then_some(held.token)
     }
 
     async fn renewed(&self) -> Result<String, String> {
-        let mut held = self.held.lock().await;
+        let is_refreshing = self.refresh.try_lock().is_err();
+        if is_refreshing && let Some(token) = self.usable().await {
+            return Ok(token);
+        }
+
+        let _refresh = self.refresh.lock().await;
+        let held = self.held.lock().await.clone();
         let now = now_ms();
         if let Some(held) = held.as_ref().filter(|held| now < held.renewed_from) {
             return Ok(held.token.clone());
@@ -81,7 +115,7 @@ impl Tokens {
             Ok((token, ends)) if now < ends => {
                 // As Kafka's `sasl.login.refresh.window.factor`.
                 let renewed_from = now.saturating_add((ends - now) / 5 * 4);
-                *held = Some(Held { token: token.clone(), renewed_from, ends });
+                *self.held.lock().await = Some(Held { token: token.clone(), renewed_from, ends });
                 return Ok(token);
             }
             Ok(_) => "the token has expired".to_owned(),
@@ -222,6 +256,24 @@ mod tests {
         let old = format!("{{\"access_token\":\"{}\"}}", token(-5));
         let (got, _) = tokio::join!(tokens.token(), serve(&listener, "200 OK", &old));
         assert!(got.unwrap_err().ends_with("the token has expired"));
+    }
+
+    #[tokio::test]
+    async fn the_current_token_is_used_during_a_slow_refresh() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let tokens = tokens(format!("http://{}/token", listener.local_addr().unwrap()), None);
+        let (old, new) = (token(600), token(1200));
+        let ends = now_ms() + 600_000;
+        *tokens.held.lock().await = Some(Held { token: old.clone(), renewed_from: 0, ends });
+
+        for _ in 0..2 {
+            let got = timeout(Duration::from_secs(10), tokens.token()).await;
+            assert_eq!(got.unwrap(), Ok(old.clone()));
+        }
+
+        serve(&listener, "200 OK", &new).await;
+        drop(tokens.refresh.lock().await);
+        assert_eq!(tokens.token().await, Ok(new), "the late response is kept");
     }
 
     #[tokio::test]
