@@ -1,6 +1,6 @@
 //! A client's properties file, the files that it names, and the environment.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{collections::BTreeMap, ffi::OsString, path::Path};
 
 use crate::{
     base::ports::Fs,
@@ -25,12 +25,14 @@ pub fn read_text(path: &Path, max: u64) -> Result<String, String> {
     Ok(text::decode(bytes))
 }
 
-/// The variables of this process; those that are not UTF-8 are left out.
+/// The variables of this process.
 pub fn environment() -> Vec<(String, String)> {
-    let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
-        Some((name.into_string().ok()?, value.into_string().ok()?))
-    };
-    std::env::vars_os().filter_map(text).collect()
+    std::env::vars_os().map(|(name, value)| (decode(name), decode(value))).collect()
+}
+
+/// What is not UTF-8 is read as in a file. Skipping it would silently drop a setting.
+fn decode(raw: OsString) -> String {
+    raw.into_string().unwrap_or_else(|raw| text::decode(raw.into_encoded_bytes()))
 }
 
 /// The keys and values of a client's file (`--command-config`). Warnings become notices.
@@ -54,4 +56,16 @@ pub fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, String> 
         note(&warning.to_string());
     }
     Ok(properties)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::ffi::OsStringExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_variable_in_latin_1_is_read() {
+        assert_eq!(decode(OsString::from_vec(b"Z\xfcrich".to_vec())), "Zürich");
+    }
 }

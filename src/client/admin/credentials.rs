@@ -29,7 +29,8 @@ pub fn of_client(properties: &BTreeMap<String, String>) -> Result<Credentials, S
             "Invalid value {protocol} for configuration security.protocol: String must be {rule}"
         )
     })?;
-    let options = std::env::var("KAFKA_OPTS").unwrap_or_default();
+    let options = std::env::var_os("KAFKA_OPTS").unwrap_or_default();
+    let options = options.to_string_lossy().into_owned();
     let login = protocol.has_sasl().then(|| login(properties, &options)).transpose()?;
     let fs: Arc<dyn Fs> = Arc::new(OsFs);
     let credentials = Credentials::of(login, &fs);

@@ -34,7 +34,8 @@ pub(super) fn text(cluster: &Cluster) -> String {
         at += &format!(" --command-config {}", quoted(&file.to_string_lossy()));
     }
 
-    let program = std::env::args().next().unwrap_or_else(|| "vltava".to_owned());
+    let program = std::env::args_os().next().unwrap_or_else(|| "vltava".into());
+    let program = program.to_string_lossy();
     out + &format!(
         "\nTry, in another terminal:\n  {program} topics --create {at}\n  \
          echo hello | {program} console-producer {at}\n  \

@@ -25,7 +25,9 @@ pub(super) struct Environment {
 
 impl Environment {
     pub(super) fn of_process() -> Self {
-        let read = |name| env::var(name).unwrap_or_default();
+        // One byte that is not UTF-8 must not drop the truststore or the proxy.
+        let read =
+            |name: &str| env::var_os(name).unwrap_or_default().to_string_lossy().trim().to_owned();
         Self { java_options: read(java::OPTIONS), cert_file: read(CERT_FILE) }
     }
 
