@@ -4,12 +4,14 @@ use std::{error::Error, io, path::Path, sync::Arc, time::Duration};
 
 use reqwest::{
     StatusCode, Url,
+    dns::{Addrs, Name, Resolve, Resolving},
     header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue},
     redirect::Policy,
 };
 use tokio::task::spawn_blocking;
 
 use self::environment::Environment;
+use super::resolver;
 use crate::{
     base::ports::Fs,
     config::{
@@ -258,6 +260,22 @@ pub(super) async fn receive(
     if status.is_success() { Ok(body) } else { Err(Failure::Refused(status, body)) }
 }
 
+/// reqwest's timeouts include the look-up, and its own resolver drops a late answer. With ours, a
+/// retry continues that look-up or has its answer, even on a new client.
+struct SharedResolver;
+
+impl Resolve for SharedResolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        Box::pin(look_up(name))
+    }
+}
+
+async fn look_up(name: Name) -> Result<Addrs, Box<dyn Error + Send + Sync>> {
+    // reqwest replaces port 0 with that of the URL.
+    let addresses = resolver::resolve(name.as_str(), 0).await?;
+    Ok(Box::new(addresses.into_iter()))
+}
+
 /// Requests are rare, and a client for each picks up a renewed truststore. Reads files.
 fn builder(url: &Url, mut tls: Tls, fs: &dyn Fs) -> Result<reqwest::ClientBuilder, String> {
     let environment = Environment::of_process();
@@ -272,6 +290,7 @@ fn builder(url: &Url, mut tls: Tls, fs: &dyn Fs) -> Result<reqwest::ClientBuilde
     let tls = Arc::unwrap_or_clone(tls.map_err(|e| e.to_string())?.config());
     let client = reqwest::Client::builder()
         .tls_backend_preconfigured(tls)
+        .dns_resolver(SharedResolver)
         .user_agent(USER_AGENT)
         .referer(false);
     environment.apply_proxies(client, url)
@@ -368,7 +387,7 @@ pub(super) mod tests {
         let (tls, fs) = (Tls::of(&|_| None).unwrap(), crate::os::OsFs);
         let fs: Arc<dyn Fs> = Arc::new(fs);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}/keys?a=1", listener.local_addr().unwrap());
+        let url = format!("http://localhost:{}/keys?a=1", listener.local_addr().unwrap().port());
         let answers = [
             ("200 OK", "{}", Ok(b"{}".to_vec())),
             ("404 Not Found", "{}", Err("404 Not Found")),
@@ -379,7 +398,7 @@ pub(super) mod tests {
                 tokio::join!(fetch(&url, &tls, &fs, 10), serve(&listener, head, body));
             let asked = asked.to_lowercase();
             assert!(asked.starts_with("get /keys?a=1 http/1.1\r\n"), "{asked}");
-            assert!(asked.contains("\r\nhost: 127.0.0.1:"), "{asked}");
+            assert!(asked.contains("\r\nhost: localhost:"), "{asked}");
             assert!(asked.contains("\r\nuser-agent: vltava/"), "{asked}");
             match (got, wanted) {
                 (Err(why), Err(wanted)) => assert!(why.contains(wanted), "{why}"),
