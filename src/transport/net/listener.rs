@@ -452,3 +452,23 @@ impl Accepting {
         self.conns.shutdown().await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_wildcard_takes_both_families_and_reports_plain_addresses() {
+        let has_ipv6 = TcpListener::bind("[::1]:0").await.is_ok();
+        for wildcard in ["", "0.0.0.0"] {
+            let listener = Listener::bind(ListenerConfig::new("L", wildcard, 0)).await.unwrap();
+            let port = listener.address().port();
+            let mut source = Source::Socket(listener.into_socket());
+
+            for host in ["127.0.0.1"].into_iter().chain(has_ipv6.then_some("::1")) {
+                let _client = crate::net::dial::connect(host, port).await.unwrap();
+                assert_eq!(source.accept().await.unwrap().1.ip().to_string(), host);
+            }
+        }
+    }
+}
