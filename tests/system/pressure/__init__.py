@@ -11,6 +11,7 @@ A case is one or more pressures under any number of conditions: `catch-up+commit
 | `quiet`, `quiet_client` | the quiet client: librdkafka in a process of its own |
 | `load`, `connection`, `wire` | what all pressures share |
 | `consumers`, `producers`, `groups`, `storms`, `background`, `soak` | the pressures |
+| `delays`, `delay_cases`, `network`, `syncs` | tests/bench/delays: failovers with slow disks, names and links |
 
 Pressures send encoded requests and discard the records of responses in the kernel. Hundreds of real clients would
 use more CPU than the nodes, and measure the host's scheduler.

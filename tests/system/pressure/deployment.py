@@ -54,8 +54,6 @@ class Deployment(ABC):
         #: What is added before `start` is undone after the nodes have ended.
         self.cleanup = cleanup
         self.addresses = addresses
-        self.target = addresses[TARGET]
-        self.bootstrap = ",".join(f"{host}:{port}" for host, port in addresses.values())
 
         self.settings = {node: dict(SETTINGS) for node in NODES}
         self.launchers: dict[int, list[str]] = {node: [] for node in NODES}
@@ -64,8 +62,23 @@ class Deployment(ABC):
         #: Nodes that are slow on purpose. The quiet topic has no replica there.
         self.slow_nodes: set[int] = set()
 
+    @property
+    def target(self) -> Address:
+        return self.addresses[TARGET]
+
+    @property
+    def bootstrap(self) -> str:
+        return ",".join(f"{host}:{port}" for host, port in self.addresses.values())
+
     @abstractmethod
-    def start(self) -> None: ...
+    def start(self, seconds: float = SETUP_SECONDS) -> None: ...
+
+    @abstractmethod
+    def start_node(self, node: int) -> None:
+        """Does not wait for it."""
+
+    @abstractmethod
+    def is_alive(self, node: int) -> bool: ...
 
     @abstractmethod
     def pid(self, node: int) -> int: ...
@@ -84,6 +97,14 @@ class Deployment(ABC):
     def configure(self, settings: dict[str, str]) -> None:
         for own in self.settings.values():
             own.update(settings)
+
+    def use_names(self, names: dict[int, str], listeners: str) -> None:
+        """For nodes on hosts of their own, with `listeners` on the ports 9092 and 9093."""
+        voters = ",".join(f"{node}@{name}:9093" for node, name in names.items())
+        for node, name in names.items():
+            self.addresses[node] = (name, 9092)
+            self.settings[node] |= {"listeners": listeners, "controller.quorum.voters": voters,
+                                    "advertised.listeners": f"PLAINTEXT://{name}:9092,CONTROLLER://{name}:9093"}
 
     def add_listener(self, protocol: str) -> Address:
         """Returns the target's address."""
@@ -156,8 +177,9 @@ class VltavaNodes(Deployment):
         for node, (host, port) in self.http.items():
             self.settings[node]["vltava.http.listener"] = f"{host}:{port}"
 
-    def start(self) -> None:
+    def start(self, seconds: float = SETUP_SECONDS) -> None:
         for node in self.cluster.nodes.values():
+            node.row["host"], node.row["port"] = self.addresses[node.id]
             settings = properties(node.config) | self.settings[node.id]
             node.config.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
         self.cluster.format()
@@ -165,8 +187,14 @@ class VltavaNodes(Deployment):
         self.cleanup.callback(self.remove_data)
         for node in self.cluster.nodes.values():
             self.cleanup.callback(node.kill)
-            node.start(self.launchers[node.id])
-        self.cluster.up(SETUP_SECONDS)
+            self.start_node(node.id)
+        self.cluster.up(seconds)
+
+    def start_node(self, node: int) -> None:
+        self.cluster.node(node).start(self.launchers[node])
+
+    def is_alive(self, node: int) -> bool:
+        return self.cluster.node(node).alive()
 
     def pid(self, node: int) -> int:
         return self.cluster.node(node).pid
@@ -216,15 +244,23 @@ class KafkaNodes(Deployment):
         self.three = ThreeKafka(directory)
         super().__init__(directory, cleanup, self.three.addresses(), self.three.controllers)
 
-    def start(self) -> None:
+    def start(self, seconds: float = SETUP_SECONDS) -> None:
         self.cleanup.callback(self.remove_data)
         self.cleanup.callback(self.three.stop)
         for node in NODES:
-            self.three.start_node(node, self.settings[node], self.launchers[node])
+            self.start_node(node)
 
         def list_each_other() -> bool:
             return all(len(probe.metadata(address, [])[0]) == len(NODES) for address in self.addresses.values())
-        until(lambda: retry(list_each_other), SETUP_SECONDS, "all brokers of Kafka", pause=0.2)
+        until(lambda: retry(list_each_other, seconds), seconds, "all brokers of Kafka", pause=0.2)
+
+    def start_node(self, node: int) -> None:
+        # The last process may remain as a zombie.
+        (self.directory / str(node) / "kafka.pid").unlink(missing_ok=True)
+        self.three.start_node(node, self.settings[node], self.launchers[node])
+
+    def is_alive(self, node: int) -> bool:
+        return not self.three._ended(node)
 
     def pid(self, node: int) -> int:
         return self.three.pid_of(node)

@@ -26,8 +26,8 @@ class Latency:
 
 
 class QuietClient:
-    def __init__(self, nodes: Deployment) -> None:
-        """Returns when every operation has succeeded."""
+    def __init__(self, nodes: Deployment, is_slow: bool = False) -> None:
+        """Returns when every operation has succeeded. A slow client uses little CPU, and outlasts long pauses."""
         hosts = [node for node in NODES if node not in nodes.slow_nodes]
         for topic in [TOPIC, TRANSACTION_TOPIC]:
             nodes.create_topic(topic, [hosts[partition:] + hosts[:partition] for partition in range(PARTITIONS)])
@@ -35,6 +35,7 @@ class QuietClient:
         self.timings: dict[str, list[tuple[float, float]]] = {}
         self.log = nodes.directory / "quiet.log"
         command = [packages.python(), "-m", "pressure.quiet_client", nodes.bootstrap, nodes.choose_key(TOPIC), nodes.choose_key(TOPIC, TRANSACTION)]
+        command.append("slow" if is_slow else "normal")
         with self.log.open("w") as log:
             # Linux may schedule by session, and the pressures must not take this one's share.
             self.process = subprocess.Popen(command, cwd=Path(__file__).parents[1], text=True, start_new_session=True,
@@ -45,9 +46,9 @@ class QuietClient:
         if stuck := self.await_progress(SETUP_SECONDS):
             raise RuntimeError(f"the quiet client did not start: no progress of {stuck}; see {self.log}")
 
-    def call(self, command: str, seconds: float) -> Any:
+    def call(self, command: str, *numbers: float) -> Any:
         assert self.process.stdin and self.process.stdout
-        print(command, seconds, file=self.process.stdin, flush=True)
+        print(command, *numbers, file=self.process.stdin, flush=True)
         if not (line := self.process.stdout.readline()):
             raise RuntimeError(f"the quiet client ended: {self.log.read_text()[-2000:]}")
         return json.loads(line)
@@ -55,6 +56,10 @@ class QuietClient:
     def await_progress(self, seconds: float) -> list[str]:
         """Waits for a new success of each operation and partition. Returns those without one."""
         return self.call("await_progress", seconds)
+
+    def find_pauses(self, intervals: dict[str, tuple[float, float]]) -> dict[str, float]:
+        """The longest wait for an acknowledgement, also an outstanding one, of the records sent in each interval."""
+        return {name: self.call("find_pause", *interval) for name, interval in intervals.items()}
 
     def finish(self, allows_failover: bool = False) -> list[str]:
         """Reads everything back, and returns the errors and differences."""

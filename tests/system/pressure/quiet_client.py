@@ -1,4 +1,4 @@
-"""The quiet client's process: BOOTSTRAP GROUP TRANSACTIONAL_ID. See `quiet.py`.
+"""The quiet client's process: BOOTSTRAP GROUP TRANSACTIONAL_ID normal|slow. See `quiet.py`.
 
 It responds to each line of its input with a line of JSON. Records are sent at a fixed rate, whatever the responses
 do, so a pause of the broker counts for each record that it delays.
@@ -30,6 +30,8 @@ LARGE_EVERY = 40
 ABORT_EVERY = 5
 PAUSE_SECONDS = 0.1
 READ_TIMEOUT_SECONDS = 30
+SLOWDOWN = 15
+SLOW_TIMEOUT_MS = 900_000
 
 
 def encode(number: int, topic: str) -> bytes:
@@ -44,10 +46,14 @@ def decode(message: Any) -> int:
 
 
 class Client:
-    def __init__(self, bootstrap: str, group: str, transactional_id: str) -> None:
+    def __init__(self, bootstrap: str, group: str, transactional_id: str, pace: str) -> None:
+        is_slow = pace == "slow"
+        self.slowdown = SLOWDOWN if is_slow else 1
+        # By default the client would add up to 10 s of its own to a pause.
+        patient = {"message.timeout.ms": SLOW_TIMEOUT_MS, "transaction.timeout.ms": SLOW_TIMEOUT_MS, "reconnect.backoff.max.ms": 1000} if is_slow else {}
         self.config = {"bootstrap.servers": bootstrap, "client.id": "quiet", "socket.nagle.disable": True}
-        self.producer = Producer(self.config | {"acks": "all", "enable.idempotence": True, "linger.ms": 0})
-        self.transactor = Producer(self.config | {"transactional.id": transactional_id, "linger.ms": 0})
+        self.producer = Producer(self.config | patient | {"acks": "all", "enable.idempotence": True, "linger.ms": 0})
+        self.transactor = Producer(self.config | patient | {"transactional.id": transactional_id, "linger.ms": 0})
         self.config |= {"group.id": group, "enable.auto.commit": False, "auto.offset.reset": "earliest", "check.crcs": True}
         self.consumer = Consumer(self.config | {"on_commit": self.finish_commit})
 
@@ -89,7 +95,7 @@ class Client:
             number = len(self.sent_at)
             self.sent_at.append(time.monotonic())
             self.producer.produce(TOPIC, encode(number, TOPIC), partition=number % PARTITIONS, on_delivery=partial(self.acknowledge, number))
-            while (rest := began + (number + 1) / RECORDS_PER_SECOND - time.monotonic()) > 0:
+            while (rest := began + (number + 1) * self.slowdown / RECORDS_PER_SECOND - time.monotonic()) > 0:
                 self.producer.poll(max(rest, 0.001))
         self.producer.flush()
 
@@ -125,7 +131,7 @@ class Client:
     def commit_if_due(self) -> None:
         """Asynchronous, because a consumer that waits for a commit cannot poll, not even in another thread."""
         now = time.monotonic()
-        if self.is_running and not self.is_committing and all(self.positions) and now > self.commit_began + PAUSE_SECONDS:
+        if self.is_running and not self.is_committing and all(self.positions) and now > self.commit_began + PAUSE_SECONDS * self.slowdown:
             self.is_committing = True
             self.commit_began = now
             self.consumer.commit(offsets=[TopicPartition(TOPIC, *row) for row in enumerate(self.positions)], asynchronous=True)
@@ -157,7 +163,7 @@ class Client:
                 self.transactor.flush()
                 self.transactor.abort_transaction()
             self.record("transaction", began)
-            time.sleep(PAUSE_SECONDS)
+            time.sleep(PAUSE_SECONDS * self.slowdown)
 
     def await_progress(self, seconds: float) -> list[str]:
         began = time.monotonic()
@@ -168,6 +174,10 @@ class Client:
             if not stuck or time.monotonic() > began + seconds:
                 return stuck
             time.sleep(0.02)
+
+    def find_pause(self, start: float, end: float) -> float:
+        took = dict(self.timings["produce"])
+        return max((took.get(sent, time.monotonic() - sent) for sent in self.sent_at if start <= sent < end), default=0)
 
     def read_back(self, topic: str, expected: int) -> dict[tuple[int, int], int]:
         reader = Consumer(self.config | {"isolation.level": "read_committed", "enable.partition.eof": True, "fetch.wait.max.ms": 50})
@@ -215,8 +225,8 @@ class Client:
 
 def main() -> None:
     client = Client(*sys.argv[1:])
-    for command, seconds in map(str.split, sys.stdin):
-        print(json.dumps(getattr(client, command)(float(seconds))), flush=True)
+    for command, *numbers in map(str.split, sys.stdin):
+        print(json.dumps(getattr(client, command)(*map(float, numbers))), flush=True)
 
     # The destructors would wait for the brokers.
     os._exit(0)
