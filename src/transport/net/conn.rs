@@ -116,6 +116,7 @@ struct Conn<'a, S: Service> {
     flow: Arc<Flow>,
     /// Whether it has just yielded: it then makes a step, however short its turn is.
     has_yielded: bool,
+    has_congestion_control: bool,
     /// The bytes of all dispatched frames.
     received: u64,
     pace: Pace,
@@ -123,12 +124,18 @@ struct Conn<'a, S: Service> {
     idle: &'a IdleSince,
 }
 
+pub(super) struct Terms {
+    pub(super) limits: ConnLimits,
+    /// Whether the listener configures one.
+    pub(super) has_congestion_control: bool,
+}
+
 /// Serves `stream` until it ends. Ends by itself on `stop`, when all that is owed is sent.
 pub(super) async fn serve<S: Service>(
     stream: Stream,
     info: ConnInfo,
     service: Arc<S>,
-    limits: ConnLimits,
+    Terms { limits, has_congestion_control }: Terms,
     memory: Arc<Memory>,
     idle: &IdleSince,
     stop: Stop,
@@ -152,6 +159,7 @@ pub(super) async fn serve<S: Service>(
         turn_at: None,
         flow: Flow::current().unwrap_or_else(Flow::new),
         has_yielded: false,
+        has_congestion_control,
         received: 0,
         pace: Pace::default(),
         idle,
@@ -192,6 +200,10 @@ impl<S: Service> Conn<'_, S> {
         let mut timer = pin!(tokio::time::sleep_until(self.deadline()));
         let mut stopped = pin!(stopped(&mut stop));
         loop {
+            if !self.has_congestion_control && self.flow.is_replication() {
+                super::congestion::set_for_follower(wr.as_ref());
+                self.has_congestion_control = true;
+            }
             match self.advance(wr) {
                 Ok(Flushed::Turn) => {
                     tokio::task::yield_now().await;

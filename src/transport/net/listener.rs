@@ -19,7 +19,7 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
-    ConnInfo, ConnLimits, NetError, Service,
+    ConnInfo, ConnLimits, NetError, Service, congestion,
     conn::{self, Stop},
     descriptors::Descriptors,
     handshake::{accept_or_tell, revocation},
@@ -253,9 +253,6 @@ fn open(config: &ListenerConfig, at: SocketAddr) -> Result<io::Result<TcpListene
     })())
 }
 
-/// For peers on this machine; every Linux has it.
-const LOCAL_CONGESTION_CONTROL: &str = "reno";
-
 /// A listener that serves. Dropping it ends the listener and its connections at once.
 #[derive(Debug)]
 pub struct ListenerHandle {
@@ -381,14 +378,14 @@ impl Accepting {
         }
         let Ok(local) = stream.socket.local_addr().map(canonical) else { return None };
         if self.config.congestion_control.is_none() && peer.ip() == local.ip() {
-            // There is no path to model or to share: pacing would only cost CPU. Where it is
-            // refused, the system's own does.
-            _ = rustix::net::sockopt::set_tcp_congestion(&stream.socket, LOCAL_CONGESTION_CONTROL);
+            congestion::set_for_local_peer(&stream.socket);
         }
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
         let principal = stream.principal();
         let mut info = ConnInfo { id, listener: Arc::clone(listener), peer, local, principal };
-        let (limits, stop, tls) = (self.config.conn, self.stop.clone(), self.config.tls.clone());
+        let has_congestion_control = self.config.congestion_control.is_some();
+        let terms = conn::Terms { limits: self.config.conn, has_congestion_control };
+        let (stop, tls) = (self.stop.clone(), self.config.tls.clone());
         let (memory, service) = (Arc::clone(&self.shared.memory), Arc::clone(service));
         let place = slot.id();
         let mut serving = Box::pin(async move {
@@ -406,7 +403,7 @@ impl Accepting {
             tokio::select! {
                 biased;
                 () = revoked => {}
-                () = conn::serve(stream, info, service, limits, memory, &slot.idle, stop) => {}
+                () = conn::serve(stream, info, service, terms, memory, &slot.idle, stop) => {}
             }
             drop(slot);
         });

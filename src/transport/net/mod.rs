@@ -22,6 +22,7 @@
 //!   from the reactor, whose needless wake-ups cost a quarter of p50 and p99.
 
 pub mod bucket;
+mod congestion;
 mod conn;
 pub mod credentials;
 pub mod descriptors;

@@ -138,7 +138,7 @@ impl Flow {
         }
     }
 
-    pub(super) fn is_replication(&self) -> bool {
+    pub(crate) fn is_replication(&self) -> bool {
         self.class.load(Relaxed) == Class::Replication as u8
     }
 

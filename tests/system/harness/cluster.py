@@ -103,12 +103,13 @@ class Net:
         while run("ip", "-n", self.router, "rule", "del", "blackhole", check=False):
             pass
 
-    def use_reno(self, nodes):
-        """For connections that are opened from now on, whatever the host's default is. BBR keeps to the rate of a
-        `slow` link for up to half a minute after that has ended."""
+    def use_reno(self, nodes, between_nodes):
+        """For the clients' connections that are opened from now on, whatever the host's default is. BBR keeps to
+        the rate of a `slow` link for up to half a minute after that has ended."""
         run("ip", "route", "change", f"{self.prefix}.0/24", "via", self.gateway, "src", self.outside, "congctl", "reno")
         for node in nodes:
-            run("ip", "-n", self.namespace(node), "route", "change", "default", "via", self.gateway, "congctl", "reno")
+            target = "default" if between_nodes else self.outside
+            run("ip", "-n", self.namespace(node), "route", "replace", target, "via", self.gateway, "congctl", "reno")
 
     def slow(self, node, rate):
         """Lets the node receive `rate` (as tc spells it) and no more; `None` lifts it."""
