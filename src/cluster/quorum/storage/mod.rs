@@ -8,4 +8,6 @@ pub(super) mod image_keeper;
 pub(super) mod image_store;
 pub(super) mod log_store;
 pub(super) mod origin;
+#[cfg(test)]
+mod suite_test;
 pub(super) mod vote_file;
