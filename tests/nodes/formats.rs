@@ -11,7 +11,10 @@
 //!   backup.
 //! * 9: commit `fea10623`. The same, with topic ids beside the offsets in the bucket. Formats 8
 //!   and 11 are files that a crash leaves, whose samples their own tests open.
-//! * 10: what this build writes. The same, with restore points.
+//! * 10: version 0.5.0. The same, with restore points.
+//!
+//! This build writes format 12. Its samples are a producer snapshot and a batch of metadata records,
+//! which unit tests read.
 //!
 //! `OLD=path/to/vltava FORMAT=N cargo test --test nodes formats::write -- --ignored` makes one.
 

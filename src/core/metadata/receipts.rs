@@ -81,11 +81,16 @@ pub fn find(image: &Image, request_id: Uuid) -> Option<&Bytes> {
 
 #[cfg(test)]
 mod tests {
+    use prost::Message as _;
+
     use super::*;
-    use crate::metadata::{
-        Position,
-        loader::image_of,
-        record::{decode_batch, encode_batch},
+    use crate::{
+        metadata::{
+            Position,
+            loader::image_of,
+            record::{decode_batch, encode_batch},
+        },
+        pb::controller::{SubmitReply, submit_reply::Reply},
     };
 
     fn id(number: usize) -> Uuid {
@@ -105,6 +110,23 @@ mod tests {
             assert!(find(&image, id(0)).is_none() && find(&image, id(1)).is_some());
             assert_eq!(image_of(Position::START, image.to_records()).unwrap(), image);
         }
+    }
+
+    #[test]
+    fn the_sample_of_format_12_is_read() {
+        let sample = include_bytes!("../../../tests/golden/format-12.metadata");
+        let records = decode_batch(Bytes::from_static(sample)).unwrap();
+        let [topic, Record::Receipt(stored)] = &records[..] else { panic!("{records:?}") };
+        assert_eq!(*topic, Record::Topic { name: "orders".into(), id: Uuid([7; 16]) });
+        assert_eq!(stored.request_id, Uuid([9; 16]));
+
+        // A receipt makes the controller's reply a part of the stored format.
+        let reply = SubmitReply::decode(stored.reply.clone()).unwrap();
+        let Some(Reply::CreateTopics(body)) = &reply.reply else { panic!("{reply:?}") };
+        let [created] = &body.topics[..] else { panic!("{body:?}") };
+        assert_eq!(created.name, "orders");
+        assert_eq!(created.topic_id[..], [7u8; 16]);
+        assert_eq!((created.num_partitions, created.replication_factor), (1, 3));
     }
 
     #[test]

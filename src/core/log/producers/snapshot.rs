@@ -183,6 +183,24 @@ mod tests {
     }
 
     #[test]
+    fn the_sample_of_format_12_is_read() {
+        let mut in_transaction = ProducerEntry::new(3, 2, 1004);
+        in_transaction.txn_first_offset = Some(100);
+        for n in 0..5i32 {
+            in_transaction.push(SeenBatch {
+                last_sequence: 1 + 2 * n,
+                last_offset: 101 + 2 * i64::from(n),
+                offset_delta: 1,
+                timestamp: 1000 + i64::from(n),
+            });
+        }
+        let without_batches = ProducerEntry::new(0, 5, 2000);
+
+        let sample = include_bytes!("../../../../tests/golden/format-12.snapshot");
+        assert_eq!(decode(sample).unwrap(), [(7, in_transaction), (8, without_batches)]);
+    }
+
+    #[test]
     fn damage_is_seen() {
         let e = ProducerEntry::new(0, 5, 1);
         let good = encode([(1, &e), (2, &e)].into_iter());
