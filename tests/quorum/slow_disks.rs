@@ -61,9 +61,9 @@ impl Fs for SlowFs {
     }
 }
 
-/// `are_slow`: the two survivors, of which the first campaigns first.
-async fn fail_over(are_slow: [bool; 2]) {
-    let (cluster, listeners) = Cluster::of(3, LogPolicy::default()).await;
+/// `are_slow`: the survivors, of which the first campaigns first.
+async fn fail_over(are_slow: &[bool]) {
+    let (cluster, listeners) = Cluster::of(are_slow.len() as i32 + 1, LogPolicy::default()).await;
     let (mut members, mut disks) = (Vec::new(), Vec::new());
     for (listener, id) in listeners.into_iter().zip(1..) {
         let disk = Arc::new(SlowFs::default());
@@ -78,7 +78,7 @@ async fn fail_over(are_slow: [bool; 2]) {
 
     let (n, _) = leader(&members).await;
     disks.remove(n);
-    disks.iter().zip(are_slow).for_each(|(disk, slow)| disk.0.store(slow, Ordering::Relaxed));
+    disks.iter().zip(are_slow).for_each(|(disk, slow)| disk.0.store(*slow, Ordering::Relaxed));
     members.remove(n).kill().await;
 
     commit(&members, &set("a", "1")).await;
@@ -91,5 +91,6 @@ async fn fail_over(are_slow: [bool; 2]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_is_elected_whichever_disks_are_slow() {
-    futures::future::join_all([[true, true], [true, false], [false, true]].map(fail_over)).await;
+    let cases: [&[bool]; 4] = [&[true, true], &[true, false], &[false, true], &[true; 4]];
+    futures::future::join_all(cases.map(fail_over)).await;
 }

@@ -542,6 +542,7 @@ impl Quorum {
         if let Err(e) = self.raft.0.shutdown().await {
             tracing::error!("Failed to stop the metadata quorum member cleanly: {e}");
         }
+        self.changes.peers.close();
         running.tasks.shutdown().await;
         running.writer.stop().await;
         // After that the caller may open the directory again.

@@ -65,7 +65,7 @@ openraft::declare_raft_types!(
         Term = LeaderEpoch,
         LeaderId = leader_id_std::LeaderId<Self::Term, Self::NodeId>,
         Vote = impls::Vote<Self::LeaderId>,
-        Payload = EntryPayload<Self::D, Self::NodeId, Self::Node>,
+        Payload = EntryPayload<Self::D, Self::Membership>,
         AsyncRuntime = impls::TokioRuntime,
 );
 
@@ -75,9 +75,9 @@ pub(crate) type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
 pub(crate) type Vote = impls::Vote<LeaderId>;
 pub(crate) type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
 pub(crate) type Voters = Membership<NodeId, Peer>;
-pub(crate) type StoredVoters = StoredMembership<CommittedLeaderId, NodeId, Peer>;
-pub(crate) type CheckpointMeta = SnapshotMeta<CommittedLeaderId, NodeId, Peer>;
-pub(crate) type RaftCheckpoint<D> = Snapshot<CommittedLeaderId, NodeId, Peer, D>;
+pub(crate) type StoredVoters = StoredMembership<CommittedLeaderId, Voters>;
+pub(crate) type CheckpointMeta = SnapshotMeta<CommittedLeaderId, Voters>;
+pub(crate) type RaftCheckpoint<D> = Snapshot<CommittedLeaderId, Voters, D>;
 
 /// The log id of `index` in `term`.
 pub(crate) fn log_id(term: LeaderEpoch, index: u64) -> LogId {

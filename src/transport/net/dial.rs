@@ -21,6 +21,8 @@ use super::resolver;
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// A connection's name is checked after a tenth of its age, but no more often than this.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(2);
+/// Look-ups in a row that must lack the address: some name servers rotate their answers.
+const MISSES_MIN: u32 = 3;
 /// Longer than DNS lags.
 const CHECKED_FOR: Duration = Duration::from_secs(2 * 3600);
 /// For a connection to the new address of a name.
@@ -34,8 +36,19 @@ pub async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
     connect_any(resolver::resolve(host, port).await?, |_| Ok(())).await
 }
 
+/// As [`connect`], but never to an address from an earlier look-up: its refusal would prove nothing.
+///
+/// # Errors
+/// As [`connect`].
+pub async fn connect_current(host: &str, port: u16) -> io::Result<TcpStream> {
+    connect_any(resolver::resolve_current(host, port).await?, |_| Ok(())).await
+}
+
 /// Connects to the first of `addresses` that accepts, with the options that `prepare` sets.
-pub(super) async fn connect_any(
+///
+/// # Errors
+/// As [`connect`].
+pub async fn connect_any(
     addresses: Vec<SocketAddr>,
     prepare: impl Fn(&TcpSocket) -> io::Result<()> + Copy,
 ) -> io::Result<TcpStream> {
@@ -48,7 +61,8 @@ pub(super) async fn connect_any(
     race(addresses, attempt).await
 }
 
-async fn race<T, F: Future<Output = io::Result<T>>>(
+/// The first `attempt` that succeeds. Each starts when the one before has failed, or is slow.
+pub(super) async fn race<T, F: Future<Output = io::Result<T>>>(
     addresses: Vec<SocketAddr>,
     attempt: impl Fn(SocketAddr) -> F,
 ) -> io::Result<T> {
@@ -72,7 +86,8 @@ async fn race<T, F: Future<Output = io::Result<T>>>(
     }
 }
 
-/// Keeps the system's order within each family, and its first choice.
+/// Keeps the system's order within each family. IPv4 is first, as in Java: ACLs and limits by host
+/// name the addresses that nodes have used so far.
 fn alternate_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let mut counts = [0; 2];
     let mut ranked = Vec::new();
@@ -82,7 +97,7 @@ fn alternate_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
         ranked.push((*count, address));
     }
 
-    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.sort_by_key(|(rank, address)| (*rank, address.is_ipv6()));
     ranked.into_iter().map(|(_, address)| address).collect()
 }
 
@@ -116,10 +131,16 @@ impl Drop for MoveWatch {
 
 async fn until_moved(host: String, peer: SocketAddr) {
     let opened = Instant::now();
+    let mut misses = 0;
     while opened.elapsed() < CHECKED_FOR {
-        sleep(CHECK_INTERVAL_MIN.max(opened.elapsed() / 10)).await;
+        let is_confirming = (1..MISSES_MIN).contains(&misses);
+        let by_age = if is_confirming { Duration::ZERO } else { opened.elapsed() / 10 };
+        sleep(CHECK_INTERVAL_MIN.max(by_age)).await;
+
         let Ok(addresses) = resolver::resolve_current(&host, peer.port()).await else { continue };
-        if addresses.iter().any(|address| address.ip() == peer.ip()) {
+        let is_listed = addresses.iter().any(|address| address.ip() == peer.ip());
+        misses = if is_listed { 0 } else { misses + 1 };
+        if misses < MISSES_MIN {
             continue;
         }
 
@@ -145,20 +166,20 @@ mod tests {
     #[test]
     fn families_alternate() {
         let sorted = alternate_families(parse("[::1]:1 [::1]:2 [::1]:3 127.0.0.1:4 127.0.0.1:5"));
-        assert_eq!(sorted.iter().map(SocketAddr::port).collect::<Vec<_>>(), [1, 4, 2, 5, 3]);
+        assert_eq!(sorted.iter().map(SocketAddr::port).collect::<Vec<_>>(), [4, 1, 5, 2, 3]);
     }
 
     #[tokio::test]
     async fn a_silent_address_hides_no_other_and_a_slow_one_still_counts() {
-        let addresses = || parse("[::1]:1 127.0.0.1:2");
-        let silent_first = async |at: SocketAddr| match at.is_ipv6() {
+        let addresses = || parse("127.0.0.1:1 [::1]:2");
+        let silent_first = async |at: SocketAddr| match at.is_ipv4() {
             true => pending().await,
             false => Ok(at.port()),
         };
         assert_eq!(race(addresses(), silent_first).await.unwrap(), 2);
 
         let slow_first = async |at: SocketAddr| {
-            if at.is_ipv4() {
+            if at.is_ipv6() {
                 return Err(io::ErrorKind::ConnectionRefused.into());
             }
             sleep(2 * ATTEMPT_DELAY).await;

@@ -313,17 +313,14 @@ impl Tickets {
 
 impl Route {
     async fn exchange(&self, request: &[u8]) -> io::Result<Vec<u8>> {
-        let mut outcome = Err(io::Error::other("the host name resolves to no address"));
-        for address in super::resolver::resolve(&self.host, self.port).await? {
-            outcome = match self.is_udp {
+        let addresses = super::resolver::resolve(&self.host, self.port).await?;
+        let exchange = move |address| async move {
+            match self.is_udp {
                 true => exchange_udp(address, request).await,
                 false => exchange_tcp(address, request).await,
-            };
-            if outcome.is_ok() {
-                break;
             }
-        }
-        outcome
+        };
+        super::dial::race(addresses, exchange).await
     }
 }
 

@@ -27,6 +27,7 @@ use crate::{base::blocking::Mutex, config::load::java, sched::threads::RESOLVER_
 const WAIT_IF_KNOWN: Duration = Duration::from_millis(100);
 /// An outcome is reused for so long, so that retries and strangers cannot multiply queries.
 const REUSE: Duration = Duration::from_millis(500);
+const PREFETCH_INTERVAL: Duration = Duration::from_secs(30);
 const SLOW: Duration = Duration::from_secs(1);
 /// Beyond so many names, the one that was looked up longest ago is dropped.
 const NAMES_MAX: usize = 4096;
@@ -49,9 +50,10 @@ pub async fn resolve_current(host: &str, port: u16) -> io::Result<Vec<SocketAddr
     SYSTEM.resolve_current(host, port).await
 }
 
-/// Starts a look-up if `host` has no answer yet, so that a failover will not wait for DNS.
+/// Starts a look-up unless there was a recent one, so that a failover will not wait for DNS.
 pub fn prefetch(host: &str) {
-    if literal(host).is_none() && !SYSTEM.inspect(host, |name| !name.addresses.is_empty()) {
+    let is_recent = |name: &Name| name.began.elapsed() < PREFETCH_INTERVAL;
+    if literal(host).is_none() && !SYSTEM.inspect(host, is_recent) {
         SYSTEM.look_up(host);
     }
 }

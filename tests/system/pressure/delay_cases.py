@@ -226,18 +226,16 @@ class PacketLoss(LinkCase):
         self.router.affected, self.router.loss = self.affected, self.amount
 
 
-class SilentIpv6(LinkCase):
+class SilentIpv4(LinkCase):
     """Each name has both addresses, and a firewall drops the preferred one from the first start."""
 
     versions = (4, 6)
     listeners = "PLAINTEXT://[::]:9092,CONTROLLER://[::]:9093"
-    evidence = "dropped IPv6 packets"
+    evidence = "dropped IPv4 packets"
 
     def prepare(self) -> None:
         self.affected = self.affected or {NODES[-1]}
-        self.router.affected, self.router.silent_version = self.affected, 6
-        if not isinstance(self.nodes, VltavaNodes):
-            os.environ["KAFKA_OPTS"] = "-Djava.net.preferIPv6Addresses=system"
+        self.router.affected, self.router.silent_version = self.affected, 4
 
 
 class ChartOnIpv6(NameCase):
@@ -258,7 +256,7 @@ FAULTS: dict[str, tuple[type[Case], float]] = {
     "lookup-fails": (FailingLookups, 0),
     **{f"round-trip-{ms}ms": (LongRoundTrips, ms / 1000) for ms in [300, 50]},
     "loss-5-percent": (PacketLoss, 0.05),
-    "silent-ipv6": (SilentIpv6, 0),
+    "silent-ipv4": (SilentIpv4, 0),
 }
 CASES: dict[str, tuple[type[Case], float]] = {
     **{f"{name}@{scope}": fault for name, fault in FAULTS.items() for scope in ["all", "one"]},

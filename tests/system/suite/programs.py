@@ -106,6 +106,8 @@ def slow(is_full: bool, seed: int, logs: Path) -> list[Program]:
         Program("workload-benchmark", "scripts/bench-vs-kafka --brokers vltava --only workloads --rows secure --runs 1 --seconds 1", "jvm"),
         Program("pressure-saturation", "tests/bench/pressure --saturate --seconds 5", "timing"),
         Program("delays", "tests/bench/delays", "root timing"),
+        Program("slow-links", f"scripts/fault-rounds --only slow-follower --rounds 20 {seeded}", "root timing"),
+        Program("slow-links-under-reno", f"scripts/fault-rounds --only slow-follower --rounds 5 --reno {seeded}", "root timing"),
         Program("pressure-soak", "tests/bench/pressure --soak 30", "timing"),
         Program("instructions", f"{BENCH}/instructions", "timing"),
         Program("mirror-maker", f"{RUN}/registry/mirror-maker", "jvm"),

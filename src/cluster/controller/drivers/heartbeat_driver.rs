@@ -70,7 +70,6 @@ impl Life {
     pub(super) async fn beat(&mut self) -> Ended {
         let mut search = Search::default();
         loop {
-            self.client.source().voters().iter().for_each(|voter| resolver::prefetch(&voter.host));
             let patience = if self.wished.borrow().shut_down { GONE_AFTER } else { FAR };
             let far = Instant::now() + patience;
             let ended = if let Some(carrier) = self.client.carrier().cloned() {
@@ -162,6 +161,7 @@ impl Life {
                 Ok(pause) => pause,
                 Err(ended) => return ended,
             };
+            self.client.source().voters().iter().for_each(|voter| resolver::prefetch(&voter.host));
             let next = tokio::select! {
                 next = self.until_next(pause) => next,
                 answer = stream.next() => match answer {

@@ -129,7 +129,7 @@ async fn look_after(controller: ControllerHandle, broker: NodeId, epoch: i64) {
 /// every one may be meant for this network.
 async fn refused(endpoints: &[Endpoint]) -> bool {
     let dials = endpoints.iter().map(|e| async {
-        match tokio::time::timeout(DIAL_TIMEOUT, dial::connect(&e.host, e.port)).await {
+        match tokio::time::timeout(DIAL_TIMEOUT, dial::connect_current(&e.host, e.port)).await {
             Ok(Err(e)) => matches!(
                 e.kind(),
                 io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset

@@ -299,13 +299,14 @@ impl Follower {
     /// Follows one controller after the other.
     async fn follow_all(&mut self) {
         let mut at = 0;
+        let mut unopened = 0;
         // What was said of each controller, so that it is not said again.
         let mut complaints: BTreeMap<String, String> = BTreeMap::new();
         loop {
             let Some(target) = self.target(at) else { return };
             at += 1;
             let began = Instant::now();
-            let Err(end) = self.follow(&target).await;
+            let Err(end) = self.follow(&target, &mut unopened).await;
             let controller = &target.authority;
             if began.elapsed() > self.settings.timeouts.fetch {
                 complaints.remove(controller);
@@ -392,7 +393,12 @@ impl Follower {
     }
 
     /// Follows one controller until that ends.
-    async fn follow(&mut self, target: &Target) -> Result<std::convert::Infallible, StreamEnd> {
+    /// `unopened` counts the streams in a row that timed out before they opened.
+    async fn follow(
+        &mut self,
+        target: &Target,
+        unopened: &mut u32,
+    ) -> Result<std::convert::Infallible, StreamEnd> {
         let timeouts = self.settings.timeouts;
         let channel = self.caller.channel(&target.authority, &timeouts);
         let channel = channel.map_err(|_| StreamEnd::Address)?;
@@ -400,8 +406,12 @@ impl Follower {
         let (reports, outgoing) = mpsc::channel(4);
         self.report(&reports);
         let opening = client.observe(self.caller.sign(ReceiverStream::new(outgoing)));
-        let opened = tokio::time::timeout(timeouts.request, opening).await;
+        // One silent controller is skipped quickly. If all seem silent, the network may be slow.
+        let patience = timeouts.request * (1 + *unopened / 3).min(5);
+        let opened = tokio::time::timeout(patience, opening).await;
+        *unopened = unopened.saturating_add(u32::from(opened.is_err()));
         let mut stream = opened.map_err(|_| StreamEnd::Silent)??.into_inner();
+        *unopened = 0;
         let mut tick = tokio::time::interval(REPORT_EVERY);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // A controller says something every so often; and it may be one that nobody elects.

@@ -30,6 +30,11 @@ use crate::{
     security::tls::Client,
 };
 
+/// Short, because TCP repeats a lost SYN ever more rarely, and a network that has healed would wait.
+const TCP_TIMEOUT: Duration = Duration::from_secs(2);
+/// For the look-up, TCP, TLS and SASL together: Kafka's `socket.connection.setup.timeout.ms`.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// An open connection.
 pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -49,7 +54,7 @@ impl Dial for TcpDial {
     fn dial(&self, authority: String) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> {
         Box::pin(async move {
             let (host, port) = split(&authority)?;
-            let stream = dial::connect(host, port).await?;
+            let stream = connect(host, port).await?;
             let watch = MoveWatch::start(host, &stream);
             Ok(Box::new(Watched { stream, watch }) as Box<dyn Connection>)
         })
@@ -65,7 +70,7 @@ impl Dial for TlsDial {
         let tls = Arc::clone(&self.0);
         Box::pin(async move {
             let (host, port) = split(&authority)?;
-            let socket = dial::connect(host, port).await?;
+            let socket = connect(host, port).await?;
             let watch = MoveWatch::start(host, &socket);
             match handshake::connect(socket, host, &tls).await {
                 Ok(stream) => Ok(Box::new(Watched { stream, watch }) as Box<dyn Connection>),
@@ -74,6 +79,12 @@ impl Dial for TlsDial {
             }
         })
     }
+}
+
+async fn connect(host: &str, port: u16) -> io::Result<tokio::net::TcpStream> {
+    let addresses = resolver::resolve(host, port).await?;
+    let opened = tokio::time::timeout(TCP_TIMEOUT, dial::connect_any(addresses, |_| Ok(()))).await;
+    opened.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the TCP connection timed out"))?
 }
 
 fn split(authority: &str) -> io::Result<(&str, u16)> {
@@ -122,7 +133,10 @@ impl<S: Connection> AsyncWrite for Watched<S> {
 
 fn timed_out(authority: &str) -> io::Error {
     let dns = split(authority).ok().and_then(|(host, _)| resolver::explain_timeout(host));
-    io::Error::new(io::ErrorKind::TimedOut, dns.as_deref().unwrap_or("connecting timed out"))
+    io::Error::new(
+        io::ErrorKind::TimedOut,
+        dns.as_deref().unwrap_or("the TLS or SASL handshake timed out"),
+    )
 }
 
 /// Dials for a gRPC channel.
@@ -183,7 +197,7 @@ pub(crate) fn channel(
     Ok(endpoint.connect_with_connector_lazy(Connector {
         dial,
         authority,
-        timeout: timeouts.request,
+        timeout: timeouts.request.max(SETUP_TIMEOUT),
         metered,
     }))
 }

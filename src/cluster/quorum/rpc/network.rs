@@ -265,6 +265,7 @@ impl PeerLink {
             biased;
             outcome = tokio::time::timeout(timeout, answer) => outcome,
             () = self.until_replaced(number) => return Err(unreachable("the peer has moved")),
+            () = self.peers.closed() => return Err(unreachable("this member has stopped")),
         };
         match outcome {
             Ok(Ok(reply)) => {
@@ -443,7 +444,7 @@ impl RaftNetworkV2<TypeConfig> for PeerLink {
         rpc: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        self.ask_vote(rpc, false).await
+        self.truce.while_voter_saves(self.ask_vote(rpc, false)).await
     }
 
     async fn pre_vote(

@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use tokio::sync::watch;
 use tonic::{Status, transport::Channel};
 
 use super::{
@@ -51,6 +52,7 @@ pub(crate) struct Peers {
     known: Mutex<BTreeMap<NodeId, Known>>,
     /// Those that answer, but not as controllers do.
     pub(crate) suspects: Arc<Suspects>,
+    is_closed: watch::Sender<bool>,
 }
 
 impl Peers {
@@ -61,7 +63,17 @@ impl Peers {
     ) -> Arc<Self> {
         let suspects = Suspects::new(caller.clone(), !configured.is_empty());
         let (told, known) = (Mutex::default(), Mutex::default());
-        Arc::new(Self { caller, timeouts, configured, told, known, suspects })
+        let is_closed = watch::Sender::new(false);
+        Arc::new(Self { caller, timeouts, configured, told, known, suspects, is_closed })
+    }
+
+    /// Ends the calls in flight. Raft would finish them after its shutdown, and keep the log open.
+    pub(crate) fn close(&self) {
+        self.is_closed.send_replace(true);
+    }
+
+    pub(crate) async fn closed(&self) {
+        _ = self.is_closed.subscribe().wait_for(|is_closed| *is_closed).await;
     }
 
     fn known(&self) -> MutexGuard<'_, BTreeMap<NodeId, Known>> {

@@ -406,8 +406,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = *vote;
-        let _waiting = self.truce.begin();
-        self.ask(|done| Io::Vote { vote, done }).await?;
+        self.truce.while_saving(self.ask(|done| Io::Vote { vote, done })).await?;
         self.shared.tail().vote = Some(vote);
         Ok(())
     }

@@ -279,6 +279,6 @@ fn silent_learners(raft: &Raft) -> (bool, BTreeSet<NodeId>) {
         let at = m.heartbeat.as_ref().and_then(|h| h.get(id)).copied().flatten();
         at.is_some_and(|at| at.elapsed() < LOOK_EVERY * 5)
     };
-    let silent = members.learner_ids().filter(|id| !heard(id)).collect();
+    let silent = members.non_write_voter_ids().filter(|id| !heard(id)).collect();
     (members.get_joint_config().len() > 1, silent)
 }

@@ -8,9 +8,9 @@
 //! grants a pre-vote, which every election by timeout needs. A majority with faster disks still
 //! elects without it. Longer or growing timeouts would slow down the failover of healthy clusters.
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::base::blocking::Mutex;
 
@@ -24,6 +24,8 @@ pub(crate) struct Truce(Mutex<State>);
 struct State {
     waits: usize,
     until: Option<Instant>,
+    /// How long the last vote took to save.
+    vote_time: Duration,
 }
 
 impl Truce {
@@ -31,6 +33,29 @@ impl Truce {
     pub(crate) fn begin(&self) -> DiskWait<'_> {
         self.0.lock().waits += 1;
         DiskWait { truce: self, began: Instant::now() }
+    }
+
+    /// Holds while `save` writes a vote.
+    pub(crate) async fn while_saving<F: Future>(&self, save: F) -> F::Output {
+        let wait = self.begin();
+        let saved = save.await;
+        self.0.lock().vote_time = wait.began.elapsed();
+        saved
+    }
+
+    /// Holds while a voter's disk may delay `response`, if it is about as slow as this member's. Two
+    /// candidates would otherwise start another election while the deciding vote is being saved.
+    pub(crate) async fn while_voter_saves<F: Future>(&self, response: F) -> F::Output {
+        let mut response = pin!(response);
+        let patience = self.0.lock().vote_time * 2;
+
+        let wait = self.begin();
+        let early = timeout(patience, &mut response).await;
+        drop(wait);
+        match early {
+            Ok(output) => output,
+            Err(_) => response.await,
+        }
     }
 
     pub(crate) fn holds(&self) -> bool {
