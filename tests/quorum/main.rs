@@ -549,9 +549,10 @@ async fn the_last_of_a_quorum_has_nobody_to_hand_over_to() {
     let last = members.remove(n);
     let caller = last.quorum.caller();
     assert!(!caller.majority_gone(&cluster.voters).await);
-    members.remove(0).kill().await;
+    // Not `kill`: that leaves Raft running for a lease without a listener, and it could campaign.
+    members.remove(0).stop().await;
     assert!(!caller.majority_gone(&cluster.voters).await, "two of three are a quorum");
-    members.remove(0).kill().await;
+    members.remove(0).stop().await;
     assert!(caller.majority_gone(&cluster.voters).await);
     assert!(!last.quorum.hand_over().await, "Raft's leader it is still");
     last.stop().await;

@@ -14,8 +14,6 @@ use crate::{
 
 /// Logs are closed side by side by at most so many threads, which mostly wait for the disk.
 const THREADS_MAX: usize = 16;
-/// Fewer logs are not worth another thread.
-const LOGS_PER_THREAD: usize = 64;
 
 /// Closes every log and leaves the clean-shutdown marker in each directory where all went well.
 /// May take long: to be called where blocking is allowed.
@@ -116,7 +114,8 @@ fn sync_together(dir: &LogDir, slots: &[Arc<Slot>]) -> Vec<Option<Closing>> {
 
 /// The results of `work` for each slot and its index, in order.
 fn side_by_side<T: Send>(slots: &[Arc<Slot>], work: impl Fn(usize, &Slot) -> T + Sync) -> Vec<T> {
-    let size = slots.len().div_ceil(THREADS_MAX).max(LOGS_PER_THREAD);
+    // Even for a few logs: on a throttled disk, their syncs in a row would take minutes.
+    let size = slots.len().div_ceil(THREADS_MAX).max(1);
     let part = |first: usize| -> Vec<T> {
         slots.iter().enumerate().skip(first).take(size).map(|(at, slot)| work(at, slot)).collect()
     };

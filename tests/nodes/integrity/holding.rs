@@ -115,7 +115,8 @@ fn a_file_size_limit_below_the_ring_ends_no_process() {
     write(node, "t", 1, 100);
     node.await_log("Failed to create vltava-held-appends");
     write(node, "t", 1, 100);
-    assert!(!ring(node).exists());
+    // The warning comes before the removal.
+    eventually("the partial ring is removed", || !ring(node).exists());
 }
 
 #[test]

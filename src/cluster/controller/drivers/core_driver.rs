@@ -467,8 +467,8 @@ impl Run {
             self.core.on_deadline(&mut draft, now);
             if self.core.is_in_doubt() && !was_in_doubt {
                 tracing::warn!(
-                    "No heartbeat of any broker arrives, so fencing is postponed. Check that brokers \
-                     can resolve and reach this controller"
+                    "No heartbeat of any broker arrives, so fencing is postponed. Check that \
+                     brokers can resolve and reach this controller"
                 );
             }
         }
