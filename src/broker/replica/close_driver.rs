@@ -10,6 +10,7 @@ use super::{
 use crate::{
     base::Now,
     log::{CleanEntry, Closing, LogDir, LogError, dir::held},
+    sched::threads,
 };
 
 /// Logs are closed side by side by at most so many threads, which mostly wait for the disk.
@@ -115,7 +116,8 @@ fn sync_together(dir: &LogDir, slots: &[Arc<Slot>]) -> Vec<Option<Closing>> {
 /// The results of `work` for each slot and its index, in order.
 fn side_by_side<T: Send>(slots: &[Arc<Slot>], work: impl Fn(usize, &Slot) -> T + Sync) -> Vec<T> {
     // Even for a few logs: on a throttled disk, their syncs in a row would take minutes.
-    let size = slots.len().div_ceil(THREADS_MAX).max(1);
+    // The simulation has no threads, which keeps its order of writes.
+    let size = slots.len().div_ceil(threads::max().clamp(1, THREADS_MAX)).max(1);
     let part = |first: usize| -> Vec<T> {
         slots.iter().enumerate().skip(first).take(size).map(|(at, slot)| work(at, slot)).collect()
     };

@@ -86,7 +86,7 @@ where
     async move { task.join_next().await?.ok() }
 }
 
-/// The most threads that the node has while it serves.
+/// The most threads that the node has while it serves; 0 outside of a node.
 #[must_use]
 pub fn max() -> usize {
     THREADS_MAX.load(Relaxed)
