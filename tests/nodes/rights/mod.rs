@@ -314,10 +314,9 @@ async fn users_do_what_rules_allow_on_every_broker() {
         let seen = anonymous.fetch_metadata(None, PATIENCE).unwrap();
         assert!(seen.topics().is_empty(), "who did not log in sees nothing either");
     });
-    assert!(
-        !node.said("User:alice is Denied operation = DESCRIBE").is_empty(),
-        "refusals are logged"
-    );
+    // The client asks any broker for its coordinator.
+    let denial = "User:alice is Denied operation = DESCRIBE";
+    assert!(cluster.nodes.iter().any(|node| !node.said(denial).is_empty()), "refusals are logged");
     assert!(node.said("wonder").is_empty() && node.said("password=r").is_empty());
 
     let filter = DeleteAclsFilter {
