@@ -66,6 +66,7 @@ fn class_of(key: ApiKey, caller: &Caller) -> Class {
         | ApiKey::SyncGroup
         | ApiKey::OffsetCommit
         | ApiKey::OffsetFetch => Class::Coordination,
+        ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::ShareAcknowledge => Class::Consumption,
         ApiKey::AddPartitionsToTxn if caller.version >= 4 => Class::InterBroker,
         ApiKey::ApiVersions if &*caller.client_id == WITNESS_CLIENT_ID => Class::InterBroker,
         _ if is_exempt(key) => Class::InterBroker,

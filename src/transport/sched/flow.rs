@@ -35,9 +35,11 @@ thread_local! {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Class {
-    /// Records, metadata and administration.
+    /// Producers, metadata and administration. Each other class has a share beside this one.
     Bulk,
-    /// Groups. Like the next two, they have a share beside the principal's bulk work.
+    /// Consumers. With the share of one connection among a thousand producers, one would lag.
+    Consumption,
+    /// Groups.
     Coordination,
     /// What another broker sends for all its clients, and its probes.
     InterBroker,

@@ -29,7 +29,7 @@ pub(super) const TURN_MIN: u64 = MS / 4;
 const TURN_MAX: u64 = 2 * MS;
 /// The work that is released at once. The count limits the harm of wrong estimates.
 const BATCH: u64 = MS;
-const BATCH_TASKS_MAX: usize = 8;
+const BATCH_TASKS_MAX: usize = 24;
 /// A longer wait counts as overload.
 const NOTICEABLE: u64 = 20 * MS;
 

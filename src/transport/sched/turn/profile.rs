@@ -11,6 +11,8 @@ use crate::sched::fair::Owner;
 const FIRST_COST: u64 = 50_000;
 /// A connection is new for so many turns, which say little about its next one.
 const UNKNOWN_TURNS: u8 = 16;
+/// Below this, a turn is brief. Those of a new connection are not expected to be.
+const BRIEF: u64 = TURN_MIN / 2;
 /// A long turn is forgiven after so long without one.
 const FORGIVEN_AFTER: u64 = 1_000_000_000;
 /// A short request takes no more than this on average.
@@ -25,7 +27,7 @@ pub(super) struct Profile {
     unknown_turns: u8,
     last_cost: u64,
     /// Follows a rise of the cost at once, and a fall slowly.
-    pub(super) estimate: u64,
+    estimate: u64,
     /// The cost of its recent requests beyond [`SHORT_REQUEST`] each.
     excess: u64,
 }
@@ -50,6 +52,15 @@ impl Profile {
         self.excess = (self.excess + cost).saturating_sub(allowed).min(EXCESS_MAX);
     }
 
+    /// The expected length of its next turn.
+    pub(super) fn estimate(&self) -> u64 {
+        self.estimate.max(if self.unknown_turns > 0 { BRIEF } else { 0 })
+    }
+
+    pub(super) fn is_brief(&self) -> bool {
+        self.estimate() < BRIEF
+    }
+
     /// As whom it queues, and at what cost, `idle` after its last turn.
     pub(super) fn place(&self, mut owner: Owner, idle: u64) -> (Owner, u64) {
         // The lowest byte has the class.
@@ -68,6 +79,22 @@ impl Profile {
 mod tests {
     use super::*;
     use crate::sched::fair::FairQueue;
+
+    #[test]
+    fn only_a_known_connection_without_a_recent_long_turn_is_brief() {
+        let mut profile = Profile::new();
+        for _ in 0..UNKNOWN_TURNS {
+            assert!(!profile.is_brief());
+            profile.on_turn(20_000, 1);
+        }
+        assert!(profile.is_brief());
+
+        // What an unmeasured turn that overran is charged at least.
+        for cost in [TURN_MIN, 20_000, 20_000] {
+            profile.on_turn(cost, 1);
+            assert!(!profile.is_brief());
+        }
+    }
 
     #[test]
     fn short_requests_get_half_of_the_cpu_beside_200_long_or_new_ones() {

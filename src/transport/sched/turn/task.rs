@@ -129,8 +129,8 @@ impl Turns {
         }
 
         // Wall time would charge a pause of the process, such as a cgroup's throttling, to whoever
-        // was running. CPU time takes a system call, so it is read only under overload.
-        let cpu_before = was_queued.then(cpu::used_by_thread);
+        // was running. CPU time takes a system call, so only long turns under overload read it.
+        let cpu_before = (was_queued && !self.profile.is_brief()).then(cpu::used_by_thread);
         let length = self.gate.turn_length();
         self.signal.woken_at.store(0, Ordering::Relaxed);
         DEADLINE.set(Some(began + length));
@@ -149,7 +149,7 @@ impl Turns {
 
     fn enqueue(&mut self, now: u64) {
         let (owner, cost) = self.profile.place(self.flow.owner(), now - self.last_ended_at);
-        let waiter = Waiter { signal: Arc::clone(&self.signal), estimate: self.profile.estimate };
+        let waiter = Waiter { signal: Arc::clone(&self.signal), estimate: self.profile.estimate() };
         self.is_queued = true;
         self.gate.push(owner, cost, waiter);
     }
