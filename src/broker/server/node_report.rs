@@ -7,7 +7,6 @@
 use std::{io::ErrorKind, time::Duration};
 
 use futures::future::{join_all, join3};
-use tokio::time::timeout;
 
 use super::{
     context::{Broker, Caller},
@@ -20,7 +19,10 @@ use crate::{
         BrokerRegistration, Image,
         features::{RECORDS_VERSION, RELEASE_PREFIX},
     },
-    net::{NetError, PeerClient, PeerConfig},
+    net::{
+        NetError, PeerClient, PeerConfig, resolver,
+        steps::{self, Step},
+    },
     quorum::{self, Voter},
     security::tls::crl_health,
     wire::{
@@ -46,11 +48,16 @@ pub(super) enum PeerError {
     Failed(String),
     #[error("no response within {} s", PEER_TIMEOUT.as_secs())]
     Silent,
+    #[error("no response within {seconds} s: {0}", seconds = PEER_TIMEOUT.as_secs())]
+    Slow(Step),
 }
 
 impl PeerError {
-    fn late(host: &str) -> Self {
-        crate::net::resolver::explain_timeout(host).map_or(Self::Silent, Self::Failed)
+    fn late(host: &str, step: Option<Step>) -> Self {
+        match step {
+            Some(step) => Self::Slow(step),
+            None => resolver::explain_timeout(host).map_or(Self::Silent, Self::Failed),
+        }
     }
 }
 
@@ -133,8 +140,8 @@ pub(super) async fn call<R: Request>(
     let config = PeerConfig { credentials: broker.credentials.clone(), ..PeerConfig::new() };
     let exchange =
         async { PeerClient::connect(&at.host, at.port, &config).await?.call(frame).await };
-    let response =
-        timeout(PEER_TIMEOUT, exchange).await.map_err(|_| PeerError::late(&at.host))??;
+    let response = steps::within(PEER_TIMEOUT, Box::pin(exchange)).await;
+    let response = response.map_err(|step| PeerError::late(&at.host, step))??;
 
     let decoded = decode_response::<R::Response>(&response, 0);
     decoded.map(|(_, response)| response).map_err(|e| PeerError::Failed(e.to_string()))
@@ -154,13 +161,13 @@ async fn probe_broker(broker: &Broker, peer: &BrokerRegistration) -> PeerReport 
 
 async fn probe_controller(broker: &Broker, image: &Image, voter: &Voter) -> PeerReport {
     let caller = broker.controller.source().caller();
-    let failure = match timeout(PEER_TIMEOUT, quorum::probe(&caller, voter)).await {
+    let failure = match steps::within(PEER_TIMEOUT, Box::pin(quorum::probe(&caller, voter))).await {
         Ok(Ok(())) => None,
         Ok(Err(e)) if matches!(e.kind(), ErrorKind::PermissionDenied | ErrorKind::InvalidData) => {
             Some(PeerError::Rejected(e.to_string()))
         }
         Ok(Err(e)) => Some(PeerError::Failed(format!("{}: {e}", voter.authority()))),
-        Err(_) => Some(PeerError::late(&voter.host)),
+        Err(step) => Some(PeerError::late(&voter.host, step)),
     };
 
     // After a takeover, the registration is Apache Kafka's until the controller has replaced it.

@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::resolver;
+use super::{resolver, steps::Step};
 
 /// The Connection Attempt Delay of RFC 8305.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
@@ -58,6 +58,7 @@ pub async fn connect_any(
         prepare(&socket)?;
         socket.connect(at).await
     };
+    let _step = Step::Tcp.begin();
     race(addresses, attempt).await
 }
 

@@ -66,6 +66,7 @@ pub async fn accept(socket: TcpStream, tls: &Server) -> Result<Stream, Failure> 
 /// # Errors
 /// Why it does not come about.
 pub async fn connect(socket: TcpStream, host: &str, tls: &Client) -> Result<Stream, Failure> {
+    let _step = super::steps::Step::Tls.begin();
     // Taken first: the lists may change during the handshake.
     let checked = tls.crl_generation();
     let (socket, mut session) = shake_hands(socket, tls.begin(host)?.into()).await?;

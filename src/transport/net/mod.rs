@@ -47,6 +47,7 @@ mod spin;
 pub mod standby {
     pub use crate::sched::threads::runtime_builder;
 }
+pub mod steps;
 pub mod stream;
 mod tls;
 pub mod tokens;
