@@ -92,6 +92,8 @@ pub(super) async fn compile(broker: &Broker, caller: &Caller) -> NodeReport {
         hanging: search.found,
         hanging_unknown: search.unknown,
         token_warnings: oauth::warnings(&broker.settings),
+        slow_sync_ms: quorum::slow_sync_time()
+            .map_or(0, |took| i64::try_from(took.as_millis()).unwrap_or(i64::MAX)),
         ..NodeReport::default()
     };
 

@@ -70,6 +70,7 @@ pub use statistics::{Election, STATISTICS, Statistics};
 pub use storage::{
     at_rest::{AtRest, Salvage, begin_with, read_at_rest, salvage},
     origin::has_metadata,
+    sync_times::slow_sync_time,
 };
 
 /// A channel to a controller that connects at its first use; `None` if its address is none.

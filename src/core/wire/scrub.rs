@@ -136,6 +136,8 @@ messages! {
         unloaded_crls: Vec<String>;
         /// What its OAuth listeners leave unchecked, each with its fix.
         token_warnings: Vec<String>;
+        /// Of the controller in its process, if the last syncs of the metadata log were slow.
+        slow_sync_ms: i64 = 0.., tag 0;
     }
 
     /// The outcome of a new connection to a node.

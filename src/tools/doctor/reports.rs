@@ -63,6 +63,7 @@ fn judge(mut reports: Reports) -> Vec<Finding> {
     }
 
     out.extend(of_connections(&reports));
+    out.extend(reports.iter().filter_map(|(id, report)| of_syncs(*id, report)));
     out.extend(of_authorizers(&reports));
     out.extend(reports.iter().flat_map(|(id, report)| of_listeners(*id, report)));
     out.extend(reports.iter().flat_map(|(id, report)| of_transactions(*id, report)));
@@ -156,6 +157,17 @@ fn of_connections(reports: &Reports) -> Vec<Finding> {
         out.push(Finding::new(what, fix));
     }
     out
+}
+
+/// Only a note: a slow disk costs time, and the cluster still works.
+fn of_syncs(id: i32, report: &NodeReport) -> Option<Finding> {
+    let ms = report.slow_sync_ms;
+    (ms > 0).then(|| {
+        Finding::note(format!(
+            "syncs of the metadata log on node {id} take {ms} ms or more, which delays elections \
+             and metadata changes: check the disk of metadata.log.dir for throttling"
+        ))
+    })
 }
 
 fn of_authorizers(reports: &Reports) -> Option<Finding> {
@@ -255,5 +267,13 @@ mod tests {
         let open = current(Some("0.5.0"));
         let guarded = NodeReport { has_authorizer: true, ..open.clone() };
         assert!(lines([guarded, open])[0].starts_with("brokers 2 have no authorizer"));
+    }
+
+    #[test]
+    fn slow_syncs_are_named_and_fail_nothing() {
+        let report = NodeReport { slow_sync_ms: 1500, ..current(Some("0.5.0")) };
+        let verdict = super::super::outcome::verdict(&judge(Reports::from([(1, report)])), true);
+        assert!(verdict.is_success);
+        assert!(verdict.text.contains("on node 1 take 1500 ms"), "{}", verdict.text);
     }
 }

@@ -25,7 +25,10 @@ use tokio::{
     time::Instant,
 };
 
-use super::disk::Disk;
+use super::{
+    disk::Disk,
+    sync_times::{self, SLOW_SYNC},
+};
 use crate::quorum::{
     entry,
     types::{self, Entry, LogId, TypeConfig, Vote},
@@ -40,7 +43,6 @@ const TAIL_BYTES: usize = 512 * 1024;
 const IDLE: Duration = Duration::from_secs(1);
 /// And is looked after again when there is nothing to write for so long.
 const IDLE_AGAIN: Duration = Duration::from_secs(60);
-const SLOW_SYNC: Duration = Duration::from_secs(1);
 
 /// What the writer thread is asked to do, in this order.
 pub(crate) enum Io {
@@ -529,6 +531,7 @@ impl Writer {
     }
 
     fn report_if_slow(&self, took: Duration) {
+        sync_times::record(took);
         let is_slow = took >= SLOW_SYNC;
         if !self.was_slow.swap(is_slow, Ordering::Relaxed) && is_slow {
             tracing::warn!(

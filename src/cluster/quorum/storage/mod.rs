@@ -10,4 +10,5 @@ pub(super) mod log_store;
 pub(super) mod origin;
 #[cfg(test)]
 mod suite_test;
+pub(super) mod sync_times;
 pub(super) mod vote_file;
