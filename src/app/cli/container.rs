@@ -243,10 +243,14 @@ fn with_variables<T>(
         let generated = if exists { read_config(original)? } else { String::new() };
         container::edits(file, &generated, &read_config(file)?)
     };
+
+    let text = path.map(read_config).transpose()?.unwrap_or_default();
+    let environment = container::expand_files(environment, &OsFs)?;
+    crate::net::resolver::configure(&environment);
     then(&Sources {
         path: path.unwrap_or_default(),
-        text: &path.map(read_config).transpose()?.unwrap_or_default(),
-        environment: container::expand_files(environment, &OsFs)?,
+        text: &text,
+        environment,
         overrides: edited.map(edits).transpose()?.unwrap_or_default(),
         files: Some(&OsFs),
         container: Some(Container { mounts: &mounts }),

@@ -200,12 +200,15 @@ pub fn canonical(mut address: SocketAddr) -> SocketAddr {
 
 /// What to bind, in the order of preference. A wildcard takes both families, as in Java.
 async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    let (both, ipv4) = (([0u16; 8], port).into(), ([0u8; 4], port).into());
     match is_wildcard(host) {
-        true if resolver::is_ipv4_only() => Ok(vec![ipv4]),
-        true => Ok(vec![both, ipv4]),
+        true => Ok(wildcards(port, resolver::is_ipv4_only())),
         false => resolver::resolve(host, port).await,
     }
+}
+
+fn wildcards(port: u16, ipv4_only: bool) -> Vec<SocketAddr> {
+    let ipv4 = SocketAddr::from(([0u8; 4], port));
+    if ipv4_only { vec![ipv4] } else { vec![([0u16; 8], port).into(), ipv4] }
 }
 
 /// Whether a listener on `host` takes IPv6 beside IPv4, if the port is free there.
@@ -467,5 +470,10 @@ mod tests {
                 assert_eq!(source.accept().await.unwrap().1.ip().to_string(), host);
             }
         }
+    }
+
+    #[test]
+    fn prefer_ipv4_stack_keeps_a_wildcard_off_ipv6() {
+        assert_eq!(wildcards(9, true), [SocketAddr::from(([0u8; 4], 9))]);
     }
 }

@@ -11,7 +11,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     env, io,
     net::{IpAddr, SocketAddr, ToSocketAddrs as _},
-    sync::{Arc, LazyLock},
+    sync::{Arc, LazyLock, OnceLock},
     thread,
     time::Duration,
 };
@@ -33,6 +33,8 @@ const SLOW: Duration = Duration::from_secs(1);
 const NAMES_MAX: usize = 4096;
 
 static SYSTEM: LazyLock<Arc<Resolver>> = LazyLock::new(|| Resolver::new(ask_system));
+/// Overrides the variables of the process.
+static IS_IPV4_ONLY: OnceLock<bool> = OnceLock::new();
 
 /// The addresses of `host`: those of the last successful look-up, if this one is slow or fails.
 ///
@@ -70,10 +72,20 @@ pub(super) fn is_ipv4_only() -> bool {
     static IS_SET: LazyLock<bool> = LazyLock::new(|| {
         let text = |word: &std::ffi::OsStr| word.to_string_lossy().into_owned();
         let all: Vec<_> = env::vars_os().map(|(name, value)| (text(&name), text(&value))).collect();
-        java::property(&all, "java.net.preferIPv4Stack")
-            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        prefers_ipv4(&all)
     });
-    *IS_SET
+    IS_IPV4_ONLY.get().copied().unwrap_or_else(|| *IS_SET)
+}
+
+/// Takes `java.net.preferIPv4Stack` from `environment`, since a container's variables can come from
+/// files such as `KAFKA_OPTS_FILE`. Only the first call counts.
+pub fn configure(environment: &[(String, String)]) {
+    _ = IS_IPV4_ONLY.set(prefers_ipv4(environment));
+}
+
+fn prefers_ipv4(environment: &[(String, String)]) -> bool {
+    java::property(environment, "java.net.preferIPv4Stack")
+        .is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
 /// `host` without the brackets of an IPv6 address.
@@ -88,7 +100,14 @@ pub(super) fn literal(host: &str) -> Option<IpAddr> {
 
 fn ask_system(host: &str) -> io::Result<Vec<SocketAddr>> {
     let found = (unbracketed(host), 0).to_socket_addrs()?;
-    let usable: Vec<_> = found.filter(|at| at.is_ipv4() || !is_ipv4_only()).collect();
+    keep_usable(found, is_ipv4_only())
+}
+
+fn keep_usable(
+    found: impl Iterator<Item = SocketAddr>,
+    ipv4_only: bool,
+) -> io::Result<Vec<SocketAddr>> {
+    let usable: Vec<_> = found.filter(|at| at.is_ipv4() || !ipv4_only).collect();
     if usable.is_empty() {
         return Err(io::Error::other("no IPv4 address, and java.net.preferIPv4Stack is set"));
     }
@@ -321,5 +340,21 @@ mod tests {
         (0..100).for_each(|n| drop(resolver.look_up(&format!("host-{n}"))));
         assert_eq!(resolver.state.lock().threads, RESOLVER_THREADS);
         assert_eq!(resolver.resolve("[::1]", 9).await.unwrap()[0].to_string(), "[::1]:9");
+    }
+
+    #[test]
+    fn prefer_ipv4_stack_in_a_file_leaves_only_ipv4_addresses() {
+        use crate::{config::load::container::expand_files, os::OsFs};
+
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let both = [at(1)[0], "[::1]:9".parse().unwrap()];
+        for (value, count) in [("true", 1), ("TRUE", 1), ("false", 2)] {
+            std::fs::write(file.path(), format!("-Djava.net.preferIPv4Stack={value}\n")).unwrap();
+            let variables = vec![("KAFKA_OPTS_FILE".to_owned(), file.path().display().to_string())];
+            let ipv4_only = prefers_ipv4(&expand_files(variables, &OsFs).unwrap());
+            assert_eq!(keep_usable(both.into_iter(), ipv4_only).unwrap(), both[..count]);
+        }
+        assert!(!prefers_ipv4(&[]));
+        assert!(keep_usable(both.into_iter().skip(1), true).is_err());
     }
 }
