@@ -16,6 +16,7 @@ use crate::{
         ControllerClient,
         command::{SubmitBody, SubmitCommand},
     },
+    net::patience::Patience,
     pb::controller as pb,
 };
 
@@ -26,8 +27,6 @@ const LOGGED_MAX: usize = 100;
 /// First pause after a request that has to be made again; it doubles up to [`BACKOFF_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// How long a request looks for a controller that answers.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the driver works with.
 #[derive(Debug)]
@@ -61,6 +60,7 @@ impl IsrDriver {
         let (mut tick, mut retry) = (Instant::now() + every, Instant::now());
         let (mut queue, mut again) = (Vec::new(), Vec::new());
         let mut backoff = BACKOFF_MIN;
+        let mut patience = Patience::default();
         loop {
             tokio::select! {
                 due = poll_fn(|cx| self.table.isr.poll_due(cx)) => queue.extend(due),
@@ -73,7 +73,7 @@ impl IsrDriver {
                 }
             }
             while !queue.is_empty() {
-                let failed = self.send(self.collect(&mut queue)).await;
+                let failed = self.send(self.collect(&mut queue), &mut patience).await;
                 backoff = if failed.is_empty() {
                     BACKOFF_MIN
                 } else {
@@ -105,11 +105,14 @@ impl IsrDriver {
     }
 
     /// Sends one request; returns the partitions that want to ask again.
-    async fn send(&self, asked: Vec<Asked>) -> Vec<Arc<Slot>> {
+    async fn send(&self, asked: Vec<Asked>, patience: &mut Patience) -> Vec<Arc<Slot>> {
         if asked.is_empty() {
             return Vec::new();
         }
-        let answers = self.ask(&asked).await;
+        let began = Instant::now();
+        let answers = self.ask(&asked, patience.timeout()).await;
+        patience.record(began.elapsed());
+
         let now = self.table.clock.now();
         let (mut again, mut changed) = (Vec::new(), 0);
         for (at, (slot, proposal, before)) in asked.into_iter().enumerate() {
@@ -144,7 +147,11 @@ impl IsrDriver {
         again
     }
 
-    async fn ask(&self, asked: &[Asked]) -> Result<Vec<pb::AlterPartitionResult>, ErrorCode> {
+    async fn ask(
+        &self,
+        asked: &[Asked],
+        timeout: Duration,
+    ) -> Result<Vec<pb::AlterPartitionResult>, ErrorCode> {
         let broker_epoch = *self.epoch.borrow();
         if broker_epoch < 0 {
             return Err(ErrorCode::StaleBrokerEpoch);
@@ -154,7 +161,7 @@ impl IsrDriver {
             broker_epoch,
             partitions: asked.iter().map(item).collect(),
         });
-        let reply = self.client.submit(command, REQUEST_TIMEOUT).await;
+        let reply = self.client.submit(command, timeout).await;
         let reply = reply.map_err(|e| {
             tracing::warn!("Failed to send AlterPartition to the controller: {e}");
             ErrorCode::RequestTimedOut

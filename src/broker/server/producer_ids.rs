@@ -1,23 +1,23 @@
 //! Producer ids, for idempotent producers and for transactions: taken from blocks that the controller hands out, so that
 //! no id is ever given twice (`RPCProducerIdManager.java`).
 
-use tokio::sync::Mutex;
+use tokio::{sync::Mutex, time::Instant};
 
 use crate::{
     base::ErrorCode,
     config::mirror::is_below_leap,
+    net::patience::Patience,
     pb::controller::{AllocateProducerIds, submit_reply::Reply, submit_request::Command},
     server::context::Broker,
 };
-
-/// How long a producer waits for a block.
-const ALLOCATE_TIMEOUT_MS: i32 = 10_000;
 
 /// The block in use.
 #[derive(Debug, Default)]
 pub struct ProducerIds {
     /// The next id and the end of the block. Held while a block is fetched: others wait for it.
     block: Mutex<(i64, i64)>,
+    /// How long a producer waits for a block. Locked only under `block`.
+    patience: Mutex<Patience>,
 }
 
 impl ProducerIds {
@@ -29,7 +29,8 @@ impl ProducerIds {
         let mut block = self.block.lock().await;
         let next = broker.image().next_producer_id();
         if block.0 >= block.1 || is_below_leap(block.1, next) {
-            *block = fetch(broker).await?;
+            let mut patience = self.patience.lock().await;
+            *block = fetch(broker, &mut patience).await?;
         }
         let id = block.0;
         block.0 += 1;
@@ -37,10 +38,15 @@ impl ProducerIds {
     }
 }
 
-async fn fetch(broker: &Broker) -> Result<(i64, i64), ErrorCode> {
+async fn fetch(broker: &Broker, patience: &mut Patience) -> Result<(i64, i64), ErrorCode> {
     let command =
         AllocateProducerIds { broker_id: broker.node_id.0, broker_epoch: broker.lifecycle.epoch() };
-    let done = broker.submit(Command::AllocateProducerIds(command), ALLOCATE_TIMEOUT_MS).await;
+    let timeout_ms = i32::try_from(patience.timeout().as_millis()).unwrap_or(i32::MAX);
+
+    let began = Instant::now();
+    let done = broker.submit(Command::AllocateProducerIds(command), timeout_ms).await;
+    patience.record(began.elapsed());
+
     match done {
         Ok(Reply::AllocateProducerIds(r)) if r.error == 0 && r.count > 0 => {
             Ok((r.first, r.first.saturating_add(i64::from(r.count))))

@@ -37,6 +37,7 @@ mod login;
 pub mod memory;
 mod owed;
 mod pace;
+pub mod patience;
 pub mod peer;
 pub mod quota;
 mod reader;

@@ -12,8 +12,9 @@ use crate::{
 };
 
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
-/// The requests of a sign-in must end before the listener's timeout.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// An authorization code is good for one attempt, so that one must outlast a look-up of 15 s. Below
+/// the listener's timeout, so that the user learns of a provider that hangs.
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Anyone can cause a request.
 const REQUESTS_MAX: usize = 4;
 
