@@ -7,7 +7,7 @@
 //! - The provider is first called for a sign-in, so its outage does not delay the node's start.
 //! - The `openidconnect` crate reads the metadata and builds the authorization request, but reads
 //!   no token: it lacks ES512, and fails on an unusual type in a field that we do not use.
-//!   Signatures are verified as on OAUTHBEARER listeners.
+//!   Signatures are verified as on OAUTHBEARER listeners, but RSA keys may be shorter.
 
 mod identity;
 mod tokens;

@@ -10,7 +10,11 @@ use openssl::{
     ec::{EcGroup, EcKey},
     ecdsa::EcdsaSig,
     error::ErrorStack,
+    hash::MessageDigest,
     nid::Nid,
+    pkey::PKey,
+    rsa::{Padding, Rsa},
+    sign::{RsaPssSaltlen, Verifier},
     x509::X509,
 };
 use ring::{
@@ -47,6 +51,15 @@ enum PublicKey {
     Ed25519(Vec<u8>),
     /// Verifies nothing, but takes part in the choice of a key as it does in Kafka.
     OtherCurve,
+}
+
+/// What becomes of RSA keys of under 2,048 bits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ShortRsa {
+    /// On listeners, as in Kafka.
+    Rejected,
+    /// At the console, where 0.5.0 accepted them.
+    Accepted,
 }
 
 /// One key of a set.
@@ -160,6 +173,7 @@ impl Key {
         algorithm: &str,
         signed: &[u8],
         signature: &[u8],
+        short_rsa: ShortRsa,
     ) -> Result<(), Refused> {
         let by = |algorithm: &'static dyn signature::VerificationAlgorithm, key: &[u8]| {
             UnparsedPublicKey::new(algorithm, key).verify(signed, signature).is_ok()
@@ -168,7 +182,13 @@ impl Key {
             (PublicKey::Rsa { n, e }, _) => {
                 let unused_bits = n.first().map_or(0, |byte| byte.leading_zeros() as usize);
                 if n.len() * 8 - unused_bits < 2048 {
-                    return Err(Refused::Claims("is signed by an RSA key of under 2048 bits"));
+                    if short_rsa == ShortRsa::Rejected {
+                        return Err(Refused::Claims("is signed by an RSA key of under 2048 bits"));
+                    }
+                    return match verify_short_rsa(n, e, algorithm, signed, signature) {
+                        Ok(true) => Ok(()),
+                        _ => Err(Refused::Claims("does not match its RSA key of under 2048 bits")),
+                    };
                 }
                 let algorithm = match algorithm {
                     "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,
@@ -191,6 +211,35 @@ impl Key {
         };
         if is_valid { Ok(()) } else { Err(Refused::Signature) }
     }
+}
+
+/// Uses OpenSSL, because ring lacks most algorithms for such keys.
+fn verify_short_rsa(
+    n: &[u8],
+    e: &[u8],
+    algorithm: &str,
+    signed: &[u8],
+    signature: &[u8],
+) -> Result<bool, ErrorStack> {
+    // With an exponent of 1, anyone could sign.
+    if n.is_empty() || matches!(e, [] | [1]) {
+        return Ok(false);
+    }
+    let hash = match algorithm {
+        "RS256" | "PS256" => MessageDigest::sha256(),
+        "RS384" | "PS384" => MessageDigest::sha384(),
+        "RS512" | "PS512" => MessageDigest::sha512(),
+        _ => return Ok(false),
+    };
+
+    let key = Rsa::from_public_components(BigNum::from_slice(n)?, BigNum::from_slice(e)?)?;
+    let key = PKey::from_rsa(key)?;
+    let mut verifier = Verifier::new(hash, &key)?;
+    if algorithm.starts_with("PS") {
+        verifier.set_rsa_padding(Padding::PKCS1_PSS)?;
+        verifier.set_rsa_pss_saltlen(RsaPssSaltlen::DIGEST_LENGTH)?;
+    }
+    verifier.verify_oneshot(signature, signed)
 }
 
 /// Uses OpenSSL, because ring has no P-521.

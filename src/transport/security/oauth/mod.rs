@@ -10,8 +10,8 @@ use base64::{
 };
 use serde_json::Value;
 
-use self::claims::time;
 pub use self::keys::KeySet;
+use self::{claims::time, keys::ShortRsa};
 use crate::config::oauth::{TokenClient, TokenTerms, strimzi::StrimziTerms};
 
 mod claims;
@@ -120,7 +120,7 @@ pub fn check(
         return Err(Refused::Token("it is too long for introspection"));
     }
     let keys = terms.keys.is_some().then_some(keys);
-    let jwt = decode(token, keys, terms.strimzi.as_ref(), now_ms)?;
+    let jwt = decode(token, keys, terms.strimzi.as_ref(), ShortRsa::Rejected, now_ms)?;
     claims::validate(&jwt.claims, terms, now_ms)
 }
 
@@ -133,11 +133,12 @@ pub struct Jwt {
 }
 
 /// The content of a token that one of `keys` has signed. The caller must validate the claims.
+/// Unlike [`check`], it accepts RSA keys of under 2,048 bits.
 ///
 /// # Errors
 /// It is malformed, or has no such signature.
 pub fn verify_signature(token: &str, keys: &KeySet, now_ms: i64) -> Result<Jwt, Refused> {
-    decode(token, Some(keys), None, now_ms)
+    decode(token, Some(keys), None, ShortRsa::Accepted, now_ms)
 }
 
 /// Without `keys`, the token must be unsigned.
@@ -145,6 +146,7 @@ fn decode(
     token: &str,
     keys: Option<&KeySet>,
     strimzi: Option<&StrimziTerms>,
+    short_rsa: ShortRsa,
     now_ms: i64,
 ) -> Result<Jwt, Refused> {
     let parts: Vec<&str> = token.split('.').collect();
@@ -176,7 +178,7 @@ fn decode(
         };
         let proof = URL_SAFE_NO_PAD.decode(signature).map_err(|_| Refused::Signature)?;
         let signed = token.len() - signature.len() - 1;
-        key.verify(algorithm, &token.as_bytes()[..signed], &proof)?;
+        key.verify(algorithm, &token.as_bytes()[..signed], &proof, short_rsa)?;
     } else if algorithm != "none" || !signature.is_empty() {
         return Err(Refused::Token("it is signed, but this listener accepts only unsigned tokens"));
     }

@@ -154,6 +154,18 @@ fn the_key_is_chosen_as_kafka_chooses_it() {
 }
 
 #[test]
+fn the_console_accepts_a_short_rsa_key() {
+    let (own, other) = (SigningKey::rsa(1024), SigningKey::rsa(1024));
+    let same = json!({});
+    let keys = key_set(&[own.jwk(&same)]);
+    let is_accepted = |token: String| verify_signature(&token, &keys, NOW).is_ok();
+
+    assert!(is_accepted(own.token(&same, &same)));
+    assert!(!is_accepted(other.token(&same, &same)));
+    assert!(!is_accepted(own.token(&json!({"alg": "PS256"}), &same)));
+}
+
+#[test]
 fn claims_are_validated_as_kafka_validates_them() {
     let key = SigningKey::p521();
     let keys = key_set(&[key.jwk(&json!({}))]);
