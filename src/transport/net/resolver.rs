@@ -282,7 +282,7 @@ impl State {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::sync::mpsc;
 
     use futures::FutureExt as _;
@@ -296,6 +296,24 @@ mod tests {
         let outcomes = Mutex::new(outcomes);
         let next = move |_: &str| outcomes.lock().recv().map_err(io::Error::other)?;
         (Resolver::new(next), respond)
+    }
+
+    /// Runs `work` while `host` takes 15 s of paused time to resolve to the loopback address.
+    /// The resolver is the process's, so each test needs its own name.
+    pub(in crate::net) async fn during_slow_look_up<F: Future>(host: &str, work: F) -> F::Output {
+        let name = SYSTEM.state.lock().add(host, Instant::now());
+        let answer = async {
+            tokio::time::pause();
+            sleep(Duration::from_secs(15)).await;
+            // Paused time would skip to the next timeout while a socket is awaited.
+            tokio::time::resume();
+            name.send_modify(|name| {
+                name.addresses = vec![SocketAddr::from(([127, 0, 0, 1], 0))];
+                // In the future, so that no real name server is asked.
+                name.ended = Some(Instant::now() + Duration::from_secs(3600));
+            });
+        };
+        tokio::join!(answer, work).1
     }
 
     fn at(host: u8) -> Vec<SocketAddr> {

@@ -454,4 +454,19 @@ pub(super) mod tests {
         }
         assert_eq!(file("http://a"), None);
     }
+
+    #[tokio::test]
+    async fn a_request_outlasts_a_slow_look_up() {
+        let tls = Tls::of(&|_| None).unwrap();
+        let fs: Arc<dyn Fs> = Arc::new(crate::os::OsFs);
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://jwks.invalid:{}/", listener.local_addr().unwrap().port());
+        // A client for the loopback address ignores the proxy variables.
+        let session = Session::open("http://localhost", None, &tls, &fs).await.unwrap();
+        tokio::spawn(async move { serve(&listener, "200 OK", "{}").await });
+
+        let request = Box::pin(session.get(&url, 10));
+        let body = resolver::tests::during_slow_look_up("jwks.invalid", request).await;
+        assert_eq!(body.unwrap(), b"{}");
+    }
 }
