@@ -28,7 +28,7 @@ use crate::{
     },
 };
 
-/// For one request to one KDC, with the name lookup.
+/// For one request to one KDC.
 const KDC_TIMEOUT: Duration = Duration::from_secs(3);
 /// For one ticket, with all files and KDCs.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(25);
@@ -290,6 +290,10 @@ impl Tickets {
                  [realms] (KDCs are not looked up in DNS)"
             ));
         }
+
+        // A tool does not retry a failed authentication, so it would never use a late answer.
+        super::resolver::await_any(&conf.kdcs(realm)).await;
+
         let last = lock(&self.last_route).clone();
         routes.sort_by_key(|route| Some(route) != last.as_ref());
         let mut failures = Vec::new();
@@ -358,7 +362,10 @@ mod tests {
     use tokio::{net::TcpListener, task::JoinHandle};
 
     use super::*;
-    use crate::{security::kerberos::client_tests::Kdc, testing::fs::SimFs};
+    use crate::{
+        net::resolver::tests::during_slow_look_up, security::kerberos::client_tests::Kdc,
+        testing::fs::SimFs,
+    };
 
     /// Serves a KDC on a port of its own, and counts the requests.
     async fn serve() -> (u16, Arc<AtomicUsize>, JoinHandle<()>) {
@@ -472,5 +479,15 @@ mod tests {
             let error = tickets(login, &[]).ticket("host").await.unwrap_err();
             assert!(error.contains(why), "{why}: {error}");
         }
+    }
+
+    #[tokio::test]
+    async fn the_first_ticket_outlasts_a_slow_look_up() {
+        let (port, _, _server) = serve().await;
+        let tickets = tickets(login(), &[]);
+        let conf = format!("[realms]\nHOME = {{\nkdc = kdc.invalid:{port}\n}}\n");
+        tickets.fs.write_atomic(Path::new("/krb5.conf"), conf.as_bytes()).unwrap();
+
+        during_slow_look_up("kdc.invalid", tickets.ticket("host")).await.unwrap();
     }
 }

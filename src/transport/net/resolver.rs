@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use tokio::{
     sync::watch,
     time::{Instant, timeout_at},
@@ -50,6 +51,20 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 /// The look-up failed.
 pub async fn resolve_current(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     SYSTEM.resolve_current(host, port).await
+}
+
+/// Waits until one of `servers` has an address, or all their look-ups have failed. For use before a
+/// short timeout: a tool that has just started knows no name, and may make only one attempt.
+pub async fn await_any(servers: &[(String, u16)]) {
+    let mut look_ups = FuturesUnordered::new();
+    for (host, port) in servers {
+        look_ups.push(resolve(host, *port));
+    }
+    while let Some(outcome) = look_ups.next().await {
+        if outcome.is_ok() {
+            return;
+        }
+    }
 }
 
 /// Starts a look-up unless there was a recent one, so that a failover will not wait for DNS.
@@ -374,5 +389,17 @@ pub(super) mod tests {
         }
         assert!(!prefers_ipv4(&[]));
         assert!(keep_usable(both.into_iter().skip(1), true).is_err());
+    }
+
+    #[tokio::test]
+    async fn a_slow_name_is_awaited_only_if_no_other_server_has_an_address() {
+        let servers = [("slow.invalid".to_owned(), 9), ("127.0.0.1".to_owned(), 9)];
+        let work = Box::pin(async {
+            await_any(&servers).await;
+            assert!(explain_timeout("slow.invalid").is_some());
+            await_any(&servers[..1]).await;
+            assert_eq!(explain_timeout("slow.invalid"), None);
+        });
+        during_slow_look_up("slow.invalid", work).await;
     }
 }
