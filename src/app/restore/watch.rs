@@ -9,6 +9,7 @@ use vltava_client::admin::{Admin, AdminError, partitions::address};
 
 use crate::{
     metadata::backup::{Restore, Stage},
+    net::resolver,
     pb::backup::{Change, Order, Report, Status, change, order},
     tier::SKIP_DEFECTS,
     wire::{
@@ -42,6 +43,9 @@ pub(crate) async fn ask_each(
     let ask = |broker: DescribeClusterBroker| {
         let mut manager = admin.manager();
         async move {
+            // A first look-up can take longer than the limit. The request reports its failure.
+            _ = resolver::resolve(&broker.host, 0).await;
+
             let request = TierRequest { action, ..Default::default() };
             let response = async {
                 let response = manager.ask_node(&address(&broker)?, &request).await?;

@@ -28,6 +28,7 @@ use super::{
 use crate::{
     base::ErrorCode,
     metadata::acls::{Operation, Permission, ResourceKind},
+    net::resolver,
     wire::{
         api::metadata::DescribeClusterBroker,
         frame::ApiKey,
@@ -133,8 +134,14 @@ impl NodePrincipals {
         if admin.serves(ApiKey::VltavaPasswords) {
             brokers = admin.describe_cluster(true).await?.brokers;
         }
+
+        // A first look-up can take longer than a broker has to respond.
+        brokers.iter().for_each(|broker| resolver::prefetch(&broker.host));
         let mut reports = BTreeMap::new();
         for broker in &brokers {
+            if !broker.is_fenced {
+                _ = resolver::resolve(&broker.host, 0).await;
+            }
             let report = timeout(RESPONSE_WITHIN, Box::pin(ask_broker(&admin, broker))).await;
             let report = report.unwrap_or_else(|_| Err(AdminError::usage("it does not respond")));
             reports.insert(broker.broker_id, report.map_err(|e| e.to_string()));

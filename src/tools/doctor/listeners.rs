@@ -10,12 +10,12 @@ use crate::{
     config_file::broker_configs,
     health_check::within,
     local_client::{NodeIdentity, Verification},
-    net::{PeerClient, PeerConfig},
+    net::{PeerClient, PeerConfig, resolver},
     output::note,
     wire::api::metadata::DescribeClusterBroker,
 };
 
-/// How long a node may take to answer.
+/// How long a node may take to answer, after its name has been looked up.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 /// How long one is asked that refuses, in milliseconds: less, so that it is said why.
 const REFUSALS_MS: u64 = 500;
@@ -121,6 +121,11 @@ impl Door {
             out.push(Finding::new(format!("{name}{why}"), cure));
             Vec::new()
         });
+
+        // Otherwise slow DNS would look like a node that is down.
+        let servers = vltava_client::bootstrap::parse("bootstrap.servers", address);
+        resolver::await_any(&servers.unwrap_or_default()).await;
+
         let mut obstacle = "the node has no credentials for this listener".to_owned();
         if accesses.is_empty()
             && let Err(why) = within(ANSWER_MAX, self.connect()).await
@@ -187,6 +192,8 @@ impl Door {
         let needs_name = self.identity.as_ref().is_some_and(|i| i.listener.tls.is_some());
         let mut bootstrap = (!needs_name).then(|| self.address.clone());
         let mut is_restricted = false;
+        // All at once, so that slow look-ups do not add up.
+        nodes.iter().for_each(|node| resolver::prefetch(&node.host));
         for node in nodes {
             let host = if node.host.contains(':') {
                 format!("[{}]", node.host)
@@ -201,6 +208,7 @@ impl Door {
                 out.push(Finding::new(what, cure(id)));
                 continue;
             };
+            _ = resolver::resolve(&node.host, 0).await;
             let why = match self.for_controllers {
                 true => within(ANSWER_MAX, client.versions()).await.err(),
                 false => within(ANSWER_MAX, is_itself(&mut client, &node)).await.err(),
