@@ -8,9 +8,9 @@
 //! have fenced it, so their list of brokers differs from its own. One of them is asked for that list
 //! between two looks, in the background: a frozen one must not delay the look.
 
-use std::{collections::BTreeSet, fmt, time::Duration};
+use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
-use tokio::{task::JoinSet, time::timeout};
+use tokio::task::JoinSet;
 
 use super::{
     holders::addresses,
@@ -19,6 +19,7 @@ use super::{
 use crate::{
     admin::{Address, Admin, AdminError},
     base::Uuid,
+    net::patience::SlowBrokers,
     wire::api::metadata::MetadataResponse,
 };
 
@@ -80,11 +81,12 @@ pub(crate) struct Remote {
     /// Has at most one task.
     probe: JoinSet<Option<Probe>>,
     probes: usize,
+    slow_brokers: Arc<SlowBrokers>,
 }
 
 impl Remote {
     pub(crate) fn new(admin: Admin) -> Self {
-        Self { admin, probe: JoinSet::new(), probes: 0 }
+        Self { admin, probe: JoinSet::new(), probes: 0, slow_brokers: Arc::default() }
     }
 
     /// The source as it is now, if it has the cluster id `pinned`.
@@ -117,9 +119,11 @@ impl Remote {
         let Some((broker, address)) = brokers.into_iter().nth(self.probes) else { return };
         let once = || self.admin.with_properties(self.admin.properties().clone().within(0));
         let mut client = client.unwrap_or_else(once);
+        let slow_brokers = Arc::clone(&self.slow_brokers);
         self.probe.spawn(async move {
             let request = brokers_request();
-            let response = timeout(PROBE_TIMEOUT, client.ask_node(&address, &request)).await;
+            let call = Box::pin(client.ask_node(&address, &request));
+            let response = slow_brokers.within(broker, PROBE_TIMEOUT, call).await;
             Some(Probe { response: response.ok()?.ok()?, client, broker, address })
         });
     }
