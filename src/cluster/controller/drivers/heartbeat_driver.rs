@@ -37,6 +37,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(4);
 const GONE_AFTER: Duration = Duration::from_millis(500);
 /// A stream has at least so long to open, however short the interval of heartbeats is.
 const OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+/// For a heartbeat that has to connect to a controller of Apache Kafka. A timeout closes that
+/// connection, and with TLS and SCRAM the next one takes seven round trips again.
+const CARRIED_OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(4);
 /// A response waits for the controller's commits, and so for its disks. A dead controller is noticed
 /// earlier, by the connection's pings or by its successor.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -113,12 +116,14 @@ impl Life {
 
     /// Heartbeats to controllers that are not ours: each is a request.
     async fn carried(&mut self, carrier: &dyn Carrier) -> Ended {
-        let patience = self.settings.heartbeat_interval;
+        let interval = self.settings.heartbeat_interval;
+        let mut patience = first_carried_timeout(interval, self.wished.borrow().shut_down);
         loop {
             let reply = match carrier.heartbeat(self.heartbeat(), patience).await {
                 Ok(reply) => reply,
                 Err(e) => return Ended::Silent(e.to_string()),
             };
+            patience = interval;
             let pause = match self.take_in(&reply) {
                 Ok(pause) => pause,
                 Err(ended) => return ended,
@@ -342,6 +347,24 @@ impl Stream {
     }
 }
 
+/// A broker that is stopping does not wait longer for controllers that may be gone.
+fn first_carried_timeout(interval: Duration, is_stopping: bool) -> Duration {
+    if is_stopping { interval } else { interval.max(CARRIED_OPEN_TIMEOUT_MIN) }
+}
+
 fn silent() -> Ended {
     Ended::Silent("the controller does not respond".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_first_heartbeat_has_time_to_connect_unless_the_broker_is_stopping() {
+        let interval = Duration::from_secs(2);
+        let round_trip = Duration::from_millis(300);
+        assert!(first_carried_timeout(interval, false) > round_trip * 10);
+        assert_eq!(first_carried_timeout(interval, true), interval);
+    }
 }
