@@ -37,7 +37,9 @@ const HEARTBEAT: &str = "vltava/heartbeat";
 const PERIOD_MS_MIN: i64 = 500;
 /// How soon the keeper sees that a broker has restarted.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A claim creates its owner object only after the response, and its retry needs a new commit. So
+/// this must outlast a commit on slow disks, but not the tool's request timeout of 30 s.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(25);
 /// The partitions whose segments a claim looks for.
 const SAMPLES: usize = 16;
 
