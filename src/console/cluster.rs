@@ -165,13 +165,8 @@ impl<'a> Cluster<'a> {
         let host = if host.contains(':') { format!("[{host}]") } else { host };
         let mut admin = self.page.admin_at(format!("{host}:{port}"), 0)?;
         let is_suspect = !self.is_patient && self.page.lock_suspects().contains(&id);
-
-        let probe = Box::pin(admin.versions());
-        let outcome = match is_suspect {
-            true => timeout(RECONNECT_TIMEOUT, probe).await,
-            false => self.page.slow_brokers.within(id, CONNECT_TIMEOUT, probe).await,
-        };
-        match outcome {
+        let limit = if is_suspect { RECONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
+        match crate::net::steps::within(limit, Box::pin(admin.versions())).await {
             Ok(Ok(_)) => {
                 self.page.lock_suspects().remove(&id);
                 Ok(admin)

@@ -74,7 +74,7 @@ use crate::{
         TopicAuthorizationFailed, UnknownTopicOrPartition,
     },
     config::http::SchemaRegistry,
-    net::{Credentials, patience::SlowBrokers},
+    net::Credentials,
 };
 use admin::{Admin, AdminError, Bootstrap, ClientProperties};
 
@@ -102,7 +102,6 @@ pub struct Page {
     connect: Vec<connect::workers::Workers>,
     /// The brokers that did not respond when they were last queried.
     suspects: Mutex<BTreeSet<i32>>,
-    slow_brokers: SlowBrokers,
     scans: Semaphore,
     walks: Arc<Semaphore>,
     writers: actions::Writers,
@@ -154,7 +153,6 @@ impl Page {
             own_registry: None,
             connect: Vec::new(),
             suspects: Mutex::default(),
-            slow_brokers: SlowBrokers::default(),
             scans: Semaphore::new(SCANS_MAX),
             walks: Arc::new(Semaphore::new(records::walk::WALKS_MAX)),
             writers: actions::Writers::Nobody,

@@ -8,7 +8,7 @@
 //! have fenced it, so their list of brokers differs from its own. One of them is asked for that list
 //! between two looks, in the background: a frozen one must not delay the look.
 
-use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, time::Duration};
 
 use tokio::task::JoinSet;
 
@@ -19,7 +19,7 @@ use super::{
 use crate::{
     admin::{Address, Admin, AdminError},
     base::Uuid,
-    net::patience::SlowBrokers,
+    net::steps,
     wire::api::metadata::MetadataResponse,
 };
 
@@ -81,12 +81,11 @@ pub(crate) struct Remote {
     /// Has at most one task.
     probe: JoinSet<Option<Probe>>,
     probes: usize,
-    slow_brokers: Arc<SlowBrokers>,
 }
 
 impl Remote {
     pub(crate) fn new(admin: Admin) -> Self {
-        Self { admin, probe: JoinSet::new(), probes: 0, slow_brokers: Arc::default() }
+        Self { admin, probe: JoinSet::new(), probes: 0 }
     }
 
     /// The source as it is now, if it has the cluster id `pinned`.
@@ -119,11 +118,10 @@ impl Remote {
         let Some((broker, address)) = brokers.into_iter().nth(self.probes) else { return };
         let once = || self.admin.with_properties(self.admin.properties().clone().within(0));
         let mut client = client.unwrap_or_else(once);
-        let slow_brokers = Arc::clone(&self.slow_brokers);
         self.probe.spawn(async move {
             let request = brokers_request();
             let call = Box::pin(client.ask_node(&address, &request));
-            let response = slow_brokers.within(broker, PROBE_TIMEOUT, call).await;
+            let response = steps::within(PROBE_TIMEOUT, call).await;
             Some(Probe { response: response.ok()?.ok()?, client, broker, address })
         });
     }

@@ -17,6 +17,7 @@ use super::{
 use crate::{
     base::ErrorCode,
     config::{SecurityProtocol, ServerConfig, load::container::InitialTopic},
+    net::steps,
     wire::api::topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest},
 };
 
@@ -196,8 +197,9 @@ pub(super) async fn within<T>(
     timeout: Duration,
     response: impl Future<Output = Result<T, AdminError>>,
 ) -> Result<T, AdminError> {
-    tokio::time::timeout(timeout, response).await.map_err(|_| AdminError::Refused {
-        code: ErrorCode::RequestTimedOut,
-        message: Some(format!("no response within {} s", timeout.as_secs())),
+    steps::within(timeout, Box::pin(response)).await.map_err(|step| {
+        let step = step.map(|step| format!(": {step}")).unwrap_or_default();
+        let message = Some(format!("no response within {} s{step}", timeout.as_secs()));
+        AdminError::Refused { code: ErrorCode::RequestTimedOut, message }
     })?
 }

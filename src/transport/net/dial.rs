@@ -58,8 +58,8 @@ pub async fn connect_any(
         prepare(&socket)?;
         socket.connect(at).await
     };
-    let _step = Step::Tcp.begin();
-    race(addresses, attempt).await
+    let step = Step::Tcp.begin();
+    race(addresses, attempt).await.inspect(|_| step.succeed())
 }
 
 /// The first `attempt` that succeeds. Each starts when the one before has failed, or is slow.
