@@ -1,9 +1,11 @@
-"""Upgrades three nodes from OLD_BINARY to $NODE_BINARY (or a release build), one at a time. They use
+"""Upgrades three nodes from OLD_BINARY to $NODE_BINARY (or a release build) and back, one at a time. They use
 SASL_SSL between brokers and on the controller listener, and enforce ACLs. Meanwhile clients produce and
-consume with SCRAM, OAuth and mutual TLS, and a denied user keeps trying on every node."""
+consume with SCRAM, OAuth and mutual TLS, and a denied user keeps trying on every node. In each mixed
+state the quorum leader is killed, and transfers its leadership."""
 
 import argparse
 import itertools
+import re
 import shutil
 import signal
 import socket
@@ -26,6 +28,7 @@ from clients.logins.stage import Stage, password, user
 from harness import probe
 from harness.cluster import Node
 from harness.node import until
+from harness.versions import Versions
 
 from .model import TIMEOUT_SECONDS, run
 from .wire import SASL_HANDSHAKE, Connection
@@ -166,6 +169,16 @@ class Upgrade:
                   "new records on every partition")
         self.wait(lambda: all(self.denials[node.id] > denials[node.id] for node in self.nodes), "denials on every node")
 
+    def settle(self) -> None:
+        # Restarted brokers must lead too, or followers of the other version would never fetch from them.
+        self.await_progress()
+        self.admin("leader-election", "--election-type", "preferred", "--all-topic-partitions")
+        self.await_progress()
+
+    def find_leader(self) -> tuple[int, int]:
+        status = dict(re.findall(r"(\w+):\s+(-?\d+)", self.admin("metadata-quorum", "describe", "--status")))
+        return int(status["LeaderId"]), int(status["LeaderEpoch"])
+
     def steps(self, cleanup: ExitStack) -> Iterator[str]:
         """Yields a line for each check that passed."""
         cleanup.callback(self.stage.down)
@@ -180,16 +193,7 @@ class Upgrade:
         self.tasks = [pool.submit(job) for job in jobs]
         self.await_progress()
         yield "the old cluster serves the load"
-        self.cluster.program = self.new
-        for node in self.nodes:
-            node.stop()
-            node.start()
-            node.wait_ready(TIMEOUT_SECONDS)
-            # Upgraded brokers must lead too, or old followers would never fetch from them.
-            self.await_progress()
-            self.admin("leader-election", "--election-type", "preferred", "--all-topic-partitions")
-            self.await_progress()
-            yield f"node {node.id} is upgraded and in sync"
+        yield from Versions(self.cluster, self.new, self.find_leader, self.settle).upgrade_and_return()
         self.stop.set()
         for task in self.tasks:
             task.result()
