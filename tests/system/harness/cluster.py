@@ -9,6 +9,7 @@ kernel that refuses namespaces, nodes listen on 127.0.0.1, 127.0.0.2, …, and c
 import hashlib
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -110,6 +111,15 @@ class Net:
         for node in nodes:
             target = "default" if between_nodes else self.outside
             run("ip", "-n", self.namespace(node), "route", "replace", target, "via", self.gateway, "congctl", "reno")
+
+    def find_congestion_control(self, node: int, port: int, peer: int) -> str:
+        """Of the connection from `peer` to `port` on which `node` has sent the most."""
+        command = ["ss", "--net", self.namespace(node), "-HOtin", "state", "established", "sport", str(port), "dst", self.address(peer)]
+        listing = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+        connections = re.findall(r"(\w+) wscale:.* bytes_sent:(\d+)", listing)
+        if not connections:
+            raise RuntimeError(f"node {peer} has no connection to node {node}: {listing}")
+        return max(connections, key=lambda connection: int(connection[1]))[0]
 
     def slow(self, node, rate):
         """Lets the node receive `rate` (as tc spells it) and no more; `None` lifts it."""
