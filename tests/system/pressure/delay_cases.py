@@ -77,7 +77,10 @@ class Case(ABC):
             self.wait(self.is_whole, "full ISRs")
 
     def find_controller(self) -> int:
-        return retry(lambda: probe.quorum(self.nodes.target, 30)[0], self.patience)
+        try:
+            return retry(lambda: probe.quorum(self.nodes.target, 30)[0], self.patience)
+        except OSError as error:
+            raise RuntimeError(f"no active controller in {self.patience:.0f} s: {error}") from error
 
     def stop(self, node: int, how: signal.Signals) -> None:
         self.running.remove(node)
