@@ -16,13 +16,13 @@ from harness import packages
 from harness.node import CACHE, ROOT, NotRun, free_ports, until
 from security.pki import LEAF, Pki
 
+from .addresses import Addresses
+
 Json = dict[str, Any]
 
 CHART = ROOT / "packaging" / "helm" / "vltava"
 PACKAGES = ["kubernetes-helm=4.2.0", "kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "etcd=3.4.16"]
 PROGRAMS = ["helm", "kubectl", "kube-apiserver", "kube-controller-manager", "etcd"]
-#: The address of the Service `kubernetes`.
-API_SERVICE = "10.96.0.1"
 CONTROLLERS = "statefulset,endpointslice,disruption,garbagecollector,root-ca-cert-publisher"
 
 
@@ -48,8 +48,9 @@ class ApiError(Exception):
 
 
 class ControlPlane:
-    def __init__(self, directory: Path, pki: Pki) -> None:
+    def __init__(self, directory: Path, pki: Pki, is_ipv6: bool = False) -> None:
         directory.mkdir()
+        self.addresses = Addresses(is_ipv6)
         self.directory, self.pki, self.token = directory, pki, secrets.token_hex(16)
         self.port, self.etcd_port, self.peer_port = free_ports(3)
         self.processes: list[subprocess.Popen[bytes]] = []
@@ -73,12 +74,12 @@ class ControlPlane:
         self._spawn("etcd", f"--data-dir={self.directory}/etcd", f"--listen-client-urls={etcd}",
                     f"--advertise-client-urls={etcd}", f"--listen-peer-urls={peer}",
                     f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=default={peer}")
-        serving = self.pki.issue("kubernetes", self.pki.ca, LEAF, f"subjectAltName=IP:127.0.0.1,IP:{API_SERVICE}")
+        serving = self.pki.issue("kubernetes", self.pki.ca, LEAF, f"subjectAltName=IP:127.0.0.1,IP:{self.addresses.api_service}")
         signing = self.pki.generate_key("RSA-2048")
         tokens = self.pki.write("csv", f"{self.token},admin,admin,system:masters\n")
         self._spawn("kube-apiserver", f"--etcd-servers={etcd}", "--bind-address=127.0.0.1",
-                    f"--secure-port={self.port}", f"--advertise-address={API_SERVICE}",
-                    "--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.96.0.0/24",
+                    f"--secure-port={self.port}", f"--advertise-address={self.addresses.api_service}",
+                    "--endpoint-reconciler-type=none", f"--service-cluster-ip-range={self.addresses.services}",
                     f"--tls-cert-file={serving.certificate}", f"--tls-private-key-file={serving.key}",
                     f"--token-auth-file={tokens}", "--authorization-mode=RBAC",
                     "--service-account-issuer=https://kubernetes.default.svc",

@@ -24,8 +24,9 @@ from pathlib import Path
 
 from harness.node import until
 
-from .control_plane import API_SERVICE, ApiError, ControlPlane, Json
-from .network import NODES, Network
+from .addresses import NODES
+from .control_plane import ApiError, ControlPlane, Json
+from .network import Network
 
 IMAGE_PROGRAMS = ["cat", "curl", "grep", "mkdir", "mv", "readlink", "rm", "sed", "sha256sum", "sleep", "timeout",
                   "touch"]
@@ -80,7 +81,7 @@ class Pod:
         self.kubelet, self.plane, self.metadata, self.spec = kubelet, kubelet.plane, pod["metadata"], pod["spec"]
         self.namespace, self.name, self.uid = (self.metadata[key] for key in ("namespace", "name", "uid"))
         self.path = f"/api/v1/namespaces/{self.namespace}/pods/{self.name}"
-        self.node = list(NODES)[int(self.name.rsplit("-", 1)[1]) % len(NODES)]
+        self.node = NODES[int(self.name.rsplit("-", 1)[1]) % len(NODES)]
         self.directory = kubelet.directory / f"{self.namespace}.{self.name}.{len(kubelet.runs)}"
         self.directory.mkdir()
         self.log_file = self.directory / "log"
@@ -113,7 +114,7 @@ class Pod:
         if match := re.fullmatch(r"metadata\.annotations\['(.*)'\]", path):
             return self.metadata["annotations"][match[1]]
         return {"metadata.name": self.name, "metadata.namespace": self.namespace, "spec.nodeName": self.node,
-                "status.hostIP": NODES[self.node]}[path]
+                "status.hostIP": self.plane.addresses.nodes[self.node]}[path]
 
     def _files(self, kind: str, source: Json) -> Files:
         """The content of a volume. KeyError if an object or a key is missing."""
@@ -175,7 +176,7 @@ class Pod:
 
     def _environment(self, container: Json) -> dict[str, str]:
         assert self.spec["enableServiceLinks"] is False, "service links are not implemented"
-        found = {"PATH": "/opt/kafka/bin:/image", "KUBERNETES_SERVICE_HOST": API_SERVICE,
+        found = {"PATH": "/opt/kafka/bin:/image", "KUBERNETES_SERVICE_HOST": self.plane.addresses.api_service,
                  "KUBERNETES_SERVICE_PORT": "443", "HOSTNAME": self.name}
         for variable in container["env"]:
             source = variable.get("valueFrom", {})

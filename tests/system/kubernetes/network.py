@@ -15,15 +15,11 @@ from pathlib import Path
 
 from harness.cluster import run
 
-from .control_plane import API_SERVICE, ControlPlane, Json
+from .addresses import Address
+from .control_plane import ControlPlane, Json
 
-GATEWAY = "10.99.0.1"
-NODES = {f"worker-{zone}": f"10.98.0.{number}" for number, zone in enumerate("abc", 1)}
-LOAD_BALANCERS = [f"10.97.0.{number}" for number in range(1, 17)]
 HOSTS_BYTES = 16384
 EXTERNAL_DNS = "external-dns.alpha.kubernetes.io/hostname"
-
-Address = tuple[str, int]
 
 
 def ip(*commands: str, namespace: str = "") -> None:
@@ -41,7 +37,8 @@ def copy(source: socket.socket, sink: socket.socket) -> None:
 
 class Network:
     def __init__(self, directory: Path, plane: ControlPlane) -> None:
-        self.plane, self.numbers, self.balancers = plane, itertools.count(2), iter(LOAD_BALANCERS)
+        self.addresses = plane.addresses
+        self.plane, self.numbers, self.balancers = plane, itertools.count(2), iter(self.addresses.load_balancers)
         self.hosts, self.nsswitch = directory / "hosts", directory / "nsswitch.conf"
         self.hosts.write_text("127.0.0.1 localhost\n")
         self.nsswitch.write_text("hosts: files\n")
@@ -49,12 +46,17 @@ class Network:
         run("mount", "--bind", self.nsswitch, "/etc/nsswitch.conf")
         Path("/run/netns").mkdir(exist_ok=True)
         run("mount", "-t", "tmpfs", "netns", "/run/netns")
-        Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+        if self.addresses.is_ipv6:
+            # A local route does not suffice for a bind, and duplicate address detection would delay each new link.
+            for key, value in {"conf/all/forwarding": "1", "ip_nonlocal_bind": "1", "conf/default/accept_dad": "0"}.items():
+                Path("/proc/sys/net/ipv6", key).write_text(value)
+        else:
+            Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
         # The address of a deleted pod is silent, and refuses nothing.
-        ip("link set lo up", "route add blackhole 10.99.0.0/16",
-           *(f"route add local 10.{net}.0.0/24 dev lo" for net in (96, 97, 98)))
+        ip("link set lo up", f"route add blackhole {self.addresses.pods}",
+           *(f"route add local {net} dev lo" for net in self.addresses.local))
         self.routes: dict[Address, list[Address]] = {}
-        self.fixed: dict[Address, list[Address]] = {(API_SERVICE, 443): [("127.0.0.1", plane.port)]}
+        self.fixed: dict[Address, list[Address]] = {(self.addresses.api_service, 443): [("127.0.0.1", plane.port)]}
         self.listening: set[Address] = set()
         self.assigned: dict[str, str] = {}
         self.changed = threading.Event()
@@ -67,11 +69,13 @@ class Network:
     def attach(self) -> tuple[str, str]:
         """A new network namespace, and its address, which no pod has had before."""
         number = next(self.numbers)
-        name, address = f"pod{number}", f"10.99.{number // 250}.{number % 250 + 2}"
+        name, address = f"pod{number}", str(self.addresses.pods[number])
+        gateway = self.addresses.gateway
+        flags = "nodad" if self.addresses.is_ipv6 else ""
         ip(f"netns add {name}", f"link add {name} type veth peer name eth0 netns {name}",
-           f"addr add {GATEWAY}/32 dev {name}", f"link set {name} up", f"route add {address} dev {name}")
-        ip("link set lo up", f"addr add {address}/32 dev eth0", "link set eth0 up",
-           f"route add {GATEWAY} dev eth0 scope link", f"route add default via {GATEWAY}", namespace=name)
+           f"addr add {gateway} dev {name} {flags}", f"link set {name} up", f"route add {address} dev {name}")
+        ip("link set lo up", f"addr add {address} dev eth0 {flags}", "link set eth0 up",
+           f"route add {gateway} dev eth0 scope link", f"route add default via {gateway}", namespace=name)
         return name, address
 
     def detach(self, name: str) -> None:
@@ -79,7 +83,7 @@ class Network:
 
     def alias(self, front: Address, of: Address) -> None:
         """From now on `front` leads where `of` does."""
-        threading.Thread(target=self._accept, args=(of, socket.create_server(front)), daemon=True).start()
+        threading.Thread(target=self._accept, args=(of, self._listen(front)), daemon=True).start()
 
     def expose(self, front: Address, backend: Address) -> None:
         """Lets pods reach a server of the test."""
@@ -118,7 +122,7 @@ class Network:
                     for port in spec["ports"]:
                         fronts = [(spec["clusterIP"], port["port"])]
                         if spec["type"] == "NodePort":
-                            fronts += [(node, port["nodePort"]) for node in NODES.values()]
+                            fronts += [(node, port["nodePort"]) for node in self.addresses.nodes.values()]
                         elif spec["type"] == "LoadBalancer":
                             fronts.append((self._balancer(service), port["port"]))
                         backends = [(e["addresses"][0], ports[port["name"]]) for e, ports in endpoints]
@@ -128,10 +132,13 @@ class Network:
             self.routes = routes
             for front in routes.keys() - self.listening:
                 self.listening.add(front)
-                threading.Thread(target=self._accept, args=(front, socket.create_server(front)), daemon=True).start()
+                threading.Thread(target=self._accept, args=(front, self._listen(front)), daemon=True).start()
             # The file is mounted, so it cannot be replaced. One write of a fixed size never leaves it empty.
             with open(self.hosts, "r+b") as file:
                 os.pwrite(file.fileno(), ("\n".join(hosts) + "\n#").ljust(HOSTS_BYTES).encode() + b"\n", 0)
+
+    def _listen(self, front: Address) -> socket.socket:
+        return socket.create_server(front, family=self.addresses.family)
 
     def _accept(self, front: Address, listener: socket.socket) -> None:
         while True:

@@ -18,9 +18,9 @@ from confluent_kafka import (
 from harness.node import until
 from security.pki import LEAF, Identity
 
+from .addresses import join
 from .control_plane import ApiError, Json
 from .kubelet import Kubelet, Pod
-from .network import LOAD_BALANCERS
 
 TIMEOUT_SECONDS = 120
 PARTITIONS = 6
@@ -65,7 +65,7 @@ class Release:
     def issue_certificate(self, *hosts: str) -> Identity:
         """Into the Secret `tls`. Without a subject or a final newline, both of which cert-manager allows."""
         names = [f"DNS:{host}" for host in (f"*.{self.domain}", self.host, *hosts)]
-        names += [f"IP:{address}" for address in LOAD_BALANCERS]
+        names += [f"IP:{address}" for address in self.plane.addresses.load_balancers]
         own = self.issue("/", f"subjectAltName=critical,{','.join(names)}")
         self.set_secret("tls", {"tls.crt": own.certificate.read_text(), "tls.key": own.key.read_text().strip(),
                                 "ca.crt": self.pki.ca.certificate.read_text()})
@@ -164,7 +164,7 @@ class Client:
 
     def brokers(self) -> dict[int, str]:
         brokers = Producer(self.settings).list_topics(timeout=TIMEOUT_SECONDS).brokers
-        return {id_: f"{broker.host}:{broker.port}" for id_, broker in brokers.items()}
+        return {id_: join(broker.host, broker.port) for id_, broker in brokers.items()}
 
     def rejection(self) -> str:
         """Why a write fails: an error of authentication, TLS or authorization. Empty if it succeeds."""

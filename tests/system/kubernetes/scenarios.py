@@ -7,8 +7,9 @@ import urllib.request
 from collections.abc import Iterator
 from functools import partial
 
+from .addresses import join
 from .control_plane import ApiError
-from .network import EXTERNAL_DNS, NODES
+from .network import EXTERNAL_DNS
 from .release import Release, merged, wait
 from .rendering import SCRAM, SECURE, SINGLE, TLS, render
 
@@ -76,7 +77,7 @@ def secure(release: Release) -> Iterator[str]:
 
     def balancer(name: str) -> str:
         service = release.plane.call("GET", f"{release.core}/services/{name}-external")
-        return f"{service['status']['loadBalancer']['ingress'][0]['ip']}:9094"
+        return join(service["status"]["loadBalancer"]["ingress"][0]["ip"], 9094)
 
     outside = release.client(balancer(release.name), ("admin", AWKWARD))
     assert outside.brokers() == {id_: balancer(f"{release.name}-{id_}") for id_ in range(3)}
@@ -198,8 +199,9 @@ def single(release: Release) -> Iterator[str]:
     release.apply({**SINGLE, "external": {"type": "NodePort", "nodePort": 30190}})
     release.wait_ready()
     release.create_topic()
-    client = release.client(f"{NODES['worker-b']}:30190", tls=False)
-    assert client.brokers() == {0: f"{NODES['worker-a']}:30191"}
+    nodes = release.plane.addresses.nodes
+    client = release.client(join(nodes["worker-b"], 30190), tls=False)
+    assert client.brokers() == {0: join(nodes["worker-a"], 30191)}
     with client.load():
         first = release.pod(0)
         restart_all(release, {"podAnnotations": {"restarted": "once"}})

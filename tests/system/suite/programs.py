@@ -87,6 +87,8 @@ def slow(is_full: bool, seed: int, logs: Path) -> list[Program]:
     return [
         Program("image", "scripts/image", "root jvm"),
         Program("strimzi", f"scripts/deploy/strimzi {size('', '--full')}", "root jvm"),
+        Program("helm-chart-on-ipv6", "scripts/deploy/chart --ipv6", "root"),
+        Program("strimzi-on-ipv6", "scripts/deploy/strimzi --ipv6", "root jvm"),
         Program("test-packages", f"{RUN}/embedding-tests", "jvm"),
         Program("examples", f"{RUN}/manual/examples", "jvm"),
         Program("migration-guides", f"tests/system/migration-tests {size('--sample', 'guide')} {seeded}", "jvm"),

@@ -13,9 +13,8 @@ from security.oauth import jaas
 from security.pki import Identity
 from security.provider import ISSUER, Provider, SigningKey
 
-from ..control_plane import API_SERVICE
+from ..addresses import join
 from ..kubelet import Pod
-from ..network import LOAD_BALANCERS
 from ..release import Client, wait
 from . import resources
 from .cluster import FETCH_TIMEOUT_MS, Cluster
@@ -23,8 +22,6 @@ from .resources import Node
 
 METADATA_LOG = "kafka-log0/__cluster_metadata-0"
 OAUTH = "io.strimzi.kafka.oauth.server"
-#: Where pods reach the OAuth provider.
-PROVIDER = LOAD_BALANCERS[-1], 80
 ONE_REPLICA = {"offsets.topic.replication.factor": "1", "offsets.topic.num.partitions": "1"}
 THREE_REPLICAS = {"default.replication.factor": "3", "min.insync.replicas": "2", "offsets.topic.num.partitions": "3"}
 #: Keys with and without an effect here, of each type, and keys of plug-ins.
@@ -170,8 +167,9 @@ def oauth(cluster: Cluster) -> Iterator[str]:
     """A listener of type `custom` with Strimzi's OAuth handler, as Strimzi's guide configures it."""
     with ExitStack() as cleanup:
         provider = Provider(cluster.pki, cleanup)
-        cluster.kubelet.network.expose(PROVIDER, ("127.0.0.1", provider.port))
-        keys = provider.publish({"keys": [provider.key.jwk()]}, "http://{}:{}".format(*PROVIDER))
+        front = cluster.plane.addresses.load_balancers[-1], 80
+        cluster.kubelet.network.expose(front, ("127.0.0.1", provider.port))
+        keys = provider.publish({"keys": [provider.key.jwk()]}, f"http://{join(*front)}")
 
         cluster.config = ONE_REPLICA | {"principal.builder.class": f"{OAUTH}.OAuthKafkaPrincipalBuilder"}
         (node,) = cluster.add_pool("dual", "broker,controller", range(1))
@@ -208,15 +206,16 @@ def failures(cluster: Cluster) -> Iterator[str]:
     cluster.image = "vltava"
     yield "the image with both servers formats no controller"
 
+    api_service = cluster.plane.addresses.api_service
     node.environment["KUBERNETES_SERVICE_PORT"] = "444"
     pod = cluster.replace_pod(node)
-    wait("the reason", lambda: f"from the Kubernetes API server at https://{API_SERVICE}:444" in pod.log)
+    wait("the reason", lambda: f"from the Kubernetes API server at https://{join(api_service, 444)}" in pod.log)
     began = time.monotonic()
     pod = cluster.replace_pod(node)
     assert time.monotonic() - began < 20, "SIGTERM did not end the wait"
 
     wait("three attempts", lambda: pod.log.count("waiting: ") >= 3)
-    cluster.kubelet.network.alias((API_SERVICE, 444), (API_SERVICE, 443))
+    cluster.kubelet.network.alias((api_service, 444), (api_service, 443))
     cluster.await_ready()
     assert not pod.restarts, pod.events
     yield "a node waits for the API server, says why, and can be stopped meanwhile"
