@@ -21,6 +21,7 @@ pub mod node_principals;
 pub mod overload;
 pub mod partitions;
 mod properties;
+pub mod repeats;
 pub mod rules;
 pub mod safe_copies;
 pub mod scram;
@@ -113,6 +114,8 @@ pub struct Admin {
     correlation_id: i32,
     /// Whether somebody watches, who is told what takes long.
     is_watched: bool,
+    /// Whether the last request was sent again because its response was lost.
+    has_repeated: bool,
     software: &'static str,
 }
 
@@ -137,6 +140,7 @@ impl Admin {
             tried: 0,
             correlation_id: 0,
             is_watched: true,
+            has_repeated: false,
             software: SOFTWARE,
         })
     }
@@ -150,6 +154,7 @@ impl Admin {
             others: Vec::new(),
             next: None,
             is_watched: false,
+            has_repeated: false,
             software: scrub::SOFTWARE,
             ..*self
         }
@@ -229,6 +234,7 @@ impl Admin {
         let begun = Instant::now();
         let deadline = begun + self.properties.api_timeout;
         let mut silent_until = self.is_watched.then(|| begun + SILENCE_MAX);
+        self.has_repeated = false;
         let mut last = String::new();
         loop {
             let waiting = format!(
@@ -255,6 +261,7 @@ impl Admin {
                 }
                 Err(Failure::Final(e)) => return Err(e),
                 Err(Failure::Passing(why)) => {
+                    self.has_repeated |= self.open.is_some();
                     (self.open, self.next) = (None, None);
                     why
                 }

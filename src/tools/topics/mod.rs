@@ -9,7 +9,7 @@ use std::{
 use clap::{Args, Parser};
 
 use super::{
-    admin::{self, Admin, AdminError, Bootstrap, ClientProperties},
+    admin::{self, Admin, AdminError, Bootstrap, ClientProperties, repeats},
     args,
     output::{fail, note, print},
     table, topics_describe,
@@ -253,7 +253,7 @@ fn carry_out(mut admin: Admin, a: &Arguments, out: &mut String) -> Result<(), Ad
     admin::run(async move {
         let action = &a.action;
         if action.create {
-            create(&mut admin, a, out).await
+            create(&mut admin, a, out).await.map_err(|e| repeats::explain(&admin, e))
         } else if action.list {
             let names: Vec<String> = matching(&mut admin, a.topic.as_deref(), a.exclude_internal)
                 .await?
@@ -262,9 +262,9 @@ fn carry_out(mut admin: Admin, a: &Arguments, out: &mut String) -> Result<(), Ad
             out.push_str(&if a.json { table::json(names) } else { names.join("\n") + "\n" });
             Ok(())
         } else if action.delete {
-            delete(&mut admin, a).await
+            delete(&mut admin, a).await.map_err(|e| repeats::explain(&admin, e))
         } else if action.alter {
-            alter(&mut admin, a).await
+            alter(&mut admin, a).await.map_err(|e| repeats::explain(&admin, e))
         } else {
             topics_describe::describe(&mut admin, a, out).await
         }
