@@ -499,6 +499,30 @@ fn a_killed_leader_is_succeeded_before_any_timeout() {
     }
 }
 
+/// Over 300 ms, a packet that is lost twice holds up its connection for 2 s.
+#[test]
+fn retransmissions_over_a_long_distance_replace_no_leader() {
+    let (mut sim, _storm, history) = world(1, Work::Propose);
+    let links = || (1..=VOTERS).flat_map(|a| (1..a).map(move |b| (name(a), name(b))));
+    links().for_each(|(a, b)| sim.set_link_latency(a, b, Duration::from_millis(150)));
+    run(&mut sim, Duration::from_secs(20));
+    let state = || {
+        let history = history.lock().unwrap();
+        ((history.leaders.clone(), history.refused.len()), history.acknowledged.len())
+    };
+
+    for _ in 0..3 {
+        let (before, acknowledged) = state();
+        links().for_each(|(a, b)| sim.hold(a, b));
+        run(&mut sim, Duration::from_secs(2));
+        links().for_each(|(a, b)| sim.release(a, b));
+        run(&mut sim, Duration::from_secs(5));
+
+        assert_eq!(state().0, before);
+        assert!(state().1 > acknowledged);
+    }
+}
+
 #[test]
 fn a_new_quorum_elects_a_leader_before_any_timeout() {
     let took = |seed| {

@@ -276,7 +276,8 @@ impl Quorum {
         let s = &self.settings;
         let mut tasks = JoinSet::new();
         let position = self.publisher.position();
-        tasks.spawn(upkeep::Herald::new(raft(), position, options::lease(s), leader).run());
+        let peers = Arc::clone(&self.changes.peers);
+        tasks.spawn(upkeep::Herald::new(raft(), position, options::lease(s), peers, leader).run());
         tasks.spawn(keeper.run());
         tasks.spawn(upkeep::keep_checkpoints(raft(), growth, s.log.checkpoint_interval));
         let (changes, raft) = (self.changes.as_ref().clone(), raft());
@@ -321,6 +322,7 @@ impl Quorum {
             standings: Arc::clone(&self.standings),
             heard: Arc::clone(&self.heard),
             publisher: Arc::clone(&self.publisher),
+            truce: Arc::clone(&self.log.truce),
         };
         let recall = Recall {
             raft: raft(),
@@ -463,6 +465,14 @@ impl Quorum {
             return Err(ProposeError::TooLarge { bytes, max });
         }
         let mut leadership = self.leadership.clone();
+        // Raft rejects writes beyond its lease, while distant voters may be within their slack.
+        let lease = options::lease(&self.settings);
+        while self.majority_age() >= lease - lease / 20
+            && leadership.has_changed().is_ok()
+            && leadership.borrow().is_self
+        {
+            tokio::time::sleep(lease / 50).await;
+        }
         let led = *leadership.borrow();
         let runs = || self.running.lock().unwrap_or_else(PoisonError::into_inner).is_some();
         if !led.is_self || led.epoch != epoch || !runs() {

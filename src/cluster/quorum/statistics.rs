@@ -4,7 +4,10 @@
 use std::{
     io::{self, IoSlice},
     pin::Pin,
-    sync::LazyLock,
+    sync::{
+        Arc, LazyLock,
+        atomic::{AtomicUsize, Ordering},
+    },
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -73,7 +76,10 @@ pub(super) fn majority_age(raft: &Raft) -> Duration {
 }
 
 /// A connection whose bytes are counted.
-pub(super) struct Metered(pub(super) Box<dyn Connection>);
+pub(super) struct Metered {
+    pub(super) connection: Box<dyn Connection>,
+    pub(super) received: Arc<AtomicUsize>,
+}
 
 impl AsyncRead for Metered {
     fn poll_read(
@@ -82,8 +88,10 @@ impl AsyncRead for Metered {
         to: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = to.filled().len();
-        ready!(Pin::new(&mut self.0).poll_read(cx, to))?;
-        STATISTICS.bytes_in.add((to.filled().len() - before) as u64);
+        ready!(Pin::new(&mut self.connection).poll_read(cx, to))?;
+        let bytes = to.filled().len() - before;
+        STATISTICS.bytes_in.add(bytes as u64);
+        self.received.fetch_add(bytes, Ordering::Relaxed);
         Poll::Ready(Ok(()))
     }
 }
@@ -99,7 +107,7 @@ impl AsyncWrite for Metered {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, bytes).map_ok(count_written)
+        Pin::new(&mut self.connection).poll_write(cx, bytes).map_ok(count_written)
     }
 
     fn poll_write_vectored(
@@ -107,18 +115,18 @@ impl AsyncWrite for Metered {
         cx: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write_vectored(cx, pieces).map_ok(count_written)
+        Pin::new(&mut self.connection).poll_write_vectored(cx, pieces).map_ok(count_written)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.0.is_write_vectored()
+        self.connection.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
+        Pin::new(&mut self.connection).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
+        Pin::new(&mut self.connection).poll_shutdown(cx)
     }
 }

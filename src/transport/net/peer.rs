@@ -27,6 +27,9 @@ use crate::wire::Chunk;
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// It is given up when nothing was acknowledged for so long.
 const SILENCE_MS: u32 = 5_000;
+/// A response that grows by this within the request timeout gets that time again. On a thin link,
+/// its retry would take just as long.
+const PROGRESS_BYTES: usize = 64 << 10;
 
 /// The terms of a client.
 #[derive(Debug, Clone)]
@@ -185,10 +188,15 @@ impl PeerClient {
             return Err(self.bad_answer("nothing: no request is awaiting a response".to_owned()));
         };
         let within = self.request_timeout;
-        let Ok(frame) = timeout(within, self.frame()).await else {
-            return Err(timed_out(self.address.clone(), within));
+        let frame = loop {
+            let before = self.reader.held_len();
+            if let Ok(frame) = timeout(within, self.frame()).await {
+                break frame?;
+            }
+            if self.reader.held_len() < before + PROGRESS_BYTES {
+                return Err(timed_out(self.address.clone(), within));
+            }
         };
-        let frame = frame?;
         self.awaited.pop_front();
         match frame.first_chunk().map(|b| i32::from_be_bytes(*b)) {
             Some(id) if id == want => Ok(frame),

@@ -4,7 +4,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 use bytes::Bytes;
@@ -53,6 +56,8 @@ use crate::{
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 /// A silent leader is not called again for so long.
 const AVOID: Duration = Duration::from_secs(2);
+/// More than the pings and window updates of a connection whose stream is stuck.
+const PROGRESS_BYTES: usize = 2048;
 /// Pause after an address where no controller of ours listens.
 const STRANGER_PAUSE: Duration = Duration::from_secs(1);
 
@@ -400,7 +405,9 @@ impl Follower {
         unopened: &mut u32,
     ) -> Result<std::convert::Infallible, StreamEnd> {
         let timeouts = self.settings.timeouts;
-        let channel = self.caller.channel(&target.authority, &timeouts);
+        let received = Arc::new(AtomicUsize::new(0));
+        let channel =
+            self.caller.counted_channel(&target.authority, &timeouts, Arc::clone(&received));
         let channel = channel.map_err(|_| StreamEnd::Address)?;
         let mut client = ObserversClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let (reports, outgoing) = mpsc::channel(4);
@@ -418,11 +425,13 @@ impl Follower {
         let (mut heard, mut led) = (Instant::now(), Instant::now());
         loop {
             let quick = self.quick_silence(target.id).filter(|quick| *quick < timeouts.fetch);
+            let silent_at = heard + quick.unwrap_or(timeouts.fetch);
             tokio::select! {
                 biased;
                 next = stream.message() => {
                     let observation = next?.ok_or(StreamEnd::Closed)?;
                     STATISTICS.responses.add(1);
+                    received.store(0, Relaxed);
                     let applied = self.take(observation, target.id)?;
                     heard = Instant::now();
                     if self.leadership.borrow().leader.is_some() {
@@ -435,12 +444,20 @@ impl Follower {
                     }
                 }
                 _ = tick.tick() => self.report(&reports),
-                () = sleep_until(heard + quick.unwrap_or(timeouts.fetch)) => {
+                () = sleep_until(silent_at.min(led + timeouts.fetch)) => {
+                    // A message is arriving over a thin link. A new stream would begin it again.
+                    if received.swap(0, Relaxed) >= PROGRESS_BYTES {
+                        heard = Instant::now();
+                        led = heard;
+                        continue;
+                    }
+                    if Instant::now() < silent_at {
+                        return Err(StreamEnd::Leaderless);
+                    }
                     let (epoch, until) = (self.leadership.borrow().epoch, Instant::now() + AVOID);
                     self.suspect = quick.and(target.id).map(|id| (id, epoch, until));
                     return Err(StreamEnd::Silent);
                 }
-                () = sleep_until(led + timeouts.fetch) => return Err(StreamEnd::Leaderless),
             }
         }
     }

@@ -6,7 +6,7 @@ use std::{
     future::Future,
     io,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, atomic::AtomicUsize},
     task::{Context, Poll},
     time::Duration,
 };
@@ -145,7 +145,7 @@ struct Connector {
     dial: Arc<dyn Dial>,
     authority: String,
     timeout: Duration,
-    metered: bool,
+    metered: Option<Arc<AtomicUsize>>,
 }
 
 impl Service<Uri> for Connector {
@@ -159,22 +159,21 @@ impl Service<Uri> for Connector {
 
     fn call(&mut self, _: Uri) -> Self::Future {
         let (dialled, timeout) = (self.dial.dial(self.authority.clone()), self.timeout);
-        let metered = self.metered;
+        let metered = self.metered.clone();
         let authority = self.authority.clone();
         Box::pin(async move {
-            match tokio::time::timeout(timeout, dialled).await {
-                Ok(Ok(connection)) if metered => {
-                    Ok(TokioIo::new(Box::new(Metered(connection)) as Box<dyn Connection>))
-                }
-                Ok(connection) => connection.map(TokioIo::new),
-                Err(_) => Err(timed_out(&authority)),
+            let dialled = tokio::time::timeout(timeout, dialled).await;
+            let mut connection = dialled.map_err(|_| timed_out(&authority))??;
+            if let Some(received) = metered {
+                connection = Box::new(Metered { connection, received });
             }
+            Ok(TokioIo::new(connection))
         })
     }
 }
 
 /// A channel to `authority` (`host:port`) that connects at its first use and again whenever it
-/// broke. `metered`: whether its bytes count as traffic of the quorum.
+/// broke. With `metered`, its bytes count as traffic of the quorum, and there as they arrive.
 ///
 /// # Errors
 /// Host and port make no address.
@@ -182,7 +181,7 @@ pub(crate) fn channel(
     dial: &Arc<dyn Dial>,
     authority: &str,
     timeouts: &QuorumTimeouts,
-    metered: bool,
+    metered: Option<Arc<AtomicUsize>>,
 ) -> Result<Channel, BadMessage> {
     // A peer that went silent must not hold a call for longer than a request may take.
     let silence = timeouts.request.max(Duration::from_secs(1));

@@ -3,6 +3,7 @@
 //! tell who is at the other end.
 
 pub(super) mod dial;
+pub(super) mod distance;
 pub(super) mod listener;
 pub(super) mod login;
 pub(super) mod network;

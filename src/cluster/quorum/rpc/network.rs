@@ -1,6 +1,10 @@
 //! The calling side of Raft's messages: votes, appends, checkpoints, transfers. Uses `base`, `pb`.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    sync::{Arc, atomic::AtomicUsize},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either};
@@ -112,7 +116,17 @@ impl Caller {
         authority: &str,
         timeouts: &QuorumTimeouts,
     ) -> Result<Channel, BadMessage> {
-        dial::channel(&self.dial, authority, timeouts, true)
+        self.counted_channel(authority, timeouts, Arc::default())
+    }
+
+    /// As [`Caller::channel`], and adds the bytes that arrive to `received`.
+    pub(crate) fn counted_channel(
+        &self,
+        authority: &str,
+        timeouts: &QuorumTimeouts,
+        received: Arc<AtomicUsize>,
+    ) -> Result<Channel, BadMessage> {
+        dial::channel(&self.dial, authority, timeouts, Some(received))
     }
 
     /// As [`Caller::channel`], for requests to the active controller, which are not Raft's traffic.
@@ -121,7 +135,7 @@ impl Caller {
         authority: &str,
         timeouts: &QuorumTimeouts,
     ) -> Result<Channel, BadMessage> {
-        dial::channel(&self.dial, authority, timeouts, false)
+        dial::channel(&self.dial, authority, timeouts, None)
     }
 
     /// Connects to `authority` and says no word.
@@ -427,15 +441,19 @@ impl RaftNetworkV2<TypeConfig> for PeerLink {
         let mut line = self.client()?;
         let batches: Result<Vec<Bytes>, _> = rpc.entries.iter().map(entry::encode).collect();
         let batches = batches.map_err(|e| RPCError::Network(NetworkError::new(&e)))?;
-        let request = line.sign(pb::AppendRequest {
+        let mut request = line.sign(pb::AppendRequest {
             vote: Some(types::vote_to_pb(&rpc.vote)),
             prev_log_id: rpc.prev_log_id.as_ref().map(types::log_id_to_pb),
             batches,
             leader_commit: rpc.leader_commit.as_ref().map(types::log_id_to_pb),
         });
+        self.peers.distances.write_slack(self.target, request.metadata_mut());
+
+        let sent = tokio::time::Instant::now();
         let number = line.number;
         let answer = line.client.append(request);
         let reply = self.call(number, RPCTypes::AppendEntries, DISK_TIMEOUT, answer).await?;
+        self.peers.distances.record(self.target, sent.elapsed());
         append_reply(reply, &rpc).map_err(senseless)
     }
 
@@ -454,7 +472,7 @@ impl RaftNetworkV2<TypeConfig> for PeerLink {
     ) -> RpcResult<VoteResponse<TypeConfig>> {
         // Again afterwards, since a grant starts an election.
         let check = || match self.truce.holds() {
-            true => Err(unreachable("this member waits for its disk")),
+            true => Err(unreachable("this member waits for its disk, or for a distant leader")),
             false => Ok(()),
         };
         check()?;

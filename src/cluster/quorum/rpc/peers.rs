@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tonic::{Status, transport::Channel};
 
 use super::{
+    distance::Distances,
     network::{Caller, OTHER_NODE, refusal_code, said},
     stranger::{self, Suspects},
 };
@@ -52,6 +53,7 @@ pub(crate) struct Peers {
     known: Mutex<BTreeMap<NodeId, Known>>,
     /// Those that answer, but not as controllers do.
     pub(crate) suspects: Arc<Suspects>,
+    pub(crate) distances: Distances,
     is_closed: watch::Sender<bool>,
 }
 
@@ -64,7 +66,8 @@ impl Peers {
         let suspects = Suspects::new(caller.clone(), !configured.is_empty());
         let (told, known) = (Mutex::default(), Mutex::default());
         let is_closed = watch::Sender::new(false);
-        Arc::new(Self { caller, timeouts, configured, told, known, suspects, is_closed })
+        let distances = Distances::default();
+        Arc::new(Self { caller, timeouts, configured, told, known, suspects, distances, is_closed })
     }
 
     /// Ends the calls in flight. Raft would finish them after its shutdown, and keep the log open.

@@ -185,6 +185,7 @@ impl raft_server::Raft for RaftService {
     ) -> Result<Response<pb::AppendReply>, Status> {
         self.admit(request.metadata())?;
         let _appending = self.heard.appending();
+        let slack = super::distance::read_slack(request.metadata());
         let request = append_request(request.into_inner())?;
         let leader = request.vote.leader_id.voted_for;
         let (epoch, commit) = (request.vote.leader_id.term, request.leader_commit);
@@ -199,6 +200,7 @@ impl raft_server::Raft for RaftService {
         }
         if !matches!(answer, Err(AppendError::HigherVote(_))) {
             self.heard.note(leader);
+            self.log.truce.await_leader(slack);
             self.commit_point.note(epoch, commit, is_complete);
         }
         Ok(append_reply(answer, sent))

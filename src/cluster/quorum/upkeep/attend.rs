@@ -34,6 +34,7 @@ use crate::{
         },
         settings::{QuorumTimeouts, Voter},
         types::{TypeConfig, Vote},
+        upkeep::truce::Truce,
         voters::standing::Standings,
     },
 };
@@ -146,6 +147,7 @@ pub(crate) struct LeaderWatch {
     pub(crate) standings: Arc<Standings>,
     pub(crate) heard: Arc<LeaderHeard>,
     pub(crate) publisher: Arc<Publisher>,
+    pub(crate) truce: Arc<Truce>,
 }
 
 /// What is known of the leader once its stream has ended.
@@ -210,8 +212,9 @@ impl LeaderWatch {
         loop {
             let slack = suspicion_slack(self.publisher.image().topics().partition_count());
             let from = self.heard.idle_since().max(*since);
-            tokio::time::sleep_until(from + quick + slack).await;
-            if from.elapsed() > quick + slack + LATE {
+            let due = self.truce.leader_awaited_until().unwrap_or(from).max(from + quick + slack);
+            tokio::time::sleep_until(due).await;
+            if due.elapsed() > LATE {
                 *since = Instant::now();
             } else if self.heard.idle_since() <= from {
                 *since = Instant::now();
@@ -250,6 +253,7 @@ impl LeaderWatch {
             epoch = vote.leader_id.term,
             "Lost the connection to the quorum leader"
         );
+        self.truce.await_leader(Duration::ZERO);
         // Raft knows this as the leader's leave to elect another one.
         let leave = TransferLeaderRequest::new(vote, leader, None);
         if self.raft.handle_transfer_leader(leave).await.is_err() || !self.standings.stands() {

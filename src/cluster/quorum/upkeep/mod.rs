@@ -52,6 +52,7 @@ pub(crate) struct Herald {
     pub(crate) position: watch::Receiver<Position>,
     /// The leader resigns this long after a majority was last heard.
     pub(crate) lease: Duration,
+    peers: Arc<Peers>,
     pub(crate) out: watch::Sender<Leadership>,
     /// Offset that must be applied before this member may lead again after it had resigned.
     barrier: Option<i64>,
@@ -64,9 +65,10 @@ impl Herald {
         raft: Raft,
         position: watch::Receiver<Position>,
         lease: Duration,
+        peers: Arc<Peers>,
         out: watch::Sender<Leadership>,
     ) -> Self {
-        Self { raft, position, lease, out, barrier: None, elected: None }
+        Self { raft, position, lease, peers, out, barrier: None, elected: None }
     }
 
     /// Says who leads; `is_self` once the image has everything from before this member's epoch,
@@ -138,7 +140,8 @@ impl Herald {
             return None;
         }
         let heard = m.last_quorum_acked.and_then(|at| now.checked_sub(at.elapsed()));
-        Some(heard.unwrap_or(elected).max(elected) + self.lease)
+        let slack = m.membership_config.voter_ids().map(|id| self.peers.distances.slack(id)).max();
+        Some(heard.unwrap_or(elected).max(elected) + self.lease + slack.unwrap_or_default())
     }
 }
 

@@ -7,6 +7,8 @@
 //! So while a member waits for its disk on behalf of a candidate or a leader, it neither requests nor
 //! grants a pre-vote, which every election by timeout needs. A majority with faster disks still
 //! elects without it. Longer or growing timeouts would slow down the failover of healthy clusters.
+//!
+//! The same holds while a distant leader is within its slack (`rpc/distance`).
 
 use std::{pin::pin, time::Duration};
 
@@ -24,6 +26,7 @@ pub(crate) struct Truce(Mutex<State>);
 struct State {
     waits: usize,
     until: Option<Instant>,
+    leader_awaited_until: Option<Instant>,
     /// How long the last vote took to save.
     vote_time: Duration,
 }
@@ -58,9 +61,18 @@ impl Truce {
         }
     }
 
+    /// Holds for `slack` from now, in place of the last call.
+    pub(crate) fn await_leader(&self, slack: Duration) {
+        self.0.lock().leader_awaited_until = Some(Instant::now() + slack);
+    }
+
+    pub(crate) fn leader_awaited_until(&self) -> Option<Instant> {
+        self.0.lock().leader_awaited_until
+    }
+
     pub(crate) fn holds(&self) -> bool {
         let state = self.0.lock();
-        state.waits > 0 || state.until.is_some_and(|until| Instant::now() < until)
+        state.waits > 0 || Some(Instant::now()) < state.until.max(state.leader_awaited_until)
     }
 }
 
