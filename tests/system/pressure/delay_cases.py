@@ -1,5 +1,6 @@
 """The cases of `delays`: a fault, a kill of the active controller, and a rolling restart."""
 import os
+import random
 import signal
 import subprocess
 import sys
@@ -11,8 +12,9 @@ from contextlib import contextmanager
 from harness import probe
 from harness.node import until
 
-from .deployment import NODES, Deployment, VltavaNodes, retry
-from .network import NAMES, NameServer, Router, enter
+from . import wire
+from .deployment import NODES, TARGET, Deployment, VltavaNodes, retry
+from .network import NAMES, SPARE, NameServer, Router, address_of, enter
 from .quiet import QuietClient
 from .syncs import SyncGate
 
@@ -37,6 +39,7 @@ class Case(ABC):
         self.affected = set(NODES if is_on_all else [])
         self.phases: dict[str, tuple[float, float]] = {}
         self.running = set(NODES)
+        self.problems: list[str] = []
         self.router = Router(self.versions)
         self.dns = NameServer(self.versions, nodes.directory)
 
@@ -77,8 +80,11 @@ class Case(ABC):
             self.wait(self.is_whole, "full ISRs")
 
     def find_controller(self) -> int:
+        return self.find_controller_and_epoch()[0]
+
+    def find_controller_and_epoch(self) -> tuple[int, int]:
         try:
-            return retry(lambda: probe.quorum(self.nodes.target, 30)[0], self.patience)
+            return retry(lambda: probe.quorum(self.nodes.target, 30)[:2], self.patience)
         except OSError as error:
             raise RuntimeError(f"no active controller in {self.patience:.0f} s: {error}") from error
 
@@ -129,17 +135,18 @@ class Case(ABC):
         self.nodes.start(self.patience)
         self.wait(self.is_whole, "all brokers")
         quiet = QuietClient(self.nodes, is_slow=True)
-        problems = []
+        outages = []
         try:
             self.disrupt(quiet)
         except RuntimeError as error:
-            problems.append(str(error))
+            outages.append(str(error))
 
         print("longest pause of writes:", ", ".join(f"{name} {seconds:.1f} s" for name, seconds in quiet.find_pauses(self.phases).items()))
         hits = {node: self.count_hits(node) for node in sorted(self.affected)}
         print(f"{self.evidence} by node: {hits}; the router lagged by up to {self.router.lag:.2f} s")
+        self.problems += [f"the fault did not reach node {node}" for node in hits if not hits[node]]
         # A cluster that is down cannot be read back.
-        return problems or quiet.finish(allows_failover=True) + [f"the fault did not reach node {node}" for node in hits if not hits[node]]
+        return (outages or quiet.finish(allows_failover=True)) + self.problems
 
 
 class SlowSyncs(Case):
@@ -229,6 +236,98 @@ class PacketLoss(LinkCase):
         self.router.affected, self.router.loss = self.affected, self.amount
 
 
+class DistanceWithLoss(LinkCase):
+    """TCP takes seconds to repeat a packet that is lost twice, which must not look like a dead peer."""
+
+    evidence = "delayed or dropped packets"
+    LOSS = 0.05
+    WATCH_SECONDS = 90
+    #: One election with a split vote: the timeouts have yet to grow when the fault begins.
+    NEW_EPOCHS_MAX = 2
+
+    def disrupt(self, quiet: QuietClient) -> None:
+        with self.phase("steady", quiet):
+            _, before = self.find_controller_and_epoch()
+            self.router.affected, self.router.round_trip, self.router.loss = self.affected, self.amount, self.LOSS
+            time.sleep(self.WATCH_SECONDS)
+            _, after = self.find_controller_and_epoch()
+            print(f"quorum epoch: {before}, and {after} after {self.WATCH_SECONDS} s")
+            if after - before > self.NEW_EPOCHS_MAX:
+                self.problems.append(f"the quorum's epoch rose by {after - before} while all nodes were running")
+            self.check_doctor()
+        super().disrupt(quiet)
+
+    def check_doctor(self) -> None:
+        if isinstance(self.nodes, VltavaNodes):
+            self.wait(self.is_whole, "full ISRs")
+            try:
+                self.nodes.run_tool("doctor", launcher=enter(SPARE))
+            except (OSError, subprocess.TimeoutExpired) as error:
+                self.problems.append(" ".join(str(error).split()))
+
+
+class ThinLink(LinkCase):
+    """One fetch response, and one batch of metadata, each take longer to arrive than their timeouts."""
+
+    evidence = "packets on limited links"
+    TOPIC = "backlog"
+    #: With a megabyte each, more than replica.fetch.response.max.bytes.
+    PARTITIONS = 12
+
+    def grow_metadata(self) -> None:
+        """By three batches of about 800 kB."""
+        chance = random.Random(1)
+        replicas = ",".join(f"{partition}:{chance.randrange(10_000)}" for partition in range(2000))
+        for batch in range(3):
+            topics = [(f"large-{batch}-{number}", 1) for number in range(40)]
+            codes = probe.create_topics(self.nodes.target, topics, len(NODES), [("leader.replication.throttled.replicas", replicas)], self.patience)
+            for code in codes.values():
+                wire.check("CreateTopics", code)
+
+    def has_caught_up(self, node: int) -> bool:
+        if node == SPARE:
+            brokers, _, topics = probe.metadata((address_of(SPARE, 4), 9092), [self.TOPIC])
+            return node in brokers and self.TOPIC in topics
+        partitions = probe.metadata(self.nodes.target, [self.TOPIC], 10)[2][self.TOPIC]
+        return all(node in row["isr"] for row in partitions.values())
+
+    def await_catch_up(self) -> None:
+        began = time.monotonic()
+        behind = set(self.affected)
+
+        def is_done() -> bool:
+            for node in sorted(behind):
+                if self.has_caught_up(node):
+                    print(f"node {node} caught up in {time.monotonic() - began:.0f} s")
+                    behind.remove(node)
+            return not behind
+
+        try:
+            self.wait(is_done, "the transfers")
+        finally:
+            self.problems += [f"node {node} did not catch up" for node in sorted(behind)]
+
+    def disrupt(self, quiet: QuietClient) -> None:
+        with self.phase("backlog", quiet):
+            self.grow_metadata()
+            self.nodes.create_topic(self.TOPIC, [NODES] * self.PARTITIONS)
+            follower = max(set(NODES) - {TARGET, self.find_controller()})
+            self.affected = {follower}
+            self.stop(follower, signal.SIGTERM)
+            self.nodes.fill(self.TOPIC, range(self.PARTITIONS), wire.plain_batch(100_000), count=10)
+        with self.phase("catch-up", quiet):
+            if isinstance(self.nodes, VltavaNodes):
+                self.nodes.add_broker(SPARE, address_of(SPARE, 4), enter(SPARE))
+                self.affected.add(SPARE)
+            self.router.affected, self.router.rate = self.affected, self.amount
+            for node in self.affected:
+                self.start(node)
+            self.await_catch_up()
+            if SPARE in self.running:
+                self.stop(SPARE, signal.SIGTERM)
+        super().disrupt(quiet)
+
+
 class SilentIpv4(LinkCase):
     """Each name has both addresses, and a firewall drops the preferred one from the first start."""
 
@@ -263,6 +362,8 @@ FAULTS: dict[str, tuple[type[Case], float]] = {
 }
 CASES: dict[str, tuple[type[Case], float]] = {
     **{f"{name}@{scope}": fault for name, fault in FAULTS.items() for scope in ["all", "one"]},
+    "distance-with-loss": (DistanceWithLoss, 0.3),
+    "thin-link": (ThinLink, 2_000_000 / 8),
     "swapped-addresses": (SwappedAddresses, 0),
     "ipv6-only-chart": (ChartOnIpv6, 0),
     "ipv6-only-strimzi": (StrimziOnIpv6, 0),

@@ -13,7 +13,7 @@ from urllib.request import ProxyHandler, build_opener
 
 from harness import packages, probe
 from harness.bench_cluster import ThreeKafka
-from harness.cluster import Cluster
+from harness.cluster import Cluster, Node
 from harness.node import NotRun, free_ports, properties, until
 
 from . import cgroups, wire
@@ -205,12 +205,27 @@ class VltavaNodes(Deployment):
     def log(self, node: int) -> Path:
         return self.cluster.node(node).folder / "console.log"
 
+    def add_broker(self, number: int, host: str, launcher: list[str]) -> None:
+        """Formats a broker-only node on a host of its own, for `start_node`. Needs `start`."""
+        folder = self.cluster.folder / f"node-{number}"
+        folder.mkdir()
+        node = Node(self.cluster, {"id": number, "roles": "broker", "host": host, "port": 9092, "folder": str(folder), "data": str(folder / "data")})
+        listener = f"PLAINTEXT://{host}:9092"
+        settings = properties(self.cluster.node(TARGET).config) | {
+            "node.id": number, "process.roles": node.roles, "log.dirs": node.data, "listeners": listener, "advertised.listeners": listener}
+        node.config.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+
+        self.cluster.nodes[number], self.launchers[number] = node, launcher
+        self.cluster.format()
+        self.cleanup.callback(shutil.rmtree, node.data, ignore_errors=True)
+        self.cleanup.callback(node.kill)
+
     def add_bucket(self) -> None:
         (self.directory / "bucket").mkdir(exist_ok=True)
         self.configure({"vltava.remote.storage.url": f"file://{self.directory}/bucket"})
 
-    def run_tool(self, *words: str) -> str:
-        done = subprocess.run([self.cluster.program, *words, "--bootstrap-server", self.bootstrap],
+    def run_tool(self, *words: str, launcher: Sequence[str] = ()) -> str:
+        done = subprocess.run([*launcher, self.cluster.program, *words, "--bootstrap-server", self.bootstrap],
                               capture_output=True, text=True, timeout=SETUP_SECONDS, check=False)
         if done.returncode:
             raise OSError(f"vltava {' '.join(words)}: {done.stdout[-300:]}{done.stderr[-300:]}")

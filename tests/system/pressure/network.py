@@ -3,6 +3,7 @@
 The router copies packets between TUN devices, because not every kernel has netem.
 """
 import fcntl
+import heapq
 import os
 import random
 import select
@@ -10,7 +11,7 @@ import socket
 import struct
 import threading
 import time
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from ipaddress import ip_address
@@ -22,10 +23,14 @@ from .deployment import NODES
 
 #: The host of the test, its clients and the name server. Its packets and look-ups meet no fault.
 OUTSIDE = 254
+#: A host for a tool or a new broker, which does meet the faults.
+SPARE = max(NODES) + 1
 NAMES = {node: f"node-{node}.test" for node in NODES}
 #: By IP version. The last byte of an address is the number of its host.
 SUBNETS = {4: ("192.0.2.0", 24), 6: ("2001:db8::", 64)}
 IDLE_SECONDS = 0.1
+#: A link with a rate limit drops the packets that would wait longer.
+QUEUE_SECONDS = 0.3
 TUNSETIFF, IFF_TUN_NO_PI = 0x400454CA, 0x1001
 RECORD_VERSIONS = {1: 4, 28: 6}
 NOERROR, SERVFAIL, NXDOMAIN = 0, 2, 3
@@ -46,6 +51,9 @@ class Router:
         self.affected: set[int] = set()
         self.round_trip = 0.0
         self.loss = 0.0
+        #: The bytes per second that each affected host can receive.
+        self.rate: float | None = None
+        self.busy_until: dict[int, float] = {}
         self.silent_version: int | None = None
         #: Delayed or dropped packets, by host.
         self.hits: Counter[int] = Counter()
@@ -53,7 +61,7 @@ class Router:
         self.lag = 0.0
 
         run("mount", "-t", "tmpfs", "tmpfs", "/run")
-        self.devices = {host: self.add_host(host, versions) for host in [*NODES, OUTSIDE]}
+        self.devices = {host: self.add_host(host, versions) for host in [*NODES, SPARE, OUTSIDE]}
         threading.Thread(target=self.forward, daemon=True).start()
 
     @staticmethod
@@ -71,10 +79,22 @@ class Router:
             run(*enter(host), "ip", "address", "add", f"{address_of(host, version)}/{SUBNETS[version][1]}", "dev", link)
         return device
 
+    def enqueue(self, host: int, size: int) -> float | None:
+        """When the packet has passed the rate limit of `host`, or None if the queue is full."""
+        now = time.monotonic()
+        if not self.rate or host not in self.affected:
+            return now
+
+        start = max(now, self.busy_until.get(host, now))
+        if start - now > QUEUE_SECONDS:
+            return None
+        self.busy_until[host] = start + size / self.rate
+        return self.busy_until[host]
+
     def forward(self) -> None:
         hosts = {device: host for host, device in self.devices.items()}
         chance = random.Random(1)
-        delayed: deque[tuple[float, int, bytes]] = deque()
+        delayed: list[tuple[float, int, bytes]] = []
         while True:
             timeout = max(0, delayed[0][0] - time.monotonic()) if delayed else IDLE_SECONDS
             due = time.monotonic() + timeout
@@ -90,14 +110,15 @@ class Router:
                 is_affected = OUTSIDE not in ends and ends & self.affected
                 if is_affected and (version == self.silent_version or chance.random() < self.loss):
                     self.hits.update(ends)
-                elif is_affected and self.round_trip:
+                elif is_affected and (self.round_trip or self.rate):
                     self.hits.update(ends)
-                    delayed.append((time.monotonic() + self.round_trip / 2, target, packet))
+                    if (sent := self.enqueue(destination[-1], len(packet))) is not None:
+                        heapq.heappush(delayed, (sent + self.round_trip / 2, target, packet))
                 else:
                     os.write(target, packet)
 
             while delayed and delayed[0][0] <= time.monotonic():
-                os.write(*delayed.popleft()[1:])
+                os.write(*heapq.heappop(delayed)[1:])
             self.lag = max(self.lag, time.monotonic() - due)
 
 
