@@ -36,6 +36,7 @@ def parse_arguments() -> argparse.Namespace:
     option("--server", action="append", help=f"a binary, or `{KAFKA}`; may be repeated (default: $NODE_BINARY, or the newest build)")
     option("--seconds", type=float, default=10, help="of pressure; then the clients finish what they have begun (default: 10)")
     option("--warm-up", type=float, help="seconds before it (default: 1; for Kafka 30)")
+    option("--drain", type=float, default=Options.drain_seconds, help="seconds in which the clients must finish (default: %(default)s)")
     option("--runs", type=int, default=1)
     option("--scale", type=float, default=1, help="factor for the clients and the data")
     option("--no-recovery", action="store_true", help="do not wait 10 s to check that all is normal")
@@ -69,7 +70,8 @@ def parse_arguments() -> argparse.Namespace:
 def run(names: list[str], server: str, args: argparse.Namespace) -> dict[str, Result]:
     """On one cluster: a case, or a series."""
     warm_up = args.warm_up if args.warm_up is not None else 30 if server == KAFKA else 1
-    options = Options(60 * args.soak if args.soak else args.seconds, warm_up, args.scale, checks_recovery=not args.no_recovery)
+    options = Options(60 * args.soak if args.soak else args.seconds, warm_up, args.scale, checks_recovery=not args.no_recovery,
+                      drain_seconds=args.drain)
     directory = Path(tempfile.mkdtemp(prefix="vltava-pressure-"))
     print(f"{', '.join(names)} on {server}, in {directory}", flush=True)
 

@@ -11,7 +11,7 @@ from . import verdicts
 from .cases import parse
 from .conditions import Condition
 from .deployment import NODES, Deployment, VltavaNodes, lay_out, retry
-from .load import Pressure
+from .load import DRAIN_SECONDS, Pressure
 from .quiet import Latency, QuietClient
 from .watch import NodeWatch
 
@@ -29,6 +29,7 @@ class Options:
     scale: float = 1
     is_timed: bool = True
     checks_recovery: bool = True
+    drain_seconds: float = DRAIN_SECONDS
 
 
 @dataclass
@@ -81,8 +82,8 @@ def read_quorum(nodes: Deployment) -> str:
     return f"leader {leader} in epoch {epoch}"
 
 
-def press(pressures: list[Pressure], quiet: QuietClient, watches: list[NodeWatch], seconds: float) -> Iterator[str]:
-    end = time.monotonic() + seconds
+def press(pressures: list[Pressure], quiet: QuietClient, watches: list[NodeWatch], options: Options) -> Iterator[str]:
+    end = time.monotonic() + options.seconds
     for pressure in pressures:
         pressure.start()
     while time.monotonic() < end and any(pressure.thread.is_alive() for pressure in pressures) and not any(watch.has_ended for watch in watches):
@@ -92,7 +93,7 @@ def press(pressures: list[Pressure], quiet: QuietClient, watches: list[NodeWatch
         yield f"blockade: the quiet client waited {BLOCKED_SECONDS} s for {', '.join(stuck)}"
 
     for pressure in pressures:
-        pressure.stop()
+        pressure.stop(options.drain_seconds)
     for pressure in pressures:
         pressure.join()
         yield from (f"{pressure.name}: {problem}" for problem in pressure.find_problems())
@@ -143,7 +144,7 @@ def run(case: str, server: str, directory: Path, options: Options) -> Result:
         setup.apply_conditions()
 
         began = time.monotonic()
-        problems = list(press(setup.pressures, quiet, watches, options.seconds))
+        problems = list(press(setup.pressures, quiet, watches, options))
         ended = time.monotonic()
         intervals = {"under pressure": (began, ended)}
 

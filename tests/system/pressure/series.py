@@ -38,7 +38,7 @@ def run(names: list[str], server: str, directory: Path, options: Options) -> dic
             time.sleep(SETTLING_SECONDS)
 
             began = time.monotonic()
-            result.problems += press([pressure], quiet, [], options.seconds)
+            result.problems += press([pressure], quiet, [], options)
             intervals[pressure.name] = (began, time.monotonic())
             result.notes += pressure.describe()
 
