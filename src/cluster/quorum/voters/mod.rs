@@ -284,18 +284,23 @@ impl VoterChanges {
         if as_voter && let Some(old) = self.replaced_by(key) {
             self.remove(old, timeout).await?;
         }
-        let is_voter = self.members().voter_ids().any(|id| id == key.id);
-        match (is_voter, as_voter) {
-            (true, _) => self.update(key, &[endpoint], timeout).await,
-            (false, true) => self.add(key, &[endpoint], timeout).await,
-            (false, false) => {
-                let deadline = Instant::now() + timeout;
-                let peer = self.peer(key, &[endpoint])?;
-                let (_one, members) = self.begin(deadline).await?;
-                let known = members.get_node(&key.id).cloned();
-                self.make_learner(key.id, peer, known.as_ref(), deadline).await
-            }
+        let endpoints = [endpoint];
+        if self.members().voter_ids().any(|id| id == key.id) {
+            return self.update(key, &endpoints, timeout).await;
         }
+
+        // A learner keeps receiving the log if it does not catch up within this attempt.
+        let deadline = Instant::now() + timeout;
+        let peer = self.peer(key, &endpoints)?;
+        let (one, members) = self.begin(deadline).await?;
+        let known = members.get_node(&key.id).cloned();
+        self.make_learner(key.id, peer, known.as_ref(), deadline).await?;
+        drop(one);
+
+        if as_voter {
+            self.add(key, &endpoints, deadline.saturating_duration_since(Instant::now())).await?;
+        }
+        Ok(())
     }
 
     /// The voter with the id of `new` and another directory, unless it still responds: two running
