@@ -4,12 +4,12 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream::FuturesUnordered};
 use prost::Message as _;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use vltava_client::admin::{Admin, AdminError, partitions::address};
 
 use crate::{
     metadata::backup::{Restore, Stage},
-    net::resolver,
+    net::{resolver, steps},
     pb::backup::{Change, Order, Report, Status, change, order},
     tier::SKIP_DEFECTS,
     wire::{
@@ -53,7 +53,7 @@ pub(crate) async fn ask_each(
                     .map(|()| response)
             };
             let limit = if action == action::PROBE { 2 * ASK_TIMEOUT } else { ASK_TIMEOUT };
-            let response = match timeout(limit, response).await {
+            let response = match steps::within(limit, Box::pin(response)).await {
                 Ok(response) => response.map_err(text),
                 Err(_) => Err(format!("no response within {} s", limit.as_secs())),
             };

@@ -16,8 +16,6 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::timeout;
-
 use super::{
     Admin, AdminError, acls,
     changes::Change,
@@ -28,7 +26,7 @@ use super::{
 use crate::{
     base::ErrorCode,
     metadata::acls::{Operation, Permission, ResourceKind},
-    net::resolver,
+    net::{resolver, steps},
     wire::{
         api::metadata::DescribeClusterBroker,
         frame::ApiKey,
@@ -142,7 +140,7 @@ impl NodePrincipals {
             if !broker.is_fenced {
                 _ = resolver::resolve(&broker.host, 0).await;
             }
-            let report = timeout(RESPONSE_WITHIN, Box::pin(ask_broker(&admin, broker))).await;
+            let report = steps::within(RESPONSE_WITHIN, Box::pin(ask_broker(&admin, broker))).await;
             let report = report.unwrap_or_else(|_| Err(AdminError::usage("it does not respond")));
             reports.insert(broker.broker_id, report.map_err(|e| e.to_string()));
         }

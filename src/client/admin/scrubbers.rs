@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use crate::{
     admin::{Admin, AdminError, partitions::address},
     base::ErrorCode,
+    net::steps,
     wire::{
         api::metadata::DescribeClusterBroker,
         scrub::{ScrubRequest, ScrubResponse, action},
@@ -106,7 +107,7 @@ pub async fn describe_all(
         calls.spawn(async move {
             let request = ScrubRequest { action: action::DESCRIBE, ..ScrubRequest::default() };
             let response = async { call(&mut client?, &request).await };
-            match tokio::time::timeout(DESCRIBE_TIMEOUT, response).await {
+            match steps::within(DESCRIBE_TIMEOUT, Box::pin(response)).await {
                 Ok(Err(AdminError::Unsupported(_))) => None,
                 Ok(result) => Some((id, result.map_err(|e| explain(&e)))),
                 Err(_) => Some((id, Err("it does not respond".to_owned()))),
