@@ -245,6 +245,10 @@ class DistanceWithLoss(LinkCase):
     #: One election with a split vote: the timeouts have yet to grow when the fault begins.
     NEW_EPOCHS_MAX = 2
 
+    def prepare(self) -> None:
+        # As failover.md says for such links: CUBIC carries only about 25 kB/s there.
+        self.nodes.configure({"vltava.listener.tcp.congestion.control": "bbr"})
+
     def disrupt(self, quiet: QuietClient) -> None:
         with self.phase("steady", quiet):
             _, before = self.find_controller_and_epoch()
