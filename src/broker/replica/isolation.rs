@@ -11,7 +11,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -34,6 +37,19 @@ pub(super) struct Isolation {
     /// When each broker last fetched. Noted only without a lease, so it costs nothing otherwise.
     fetched: Mutex<BTreeMap<NodeId, Mono>>,
     verdict: ArcSwap<Verdict>,
+    heartbeats: AtomicU64,
+}
+
+impl Isolation {
+    /// How many heartbeats a controller has accepted.
+    pub(super) fn heartbeats(&self) -> u64 {
+        self.heartbeats.load(Relaxed)
+    }
+}
+
+/// A controller has accepted a heartbeat. Over a long distance, its lease may have ended on the way.
+pub fn note_heartbeat(table: &ReplicaTable) {
+    table.brokers.isolation.heartbeats.fetch_add(1, Relaxed);
 }
 
 /// An authorized follower has sent a Fetch request, for any partitions.

@@ -64,6 +64,8 @@ async fn release_held(table: Arc<ReplicaTable>, renewed: Arc<Notify>) {
 
 fn input_of(table: &ReplicaTable, granted: Option<Granted>) -> Input {
     let Some(Granted { until, metadata_offset }) = granted else { return Input::Revoked };
+    super::isolation::note_heartbeat(table);
+
     // In this order, a pause between the two readings shortens the lease.
     let now = table.clock.now().mono;
     match until.saturating_duration_since(Instant::now()) {

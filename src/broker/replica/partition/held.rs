@@ -93,19 +93,23 @@ impl Partition {
         !(self.committed.is_empty() && self.held.is_empty()) && self.leader().is_some_and(is_alone)
     }
 
-    /// Sends the producers away, until a follower fetches or the lease is renewed.
+    /// Sends the producers away, until a follower fetches or a controller responds. Followers alone
+    /// would not do: their fetch sessions skip a partition without new records.
     pub(in crate::replica) fn give_up_producers(&mut self) {
         self.dismiss(ErrorCode::NotLeaderOrFollower);
         if let Role::Leader(leader) = &mut self.role {
-            leader.is_cut_off = true;
+            leader.cut_off_at = Some(self.brokers.isolation.heartbeats());
         }
     }
 
     /// Each retry of a producer that was sent away would otherwise append its batch again.
     pub(super) fn check_cut_off(&mut self, now: Mono) -> Result<(), Refusal> {
         let Role::Leader(leader) = &mut self.role else { return Ok(()) };
-        leader.is_cut_off = leader.is_cut_off && !self.brokers.has_lease(now);
-        if !leader.is_cut_off {
+        let brokers = &self.brokers;
+        leader
+            .cut_off_at
+            .take_if(|at| *at != brokers.isolation.heartbeats() || brokers.has_lease(now));
+        if leader.cut_off_at.is_none() {
             return Ok(());
         }
         let message = "this broker reaches neither the controller nor the partition's followers, \

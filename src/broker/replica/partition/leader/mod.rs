@@ -187,8 +187,8 @@ pub struct Leader {
     remotes: Box<[Remote]>,
     proposed: Option<Box<Proposed>>,
     watched: bool,
-    /// It has sent its producers away, and no follower has fetched since.
-    pub(super) is_cut_off: bool,
+    /// The count of heartbeats when it sent its producers away, if no follower has fetched since.
+    pub(super) cut_off_at: Option<u64>,
     /// The topic was restored, and this log may lack markers from that time.
     pub(super) lacks_markers: bool,
     /// The log start offset that a follower must have reported before it joins the ISR.
@@ -212,7 +212,7 @@ impl Leader {
             remotes: Box::default(),
             proposed: None,
             watched: false,
-            is_cut_off: false,
+            cut_off_at: None,
             lacks_markers: false,
             required_start: 0,
             acked_end: end,
@@ -350,7 +350,7 @@ impl Leader {
     pub fn fetched(&mut self, at: &FollowerAt, end: Offset, now: Mono) {
         if let Some(remote) = self.remotes.iter_mut().find(|r| r.id == at.replica) {
             remote.fetch(at, end, now);
-            self.is_cut_off = false;
+            self.cut_off_at = None;
         }
     }
 
