@@ -179,12 +179,15 @@ impl LeaderWatch {
             let moved_on = async {
                 while metrics.borrow_and_update().vote == vote {
                     if metrics.changed().await.is_err() {
-                        return;
+                        return false;
                     }
                 }
+                true
             };
             tokio::select! {
-                () = moved_on => {}
+                is_running = moved_on => if !is_running {
+                    return;
+                },
                 () = self.silence(&mut watched.1) => self.campaign(vote).await,
                 fate = self.attend(&voter, vote) => match fate {
                     Fate::Gone => self.campaign(vote).await,
