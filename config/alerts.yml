@@ -330,6 +330,14 @@ groups:
         annotations:
           summary: 'By {{ $labels.instance }}, no restore point has been exact for {{ $value | humanizeDuration }}'
           description: 'A restore could have parts of transactions. `vltava backup status` names the cause.'
+      - alert: RestorePointHasLostRecords
+        expr: vltava_restore_point_partitions_forked > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'By {{ $labels.instance }}, {{ $value }} partitions have lost records that a restore point still has'
+          description: 'Restore them before that point expires. `vltava backup status` prints the command.'
       - alert: RemoteLogFails
         expr: vltava_remote_problems > 0
         for: 5m
@@ -349,6 +357,14 @@ groups:
         annotations:
           summary: 'Reads, deletions or metadata backups in the bucket fail on {{ $labels.instance }}'
           description: '`vltava doctor` and the log name the object and the cause.'
+      - alert: MirrorTopicIsStale
+        expr: vltava_mirror_topic_stale > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Mirror topic {{ $labels.topic }} may keep deleted keys and aborted records'
+          description: 'It was behind for longer than `delete.retention.ms`. See `vltava mirror status`.'
       - alert: MirrorIsSilent
         expr: min without (topic, partition) (vltava_mirror_records_behind) < 0
         for: 5m

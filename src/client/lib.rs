@@ -3,7 +3,7 @@
 //!
 //! It parses no arguments and prints nothing.
 //!
-//! * [`admin`]: the admin client.
+//! * [`admin`]: the admin client; [`partial`]: a result with what it lacks.
 //! * [`cluster`]: who leads what, and connections to them; [`connection`]: one of them.
 //! * [`producer`]: takes records; `batches` gathers them, `sender` sends them, `transactions`.
 //! * [`consumer`]: gives records; `fetcher` gets them, `positions` knows where to begin,
@@ -32,6 +32,7 @@ mod fetcher;
 pub mod files;
 mod group;
 pub mod notice;
+pub mod partial;
 pub mod partitioner;
 pub mod pattern;
 mod positions;

@@ -11,6 +11,7 @@ use std::{
 
 use futures::future::join_all;
 use tokio::time::timeout;
+use vltava_client::partial::{Gap, Gaps};
 
 use super::{
     Page,
@@ -20,6 +21,7 @@ use super::{
 use crate::{
     admin::{
         Admin, AdminError, KeyType,
+        lists::Listing,
         partitions::{TopicPartition, address},
     },
     base::{ErrorCode, Uuid},
@@ -60,6 +62,7 @@ struct State {
     idle: BTreeMap<Option<i32>, Vec<Admin>>,
     /// Brokers that failed during this request, and why.
     down: BTreeMap<i32, String>,
+    gaps: Gaps,
     warnings: Vec<String>,
 }
 
@@ -120,6 +123,11 @@ impl<'a> Cluster<'a> {
         }
     }
 
+    /// Records what the page lacks. It must name only what the viewer may see.
+    pub(super) fn add_gap(&self, gap: Gap) {
+        self.lock().gaps.insert(gap);
+    }
+
     pub(super) fn warnings(&self) -> Vec<String> {
         let state = self.lock();
         let down: Vec<_> = state.down.keys().copied().collect();
@@ -133,7 +141,8 @@ impl<'a> Cluster<'a> {
                  unknown or missing here. Check the broker processes and the network."
             )
         });
-        summary.into_iter().chain(state.warnings.iter().cloned()).collect()
+        let gaps = state.gaps.iter().map(|gap| format!("The result is incomplete: {gap}."));
+        summary.into_iter().chain(gaps).chain(state.warnings.iter().cloned()).collect()
     }
 
     fn fail(&self, id: i32, why: String) -> AdminError {
@@ -209,7 +218,7 @@ impl<'a> Cluster<'a> {
             match result {
                 Ok(response) => responses.push((id, response)),
                 Err(_) if self.is_down(id) => {}
-                Err(e) => self.warn(format!("{} failed on broker {id}: {e}", R::KEY)),
+                Err(e) => self.add_gap(Gap::broker(id, format!("{}: {e}", R::KEY))),
             }
         }
         responses
@@ -278,20 +287,31 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Warns if partitions of a coordinator's topic have no leader: no broker lists what is in them.
-    pub(super) async fn check_coordinators(
+    /// The responses of all coordinators. One that is offline or loading is a gap of the page.
+    pub(super) async fn ask_coordinators<R: Listing>(
         &self,
-        topic: &str,
-        what: &str,
-    ) -> Result<(), AdminError> {
-        let topics = self.topics(Some(&BTreeSet::from([topic]))).await?;
+    ) -> Result<Vec<(i32, R::Response)>, AdminError> {
+        let topics = self.topics(Some(&BTreeSet::from([R::TOPIC]))).await?;
         if topics.iter().flat_map(|t| &t.partitions).any(|p| p.leader_id < 0) {
-            self.warn(format!(
-                "Some {what} may be missing: their coordinator is offline. Start the fenced \
-                 brokers."
-            ));
+            self.add_gap(Gap::Coordinator(R::TOPIC.to_owned()));
         }
-        Ok(())
+
+        let requests: Vec<(i32, R)> = self.unfenced().map(|id| (id, R::default())).collect();
+        let responses = self.ask_each(requests).await;
+        for (id, response) in &responses {
+            let code = R::error(response);
+            if code != ErrorCode::None {
+                self.add_gap(Gap::unchecked(format!("the {} of broker {id}", R::ITEMS), code));
+            }
+        }
+        Ok(responses)
+    }
+
+    /// For a view that needs every broker.
+    pub(super) fn add_fenced_gaps(&self) {
+        for broker in self.brokers.iter().filter(|broker| broker.is_fenced) {
+            self.add_gap(Gap::BrokerDown(broker.broker_id));
+        }
     }
 
     /// What ListOffsets finds for `timestamp`, which is -1 where no record is that new.

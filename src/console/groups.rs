@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use vltava_client::partial::Gap;
 
 use super::{
     Page, Shown, Viewer,
@@ -65,11 +66,8 @@ impl Page {
         measure(cluster, &mut groups).await?;
         let ([group], now) = (groups, now_ms());
         if !group.is_complete {
-            cluster.warn(
-                "Partitions may be missing: the group is rebalancing, or its coordinator did not \
-                 return all offsets."
-                    .to_owned(),
-            );
+            let why = "the group is rebalancing, or its coordinator did not return all offsets";
+            cluster.add_gap(Gap::unchecked("some partitions", why));
         }
         let mut history = self.with_history(|h| h.lag(viewer, &group.id));
         history.push((now, group.lag()));

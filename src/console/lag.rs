@@ -8,6 +8,7 @@ use std::{
 use futures::future::join_all;
 use maud::Markup;
 use tokio::time::Instant;
+use vltava_client::partial::Gap;
 
 use super::{
     Viewer,
@@ -100,13 +101,8 @@ impl Group {
 
 /// The groups of all brokers that respond, by name, without positions.
 pub(super) async fn list_groups(cluster: &Cluster<'_>) -> Result<Vec<Group>, AdminError> {
-    cluster.check_coordinators("__consumer_offsets", "groups").await?;
-    let requests = cluster.unfenced().map(|id| (id, ListGroupsRequest::default())).collect();
     let mut groups = BTreeMap::new();
-    for (coordinator, response) in cluster.ask_each(requests).await {
-        if let Err(e) = AdminError::check(response.error_code, None) {
-            cluster.warn(format!("Groups of broker {coordinator} may be missing: {e}"));
-        }
+    for (coordinator, response) in cluster.ask_coordinators::<ListGroupsRequest>().await? {
         for listed in response.groups {
             let (id, kind, state) =
                 (listed.group_id, type_name(&listed.group_type), listed.group_state);
@@ -124,7 +120,8 @@ pub(super) async fn visible_groups(
     let mut groups = list_groups(cluster).await?;
     groups.retain(|group| viewer.sees_group(&group.id));
     if groups.len() > GROUPS_MAX {
-        cluster.warn(format!("Only the first {GROUPS_MAX} of {} groups count here.", groups.len()));
+        let text = format!("it covers only the first {GROUPS_MAX} of {} groups", groups.len());
+        cluster.add_gap(Gap::Other(text));
         groups.truncate(GROUPS_MAX);
     }
     add_positions(cluster, &mut groups).await;

@@ -1,10 +1,13 @@
 //! The balancer, decommissions, deleted topics that can be restored, and tiered storage.
 
+use futures::future::join_all;
 use maud::{Markup, html};
+use tokio::time::timeout;
+use vltava_client::partial::Gap;
 
 use super::{
     Shown, Viewer,
-    cluster::Cluster,
+    cluster::{Cluster, REQUEST_TIMEOUT, unavailable},
     layout::{REFRESH_S, ago, bytes, document, figures, ids, number, seconds},
     table::{
         Cell,
@@ -14,18 +17,21 @@ use super::{
     total::Total,
 };
 use crate::{
+    admin::AdminError,
     metadata::acls::{CLUSTER, Operation, ResourceKind},
     now_ms,
     wire::{
         manage::{ManageRequest, ManageResponse},
-        tier::{TierResponse, TieredTopic},
+        tier::{TierRequest, TierResponse, TieredTopic, action},
     },
 };
 
 pub(super) async fn maintenance(cluster: &Cluster<'_>, viewer: &Viewer) -> Shown {
     viewer.require(Operation::Describe, ResourceKind::Cluster, CLUSTER)?;
     let status = cluster.local()?.manager().manage(&ManageRequest::default()).await?;
-    let states = cluster.local()?.tier_states(false).await?;
+    let states = tier_states(cluster).await;
+    cluster.add_fenced_gaps();
+
     let mode = match (status.is_running, status.is_auto) {
         (true, _) => "running",
         (false, true) => "auto",
@@ -47,6 +53,33 @@ pub(super) async fn maintenance(cluster: &Cluster<'_>, viewer: &Viewer) -> Shown
         (tiered(&states, viewer))
     };
     Ok(document("/maintenance", "Maintenance", Some(REFRESH_S), &content))
+}
+
+/// The state of tiered storage on each broker that reports it. The others are gaps of the page.
+async fn tier_states(cluster: &Cluster<'_>) -> Vec<(i32, TierResponse)> {
+    let mut calls = Vec::new();
+    for id in cluster.unfenced() {
+        calls.push(async move { (id, Box::pin(tier_state(cluster, id)).await) });
+    }
+
+    let mut states = Vec::new();
+    for (id, result) in join_all(calls).await {
+        match result {
+            Ok(state) => states.push((id, state)),
+            Err(_) if cluster.is_down(id) => {}
+            Err(e) => cluster.add_gap(Gap::unchecked(format!("tiered storage on broker {id}"), e)),
+        }
+    }
+    states
+}
+
+async fn tier_state(cluster: &Cluster<'_>, id: i32) -> Result<TierResponse, AdminError> {
+    let mut client = cluster.connect(id).await?.manager();
+    let request = TierRequest { action: action::STATUS, ..Default::default() };
+
+    // The request needs a connection of its own, which takes time too.
+    let response = timeout(2 * REQUEST_TIMEOUT, client.tier(&request)).await;
+    response.unwrap_or_else(|_| Err(unavailable("timed out".to_owned())))
 }
 
 fn brokers(status: &ManageResponse) -> Markup {
@@ -145,11 +178,8 @@ fn deleted(page: &super::Page, status: &ManageResponse, viewer: &Viewer) -> Mark
 }
 
 /// Nothing if no broker has a bucket.
-fn tiered<E: std::fmt::Display>(
-    states: &[(i32, Result<TierResponse, E>)],
-    viewer: &Viewer,
-) -> Markup {
-    let known = || states.iter().filter_map(|(_, state)| state.as_ref().ok());
+fn tiered(states: &[(i32, TierResponse)], viewer: &Viewer) -> Markup {
+    let known = || states.iter().map(|(_, state)| state);
     let mut all: Vec<_> =
         known().flat_map(|state| &state.topics).filter(|t| viewer.sees_topic(&t.name)).collect();
     all.sort_by_key(|topic| &topic.name);
@@ -177,7 +207,7 @@ fn tiered<E: std::fmt::Display>(
         @if known().any(|state| !state.url.is_empty()) {
             h2 { "Tiered storage" }
             @for (id, state) in states {
-                @let why = state.as_ref().map_or_else(ToString::to_string, |s| s.problem.clone());
+                @let why = &state.problem;
                 @if !why.is_empty() { p.notice { "Broker " (id) ": " (why) } }
             }
             (rows)

@@ -4,6 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use maud::{Markup, html};
 use tokio::time::timeout;
+use vltava_client::partial::Gap;
 
 use super::{
     Page, Shown, Viewer,
@@ -55,6 +56,13 @@ impl Page {
                 let admin = cluster.local()?;
                 let (quorum, storage) =
                     tokio::join!(self.describe_quorum(), describe_all(&admin, &responding));
+
+                cluster.add_fenced_gaps();
+                for (id, state) in &storage {
+                    if let Err(why) = state {
+                        cluster.add_gap(Gap::unchecked(format!("the disks of broker {id}"), why));
+                    }
+                }
                 (Some(quorum), storage)
             }
             false => (None, BTreeMap::new()),
@@ -167,18 +175,13 @@ fn storage_problems(
 
     html! {
         @for (id, state) in brokers {
-            @match state {
-                Ok(state) => {
-                    @let all = [(&state.stalled_dirs, "stalled"), (&state.full_dirs, "full")];
-                    @for (dirs, status) in all {
-                        @for dir in dirs {
-                            p.bad { "Log directory " (dir) " of broker " (id) " is " (status) "." }
-                        }
+            @if let Ok(state) = state {
+                @let all = [(&state.stalled_dirs, "stalled"), (&state.full_dirs, "full")];
+                @for (dirs, status) in all {
+                    @for dir in dirs {
+                        p.bad { "Log directory " (dir) " of broker " (id) " is " (status) "." }
                     }
                 }
-                Err(why) => p.quiet {
-                    "Broker " (id) " was not checked for corrupt replicas: " (why)
-                },
             }
         }
         @if let Some(rows) = rows { h2 { "Corrupt replicas" } (rows) }

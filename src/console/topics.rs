@@ -3,6 +3,7 @@
 use std::{array::from_fn, slice::from_ref};
 
 use maud::html;
+use vltava_client::partial::Gap;
 
 use super::{
     Page, Shown, Viewer,
@@ -220,8 +221,7 @@ impl Page {
         let mut groups = visible_groups(cluster, viewer).await?;
         groups.iter_mut().for_each(|group| group.positions.retain(|tp, _| tp.topic == name));
         if groups.iter().any(|group| !group.is_complete && group.positions.is_empty()) {
-            cluster
-                .warn("Consumers may be missing: the offsets of some groups are unknown.".into());
+            cluster.add_gap(Gap::unchecked("some consumer groups", "their offsets are unknown"));
         }
         groups.retain(|group| !group.positions.is_empty());
         measure(cluster, &mut groups).await?;

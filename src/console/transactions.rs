@@ -16,7 +16,6 @@ use super::{
     },
 };
 use crate::{
-    admin::AdminError,
     base::ErrorCode,
     metadata::acls::{Operation, ResourceKind},
     now_ms,
@@ -30,13 +29,8 @@ fn is_open(state: &str) -> bool {
 
 pub(super) async fn transactions(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query) -> Shown {
     let find = query.get("find");
-    cluster.check_coordinators("__transaction_state", "transactions").await?;
-    let requests = cluster.unfenced().map(|id| (id, ListTransactionsRequest::default())).collect();
     let mut listed = Vec::new();
-    for (id, response) in cluster.ask_each(requests).await {
-        if let Err(e) = AdminError::check(response.error_code, None) {
-            cluster.warn(format!("Transactions of broker {id} may be missing: {e}"));
-        }
+    for (id, response) in cluster.ask_coordinators::<ListTransactionsRequest>().await? {
         listed.extend(response.transaction_states.into_iter().map(|t| (id, t)));
     }
     listed.retain(|(_, t)| {

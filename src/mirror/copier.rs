@@ -368,7 +368,7 @@ impl Progress {
             // The records are worth having. `settings` reports this, and `promote` fails on it.
             Err(e) if e.code() == Some(ErrorCode::TopicAuthorizationFailed) => BTreeMap::new(),
             // `settings` follows in this round, and notes the same gaps.
-            there => there?.noting(&mut Vec::new()),
+            there => there?.accept(&mut Vec::new()),
         };
         // Without a holder there are no records to fetch yet, and the configs would be guesses.
         new.retain(|t| there.get(&t.name).is_none_or(|topic| !topic.by_broker.is_empty()));
@@ -477,11 +477,11 @@ impl Progress {
         let own = configs::describe(&mut self.here, &names).await?;
         let names = names.into_iter().collect();
         // `Shortfalls` finds the degraded partitions in each later response, too.
-        let described = source.topic_configs(&names).await?.noting(&mut Vec::new());
+        let described = source.topic_configs(&names).await?.accept(&mut Vec::new());
         self.shortfalls.note_configs(&described);
 
         // `promote` reports it if the mirror's user may not read the configs of the cluster.
-        let theirs = source.broker_configs().await.map(|seen| seen.noting(&mut Vec::new()));
+        let theirs = source.broker_configs().await.map(|seen| seen.accept(&mut Vec::new()));
         let theirs = theirs.unwrap_or_default();
         self.shortfalls.schema_collision =
             schemas::collision(theirs.values(), brokers.values(), (&there, &here), &names);

@@ -24,7 +24,7 @@ pub async fn sync(here: &mut Admin) -> Result<Vec<String>, AdminError> {
     let metadata = view.metadata();
     // The partitions of a broker that is down are reported below.
     let hidden = match view.hidden_topics(|_| Ok(true)).await {
-        Ok(hidden) => hidden.noting(&mut Vec::new()),
+        Ok(hidden) => hidden.accept(&mut Vec::new()),
         Err(e) => {
             return Ok(vec![format!("it is unknown whether all topics are synced here: {e}")]);
         }

@@ -65,7 +65,7 @@ impl Fence {
         }
 
         // The promotion reports the gaps.
-        let described = view.topic_configs(&names).await?.noting(&mut Vec::new());
+        let described = view.topic_configs(&names).await?.accept(&mut Vec::new());
         let own = configs::describe(here, &names.into_iter().collect::<Vec<_>>()).await?;
         for (name, topic) in described {
             let merged = topic.merged(own.get(&name).map_or(&[], Vec::as_slice));

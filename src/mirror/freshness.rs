@@ -21,10 +21,11 @@ use std::{
     fmt,
 };
 
-use crate::admin::partitions::{Offsets, TopicPartition};
+use crate::{
+    admin::partitions::{Offsets, TopicPartition},
+    config::mirror::STALE,
+};
 
-/// The value of a stale topic's config.
-const STALE: &str = "stale";
 /// How often a checkpoint is stored within the retention.
 const WRITES_PER_RETENTION: i64 = 4;
 /// An idle topic with a short retention must not write metadata in every round.

@@ -33,7 +33,7 @@ impl Groups {
         let groups = source.groups().await?;
         shortfalls.group_gaps.clear();
         shortfalls.denied_groups.clear();
-        let groups = groups.noting(&mut shortfalls.group_gaps);
+        let groups = groups.accept(&mut shortfalls.group_gaps);
         if groups.is_empty() || partitions.is_empty() {
             return Ok(());
         }

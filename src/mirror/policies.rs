@@ -19,7 +19,7 @@ const UNDELETE: &str = "vltava.topic.undelete.ms";
 
 /// The policies of a cluster, and its undelete time if that is not 0.
 pub(crate) async fn read(view: &mut View<'_>, gaps: &mut Vec<Gap>) -> Result<Values, AdminError> {
-    let brokers = view.broker_configs().await?.noting(gaps);
+    let brokers = view.broker_configs().await?.accept(gaps);
     Ok(of(&state::settings(view.client()).await?, &brokers))
 }
 

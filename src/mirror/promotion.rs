@@ -167,7 +167,7 @@ impl Promotion {
         options: &Options,
     ) -> Result<Option<String>, AdminError> {
         self.gaps.clear();
-        let ends = source.ends(all).await?.noting(&mut self.gaps);
+        let ends = source.ends(all).await?.accept(&mut self.gaps);
         self.has_grown |= self.seen.as_ref().is_some_and(|(before, _)| *before != ends);
         let known = self.seen.take().filter(|(before, _)| *before == ends);
         let is_new = known.is_none();
@@ -266,7 +266,7 @@ impl Promotion {
 
         // The comparison took time. A list also misses what moved between two brokers meanwhile.
         let all = ends.high_watermarks.keys().cloned().collect();
-        let now = source.ends(&all).await?.noting(&mut self.gaps);
+        let now = source.ends(&all).await?.accept(&mut self.gaps);
         if now != *ends || !source.is_current().await? {
             return Ok(());
         }

@@ -68,7 +68,7 @@ impl Shortfalls {
         self.hidden_topics =
             match source.hidden_topics(|name| plan::is_selected(name, pattern)).await {
                 Ok(hidden) => {
-                    let hidden = Vec::from_iter(hidden.noting(&mut Vec::new()));
+                    let hidden = Vec::from_iter(hidden.accept(&mut Vec::new()));
                     (!hidden.is_empty()).then(|| {
                         format!("topics {}: grant the mirror's user Read on them", named(&hidden))
                     })

@@ -18,6 +18,8 @@ use std::{
     sync::Arc,
 };
 
+use vltava_client::partial::Partial;
+
 use super::{
     configs::{Brokers, of_brokers},
     holders::{self, Described, addresses},
@@ -54,20 +56,7 @@ pub(crate) enum Gap {
 }
 
 /// The result of a read that may be incomplete.
-#[derive(Debug)]
-#[must_use]
-pub(crate) struct Seen<T> {
-    value: T,
-    gaps: Vec<Gap>,
-}
-
-impl<T> Seen<T> {
-    /// The value, after adding what it lacks to `gaps`.
-    pub(crate) fn noting(self, gaps: &mut Vec<Gap>) -> T {
-        gaps.extend(self.gaps);
-        self.value
-    }
-}
+pub(crate) type Seen<T> = Partial<T, Vec<Gap>>;
 
 /// Where partitions end.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -234,7 +223,7 @@ impl<'a> View<'a> {
             responding.insert(id);
         }
 
-        Ok(Seen { value: groups, gaps: coordinator_gaps(&self.metadata, &responding, self.side) })
+        Ok(Seen::with_gaps(groups, coordinator_gaps(&self.metadata, &responding, self.side)))
     }
 
     /// Where `partitions` end. OffsetForLeaderEpoch gives any client the log end of the current epoch.
@@ -273,7 +262,7 @@ impl<'a> View<'a> {
             let text = format!("log end offsets that the leader hides: {}", named(&unknown));
             gaps.push(Gap::Unchecked(text));
         }
-        Ok(Seen { value: Ends { high_watermarks, log_ends }, gaps })
+        Ok(Seen::with_gaps(Ends { high_watermarks, log_ends }, gaps))
     }
 
     /// The configs of `topics` on each broker with a replica. They also show which of their
@@ -284,7 +273,7 @@ impl<'a> View<'a> {
     ) -> Result<Seen<BTreeMap<String, Described>>, AdminError> {
         let described = holders::describe(self.admin, &self.metadata, topics).await?;
         let gaps = partition_gaps(&self.metadata, &described, self.side);
-        Ok(Seen { value: described, gaps })
+        Ok(Seen::with_gaps(described, gaps))
     }
 
     /// The degraded partitions of the topics in `min_isr`, by the metadata alone. A request to the
@@ -299,7 +288,7 @@ impl<'a> View<'a> {
     /// The configs of each broker.
     pub(crate) async fn broker_configs(&mut self) -> Result<Seen<Brokers>, AdminError> {
         let value = of_brokers(self.admin, &self.metadata).await?;
-        Ok(Seen { value, gaps: self.unasked("the configs of") })
+        Ok(Seen::with_gaps(value, self.unasked("the configs of")))
     }
 
     /// The topics that `is_wanted` selects and that ACLs hide from Metadata. DescribeLogDirs lists
@@ -333,7 +322,7 @@ impl<'a> View<'a> {
             let denied = asked.filter(|t| t.error_code == ErrorCode::TopicAuthorizationFailed);
             value.extend(denied.filter_map(|topic| topic.name));
         }
-        Ok(Seen { value, gaps: self.unasked("topics that ACLs hide, on") })
+        Ok(Seen::with_gaps(value, self.unasked("topics that ACLs hide, on")))
     }
 }
 

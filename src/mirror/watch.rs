@@ -144,7 +144,7 @@ impl Watch {
         copied.extend(first_late.into_iter().map(|(tp, (offset, _))| (tp, offset)));
         // The log ends cover what the gaps would tell.
         let Ends { high_watermarks: mut ends, log_ends } =
-            source.ends(&copied.keys().cloned().collect()).await?.noting(&mut Vec::new());
+            source.ends(&copied.keys().cloned().collect()).await?.accept(&mut Vec::new());
         ends.extend(log_ends);
         let late = ends.iter().filter_map(|(tp, end)| {
             Some((tp, *copied.get(tp).filter(|from| (0..*end).contains(*from))?, *end))

@@ -12,6 +12,8 @@ pub(crate) struct Log {
     store: Store,
     records: Vec<Record>,
     lineage: &'static str,
+    foreign_id_max: i32,
+    now_ms: i64,
     bytes_max: Option<usize>,
     pub(crate) user_bytes_max: Option<usize>,
     is_read_only: bool,
@@ -58,7 +60,8 @@ impl Log {
                     request: &request,
                     user: &self.user.clone().unwrap_or_else(User::unrestricted),
                     lineage: self.lineage,
-                    foreign_id_max: 0,
+                    foreign_id_max: self.foreign_id_max,
+                    now_ms: self.now_ms,
                     is_read_only: self.is_read_only,
                     is_inline: false,
                     limits,
@@ -117,11 +120,43 @@ fn versions_are_registered_deleted_and_never_share_an_id() {
         ("GET /schemas/ids/2", "", "40403"),
         ("POST /subjects/s/versions", LONG, "'version':4,'id':3"),
     ]);
-    let mut copy = Log { lineage: "another", ..log.compacted() };
+    let mut copy = Log { lineage: "another", now_ms: 1_000_000, ..log.compacted() };
     copy.expect(&[
-        ("POST /subjects/s/versions", LONG, "'id':10003"),
-        ("POST /subjects/:.lost:s/versions", INT, "'id':10001"),
-        ("POST /subjects/:.lost:s/versions", LONG, "'id':10002"),
+        ("POST /subjects/s/versions", LONG, "'id':16001"),
+        ("POST /subjects/:.lost:s/versions", INT, "'id':16001"),
+        ("POST /subjects/:.lost:s/versions", LONG, "'id':16002"),
+    ]);
+}
+
+#[test]
+fn two_restores_of_one_point_continue_with_different_ids() {
+    let mut log = Log::default();
+    log.expect(&[("POST /subjects/s/versions", INT, "'id':1")]);
+
+    for (now_ms, id) in [(1_000_000, "'id':16001"), (1_060_000, "'id':16961")] {
+        let mut copy = Log { lineage: "restored", now_ms, ..log.compacted() };
+        copy.expect(&[("POST /subjects/s/versions", LONG, id)]);
+    }
+}
+
+#[test]
+fn ids_skip_once_in_a_copy_without_the_log() {
+    let mut log = Log { foreign_id_max: 1_000_000, now_ms: 100_000_000, ..Log::default() };
+    log.expect(&[
+        ("POST /subjects/s/versions", INT, "'id':1600001"),
+        ("POST /subjects/s/versions", LONG, "'id':1600002"),
+    ]);
+}
+
+#[test]
+fn ids_skip_once_after_an_import() {
+    let mut log = Log::default();
+    log.expect(&[
+        ("PUT /mode", "{'mode':'IMPORT'}", "IMPORT"),
+        ("POST /subjects/a/versions", r"{'id':7,'schema':'\'int\''}", "'id':7"),
+        ("POST /subjects/b/versions", r"{'id':8,'schema':'\'string\''}", "'id':8"),
+        ("PUT /mode", "{'mode':'READWRITE'}", "READWRITE"),
+        ("POST /subjects/c/versions", LONG, "'id':10009"),
     ]);
 }
 
@@ -243,7 +278,7 @@ fn the_records_of_other_registries_are_served_and_deleted_for_good() {
     ]);
     log.compacted().expect(&[
         ("GET /subjects?deleted=true", "", "['bad']"),
-        ("POST /subjects/k/versions", INT, "'id':10010"),
+        ("POST /subjects/k/versions", INT, "'id':16777217"),
     ]);
 }
 

@@ -294,7 +294,7 @@ impl Registry {
         let limits = self.limits;
         let is_read_only = call.0.route == Route::Get(Setting::Mode) && self.log.is_read_only();
         let (state, call) = (Arc::clone(state), Arc::clone(call));
-        let work = move |lineage: &str, foreign_id_max, is_inline| {
+        let work = move |lineage: &str, foreign_id_max, now_ms, is_inline| {
             let (began, (request, user)) = (Instant::now(), &*call);
             let is_late = &|| began.elapsed() > WORK_MAX;
             let store = &state.store;
@@ -304,6 +304,7 @@ impl Registry {
                 user,
                 lineage,
                 foreign_id_max,
+                now_ms,
                 is_read_only,
                 is_inline,
                 limits,
@@ -313,7 +314,7 @@ impl Registry {
         };
 
         if is_quick {
-            match work("", 0, true) {
+            match work("", 0, 0, true) {
                 // A record name or a reference may still allow it.
                 Err(e) if e.code == FORBIDDEN && reads_schema => {}
                 decided => return decided,
@@ -321,7 +322,9 @@ impl Registry {
         }
         let lineage = self.log.lineage();
         let foreign_id_max = self.log.foreign_id_max();
-        worker_driver::run(&pool::SCHEMA_REQUESTS, move || work(&lineage, foreign_id_max, false))
+        let now_ms = self.log.now_ms();
+        let work = move || work(&lineage, foreign_id_max, now_ms, false);
+        worker_driver::run(&pool::SCHEMA_REQUESTS, work)
             .await
             .map_err(|why| Error::new(Error::STORE, why))?
     }

@@ -21,8 +21,8 @@
 //! Compaction can erase the highest id, so a counter is stored, in a `NOOP` record that other
 //! registries ignore. A mirror, a backup or a recovered log may lack the last ids, which records of
 //! other topics already have. So the counter names the log's lineage, and ids skip ahead when that has
-//! changed, or when another registry has left no counter. After a mirror that did not bring the log
-//! along, they begin far above those of any usual registry.
+//! changed, when another registry has left no counter, and after an import. After a mirror, a
+//! restore or a recovery without the log, they begin far above those of any usual registry.
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 
@@ -36,6 +36,7 @@ mod contract;
 pub mod document;
 mod driver;
 mod error;
+mod ids;
 mod limits;
 mod metrics;
 mod port;

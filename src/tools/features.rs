@@ -172,7 +172,7 @@ async fn describe(admin: &mut Admin, node: Option<i32>) -> Result<ApiVersionsRes
         let nodes = admin.describe_cluster(false).await?.brokers;
         let found = nodes.iter().find(|n| n.broker_id == id);
         let found = found.ok_or_else(|| AdminError::usage(format!("node {id} does not exist")))?;
-        admin.turn_to_node(found)?;
+        *admin = admin.client_of(found)?;
     }
     // The first answer is in an old version, which leaves out features that can be off.
     admin.versions().await?;

@@ -4,12 +4,12 @@
 use std::{collections::BTreeSet, process::ExitCode};
 
 use clap::Parser;
-use vltava_client::pattern::TopicPattern;
+use vltava_client::{partial::Gap, pattern::TopicPattern};
 
 use super::{
     admin::{self, Admin, AdminError, partitions::TopicPartition},
     args,
-    output::{note, record_failure},
+    output::{accept, note, record_failure, warn},
     table::{Table, Width, json},
     topics,
 };
@@ -115,7 +115,13 @@ async fn find(
     patterns: &[Pattern],
     time: i64,
 ) -> Result<Vec<(TopicPartition, i64)>, AdminError> {
-    let topics = admin.metadata(None).await?.topics;
+    let listed = a.topic_partitions.as_deref().map(|list| {
+        let names: Vec<_> = list.split(',').filter_map(|one| one.split(':').next()).collect();
+        names.join(",")
+    });
+    let named = a.topic.clone().or(listed);
+    let topics = accept(admin.visible_topics(named.as_deref()).await?);
+
     let shown = topics.iter().filter(|t| !(t.is_internal && a.exclude_internal_topics));
     let all = shown.flat_map(|t| {
         let name = t.name.as_deref().unwrap_or_default();
@@ -131,7 +137,9 @@ async fn find(
         let text = "Could not match any topic-partitions with the specified filters";
         return Err(AdminError::usage(text));
     }
+
     let mut found = Vec::new();
+    let mut skipped = BTreeSet::new();
     for (tp, offset) in admin.offsets(&wanted, time).await? {
         match offset {
             Ok(offset) if offset >= 0 => found.push((tp, offset)),
@@ -142,9 +150,11 @@ async fn find(
                     "Skip getting offsets for topic-partition {tp} due to error: {}",
                     e.with_class()
                 ));
+                skipped.insert(tp);
             }
         }
     }
+    warn(Gap::partitions(skipped));
     Ok(found)
 }
 

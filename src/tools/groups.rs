@@ -7,10 +7,11 @@ use clap::Parser;
 use super::{
     admin::{self, AdminError, groups::type_name},
     args,
-    output::{fail, print},
+    output::{self, fail, print},
     table::{Cell, Table, Width, json},
 };
 use crate::bootstrap::Servers;
+use crate::client::partial::{Gap, Gaps, Partial};
 use crate::wire::api::groups::ListedGroup;
 
 /// This tool helps to list groups of all types.
@@ -53,11 +54,10 @@ pub(super) fn run(words: &[String]) -> ExitCode {
         return fail("--group-type must be a valid group type.");
     }
     match carry_out(&arguments) {
-        Ok(table) if arguments.json => {
-            print(&json(table.objects()));
-            crate::output::exit_code()
+        Ok(table) => {
+            print(&if arguments.json { json(table.objects()) } else { text(&table) });
+            output::exit_code()
         }
-        Ok(table) => print(&text(&table)),
         Err(AdminError::Usage(text)) => fail(&text),
         Err(e) => {
             // On standard output, as Kafka's tool does.
@@ -69,10 +69,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
 
 fn carry_out(a: &Arguments) -> Result<Table, AdminError> {
     let mut admin = a.servers.admin(None)?;
-    let mut groups = admin::run(async {
-        crate::coverage::of_groups(&mut admin).await?;
-        admin.groups(&[], &[]).await
-    })?;
+    let mut groups = output::accept_list(admin::run(admin.groups(&[], &[]))?);
     groups.retain(|g| is_shown(g, a));
     let row = |g: ListedGroup| {
         vec![g.group_id.into(), type_name(&g.group_type).into(), g.protocol_type.into()]
@@ -81,6 +78,33 @@ fn carry_out(a: &Arguments) -> Result<Table, AdminError> {
     let longest = rows.iter().flatten().map(|cell| cell.to_string().chars().count()).max();
     let width = Width::Fixed(longest.unwrap_or(0).max(20));
     Ok(Table { columns: ["GROUP", "TYPE", "PROTOCOL"].map(|name| (name, width)).into(), rows })
+}
+
+/// The ids that `--all-groups` stands for in the tools for one type of group.
+///
+/// # Errors
+/// `Usage` if the groups are to be changed, and an outage hides some.
+pub(super) fn select_all(
+    listed: Partial<Vec<ListedGroup>>,
+    is_change: bool,
+) -> Result<Vec<String>, AdminError> {
+    let ids: Partial<Vec<String>> = listed.map(|all| all.into_iter().map(|g| g.group_id).collect());
+    if !is_change {
+        return Ok(output::accept_list(ids));
+    }
+
+    let mut gaps = Gaps::new();
+    let ids = ids.accept(&mut gaps);
+    let is_outage = gaps.iter().any(|gap| !matches!(gap, Gap::Hidden { .. }));
+    output::warn(gaps);
+
+    if is_outage {
+        return Err(AdminError::usage(
+            "No group was changed, because --all-groups needs every coordinator: start the \
+             brokers that are down, or name the groups with --group.",
+        ));
+    }
+    Ok(ids)
 }
 
 /// The lines; those of groups end in a space.

@@ -23,7 +23,6 @@ mod configs;
 mod connect_topics;
 mod consumer_groups;
 pub mod contents;
-mod coverage;
 mod data;
 mod delegation_tokens;
 mod delete_records;

@@ -6,13 +6,11 @@ use clap::Parser;
 use serde_json::{Value, json};
 
 use super::{
-    admin::{self, Admin, AdminError, partitions::address},
-    args, coverage, table,
+    admin::{self, Admin, AdminError},
+    args, output, table,
 };
 use crate::bootstrap::Servers;
-use crate::wire::api::cluster::{
-    DescribeLogDirsRequest, DescribeLogDirsResponse, DescribeLogDirsResult,
-};
+use crate::wire::api::cluster::{DescribeLogDirsResponse, DescribeLogDirsResult};
 
 /// This tool helps to query log directory usage on the specified brokers.
 #[derive(Debug, Parser)]
@@ -56,8 +54,12 @@ async fn describe(
     topics: &BTreeSet<&str>,
     as_json: bool,
 ) -> Result<String, AdminError> {
-    let mut brokers = admin.describe_cluster(false).await?.brokers;
-    brokers.sort_by_key(|b| b.broker_id);
+    let mut brokers = if wanted.is_empty() {
+        let topics = Some(topics).filter(|topics| !topics.is_empty());
+        output::accept_list(admin.brokers_for(topics).await?)
+    } else {
+        admin.describe_cluster(false).await?.brokers
+    };
     let all: BTreeSet<i32> = brokers.iter().map(|b| b.broker_id).collect();
     let unknown: Vec<i32> = wanted.difference(&all).copied().collect();
     if !unknown.is_empty() {
@@ -69,19 +71,11 @@ async fn describe(
         )));
     }
     brokers.retain(|b| wanted.is_empty() || wanted.contains(&b.broker_id));
-    if wanted.is_empty() {
-        coverage::of_brokers(admin, Some(topics).filter(|topics| !topics.is_empty())).await?;
-    }
 
-    let mut found = Vec::new();
-    for broker in &brokers {
-        let request = DescribeLogDirsRequest { topics: None };
-        let answer = admin.ask_node(&address(broker)?, &request).await?;
-        AdminError::check(answer.error_code, None)?;
-        found.push(object(broker.broker_id, answer, topics));
-    }
+    let responses = output::accept_list(admin.log_dirs(&brokers).await?);
+    let ids = args::joined(responses.keys());
+    let found: Value = responses.into_iter().map(|(id, dirs)| object(id, dirs, topics)).collect();
     let all = table::json(json!({ "version": 1, "brokers": found }));
-    let ids = args::joined(brokers.iter().map(|b| b.broker_id));
     Ok(if as_json {
         all
     } else {

@@ -10,7 +10,7 @@ use std::{
     io::{self, IsTerminal as _, Write as _},
     process::ExitCode,
     sync::{
-        OnceLock,
+        Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
@@ -18,6 +18,7 @@ use std::{
 use serde::de::IgnoredAny;
 use serde_json::Value;
 pub(crate) use vltava_client::notice::harmless;
+use vltava_client::partial::{Gap, Gaps, Partial};
 
 /// The option that requested JSON.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +40,9 @@ static UNWRITABLE: AtomicBool = AtomicBool::new(false);
 
 /// Whether a part of the command failed, and the rest went on.
 static FAILED: AtomicBool = AtomicBool::new(false);
+
+/// The gaps that were reported.
+static GAPS: Mutex<Gaps> = Mutex::new(Gaps::new());
 
 /// Puts `text`, which does not end its line, in the place of the line that passes.
 pub(super) fn pass(text: &str) {
@@ -64,14 +68,66 @@ pub(crate) fn is_strict() -> bool {
     JSON.get() == Some(&JsonOption::Output)
 }
 
+fn reported_gaps() -> MutexGuard<'static, Gaps> {
+    GAPS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Reports what the result lacks, each gap once: on standard error, and in the JSON object that
+/// [`render`] or [`report`] gives later. The exit code is the caller's.
+pub fn warn(gaps: impl IntoIterator<Item = Gap>) {
+    for gap in gaps {
+        let line = format!("Warning: the result is incomplete: {gap}");
+        let is_new = reported_gaps().insert(gap);
+        if is_new {
+            note(&line);
+        }
+    }
+}
+
+/// Returns what was seen, and [`warn`]s of the rest.
+pub fn accept<T>(partial: Partial<T>) -> T {
+    let mut gaps = Gaps::new();
+    let seen = partial.accept(&mut gaps);
+    warn(gaps);
+    seen
+}
+
+/// [`accept`] for a list of Kafka's tools, with their exit code: a request that failed gives 1, and
+/// what is offline gives 0 unless [`is_strict`]. A user's own permissions are no failure.
+pub(crate) fn accept_list<T>(partial: Partial<T>) -> T {
+    let mut gaps = Gaps::new();
+    let seen = partial.accept(&mut gaps);
+
+    let is_failure = |gap: &Gap| match gap {
+        Gap::Broker { .. } | Gap::BrokerFenced(_) => true,
+        Gap::Hidden { .. } | Gap::EmptyBrokerDown(_) => false,
+        _ => is_strict(),
+    };
+    if gaps.iter().any(is_failure) {
+        record_failure();
+    }
+
+    warn(gaps);
+    seen
+}
+
+/// `data` as a line. An array has no place for the gaps, and its released form must stay.
+pub(crate) fn json_line(mut data: Value) -> String {
+    let gaps = reported_gaps();
+    if let Some(object) = data.as_object_mut().filter(|_| is_json() && !gaps.is_empty()) {
+        object.insert("incomplete".to_owned(), gaps.iter().map(Gap::to_json).collect());
+    }
+    format!("{data}\n")
+}
+
 /// A result in the requested format: `text`, or `data` as a line of JSON.
 pub fn render(text: String, data: impl FnOnce() -> Value) -> String {
-    if is_json() { format!("{}\n", data()) } else { text }
+    if is_json() { json_line(data()) } else { text }
 }
 
 /// Prints a result in the requested format.
 pub fn report(text: &str, data: impl FnOnce() -> Value) -> ExitCode {
-    if is_json() { write(&format!("{}\n", data())) } else { write(text) }
+    if is_json() { write(&json_line(data())) } else { write(text) }
 }
 
 /// Prints `data` if JSON was requested, for a command whose text is printed as it goes.
@@ -134,12 +190,6 @@ pub(crate) fn missing_group(kind: &str, id: &str) {
         record_failure();
     }
     print(&format!("\nError: {kind} group '{id}' does not exist.\n"));
-}
-
-/// Says what a result lacks, where Kafka's tools are silent and a script would take it for complete.
-pub(crate) fn incomplete(what: &str) {
-    record_failure();
-    note(&format!("The result is incomplete: {what}."));
 }
 
 /// Sets [`exit_code`] for a failure that is reported in a table or a list.

@@ -15,16 +15,14 @@ use tokio::time::{Instant, sleep};
 use super::{
     admin::{
         self, Admin, AdminError, Bootstrap, ClientProperties,
-        partitions::address,
         safe_copies::{self, CopyState, Replicas},
     },
     args,
     output::{self, fail},
     quorum, topics, topics_describe,
 };
-use crate::wire::api::{
-    cluster::DescribeLogDirsRequest, metadata::DescribeClusterBroker, quorum::QuorumPartition,
-};
+use crate::client::partial::Gap;
+use crate::wire::api::{metadata::DescribeClusterBroker, quorum::QuorumPartition};
 
 /// Voters have so long to be heard from, which happens several times a second.
 const VOTER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -176,7 +174,7 @@ fn harm(a: &Arguments) -> Result<Vec<Impact>, AdminError> {
             return Err(AdminError::Usage(text));
         }
         let mut out = Vec::from_iter(confirm_majority(&mut admin, &quorum, a.node).await?);
-        let topics = topics::matching(&mut admin, None, false).await?;
+        let topics = topics::by_name(admin.metadata(None).await?.topics);
         let names: Vec<String> = topics.keys().cloned().collect();
         let min_isr = if names.is_empty() {
             BTreeMap::new()
@@ -207,7 +205,7 @@ fn harm(a: &Arguments) -> Result<Vec<Impact>, AdminError> {
         }
 
         if let Some(broker) = brokers.iter().find(|b| b.broker_id == a.node && !b.is_fenced) {
-            out.extend(hidden(&mut admin, broker, &names).await?);
+            out.extend(hidden(&admin, broker, &names).await?);
         }
         out.splice(..0, unsafe_copies(&admin, &brokers, shared).await);
         Ok(out)
@@ -217,15 +215,20 @@ fn harm(a: &Arguments) -> Result<Vec<Impact>, AdminError> {
 /// The topics on `broker` that are not among the sorted `visible` ones. ACLs hide them from every
 /// list but that of its log directories.
 async fn hidden(
-    admin: &mut Admin,
+    admin: &Admin,
     broker: &DescribeClusterBroker,
     visible: &[String],
 ) -> Result<Vec<Impact>, AdminError> {
-    let dirs = admin.ask_node(&address(broker)?, &DescribeLogDirsRequest { topics: None }).await?;
-    AdminError::check(dirs.error_code, None)?;
+    let responses = admin.log_dirs(std::slice::from_ref(broker)).await?.complete()?;
+    let dirs = responses.into_values().flat_map(|response| response.results);
 
-    let stored = dirs.results.into_iter().flat_map(|dir| dir.topics).map(|topic| topic.name);
+    let stored = dirs.flat_map(|dir| dir.topics).map(|topic| topic.name);
     let hidden: BTreeSet<_> = stored.filter(|name| visible.binary_search(name).is_err()).collect();
+    output::warn((!hidden.is_empty()).then(|| Gap::Hidden {
+        what: format!("{} topic(s) on broker {}", hidden.len(), broker.broker_id),
+        needs: "Describe on them".to_owned(),
+    }));
+
     let impact = |name| Impact {
         text: format!("topic {name} cannot be checked: this user needs Describe on it"),
         kind: Kind::Avoidable,
@@ -246,6 +249,7 @@ async fn unsafe_copies(
 
     let mut impacts = Vec::new();
     let mut older = BTreeSet::new();
+    let mut unknown = BTreeSet::<&String>::new();
     for (name, copies) in names.iter().zip(checked) {
         let mut at_risk = |why: String| {
             let text = format!("{name} may lose records: {why}");
@@ -257,17 +261,23 @@ async fn unsafe_copies(
             });
         };
         let copies = copies.map_err(&mut at_risk);
+        unknown.extend(copies.is_err().then_some(name));
         for (broker, state) in copies.into_iter().flat_map(|copies| copies.by_broker) {
             match state {
                 CopyState::Safe => {}
                 CopyState::Unsynced => _ = older.insert(broker),
                 CopyState::Behind(_) | CopyState::Unknown(_) => {
+                    unknown.extend(matches!(state, CopyState::Unknown(_)).then_some(name));
                     at_risk(format!("broker {broker} {state}"));
                 }
             }
         }
     }
 
+    output::warn(unknown.first().map(|first| {
+        let count = unknown.len();
+        Gap::Other(format!("replicas of {count} partition(s), such as {first}, were not checked"))
+    }));
     impacts.extend(older.into_iter().map(|broker| Impact {
         text: format!("broker {broker} has all records, but {}", CopyState::Unsynced),
         kind: Kind::Unverified,

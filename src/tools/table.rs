@@ -149,7 +149,7 @@ pub(super) fn key(head: &str) -> String {
 
 /// One line of JSON.
 pub(super) fn json(value: impl Into<Value>) -> String {
-    format!("{}\n", value.into())
+    crate::output::json_line(value.into())
 }
 
 #[cfg(test)]

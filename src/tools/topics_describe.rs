@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{
     admin::{Admin, AdminError},
     table,
-    topics::{Arguments, Report, ensure_exists, matching},
+    topics::{Arguments, Report, by_name, ensure_exists, matching},
 };
 pub(crate) use crate::admin::topics::configs;
 use crate::{
@@ -93,10 +93,12 @@ async fn wanted(admin: &mut Admin, a: &Arguments) -> Result<Vec<String>, AdminEr
         ensure_exists(!names.is_empty(), a)?;
         return Ok(names);
     };
-    let found = matching(admin, None, a.exclude_internal)
-        .await?
-        .into_iter()
-        .find(|(_, t)| t.topic_id == id);
+
+    let mut all = by_name(admin.metadata(None).await?.topics).into_iter();
+    let found = all.find(|(_, t)| t.topic_id == id && !(a.exclude_internal && t.is_internal));
+    if found.is_none() {
+        crate::output::warn(admin.find_hidden_topics().await);
+    }
     match found {
         Some((name, _)) => Ok(vec![name]),
         None if a.if_exists => Ok(Vec::new()),

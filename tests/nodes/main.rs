@@ -16,6 +16,7 @@ mod doctor;
 mod formats;
 mod harness;
 mod healing;
+mod incomplete;
 mod integrity;
 mod large_requests;
 mod limits;

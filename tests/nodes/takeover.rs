@@ -13,7 +13,7 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
 
-use crate::harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, read};
+use crate::harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, read, requests};
 
 const MARKER_BYTES: u64 = 78;
 
@@ -306,6 +306,45 @@ fn acls_that_would_have_another_effect_are_reported() {
     let plan = takeover(node, "plan", 1);
     assert!(plan.contains("REFUSES  ACL User:a from 127.0.0.0/8 on t has a CIDR host"), "{plan}");
     assert!(plan.contains("changes  the ACLs are NOT ENFORCED"), "{plan}");
+}
+
+#[test]
+fn a_rollback_drops_protections_only_by_name() {
+    let mut node = Node::alone(
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+         super.users=User:ANONYMOUS\n",
+    );
+    let acl = "--add --deny-principal Group:interns --operation Read --topic t";
+    said(&format!("acls --bootstrap-server {} {acl}", node.address()), 0);
+    let hold = node.alter((requests::BROKER, ""), &[("vltava.deletion.hold", Some("true"))]);
+    assert_eq!(hold.error_message, None);
+    node.stop();
+
+    assert!(takeover(&node, "rollback --drop-deletion-hold", 1).contains("Group:interns on t"));
+    assert!(takeover(&node, "rollback --drop-group-denials", 1).contains("no deletion hold"));
+    takeover(&node, "rollback --drop-group-denials --drop-deletion-hold", 0);
+}
+
+#[test]
+fn a_joined_broker_does_not_start_under_empty_controllers() {
+    let mut cluster = Cluster::with(&[Roles::Controller, Roles::Broker], "");
+    let broker = cluster.node_mut(2);
+    broker.create("t", 2);
+    send(&broker.client().create().unwrap());
+    broker.stop();
+    append(broker, "vltava.takeover.join=true");
+
+    let controller = cluster.node_mut(1);
+    controller.kill();
+    controller.lose("data");
+    controller.format(CLUSTER_ID, &[]);
+    controller.restart();
+
+    let broker = cluster.node_mut(2);
+    broker.start();
+    broker.await_log("know neither broker 2");
+    assert!(!broker.ended().success());
+    assert!(broker.data.join("t-0").exists());
 }
 
 #[test]

@@ -192,7 +192,8 @@ impl World {
         let committed = self.oracle.committed.get(&(slot.topic_id, slot.partition))?;
         content.extend((0..).zip(committed.iter().copied()).filter(|(at, _)| lost.contains(at)));
         content.extend(self.content(b, slot, lost.end, offsets.end));
-        Some(content)
+        // A failed disk has returned nothing for the parts around the range.
+        self.is_readable(b).then_some(content)
     }
 
     /// What is still to be scrubbed or repaired.

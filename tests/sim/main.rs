@@ -35,16 +35,20 @@ use std::{
 };
 
 use plan::{BAD_DISK_SEEDS, HOLDING_SEEDS, MANAGED_SEEDS, Plan};
+use trace::Detail;
 use world::{Summary, Violation, World};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Runs one seed. A panic of the product is a violation too.
-fn run(seed: u64, loud: bool) -> Result<Summary, (Violation, String)> {
-    let done = panic::catch_unwind(|| World::new(Plan::of(seed), loud).run());
+fn run(seed: u64, detail: Detail) -> Result<Summary, Violation> {
+    let done = panic::catch_unwind(|| World::new(Plan::of(seed), detail).run());
     done.unwrap_or_else(|cause| {
         let text = cause.downcast_ref::<String>().cloned();
         let text = text.or_else(|| cause.downcast_ref::<&str>().map(|s| (*s).to_owned()));
         let text = text.unwrap_or_else(|| "a panic".to_owned());
-        Err((Violation { id: "panic", text }, String::new()))
+        Err(Violation { id: "panic", text })
     })
 }
 
@@ -66,6 +70,7 @@ struct Totals {
     commits: AtomicUsize,
     cleanings: AtomicUsize,
     deliveries: AtomicUsize,
+    excused: AtomicU64,
 }
 
 /// Runs `count` seeds from `first` on over all cores; the failures.
@@ -81,7 +86,7 @@ fn run_all(first: u64, count: u64, jobs: usize) -> Vec<(u64, Violation)> {
                     if seed >= first + count {
                         return;
                     }
-                    match run(seed, false) {
+                    match run(seed, Detail::Counted) {
                         Ok(s) => {
                             totals.events.fetch_add(s.events, Ordering::Relaxed);
                             totals.acked.fetch_add(s.acked, Ordering::Relaxed);
@@ -91,8 +96,9 @@ fn run_all(first: u64, count: u64, jobs: usize) -> Vec<(u64, Violation)> {
                             totals.commits.fetch_add(s.commits, Ordering::Relaxed);
                             totals.cleanings.fetch_add(s.cleanings, Ordering::Relaxed);
                             totals.deliveries.fetch_add(s.deliveries, Ordering::Relaxed);
+                            totals.excused.fetch_add(s.is_excused.into(), Ordering::Relaxed);
                         }
-                        Err((v, _)) => {
+                        Err(v) => {
                             println!("seed {seed}: {}: {}\n  {}", v.id, v.text, replay(seed));
                             bad.lock().unwrap_or_else(PoisonError::into_inner).push((seed, v));
                         }
@@ -102,6 +108,7 @@ fn run_all(first: u64, count: u64, jobs: usize) -> Vec<(u64, Violation)> {
         }
     });
     println!("{count} seeds: {totals:?}");
+    assert!(totals.excused.into_inner() <= 2 + count / 100, "exceptions must be rare");
     bad.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -117,7 +124,7 @@ fn run_until_found(first: u64, count: u64, jobs: usize) -> Option<(u64, Violatio
                     if seed >= first + count || found.lock().unwrap().is_some() {
                         return;
                     }
-                    if let Err((v, _)) = run(seed, false) {
+                    if let Err(v) = run(seed, Detail::Counted) {
                         let mut found = found.lock().unwrap();
                         if found.as_ref().is_none_or(|(s, _)| *s > seed) {
                             *found = Some((seed, v));
@@ -167,7 +174,7 @@ fn seeds_of_a_cluster_that_manages_itself_hold() {
 #[test]
 fn the_same_seed_is_the_same_run() {
     for seed in [3, 4, 5, HOLDING_SEEDS, BAD_DISK_SEEDS, MANAGED_SEEDS] {
-        let (a, b) = (run(seed, false), run(seed, false));
+        let (a, b) = (run(seed, Detail::Hashed), run(seed, Detail::Hashed));
         assert_eq!(a, b, "seed {seed}");
     }
 }
@@ -202,11 +209,27 @@ fn a_lost_first_segment_is_noticed_without_manifest_and_epochs() {
 }
 
 #[test]
+fn seeds_with_a_bad_disk_that_once_failed() {
+    let seeds = [
+        // The disk fails while the oracle reads around a corrupt range.
+        710_188, 710_440, 710_644,
+        // The last batch of a compacted segment has a wrong base offset.
+        710_355,
+        // The directory of a compacted log is deleted again before its repair.
+        710_462, // An unclean recovery times out.
+        710_700, // A coordinator loads a corrupt log.
+        710_860,
+    ];
+    let bad: Vec<_> = seeds.iter().flat_map(|seed| run_all(BAD_DISK_SEEDS + seed, 1, 1)).collect();
+    assert_eq!(bad, []);
+}
+
+#[test]
 fn one_seed() {
     let seed = number("SEED").unwrap_or(1);
     println!("{:#?}", Plan::of(seed));
-    match run(seed, true) {
+    match run(seed, Detail::Printed) {
         Ok(summary) => println!("{summary:?}"),
-        Err((v, _)) => panic!("seed {seed}: {}: {}", v.id, v.text),
+        Err(v) => panic!("seed {seed}: {}: {}", v.id, v.text),
     }
 }

@@ -97,6 +97,7 @@ impl World {
             action: action.into(),
             node,
             allow_fewer_racks: true,
+            lose_deleted_topics: true,
             ..Default::default()
         };
         let (management, node) = (image.management(), self.rng.below(self.brokers.len()) as i32);

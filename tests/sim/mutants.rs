@@ -7,14 +7,14 @@ use vltava_app::base::mutant::{Mutant, plant};
 
 use crate::{
     jobs, number,
-    plan::{BAD_DISK_SEEDS, HOLDING_SEEDS},
+    plan::{BAD_DISK_SEEDS, HOLDING_SEEDS, MANAGED_SEEDS},
     run_all, run_until_found,
 };
 
 /// Every bug that the simulation must find, and the first seed that met it when it was last looked for:
 /// the search begins there. That seed must hold without the bug: most lie beyond those that CI runs,
 /// so the same bug in the product would pass otherwise.
-const ALL: [(Mutant, u64); 40] = [
+const ALL: [(Mutant, u64); 41] = [
     (Mutant::AckBeforeIsr, 1),
     (Mutant::HighWatermarkIsLogEnd, 1),
     (Mutant::SkipEpochTruncation, 3),
@@ -26,6 +26,7 @@ const ALL: [(Mutant, u64); 40] = [
     (Mutant::CrcUnchecked, 13),
     (Mutant::RetryFailedSync, 274),
     (Mutant::DropReplicaEarly, 132),
+    (Mutant::RevertWithoutReadBack, MANAGED_SEEDS + 1),
     (Mutant::WallClockSessions, 2),
     (Mutant::RecoveryTrustsTail, 22),
     (Mutant::AckBeforeSync, 21),
@@ -119,6 +120,7 @@ fn every_planted_bug_of_restore_points_is_found() {
         (Mutant::MergeUnchecked, 15),
         (Mutant::CutIgnoresCommits, 3),
         (Mutant::CutReadsEndsFirst, 2),
+        (Mutant::CutIgnoresAcks, 1),
         (Mutant::AgeIgnoresBehind, 5),
         (Mutant::ExpiryByWallClock, 3),
         (Mutant::TierIgnoresPoints, 1),

@@ -248,6 +248,12 @@ impl Message {
     }
 }
 
+impl std::fmt::Display for Message {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.name())
+    }
+}
+
 fn name_of(command: &Command) -> String {
     short(format!("{command:?}"))
 }
@@ -303,7 +309,7 @@ impl World {
         };
         let lost = self.rng.below(1000) < loss || self.net.is_cut(from, to);
         if !self.holds(&message, life, lost) || lost {
-            self.note(format_args!("lost {from:?} {to:?} {}", message.name()));
+            self.note(format_args!("lost {from:?} {to:?} {message}"));
             return;
         }
         let message = match message {
@@ -394,7 +400,7 @@ impl World {
         {
             return;
         }
-        self.note(format_args!("{from:?} {to:?} {}", message.name()));
+        self.note(format_args!("{from:?} {to:?} {message}"));
         match to {
             Place::Broker(b) => self.broker_hears(b, from, message),
             Place::Seat(s) => self.seat_hears(s, from, message),

@@ -10,7 +10,9 @@ use vltava_app::{
 
 use crate::{
     broker::Seen,
-    invariants::{compaction::Compaction, names::Names, shares::ShareOracle},
+    invariants::{
+        acknowledged::Recoveries, compaction::Compaction, names::Names, shares::ShareOracle,
+    },
     net::Key,
     records::{self, Rec},
     txn_log::Histories,
@@ -39,6 +41,7 @@ pub struct Oracle {
     pub deleted: BTreeMap<Key, Offset>,
     /// Who led under which epoch.
     pub leaders: BTreeMap<(Key, i32), NodeId>,
+    pub recoveries: Recoveries,
     pub histories: Histories,
     pub compaction: Compaction,
     pub shares: ShareOracle,

@@ -206,6 +206,7 @@ impl World {
             // Of many that come at once the first counts.
             let before = if last + ONE_ROUND < self.now { last } else { before };
             self.brokers[b].heard_of = [self.now, before];
+            self.oracle.recoveries.hear(self.quorum.epoch, r, self.now);
         }
         self.quorum.seats[seat].asked.push(Ask { from, req, command });
         self.round(seat);
@@ -317,6 +318,7 @@ impl World {
             self.quorum.log.push(Entry { at, records });
             self.check_metadata(&update.delta);
             self.check_planned(&update.delta);
+            self.oracle.recoveries.commit(epoch, &update.delta, self.now);
         }
         let end = self.quorum.image().position.offset;
         for broker in 0..self.brokers.len() {

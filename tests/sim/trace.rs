@@ -1,46 +1,40 @@
-//! What happened, as a hash of all of it and the last lines of it.
+//! What happened in a run.
 
-use std::{collections::VecDeque, fmt};
+use std::fmt;
 
-const KEPT: usize = 400;
+/// What becomes of the events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Detail {
+    /// For searches: formatting an event takes longer than simulating it.
+    Counted,
+    Hashed,
+    Printed,
+}
 
-/// See the file's head.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Trace {
-    hash: u64,
-    lines: VecDeque<String>,
+    detail: Detail,
+    pub hash: u64,
     pub events: u64,
-    loud: bool,
 }
 
 impl Trace {
-    /// Nothing yet; `loud` prints every line as it happens.
-    pub fn new(loud: bool) -> Self {
-        Self { loud, ..Self::default() }
+    pub const fn new(detail: Detail) -> Self {
+        Self { detail, hash: 0, events: 0 }
     }
 
-    /// Takes a line in.
     pub fn note(&mut self, now: u64, what: fmt::Arguments<'_>) {
+        self.events += 1;
+        if self.detail == Detail::Counted {
+            return;
+        }
+
         let line = format!("{:>10.3} {what}", now as f64 / 1000.0);
         for byte in line.bytes() {
             self.hash = (self.hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
         }
-        if self.loud {
+        if self.detail == Detail::Printed {
             println!("{line}");
         }
-        if self.lines.len() == KEPT {
-            self.lines.pop_front();
-        }
-        self.lines.push_back(line);
-        self.events += 1;
-    }
-
-    pub fn hash(&self) -> u64 {
-        self.hash
-    }
-
-    /// The last lines.
-    pub fn tail(&self) -> String {
-        self.lines.iter().map(|l| format!("{l}\n")).collect()
     }
 }

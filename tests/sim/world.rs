@@ -14,7 +14,7 @@ use crate::{
     plan::{MS, Plan, SECOND},
     quorum::Quorum,
     schema,
-    trace::Trace,
+    trace::{Detail, Trace},
 };
 
 /// Wall time of the world's beginning, in milliseconds.
@@ -23,6 +23,9 @@ pub const EPOCH_MS: i64 = 1_700_000_000_000;
 const HEALING_US: u64 = 10 * SECOND;
 /// Share groups must be done with what there is within this time.
 const DRAIN_US: u64 = 60 * SECOND;
+
+/// In place of an invariant, for a run that [`World::excuse`] has ended.
+const EXCUSED: &str = "excused";
 
 /// Something that will happen.
 #[derive(Debug, Clone)]
@@ -100,6 +103,7 @@ pub struct Summary {
     /// Records that a share group was handed.
     pub deliveries: usize,
     pub healed_in_ms: u64,
+    pub is_excused: bool,
 }
 
 pub struct World {
@@ -127,7 +131,7 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(plan: Plan, loud: bool) -> Self {
+    pub fn new(plan: Plan, detail: Detail) -> Self {
         let mut rng = Seeded::new(plan.seed);
         let brokers = (0..plan.brokers).map(|b| Broker::new(b, &mut rng)).collect();
         let settings = schema::partition_settings(&plan);
@@ -142,7 +146,7 @@ impl World {
             now: 0,
             queue: BTreeMap::new(),
             next_event: 0,
-            trace: Trace::new(loud),
+            trace: Trace::new(detail),
             net: Network::default(),
             next_req: 0,
             faults: 0,
@@ -178,6 +182,11 @@ impl World {
         self.failed.get_or_insert(Violation { id, text });
     }
 
+    /// Ends the run at a combination of faults that the manual lists as an exception.
+    pub fn excuse(&mut self, why: &str) {
+        self.violate(EXCUSED, why.to_owned());
+    }
+
     /// A number that no other request has.
     pub fn request(&mut self) -> u64 {
         self.next_req += 1;
@@ -195,7 +204,7 @@ impl World {
     }
 
     /// Runs to the end: faults, then healing.
-    pub fn run(mut self) -> Result<Summary, (Violation, String)> {
+    pub fn run(mut self) -> Result<Summary, Violation> {
         while self.failed.is_none() {
             let Some(((at, _), event)) = self.queue.pop_first() else { break };
             self.now = at;
@@ -211,9 +220,10 @@ impl World {
             self.check_at_the_end();
         }
         match self.failed {
-            Some(violation) => Err((violation, self.trace.tail())),
-            None => Ok(Summary {
-                hash: self.trace.hash(),
+            Some(violation) if violation.id != EXCUSED => Err(violation),
+            excuse => Ok(Summary {
+                is_excused: excuse.is_some(),
+                hash: self.trace.hash,
                 events: self.trace.events,
                 acked: self.oracle.acked_total,
                 committed: self.oracle.committed_total(),

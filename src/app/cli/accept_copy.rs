@@ -13,7 +13,7 @@ use super::{print, scrub::prepare_stopped};
 use crate::{
     base::{
         Offset,
-        ports::{Clock as _, Fs},
+        ports::{Clock as _, Entropy as _, Fs},
     },
     config::{ServerConfig, meta_properties::META_PROPERTIES},
     log::{
@@ -22,7 +22,7 @@ use crate::{
         integrity::{Accepted, accept_offline},
     },
     node::loading::elsewhere,
-    os::{OsClock, OsFs},
+    os::{OsClock, OsEntropy, OsFs, overlay::OverlayFs},
     quorum::{self, CopyFoundBy},
     tools::server_file,
 };
@@ -35,6 +35,9 @@ pub(super) struct AcceptCopy {
     /// Also give up missing records that another replica or tiered storage may have.
     #[arg(long)]
     ignore_other_replicas: bool,
+    /// Print what would be given up, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 /// Runs the command. It can be repeated after a failure.
@@ -42,6 +45,7 @@ pub(super) fn run(a: &AcceptCopy) -> Result<(), String> {
     let (config, _) = server_file::load(&a.config, Vec::new())?;
     let fs: Arc<dyn Fs> = Arc::new(OsFs);
     let (has_metadata, cache) = prepare_stopped(&*fs, &config)?;
+    let fs = if a.dry_run { begin_dry_run(fs)? } else { fs };
     let was_holding = config.log_dirs.iter().any(|dir| held::has_ring_file(&*fs, dir));
     let dirs = lock_all(&fs, &config, &cache)?;
     if was_holding {
@@ -75,7 +79,12 @@ pub(super) fn run(a: &AcceptCopy) -> Result<(), String> {
         let others = |id, tp: &_| elsewhere(&image, id, tp);
         accept_offline(dir, &state, &others, force, now, &mut report).map_err(|e| failed(&e))?;
     }
-    print(&format!("Accepted the copy, with {logs} replicas. Start the node.\n"));
+    print(&match a.dry_run {
+        true => {
+            format!("Checked {logs} replicas. Nothing was changed: repeat without --dry-run.\n")
+        }
+        false => format!("Accepted the copy, with {logs} replicas. Start the node.\n"),
+    });
     if corrupt > 0 {
         print(&format!(
             "{corrupt} replicas keep corrupt ranges, which the node fetches from other replicas or \
@@ -84,6 +93,15 @@ pub(super) fn run(a: &AcceptCopy) -> Result<(), String> {
         ));
     }
     Ok(())
+}
+
+fn begin_dry_run(fs: Arc<dyn Fs>) -> Result<Arc<dyn Fs>, String> {
+    let path = std::env::temp_dir().join(format!("vltava-dry-run-{}", OsEntropy.uuid()));
+    let failed = |e| format!("Failed to create {}: {e}. Set TMPDIR.", path.display());
+    let overlay = OverlayFs::new(fs, &path).map_err(failed)?;
+
+    print("Dry run. Without --dry-run, the result would be:\n");
+    Ok(Arc::new(overlay))
 }
 
 /// Nothing is changed unless every directory is there and unused.

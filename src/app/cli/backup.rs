@@ -1,11 +1,11 @@
 //! `vltava backup`: the restore points of a running cluster.
 
-use std::process::ExitCode;
+use std::{process::ExitCode, time::Duration};
 
 use clap::{ArgGroup, Parser, Subcommand};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
-use vltava_client::admin::{Admin, AdminError};
+use vltava_client::admin::{Admin, AdminError, backup::checked_status};
 
 use super::{args, bucket::Cluster, fail};
 use crate::{
@@ -16,10 +16,7 @@ use crate::{
     },
     restore::watch,
     tools::output,
-    wire::{
-        api::metadata::DescribeClusterBroker,
-        tier::{TierResponse, action},
-    },
+    wire::tier::{TierResponse, action},
 };
 
 /// Write, check and expire the cluster's restore points. `vltava restore list` shows them.
@@ -32,8 +29,15 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show the newest point. Exits with 1 if it is too old, or a restore is unfinished.
-    Status(Cluster),
+    /// Show the newest point. Exits with 1 if it is too old, lacks objects or cannot be checked, or
+    /// if a restore is unfinished.
+    Status {
+        #[command(flatten)]
+        cluster: Cluster,
+        /// How long to wait for the check of a large bucket.
+        #[arg(long, value_name = "SECONDS", default_value_t = 600)]
+        wait: u64,
+    },
     /// Write a point, and wait for it. Exits with 1 unless it is exact.
     Now {
         #[command(flatten)]
@@ -62,6 +66,9 @@ enum Command {
         /// Delete them permanently.
         #[arg(long)]
         execute: bool,
+        /// Also if no exact point is left, so that a restore may have parts of transactions.
+        #[arg(long, conflicts_with = "all")]
+        discard_last_exact: bool,
     },
 }
 
@@ -80,7 +87,7 @@ fn describe_broker(id: i32, state: Option<&TierResponse>) -> Value {
 }
 
 /// What the brokers say. One that does not respond is a problem: it may be the one that knows.
-async fn status(admin: &mut Admin, data: &mut Value) -> Result<Report, String> {
+async fn status(admin: &mut Admin, wait: Duration, data: &mut Value) -> Result<Report, String> {
     let (mut report, mut all) = (Report::default(), Vec::new());
     let mut states: Vec<_> = watch::ask_each(admin, action::PROBE).await?.collect().await;
     states.sort_by_key(|(broker, _)| broker.broker_id);
@@ -89,7 +96,8 @@ async fn status(admin: &mut Admin, data: &mut Value) -> Result<Report, String> {
         .map(|(broker, state)| describe_broker(broker.broker_id, state.as_ref().ok()))
         .collect();
 
-    for (DescribeClusterBroker { broker_id: id, .. }, state) in states {
+    for (broker, state) in states {
+        let id = broker.broker_id;
         match state {
             Err(why) => report.problems.push(format!("broker {id}: {why}")),
             Ok(state) if state.url.is_empty() => {
@@ -101,7 +109,12 @@ async fn status(admin: &mut Admin, data: &mut Value) -> Result<Report, String> {
                 } else if state.backup_age_ms < 0 && !state.is_read_only {
                     report.problems.push(format!("the backup is off: set {BACKUP_AGE}"));
                 }
-                all.push(Status::read(&state.backup));
+
+                let status = Box::pin(checked_status(admin.manager(), &broker, &state, wait)).await;
+                if !status.is_complete() {
+                    report.problems.push("the check of the bucket is incomplete".to_owned());
+                }
+                all.push(output::accept(status));
             }
         }
     }
@@ -131,20 +144,24 @@ async fn enable(admin: &mut Admin) -> Result<Report, String> {
 
 /// Adds to the object `data` what only the JSON output has.
 async fn execute(command: Command, data: &mut Value) -> Result<Report, String> {
-    let (Command::Status(cluster)
+    let (Command::Status { cluster, .. }
     | Command::Enable(cluster)
     | Command::Now { cluster, .. }
     | Command::Expire { cluster, .. }) = &command;
     let admin = &mut cluster.connect().map_err(text)?;
     match command {
-        Command::Status(_) => status(admin, data).await,
+        Command::Status { wait, .. } => status(admin, Duration::from_secs(wait), data).await,
         Command::Enable(_) => enable(admin).await,
         Command::Now { rewrite, verify, .. } => {
             watch::order(admin, Kind::Now(Now { rewrites: rewrite, verifies: verify })).await
         }
-        Command::Expire { before, execute, .. } => {
+        Command::Expire { before, execute, discard_last_exact, .. } => {
             data["dryRun"] = (!execute).into();
-            let expire = Expire { before: before.unwrap_or(0), executes: execute };
+            let expire = Expire {
+                before: before.unwrap_or(0),
+                executes: execute,
+                discards_last_exact: discard_last_exact,
+            };
             watch::order(admin, Kind::Expire(expire)).await
         }
     }

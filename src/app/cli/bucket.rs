@@ -28,7 +28,8 @@ enum Command {
     Claim {
         #[command(flatten)]
         cluster: Cluster,
-        /// Also if another cluster is using the bucket, which stops that one's uploads.
+        /// Also if another cluster is using the bucket, which stops that one's uploads, or if the
+        /// bucket lacks this cluster's segments or restore points.
         #[arg(long)]
         force: bool,
     },
@@ -50,6 +51,9 @@ enum Command {
         /// Remove them permanently.
         #[arg(long)]
         execute: bool,
+        /// Also those that may be the only copy of records: of unknown topics, and of forked logs.
+        #[arg(long)]
+        discard_records: bool,
     },
 }
 
@@ -135,7 +139,7 @@ async fn order(scope: &Scope, request: TierRequest, nothing: &str) -> Result<Exi
     let topics = all.into_iter().map(|topic| topic.name).chain(unknown);
     for topic in topics {
         let request = TierRequest { topic, ..request.clone() };
-        for (broker, response) in admin.tier_of_all(&request).await? {
+        for (broker, response) in output::accept(admin.tier_of_all(&request).await?) {
             let response = response?;
             findings.add(&request.topic, Some(broker), &response.notes, &response.problems);
         }
@@ -168,8 +172,9 @@ async fn execute(command: Command) -> Result<ExitCode, AdminError> {
                            also checks their content.\n";
             order(&scope, request, nothing).await
         }
-        Command::Clean { scope, execute } => {
-            let request = TierRequest { action: action::CLEAN, execute, ..Default::default() };
+        Command::Clean { scope, execute, discard_records: skip } => {
+            let request =
+                TierRequest { action: action::CLEAN, skip, execute, ..Default::default() };
             order(&scope, request, "There are no unknown objects.\n").await
         }
     }

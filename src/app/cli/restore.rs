@@ -10,7 +10,7 @@ use super::{args, container, fail, print};
 use crate::{
     config::{ServerConfig, describe::describe_topic},
     node::tier_driver::with_bucket,
-    restore::{self, Choices, Options, Origin, Plan, PointChoice, Target},
+    restore::{self, Choices, Options, Origin, Plan, PointChoice, Risk, Target},
     tools::{output, server_file},
 };
 
@@ -68,9 +68,13 @@ struct Bucket {
     /// Restore this deleted topic, whose objects are still in the bucket. May be repeated.
     #[arg(long, value_name = "NAME|ID")]
     undelete: Vec<String>,
-    /// Make backed-up topics tiered, unless they are compacted, instead of copying their records.
+    /// Make backed-up topics tiered, unless they are compacted, so that they need no disk space.
     #[arg(long)]
     tiered: bool,
+    /// Go on despite these kinds of problems: missing-records, unreadable-objects, truncated-logs,
+    /// wider-access or low-space.
+    #[arg(long, value_name = "RISK,...", value_delimiter = ',')]
+    accept: Vec<Risk>,
 }
 
 #[derive(Debug, Args)]
@@ -80,13 +84,14 @@ struct Run {
     /// A broker of the new cluster.
     #[arg(long, value_name = "HOST:PORT")]
     bootstrap_server: String,
-    /// Client properties. With ACLs, those of a super user.
+    /// Client properties. With ACLs, their user needs Alter and ClusterAction on the cluster, and
+    /// Describe on the restored topics.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
     /// Lower replication factors to this, for a smaller cluster.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     max_replication_factor: Option<i32>,
-    /// Restore although objects are missing or truncated, topics expire, or ACLs are not enforced.
+    /// Restore despite all problems, also expired topics and a doubtful point. Prefer --accept.
     #[arg(long)]
     ignore_problems: bool,
     /// Take the bucket from a cluster that still runs, which stops its uploads. To undo that, run
@@ -106,6 +111,7 @@ impl Bucket {
             point: self.point,
             ignores_points: self.no_points,
             copy: self.topic.clone().zip(self.new_name.clone()),
+            accepted: self.accept.clone(),
         }
     }
 }
@@ -130,6 +136,9 @@ fn plan(bucket: &Bucket, verifies: bool) -> Result<String, String> {
         let (keeps_expired, now_ms) = (bucket.keep_expired, tier.clock.now().wall_ms);
         let target = Target { defaults, keeps_expired, now_ms };
         let mut plan = Box::pin(Plan::read(tier, &target, &bucket.choices())).await?;
+        if !verifies {
+            plan.check_readable(tier).await;
+        }
         let last = match (verifies, tier.is_read_only() || bucket.topic.is_some()) {
             (true, _) => format!("verified: {}", restore::verify(tier, &mut plan).await?),
             (false, true) => "next step: run `vltava restore run`".to_owned(),
@@ -140,12 +149,13 @@ fn plan(bucket: &Bucket, verifies: bool) -> Result<String, String> {
         Ok((plan, last))
     })?;
 
-    let data = || json!({ "ok": plan.problems.is_empty(), "plan": plan.to_json() });
-    if plan.problems.is_empty() {
+    let open = plan.open_problems(&bucket.accept);
+    let data = || json!({ "ok": open.is_empty(), "plan": plan.to_json() });
+    if open.is_empty() {
         return Ok(output::render(format!("{plan}{last}\n"), data));
     }
     output::report(&plan.to_string(), data);
-    Err("fix these problems, or pass --ignore-problems to `run`".to_owned())
+    Err(restore::advice(&open))
 }
 
 fn restore(a: &Run) -> Result<String, String> {
@@ -180,7 +190,8 @@ fn restore(a: &Run) -> Result<String, String> {
         };
         let but = match restored.has_ignored_problems {
             true => {
-                "\nnote: problems were ignored, so records may be missing: the brokers log which"
+                "\nnote: problems were ignored, so records may be missing: the brokers log which. \
+                 Consumers stop at a bad tiered segment until `vltava bucket repair --skip`"
             }
             false => "",
         };

@@ -369,11 +369,14 @@ fn disk(subject: &Subject) -> Check {
         }
         if dir.is_some_and(|dir| purge_is_near(space, dir.account().deleted_topics)) {
             let free = space.usable / (space.total / 100).max(1);
-            let _ = write!(
-                warnings,
-                "; warning: {at} has {free} % free: at {PURGE_PERCENT} % free, deleted topics are \
-                 purged on all brokers"
-            );
+            let image = subject.metadata.get().map(|source| source.image());
+            let outlook = match image.is_some_and(|image| hold::purges_early(&image)) {
+                true => {
+                    format!("at {PURGE_PERCENT} % free, deleted topics are purged on all brokers")
+                }
+                false => "purge deleted topics with `vltava undelete --purge`".to_owned(),
+            };
+            let _ = write!(warnings, "; warning: {at} has {free} % free: {outlook}");
         }
     }
     Check::well(NAME, format!("all directories have free space: {}{warnings}", paths.len()))

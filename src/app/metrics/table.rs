@@ -260,6 +260,8 @@ metrics! {
         /// Records of a mirror topic not yet fetched from the source (`vltava mirror`); -1 while
         /// the source sends no response, or errors.
         MIRROR_BEHIND: Gauge "vltava_mirror_records_behind" ["topic", "partition"];
+        /// 1 if a compacted mirror topic may have missed tombstones or transaction markers.
+        MIRROR_STALE: Gauge "vltava_mirror_topic_stale" ["topic"];
         /// Number of replicas.
         PARTITION_REPLICAS: Gauge "kafka_topic_partition_replicas" ["topic", "partition"]
             for "kafka_exporter";

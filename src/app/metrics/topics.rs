@@ -5,6 +5,7 @@ use std::{fmt, sync::Arc};
 
 use super::{Detail, page::Page, subject::Subject, table as t};
 use crate::{
+    config::mirror::{CAUGHT_UP, STALE},
     metadata::{Image, PartitionRegistration},
     replica::{
         slot::{Led, Standing},
@@ -58,11 +59,19 @@ pub(super) fn write(
     let Some(broker) = subject.broker.get() else { return Ok(()) };
     let image = broker.image();
     let firsts = replicas.iter().filter(|r| r.slot.partition == 0 && r.standing.led.is_some());
-    let sizes = firsts.filter_map(|r| {
+    let sizes = firsts.clone().filter_map(|r| {
         let topic = image.topics().by_id(r.slot.topic_id)?;
         Some(([("topic", &*r.slot.topic)], topic.partition_count()))
     });
     page.each(&t::TOPIC_PARTITIONS, sizes)?;
+
+    let stale = firsts.filter_map(|r| {
+        let configs = image.configs().topic(&r.slot.topic);
+        let is_stale = configs.get(CAUGHT_UP)? == STALE;
+        Some(([("topic", &*r.slot.topic)], is_stale))
+    });
+    page.each(&t::MIRROR_STALE, stale)?;
+
     if detail < Detail::Partition {
         return Ok(());
     }

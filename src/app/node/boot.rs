@@ -40,7 +40,7 @@ use crate::{
     },
     security::tls::{Certificates, TlsError},
     server::{Controller, integrity::MetadataScrubber, issuers::Issuers, members::Members},
-    takeover::join::Joined,
+    takeover::join::{Joined, check_disks},
 };
 
 /// Why a node does not start, or ends by itself.
@@ -359,6 +359,7 @@ pub(super) async fn join(
     let Some((source, scrubber)) = metadata.filter(|_| config.roles.broker) else { return Ok(()) };
     if let Some(joined) = &node.joined {
         joined.admitted().await.map_err(NodeError::Ended)?;
+        check_disks(joined, Arc::clone(&world.fs), config).await.map_err(NodeError::Ended)?;
     }
     let carrier = node.joined.as_ref().map(Joined::carrier);
     let controllers = ControllerClient::carried_by(carrier, source, timeouts(config));

@@ -142,6 +142,11 @@ const ELSEWHERE: &[(&str, &str, &[&str])] = &[
         &["vltava.topic.undelete.ms"],
     ),
     (
+        "tests/nodes/integrity/space.rs",
+        "a_full_disk_purges_deleted_topics_only_once_that_is_allowed",
+        &["vltava.topic.undelete.purge.early"],
+    ),
+    (
         "tests/nodes/healing/hold.rs",
         "the_hold_keeps_what_would_be_compacted_or_purged_until_it_is_lifted",
         &["vltava.deletion.hold"],

@@ -13,6 +13,7 @@ use crate::{
     base::{LeaderEpoch, TopicPartition, Uuid},
     log::{
         CleanEntry, DirState, FoundPartition, Log, LogError,
+        dir::created,
         gate::Reason,
         integrity::{Elsewhere, Manifest, skip_gaps},
         names::Fate,
@@ -103,7 +104,9 @@ pub fn load_all(
     table.expect_found(originals.flat_map(|(state, _)| &state.high_watermarks));
     for dir in table.dirs() {
         // A failure takes the directory offline, which logs it.
-        _ = dir.log_dir.mark_running();
+        if dir.log_dir.mark_running().is_ok() {
+            created::begin_run(&dir.log_dir);
+        }
     }
     for (state, _) in states.iter().zip(&manifests).filter(|(_, manifest)| !manifest.is_valid()) {
         warn_of_short_logs(table, state, image);
@@ -353,8 +356,12 @@ impl Home<'_> {
     /// state of that run's metadata, has its partition on other brokers.
     fn was_moved_away(&self, tp: &TopicPartition) -> bool {
         let Self { table, dir, image, manifest, .. } = *self;
-        let id = table.dirs()[dir].log_dir.topic_id(tp).ok().flatten();
-        let id = id.filter(|id| manifest.has(tp, *id) && !image.holds_deletion());
+        let log_dir = &table.dirs()[dir].log_dir;
+        // Without a manifest, nothing shows that the log is young, or which epochs it has.
+        let is_young = |id| manifest.is_valid() && created::contains(log_dir, id, tp.partition);
+        let was_own = |id| manifest.has(tp, id) || is_young(id);
+        let id = log_dir.topic_id(tp).ok().flatten();
+        let id = id.filter(|id| was_own(*id) && !image.holds_deletion());
         id.and_then(|id| image.topics().partition(id, tp.partition)).is_some_and(|p| {
             // Metadata that lacks one of the log's epochs was restored from an older copy.
             let is_current = manifest.last_epoch(tp) <= Some(p.leader_epoch);

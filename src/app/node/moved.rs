@@ -4,23 +4,18 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
     sync::Arc,
 };
 
 use crate::{
-    base::{TopicPartition, Uuid, ports::OpenMode},
+    base::{TopicPartition, Uuid},
     log::{
-        DirState, Leftover, Log, LogDir, LogError, LogInit, Recovery,
-        gate::Reason,
-        names::{self, Fate},
+        DirState, Leftover, Log, LogError, LogInit, Recovery, gate::Reason, integrity::read_back,
+        names::Fate,
     },
     metadata::Image,
     replica::{settings::PartitionSettings, table::ReplicaTable},
 };
-
-/// How much of two replicas is compared at a time.
-const COMPARED_BYTES: usize = 1 << 20;
 
 /// What becomes of partitions by moves that were under way.
 #[derive(Debug, Default)]
@@ -99,50 +94,29 @@ fn pass_over(
     for dir in dirs.iter().copied().filter(|d| Some(*d) != stays) {
         let at = &table.dirs()[dir];
         // Sizes do not tell a finished move from a replica that began again while this disk was away.
-        let is_redundant = known.is_some_and(|known| {
-            is_contained(tp, &at.log_dir, &table.dirs()[known].log_dir).unwrap_or(false)
+        let read_back = known.and_then(|known| {
+            read_back::compare(tp, &at.log_dir, &table.dirs()[known].log_dir).ok().flatten()
         });
         tracing::warn!(
             partition = %tp, dir = %at.name,
             "Found a second replica on this broker; {}",
-            match is_redundant {
+            match read_back.is_some() {
                 true => "deleting it",
                 false => "renaming it to *-stray, as it may have records that the other lacks",
             }
         );
         let (now, unique) = (table.clock.now(), table.entropy.uuid());
-        let renamed = match is_redundant {
-            true => at.log_dir.delete_log(tp, Reason::MovedToDirectory, unique, now.mono),
-            false => at.log_dir.keep_as_stray(tp, unique),
+        let renamed = match read_back {
+            Some(proof) => {
+                at.log_dir.delete_log(tp, Reason::MovedToDirectory(proof), unique, now.mono)
+            }
+            None => at.log_dir.keep_as_stray(tp, unique),
         };
         if let Err(e) = renamed {
             tracing::error!(partition = %tp, "Failed to rename the second replica: {e}");
         }
         settled.passed_over.insert((dir, tp.clone()));
     }
-}
-
-/// Whether each segment of `tp` in `second` equals the start of that segment in `kept`.
-fn is_contained(tp: &TopicPartition, second: &LogDir, kept: &LogDir) -> io::Result<bool> {
-    let mut left = vec![0; COMPARED_BYTES];
-    let mut right = vec![0; COMPARED_BYTES];
-    let segments = second.segment_sizes(tp).map_err(io::Error::other)?;
-
-    for (base, size) in segments.into_iter().filter(|(_, size)| *size > 0) {
-        let name = format!("{tp}/{}", names::file(base, names::LOG));
-        let second_file = second.fs().open(&second.path().join(&name), OpenMode::Read)?;
-        let kept_file = kept.fs().open(&kept.path().join(&name), OpenMode::Read)?;
-
-        for position in (0..size).step_by(COMPARED_BYTES) {
-            let count = usize::try_from(size - position).unwrap_or(usize::MAX).min(COMPARED_BYTES);
-            second_file.read_exact_at(&mut left[..count], position)?;
-            kept_file.read_exact_at(&mut right[..count], position)?;
-            if left[..count] != right[..count] {
-                return Ok(false);
-            }
-        }
-    }
-    Ok(true)
 }
 
 /// Opens the copies that are to be completed, and goes on with them. To be called when their

@@ -43,9 +43,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const CONNECTIONS_MAX: usize = 4;
 /// A restore raises leader epochs by at least so much.
 const RESTORED_EPOCHS: i32 = 100_000;
-/// See `config::mirror::Origin::producer_ids_from`.
-const MIRROR_PRODUCER_IDS: i64 = 1 << 40;
-/// More than a registry has given, also one that begins at 100,001 or has skipped ahead.
+/// A mirror, a restore and a recovery each raise producer ids by at least so much.
+const COPIED_PRODUCER_IDS: i64 = 1_000_000_000;
+/// More than a registry has given, also one that begins at 100,001.
 const FOREIGN_IDS: i32 = 1_000_000;
 const TOPIC_RESOURCE: i32 = 2;
 /// HTTP requests have none of their own, and quotas may be set by client id.
@@ -335,15 +335,9 @@ impl SchemaLog for Log {
     fn foreign_id_max(&self) -> i32 {
         let Ok(image) = self.broker().map(|broker| broker.image()) else { return 0 };
         let partition = image.topics().by_name(&self.topic).and_then(|topic| topic.partition(0));
-        // A recovery sets producer ids by the clock, so they tell nothing about mirrors.
-        let is_recovered = History::of(&image).is_some_and(|history| history.generation > 0);
-        if is_recovered || partition.is_some_and(|p| p.leader_epoch >= RESTORED_EPOCHS) {
-            return 0;
-        }
-
-        // Each mirror that the cluster's records have come through has raised its producer ids.
-        let mirrors = image.next_producer_id() / MIRROR_PRODUCER_IDS;
-        i32::try_from(mirrors.min(100)).unwrap_or(0) * FOREIGN_IDS
+        let has_copied_log = partition.is_some_and(|p| p.leader_epoch >= RESTORED_EPOCHS);
+        let has_copied_records = image.next_producer_id() >= COPIED_PRODUCER_IDS;
+        if has_copied_records && !has_copied_log { FOREIGN_IDS } else { 0 }
     }
 
     fn server(&self) -> Server {

@@ -92,10 +92,9 @@ async fn stop_metadata(node: RunningNode) {
 
 async fn stop_broker(running: RunningBroker, dirs: &[Arc<LogDir>], signals: &mut Signals) {
     let RunningBroker { broker, listeners, stop, following, cleaner, mut tasks, .. } = running;
-    if let Some(backup) = crate::backup::Service::of(&broker.replicas) {
-        // It has a timeout of its own.
-        within(Duration::from_secs(3600), signals, Box::pin(backup.write_last())).await;
-    }
+    let cluster = &broker.settings.cluster;
+    let is_forced = !cluster.controlled_shutdown || cluster.controlled_shutdown_force;
+    write_last_point(&broker, is_forced, signals).await;
     if broker.settings.cluster.controlled_shutdown {
         leave(&broker, signals).await;
     } else {
@@ -170,6 +169,7 @@ async fn leave(broker: &Broker, signals: &mut Signals) {
             End::Done => {}
             End::TimeUp => {
                 tracing::warn!("Stopping although partitions fall below min.insync.replicas");
+                write_last_point(broker, true, signals).await;
                 broker.lifecycle.force_controlled_shutdown();
             }
             End::Signal => {
@@ -194,6 +194,12 @@ async fn leave(broker: &Broker, signals: &mut Signals) {
             tracing::info!("Received a second stop signal: no longer waiting for leaders to move")
         }
     }
+}
+
+async fn write_last_point(broker: &Broker, is_forced: bool, signals: &mut Signals) {
+    let written = crate::server::backup::write_last(broker, is_forced);
+    // It has timeouts of its own.
+    within(Duration::from_secs(3600), signals, written).await;
 }
 
 /// What ended a wait.

@@ -29,7 +29,7 @@ use crate::{
     server::{Broker, context},
     tier::{
         Settings, Tier,
-        backup_driver::{backup_of, inherited_retention, stamped},
+        backup_driver::{backup_of, inherited_retention, set_decryption_keys, stamped},
         configure_backup,
         owner_driver::WAITING,
     },
@@ -57,6 +57,7 @@ pub(crate) fn open(
     tier.upload_memory
         .forget_permits(Plan::FULL.uploads - plan.uploads.max(bucket::UPLOAD_BYTES_MAX));
     tier.read_only.store(location.keys.read_only, Relaxed);
+    set_decryption_keys(&tier, &config.layers);
     Ok(Some(tier))
 }
 

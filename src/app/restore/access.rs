@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use vltava_client::admin::{
     Admin, AdminError, acls,
-    configs::Kind,
     rules::{Entry, Resource, Rules},
 };
 
-use super::{Plan, plan::id_of};
+use super::{Plan, destination::Broker, plan::id_of};
 use crate::{
     base::{ErrorCode, Uuid},
     metadata::{
@@ -19,7 +18,7 @@ use crate::{
     wire::api::metadata::MetadataRequest,
 };
 
-const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+pub(super) const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
 /// A topic whose records are restored without its ACLs.
 #[derive(Debug)]
@@ -93,21 +92,12 @@ fn wider_access(
     }
 }
 
-/// A broker that allows access to resources without ACLs.
-async fn open_broker(admin: &mut Admin) -> Result<Option<i32>, AdminError> {
-    for id in admin.describe_cluster(false).await?.brokers.iter().map(|broker| broker.broker_id) {
-        let entries = admin.configs(Kind::Broker, &id.to_string(), false).await?;
-        let value =
-            entries.iter().find(|e| e.name == ALLOW_EVERYONE).and_then(|e| e.value.as_ref());
-        if value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true")) {
-            return Ok(Some(id));
-        }
-    }
-    Ok(None)
-}
-
 /// How the cluster would allow more than before, and the fix.
-pub(super) async fn problem(admin: &mut Admin, plan: &Plan) -> Result<Option<String>, AdminError> {
+pub(super) async fn problem(
+    admin: &mut Admin,
+    plan: &Plan,
+    brokers: &[Broker],
+) -> Result<Option<String>, AdminError> {
     let was_closed = plan.backup.denies_by_default;
     if !was_closed && !plan.had_acls && plan.originals.is_empty() {
         return Ok(None);
@@ -123,7 +113,7 @@ pub(super) async fn problem(admin: &mut Admin, plan: &Plan) -> Result<Option<Str
         described => described?,
     }
 
-    let open = open_broker(admin).await?;
+    let open = brokers.iter().find(|broker| broker.allows_everyone).map(|broker| broker.id);
     if let Some(id) = open.filter(|_| was_closed) {
         return Ok(Some(format!(
             "the old cluster denied access to topics without ACLs, but broker {id} has \

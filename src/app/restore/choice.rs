@@ -4,24 +4,28 @@ use std::{fmt::Write as _, str::FromStr};
 
 use serde_json::{Value, json};
 
+use super::Problem;
 use crate::{
     backup::{
-        Bucket, Newest,
+        Bucket,
         point::{Point, is_exact},
-        status::flaws,
+        status::{flaws, name_in},
     },
     base::{
         Uuid,
         civil::{parse_rfc3339, rfc3339},
     },
     config::tier::BACKUP_AGE,
-    pb::backup::Header,
+    net::bucket::StoreError,
+    pb::backup::{Header, Partition},
     tier::Tier,
     tools::output,
 };
 
-/// Headers that a search by time reads at once.
+/// Headers that a search reads at once.
 const HEADERS_AT_ONCE: usize = 64;
+/// A shorter time without a point is no pause of the backup, whatever its age is set to.
+const PAUSE_MS_MIN: i64 = 10_000;
 
 /// The value of `--point`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,9 +52,21 @@ pub(super) struct Chosen {
     pub(super) point: Point,
     /// Whether the operator has named it by its number, and so accepts that it may not be exact.
     pub(super) is_named: bool,
+    /// Of those that can be read.
     pub(super) newest: Point,
+    /// The number of the oldest point that is kept.
+    pub(super) oldest: u64,
     /// Why it may not be the one that the operator means.
-    pub(super) problems: Vec<String>,
+    pub(super) problems: Vec<Problem>,
+}
+
+/// The kept points.
+struct Listing {
+    numbers: Vec<u64>,
+    /// Of those that can be read.
+    newest: Point,
+    /// Why the last one cannot be read.
+    unreadable: Option<StoreError>,
 }
 
 fn text(error: impl ToString) -> String {
@@ -69,18 +85,79 @@ fn drop_expired(point: &mut Point, numbers: &[u64]) {
     point.body.departed.retain(|gone| numbers.binary_search(&gone.last_point).is_ok());
 }
 
-/// The wall clock can step back, so the search goes by number, from the newest.
-async fn number_at(tier: &Tier, numbers: &[u64], ms: i64) -> Result<u64, String> {
-    let mut oldest_ms = ms;
+/// The newest of `numbers` that can be read. Any number of them may have another encryption key.
+async fn newest_readable(tier: &Tier, numbers: &[u64]) -> Option<Point> {
     for some in numbers.rchunks(HEADERS_AT_ONCE) {
-        for header in Bucket(tier).headers(some).await.into_iter().rev() {
-            let header = header.map_err(|e| format!("{e}: pass --point with a number"))?;
-            if header.taken_ms <= ms {
-                return Ok(header.number);
+        for header in Bucket(tier).headers(some).await.into_iter().rev().flatten() {
+            if let Ok(point) = Bucket(tier).point(header.number).await {
+                return Some(point);
             }
-            oldest_ms = header.taken_ms;
         }
     }
+    None
+}
+
+/// `None` if the bucket has no points.
+async fn read_listing(tier: &Tier) -> Result<Option<Listing>, String> {
+    let mut numbers = Bucket(tier).numbers().await.map_err(text)?;
+    let Some((last, earlier)) = numbers.split_last() else { return Ok(None) };
+
+    let (mut newest, unreadable) = match Bucket(tier).point(*last).await {
+        Ok(point) => (point, None),
+        Err(why) => match newest_readable(tier, earlier).await {
+            Some(point) => (point, Some(why)),
+            None => return Err(format!("no restore point can be read: {why}")),
+        },
+    };
+
+    // A sweep may be deleting the others.
+    numbers.retain(|number| *number >= newest.header.oldest);
+    drop_expired(&mut newest, &numbers);
+    Ok(Some(Listing { numbers, newest, unreadable }))
+}
+
+/// Why the point of `header` may lack much of what was written up to the time `ms`. `next` is the
+/// point after it.
+fn doubt_at(ms: i64, header: &Header, next: Option<&Result<Header, StoreError>>) -> Option<String> {
+    let gap_ms = ms.saturating_sub(header.taken_ms);
+    let why = match next {
+        Some(Err(why)) => format!("the next point cannot be read: {why}"),
+        _ if gap_ms <= header.age_ms.max(PAUSE_MS_MIN) => return None,
+        Some(Ok(next)) => {
+            format!(
+                "the backup paused until point {}, as of {}",
+                next.number,
+                rfc3339(next.taken_ms)
+            )
+        }
+        None => "the backup has written no point since".to_owned(),
+    };
+
+    let number = header.number;
+    Some(format!(
+        "point {number} is {} s older than {}, and {why}. Pass --point {number} to restore that",
+        gap_ms / 1000,
+        rfc3339(ms)
+    ))
+}
+
+/// The last point up to the time `ms`, and any doubt about it. The wall clock can step back, so the
+/// search goes by number, from the newest.
+async fn number_at(tier: &Tier, numbers: &[u64], ms: i64) -> Result<(u64, Option<String>), String> {
+    let mut next = None;
+    for some in numbers.rchunks(HEADERS_AT_ONCE) {
+        for header in Bucket(tier).headers(some).await.into_iter().rev() {
+            if let Ok(found) = &header
+                && found.taken_ms <= ms
+            {
+                return Ok((found.number, doubt_at(ms, found, next.as_ref())));
+            }
+            next = Some(header);
+        }
+    }
+
+    let oldest = next.transpose().map_err(|why| format!("--point {}: {why}", rfc3339(ms)))?;
+    let oldest_ms = oldest.map_or(ms, |header| header.taken_ms);
     Err(format!("--point {}: the oldest point is as of {}", rfc3339(ms), rfc3339(oldest_ms)))
 }
 
@@ -89,44 +166,42 @@ pub(super) async fn choose(
     tier: &Tier,
     choice: Option<PointChoice>,
 ) -> Result<Option<Chosen>, String> {
-    let Newest { mut numbers, point, problems } = Bucket(tier).newest().await.map_err(text)?;
-    let Some(mut newest) = point else {
-        return match (problems.first(), choice) {
-            (Some(why), _) => Err(format!("no restore point can be read: {why}")),
-            (None, Some(_)) => Err(no_points(tier)),
-            (None, None) => Ok(None),
-        };
+    let Some(Listing { numbers, newest, unreadable }) = read_listing(tier).await? else {
+        return if choice.is_some() { Err(no_points(tier)) } else { Ok(None) };
     };
-    // A sweep may be deleting the others.
-    numbers.retain(|number| *number >= newest.header.oldest);
-    drop_expired(&mut newest, &numbers);
+    let oldest = numbers.first().copied().unwrap_or(0);
 
-    let number = match choice {
-        Some(PointChoice::Number(number)) if numbers.contains(&number) => number,
+    let (number, doubt) = match choice {
+        Some(PointChoice::Number(number)) if numbers.contains(&number) => (number, None),
         Some(PointChoice::Number(number)) => {
-            let (first, last) = (numbers.first().unwrap_or(&0), newest.header.number);
-            return Err(format!("--point {number}: the bucket has the points {first} to {last}"));
+            let last = numbers.last().unwrap_or(&0);
+            return Err(format!("--point {number}: the bucket has the points {oldest} to {last}"));
         }
         Some(PointChoice::Time(ms)) => number_at(tier, &numbers, ms).await?,
-        None => return choose_newest(tier, newest, &problems).await,
+        None => return choose_newest(tier, newest, oldest, unreadable).await,
     };
     let mut point = Bucket(tier).point(number).await.map_err(text)?;
     drop_expired(&mut point, &numbers);
+
     let is_named = matches!(choice, Some(PointChoice::Number(_)));
-    Ok(Some(Chosen { point, is_named, newest, problems: Vec::new() }))
+    let problems = doubt.into_iter().map(Problem::with_fix).collect();
+    Ok(Some(Chosen { point, is_named, newest, oldest, problems }))
 }
 
 async fn choose_newest(
     tier: &Tier,
     newest: Point,
-    unreadable: &[impl ToString],
+    oldest: u64,
+    unreadable: Option<StoreError>,
 ) -> Result<Option<Chosen>, String> {
     let Header { number, taken_ms, was_complete, .. } = newest.header;
     let accept = format!("Pass --point {number} to restore that");
-    let newer = |why: &_| {
-        format!("a point after {number} cannot be read: {}. {accept}", ToString::to_string(why))
+    let newer = |why: StoreError| format!("a point after {number} cannot be read: {why}. {accept}");
+    let mut problems: Vec<_> = match unreadable {
+        // That point is not lost, so not even --ignore-problems skips it.
+        Some(failed @ StoreError::Failed(..)) => return Err(newer(failed)),
+        other => other.into_iter().map(newer).collect(),
     };
-    let mut problems: Vec<_> = unreadable.iter().map(newer).collect();
 
     match tier.newest_backup().await.ok().and_then(|(backup, _)| backup) {
         Some(_) if !was_complete => return Ok(None),
@@ -137,7 +212,17 @@ async fn choose_newest(
         )),
         _ => {}
     }
-    Ok(Some(Chosen { point: newest.clone(), is_named: false, newest, problems }))
+
+    let problems = problems.into_iter().map(Problem::with_fix).collect();
+    Ok(Some(Chosen { point: newest.clone(), is_named: false, newest, oldest, problems }))
+}
+
+/// Names the kept point with records that `entry` of `point` has lost, as by an unclean election.
+pub(super) fn lost_records(point: &Point, entry: &Partition, oldest: u64) -> Option<String> {
+    let earlier = entry.forked_after;
+    (earlier >= oldest.max(1)).then(|| {
+        format!("the log of {} has lost records that point {earlier} has", name_in(point, entry))
+    })
 }
 
 pub(super) fn describe(header: &Header) -> Value {
@@ -149,10 +234,8 @@ pub(super) fn describe(header: &Header) -> Value {
 
 /// The output of `vltava restore list`.
 pub(crate) async fn list(tier: &Tier) -> Result<String, String> {
-    let Newest { mut numbers, point, problems } = Bucket(tier).newest().await.map_err(text)?;
-    let mut newest = point.ok_or_else(|| problems.first().map_or_else(|| no_points(tier), text))?;
-    numbers.retain(|number| *number >= newest.header.oldest);
-    drop_expired(&mut newest, &numbers);
+    let Listing { numbers, newest, .. } =
+        read_listing(tier).await?.ok_or_else(|| no_points(tier))?;
 
     let mut points = Vec::new();
     let mut out = format!("{:>8}  {:24}  {:>10}  STATE\n", "POINT", "TIME", "MIB");
@@ -183,18 +266,38 @@ pub(crate) async fn list(tier: &Tier) -> Result<String, String> {
         );
         _ = writeln!(out, "deleted after point {}: topic {} (id {id})", gone.last_point, gone.name);
     }
-    for flaw in flaws(&newest) {
+    let mut notes = flaws(&newest);
+    let oldest = numbers.first().copied().unwrap_or(0);
+    notes.extend(
+        newest.body.partitions.iter().filter_map(|entry| lost_records(&newest, entry, oldest)),
+    );
+    for flaw in &notes {
         _ = writeln!(out, "note: in point {}, {flaw}", newest.header.number);
     }
     Ok(output::render(
         out,
-        || json!({ "points": points, "deletedTopics": deleted, "notes": flaws(&newest) }),
+        || json!({ "points": points, "deletedTopics": deleted, "notes": notes }),
     ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_time_within_a_pause_of_the_backup_is_doubted() {
+        let header =
+            |number, taken_ms| Header { number, taken_ms, age_ms: 60_000, ..Header::default() };
+        let before = header(4, 0);
+        let after = Ok(header(5, 3_600_000));
+        let unreadable = Err(StoreError::Missing("point".into()));
+
+        assert_eq!(doubt_at(60_000, &before, Some(&after)), None);
+        let doubt = doubt_at(900_000, &before, Some(&after)).unwrap();
+        assert!(doubt.contains("900 s older") && doubt.contains("until point 5"), "{doubt}");
+        assert!(doubt_at(900_000, &before, None).is_some());
+        assert!(doubt_at(1, &before, Some(&unreadable)).is_some());
+    }
 
     #[test]
     fn a_time_needs_its_offset() {

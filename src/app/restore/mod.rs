@@ -13,8 +13,10 @@
 
 mod access;
 mod choice;
+mod destination;
 mod plan;
 mod point_plan;
+mod problem;
 mod retention;
 mod run;
 mod transactions;
@@ -24,6 +26,7 @@ pub(crate) mod watch;
 pub(crate) use self::{
     choice::{PointChoice, list},
     plan::{Choices, Plan},
+    problem::{Problem, Risk, advice},
     retention::Target,
     run::{Options, Origin, run},
     verify::verify,

@@ -9,7 +9,9 @@ use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 use vltava_client::admin::partitions::TopicPartition;
 
-use super::{PointChoice, Target, access::Original, choice::choose, point_plan::Sources};
+use super::{
+    PointChoice, Problem, Risk, Target, access::Original, choice::choose, point_plan::Sources,
+};
 use crate::{
     base::{Offset, PartitionId, Uuid, civil::Civil},
     config::tier::{BACKUP_AGE, ENCRYPTION_KEY, URL},
@@ -22,7 +24,6 @@ use crate::{
     pb::tier::{Backup, Commit, Config, PartitionHead, Topic},
     tier::{
         Tier,
-        list::is_skipped,
         names::{self, Folder},
         newest_after,
     },
@@ -47,6 +48,8 @@ pub(crate) struct Choices {
     pub(crate) ignores_points: bool,
     /// `--topic` and `--as`.
     pub(crate) copy: Option<(String, String)>,
+    /// `--accept`.
+    pub(crate) accepted: Vec<Risk>,
 }
 
 /// See the file's header.
@@ -66,8 +69,8 @@ pub(crate) struct Plan {
     pub(super) lowered: usize,
     /// What is left out or changed.
     pub(super) notes: Vec<String>,
-    /// Objects that are missing or truncated, and topics that would expire.
-    pub(crate) problems: Vec<String>,
+    /// What stops the restore, unless the operator accepts it.
+    pub(super) problems: Vec<Problem>,
     /// Whether the old cluster had ACLs.
     pub(super) had_acls: bool,
     /// Of a copy, and of undeleted topics: those return without their ACLs.
@@ -84,7 +87,7 @@ pub(super) fn has_acls(records: &[Record]) -> bool {
     records.iter().any(|record| matches!(record, Record::Acl { .. }))
 }
 
-fn is_topic_tiered(topic: &Topic) -> bool {
+pub(super) fn is_topic_tiered(topic: &Topic) -> bool {
     is_tiered(
         &topic.name,
         &topic.configs.iter().map(|c| (c.key.clone(), c.value.clone())).collect(),
@@ -120,21 +123,14 @@ async fn find(tier: &Tier, topic: &Topic, partition: PartitionId) -> Result<Foun
         newest_after(tier, &folder, is_start_known.then_some(start..start), &known).await?;
     let sequence = newest.sequence.max(known.sequence) + 1;
     let mut problems: Vec<_> = newest.problems.iter().map(ToString::to_string).collect();
-    let (head, segments) = match newest.found {
-        Some((head, _, segments)) => (Head { sequence, ..head }, segments),
-        None => (Head::empty(&folder.topic, known.end(), sequence), Vec::new()),
+    let head = match newest.found {
+        Some((head, ..)) => Head { sequence, ..head },
+        None => Head::empty(&folder.topic, known.end(), sequence),
     };
     let end = if head.has_segments() { head.end() } else { start };
     if end < known.end() && problems.is_empty() {
         let url = tier.store.url(&folder.segments());
         problems.push(format!("{url} lacks the offsets {end} to {}", known.end() - 1));
-    }
-    // A listing does not show that an object is archived, and the oldest are archived first.
-    if let Some(oldest) = segments.iter().find(|s| !is_skipped(s)).filter(|_| problems.is_empty()) {
-        let read = tier.store.get(&folder.object(oldest, names::LOG), Some(0..1)).await;
-        problems.extend(
-            read.err().filter(|e| matches!(e, StoreError::Failed(..))).map(|e| e.to_string()),
-        );
     }
     // What the restore leaves out, it does not release.
     let released = known.released().min(start);
@@ -241,7 +237,7 @@ impl Plan {
         topic.heads.clear();
         for (partition, found) in (0..).zip(found) {
             let Found { head, problems } = found?;
-            self.problems.extend(problems);
+            self.problems.extend(problems.into_iter().map(Problem::missing));
             let Some(head) = head else { continue };
             topic.leader_epoch = topic.leader_epoch.max(head.end_epoch);
             let is_backup = !is_tiered && !becomes_tiered;
@@ -290,7 +286,8 @@ impl Plan {
         self.backup.topics = topics;
         let ((groups, bad), (shares, more)) =
             (tier.all_offsets().await?, tier.all_share_offsets().await?);
-        self.problems.extend(bad.iter().chain(&more).map(|e| format!("group offsets: {e}")));
+        let unreadable = bad.iter().chain(&more).map(|e| format!("group offsets: {e}"));
+        self.problems.extend(unreadable.map(Problem::missing));
         self.offsets = self.within(groups.into_values().flatten());
         self.share_offsets = self.within(shares);
         self.find_cuts(tier).await
@@ -332,6 +329,7 @@ impl Plan {
         let records = decode_batch(backup.records.clone())
             .map_err(|e| format!("the backup cannot be read: {e}"))?;
         let had_acls = has_acls(&records);
+        let problems = problems.into_iter().map(Problem::missing).collect();
         let mut plan = Self { backup, records, problems, had_acls, ..Self::default() };
         let listed = listed_topics(tier).await.map_err(|e| e.to_string())?;
         plan.add_unknown(tier, &listed).await.map_err(|e| e.to_string())?;
@@ -395,7 +393,7 @@ impl Plan {
             "topicsRestoredEmpty": self.unsaved,
             "cutTransactions": self.cuts,
             "notes": self.notes,
-            "problems": self.problems,
+            "problems": self.problems.iter().map(ToString::to_string).collect::<Value>(),
         })
     }
 }

@@ -6,20 +6,20 @@ use futures::{StreamExt as _, stream};
 use vltava_client::admin::partitions::TopicPartition;
 
 use super::{
-    Choices, Plan, Target,
+    Choices, Plan, Problem, Risk, Target,
     access::Original,
-    choice::Chosen,
-    plan::{CONCURRENCY, has_acls, id_of},
+    choice::{Chosen, lost_records},
+    plan::{CONCURRENCY, has_acls, id_of, is_topic_tiered},
 };
 use crate::{
     backup::{
         Bucket, Discard, LoadError, Loader,
         point::{self, Point, is_exact},
-        restore::add_offsets,
+        restore::{add_offsets, bypasses_disks, copied_bytes, keeps_segments},
         status::flaws,
     },
     base::{Uuid, civil::rfc3339},
-    config::registry::PROTECTION,
+    config::registry::{PROTECTION, renamed_subjects},
     metadata::{
         Record,
         record::decode_batch,
@@ -32,6 +32,7 @@ use crate::{
     tier::Tier,
 };
 
+const COPY_DISABLE: &str = "remote.log.copy.disable";
 const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
 
 /// Where the topics of a plan come from.
@@ -40,6 +41,31 @@ pub(super) struct Sources {
     pub(super) point: Arc<Point>,
     /// By the id of each topic: its point, and its id there.
     topics: BTreeMap<Uuid, (Arc<Point>, Uuid)>,
+}
+
+impl Sources {
+    /// What each partition of `topic` takes on the disk of each replica.
+    pub(super) fn local_bytes(&self, topic: &Topic, may_upload: bool) -> Vec<u64> {
+        let Some((point, source)) = self.topics.get(&id_of(topic)) else { return Vec::new() };
+        let is_copy = *source != id_of(topic);
+        let disables =
+            |c: &Config| c.key == COPY_DISABLE && c.value.trim().eq_ignore_ascii_case("true");
+        let uploads = may_upload && is_topic_tiered(topic) && !topic.configs.iter().any(disables);
+
+        let entries = point.partitions_of(*source).iter();
+        let local = entries.filter(|entry| !bypasses_disks(entry, is_copy, uploads));
+        local.map(|entry| copied_bytes(entry, is_copy)).collect()
+    }
+
+    /// The partitions that keep their tiered segments.
+    pub(super) fn kept_entries(&self) -> Vec<Partition> {
+        let mut all = Vec::new();
+        for (id, (point, source)) in &self.topics {
+            let entries = point.partitions_of(*source).iter();
+            all.extend(entries.filter(|entry| keeps_segments(entry, id != source)).cloned());
+        }
+        all
+    }
 }
 
 fn text(error: impl ToString) -> String {
@@ -102,7 +128,8 @@ impl Plan {
         topic.leader_epoch = topic.leader_epoch.max(later.map_or(0, |other| other.leader_epoch));
 
         if topic.heads.is_empty() {
-            self.problems.push(format!("{} was a mirror topic, and would be empty", topic.name));
+            let text = format!("{} was a mirror topic, and would be empty", topic.name);
+            self.problems.push(Problem::missing(text));
         }
         if let Some(sources) = &mut self.sources {
             sources.topics.insert(id_of(&topic), (Arc::clone(point), source));
@@ -110,7 +137,7 @@ impl Plan {
         self.backup.topics.push(topic);
     }
 
-    fn of_point(point: &Arc<Point>, problems: Vec<String>) -> Self {
+    fn of_point(point: &Arc<Point>, problems: Vec<Problem>) -> Self {
         let mut backup = point.body.metadata.clone().unwrap_or_default();
         backup.topics.clear();
         let sources = Some(Sources { point: Arc::clone(point), topics: BTreeMap::new() });
@@ -124,18 +151,41 @@ impl Plan {
         if is_named {
             self.notes.push(what);
         } else if last_exact == 0 {
-            self.problems.push(format!("{what}. To accept that, pass --point {number}"));
+            let text = format!("{what}. To accept that, pass --point {number}");
+            self.problems.push(Problem::with_fix(text));
         } else {
-            self.problems.push(format!(
+            self.problems.push(Problem::with_fix(format!(
                 "{what}. Pass --point {number} for the most records, or --point {last_exact} for \
                  the last exact one, which is {} s older",
                 point.header.last_exact_ms.div_ceil(1000)
-            ));
+            )));
+        }
+    }
+
+    /// Neither point has all records of a log that was truncated between them, so the operator has
+    /// to choose.
+    fn note_truncated_logs(&mut self, oldest: u64, is_named: bool) {
+        let Some(sources) = &self.sources else { return };
+        let number = sources.point.header.number;
+
+        for (point, source) in sources.topics.values() {
+            for entry in point.partitions_of(*source) {
+                let Some(what) = lost_records(point, entry, oldest) else { continue };
+                if is_named {
+                    self.notes.push(what);
+                } else {
+                    self.problems.push(Risk::TruncatedLogs.problem(format!(
+                        "{what}. Pass --point {} for those, or --point {number} for what was \
+                         written since",
+                        entry.forked_after
+                    )));
+                }
+            }
         }
     }
 
     async fn of_cluster(tier: &Tier, chosen: Chosen, choices: &Choices) -> Result<Self, String> {
-        let Chosen { point, is_named, newest, problems } = chosen;
+        let Chosen { point, is_named, newest, problems, .. } = chosen;
         let point = Arc::new(point);
         let mut plan = Self::of_point(&point, problems);
         plan.records = records_of(&point)?;
@@ -167,8 +217,8 @@ impl Plan {
                 topic.name
             ));
             if last.partitions_of(id_of(&topic)).iter().any(|entry| entry.is_behind) {
-                plan.problems
-                    .push(format!("point {number} lacks the newest records of {}", topic.name));
+                let text = format!("point {number} lacks the newest records of {}", topic.name);
+                plan.problems.push(Problem::missing(text));
             }
             let records = records_of(&last)?;
             plan.had_acls |= has_acls(&records);
@@ -195,7 +245,7 @@ impl Plan {
     }
 
     async fn of_topic(tier: &Tier, chosen: Chosen, word: &str, name: &str) -> Result<Self, String> {
-        let Chosen { point, is_named, newest, problems } = chosen;
+        let Chosen { point, is_named, newest, problems, .. } = chosen;
         let live = point.topics().iter().find(|topic| is_meant(word, &topic.name, &topic.id));
         let namesakes =
             point.body.departed.iter().filter(|gone| live.is_some() && gone.name == word);
@@ -222,10 +272,14 @@ impl Plan {
             plan.note_flaws(&point, is_named);
         }
 
+        let get = |key: &str| topic.configs.iter().find(|c| c.key == key).map(|c| c.value.as_str());
+        plan.notes
+            .extend(renamed_subjects(name, &topic.name, get).map(|why| format!("{name}: {why}")));
+
         // The schema registry's own topic is a plain one under another name.
         let mut copy =
             Topic { name: name.to_owned(), id: tier.entropy.uuid().0.to_vec().into(), ..topic };
-        let dropped = [PROTECTION, "remote.log.copy.disable", RETENTION[0], RETENTION[1]];
+        let dropped = [PROTECTION, COPY_DISABLE, RETENTION[0], RETENTION[1]];
         copy.configs.retain(|config| !dropped.contains(&&*config.key));
         // Its oldest records are often the ones that are wanted.
         copy.configs.extend(RETENTION.map(|key| Config { key: key.into(), value: "-1".into() }));
@@ -240,6 +294,7 @@ impl Plan {
         target: &Target,
         choices: &Choices,
     ) -> Result<Self, String> {
+        let Chosen { oldest, is_named, .. } = chosen;
         let mut plan = match &choices.copy {
             Some((word, name)) => Self::of_topic(tier, chosen, word, name).await?,
             None => Self::of_cluster(tier, chosen, choices).await?,
@@ -247,6 +302,7 @@ impl Plan {
         if choices.makes_tiered {
             plan.make_tiered();
         }
+        plan.note_truncated_logs(oldest, is_named);
         plan.find_defects(tier).await?;
         plan.keep_retention(target);
         Ok(plan)
@@ -264,7 +320,7 @@ impl Plan {
     }
 
     /// The partitions of the plan with their names, as their points have them.
-    fn entries(&self) -> Vec<(String, &Partition)> {
+    pub(super) fn entries(&self) -> Vec<(String, &Partition)> {
         let Some(sources) = &self.sources else { return Vec::new() };
         let mut all = Vec::new();
         for topic in &self.backup.topics {
@@ -291,7 +347,7 @@ impl Plan {
             problems.extend(all.map(|defect| format!("{name}: {defect}")));
         }
         problems.dedup();
-        self.problems.extend(problems);
+        self.problems.extend(problems.into_iter().map(Problem::missing));
         Ok(())
     }
 
@@ -329,7 +385,8 @@ impl Plan {
                 Err(LoadError::Defect(defect)) => vec![defect],
                 Err(LoadError::Failed(why)) => return Err(format!("{name}: {why}")),
             };
-            for problem in defects.iter().map(|defect| format!("{name}: {defect}")) {
+            for defect in defects {
+                let problem = Problem::missing(format!("{name}: {defect}"));
                 if !self.problems.contains(&problem) {
                     self.problems.push(problem);
                 }

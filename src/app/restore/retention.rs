@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Plan;
+use super::{Plan, Problem};
 use crate::{
     config::{keys, topic::keeping_most},
     metadata::{Record, ResourceType},
@@ -90,7 +90,8 @@ impl Plan {
                 topic.configs.push(Config { key: RETENTION_MS.into(), value: "-1".into() });
                 self.notes.push(format!("{what}, so it gets {RETENTION_MS}=-1"));
             } else {
-                self.problems.push(format!("{what}, and would be deleted: pass --keep-expired"));
+                let text = format!("{what}, and would be deleted: pass --keep-expired");
+                self.problems.push(Problem::with_fix(text));
             }
         }
     }

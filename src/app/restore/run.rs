@@ -10,15 +10,14 @@ use prost::Message as _;
 use tokio::time::{Instant, sleep};
 use vltava_client::admin::{
     Admin, AdminError,
-    configs::{Kind, topic_defaults},
     groups::Committed,
     partitions::{TopicPartition, found},
     scram, share_groups,
 };
 
-use super::{Choices, Plan, PointChoice, Target, access, watch};
+use super::{Choices, Plan, PointChoice, Risk, Target, access, advice, destination, watch};
 use crate::{
-    base::{ErrorCode, Uuid},
+    base::Uuid,
     config::tier::{READ_ONLY, URL},
     metadata::{Record, backup::Restore, record::encode_batch},
     pb::{
@@ -26,6 +25,7 @@ use crate::{
         tier::Backup,
     },
     tier::{Tier, owner_driver::CHECK_LASTS_MS, ownership::Liveness},
+    tools::output,
     wire::{
         api::metadata::MetadataRequest,
         tier::{TierRequest, action},
@@ -52,18 +52,26 @@ pub(crate) struct Options {
     pub(crate) choices: Choices,
 }
 
+impl Options {
+    /// Whether the brokers go on without objects that are missing or corrupt.
+    fn skips_defects(&self) -> bool {
+        self.ignores_problems || self.choices.accepted.contains(&Risk::MissingRecords)
+    }
+}
+
 fn text(e: AdminError) -> String {
     e.to_string()
 }
 
-/// Fails unless the cluster can take `plan`. Returns its id.
+/// Fails unless the cluster can take `plan`. Returns its id, and the names of its topics.
 async fn check_cluster(
     admin: &mut Admin,
     tier: &Tier,
     plan: &Plan,
     is_whole: bool,
-) -> Result<String, String> {
-    let (states, url) = (admin.tier_states(false).await.map_err(text)?, tier.store.url(""));
+) -> Result<(String, Vec<String>), String> {
+    let states = output::accept(admin.tier_states(false).await.map_err(text)?);
+    let url = tier.store.url("");
     let brokers = states.len();
     for (id, state) in states {
         let state = state.map_err(|e| format!("broker {id}: {e}"))?;
@@ -102,7 +110,8 @@ async fn check_cluster(
             ));
         }
     }
-    Ok(metadata.cluster_id.unwrap_or_default())
+    let names = ids.into_keys().cloned().collect();
+    Ok((metadata.cluster_id.unwrap_or_default(), names))
 }
 
 async fn send(manager: &mut Admin, plan: &Plan, part: Backup) -> Result<(), String> {
@@ -161,7 +170,7 @@ async fn verify(admin: &mut Admin, plan: &Plan) -> Result<(), String> {
 async fn first_defect(admin: &mut Admin, skips: bool) -> String {
     loop {
         sleep(DEFECT_PAUSE).await;
-        let states = admin.tier_states(false).await.unwrap_or_default().into_iter();
+        let states = output::accept(admin.tier_states(false).await.unwrap_or_default()).into_iter();
         let topics = states.filter_map(|(_, state)| state.ok()).flat_map(|state| state.topics);
         let mut defects = topics.map(|topic| topic.restore_defect);
         if let Some(defect) = defects.find(|defect| !skips && !defect.is_empty()) {
@@ -211,16 +220,6 @@ async fn take_bucket(tier: &Tier, cluster_id: &str) -> Result<String, String> {
     Ok(token)
 }
 
-/// What topics inherit on each broker.
-async fn defaults(admin: &mut Admin) -> Result<Vec<BTreeMap<String, String>>, AdminError> {
-    let mut all = Vec::new();
-    for broker in admin.ask(&MetadataRequest::default(), |_| ErrorCode::None).await?.brokers {
-        let entries = admin.configs(Kind::Broker, &broker.node_id.to_string(), false).await?;
-        all.push(topic_defaults(&entries)?);
-    }
-    Ok(all)
-}
-
 /// Leaves out the users that the cluster has: an old password must not replace a new one, with
 /// which the brokers may authenticate.
 async fn keep_passwords(admin: &mut Admin, plan: &mut Plan) -> Result<(), String> {
@@ -242,14 +241,17 @@ fn user_of(record: &Record) -> Option<&str> {
 }
 
 fn check_problems(plan: &Plan, options: &Options) -> Result<(), String> {
-    if options.ignores_problems || plan.problems.is_empty() {
+    let open = plan.open_problems(&options.choices.accepted);
+    if options.ignores_problems || open.is_empty() {
         return Ok(());
     }
-    Err(format!(
-        "{}\n`vltava restore plan` lists all problems of the bucket: fix them, or pass \
-         --ignore-problems",
-        plan.problems[..plan.problems.len().min(PROBLEMS_MAX)].join("\n")
-    ))
+
+    let mut lines: Vec<_> = open.iter().take(PROBLEMS_MAX).map(ToString::to_string).collect();
+    if open.len() > PROBLEMS_MAX {
+        lines.push("`vltava restore verify` lists all problems of the bucket".to_owned());
+    }
+    lines.push(advice(&open));
+    Err(lines.join("\n"))
 }
 
 /// How a restore has ended.
@@ -304,7 +306,7 @@ async fn resume(
     };
 
     eprintln!("Waiting for the restore from point {number}, which an earlier run has begun");
-    if options.ignores_problems && !restore.skips_defects {
+    if options.skips_defects() && !restore.skips_defects {
         watch::change(admin, change::Kind::SkipDefects(restore.id)).await?;
     }
     let has_ignored_problems = finish(admin, restore.id, &plan).await?;
@@ -324,7 +326,7 @@ async fn from_points(
         source: plan.sources.as_ref().map(|sources| sources.point.source()),
         topics: plan.selections(),
         is_whole,
-        skips_defects: options.ignores_problems,
+        skips_defects: options.skips_defects(),
         next_producer_id: plan.backup.next_producer_id,
         ..Restore::default()
     };
@@ -344,8 +346,9 @@ pub(crate) async fn run(
     tier: &Tier,
     options: &Options,
 ) -> Result<Restored, String> {
+    let brokers = destination::brokers(admin).await?;
     let target = Target {
-        defaults: defaults(admin).await.map_err(text)?,
+        defaults: brokers.iter().map(|broker| broker.defaults.clone()).collect(),
         keeps_expired: options.keeps_expired,
         now_ms: tier.clock.now().wall_ms,
     };
@@ -354,20 +357,23 @@ pub(crate) async fn run(
     }
     let read = async |admin: &mut Admin| {
         let mut plan = Plan::read(tier, &target, &options.choices).await?;
-        let has_problems = !plan.problems.is_empty();
+        let has_problems = !plan.open_problems(&options.choices.accepted).is_empty();
+        let wider = access::problem(admin, &plan, &brokers).await.map_err(text)?;
         // First, so that nobody ignores it unseen for the sake of another.
-        plan.problems.splice(..0, access::problem(admin, &plan).await.map_err(text)?);
+        plan.problems.splice(..0, wider.map(|why| Risk::WiderAccess.problem(why)));
         for topic in &mut plan.backup.topics {
             topic.replication_factor = topic.replication_factor.min(options.replication_factor_max);
             let heads = topic.heads.iter_mut().filter_map(|h| h.head.as_mut());
-            heads.for_each(|head| {
-                head.skips_defects = head.is_restoring && options.ignores_problems
-            });
+            heads
+                .for_each(|head| head.skips_defects = head.is_restoring && options.skips_defects());
         }
         if has_problems { check_problems(&plan, options).map(|()| plan) } else { Ok(plan) }
     };
-    let (first, is_whole) = (read(admin).await?, options.choices.copy.is_none());
-    let cluster_id = check_cluster(admin, tier, &first, is_whole).await?;
+
+    let is_whole = options.choices.copy.is_none();
+    let mut first = read(admin).await?;
+    let (cluster_id, existing) = check_cluster(admin, tier, &first, is_whole).await?;
+    first.check_space(&brokers, &existing);
     check_problems(&first, options)?;
     if is_whole {
         // An empty part fails if the cluster has been in use, or the caller lacks a permission.
@@ -384,11 +390,18 @@ pub(crate) async fn run(
         plan = read(admin).await?;
         check_problems(&plan, options)?;
     }
+
+    // These take a request for each object, so only the final plan gets them.
+    plan.check_readable(tier).await;
+    check_problems(&plan, options)?;
+    Box::pin(plan.check_kept_segments(tier)).await.map_err(failed)?;
+    check_problems(&plan, options)?;
+
     keep_passwords(admin, &mut plan).await?;
     let has_ignored_problems = match plan.sources {
         Some(_) => from_points(admin, tier, &plan, options).await?,
         None => {
-            without_points(admin, &plan, token, options).await.map(|()| options.ignores_problems)?
+            without_points(admin, &plan, token, options).await.map(|()| options.skips_defects())?
         }
     };
     Ok(Restored { origin: Origin::Planned(Box::new(plan)), has_ignored_problems })
@@ -420,7 +433,7 @@ async fn without_points(
     let mut watcher = admin.manager();
     tokio::select! {
         verified = verify(admin, plan) => verified?,
-        problem = first_defect(&mut watcher, options.ignores_problems) => return Err(problem),
+        problem = first_defect(&mut watcher, options.skips_defects()) => return Err(problem),
     }
     for (group, offsets) in &plan.offsets {
         let committed = |(partition, offset): (&TopicPartition, &i64)| {

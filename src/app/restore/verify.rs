@@ -1,11 +1,15 @@
-//! `vltava restore verify`: reads every record that a restore would bring back.
+//! What a listing of the bucket does not show: objects that are archived, and corrupt ones.
+
+use std::collections::BTreeSet;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
-use super::{Plan, plan::CONCURRENCY};
+use super::{Plan, Problem, Risk, plan::CONCURRENCY};
 use crate::{
+    backup::{Bucket, point::key_of},
+    metadata::tiers::{Head, Key},
     net::bucket::StoreError,
-    pb::tier::Segment,
+    pb::{backup::Partition, tier::Segment},
     record::batch::batches,
     tier::{
         Tier,
@@ -13,6 +17,11 @@ use crate::{
         names::{Folder, MANIFEST},
     },
 };
+
+/// Requests for one byte that are in flight.
+const PROBES_MAX: usize = 64;
+/// `run` reads the tiered segments that it takes over up to this size. More prolongs an outage.
+const CHECKED_BYTES_MAX: u64 = 1 << 30;
 
 /// The number of records in `segment`, transaction markers included.
 async fn read(tier: &Tier, folder: &Folder, segment: &Segment) -> Result<u64, StoreError> {
@@ -46,7 +55,7 @@ pub(crate) async fn verify(tier: &Tier, plan: &mut Plan) -> Result<String, Strin
         {
             match read {
                 Ok(count) => (segments, records) = (segments + 1, records + count),
-                Err(e) => problems.push(format!("{name}: {e}")),
+                Err(e) => problems.push(Problem::missing(format!("{name}: {e}"))),
             }
             bare += usize::from(!has_manifest);
         }
@@ -57,4 +66,94 @@ pub(crate) async fn verify(tier: &Tier, plan: &mut Plan) -> Result<String, Strin
         format!("{bare} segments lack their manifest, which Apache Kafka and a rebuilt list need")
     }));
     Ok(format!("{records} records in {segments} segments match their checksums"))
+}
+
+/// A partition that has only the segments of `head`.
+fn entry_of((topic, index): Key, head: &Head) -> Partition {
+    let topic_id = topic.0.to_vec().into();
+    Partition {
+        topic_id,
+        index,
+        start: head.start,
+        head: Some(head.clone()),
+        ..Partition::default()
+    }
+}
+
+/// Fails only if the request did: the plan's listing has reported what is missing or truncated.
+fn unless_listed<T: Default>(result: Result<T, StoreError>) -> Result<T, StoreError> {
+    match result {
+        Err(StoreError::Missing(_) | StoreError::Corrupt(..)) => Ok(T::default()),
+        other => other,
+    }
+}
+
+/// Reads a byte of every object. The oldest alone would not do: lifecycle rules also go by an
+/// object's size and last access.
+async fn probe(tier: &Tier, entries: &[Partition]) -> Result<(), StoreError> {
+    let list = async |entry: &Partition| unless_listed(Bucket(tier).record_objects(entry).await);
+    let names: Vec<String> =
+        stream::iter(entries).map(list).buffered(CONCURRENCY).try_concat().await?;
+
+    let get = async |name: String| unless_listed(tier.store.get(&name, Some(0..1)).await.map(drop));
+    let distinct: BTreeSet<_> = names.into_iter().collect();
+    stream::iter(distinct).map(get).buffered(PROBES_MAX).try_collect().await
+}
+
+impl Plan {
+    /// The partitions whose tiered segments the cluster takes over, without reading them.
+    fn kept_entries(&self) -> Vec<Partition> {
+        let Some(sources) = &self.sources else {
+            let kept = self.keyed_heads().filter(|(.., head)| !head.is_restoring);
+            return kept.map(|(_, key, head)| entry_of(key, head)).collect();
+        };
+        sources.kept_entries()
+    }
+
+    /// Adds a problem if an object cannot be read, as when it is archived.
+    pub(crate) async fn check_readable(&mut self, tier: &Tier) {
+        let entries: Vec<_> = match self.sources {
+            Some(_) => self.entries().into_iter().map(|(_, entry)| entry.clone()).collect(),
+            None => self.keyed_heads().map(|(_, key, head)| entry_of(key, head)).collect(),
+        };
+        if let Err(why) = Box::pin(probe(tier, &entries)).await {
+            let text = format!("{why}. Further objects may be unreadable too");
+            self.problems.push(Risk::UnreadableObjects.problem(text));
+        }
+    }
+
+    /// Reads the tiered segments that no broker reads in the restore, or notes that it does not.
+    pub(super) async fn check_kept_segments(&mut self, tier: &Tier) -> Result<(), StoreError> {
+        let entries = self.kept_entries();
+        let heads =
+            || entries.iter().filter_map(|entry| Some((key_of(entry), entry.head.as_ref()?)));
+        let bytes: u64 = heads().map(|(_, head)| head.summary().bytes).sum();
+        if bytes > CHECKED_BYTES_MAX {
+            self.notes.push(format!(
+                "the checksums of {} MiB of tiered segments were not checked: `vltava restore \
+                 verify` reads them, also after the restore",
+                bytes >> 20
+            ));
+            return Ok(());
+        }
+
+        let check = async |(key, head): (Key, &Head)| {
+            let folder = Folder::of(key, head);
+            let mut problems = Vec::new();
+            for segment in tier.segments_of(&folder, head, head.start).await? {
+                let (risk, why) = match read(tier, &folder, &segment).await {
+                    // The listing has reported it, or a running owner has expired it since.
+                    Ok(_) | Err(StoreError::Missing(_)) => continue,
+                    Err(why @ StoreError::Corrupt(..)) => (Risk::MissingRecords, why),
+                    Err(why) => (Risk::UnreadableObjects, why),
+                };
+                problems.push(risk.problem(format!("{}-{}: {why}", head.folder, key.1)));
+            }
+            Ok::<_, StoreError>(problems)
+        };
+        let all = stream::iter(heads()).map(check).buffered(CONCURRENCY);
+        let problems: Vec<Problem> = all.try_concat().await?;
+        self.problems.extend(problems);
+        Ok(())
+    }
 }

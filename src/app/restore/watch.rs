@@ -12,6 +12,7 @@ use crate::{
     net::{resolver, steps},
     pb::backup::{Change, Order, Report, Status, change, order},
     tier::SKIP_DEFECTS,
+    tools::output,
     wire::{
         api::metadata::DescribeClusterBroker,
         tier::{TierRequest, TierResponse, action},
@@ -34,25 +35,33 @@ fn text(error: impl ToString) -> String {
 }
 
 /// The responses of all live brokers to `action`, as they arrive. One that has just died or frozen
-/// is still listed, and must not hold up the others.
+/// is still listed, and must not hold up the others. Fenced ones are reported as gaps.
 pub(crate) async fn ask_each(
     admin: &mut Admin,
     action: i8,
 ) -> Result<impl Stream<Item = Answer> + use<>, String> {
-    let brokers = admin.describe_cluster(false).await.map_err(text)?.brokers;
+    send_to_each(admin, TierRequest { action, ..Default::default() }).await
+}
+
+/// As [`ask_each`], for any `request`.
+pub(super) async fn send_to_each(
+    admin: &mut Admin,
+    request: TierRequest,
+) -> Result<impl Stream<Item = Answer> + use<>, String> {
+    let limit = if request.action == action::PROBE { 2 * ASK_TIMEOUT } else { ASK_TIMEOUT };
+    let brokers = output::accept(admin.all_nodes().await.map_err(text)?);
     let ask = |broker: DescribeClusterBroker| {
         let mut manager = admin.manager();
+        let request = request.clone();
         async move {
             // A first look-up can take longer than the limit. The request reports its failure.
             _ = resolver::resolve(&broker.host, 0).await;
 
-            let request = TierRequest { action, ..Default::default() };
             let response = async {
                 let response = manager.ask_node(&address(&broker)?, &request).await?;
                 AdminError::check(response.error_code, response.error_message.clone())
                     .map(|()| response)
             };
-            let limit = if action == action::PROBE { 2 * ASK_TIMEOUT } else { ASK_TIMEOUT };
             let response = match steps::within(limit, Box::pin(response)).await {
                 Ok(response) => response.map_err(text),
                 Err(_) => Err(format!("no response within {} s", limit.as_secs())),

@@ -28,12 +28,14 @@ use crate::{
         legacy::Release,
         load::{Origin, properties},
         meta_properties::METADATA_LOG,
+        policy,
     },
     log::{Scanner, names},
     metadata::{
-        Image, Record, ResourceType,
-        acls::{Acl, Operation},
+        ConfigResource, Image, Record, ResourceType,
+        acls::{Acl, Operation, Permission},
         features::{KRAFT_VERSION, oldest_release},
+        hold,
         loader::image_of,
     },
     record::{Records, Scratch, records::section},
@@ -169,6 +171,48 @@ pub(crate) fn judge_release(image: &Image, named: Option<Release>, out: &mut Fin
                 ),
             );
         }
+    }
+}
+
+/// The protections that the operator gives up in a rollback.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Dropped {
+    pub(crate) group_denials: bool,
+    pub(crate) deletion_hold: bool,
+}
+
+/// Names the protections that Apache Kafka lacks. Those whose end exposes or deletes records by
+/// itself must be `dropped`.
+pub(crate) fn judge_protections(image: &Image, dropped: Dropped, out: &mut Findings) {
+    let mut add = |is_dropped: bool, loss: &str, fix: &str| match is_dropped {
+        true => out.add(Weight::Changes, loss),
+        false => out.add(Weight::Refuses, format!("{loss}. {fix}")),
+    };
+
+    let denials: Vec<_> = image
+        .acls()
+        .iter()
+        .filter(|(_, acl)| acl.permission == Permission::Deny && &*acl.principal.kind == "Group")
+        .map(|(_, acl)| format!("{} on {}", acl.principal, acl.resource.name))
+        .collect();
+    if !denials.is_empty() {
+        let loss = format!(
+            "Apache Kafka ignores {}, so the group's members may gain access",
+            some("the denial of", &denials)
+        );
+        let fix = "Replace denials of groups by those of users, or pass --drop-group-denials";
+        add(dropped.group_denials, &loss, fix);
+    }
+
+    let cluster = image.configs().keys_of(&ConfigResource::all_brokers());
+    if hold::is_on(cluster.get(hold::KEY).map(String::as_str)) {
+        let loss = "Apache Kafka has no deletion hold, so retention and compaction resume";
+        let fix = "Start Vltava and run `vltava recover confirm`, or pass --drop-deletion-hold";
+        add(dropped.deletion_hold, loss, fix);
+    }
+
+    if cluster.keys().any(|key| key.starts_with(policy::PREFIX)) {
+        out.add(Weight::Changes, "topic policies end, so protected topics can be deleted");
     }
 }
 

@@ -87,6 +87,17 @@ pub(super) fn survey(
     Ok(found)
 }
 
+/// The topic ids of the replicas in the log directory `dir`.
+pub(super) fn topic_ids(fs: &dyn Fs, dir: &Path) -> io::Result<BTreeSet<Uuid>> {
+    let mut ids = BTreeSet::new();
+    for entry in fs.read_dir(dir)?.iter().filter(|e| e.is_dir && e.name != METADATA_LOG) {
+        if TopicPartition::from_dir_name(&entry.name).is_some() {
+            ids.extend(topic_id(fs, &dir.join(&entry.name))?);
+        }
+    }
+    Ok(ids)
+}
+
 /// The first segment in `dirs` that is known to be corrupt.
 pub(super) fn corrupt_segment(fs: &dyn Fs, dirs: &[PathBuf]) -> io::Result<Option<PathBuf>> {
     for dir in dirs {

@@ -46,6 +46,11 @@ impl Noted {
     pub(super) fn target(&self) -> Offset {
         self.end.high_watermark.max(self.start.floor())
     }
+
+    /// Whether acknowledged records are above the target, which group offsets may count on.
+    pub(super) fn lacks_acked(&self) -> bool {
+        self.end.high_watermark < self.end.acked_end && !mutant(Mutant::CutIgnoresAcks)
+    }
 }
 
 /// What the log has where a chain ends.
@@ -132,7 +137,7 @@ pub(super) fn adopt(chain: &mut Chain, log: &Noted, clock_ms: i64) {
         return;
     }
     chain.author = Some(log.author);
-    // The policy may have been changed and changed back between two points.
+    // The policy may have been changed and changed back while no points were written.
     chain.is_compacted |= log.end.is_compacted || log.end.cleaned > chain.cleaned.max(floor);
     chain.links.retain(|link| link.end > floor);
     chain.from = chain.links.first().map_or(floor, |first| first.from.min(floor)).max(chain.from);
@@ -158,9 +163,11 @@ pub(super) fn promote(entry: &mut Partition, log: &Noted) {
     }
 }
 
-/// The offset below which any replica of the partition may be compacted.
+/// The offset below which any replica of the partition may be compacted. A point must first say
+/// that the chain is compacted: an interrupted compaction leaves no other trace for an erasure.
 pub(super) fn cleanable_below(entry: &Partition) -> Offset {
     let chain = entry.chain.as_ref().filter(|_| entry.next.is_none() && !entry.is_stale);
+    let chain = chain.filter(|chain| chain.is_compacted);
     chain.map_or(0, |chain| chain.tip.map_or(chain.end, |tip| tip.base))
 }
 
@@ -191,6 +198,8 @@ pub(super) enum Upkeep {
     Merge { links: Range<usize>, level: u32, may_pack: bool },
     /// List these pieces in a page.
     Fold(Range<usize>),
+    /// Write this page again, or the points would need its key for as long as its records.
+    Reencrypt(usize),
 }
 
 /// What decides on upkeep, besides the chain and its log.
@@ -200,6 +209,8 @@ pub(super) struct Terms {
     pub(super) number: u64,
     pub(super) erase_before_ms: i64,
     pub(super) limits: Limits,
+    /// The current encryption key, during a rotation.
+    pub(super) key_id: Option<u32>,
 }
 
 /// The longest runs of links that `wanted` accepts.
@@ -279,7 +290,11 @@ pub(super) fn next_upkeep(chain: &Chain, log: &Noted, terms: Terms) -> Option<Up
     let is_foldable = |link: &Link| !link.is_packed && !is_page(link) && link.from > floor;
     let size = terms.limits.page_links;
     let long = runs(links, is_foldable).into_iter().find(|run| run.len() >= size);
-    merge.or_else(|| long.map(|run| Upkeep::Fold(run.start..run.start + size)))
+    let fold = long.map(|run| Upkeep::Fold(run.start..run.start + size));
+
+    let has_other_key =
+        |link: &Link| is_page(link) && terms.key_id.is_some() && link.key_id != terms.key_id;
+    merge.or(fold).or_else(|| links.iter().position(has_other_key).map(Upkeep::Reencrypt))
 }
 
 #[cfg(test)]
@@ -294,6 +309,7 @@ mod tests {
                 has_uncommitted: false,
                 high_watermark: end,
                 log_end: end,
+                acked_end: end,
                 bytes: 1 << 30,
                 is_compacted: false,
                 cleaned: 0,
@@ -302,7 +318,7 @@ mod tests {
     }
 
     fn terms(number: u64) -> Terms {
-        Terms { number, erase_before_ms: 0, limits: Limits::default() }
+        Terms { number, erase_before_ms: 0, limits: Limits::default(), key_id: None }
     }
 
     /// A week of rounds that each add `length` bytes. Returns the most links, and the bytes uploaded.
@@ -358,5 +374,37 @@ mod tests {
         assert_eq!(fit(&chain, &log(10, 200), found(Tip { crc: 8, ..tip })), Fit::Forked);
         assert_eq!(fit(&chain, &log(9, 200), found(tip)), Fit::Outdated);
         assert_eq!(fit(&chain, &log(100, 200), Found::default()), Fit::Continues);
+    }
+
+    #[test]
+    fn a_rotation_reencrypts_each_page_once() {
+        let page = |from: Offset, key_id| Link {
+            from,
+            end: from + 1,
+            paged_bytes: 1,
+            key_id,
+            ..Link::default()
+        };
+        let step = |links, key_id| {
+            let chain = Chain { links, ..Chain::default() };
+            next_upkeep(&chain, &log(0, 2), Terms { key_id, ..terms(9) })
+        };
+
+        assert_eq!(
+            step(vec![page(0, Some(7)), page(1, None)], Some(7)),
+            Some(Upkeep::Reencrypt(1))
+        );
+        assert_eq!(step(vec![page(0, Some(6))], Some(7)), Some(Upkeep::Reencrypt(0)));
+        assert_eq!(step(vec![page(0, Some(7))], Some(7)), None);
+        assert_eq!(step(vec![page(0, Some(7))], None), None);
+    }
+
+    #[test]
+    fn compaction_waits_until_a_point_has_recorded_the_policy() {
+        let below = |is_compacted| {
+            let chain = Chain { end: 100, is_compacted, ..Chain::default() };
+            cleanable_below(&Partition { chain: Some(chain), ..Partition::default() })
+        };
+        assert_eq!([false, true].map(below), [0, 100]);
     }
 }

@@ -86,11 +86,9 @@ impl Bucket<'_> {
 }
 
 impl Service {
-    /// What the bucket lacks of the newest point. Only the listing of its objects is read.
-    ///
-    /// # Errors
-    /// A request failed.
-    pub async fn examine(&self) -> Result<Vec<String>, StoreError> {
+    /// The points that the bucket has lost, and what it lacks of the newest. The objects of that
+    /// one are listed, and the oldest probed.
+    pub(super) async fn examine(&self) -> Result<Vec<String>, StoreError> {
         let Some(known) = self.newest() else { return Ok(Vec::new()) };
         if self.check_enabled(&self.host.image()).is_err() {
             return Ok(Vec::new());
@@ -110,7 +108,10 @@ impl Service {
         let line = |defect| {
             format!("restore point {number} cannot be restored: {defect}. Run `vltava backup now`")
         };
-        Ok(defects.first().filter(|_| !has_expired).map(line).into_iter().collect())
+        let mut lines = Vec::from_iter(defects.first().filter(|_| !has_expired).map(line));
+
+        lines.extend(Box::pin(bucket.lost_history()).await?);
+        Ok(lines)
     }
 
     /// Whether kept points may name tiered objects that this cluster's metadata does not know, as
@@ -140,6 +141,36 @@ impl Service {
             self.set_kept(Kept::Unknown);
         }
         Ok(is_held)
+    }
+
+    /// A line for each topic with tiered segments that no head names, as a restore leaves them.
+    async fn unknown_segments(&self) -> Result<Vec<String>, StoreError> {
+        let mut keys = Vec::from_iter(self.tier.listed_partitions().await?);
+        let image = self.host.image();
+        keys.retain(|key| !image.tiers().heads().contains_key(key));
+        keys.dedup_by_key(|key| key.0);
+
+        let mut lines = Vec::new();
+        for key in keys {
+            let topic = self.tier.newest_root(key).await?.folder;
+            let fix = match image.topics().by_id(key.0) {
+                Some(_) => "see `vltava doctor`",
+                None => "run `vltava bucket clean` after `vltava backup expire`",
+            };
+            lines.push(format!(
+                "the bucket has tiered segments of topic {topic}, which this cluster does not \
+                 serve: {fix}"
+            ));
+        }
+        Ok(lines)
+    }
+
+    /// Notes on what the store itself keeps of erased objects. Its lifecycle rules cannot be read.
+    pub(super) async fn version_notes(&self) -> Vec<String> {
+        match self.tier.examine_store().await {
+            Ok(notes) => notes.iter().map(|note| format!("note: {note}")).collect(),
+            Err(why) => vec![format!("note: the bucket may keep noncurrent versions: {why}")],
+        }
     }
 
     /// The deleted records that stay in the bucket even if only `point` is kept.
@@ -176,6 +207,8 @@ impl Service {
                  for vltava.remote.storage.delete.grace.ms, and while an earlier point is kept"
             )
         }));
+
+        lines.extend(self.unknown_segments().await?);
 
         let more = lines.len().saturating_sub(LINES_MAX);
         lines.truncate(LINES_MAX);

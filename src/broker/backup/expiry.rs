@@ -15,6 +15,16 @@ pub(super) fn clock_after(parent_ms: i64, elapsed_ms: i64, interval_ms: i64) -> 
     parent_ms.saturating_add(elapsed_ms.min(interval_ms).max(1))
 }
 
+/// The last point that outlives one which is written at `clock_ms`, as its retention was longer.
+pub(super) fn last_kept_longer(
+    generations: &[Generation],
+    clock_ms: i64,
+    retention_ms: i64,
+) -> Option<u64> {
+    let expires_ms = clock_ms.saturating_add(retention_ms);
+    generations.iter().rfind(|g| g.expires_ms > expires_ms).map(|g| g.through)
+}
+
 /// The kept points.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Line {
@@ -26,12 +36,16 @@ impl Line {
     /// Adds the points up to `number`, which are kept for `retention_ms` from now. Returns when
     /// they expire: no point does before an earlier one.
     pub(super) fn add(&mut self, number: u64, clock_ms: i64, retention_ms: i64) -> i64 {
-        let own_ms = clock_ms.saturating_add(retention_ms);
+        // An operator has deleted these, so they hold no later point back.
+        let oldest = self.oldest;
+        self.generations.retain(|generation| generation.through >= oldest);
+
+        // A lower retention begins a generation, which must not inherit the longer one.
+        let expires_ms = clock_ms.saturating_add(retention_ms);
         let is_open = |last: &&mut Generation| {
             clock_ms < last.opened_ms.saturating_add(retention_ms / GENERATIONS)
+                && last.expires_ms <= expires_ms
         };
-
-        let expires_ms = self.generations.last().map_or(own_ms, |last| last.expires_ms.max(own_ms));
         match self.generations.last_mut().filter(is_open) {
             Some(last) => *last = Generation { through: number, expires_ms, ..*last },
             None => {
@@ -39,7 +53,8 @@ impl Line {
                 self.generations.push(generation);
             }
         }
-        expires_ms
+
+        self.generations.iter().map(|generation| generation.expires_ms).fold(expires_ms, i64::max)
     }
 
     /// Drops the generations that have expired, as far as they end before the point `needed`.
@@ -79,5 +94,19 @@ mod tests {
     #[test]
     fn an_outage_counts_as_one_interval() {
         assert_eq!([-5, 40, 100 * HOUR].map(|ms| clock_after(1000, ms, 100)), [1001, 1040, 1100]);
+    }
+
+    #[test]
+    fn a_lower_retention_applies_once_the_earlier_points_are_deleted() {
+        let mut line = Line { oldest: 1, generations: Vec::new() };
+        line.add(1, 0, 8760 * HOUR);
+        assert_eq!(line.add(2, 1, 72 * HOUR), 8760 * HOUR);
+        assert_eq!(last_kept_longer(&line.generations, 1, 72 * HOUR), Some(1));
+
+        line.oldest = 2;
+        assert_eq!(line.add(3, 73 * HOUR, 72 * HOUR), 145 * HOUR);
+        line.expire(73 * HOUR, 3);
+        assert_eq!(line.oldest, 3);
+        assert_eq!(last_kept_longer(&line.generations, 73 * HOUR, 72 * HOUR), None);
     }
 }

@@ -1,5 +1,5 @@
 //! Reads one partition of a point, in order, and checks that its parts join. A restore puts the
-//! batches into a log, and `vltava restore verify` only counts them: both run this code.
+//! batches into a log or the tier, and `vltava restore verify` only counts them: all run this code.
 
 use std::ops::Range;
 
@@ -18,7 +18,7 @@ use crate::{
     tier::{
         Tier,
         list::{Summarized as _, is_skipped},
-        names::Folder,
+        names::{Folder, LOG},
     },
 };
 
@@ -31,6 +31,9 @@ pub trait Sink: Send {
     /// Takes whole batches, of which those within `offsets` count. Without any, the log is to reach
     /// the end of `offsets` all the same.
     fn take(&mut self, chunk: Bytes, offsets: Range<Offset>) -> BoxFuture<'_, Result<(), String>>;
+
+    /// The records of `defect` are left out. [`Loaded`] has it only if nothing fails later.
+    fn note_skipped(&mut self, _defect: &StoreError) {}
 }
 
 /// Why a partition was not read.
@@ -115,6 +118,29 @@ fn reaching(mut chunk: Bytes, offset: Offset) -> Bytes {
     chunk.split_off(below.map(|header| header.size).sum())
 }
 
+impl Bucket<'_> {
+    /// The names of the objects that hold the records of `entry`.
+    ///
+    /// # Errors
+    /// As the store's.
+    pub async fn record_objects(self, entry: &Partition) -> Result<Vec<String>, StoreError> {
+        let mut all = Vec::new();
+        if let Some(head) = &entry.head {
+            let folder = Folder::of(point::key_of(entry), head);
+            let segments = self.0.segments_of(&folder, head, entry.start).await?;
+            let stored = segments.iter().filter(|segment| !is_skipped(segment));
+            all.extend(stored.map(|segment| folder.object(segment, LOG)));
+        }
+
+        if let Some(chain) = &entry.chain {
+            let links = self.links(chain).await?;
+            let needed = links.iter().filter(|link| link.end > point::floor(entry));
+            all.extend(needed.map(|link| names::object(names::object_of(link))));
+        }
+        Ok(all)
+    }
+}
+
 impl Loader<'_> {
     /// Gives `sink` all batches from `from` on.
     ///
@@ -149,7 +175,10 @@ impl Loader<'_> {
         loaded: &mut Loaded,
     ) -> Result<(), LoadError> {
         match error {
-            LoadError::Defect(defect) if self.skips_defects => loaded.skipped.push(defect),
+            LoadError::Defect(defect) if self.skips_defects => {
+                sink.note_skipped(&defect);
+                loaded.skipped.push(defect);
+            }
             error => return Err(error),
         }
         sink.take(Bytes::new(), self.entry.start..end).await.map_err(LoadError::Failed)
@@ -239,7 +268,7 @@ impl Loader<'_> {
         loaded: &mut Loaded,
     ) -> Result<(), LoadError> {
         let index = self.tier.load_index(folder, segment).await?;
-        let name = folder.object(segment, crate::tier::names::LOG);
+        let name = folder.object(segment, LOG);
         let first = index.layout.chunks.partition_point(|chunk| chunk.offset <= self.from);
 
         for number in first.saturating_sub(1)..index.layout.chunks.len() {

@@ -13,7 +13,7 @@ use super::{
     chain::Noted,
     names,
     point::{self, Point},
-    upload_driver::Uploader,
+    upload_driver::{Uploader, keys_of},
 };
 use crate::{
     base::{Mono, PartitionId},
@@ -22,7 +22,7 @@ use crate::{
         Author, Empty, Leadership, Prepare, Prepared, Released, Request, Response, Source, Upload,
         Uploaded, prepared::Outcome, request::Step, response::Kind,
     },
-    replica::partition::backup::Start,
+    replica::{partition::backup::Start, table::ReplicaTable},
     tier::owner_driver::WAITING,
 };
 
@@ -37,6 +37,9 @@ const DRAIN_POLL: Duration = Duration::from_millis(1);
 /// For the writer's metadata, and for an owner token that covers this broker.
 const READY_TIMEOUT: Duration = Duration::from_secs(3);
 const READY_POLL: Duration = Duration::from_millis(5);
+/// For followers to fetch acknowledged records. With [`COLLECT_WAIT`] it must fit into one call.
+const REPLICATION_MS_MAX: i64 = 5000;
+const REPLICATION_POLL: Duration = Duration::from_millis(10);
 /// A poll for the uploads waits so long.
 const COLLECT_WAIT: Duration = Duration::from_secs(2);
 /// Retention waits for the uploads of one point for an interval, and so long more. After that the
@@ -88,6 +91,21 @@ impl Session {
     }
 }
 
+/// Raises the end of `log` to its acknowledged records if they are committed. Returns whether they
+/// are still awaited.
+fn raise_end(table: &ReplicaTable, key: Key, log: &mut Noted) -> bool {
+    let epoch = log.author.leader_epoch;
+    let committed = table.with_partition(key, |partition, _| {
+        partition.check_leader(epoch).map(|()| partition.high_watermark())
+    });
+    let Ok(Ok(committed)) = committed else { return false };
+
+    if committed >= log.end.acked_end {
+        log.end.high_watermark = log.end.acked_end;
+    }
+    log.lacks_acked()
+}
+
 const DONE: Kind = Kind::Done(Empty {});
 
 impl Service {
@@ -104,13 +122,19 @@ impl Service {
             Step::ReadEnds(_) => self.read_ends(round).await.map(|()| DONE)?,
             Step::Release(_) => Kind::Released(self.release(round).await?),
             Step::Upload(upload) => {
+                self.await_acked(round, &upload).await?;
                 self.begin_upload(round, upload)?;
                 Kind::Uploaded(self.collect(round, false).await?)
             }
             Step::Collect(stops) => Kind::Uploaded(self.collect(round, stops).await?),
             Step::Finish(number) => self.finish(round, number).await.map(|()| DONE)?,
             Step::RestoreOffsets(id) => Kind::Restored(self.restore_offsets(id).await?),
+            Step::DescribeDestination(_) => Kind::Destination(self.describe_destination().await),
             Step::StandIn(_) => self.host.stand_in().await.map(|()| DONE)?,
+            Step::Stopping(epoch) => {
+                self.note_stopping(epoch, false).await;
+                DONE
+            }
         };
         Ok(Response { kind: Some(kind) })
     }
@@ -308,6 +332,35 @@ impl Service {
             led: led.collect(),
             groups: self.tier.offload(groups).await,
         })
+    }
+
+    /// Raises each end to what was acknowledged at the cut, once the followers have that. Commits
+    /// need not wait: those records were in the log at the cut, so no later marker is among them.
+    async fn await_acked(&self, round: u64, upload: &Upload) -> Result<(), String> {
+        let mut noted = self.in_session(round, |session| Arc::clone(&session.attempt.noted))?;
+        let skipped = keys_of(&upload.skipped);
+        let mut waiting = Vec::new();
+        for (key, log) in noted.iter() {
+            let may_be_exact = log.start.is_settled && !log.end.has_uncommitted;
+            if log.lacks_acked() && may_be_exact && !skipped.contains(key) {
+                waiting.push(*key);
+            }
+        }
+
+        let until = self.now().mono.after_ms(REPLICATION_MS_MAX);
+        while !waiting.is_empty() && self.now().mono < until {
+            sleep(REPLICATION_POLL).await;
+            let table = Arc::clone(&self.table);
+            let poll = move || {
+                let logs = Arc::make_mut(&mut noted);
+                waiting.retain(|key| {
+                    logs.get_mut(key).is_some_and(|log| raise_end(&table, *key, log))
+                });
+                (noted, waiting)
+            };
+            (noted, waiting) = self.tier.offload(poll).await;
+        }
+        self.in_session(round, |session| session.attempt.noted = noted)
     }
 
     fn begin_upload(self: &Arc<Self>, round: u64, upload: Upload) -> Result<(), String> {

@@ -26,7 +26,7 @@
 //!   its application had written.
 //! - Points age by the monotonic time between them, and keep the retention that they were written
 //!   with (`expiry`). No config, deletion or clock step shortens it. They expire only in favor of a
-//!   point that has every partition.
+//!   point that has every partition, and the last exact point only in favor of an exact one.
 //! - A restore is a metadata record. Any broker may repeat any of its steps (`restore`).
 //!
 //! # Decisions
@@ -41,9 +41,12 @@
 //!   would cost a request each.
 
 mod chain;
+mod check_driver;
 mod cut;
+mod destination_driver;
 mod evidence_driver;
 mod expiry;
+mod history_driver;
 mod load_driver;
 mod member_driver;
 mod names;
@@ -56,14 +59,17 @@ mod round;
 mod schedule;
 mod service_driver;
 pub mod status;
+mod stop_driver;
 mod store_driver;
 mod sweep;
 mod sweep_driver;
+mod transfer_driver;
 mod upload_driver;
 mod writer_driver;
 
 use futures::future::BoxFuture;
 
+pub(crate) use self::stop_driver::StopTerms;
 pub use self::{
     chain::Limits,
     evidence_driver::Discard,
@@ -74,9 +80,12 @@ pub use self::{
     sweep_driver::Defects,
 };
 use crate::{
-    base::{Mono, NodeId, PartitionId},
+    base::{LeaderEpoch, Mono, NodeId, PartitionId},
     coordinator::transaction::gate::Commits,
-    metadata::Image,
+    metadata::{
+        Image,
+        tiers::{Head, Key},
+    },
     pb::{
         backup::{Change, Group, Request, Response},
         tier::{Backup, Config},
@@ -132,6 +141,19 @@ pub trait Host: Send + Sync {
 
     /// What topics inherit from this broker, for the keys that delete records.
     fn retention(&self) -> Vec<Config>;
+
+    /// `allow.everyone.if.no.acl.found`.
+    fn allows_everyone(&self) -> bool;
+
+    /// Has the controller replace the head with the sequence `previous`, for the leader in `epoch`.
+    /// After an error it may have done so, or may still.
+    fn commit_head(
+        &self,
+        key: Key,
+        epoch: LeaderEpoch,
+        previous: u64,
+        head: Head,
+    ) -> BoxFuture<'_, Result<(), String>>;
 
     /// Has the controller make `change`. After an error it may have done so, or may still.
     fn submit(&self, change: Change) -> BoxFuture<'_, Result<(), String>>;

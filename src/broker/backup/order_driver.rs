@@ -7,6 +7,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     Bucket, Service,
+    history_driver::Expired,
     point::is_exact,
     schedule,
     sweep::{Keep, Swept},
@@ -167,6 +168,7 @@ impl Service {
             ));
             let unerased = self.unerased(&point).await.map_err(text)?;
             report.problems.extend(unerased.iter().map(|line| format!("not erased: {line}")));
+            report.lines.extend(self.version_notes().await);
         }
         Ok(report)
     }
@@ -246,9 +248,17 @@ impl Service {
             }
             _ => "no point".to_owned(),
         };
-        let last_exact = self.refresh().await.map_err(text)?.point.map(|p| p.header.last_exact);
-        if last_exact.is_some_and(|number| (1..order.before).contains(&number)) {
-            report.lines.push("note: none of the later points is exact".to_owned());
+        let known = self.refresh().await.map_err(text)?;
+        let last_exact = known.point.as_ref().map(|point| point.header.last_exact);
+        if let Some(number) = last_exact.filter(|last| order.before > 0 && numbers.contains(last)) {
+            let loss = format!(
+                "none of the points after {number} is exact: wait until `vltava backup now` \
+                 succeeds, or pass --discard-last-exact"
+            );
+            if order.executes && !order.discards_last_exact {
+                return Err(loss);
+            }
+            report.lines.extend((!order.discards_last_exact).then(|| format!("note: {loss}")));
         }
         if image.tiers().heads().values().any(|head| !head.is_backup) {
             let tier =
@@ -261,7 +271,19 @@ impl Service {
             return Ok(report);
         }
 
+        let is_all = order.before == 0;
+        let before = if is_all { known.number + 1 } else { order.before };
+        let expired = Expired { before, is_all };
+        let is_recorded = bucket.put_expired(expired).await.is_ok();
         let Swept { objects, .. } = self.sweep(keep).await?;
+        // A full store takes an object only after the deletion.
+        if !is_recorded && let Err(why) = bucket.put_expired(expired).await {
+            report.lines.push(format!(
+                "note: `vltava backup status` reports these points as lost until you run this \
+                 again: {why}"
+            ));
+        }
+
         // So that no broker waits for those points, or advises them. The next regular one does too.
         if self.write_now(Occasion::Asked, POLL_WAIT).await.is_err() {
             self.announce(&schedule::members(&image), 0, 0).await;
@@ -272,6 +294,7 @@ impl Service {
             return Err(format!("point {number} is still in the bucket: run this again"));
         }
         report.lines.push(format!("deleted {history}, and {objects} objects with records"));
+        report.lines.extend(self.version_notes().await);
         Ok(report)
     }
 }

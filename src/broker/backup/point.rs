@@ -193,7 +193,7 @@ impl Draft<'_> {
         point.body.timeline == self.timeline
     }
 
-    fn line(&mut self, is_complete: bool) -> Line {
+    fn line(&mut self, is_complete: bool, is_exact: bool) -> Line {
         let Header { number, clock_ms, .. } = self.header;
         let mut line = match self.ancestor {
             Some(point) => {
@@ -205,10 +205,30 @@ impl Draft<'_> {
             None => Line { oldest: self.lowest, generations: Vec::new() },
         };
         self.header.expires_ms = line.add(number, clock_ms, self.retention_ms);
+
+        // Only an exact point replaces the last exact one.
+        let last_exact = self.ancestor.map(|point| point.header.last_exact);
+        let last_exact = last_exact.filter(|last| !is_exact && *last >= line.oldest.max(1));
         if is_complete {
-            line.expire(clock_ms, self.needed.min(number));
+            line.expire(clock_ms, self.needed.min(last_exact.unwrap_or(number)));
         }
         line
+    }
+
+    /// Remembers that the oldest points are gone, which [`Draft::line`] takes as it finds.
+    fn shortened(&self, had_points: bool) -> Option<pb::Shortened> {
+        let Header { number, clock_ms, .. } = self.header;
+        let is_shortened = match self.parent {
+            Some(parent) => self.lowest > parent.header.oldest,
+            None => had_points && self.lowest == number,
+        };
+
+        let until_ms = clock_ms.saturating_add(self.retention_ms);
+        let latest = match is_shortened {
+            true => pb::Shortened { before: self.lowest, until_ms },
+            false => self.ancestor?.body.shortened?,
+        };
+        (clock_ms < latest.until_ms).then_some(latest)
     }
 
     fn partitions(&self, collected: &mut Collected) -> Vec<Partition> {
@@ -306,7 +326,9 @@ impl Draft<'_> {
         let cut = &collected.cut;
 
         let mut ages = partitions.iter().map(|entry| entry.behind_ms).chain([groups_behind_ms]);
-        let Line { oldest, generations } = self.line(ages.all(|ms| ms < UNKNOWN_AGE_MS));
+        let is_complete = ages.all(|ms| ms < UNKNOWN_AGE_MS);
+        let is_exact = cut.is_consistent && !partitions.iter().any(|entry| entry.is_behind);
+        let Line { oldest, generations } = self.line(is_complete, is_exact);
         for entry in partitions.iter_mut().filter(|entry| entry.forked_after < oldest) {
             entry.forked_after = 0;
         }
@@ -341,6 +363,7 @@ impl Draft<'_> {
             timeline: self.timeline,
             own_from: continued.map_or(first_own, |old| old.body.own_from),
             doubts: doubts(&collected),
+            shortened: self.shortened(Backups::of(before.tiers()).is_active()),
             partitions,
             groups,
             groups_behind_ms,

@@ -8,6 +8,8 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+
 use super::{
     names,
     point::{self, Point},
@@ -23,6 +25,7 @@ use crate::{
         backup::{Commit, Group, Partition, PartitionLoad, Selection},
         tier::{PartitionHead, Restored, Topic},
     },
+    record::batch::{batches, set_producer_id},
 };
 
 /// The producer ids of a copied topic get this bit. No cluster issues such ids, so no live producer
@@ -68,6 +71,39 @@ pub(super) fn is_copy(selection: &Selection) -> bool {
     selection.topic.as_ref().is_some_and(|topic| topic.id != selection.source_id)
 }
 
+/// The batches of `chunk` as a copy has them.
+pub(super) fn with_copied_producers(chunk: &[u8]) -> Bytes {
+    let mut copy = Vec::with_capacity(chunk.len());
+    for (header, batch) in batches(chunk).map_while(Result::ok) {
+        let at = copy.len();
+        copy.extend_from_slice(batch);
+        if header.has_producer_id() {
+            set_producer_id(&mut copy[at..], header.producer_id | COPIED_PRODUCER_BIT);
+        }
+    }
+    copy.into()
+}
+
+/// Whether the partition that is restored from `entry` takes over its tiered segments.
+#[must_use]
+pub const fn keeps_segments(entry: &Partition, is_copy: bool) -> bool {
+    entry.head.is_some() && !is_copy
+}
+
+/// The bytes that a restore copies of `entry`.
+#[must_use]
+pub fn copied_bytes(entry: &Partition, is_copy: bool) -> u64 {
+    let tiered = entry.head.as_ref().filter(|_| is_copy).map_or(0, |head| head.summary().bytes);
+    point::chain_bytes(entry).saturating_add(tiered)
+}
+
+/// Whether those go straight to tiered storage, given whether the restored topic `uploads`. A
+/// partition that keeps its segments gets only the tail that was on its old disks too.
+#[must_use]
+pub const fn bypasses_disks(entry: &Partition, is_copy: bool, uploads: bool) -> bool {
+    uploads && !keeps_segments(entry, is_copy)
+}
+
 /// The head with which a restored partition of a tiered topic begins. `sequence` is the highest in
 /// the name of any of its lists.
 fn head_of(selection: &Selection, topic: &Topic, entry: &Partition, sequence: u64) -> Head {
@@ -106,7 +142,7 @@ pub(super) fn creation(
     let mut heads = Vec::new();
     let mut loads = Vec::new();
     for entry in entries.iter().filter(|entry| (0..topic.partitions).contains(&entry.index)) {
-        if is_topic_tiered(&topic) || (entry.head.is_some() && !is_copy(selection)) {
+        if is_topic_tiered(&topic) || keeps_segments(entry, is_copy(selection)) {
             let sequence = sequences.get(&entry.index).copied().unwrap_or(0);
             let head = head_of(selection, &topic, entry, sequence);
             heads.push(PartitionHead::of((id, entry.index), Some(head)));

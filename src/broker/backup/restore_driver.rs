@@ -4,7 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::Arc,
     time::Duration,
 };
 
@@ -18,11 +18,13 @@ use tokio::time::sleep;
 
 use super::{
     Bucket, Loader, Service, Sink,
+    destination_driver::Measured,
     load_driver::LoadError,
     names,
     point::{self, Point},
-    restore::{self, COPIED_PRODUCER_BIT, Step},
+    restore::{self, Step},
     schedule,
+    transfer_driver::Elected,
 };
 use crate::{
     base::{Mono, Offset},
@@ -38,7 +40,7 @@ use crate::{
         change::{Abort, Advance, Create, Kind, Loaded},
         request, response,
     },
-    record::batch::{batches, set_producer_id},
+    replica::partition::{Partition, restore::restore_pause},
     tier::{
         names::{Folder, sequence_of},
         owner_driver::{Owner, WAITING},
@@ -65,6 +67,9 @@ pub(super) struct Restoring {
     reported: BTreeSet<u32>,
     pub(super) problem: Option<String>,
     pub(super) load_errors: BTreeMap<Key, LoadError>,
+    /// The bytes in the remote log of each running transfer, with its unfinished segment.
+    pub(super) transferred: BTreeMap<Key, u64>,
+    pub(super) measured: Measured,
 }
 
 fn text(error: impl ToString) -> String {
@@ -78,8 +83,15 @@ fn user_of(record: &Record) -> Option<&Arc<str>> {
     }
 }
 
+/// `None` unless `partition` waits for records, and has space for them.
+fn elected(key: Key, partition: &Partition) -> Option<Elected> {
+    let log_end = partition.awaited_offset().filter(|_| restore_pause(partition).is_none())?;
+    let config = Arc::clone(partition.log.config());
+    Some(Elected { key, leader_epoch: partition.leader_epoch(), log_end, config })
+}
+
 impl Service {
-    fn restoring<T>(&self, id: u64, job: impl FnOnce(&mut Restoring) -> T) -> T {
+    pub(super) fn restoring<T>(&self, id: u64, job: impl FnOnce(&mut Restoring) -> T) -> T {
         let restoring = &mut self.memory.lock().restoring;
         if restoring.id != id {
             *restoring = Restoring { id, ..Restoring::default() };
@@ -87,7 +99,7 @@ impl Service {
         job(restoring)
     }
 
-    async fn source(&self, source: Option<Source>) -> Result<Arc<Point>, StoreError> {
+    pub(super) async fn source(&self, source: Option<Source>) -> Result<Arc<Point>, StoreError> {
         let source = source.unwrap_or_default();
         let mut sources = self.sources.lock().await;
         if let Some(point) = sources.iter().find(|point| point.source() == source) {
@@ -347,8 +359,8 @@ impl Service {
 
     async fn load(self: &Arc<Self>, key: Key, load: &Load) -> Result<(), LoadError> {
         let table = Arc::clone(&self.table);
-        let awaited = move || table.with_partition(key, |partition, _| partition.awaited_offset());
-        let Ok(Some(from)) = self.tier.offload(awaited).await else { return Ok(()) };
+        let awaited = move || table.with_partition(key, |partition, _| elected(key, partition));
+        let Ok(Some(replica)) = self.tier.offload(awaited).await else { return Ok(()) };
 
         let point = self.source(load.source).await?;
         let source = (names::uuid(&load.source_id), key.1);
@@ -359,12 +371,11 @@ impl Service {
         let image = self.host.image();
         let restore = Backups::of(image.tiers()).last_restore().filter(|r| r.id == load.restore);
         let skips_defects = restore.is_some_and(|restore| restore.skips_defects);
-        let loader = Loader { tier: &self.tier, entry, from, skips_defects };
-        let mut sink = LogSink { service: self, key, is_copy: source != key };
-        for defect in loader.run(&mut sink).await?.skipped {
-            let partition = self.name_of(key);
-            tracing::error!(%partition, "Restoring without the records of: {defect}");
+        let loader = Loader { tier: &self.tier, entry, from: replica.log_end, skips_defects };
+        if Box::pin(self.transfer(&replica, loader)).await? {
+            return Ok(());
         }
+        loader.run(&mut LogSink { service: self, key, is_copy: source != key }).await?;
 
         let (table, offsets) = (Arc::clone(&self.table), entry.start..point::end(entry));
         let open = move || {
@@ -378,8 +389,18 @@ impl Service {
         self.tier.offload(open).await.map_err(LoadError::Failed)
     }
 
-    /// Tells the controller of the loads that are committed, until the task is dropped.
-    pub(super) async fn report_loads(&self) {
+    pub(super) fn log_skipped(&self, key: Key, defect: &StoreError) {
+        let partition = self.name_of(key);
+        tracing::error!(%partition, "Restoring without the records of: {defect}");
+    }
+
+    /// Reports on the loads, until the task is dropped.
+    pub(super) async fn report_loads(self: &Arc<Self>) {
+        tokio::join!(Box::pin(self.end_loads()), Box::pin(self.measure_restores()));
+    }
+
+    /// Tells the controller of the loads that are committed.
+    async fn end_loads(self: &Arc<Self>) {
         loop {
             sleep(LOOK_EVERY).await;
             let loads = self.own_loads();
@@ -402,7 +423,13 @@ impl Service {
                 loads.into_iter().filter_map(of).collect::<Vec<_>>()
             };
             let partitions = self.tier.offload(done).await;
-            if !partitions.is_empty() {
+
+            let keys: Vec<_> =
+                partitions.iter().map(|p| names::key(&p.topic_id, p.partition)).collect();
+            if self.has_paused_follower(&keys).await {
+                // The restore would end with a replica that cannot catch up.
+                sleep(RETRY_PAUSE).await;
+            } else if !partitions.is_empty() {
                 // After a failure the next look finds them again.
                 let loaded = Loaded { broker_id: self.table.node_id.0, partitions };
                 _ = self.change(Kind::Loaded(loaded)).await;
@@ -418,33 +445,25 @@ struct LogSink<'a> {
     is_copy: bool,
 }
 
-fn with_copied_producers(chunk: &[u8]) -> Vec<u8> {
-    let mut copy = Vec::with_capacity(chunk.len());
-    for (header, batch) in batches(chunk).map_while(Result::ok) {
-        let at = copy.len();
-        copy.extend_from_slice(batch);
-        if header.has_producer_id() {
-            set_producer_id(&mut copy[at..], header.producer_id | COPIED_PRODUCER_BIT);
-        }
-    }
-    copy
-}
-
 impl Sink for LogSink<'_> {
     fn take(&mut self, chunk: Bytes, offsets: Range<Offset>) -> BoxFuture<'_, Result<(), String>> {
         let Self { service, key, is_copy } = *self;
         let table = Arc::clone(&service.table);
-        service.loaded_bytes.fetch_add(chunk.len() as u64, Relaxed);
 
         let append = move || {
-            let chunk = if is_copy { with_copied_producers(&chunk).into() } else { chunk };
+            let chunk = if is_copy { restore::with_copied_producers(&chunk) } else { chunk };
             let appended = table.with_partition(key, |partition, now| {
                 partition.awaited_offset().ok_or("its leader has changed")?;
+                partition.admit_restored(chunk.len() as u64).map_err(text)?;
                 partition.append_loaded(&chunk, offsets, now).map_err(text)
             });
             table.settle(key);
             appended.map_err(text)?
         };
         Box::pin(service.tier.offload(append))
+    }
+
+    fn note_skipped(&mut self, defect: &StoreError) {
+        self.service.log_skipped(self.key, defect);
     }
 }

@@ -6,7 +6,7 @@
 //! 2. **Pause**: delay new commit decisions, and finish the markers of earlier ones.
 //! 3. **Read offsets.** They precede the ends, so an application may repeat input, but skips none.
 //! 4. **Read ends**: the high watermarks. The last stable offset would hide committed records behind
-//!    an open transaction.
+//!    an open transaction. Records with `acks=1` above them count too, once they are replicated.
 //! 5. **Release** the commits, and report who led what throughout.
 //! 6. **Confirm** with the controller that those were the leaders.
 //!

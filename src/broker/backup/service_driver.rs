@@ -3,18 +3,19 @@
 use std::{
     any::Any,
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Weak, atomic::AtomicU64},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use tokio::{
-    sync::Notify,
+    sync::{Notify, watch},
     task::{AbortHandle, JoinSet},
     time::{sleep, timeout},
 };
 
 use super::{
     Bucket, Host, chain,
+    check_driver::Checks,
     member_driver::Session,
     point::{self, Point},
     progress::Progress,
@@ -42,8 +43,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const CHORES_EVERY: Duration = Duration::from_secs(3600);
 const CHORES_RETRY: Duration = Duration::from_secs(30);
-/// A shutdown waits so long for its point.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// What a broker knows of the bucket's points.
 #[derive(Debug, Clone)]
@@ -92,6 +91,10 @@ pub(super) struct Memory {
     /// The partitions whose chains the next round is to replace.
     pub(super) defective: BTreeSet<Key>,
     pub(super) commit_delay: Duration,
+    /// The epochs of the brokers that have announced their stop.
+    pub(super) stopping: BTreeSet<i64>,
+    /// This broker stops without a point.
+    pub(super) has_last_point_failed: bool,
     pub(super) restoring: Restoring,
     /// Operators' orders by ticket; `None` while one runs.
     pub(super) orders: BTreeMap<u64, Option<Result<Report, String>>>,
@@ -114,8 +117,8 @@ pub struct Service {
     learning: tokio::sync::Mutex<()>,
     /// The points that a restore reads.
     pub(super) sources: tokio::sync::Mutex<Vec<Arc<Point>>>,
-    pub(super) loaded_bytes: AtomicU64,
     pub(super) chores: Notify,
+    pub(super) checks: watch::Sender<Checks>,
     tasks: Mutex<JoinSet<()>>,
 }
 
@@ -151,8 +154,8 @@ impl Service {
             writing: tokio::sync::Mutex::default(),
             learning: tokio::sync::Mutex::default(),
             sources: tokio::sync::Mutex::default(),
-            loaded_bytes: AtomicU64::new(0),
             chores: Notify::new(),
+            checks: watch::Sender::new(Checks::default()),
             tasks: Mutex::default(),
         });
         let weak: Weak<dyn Points> = Arc::<Self>::downgrade(&service);
@@ -182,7 +185,17 @@ impl Service {
         let chores = Box::pin(self.run_chores());
         let restores = Box::pin(self.run_restores());
         let (loads, stand_ins) = (Box::pin(self.run_loads()), Box::pin(self.run_stand_ins()));
-        tokio::join!(follow, writes, chores, restores, loads, self.report_loads(), stand_ins);
+        let checks = Box::pin(self.run_checks());
+        tokio::join!(
+            follow,
+            writes,
+            chores,
+            restores,
+            loads,
+            self.report_loads(),
+            stand_ins,
+            checks
+        );
     }
 
     /// While this broker is the keeper and cannot reach the bucket, has another renew the ownership.
@@ -504,20 +517,6 @@ impl Service {
             // Random, so that two who collide do not do so again.
             sleep(Duration::from_millis(20 + self.tier.entropy.u64() % 200)).await;
         }
-    }
-
-    /// Writes a point before this broker stops, as it may be the last that runs.
-    pub async fn write_last(self: &Arc<Self>) {
-        if self.check_enabled(&self.host.image()).is_err() {
-            return;
-        }
-        let last = self.write_now(Occasion::Shutdown, SHUTDOWN_TIMEOUT);
-        let why = match timeout(SHUTDOWN_TIMEOUT, last).await {
-            Ok(Ok(_)) => return,
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("it took more than {} s", SHUTDOWN_TIMEOUT.as_secs()),
-        };
-        tracing::warn!("Stopping without a new restore point: {why}");
     }
 
     async fn do_chores(&self, chores: &mut Chores) -> Result<(), String> {

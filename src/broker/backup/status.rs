@@ -1,10 +1,11 @@
 //! What metrics, `vltava backup status` and `vltava doctor` say of the points. It all comes from the
 //! newest point that was written, and never from what is under way.
 
-use std::{sync::atomic::Ordering::Relaxed, time::Duration};
+use std::time::Duration;
 
 use super::{
     Service,
+    expiry::last_kept_longer,
     load_driver::LoadError,
     names,
     point::{Point, UNKNOWN_AGE_MS, is_exact},
@@ -86,6 +87,16 @@ fn fork_notes(point: &Point) -> impl Iterator<Item = String> {
     })
 }
 
+/// How to make a lowered retention apply, if earlier points prevent that.
+fn retention_note(point: &Point, retention_ms: i64) -> Option<String> {
+    let last = last_kept_longer(&point.body.generations, point.header.clock_ms, retention_ms)?;
+    Some(format!(
+        "the points up to {last} have a longer retention than is configured now, and no later one \
+         expires before them: `vltava backup expire --before {}` deletes them",
+        last + 1
+    ))
+}
+
 fn describe_restore(image: &Image, restore: &Restore, status: &mut Status) {
     let number = restore.source.map_or(0, |source| source.number);
     let topics = restore.topics.iter().filter_map(|selection| selection.topic.as_ref());
@@ -153,16 +164,13 @@ impl Service {
     pub fn status(&self, names_topics: bool) -> Status {
         let image = self.host.image();
         let backups = Backups::of(image.tiers());
-        let mut status = Status {
-            state: backups.state(),
-            loaded_bytes: self.loaded_bytes.load(Relaxed),
-            ..Status::default()
-        };
+        let mut status = Status { state: backups.state(), ..Status::default() };
         if let Some(restore) = backups.last_restore() {
             describe_restore(&image, restore, &mut status);
         }
         if names_topics {
             self.describe_loads(&mut status);
+            self.describe_progress(&mut status);
         } else {
             status.topics.clear();
             status.problems.fill(format!("a restore is unfinished or was aborted: {HIDDEN}"));
@@ -281,6 +289,7 @@ impl Service {
         status
             .notes
             .extend(point.as_deref().filter(|_| names_topics).into_iter().flat_map(fork_notes));
+        status.notes.extend(point.and_then(|point| retention_note(&point, settings.retention_ms)));
         if image.configs().of_kind(ResourceType::Topic).any(|(_, keys)| keys.contains_key(ORIGIN)) {
             status.notes.push("mirror topics are in no point until they are promoted".to_owned());
         }

@@ -23,7 +23,7 @@ const HEADER_BYTES: usize = 512;
 const CONCURRENCY: usize = 32;
 /// No piece is longer than a piece and Kafka's largest batch.
 const LINK_BYTES_MAX: u64 = 3 << 30;
-/// So many points are tried before all count as unreadable, as they are with another key.
+/// After so many unreadable points, as with another key, a search reads only the headers.
 const UNREADABLE_MAX: usize = 8;
 
 /// The points in a tier's bucket.
@@ -37,7 +37,7 @@ pub struct Newest {
     pub numbers: Vec<u64>,
     /// The newest that can be read.
     pub point: Option<Point>,
-    /// Why the newer ones cannot.
+    /// Why the newer ones cannot. Of many, only the newest are named.
     pub problems: Vec<StoreError>,
 }
 
@@ -86,7 +86,17 @@ impl Bucket<'_> {
     async fn read_point(self, number: u64) -> Result<Point, ReadError> {
         let name = names::point(number);
         let content = self.0.store.get(&name, None).await?;
-        let (header, hash) = self.parse_header(number, &content)?;
+        let has_readable_body = || {
+            let body = content.get(HEADER_BYTES..).unwrap_or_default();
+            self.0.unseal::<pb::Point>(&name, body).is_ok()
+        };
+        let (header, hash) = match self.parse_header(number, &content) {
+            // Both parts have the same key.
+            Err(ReadError::WrongKey(_)) if has_readable_body() => {
+                return Err(self.0.corrupt(&name, "its header has changed").into());
+            }
+            parsed => parsed?,
+        };
 
         let sealed = &content[HEADER_BYTES..];
         if header.body != Some(names::hash(sealed)) {
@@ -117,17 +127,37 @@ impl Bucket<'_> {
         }
     }
 
-    /// Lists the points, and reads the newest.
+    /// `numbers` without the last ones whose headers cannot be read.
+    async fn skip_unreadable(self, mut numbers: Vec<u64>) -> Result<Vec<u64>, StoreError> {
+        let newest_first: Vec<_> = numbers.iter().rev().copied().collect();
+        let read = move |number: u64| self.hashed_header(number);
+        let mut headers = stream::iter(newest_first).map(read).buffered(CONCURRENCY);
+
+        while let Some(header) = headers.next().await {
+            match header {
+                Ok(_) => break,
+                Err(ReadError::Store(failed @ StoreError::Failed(..))) => return Err(failed),
+                Err(_) => _ = numbers.pop(),
+            }
+        }
+        Ok(numbers)
+    }
+
+    /// Lists the points, and reads the newest that can be read.
     ///
     /// # Errors
     /// A request failed.
     pub async fn newest(self) -> Result<Newest, StoreError> {
         let mut newest = Newest { numbers: self.numbers().await?, ..Newest::default() };
-        for number in newest.numbers.clone().into_iter().rev().take(UNREADABLE_MAX) {
+        let mut untried = newest.numbers.clone();
+        while let Some(number) = untried.pop() {
             match self.read_point(number).await {
                 Ok(point) => return Ok(Newest { point: Some(point), ..newest }),
                 Err(ReadError::Store(failed @ StoreError::Failed(..))) => return Err(failed),
                 Err(unreadable) => newest.problems.push(unreadable.into_store_error()),
+            }
+            if newest.problems.len() >= UNREADABLE_MAX {
+                untried = self.skip_unreadable(untried).await?;
             }
         }
         Ok(newest)
@@ -179,11 +209,14 @@ impl Bucket<'_> {
         }
     }
 
+    async fn read_page(self, link: Link) -> Result<Vec<Link>, ReadError> {
+        let content = self.content(&link).await?;
+        Ok(self.0.unseal::<Page>(&names::object(names::object_of(&link)), &content)?.links)
+    }
+
     /// The pieces of a page.
     pub(super) async fn page(self, link: &Link) -> Result<Vec<Link>, StoreError> {
-        let content = self.content(link).await?;
-        let page = self.0.unseal::<Page>(&names::object(names::object_of(link)), &content);
-        Ok(page.map_err(ReadError::into_store_error)?.links)
+        self.read_page(*link).await.map_err(ReadError::into_store_error)
     }
 
     /// The pieces that `link` stands for.
@@ -193,8 +226,13 @@ impl Bucket<'_> {
 
     /// All links of `chain`, with the pieces of its pages.
     pub(super) async fn links(self, chain: &Chain) -> Result<Vec<Link>, StoreError> {
+        self.read_links(chain).await.map_err(ReadError::into_store_error)
+    }
+
+    /// The same, for a caller that acts on a key that does not fit.
+    pub(super) async fn read_links(self, chain: &Chain) -> Result<Vec<Link>, ReadError> {
         let pages: Vec<_> = chain.links.iter().copied().filter(is_page).collect();
-        let each = stream::iter(pages).map(|page| self.pieces_of(page)).buffered(CONCURRENCY);
+        let each = stream::iter(pages).map(|page| self.read_page(page)).buffered(CONCURRENCY);
         let mut links: Vec<Link> = each.try_concat().await?;
         links.extend(&chain.links);
         Ok(links)

@@ -31,6 +31,9 @@ const CONCURRENCY: usize = 8;
 const AUDIT_INTERVALS: i64 = 24;
 const AUDIT_MS_MAX: i64 = 3_600_000;
 
+/// By default the lifecycle rules of S3 archive no smaller object.
+const ARCHIVED_BYTES_MIN: u64 = 128 << 10;
+
 /// The objects of each partition that are missing, truncated or corrupt.
 pub type Defects = BTreeMap<Key, Vec<StoreError>>;
 
@@ -74,7 +77,16 @@ impl Bucket<'_> {
     ) -> Result<Vec<StoreError>, StoreError> {
         let mut defects = Vec::new();
         for chain in entry.chain.iter().chain(&entry.next) {
-            let links = unless_bad(self.links(chain).await, &mut defects)?.unwrap_or_default();
+            let links = match self.read_links(chain).await {
+                Ok(links) => links,
+                Err(ReadError::Store(failed @ StoreError::Failed(..))) => return Err(failed),
+                // Also a page whose key is gone: only a new chain does without it.
+                Err(unreadable) => {
+                    defects.push(unreadable.into_store_error());
+                    continue;
+                }
+            };
+
             let is_needed = |link: &&Link| !is_page(link) && link.end > point::floor(entry);
             for link in links.iter().filter(is_needed) {
                 let name = names::object(names::object_of(link));
@@ -92,6 +104,29 @@ impl Bucket<'_> {
         Ok(defects)
     }
 
+    /// Fails if the oldest objects of `entries` are archived, which a listing does not show.
+    async fn probe_oldest(
+        self,
+        entries: &[Partition],
+        sizes: &BTreeMap<ObjectId, u64>,
+    ) -> Result<(), StoreError> {
+        // The first piece of a chain is in no page, and is about its oldest.
+        let mut named = BTreeSet::new();
+        for entry in entries {
+            let Some(chain) = &entry.chain else { continue };
+            named.extend(chain.links.iter().map(names::object_of));
+        }
+
+        let oldest = |bytes_min: u64| {
+            named.iter().copied().find(|id| sizes.get(id).is_some_and(|size| *size >= bytes_min))
+        };
+        let samples: BTreeSet<_> = [1, ARCHIVED_BYTES_MIN].into_iter().filter_map(oldest).collect();
+        for id in samples {
+            self.0.probe_object(&names::object(id)).await?;
+        }
+        Ok(())
+    }
+
     /// What the chains of `entries` lack, as far as a listing shows, or with `reads` their content.
     ///
     /// # Errors
@@ -100,6 +135,7 @@ impl Bucket<'_> {
         let sizes = self.0.store.sizes(DATA, &|_| true).await?.into_iter();
         let sizes = sizes.filter_map(|(name, size)| Some((names::parse_object(&name)?, size)));
         let sizes: &BTreeMap<_, _> = &sizes.collect();
+        self.probe_oldest(entries, sizes).await?;
 
         let audit = |at: usize| async move {
             let defects = self.defects_of(&entries[at], sizes, reads).await?;

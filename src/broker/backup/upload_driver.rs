@@ -108,7 +108,7 @@ pub(super) struct Uploader {
     until: Mono,
 }
 
-fn keys_of(all: &[Leadership]) -> BTreeSet<Key> {
+pub(super) fn keys_of(all: &[Leadership]) -> BTreeSet<Key> {
     all.iter().map(|one| names::key(&one.topic_id, one.partition)).collect()
 }
 
@@ -131,13 +131,14 @@ impl Uploader {
         });
 
         let limits = service.host.settings().limits;
+        let key_id = service.tier.rotation_key_id();
         Self {
             round,
             parent,
             noted,
             keys,
             defective: keys_of(&upload.defective),
-            terms: Terms { number, erase_before_ms: upload.erase_before_ms, limits },
+            terms: Terms { number, erase_before_ms: upload.erase_before_ms, limits, key_id },
             until: service.now().mono.after_ms(upload.window_ms),
             upload,
         }
@@ -185,7 +186,7 @@ impl Uploader {
             let is_current =
                 *round == self.round && !partition.is_stale && end == Some(log.target());
             Some(Partition {
-                is_behind: !is_current || log.end.has_uncommitted,
+                is_behind: !is_current || log.end.has_uncommitted || log.lacks_acked(),
                 ..partition.clone()
             })
         };
@@ -231,6 +232,11 @@ impl Work<'_> {
                 if self.log.end.has_uncommitted {
                     self.service.progress.lock().fail(format!(
                         "{} is below min.insync.replicas, so its newest records are not committed",
+                        self.service.name_of(self.key)
+                    ));
+                } else if self.log.lacks_acked() && self.log.start.is_settled {
+                    self.service.progress.lock().fail(format!(
+                        "{} has acknowledged records that its followers have not fetched in time",
                         self.service.name_of(self.key)
                     ));
                 }
@@ -440,6 +446,10 @@ impl Work<'_> {
                 (links.clone(), self.merge(&chain.links[links], level, may_pack).await?)
             }
             Upkeep::Fold(links) => (links.clone(), vec![self.fold(&chain.links[links]).await?]),
+            Upkeep::Reencrypt(at) => {
+                let pieces = Bucket(&self.service.tier).page(&chain.links[at]).await?;
+                (at..at + 1, vec![self.fold(&pieces).await?])
+            }
         };
         chain.links.splice(range, links);
         chain::adopt(chain, self.log, self.uploader.upload.clock_ms);
@@ -488,6 +498,7 @@ impl Work<'_> {
             end: pieces[pieces.len() - 1].end,
             written_ms: pieces.iter().map(|piece| piece.written_ms).min().unwrap_or(0),
             paged_bytes: pieces.iter().map(|piece| piece.length).sum(),
+            key_id: self.uploader.terms.key_id,
             ..Link::default()
         };
         bucket.put(id, content).await.map(|()| link)

@@ -164,7 +164,7 @@ impl Service {
         }
     }
 
-    async fn check_writer(&self) -> Result<(), WriteError> {
+    pub(super) async fn check_writer(&self) -> Result<(), WriteError> {
         let image = self.host.image();
         self.check_enabled(&image)?;
         self.tier.check_owner(image.tiers()).await.map_err(WriteError::NotOwner)

@@ -16,7 +16,7 @@ use crate::{
     base::{LeaderEpoch, NodeId, Now, PartitionId, TopicPartition, Uuid},
     log::{Log, gate::Reason},
     metadata::backup::Backups,
-    metadata::{Delta, Image, PartitionDiff, PartitionRegistration},
+    metadata::{Delta, Image, PartitionDiff, PartitionRegistration, reverts::is_abandoned},
 };
 
 /// A partition that this broker began or ceased to lead: coordinators live on those.
@@ -223,6 +223,8 @@ impl ReplicaTable {
         let (now, mut registration) = (self.clock.now(), new.clone());
         // If this broker may not lead yet, nobody does until then.
         registration.leader.take_if(|leader| *leader == self.node_id && !leads);
+        registration.leader.take_if(|_| is_abandoned(new, self.node_id));
+        let source = registration.leader.filter(|leader| *leader != self.node_id);
         let key = (diff.topic_id, diff.partition);
         let head = self.tiered.tiers.load().heads().get(&key).cloned();
         let (tier, has_head) =
@@ -251,7 +253,7 @@ impl ReplicaTable {
         if anew {
             published.following.push(Following {
                 slot: Arc::clone(&slot),
-                leader: new.leader.filter(|l| *l != self.node_id),
+                leader: source,
                 leader_epoch: new.leader_epoch,
             });
         }

@@ -14,13 +14,17 @@ use super::{
     forward::Failure,
 };
 use crate::{
-    backup::{Host, Limits, OFFSETS_TOPIC, Offsets, SHARE_STATE_TOPIC, Service, Settings},
-    base::{ErrorCode, Mono, NodeId, PartitionId, Uuid, blocking::Mutex},
+    backup::{
+        Host, Limits, OFFSETS_TOPIC, Offsets, SHARE_STATE_TOPIC, Service, Settings, StopTerms,
+    },
+    base::{ErrorCode, LeaderEpoch, Mono, NodeId, PartitionId, Uuid, blocking::Mutex},
     config::tier::TierKeys,
     coordinator::transaction::gate::Commits,
     metadata::{
         Image,
         acls::{Operation, ResourceKind},
+        backup::CHECK_UNFINISHED,
+        tiers::{Head, Key},
     },
     net::{PeerClient, PeerConfig},
     pb::{
@@ -32,6 +36,7 @@ use crate::{
     tier::{
         Tier,
         backup_driver::{backup_of, inherited_retention, stamped},
+        disk_driver::Disk,
     },
     wire::{
         api::{
@@ -49,7 +54,8 @@ use crate::{
 };
 
 const SUBMIT_TIMEOUT_MS: i32 = 10_000;
-const EXAMINE_TIMEOUT: Duration = Duration::from_secs(4);
+/// One request waits so long for the check of the bucket.
+const CHECK_WAIT: Duration = Duration::from_secs(4);
 /// The first version of OffsetCommit with topic ids.
 const OFFSET_COMMIT_VERSION: i16 = 10;
 
@@ -65,6 +71,12 @@ fn describe(Failure { code, message }: Failure) -> String {
 #[must_use]
 pub fn service(broker: &Arc<Broker>) -> Option<Arc<Service>> {
     let tier = Arc::clone(broker.replicas.tiered.tier.get()?);
+    if let Some(dir) = broker.replicas.dirs().first()
+        && let Some(disk) = Disk::of(&**dir.log_dir.fs(), dir.log_dir.path(), dir.id)
+    {
+        _ = tier.disk.set(disk);
+    }
+
     let host = OfBroker {
         broker: Arc::clone(broker),
         tier: Arc::clone(&tier),
@@ -72,6 +84,20 @@ pub fn service(broker: &Arc<Broker>) -> Option<Arc<Service>> {
         settings: Mutex::default(),
     };
     Some(Service::new(Box::new(host), tier, Arc::clone(&broker.replicas)))
+}
+
+/// Writes a restore point before `broker` stops, if it writes any. `is_forced` if the stop will not
+/// wait for other replicas; a stop that gives up that wait calls this again.
+pub async fn write_last(broker: &Broker, is_forced: bool) {
+    let Some(service) = Service::of(&broker.replicas) else { return };
+    let Some(tier) = broker.replicas.tiered.tier.get() else { return };
+    let wait_ms = u64::try_from(broker.settings.cluster.controlled_shutdown_wait_ms).unwrap_or(0);
+    let terms = StopTerms {
+        is_forced,
+        wait_max: Duration::from_millis(wait_ms),
+        watch: broker.tier_keeper(tier).restart_wait(),
+    };
+    Box::pin(service.write_last(terms)).await;
 }
 
 pub(super) async fn respond(broker: &Broker, request: TierRequest) -> Result<Bytes, String> {
@@ -88,20 +114,24 @@ pub(super) async fn respond(broker: &Broker, request: TierRequest) -> Result<Byt
     Ok(content.into())
 }
 
-/// The status for `doctor` and the console. If that `probes`, one broker reads the newest point too.
-pub(super) async fn status_for(broker: &Broker, caller: &Caller, probes: bool) -> Bytes {
+/// The status for `doctor` and the console. For a probe, one broker checks the bucket too.
+pub(super) async fn status_for(broker: &Broker, caller: &Caller, request: &TierRequest) -> Bytes {
     let Some(service) = Service::of(&broker.replicas) else { return Bytes::new() };
     let image = broker.image();
     let may_describe = |name: &str| caller.may(Operation::Describe, ResourceKind::Topic, name);
     let mut status = service.status(image.topics().iter().all(|topic| may_describe(&topic.name)));
 
-    if probes && is_janitor(&image, broker.node_id) {
-        match timeout(EXAMINE_TIMEOUT, Box::pin(service.examine())).await {
-            Ok(Ok(defects)) => status.problems.extend(defects),
-            Ok(Err(why)) => status.problems.push(format!("the newest point cannot be read: {why}")),
-            Err(_) => status.notes.push(
-                "its objects are too many to be checked now: run `vltava restore plan`".to_owned(),
-            ),
+    let polled = <[u8; 8]>::try_from(&request.backup[..]).ok().map(u64::from_be_bytes);
+    // A probe that writes is followed by one that reads.
+    let probes = request.action == action::PROBE && !request.execute;
+    if polled.is_some() || (probes && is_janitor(&image, broker.node_id)) {
+        let number = service.request_check(polled);
+        match timeout(CHECK_WAIT, service.await_check(number)).await {
+            Ok(problems) => status.problems.extend(problems),
+            Err(_) => {
+                status.pending_check = number;
+                status.notes.push(CHECK_UNFINISHED.to_owned());
+            }
         }
     }
     status.encode_to_vec().into()
@@ -112,7 +142,7 @@ pub(super) fn describe_order(content: &[u8]) -> Option<String> {
     Some(match Order::decode(content).unwrap_or_default().kind {
         Some(order::Kind::Poll(_)) => return None,
         Some(order::Kind::Now(now)) => format!("BACKUP NOW rewrite={}", now.rewrites),
-        Some(order::Kind::Expire(order::Expire { before, executes })) => {
+        Some(order::Kind::Expire(order::Expire { before, executes, .. })) => {
             format!("BACKUP EXPIRE before={before} execute={executes}")
         }
         Some(order::Kind::Change(Change { kind: Some(change::Kind::Begin(restore)) })) => {
@@ -247,6 +277,23 @@ impl Host for OfBroker {
 
     fn retention(&self) -> Vec<Config> {
         inherited_retention(&self.broker.layers(&self.broker.image()))
+    }
+
+    fn allows_everyone(&self) -> bool {
+        self.broker.settings.layers.get("allow.everyone.if.no.acl.found")
+    }
+
+    fn commit_head(
+        &self,
+        key: Key,
+        epoch: LeaderEpoch,
+        previous: u64,
+        head: Head,
+    ) -> BoxFuture<'_, Result<(), String>> {
+        use crate::replica::tiered::Host as _;
+
+        let driver = self.broker.tier_driver(&self.tier);
+        Box::pin(async move { driver.commit(key, epoch, previous, Some(head)).await })
     }
 
     fn submit(&self, change: Change) -> BoxFuture<'_, Result<(), String>> {

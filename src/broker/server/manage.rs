@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     base::{ports::Space, space::purge_is_near},
+    metadata::hold,
     pb::controller::{self as pb, submit_reply::Reply, submit_request::Command},
     wire::manage::{
         BrokerLoad, DirectorySpace, ManageRequest, ManageResponse, NodeRemoval, PartitionMove,
@@ -36,6 +37,7 @@ pub(super) async fn manage(node: &dyn Admin, _: &Caller, r: ManageRequest) -> Ma
         name: r.name,
         throttle: r.throttle,
         allow_fewer_racks: r.allow_fewer_racks,
+        lose_deleted_topics: r.lose_deleted_topics,
     });
     let reply = match node.submit(command, TIMEOUT_MS).await {
         Ok(Reply::Manage(reply)) => reply,
@@ -44,6 +46,7 @@ pub(super) async fn manage(node: &dyn Admin, _: &Caller, r: ManageRequest) -> Ma
             return ManageResponse { error_code, error_message, ..Default::default() };
         }
     };
+    let purges_early = hold::purges_early(&node.image());
     ManageResponse {
         format_level: node.image().features().format_level().cast_signed(),
         is_running: reply.is_running,
@@ -66,12 +69,19 @@ pub(super) async fn manage(node: &dyn Admin, _: &Caller, r: ManageRequest) -> Ma
         deleted: each!(reply.deleted => RestorableTopic {
             name, partitions, bytes, deleted_ms, expires_ms; topic_id = uuid
         }),
-        directories: reply.disks.iter().flat_map(directories).collect(),
+        directories: reply
+            .disks
+            .iter()
+            .flat_map(|report| directories(report, purges_early))
+            .collect(),
         ..Default::default()
     }
 }
 
-fn directories(report: &pb::BrokerDirs) -> impl Iterator<Item = DirectorySpace> {
+fn directories(
+    report: &pb::BrokerDirs,
+    purges_early: bool,
+) -> impl Iterator<Item = DirectorySpace> {
     let signed = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
     let deleted = |dir: &pb::DirUsage| dir.deleted.first().map_or(0, |sum| sum.bytes);
     report.dirs.iter().map(move |dir| {
@@ -88,7 +98,7 @@ fn directories(report: &pb::BrokerDirs) -> impl Iterator<Item = DirectorySpace> 
             total_bytes: signed(dir.total_bytes),
             free_bytes: signed(dir.free_bytes),
             deleted_bytes: signed(deleted(dir)),
-            is_purge_near: deleted(dir) > 0 && purge_is_near(space, on_disk),
+            is_purge_near: purges_early && deleted(dir) > 0 && purge_is_near(space, on_disk),
             preallocated_bytes: held(|h| h.preallocated_bytes),
             removing_bytes: held(|h| h.removing_bytes),
             quarantine_bytes: held(|h| h.quarantine_bytes),

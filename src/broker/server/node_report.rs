@@ -111,7 +111,7 @@ pub(super) async fn compile(broker: &Broker, caller: &Caller) -> NodeReport {
 }
 
 /// Replaces what `caller` may not describe by counts.
-fn hide_topics(report: &mut NodeReport, image: &Image, caller: &Caller) {
+pub(super) fn hide_topics(report: &mut NodeReport, image: &Image, caller: &Caller) {
     for txn in report.hanging.iter_mut().filter(|txn| !caller.sees_topic(&txn.topic)) {
         *txn = HangingTransaction::default();
     }

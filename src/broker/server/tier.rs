@@ -28,13 +28,12 @@ use crate::{
     replica::tiered::{
         Worker,
         driver::{TierDriver, is_gone, is_janitor},
-        order_driver::Order,
+        order_driver::{NEEDS_DISCARD, Order},
     },
     tier::{
         Tier,
         hold::MAY_BE_IN_POINTS,
         keeper_driver::{Claim, Keeper},
-        names,
         owner_driver::WAITING,
     },
     wire::tier::{TierRequest, TierResponse, TieredTopic, action},
@@ -56,7 +55,7 @@ pub(super) async fn tier(broker: &Broker, caller: &Caller, request: TierRequest)
         (action::RESTORE, _) => return restore(broker, request).await,
         (action::CLAIM, Some(tier)) => claim(broker, tier, request.execute).await,
         (action::CLEAN, Some(tier)) if request.topic.is_empty() => {
-            clean_unknown_topics(broker, tier, request.execute).await
+            clean_unknown_topics(broker, tier, &request).await
         }
         (action::REPAIR, Some(_)) if request.topic.is_empty() => Ok(topics_with_heads(broker)),
         (action::REPAIR | action::CLEAN, Some(_)) => Ok(order(broker, &request).await),
@@ -138,7 +137,7 @@ async fn order(broker: &Broker, request: &TierRequest) -> TierResponse {
     let (image, executes) = (broker.image(), request.execute);
     let order = match request.action {
         action::REPAIR => Order::Repair { skips: request.skip, executes },
-        _ => Order::Clean { executes },
+        _ => Order::Clean { executes, discards: request.skip },
     };
     let heads =
         image.topics().id_of(&request.topic).into_iter().flat_map(|id| image.tiers().of_topic(id));
@@ -173,16 +172,18 @@ async fn order(broker: &Broker, request: &TierRequest) -> TierResponse {
 
 /// The partitions that have lists in the bucket, but no head.
 async fn headless(broker: &Broker, tier: &Tier) -> Result<BTreeSet<Key>, String> {
-    let lists = tier.store.list(names::LISTS, &|_| true).await.map_err(|e| e.to_string())?;
-    let (image, keys) = (broker.image(), lists.iter().filter_map(|name| names::key_of_list(name)));
-    Ok(keys.filter(|key| !image.tiers().heads().contains_key(key)).collect())
+    let mut keys = tier.listed_partitions().await.map_err(|e| e.to_string())?;
+    let image = broker.image();
+    keys.retain(|key| !image.tiers().heads().contains_key(key));
+    Ok(keys)
 }
 
 async fn clean_unknown_topics(
     broker: &Broker,
     tier: &Arc<Tier>,
-    executes: bool,
+    request: &TierRequest,
 ) -> Result<TierResponse, String> {
+    let TierRequest { execute: executes, skip: discards, .. } = *request;
     let (mut response, host) = (TierResponse::default(), broker.tier_driver(tier));
     if !is_janitor(&broker.image(), broker.node_id) {
         return Ok(response);
@@ -197,11 +198,16 @@ async fn clean_unknown_topics(
         }
         response.notes.extend(service.clean_superseded(executes).await?);
     }
+    let is_refused = !discards && !keys.is_empty();
     for key in keys {
-        match (Worker { host: &host, tier, key }).clean_unknown(executes).await {
+        match (Worker { host: &host, tier, key }).clean_unknown(executes && discards).await {
             Ok(line) => response.notes.push(line),
             Err(why) => response.problems.push(format!("topic id {}: {why}", key.0)),
         }
+    }
+    if is_refused {
+        let lines = if executes { &mut response.problems } else { &mut response.notes };
+        lines.push(NEEDS_DISCARD.to_owned());
     }
     Ok(response)
 }
@@ -284,7 +290,7 @@ async fn status(broker: &Broker, caller: &Caller, request: &TierRequest) -> Tier
             checked.err().or_else(|| tier.read_failure()).or_else(round).unwrap_or_default();
         (response.url, response.is_read_only) = (tier.store.url(""), tier.is_read_only());
         response.backup_age_ms = tier.backup_age_ms.load(Ordering::Relaxed);
-        response.backup = backup::status_for(broker, caller, request.action == action::PROBE).await;
+        response.backup = backup::status_for(broker, caller, request).await;
     }
     let read = move || (table.tier_status(&image), table.restore_defects(&image));
     let (topics, mut defects) = spawn_blocking(read).await.unwrap_or_default();

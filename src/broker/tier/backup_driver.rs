@@ -13,7 +13,7 @@ use crate::{
         describe::describe_topic,
         keys,
         mirror::{ORIGIN, is_mirror_key},
-        tier::{ENCRYPTION_KEY, is_never_tiered},
+        tier::{DECRYPTION_KEYS, ENCRYPTION_KEY, decryption_keys, is_never_tiered},
     },
     metadata::{
         History, Image, PartitionRegistration, Record, ResourceType, configs::Properties,
@@ -34,10 +34,13 @@ const KEPT: usize = 3;
 /// The first byte of an object.
 const PLAIN: u8 = 0;
 const SEALED: u8 = 1;
-const RETENTION_KEYS: [&str; 5] = [
+const RETENTION_KEYS: [&str; 8] = [
     "cleanup.policy",
+    "delete.retention.ms",
     "local.retention.bytes",
     "local.retention.ms",
+    "max.compaction.lag.ms",
+    "min.compaction.lag.ms",
     "retention.bytes",
     "retention.ms",
 ];
@@ -132,18 +135,49 @@ pub(crate) enum ReadError {
     /// It is encrypted and this node has no key, or the reverse.
     #[error(transparent)]
     Key(StoreError),
+    /// No key of this node decrypts it. The cipher cannot tell that from a changed object.
+    #[error(transparent)]
+    WrongKey(StoreError),
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
 impl ReadError {
     pub(crate) fn into_store_error(self) -> StoreError {
-        let (Self::Key(error) | Self::Store(error)) = self;
+        let (Self::Key(error) | Self::WrongKey(error) | Self::Store(error)) = self;
         error
     }
 }
 
+/// Lets `tier` also read what the decryption keys of `layers` have encrypted.
+pub fn set_decryption_keys(tier: &Tier, layers: &Layers) {
+    let keys = decryption_keys(layers);
+    if !keys.is_empty() {
+        _ = tier.decryption_keys.set(keys);
+    }
+}
+
 impl Tier {
+    /// Identifies the encryption key during a rotation, which lasts while there are other keys.
+    pub(crate) fn rotation_key_id(&self) -> Option<u32> {
+        self.decryption_keys.get()?;
+        let key = self.settings.encryption_key.as_ref().map_or("", |key| key.expose());
+        let [a, b, c, d, ..] = sealed::sha256(key.as_bytes());
+        Some(u32::from_be_bytes([a, b, c, d]))
+    }
+
+    fn decrypt(&self, name: &str, content: &[u8]) -> Result<Vec<u8>, ReadError> {
+        let others = self.decryption_keys.get().into_iter().flatten();
+        let mut keys = self.settings.encryption_key.iter().chain(others);
+        keys.find_map(|key| sealed::open(key, name, content)).ok_or_else(|| {
+            let why = format!(
+                "{ENCRYPTION_KEY} does not decrypt it: add the key that it was written with to \
+                 {DECRYPTION_KEYS}. If that key is configured, the object has changed"
+            );
+            ReadError::WrongKey(StoreError::Failed(self.store.url(name), why))
+        })
+    }
+
     /// The content of the object `name`, with a checksum or encrypted.
     pub(crate) fn seal(&self, name: &str, message: &impl Message) -> Result<Vec<u8>, StoreError> {
         let plain = message.encode_to_vec();
@@ -175,17 +209,10 @@ impl Tier {
     ) -> Result<M, ReadError> {
         let unusable = |why: String| ReadError::Key(StoreError::Failed(self.store.url(name), why));
         let plain = match (content.split_first(), &self.settings.encryption_key) {
-            (Some((&SEALED, sealed)), Some(key)) => {
-                sealed::open(key, name, sealed).ok_or_else(|| {
-                    self.corrupt(
-                        name,
-                        format!("it has changed, or {ENCRYPTION_KEY} is not the old cluster's"),
-                    )
-                })?
-            }
-            (Some((&SEALED, _)), None) => {
+            (Some((&SEALED, _)), None) if self.decryption_keys.get().is_none() => {
                 return Err(unusable(format!("it is encrypted: set {ENCRYPTION_KEY}")));
             }
+            (Some((&SEALED, sealed)), _) => self.decrypt(name, sealed)?,
             // Whoever can write to the bucket could otherwise add users and ACLs.
             (Some((&PLAIN, _)), Some(_)) => {
                 return Err(unusable(format!(
@@ -240,7 +267,7 @@ impl Tier {
                 Err(e @ (ReadError::Key(_) | ReadError::Store(StoreError::Failed(..)))) => {
                     return Err(e);
                 }
-                Err(ReadError::Store(e)) => problems.push(e),
+                Err(ReadError::Store(e) | ReadError::WrongKey(e)) => problems.push(e),
             }
         }
         Ok((None, problems))
@@ -379,5 +406,18 @@ impl Tier {
     #[doc(hidden)]
     pub async fn all_coverage(&self) -> Result<Vec<Coverage>, StoreError> {
         Ok(self.all_numbered(COVERAGE).await?.0.into_iter().map(|(_, all)| all).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_has_the_defaults_that_delay_compaction() {
+        let inherited = inherited_retention(&Layers::default());
+        for key in ["min.compaction.lag.ms", "max.compaction.lag.ms", "delete.retention.ms"] {
+            assert!(inherited.iter().any(|config| config.key == key), "{key}");
+        }
     }
 }

@@ -92,6 +92,11 @@ impl Builder {
         }
     }
 
+    /// For a segment whose facts are known only after its last chunk.
+    pub(crate) fn with_facts(self, facts: Facts) -> Self {
+        Self { facts, ..self }
+    }
+
     /// The offset after the last batch.
     #[must_use]
     pub const fn next_offset(&self) -> Offset {

@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{
-    Pace, cache, failures::Failures, hold::Kept, owner_driver, ownership::Watch,
+    Pace, cache, disk_driver::Disk, failures::Failures, hold::Kept, owner_driver, ownership::Watch,
     points_driver::Points, read_driver,
 };
 use crate::{
@@ -108,7 +108,11 @@ pub struct Tier {
     pub(super) starts_with_points: AtomicBool,
     pub(crate) kept: blocking::Mutex<Kept>,
     pub(crate) backup: OnceLock<Weak<dyn Points>>,
+    /// This broker's first log directory, if it can be identified.
+    pub(crate) disk: OnceLock<Disk>,
     pub(super) settings: Settings,
+    /// `vltava.remote.storage.decryption.keys`. Unset if there are none.
+    pub(super) decryption_keys: OnceLock<Vec<Secret>>,
     pub(super) runtime: Handle,
     pub(super) cache: blocking::Mutex<cache::Cache<read_driver::Item>>,
     pub(super) downloads: Semaphore,
@@ -162,6 +166,8 @@ impl Tier {
             starts_with_points: AtomicBool::default(),
             kept: blocking::Mutex::default(),
             backup: OnceLock::new(),
+            disk: OnceLock::new(),
+            decryption_keys: OnceLock::new(),
             read_only: AtomicBool::default(),
             round_failures: blocking::Mutex::default(),
             fetch_wait_ms: AtomicU64::default(),

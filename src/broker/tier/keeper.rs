@@ -24,6 +24,7 @@ pub(super) enum Event {
     Unclaimed(bool),
     Liveness(Liveness),
     Behind(bool),
+    Copied(bool),
     /// Its token, unless it is corrupt; `None` if there is no heartbeat.
     Heartbeat(Option<Option<String>>),
 }
@@ -38,6 +39,8 @@ pub(super) enum Effect {
     Liveness,
     /// Find out whether the backup has metadata that this cluster has never had.
     Behind,
+    /// Find out whether this broker's log directory is a copy.
+    Copied,
     /// Read the heartbeat.
     Heartbeat,
     /// The last effect.
@@ -123,7 +126,17 @@ impl<'a> Step<'a> {
             (Phase::Comparing, Event::Behind(true)) => {
                 Effect::Act(Action::Disown(TokenState::Behind))
             }
-            (Phase::Comparing, Event::Behind(false)) => self.renew(),
+            // An operator has said that this is the cluster.
+            (Phase::Comparing, Event::Behind(false))
+                if self.terms.token.state() == TokenState::Recovered =>
+            {
+                self.renew()
+            }
+            (Phase::Comparing, Event::Behind(false)) => Effect::Copied,
+            (Phase::Comparing, Event::Copied(true)) => {
+                Effect::Act(Action::Disown(TokenState::Copy))
+            }
+            (Phase::Comparing, Event::Copied(false)) => self.renew(),
 
             (Phase::ReadingHeartbeat, Event::Heartbeat(last)) => {
                 self.heartbeat = last;
@@ -214,7 +227,10 @@ mod tests {
 
         assert_eq!(action("a.3.x.7", 7, "a.3.x.7", vec![]), Effect::Act(Action::Beat));
         assert_eq!(after(vec![]), Effect::Liveness);
-        assert_eq!(after(silent(false)), Effect::Act(rotate));
+        let on_disk =
+            |is_copy| silent(false).into_iter().chain([Event::Copied(is_copy)]).collect::<Vec<_>>();
+        assert_eq!(after(on_disk(false)), Effect::Act(rotate));
+        assert_eq!(after(on_disk(true)), Effect::Act(Action::Disown(TokenState::Copy)));
         assert_eq!(after(silent(true)), Effect::Act(Action::Disown(TokenState::Behind)));
         let alive = vec![Event::Liveness(Liveness::Alive)];
         assert_eq!(after(alive), Effect::Act(Action::Disown(TokenState::Copy)));
@@ -222,7 +238,8 @@ mod tests {
 
     #[test]
     fn a_token_is_published_before_it_is_replaced() {
-        let silent = || vec![Event::Liveness(Liveness::Silent), Event::Behind(false)];
+        let silent =
+            || vec![Event::Liveness(Liveness::Silent), Event::Behind(false), Event::Copied(false)];
         let publish = Effect::Act(Action::Publish);
         assert_eq!(action("a.4.y.7", 9, "a.3.x.7", silent()), publish);
 

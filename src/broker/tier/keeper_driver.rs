@@ -15,6 +15,7 @@ use super::{
     owner_driver::{Owner, owner_name, standing},
     ownership::{
         Liveness, PERIOD_MS_MAX, Standing, Token, TokenState, Watch, heartbeat, parse_heartbeat,
+        silence_ms,
     },
 };
 use crate::{
@@ -37,6 +38,7 @@ const HEARTBEAT: &str = "vltava/heartbeat";
 const PERIOD_MS_MIN: i64 = 500;
 /// How soon the keeper sees that a broker has restarted.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+const RECORD_EVERY: Duration = Duration::from_secs(1);
 /// A claim creates its owner object only after the response, and its retry needs a new commit. So
 /// this must outlast a commit on slow disks, but not the tool's request timeout of 30 s.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(25);
@@ -58,6 +60,12 @@ pub(crate) async fn submit(client: &ControllerClient, command: Command) -> Resul
             reply.error_message.unwrap_or_default()
         )),
     }
+}
+
+/// Whether [`submit`] failed because another change came first. The released traits that pass its
+/// error on carry only text.
+pub(crate) fn is_conflict(why: &str) -> bool {
+    why.starts_with(&format!("the controller responded with {}", ErrorCode::InvalidUpdateVersion))
 }
 
 impl Tier {
@@ -110,7 +118,10 @@ impl Tier {
                     }));
                 }
                 let has_backup = self.has_any_backup().await?;
-                Ok(!has_backup && !tiers.heads().values().any(|head| head.has_segments()))
+                // A bucket without what this cluster has uploaded was emptied, or is not mounted.
+                let has_uploaded = Backups::of(tiers).is_active()
+                    || tiers.heads().values().any(|head| head.has_segments());
+                Ok(!has_backup && !has_uploaded)
             }
             // After a rollback and a second takeover, the owner is this cluster's earlier life.
             Standing::Foreign => Ok(token.state() == TokenState::Initial
@@ -195,6 +206,11 @@ impl Keeper<'_> {
         self.interval_ms.clamp(PERIOD_MS_MIN, PERIOD_MS_MAX)
     }
 
+    /// How long it takes to own the bucket again after a restart of all brokers.
+    pub(crate) fn restart_wait(&self) -> Duration {
+        Duration::from_millis(silence_ms(self.period_ms()).unsigned_abs())
+    }
+
     fn epoch(&self) -> i64 {
         self.tier.broker_epoch.get().map_or(-1, |epoch| *epoch.borrow())
     }
@@ -259,7 +275,7 @@ impl Keeper<'_> {
         let backup = match self.tier.newest_metadata().await {
             Ok(backup) => backup.filter(|backup| backup.lineage == token.lineage),
             // A backup that this broker's key does not fit tells nothing, and must be replaced.
-            Err(ReadError::Key(_)) => None,
+            Err(ReadError::Key(_) | ReadError::WrongKey(_)) => None,
             Err(ReadError::Store(e)) => return Err(e),
         };
         let restarted = image.brokers().alive().filter(|b| b.epoch > token.covers);
@@ -285,6 +301,7 @@ impl Keeper<'_> {
                 }
                 Effect::Liveness => Event::Liveness(tier.watch_owner(period_ms).await?),
                 Effect::Behind => Event::Behind(self.is_behind(image, token).await?),
+                Effect::Copied => Event::Copied(tier.is_disk_copied().await?),
                 Effect::Heartbeat => {
                     let token_in = |content: Bytes| Some(parse_heartbeat(&content)?.0.to_string());
                     Event::Heartbeat(tier.read_heartbeat().await?.map(token_in))
@@ -343,6 +360,31 @@ impl Keeper<'_> {
 
     /// Works until the task is dropped.
     pub async fn run(&self) {
+        futures::future::join(Box::pin(self.keep()), Box::pin(self.record_disk())).await;
+    }
+
+    /// Records this broker's disk whenever the cluster owns the bucket with a new lineage.
+    async fn record_disk(&self) {
+        let Some(disk) = self.tier.disk.get() else { return };
+        let mut recorded = String::new();
+        while !self.tier.is_read_only() {
+            sleep(RECORD_EVERY).await;
+            let image = self.metadata.image();
+            let token = Token::parse(image.tiers().owner().map_or("", |token| token));
+            let is_covered = token.state() == TokenState::Issued && self.epoch() <= token.covers;
+
+            // The keeper reports a bucket that fails.
+            if is_covered
+                && token.lineage != recorded
+                && self.tier.check_owner(image.tiers()).await.is_ok()
+                && self.tier.put_disk(disk).await.is_ok()
+            {
+                recorded = token.lineage.to_owned();
+            }
+        }
+    }
+
+    async fn keep(&self) {
         // The token and the newest broker epoch of the last step, and when the next is due.
         let mut last = (String::new(), -1, Mono(0));
         while !self.tier.is_read_only() {
@@ -427,6 +469,16 @@ impl Keeper<'_> {
                 return Err(format!("{url} lacks this cluster's segments: check {URL}"));
             }
             let has_uploaded = image.tiers().heads().values().any(|head| head.has_segments());
+            if !has_uploaded
+                && Backups::of(image.tiers()).is_active()
+                && newest.is_none()
+                && !tier.has_any_backup().await.map_err(text)?
+            {
+                return Err(format!(
+                    "{url} lacks this cluster's restore points: mount it or check {URL}, or pass \
+                     --force to go on without them"
+                ));
+            }
             if !has_uploaded
                 && !tier.was_owner(token).await.map_err(text)?
                 && tier.has_any_backup().await.map_err(text)?

@@ -45,6 +45,7 @@ pub mod adopt;
 pub mod backup_driver;
 pub mod build;
 mod cache;
+pub(crate) mod disk_driver;
 mod driver;
 mod edit_driver;
 mod failures;
@@ -79,4 +80,4 @@ pub use self::{
 
 /// How the problem of a restored partition ends that only the operator can resolve.
 #[doc(hidden)]
-pub const SKIP_DEFECTS: &str = "repeat `vltava restore run` with --ignore-problems";
+pub const SKIP_DEFECTS: &str = "repeat `vltava restore run` with --accept missing-records";

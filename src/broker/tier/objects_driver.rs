@@ -17,7 +17,7 @@ use super::{
 use crate::{
     base::{Offset, Uuid},
     log::{ProducerEntry, gate::Reason, producers::snapshot},
-    metadata::tiers::Head,
+    metadata::tiers::{Head, Key},
     net::bucket::StoreError,
     pb::tier::{Extent, Layout, List, Segment},
     record::batch::{batches, check_crc, crc32c},
@@ -307,6 +307,12 @@ impl Tier {
     #[deprecated = "use `delete_objects`, which logs why the records go"]
     pub async fn delete(&self, names: &[String]) -> Result<(), StoreError> {
         self.delete_objects("unknown", names, Reason::Unstated).await
+    }
+
+    /// The partitions that have lists in the bucket.
+    pub(crate) async fn listed_partitions(&self) -> Result<BTreeSet<Key>, StoreError> {
+        let lists = self.store.list(names::LISTS, &|_| true).await?;
+        Ok(lists.iter().filter_map(|name| names::key_of_list(name)).collect())
     }
 
     /// The objects in `folder` that `head` does not name. Names that are not ours are left out.

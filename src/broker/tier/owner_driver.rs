@@ -139,9 +139,9 @@ impl Tier {
         let stops = "so this cluster uploads and deletes nothing";
         match standing(token, newest) {
             _ if token.is_copy() => format!(
-                "this cluster is a copy of one that was using {url} at the same time, so it \
-                 uploads and deletes nothing. Set {READ_ONLY}=true; or, if the other is gone, run \
-                 `vltava bucket claim`"
+                "this cluster is a copy of one that has used {url}, so it uploads and deletes \
+                 nothing. Set {READ_ONLY}=true; or, if its files were only moved or the other is \
+                 gone, run `vltava bucket claim`"
             ),
             Standing::Forked => format!(
                 "a copy of this cluster has used {url}, or this cluster's metadata is from an old \
@@ -167,9 +167,9 @@ impl Tier {
                 )
             }
             Standing::Owner | Standing::Pending | Standing::Lost => format!(
-                "{url} lacks this cluster's object in {OWNERS}, {stops}. Check that {URL} and its \
-                 endpoint are the same on all brokers; if the object was deleted, run `vltava \
-                 bucket claim`"
+                "{url} lacks this cluster's object in {OWNERS}, {stops}. Check that it is \
+                 mounted and was not emptied, and that {URL} and its endpoint are the same on all \
+                 brokers; if the object was deleted, run `vltava bucket claim`"
             ),
         }
     }

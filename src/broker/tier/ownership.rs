@@ -14,7 +14,8 @@
 //!   the two is told from another cluster's claim.
 //! - A token that begins a lineage because the owner object was lost names the token of the last
 //!   heartbeat. So the bucket stays this cluster's while the store rejects the new object.
-//! - A copy that starts while the original is down replaces the token, which the original notices.
+//! - A copy that starts while the original is down is known by its directory (`disk_driver`). One
+//!   that is not replaces the token, which the original notices.
 //! - A cluster that starts from old disks finds a newer backup of its metadata, and stops too.
 //! - No clocks are compared: a heartbeat states its period, and is silent if it does not change.
 //!
@@ -43,7 +44,7 @@ pub enum TokenState {
     Initial,
     /// A keeper has made it, and it names an owner object.
     Issued,
-    /// The cluster has seen another with its lineage alive.
+    /// The cluster has seen another with its lineage alive, or runs on a copy of its files.
     Copy,
     /// Its metadata was recovered, and may have missed any number of tokens.
     Recovered,
@@ -189,6 +190,11 @@ pub(super) fn parse_heartbeat(content: &[u8]) -> Option<(Token<'_>, i64)> {
     Some((token, words.next()?.parse::<i64>().ok()?.clamp(0, PERIOD_MS_MAX)))
 }
 
+/// For how long a heartbeat with this period must not change to be silent.
+pub(super) const fn silence_ms(period_ms: i64) -> i64 {
+    3 * period_ms + 1000
+}
+
 /// Whether the owner runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Liveness {
@@ -219,7 +225,7 @@ impl Watch {
         default_period_ms: i64,
     ) -> Liveness {
         let period = content.as_deref().and_then(parse_heartbeat).map(|(_, period)| period);
-        let silence_ms = 3 * period.unwrap_or(default_period_ms) + 1000;
+        let silence_ms = silence_ms(period.unwrap_or(default_period_ms));
         // A change since a read of long ago says nothing about now.
         watch.take_if(|w| w.read_at.after_ms(silence_ms) < began);
         let fresh = || Self { content: content.clone(), since: now, read_at: now, changes: 0 };

@@ -2,9 +2,13 @@
 
 use bytes::Bytes;
 
-use super::Tier;
+use super::{
+    Tier,
+    names::{Folder, LOG},
+};
 use crate::{
     config::tier::{ENCRYPTION_KEY, URL},
+    metadata::tiers::Tiers,
     net::bucket::StoreError,
     record::batch::crc32c,
 };
@@ -12,6 +16,8 @@ use crate::{
 const PROBES: &str = "vltava/probe";
 /// Nonces share so many names, so that none has to be deleted.
 const NONCE_NAMES: u32 = 64;
+/// The partitions whose oldest segments are probed.
+const SAMPLES: usize = 8;
 
 fn nonce_name(nonce: &str) -> String {
     format!("{PROBES}/shared-{}", crc32c(nonce.as_bytes()) % NONCE_NAMES)
@@ -35,10 +41,44 @@ impl Tier {
         }
     }
 
+    /// Fails if the store does not serve the object, as when it is archived. One that is missing is
+    /// for a listing to report: it may just have expired.
+    pub(crate) async fn probe_object(&self, name: &str) -> Result<(), StoreError> {
+        match self.store.get(name, Some(0..1)).await {
+            Err(failed @ StoreError::Failed(..)) => Err(failed),
+            _ => Ok(()),
+        }
+    }
+
+    /// Probes the oldest segments of `tiers`, which a lifecycle rule archives first.
+    pub(crate) async fn probe_segments(&self, tiers: &Tiers) -> Result<(), StoreError> {
+        let mut heads: Vec<_> = tiers.heads().iter().collect();
+        heads.retain(|(_, head)| head.has_segments() && head.gone_ms == 0);
+        heads.sort_by_key(|(_, head)| head.first.map(|first| first.newest_ms));
+        heads.truncate(SAMPLES);
+
+        for (key, head) in heads {
+            let folder = Folder::of(*key, head);
+            let segments = match self.segments_of(&folder, head, head.start).await {
+                Err(failed @ StoreError::Failed(..)) => return Err(failed),
+                listed => listed.unwrap_or_default(),
+            };
+            if let Some(oldest) = segments.first() {
+                self.probe_object(&folder.object(oldest, LOG)).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Checks the store's conditional writes, and writes `nonce` for the other brokers. Returns
     /// notes about the store.
     pub(crate) async fn write_nonce(&self, nonce: &str) -> Result<Vec<String>, StoreError> {
         self.put_sealed(&nonce_name(nonce), &nonce.to_owned()).await?;
+        self.examine_store().await
+    }
+
+    /// Returns notes about the store: whether it keeps the versions of deleted objects.
+    pub(crate) async fn examine_store(&self) -> Result<Vec<String>, StoreError> {
         self.store.examine(&format!("{PROBES}/{}", self.entropy.uuid())).await
     }
 

@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     Address, Admin, AdminError, KeyType,
     coordinators::Coordinators,
-    partitions::{TopicPartition, address, by_topic},
+    partitions::{TopicPartition, by_topic},
 };
 use crate::{
     base::ErrorCode,
+    partial::Partial,
     wire::api::{
         consumer_groups::{
             ConsumerGroupDescribeRequest, ConsumerGroupDescribed, ConsumerGroupMember,
@@ -90,9 +91,7 @@ pub struct StableOffsets {
 }
 
 impl Admin {
-    /// All groups of the cluster that pass the filters, by name: each broker knows those that it
-    /// coordinates. As in Kafka's tools, the groups of a coordinator that is down are left out
-    /// without an error, so this list must not decide anything.
+    /// All groups of the cluster that pass the filters, by name.
     ///
     /// # Errors
     /// See [`AdminError`].
@@ -100,16 +99,15 @@ impl Admin {
         &mut self,
         states: &[String],
         types: &[String],
-    ) -> Result<Vec<ListedGroup>, AdminError> {
+    ) -> Result<Partial<Vec<ListedGroup>>, AdminError> {
         let request =
             ListGroupsRequest { states_filter: states.to_vec(), types_filter: types.to_vec() };
-        let mut found = BTreeMap::new();
-        for broker in self.describe_cluster(false).await?.brokers {
-            let answer = self.ask_node(&address(&broker)?, &request).await?;
-            AdminError::check(answer.error_code, None)?;
-            found.extend(answer.groups.into_iter().map(|g| (g.group_id.clone(), g)));
-        }
-        Ok(found.into_values().collect())
+        let listed = self.ask_coordinators(&request).await?;
+        Ok(listed.map(|responses| {
+            let groups = responses.into_values().flat_map(|response| response.groups);
+            let by_name: BTreeMap<_, _> = groups.map(|g| (g.group_id.clone(), g)).collect();
+            by_name.into_values().collect()
+        }))
     }
 
     /// The names of all groups of consumers, classic or not, and of those that only commit offsets.
@@ -120,10 +118,11 @@ impl Admin {
         &mut self,
         states: &[String],
         types: &[String],
-    ) -> Result<Vec<ListedGroup>, AdminError> {
-        let mut groups = self.groups(states, types).await?;
-        groups.retain(|g| matches!(g.protocol_type.as_str(), "" | "consumer"));
-        Ok(groups)
+    ) -> Result<Partial<Vec<ListedGroup>>, AdminError> {
+        Ok(self.groups(states, types).await?.map(|mut groups| {
+            groups.retain(|g| matches!(g.protocol_type.as_str(), "" | "consumer"));
+            groups
+        }))
     }
 
     /// One group of consumers.

@@ -7,6 +7,7 @@
 //! * [`partitions`], [`groups`], [`configs`]: questions that several tools ask.
 
 pub mod acls;
+pub mod backup;
 pub mod changes;
 pub mod configs;
 pub mod coordinators;
@@ -14,7 +15,9 @@ pub mod credentials;
 pub mod delegation_tokens;
 pub mod error;
 mod failure;
+mod fan_out;
 pub mod groups;
+pub mod lists;
 mod log_ends;
 mod manage;
 pub mod node_principals;

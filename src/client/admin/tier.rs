@@ -3,7 +3,13 @@
 use futures::future::join_all;
 
 use super::{Admin, AdminError, partitions::address};
-use crate::wire::tier::{TierRequest, TierResponse, action};
+use crate::{
+    partial::{Gaps, Partial},
+    wire::tier::{TierRequest, TierResponse, action},
+};
+
+/// The response of each live broker by its id, with a gap for each fenced one.
+pub type Responses = Partial<Vec<(i32, Result<TierResponse, AdminError>)>>;
 
 impl Admin {
     /// Sends `request` to any broker. `self` is from [`Admin::manager`].
@@ -20,10 +26,7 @@ impl Admin {
     ///
     /// # Errors
     /// The brokers cannot be listed.
-    pub async fn tier_states(
-        &mut self,
-        probes: bool,
-    ) -> Result<Vec<(i32, Result<TierResponse, AdminError>)>, AdminError> {
+    pub async fn tier_states(&mut self, probes: bool) -> Result<Responses, AdminError> {
         let request = TierRequest {
             action: if probes { action::PROBE } else { action::STATUS },
             ..Default::default()
@@ -35,11 +38,9 @@ impl Admin {
     ///
     /// # Errors
     /// The brokers cannot be listed.
-    pub async fn tier_of_all(
-        &mut self,
-        request: &TierRequest,
-    ) -> Result<Vec<(i32, Result<TierResponse, AdminError>)>, AdminError> {
-        let brokers = self.describe_cluster(false).await?.brokers;
+    pub async fn tier_of_all(&mut self, request: &TierRequest) -> Result<Responses, AdminError> {
+        let mut fenced = Gaps::new();
+        let brokers = self.all_nodes().await?.accept(&mut fenced);
         let ask = |broker| {
             let mut client = self.manager();
             async move {
@@ -49,6 +50,7 @@ impl Admin {
             }
         };
         let responses = join_all(brokers.iter().map(ask)).await;
-        Ok(brokers.iter().map(|broker| broker.broker_id).zip(responses).collect())
+        let ids = brokers.iter().map(|broker| broker.broker_id);
+        Ok(Partial::new(ids.zip(responses).collect(), fenced))
     }
 }

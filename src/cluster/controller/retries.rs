@@ -21,7 +21,7 @@ use super::{
     command::{Outcome, Refusal, Reply, SubmitBody, SubmitCommand},
     core::Core,
     draft::Draft,
-    partitions::handover::AWAITS_HANDOVER,
+    partitions::handover::{AWAITS_HANDOVER, AWAITS_READ_BACK},
     turn::Turn,
 };
 use crate::{
@@ -158,6 +158,20 @@ pub(super) fn waits(result: &pb::PartitionResult) -> bool {
     result.error == i32::from(AWAITS_HANDOVER.code())
 }
 
+fn awaits_read_back(result: &pb::PartitionResult) -> bool {
+    result.error_message.as_deref() == Some(AWAITS_READ_BACK)
+}
+
+/// Reports success for the cancellations in `reply` that only wait for a read-back, which can take
+/// longer than any request.
+pub(super) fn accept_reverting(reply: &mut pb::SubmitReply) {
+    let Some(SubmitBody::AlterPartitionReassignments(body)) = &mut reply.reply else { return };
+    let all = body.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    for result in all.filter(|result| awaits_read_back(result)) {
+        *result = pb::PartitionResult { partition: result.partition, ..Default::default() };
+    }
+}
+
 /// Replaces the results in `partial` that wait by those of `next`, in their order.
 pub(super) fn complete(partial: &mut pb::SubmitReply, next: &pb::SubmitReply) {
     partial.offset = next.offset;
@@ -169,7 +183,11 @@ pub(super) fn complete(partial: &mut pb::SubmitReply, next: &pb::SubmitReply) {
 
     let old = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for (old, new) in old.filter(|p| waits(p)).zip(results(next)) {
-        *old = match new.error == i32::from(ErrorCode::ElectionNotNeeded.code()) {
+        let done = match awaits_read_back(old) {
+            true => ErrorCode::NoReassignmentInProgress,
+            false => ErrorCode::ElectionNotNeeded,
+        };
+        *old = match new.error == i32::from(done.code()) {
             true => pb::PartitionResult { partition: new.partition, ..Default::default() },
             false => new.clone(),
         };

@@ -133,6 +133,9 @@ pub enum Mutant {
     /// A round reads the ends before the group offsets.
     #[doc(hidden)]
     CutReadsEndsFirst,
+    /// A cut ends at the high watermark although records above it were acknowledged.
+    #[doc(hidden)]
+    CutIgnoresAcks,
     /// The age of a point leaves out its partitions that are behind.
     #[doc(hidden)]
     AgeIgnoresBehind,
@@ -163,6 +166,9 @@ pub enum Mutant {
     /// A sync leaves out what is held.
     #[doc(hidden)]
     HeldUnsynced,
+    /// A cancelled move drops its new replicas without a read-back.
+    #[doc(hidden)]
+    RevertWithoutReadBack,
 }
 
 /// Whether that bug is planted.

@@ -31,6 +31,8 @@ pub const UNFINISHED: &str = "vltava.mirror.unfinished";
 /// The topic's key with the last time at which the copy of a compacted topic had caught up.
 #[doc(hidden)]
 pub const CAUGHT_UP: &str = "vltava.mirror.caught.up";
+/// Its value once the copy may have missed tombstones or transaction markers.
+pub const STALE: &str = "stale";
 
 /// Whether `key` holds the state of a mirror, which the AlterConfigs permission does not cover.
 #[must_use]

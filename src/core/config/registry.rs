@@ -1,6 +1,6 @@
 //! The keys of the schema registry, and of schema validation.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use super::{
     endpoint::parse_http_listener,
@@ -91,6 +91,36 @@ impl Validation {
             part("confluent.value.schema.validation", "confluent.value.subject.name.strategy");
         key.or(value).map(|_| Self { key, value, decodes: is_on(DECODES) })
     }
+}
+
+/// Why a topic that had `former_name` may reject the schemas that it took then. Subjects go by the
+/// topic's name, and a Kafka client cannot see the registry.
+pub fn renamed_subjects<'a>(
+    name: &str,
+    former_name: &str,
+    get: impl Fn(&str) -> Option<&'a str>,
+) -> Option<String> {
+    let validation = Validation::of(get).filter(|_| name != former_name)?;
+
+    let suffix = |(strategy, part)| match strategy {
+        Some(Strategy::Topic) => Some(part),
+        Some(Strategy::TopicRecord) => Some("RECORD_NAME"),
+        Some(Strategy::Record) | None => None,
+    };
+    let parts = [(validation.key, "key"), (validation.value, "value")];
+    let suffixes: BTreeSet<_> = parts.into_iter().filter_map(suffix).collect();
+    let alias = |suffix| {
+        format!("PUT /config/{name}-{suffix} with {{\"alias\": \"{former_name}-{suffix}\"}}")
+    };
+    let requests: Vec<_> = suffixes.into_iter().map(alias).collect();
+
+    (!requests.is_empty()).then(|| {
+        format!(
+            "it validates schemas under subjects of its new name, and rejects every record until \
+             those exist. To keep the old subjects, send the schema registry {}",
+            requests.join(" and ")
+        )
+    })
 }
 
 /// The name of the registry's topic.

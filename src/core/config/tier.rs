@@ -9,6 +9,8 @@ use super::{Layers, jaas::Secret, topic::TopicConfig};
 pub const URL: &str = "vltava.remote.storage.url";
 /// The key that encrypts backups.
 pub const ENCRYPTION_KEY: &str = "vltava.remote.storage.encryption.key";
+/// The key that lists further encryption keys, for reading.
+pub const DECRYPTION_KEYS: &str = "vltava.remote.storage.decryption.keys";
 /// The key that puts every topic into the bucket.
 #[doc(hidden)]
 pub const BACKUP_AGE: &str = "vltava.remote.storage.backup.age.ms";
@@ -141,6 +143,8 @@ impl Location {
             (ACCESS_KEY, "does not apply to gs://: set vltava.remote.storage.credentials.file")
         } else if encryption_key.as_ref().is_some_and(is_short) {
             (ENCRYPTION_KEY, "must have at least 32 characters, as from `openssl rand -base64 32`")
+        } else if secret(DECRYPTION_KEYS).as_ref().is_some_and(is_short) {
+            (DECRYPTION_KEYS, "must list keys of at least 32 characters, separated by commas")
         } else {
             return Ok(Some(Self {
                 url,
@@ -153,6 +157,18 @@ impl Location {
         };
         Err(broken)
     }
+}
+
+/// The keys in [`DECRYPTION_KEYS`]. A key may contain commas, so the whole value is one too.
+#[must_use]
+pub fn decryption_keys(layers: &Layers) -> Vec<Secret> {
+    let Some((text, _)) = layers.given(DECRYPTION_KEYS) else { return Vec::new() };
+    let mut keys: Vec<_> = text.split(',').map(str::trim).map(Secret::new).collect();
+    keys.push(Secret::new(text));
+
+    keys.dedup();
+    keys.retain(|key| key.expose().chars().count() >= ENCRYPTION_KEY_CHARS_MIN);
+    keys
 }
 
 /// How long a record may wait for its upload under [`BACKUP_AGE`]; `None` if that is off. The rest

@@ -13,9 +13,16 @@
 //!   bucket's `delete_objects`. `tests/house/deletion.rs` lists every other call that can destroy a
 //!   file, with the reason why it holds no records, and fails on a new one.
 //!
-//! The gate does not judge: whether a deletion is due is for the caller, who holds the locks and
-//! knows the metadata. A check in the `Fs` port would see every call, but only paths, and would
-//! cost the append path.
+//! # Deleting a copy
+//! A copy goes only if another was read back, or a committed decision gives its records up.
+//! - Within a broker, the reason carries a [`ReadBack`], which only `integrity/read_back` can make.
+//! - Between brokers, the controller commits a removal once the leader has confirmed the read-back
+//!   (`replica/handover`), whether the move completes or is cancelled (`metadata/reverts`).
+//! - A descriptor can be a copy too: the scrub saves a deleted file before it closes it.
+//!
+//! Otherwise the gate does not judge: whether a deletion is due is for the caller, who holds the
+//! locks and knows the metadata. A check in the `Fs` port would see every call, but only paths, and
+//! would cost the append path.
 //!
 //! # Disk space and deletion
 //! 1. `log/dir/space` counts what a directory holds besides live logs, and frees it in one order.
@@ -28,6 +35,7 @@
 
 use std::{fmt, io, path::Path};
 
+use super::integrity::read_back::ReadBack;
 use crate::base::{
     LeaderEpoch, Offset,
     ports::{File, Fs},
@@ -76,8 +84,8 @@ pub enum Reason {
     TopicPurged { metadata_offset: Offset },
     #[error("the replica is reassigned to other brokers as of metadata offset {metadata_offset}")]
     Reassigned { metadata_offset: Offset },
-    #[error("the replica has moved to another log directory")]
-    MovedToDirectory,
+    #[error("the replica has moved to another log directory, and was read back there")]
+    MovedToDirectory(ReadBack),
     #[error("its move to this log directory was abandoned")]
     MoveAbandoned,
 

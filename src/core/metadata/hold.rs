@@ -40,6 +40,13 @@ pub fn is_on(value: Option<&str>) -> bool {
     value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
+/// Whether a nearly full disk may purge deleted topics before they expire, unless the hold is on.
+#[must_use]
+pub fn purges_early(image: &Image) -> bool {
+    let key = "vltava.topic.undelete.purge.early";
+    is_on(image.configs().value(&ConfigResource::all_brokers(), key))
+}
+
 /// The record that turns the hold on.
 #[must_use]
 pub fn record() -> Record {

@@ -27,6 +27,7 @@ pub mod quotas;
 pub mod receipts;
 pub mod record;
 mod record_codec;
+pub mod reverts;
 mod security_codec;
 pub mod tiers;
 pub mod topics;

@@ -8,6 +8,7 @@ pub mod fs;
 pub mod limits;
 pub mod mapping;
 pub mod memory;
+pub mod overlay;
 pub mod patient;
 pub mod process;
 pub mod service;

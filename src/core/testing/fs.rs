@@ -223,6 +223,7 @@ impl SimFs {
         let (data, synced, _) = state.file(node)?;
         change(data);
         change(synced);
+        state.nodes[node].mark_changed(0..usize::MAX);
         Ok(())
     }
 
@@ -355,7 +356,7 @@ impl File for SimFile {
             _ => all.len(),
         };
         if data.len() < from + kept {
-            data.resize(from + kept, 0);
+            data.extend_from_slice(&vec![0; from + kept - data.len()]);
         }
         data[from..from + kept].copy_from_slice(&all[..kept]);
         *modified_ms = now_ms;
@@ -379,6 +380,7 @@ impl File for SimFile {
         let (data, _, modified_ms) = state.file(self.node)?;
         data.resize(index(len)?, 0);
         *modified_ms = now_ms;
+        state.nodes[self.node].mark_changed(0..usize::MAX);
         state.note("cut", &self.path);
         Ok(())
     }
@@ -459,6 +461,7 @@ impl Fs for SimFs {
                 state.strike(Op::Open, path)?;
                 if mode == OpenMode::Truncate {
                     state.file(node)?.0.clear();
+                    state.nodes[node].mark_changed(0..usize::MAX);
                     state.note("cut", path);
                 }
                 node

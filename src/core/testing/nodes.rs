@@ -34,6 +34,8 @@ pub(super) enum Node {
     File {
         data: Vec<u8>,
         synced: Vec<u8>,
+        /// Covers the bytes that were changed since the last sync.
+        dirty: Option<Range<usize>>,
         failed: Option<Vec<Option<u8>>>,
         modified_ms: i64,
     },
@@ -46,15 +48,24 @@ pub(super) enum Node {
 
 impl Node {
     pub(super) fn file(bytes: Vec<u8>, modified_ms: i64) -> Self {
-        Self::File { synced: bytes.clone(), data: bytes, failed: None, modified_ms }
+        Self::File { synced: bytes.clone(), data: bytes, dirty: None, failed: None, modified_ms }
     }
 
     pub(super) fn dir() -> Self {
         Self::Dir { entries: BTreeMap::new(), synced: BTreeMap::new(), changes: Vec::new() }
     }
 
+    /// The next sync copies these bytes. Copying a whole journal would dominate a simulation.
+    pub(super) fn mark_changed(&mut self, bytes: Range<usize>) {
+        if let Self::File { dirty, .. } = self {
+            let known = dirty.get_or_insert_with(|| bytes.clone());
+            *known = known.start.min(bytes.start)..known.end.max(bytes.end);
+        }
+    }
+
     /// A write makes its pages dirty again, even if it changes no byte.
     pub(super) fn mark_dirty(&mut self, written: Range<usize>) {
+        self.mark_changed(written.clone());
         if let Self::File { failed: Some(failed), .. } = self {
             failed.iter_mut().take(written.end).skip(written.start).for_each(|byte| *byte = None);
         }
@@ -69,7 +80,14 @@ impl Node {
             Self::File { data, synced, failed: Some(failed), .. } => {
                 *synced = sync_after_failure(data, synced, failed);
             }
-            Self::File { data, synced, .. } => synced.clone_from(data),
+            Self::File { data, synced, dirty, .. } => {
+                let Some(dirty) = dirty.take() else { return };
+                let dirty =
+                    dirty.start.min(synced.len()).min(data.len())..dirty.end.min(data.len());
+                synced.truncate(data.len());
+                synced.extend_from_slice(&data[synced.len()..]);
+                synced[dirty.clone()].copy_from_slice(&data[dirty]);
+            }
             Self::Dir { entries, synced, changes } => {
                 synced.clone_from(entries);
                 changes.clear();

@@ -30,6 +30,8 @@ pub mod action {
     pub const SET_FACTOR: i8 = 8;
     /// Changes nothing, and fails if [`SET_FACTOR`] would.
     pub const CHECK_FACTOR: i8 = 9;
+    /// Cancels the reassignment of partition `node` of topic `name`, without a read-back.
+    pub const ABORT_MOVE: i8 = 10;
 }
 
 messages! {
@@ -43,6 +45,8 @@ messages! {
         throttle: i64;
         /// For `DECOMMISSION`.
         allow_fewer_racks: bool;
+        /// For `DECOMMISSION`: replicas of deleted topics may stay behind.
+        lose_deleted_topics: bool = 0.., tag 0;
     }
 
     /// The state after the action.

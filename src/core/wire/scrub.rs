@@ -120,7 +120,7 @@ messages! {
         has_authorizer: bool;
         /// In the metadata, whether they are enforced or not.
         acls: i64;
-        /// Topics that the caller may not describe.
+        /// Topics that the caller may not describe. Since 0.6.0 also without `wants_report`.
         hidden_topics: i64;
         /// Their partitions that lack a leader or an in-sync replica.
         hidden_degraded_partitions: i64;

@@ -42,7 +42,8 @@ messages! {
         /// For REPAIR and CLEAN: give up records. For CLAIM: take the bucket from a live owner. For
         /// PROBE: write the `nonce`, which is read otherwise.
         execute: bool = 0.., tag 1;
-        /// For REPAIR: readers are to skip missing and corrupt segments.
+        /// For REPAIR: readers are to skip missing and corrupt segments. For CLEAN: also remove
+        /// records that the cluster lacks.
         skip: bool = 0.., tag 2;
         /// For PROBE: shows that brokers share a store and a key.
         nonce: String = 0.., tag 3;

@@ -88,8 +88,8 @@ pub(super) async fn compare(
     let mut gaps = source.cross_check().await?;
 
     let brokers = async {
-        let theirs = source.broker_configs().await?.noting(&mut gaps);
-        Ok((theirs, here.broker_configs().await?.noting(&mut gaps)))
+        let theirs = source.broker_configs().await?.accept(&mut gaps);
+        Ok((theirs, here.broker_configs().await?.accept(&mut gaps)))
     };
     let brokers = out.checked("broker configs", brokers.await)?;
     let first_broker = brokers.as_ref().and_then(|(theirs, _)| theirs.values().next());
@@ -100,7 +100,7 @@ pub(super) async fn compare(
     let mut hidden = BTreeSet::new();
     if has_authorizer {
         let found = source.hidden_topics(|name| plan::is_selected(name, pattern)).await;
-        let found = found.map(|hidden| hidden.noting(&mut gaps));
+        let found = found.map(|hidden| hidden.accept(&mut gaps));
         hidden = out.checked("topics that ACLs hide", found)?.unwrap_or_default();
     }
 
@@ -111,8 +111,8 @@ pub(super) async fn compare(
     let all = &partitions(&known, &copied) & &partitions(&there, &copied);
 
     let described = async {
-        let theirs = source.topic_configs(&copied).await?.noting(&mut gaps);
-        Ok((theirs, here.topic_configs(&copied).await?.noting(&mut gaps)))
+        let theirs = source.topic_configs(&copied).await?.accept(&mut gaps);
+        Ok((theirs, here.topic_configs(&copied).await?.accept(&mut gaps)))
     };
     let (theirs, ours) = out.checked("topic configs", described.await)?.unwrap_or_default();
     out.topic_configs(&theirs, &ours);
@@ -266,8 +266,8 @@ impl Comparison {
         all: &BTreeSet<TopicPartition>,
         gaps: &mut Vec<Gap>,
     ) -> Result<(), AdminError> {
-        let mut own = here.groups().await?.noting(gaps);
-        let theirs = source.groups().await?.noting(gaps);
+        let mut own = here.groups().await?.accept(gaps);
+        let theirs = source.groups().await?.accept(gaps);
         for group in theirs.into_values() {
             let copy = own.remove(&group.group_id);
             let done =

@@ -11,15 +11,13 @@ use serde_json::{Value, json};
 use crate::{
     access::{CONFIGURE, DELETE, LIST, READ, READ_SETTINGS, User, WRITE},
     error::{Error, NO_SUBJECT, NO_VERSION, fail},
+    ids,
     limits::Limits,
     records::{Counter, Key, Record, Setting},
     request::{Number, Request, Route, View},
     store::{Store, Version},
     subject,
 };
-
-/// The ids that a copy of the log skips: more than a mirror or a backup can have missed.
-const SKIPPED_IDS: i32 = 10_000;
 
 /// A response, which may be sent once its records are committed.
 #[derive(Debug, Default)]
@@ -53,6 +51,8 @@ pub(crate) struct Call<'a> {
     pub(crate) lineage: &'a str,
     /// See [`crate::SchemaLog::foreign_id_max`].
     pub(crate) foreign_id_max: i32,
+    /// Decides how far ids skip, if they do.
+    pub(crate) now_ms: i64,
     /// See [`crate::SchemaLog::is_read_only`].
     pub(crate) is_read_only: bool,
     /// On a thread that serves requests, where no schema may be compiled. A denial is then not final,
@@ -172,7 +172,10 @@ impl<'a> Call<'a> {
     fn last_id(&self, subject: &str) -> i32 {
         let Counter { id, skips, .. } = self.store.counter(subject::split(subject).0);
         let due = self.store.skips(self.lineage).saturating_sub(skips).max(0);
-        id.saturating_add(due.saturating_mul(SKIPPED_IDS)).max(self.foreign_id_max)
+        if due == 0 && id >= self.foreign_id_max {
+            return id;
+        }
+        ids::skip(id.max(self.foreign_id_max), due.max(1), self.now_ms)
     }
 
     /// The counter of the context of `subject`, after `id` was given.

@@ -11,6 +11,7 @@ use crate::{
     contract,
     document::Document,
     error::{Error, INCOMPATIBLE, INVALID_SCHEMA, NO_SCHEMA, fail},
+    ids,
     records::{Key, Setting},
     request::Number,
     schema::{
@@ -317,7 +318,7 @@ impl<'a> Call<'a> {
             return fail(Error::NOT_PERMITTED, "No id is left in this context: use another.");
         };
         let guid = own_guid.map(|guid| guid.to_string());
-        self.write(Document { id, version: next, guid, ..new.stored })
+        self.write(Document { id, version: next, guid, ..new.stored }, id)
     }
 
     /// A GUID other than the digest, if that has another meaning already. The digest covers the names
@@ -377,15 +378,16 @@ impl<'a> Call<'a> {
                 taken(format!("version {} of {subject}, which has id {},", old.version, old.id))
             }
             Some(old) if !old.is_deleted() => Ok(self.shown(old)?.to_json().into()),
-            _ => self.write(given),
+            _ => self.write(given, ids::skip_imported(id)),
         }
     }
 
-    fn write(&self, mut document: Document) -> Decided {
+    /// New ids will be above `last_id`.
+    fn write(&self, mut document: Document, last_id: i32) -> Decided {
         document.deleted = Some(false);
         let Document { subject, version, id, .. } = &document;
         let key = Key::Schema(subject.clone(), *version).to_bytes();
-        let records = vec![(key, Some(document.to_json())), self.counter(subject, *id)];
+        let records = vec![(key, Some(document.to_json())), self.counter(subject, last_id)];
         let detail = format!("subject={subject}, version={version}, id={id}");
         let guid = document.guid.as_ref().and_then(|guid| guid.parse().ok());
         let guid = guid.unwrap_or_else(|| document.digest());

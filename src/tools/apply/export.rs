@@ -65,6 +65,9 @@ fn export(a: &Arguments) -> Result<String, String> {
                 pattern.as_ref().is_none_or(|p| p.is_match(name) != Ok(false))
             })
             .await?;
+        if a.topics.as_ref().is_none_or(|name| !state.topics.contains_key(name)) {
+            output::warn(admin.find_hidden_topics().await);
+        }
         if pattern.is_none() {
             state.read_configs(&mut admin, &Configs::new()).await?;
             state.read_access(&mut admin).await?;
@@ -101,7 +104,8 @@ fn export(a: &Arguments) -> Result<String, String> {
             return Ok(text);
         }
         let list = json!({ "apiVersion": "v1", "kind": "List", "items": yaml::to_json(&text)? });
-        return Ok(crate::table::json(list));
+        // Kubernetes defines its members, so it gets none for the gaps.
+        return Ok(format!("{list}\n"));
     };
 
     let mut written = Vec::new();

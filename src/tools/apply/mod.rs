@@ -260,7 +260,7 @@ impl Run<'_> {
             plan.spare(&nodes, &cluster, self.options);
         }
         plan.unknown.extend(files.unread.iter().map(|what| format!("? {what}")));
-        plan.unknown.extend(state::hidden_from_prune(admin, scopes).await?);
+        plan.unknown.extend(Box::pin(state::hidden_from_prune(admin, scopes)).await?);
         if let Some(subjects) = &mut self.subjects {
             subjects.plan(scopes, &mut plan).map_err(|e| AdminError::Usage(e.message))?;
         }

@@ -9,16 +9,18 @@ use std::{
 use super::{
     files::Passwords,
     manifest::{Acl, Credential, canonical},
-    prune::Scope,
+    prune::{Prunable, Scope},
 };
 use crate::{
     admin::{
         self, Admin, AdminError,
         changes::{Entity, entity},
         configs::{Kind, own_source, own_values, topic_defaults},
+        lists::allows,
         rules::Rules,
     },
     base::{ErrorCode, Uuid},
+    client::partial::{Gap, Gaps},
     config::{
         jaas::Secret,
         keys,
@@ -28,6 +30,7 @@ use crate::{
     },
     metadata::{acls::Operation, credentials::ScramMechanism},
     net::Credentials,
+    output,
     security::scram,
     wire::api::sasl::SaslHandshakeRequest,
     wire::{
@@ -93,11 +96,6 @@ pub(super) fn is_internal(topic: &str) -> bool {
     crate::config::tier::is_never_tiered(topic)
 }
 
-/// A broker that does not report operations is taken to allow all.
-const fn allows(operations: i32, operation: Operation) -> bool {
-    operations == i32::MIN || operations & (1 << operation.code()) != 0
-}
-
 pub(super) fn is_denied(error: &AdminError) -> bool {
     error.code() == Some(ErrorCode::ClusterAuthorizationFailed)
 }
@@ -127,23 +125,37 @@ pub(super) async fn hidden_from_prune(
     admin: &mut Admin,
     scopes: &[Scope],
 ) -> Result<Vec<String>, AdminError> {
-    let mut lines = Vec::new();
+    // The samples miss a topic that an ACL of its own hides.
+    let mut gaps = Gaps::new();
+    let stored = if Prunable::Topics.is_in(scopes) {
+        Box::pin(admin.name_hidden_topics()).await?.accept(&mut gaps)
+    } else {
+        BTreeSet::new()
+    };
+
     for scope in scopes {
-        let names = scope.sample_topics();
+        let is_covered = |name: &&String| {
+            !is_internal(name) && Prunable::Topics.covers(std::slice::from_ref(scope), name)
+        };
+        let mut names = scope.sample_topics();
+        names.extend(stored.iter().filter(is_covered).cloned());
         if names.is_empty() {
             continue;
         }
         let found = admin.metadata(Some(&names.iter().map(String::as_str).collect())).await?;
         let is_denied =
             found.topics.iter().any(|t| t.error_code == ErrorCode::TopicAuthorizationFailed);
-        lines.extend(is_denied.then(|| {
-            format!(
-                "? --prune topics={} may cover topics that this user cannot see: \
+        gaps.extend(is_denied.then(|| {
+            Gap::Other(format!(
+                "--prune topics={} may cover topics that this user cannot see: \
                  that needs Describe on all of them",
                 scope.text
-            )
+            ))
         }));
     }
+
+    let lines = gaps.iter().map(|gap| format!("? {gap}")).collect();
+    output::warn(gaps);
     Ok(lines)
 }
 

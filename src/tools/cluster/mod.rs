@@ -200,7 +200,7 @@ fn unregister(admin: &mut Admin, broker_id: i32) -> Result<String, AdminError> {
         let topics = if admin.speaks_to_controllers() {
             Vec::new()
         } else {
-            admin.metadata(None).await?.topics
+            crate::output::accept(admin.visible_topics(None).await?)
         };
         let request = UnregisterBrokerRequest { broker_id };
         Ok((topics, admin.ask(&request, |r| r.error_code).await))

@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 
 use super::super::{
     admin::{self, Admin, AdminError, Bootstrap, ClientProperties},
-    args, table,
+    args, output, table,
 };
+use crate::client::partial::Gap;
 use crate::wire::api::{metadata::DescribeClusterBroker, versions::ApiVersion};
 
 /// The APIs that clients of Kafka 4.4.0 know, with the versions that they can use: number, name,
@@ -132,10 +133,14 @@ fn carry_out(arguments: &Arguments) -> Result<String, AdminError> {
 /// # Errors
 /// See [`AdminError`]: no node says who the others are.
 pub(super) async fn of_all_nodes(admin: &mut Admin, json: bool) -> Result<String, AdminError> {
+    let nodes = output::accept(admin.all_nodes().await?);
+    let mut responses = output::accept(admin.versions_of(&nodes).await?);
+
     let (mut out, mut objects) = (String::new(), Vec::new());
-    for node in admin.describe_cluster(false).await?.brokers {
-        admin.turn_to_node(&node)?;
-        let served = admin.versions().await.map(|served| served.api_keys);
+    for node in nodes {
+        let Some(served) = responses.remove(&node.broker_id) else { continue };
+        let served = served.map(|served| served.api_keys);
+        output::warn(served.as_ref().err().map(|e| Gap::broker(node.broker_id, e)));
         objects.push(object(&node, &served));
         let text = match served {
             Ok(served) => versions(&served),

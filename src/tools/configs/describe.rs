@@ -1,17 +1,22 @@
 //! `--describe`: the values, whence they come, and what would count without them.
 
-use std::{collections::BTreeSet, fmt::Write as _};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+};
 
 use serde_json::{Value, json};
 
 use super::{
     super::{
         admin::{Admin, AdminError, configs::Kind},
+        output::accept_list,
         table,
     },
     entity::Entity,
 };
 pub(crate) use crate::admin::configs::own_source;
+use crate::client::partial::{Gaps, Partial};
 use crate::wire::api::configs::DescribeConfigsResourceResult;
 
 /// `ConfigSource`, by number.
@@ -43,9 +48,8 @@ pub(super) async fn describe(
 ) -> Result<String, AdminError> {
     let names = match &entity.name {
         Some(name) => {
-            let there = all || name.is_empty() || names(admin, entity.kind).await?.contains(name);
+            let there = all || name.is_empty() || exists(admin, entity.kind, name).await?;
             if !there {
-                check_coverage(admin, entity.kind).await?;
                 let kind = entity.singular();
                 return Ok(match as_json {
                     true => table::json(Vec::<Value>::new()),
@@ -57,16 +61,15 @@ pub(super) async fn describe(
             vec![name.clone()]
         }
         None => {
-            check_coverage(admin, entity.kind).await?;
-            let mut names: Vec<String> = names(admin, entity.kind).await?.into_iter().collect();
+            let mut names = Vec::from_iter(accept_list(names(admin, entity.kind, None).await?));
             // Their defaults, too.
             names.extend((entity.kind == Kind::Broker).then(String::new));
             names
         }
     };
+
     let (mut out, mut objects) = (String::new(), Vec::new());
-    for name in names {
-        let mut values = admin.configs(entity.kind, &name, true).await?;
+    for (name, mut values) in Box::pin(read_configs(admin, entity, names)).await? {
         let own = own_source(entity.kind, &name);
         values.retain(|v| all || own.is_none_or(|own| own == v.config_source));
         if as_json {
@@ -78,33 +81,73 @@ pub(super) async fn describe(
     Ok(if as_json { table::json(objects) } else { out })
 }
 
-/// Reports what [`names`] may lack.
-async fn check_coverage(admin: &mut Admin, kind: Kind) -> Result<(), AdminError> {
-    match kind {
-        Kind::Broker | Kind::BrokerLogger => crate::coverage::of_brokers(admin, None).await,
-        Kind::Group => crate::coverage::of_groups(admin).await,
-        _ => Ok(()),
+/// The configs of `names`, in that order. A list of all brokers skips those that do not respond.
+async fn read_configs(
+    admin: &mut Admin,
+    entity: &Entity,
+    names: Vec<String>,
+) -> Result<Vec<(String, Vec<DescribeConfigsResourceResult>)>, AdminError> {
+    let kind = entity.kind;
+    let lists_brokers = entity.name.is_none()
+        && matches!(kind, Kind::Broker | Kind::BrokerLogger)
+        && !admin.speaks_to_controllers();
+
+    let of_brokers = if lists_brokers {
+        let ids: BTreeSet<i32> = names.iter().filter_map(|name| name.parse().ok()).collect();
+        let brokers = accept_list(admin.running_brokers(&ids).await?);
+        let ask = |id: i32, mut client: Admin| async move {
+            client.configs(kind, &id.to_string(), true).await
+        };
+        accept_list(admin.ask_brokers(&brokers, ask).await?)
+    } else {
+        BTreeMap::new()
+    };
+
+    let mut all = Vec::new();
+    for name in names {
+        let values = match name.parse::<i32>() {
+            Ok(id) if lists_brokers => of_brokers.get(&id).cloned(),
+            _ => Some(admin.configs(kind, &name, true).await?),
+        };
+        all.extend(values.map(|values| (name, values)));
     }
+    Ok(all)
 }
 
-/// The names of all that there are.
-async fn names(admin: &mut Admin, kind: Kind) -> Result<BTreeSet<String>, AdminError> {
-    Ok(match kind {
+/// The gaps of the list matter only if `name` is not in it.
+async fn exists(admin: &mut Admin, kind: Kind, name: &str) -> Result<bool, AdminError> {
+    let mut gaps = Gaps::new();
+    let is_listed = names(admin, kind, Some(name)).await?.accept(&mut gaps).contains(name);
+    if is_listed {
+        gaps.clear();
+    }
+    Ok(accept_list(Partial::new(is_listed, gaps)))
+}
+
+/// The names of all that there are. See [`Admin::visible_topics`] for `named`.
+async fn names(
+    admin: &mut Admin,
+    kind: Kind,
+    named: Option<&str>,
+) -> Result<Partial<BTreeSet<String>>, AdminError> {
+    let mut gaps = Gaps::new();
+    let names: BTreeSet<String> = match kind {
         Kind::Topic => {
-            admin.metadata(None).await?.topics.into_iter().filter_map(|t| t.name).collect()
+            let topics = admin.visible_topics(named).await?.accept(&mut gaps);
+            topics.into_iter().filter_map(|t| t.name).collect()
         }
         Kind::Broker | Kind::BrokerLogger => {
-            let brokers = admin.describe_cluster(false).await?.brokers;
+            let brokers = admin.brokers_for(None).await?.accept(&mut gaps);
             brokers.iter().map(|b| b.broker_id.to_string()).collect()
         }
         Kind::ClientMetrics => admin.config_resources(kind).await?.into_iter().collect(),
         Kind::Group => {
-            let groups = admin.groups(&[], &[]).await?.into_iter().map(|g| g.group_id);
-            let mut names: BTreeSet<String> = groups.collect();
-            names.extend(admin.config_resources(kind).await?);
-            names
+            let groups = admin.groups(&[], &[]).await?.accept(&mut gaps);
+            let configured = admin.config_resources(kind).await?;
+            groups.into_iter().map(|g| g.group_id).chain(configured).collect()
         }
-    })
+    };
+    Ok(Partial::new(names, gaps))
 }
 
 fn text(

@@ -134,11 +134,7 @@ async fn wanted(admin: &mut admin::Admin, a: &Arguments) -> Result<Vec<String>, 
     if !a.all_groups {
         return Ok(a.group.clone());
     }
-    if !a.describe {
-        crate::coverage::of_change(admin).await?;
-    }
-    crate::coverage::of_groups(admin).await?;
-    Ok(admin.consumer_groups(&[], &[]).await?.into_iter().map(|g| g.group_id).collect())
+    crate::groups::select_all(admin.consumer_groups(&[], &[]).await?, !a.describe)
 }
 
 fn validated(regex: &str) -> String {

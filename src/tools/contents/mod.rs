@@ -11,7 +11,7 @@ use super::{
     admin::{self, Admin, AdminError, Bootstrap, ClientProperties, configs::Kind},
     configs::{describe::own_source, scram},
     delegation_tokens, mirror,
-    output::note,
+    output::{accept, note, warn},
     topics_describe,
 };
 use crate::{
@@ -46,6 +46,7 @@ pub fn contents(servers: &str, file: Option<&Path>) -> Result<Vec<String>, Strin
 
 async fn list(admin: &mut Admin) -> Result<Vec<String>, AdminError> {
     let known = admin.metadata(None).await?;
+    warn(admin.find_hidden_topics().await);
     let mut lines = logs::list(admin, &known).await?;
     for topic in &known.topics {
         let name = topic.name.as_deref().unwrap_or_default();
@@ -121,7 +122,8 @@ async fn settings(
             add(Kind::Topic, ResourceType::Topic, &name, &values);
         }
     }
-    let brokers = known.brokers.iter().map(|b| b.node_id.to_string());
+    let brokers = accept(admin.brokers_for(None).await?);
+    let brokers = brokers.iter().map(|b| b.broker_id.to_string());
     for name in brokers.chain([String::new()]) {
         let values = admin.configs(Kind::Broker, &name, false).await?;
         add(Kind::Broker, ResourceType::Broker, &name, &values);

@@ -10,6 +10,7 @@ use crate::{
     admin::{Admin, AdminError, configs::Kind, partitions::address},
     apply::state::State,
     args::read_text,
+    client::partial::Gaps,
     config::{ServerConfig, keys, load::split_listener_prefix},
     wire::{api::cluster::DescribeLogDirsRequest, manage::ManageRequest},
 };
@@ -85,7 +86,14 @@ impl Bundle {
             "topic-configs",
             read.map(|()| state.topics.iter().map(|(name, topic)| (name, &topic.configs))),
         );
-        self.list("groups", client.groups(&[], &[]).await);
+
+        let mut gaps = Gaps::new();
+        let groups = client.groups(&[], &[]).await.map(|listed| listed.accept(&mut gaps));
+        self.list("groups", groups);
+        if !gaps.is_empty() {
+            self.add("groups-incomplete", gaps.iter().map(|gap| format!("{gap}\n")).collect());
+        }
+
         for broker in brokers.iter().flatten().filter(|broker| !broker.is_fenced) {
             let id = broker.broker_id.to_string();
             let dirs = async {

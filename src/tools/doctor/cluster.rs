@@ -102,7 +102,7 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
     let policies = Box::pin(super::policies::examine(client)).await;
     Check { subject: "topic policies", needs }.record(policies, out);
 
-    let found = topics::matching(client, None, false).await;
+    let found = client.metadata(None).await.map(|all| topics::by_name(all.topics));
     let check = Check { subject: "the topics", needs: "Describe on them" };
     let Some(found) = check.conclude(found, out) else { return Ok(()) };
     let names: Vec<String> = found.keys().cloned().collect();

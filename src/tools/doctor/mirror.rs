@@ -1,12 +1,12 @@
 //! What the cluster's mirror lacks or cannot see, as its brokers have stored that, and where it stalls.
 
-use vltava_mirror::{named, state::settings};
+use vltava_mirror::{freshness::STALE_NOTICE, named, state::settings};
 
 use super::Finding;
 use crate::{
     admin::{Admin, AdminError},
     config::mirror::{LATE, Mirror, Stage},
-    mirror::stalled,
+    mirror::{stale_topics, stalled},
 };
 
 pub(super) async fn examine(client: &mut Admin) -> Result<Vec<Finding>, AdminError> {
@@ -23,6 +23,10 @@ pub(super) async fn examine(client: &mut Admin) -> Result<Vec<Finding>, AdminErr
         set.get(LATE).into_iter().flat_map(|text| text.lines()).map(str::to_owned).collect();
 
     if Mirror::of(&set).is_some_and(|mirror| mirror.stage != Stage::Ending) {
+        let known = client.metadata(None).await?;
+        let stale = stale_topics(client, &known).await?;
+        lines.extend(stale.iter().map(|topic| format!("topic {topic} {STALE_NOTICE}")));
+
         let stalled = stalled(client).await?;
         lines.extend(
             (!stalled.is_empty()).then(|| {

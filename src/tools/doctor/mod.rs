@@ -93,6 +93,7 @@ pub fn run(words: &[String], preflight: fn(&ServerConfig) -> Vec<String>) -> Exi
         print(&format!("note: wrote {}\n", path.display()));
     }
 
+    output::warn(findings.iter().filter_map(Finding::to_gap));
     let verdict = outcome::verdict(&findings, arguments.strict);
     let printed = output::report(&verdict.text, || outcome::to_json(&findings, &verdict));
     match asked {

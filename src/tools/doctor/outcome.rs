@@ -6,13 +6,14 @@
 //!
 //! The exit code tells two kinds of gaps apart. A request that failed or was denied gives 1. What is
 //! merely out of reach, such as an older node or a hidden topic, gives 0 unless `--strict` is set:
-//! monitoring scripts run with few permissions, on clusters that are well.
+//! monitoring scripts run with few permissions, on clusters that are well. Both kinds are warned of
+//! on standard error, and neither is `healthy` in JSON, whose `ok` follows the exit code.
 
 use std::fmt::{Display, Write as _};
 
 use serde_json::{Value, json};
 
-use crate::{admin::AdminError, base::ErrorCode};
+use crate::{admin::AdminError, base::ErrorCode, client::partial::Gap};
 
 const ALL_CLEAR: &str = "nothing is wrong";
 
@@ -50,6 +51,10 @@ impl Finding {
 
     pub(super) fn out_of_reach(subject: impl Display, why: impl Display) -> Self {
         Self { kind: Kind::OutOfReach, ..Self::failed(subject, why) }
+    }
+
+    pub(super) fn to_gap(&self) -> Option<Gap> {
+        matches!(self.kind, Kind::Failed | Kind::OutOfReach).then(|| Gap::Other(self.what.clone()))
     }
 
     pub(super) const fn is_problem(&self) -> bool {
@@ -183,6 +188,8 @@ mod tests {
             assert!(!lenient.text.contains(ALL_CLEAR), "{lenient:?}");
             assert_eq!(lenient.is_success, is_success, "{lenient:?}");
             assert!(!verdict(&out, true).is_success);
+            assert!(out[0].to_gap().is_some());
+            assert_eq!(to_json(&out, &lenient)["result"], "incomplete");
         }
     }
 

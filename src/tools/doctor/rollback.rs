@@ -40,6 +40,9 @@ fn dropped(entry: &DescribeConfigsResourceResult) -> Option<&'static str> {
             Some("validate schemas")
         }
         _ if name.starts_with(policy::PREFIX) => Some("enforce topic policies"),
+        _ if name.ends_with(".groups.claim.name") => {
+            Some("apply denials of groups (nor would 0.4.0)")
+        }
         _ if name.ends_with("ssl.crl.location") => Some("reject revoked certificates"),
         _ => None,
     }

@@ -47,10 +47,16 @@ fn findings(dir: &DirectorySpace) -> Vec<Finding> {
     if dir.is_purge_near {
         out.push(Finding::new(
             format!("{usage}: at {PURGE_PERCENT} % free, deleted topics are purged on all brokers"),
-            "restore those that you need (vltava undelete), or free some space. Only \
-             vltava.deletion.hold prevents the purge",
+            "restore those that you need (vltava undelete), or free some space. To prevent the \
+             purge, unset vltava.topic.undelete.purge.early",
         ));
-    } else if loses_quarantine {
+    } else if purge_is_near(space, dir.deleted_bytes.max(0).unsigned_abs()) {
+        out.push(Finding::new(
+            format!("{usage}: deleted topics stay until they expire, even if the disk fills"),
+            "purge those that you do not need (vltava undelete --purge), or free some space",
+        ));
+    }
+    if loses_quarantine && !dir.is_purge_near {
         out.push(Finding::new(
             format!("{usage}: at {PURGE_PERCENT} % free, quarantine files are deleted"),
             "copy the quarantine-* files that you need to another disk, or free some space",

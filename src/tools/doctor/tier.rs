@@ -1,10 +1,13 @@
 //! Tiered storage and the backup: whether all brokers can use the same bucket, and what a restore
 //! would lose.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use tokio::task::JoinSet;
-use vltava_client::admin::{Admin, AdminError, partitions::address};
+use vltava_client::{
+    admin::{Admin, AdminError, backup::checked_status, partitions::address},
+    partial::Gaps,
+};
 
 use super::{Check, Finding};
 use crate::{
@@ -20,6 +23,8 @@ use crate::{
 
 /// An upload that is due for so long is stuck.
 const LAG_SECONDS_MAX: i64 = 900;
+/// For the listing of a large bucket. The other findings are not printed meanwhile.
+const CHECK_WAIT: Duration = Duration::from_secs(120);
 const SLOW_UPLOADS: &str = "look for an open transaction, and at remote.log.copy.disable and \
      remote.log.manager.copy.max.bytes.per.second";
 
@@ -107,6 +112,28 @@ async fn ask_all(
     responses.into_iter().filter_map(conclude).collect()
 }
 
+/// What the brokers report of the restore points, once they have checked the bucket.
+async fn examine_points(
+    client: &Admin,
+    brokers: &[DescribeClusterBroker],
+    states: &[(i32, TierResponse)],
+) -> Vec<Finding> {
+    let mut gaps = Gaps::new();
+    let mut all = Vec::new();
+    for (id, state) in states {
+        let Some(broker) = brokers.iter().find(|broker| broker.broker_id == *id) else { continue };
+        all.push(
+            checked_status(client.manager(), broker, state, CHECK_WAIT).await.accept(&mut gaps),
+        );
+    }
+
+    let points = Status::most_telling(all);
+    let mut out: Vec<_> = gaps.iter().map(|gap| Finding::out_of_reach("the backup", gap)).collect();
+    out.extend(points.problems.iter().map(|why| Finding::new("the backup needs attention", why)));
+    out.extend(points.notes.into_iter().map(Finding::note));
+    out
+}
+
 /// `brokers` are those that respond.
 pub(super) async fn examine(client: &Admin, brokers: &[DescribeClusterBroker]) -> Vec<Finding> {
     let mut out = Vec::new();
@@ -143,9 +170,7 @@ pub(super) async fn examine(client: &Admin, brokers: &[DescribeClusterBroker]) -
     }
     let notes = states.iter().flat_map(|(_, state)| &state.notes).chain(&writer.notes);
     out.extend(notes.collect::<BTreeSet<_>>().into_iter().map(Finding::note));
-    let points = Status::most_telling(states.iter().map(|(_, state)| Status::read(&state.backup)));
-    out.extend(points.problems.iter().map(|why| Finding::new("the backup needs attention", why)));
-    out.extend(points.notes.into_iter().map(Finding::note));
+    out.extend(Box::pin(examine_points(client, brokers, &states)).await);
     out.extend(exposure(&states).into_iter().filter(|_| !is_reported));
     out
 }

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::{Parser, ValueEnum};
 
 use super::{rate, report, wait, when_reported};
+use crate::client::partial::Gap;
 use crate::{
     admin::{Admin, AdminError},
     bootstrap::Nodes,
@@ -69,6 +70,11 @@ async fn balance(a: &Arguments, mut client: Admin) -> Result<ExitCode, AdminErro
         let plan = ManageRequest { action: action::PLAN, ..request };
         status = when_reported(&mut client, &plan).await?;
     }
+
+    // Their sizes and disks are as last reported, or unknown.
+    let down = status.brokers.iter().filter(|b| matches!(b.state.as_str(), "down" | "dead"));
+    crate::output::warn(down.map(|b| Gap::BrokerDown(b.id)));
+
     let (verdict, is_good) = verdict(a.action, has_begun, &status);
     let text = if a.json { report::json(&status) } else { report::text(&status) + verdict + "\n" };
     let printed = print(&text);

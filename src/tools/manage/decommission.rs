@@ -42,6 +42,10 @@ struct Arguments {
     /// Proceed even if partitions will span fewer racks.
     #[arg(long)]
     allow_fewer_racks: bool,
+    /// Proceed even if the node has replicas of deleted topics. They are not moved, so an undelete
+    /// can lose records that are intact only there.
+    #[arg(long, conflicts_with = "cancel")]
+    lose_deleted_topics: bool,
     /// Return once it has started; `vltava balance status` shows the progress.
     #[arg(long)]
     no_wait: bool,
@@ -81,10 +85,17 @@ async fn is_empty(client: &Admin, broker: Option<DescribeClusterBroker>) -> bool
 }
 
 async fn decommission(a: &Arguments, mut client: Admin) -> Result<ExitCode, AdminError> {
-    let Arguments { node, allow_fewer_racks, .. } = *a;
+    let Arguments { node, allow_fewer_racks, lose_deleted_topics, .. } = *a;
     let action = if a.cancel { action::CANCEL_DECOMMISSION } else { action::DECOMMISSION };
     let throttle = a.throttle.unwrap_or(0);
-    let request = ManageRequest { action, node, throttle, allow_fewer_racks, ..Default::default() };
+    let request = ManageRequest {
+        action,
+        node,
+        throttle,
+        allow_fewer_racks,
+        lose_deleted_topics,
+        ..Default::default()
+    };
     let running = client.describe_cluster(false).await?.brokers;
     let running = running.into_iter().find(|broker| broker.broker_id == node);
     client.learn_nodes(node).await?;

@@ -12,11 +12,11 @@ use crate::{
         scrubbers::describe_all,
     },
     base::ErrorCode,
-    config::registry::{Strategy, Validation},
+    config::registry::renamed_subjects,
     output::note,
-    topics_describe,
+    scrub, topics_describe,
     transactions::hanging,
-    wire::{api::configs::DescribeConfigsResourceResult, manage::RestorableTopic},
+    wire::manage::RestorableTopic,
 };
 
 const POLL: Duration = Duration::from_millis(100);
@@ -101,41 +101,34 @@ async fn examine(
         }
         Err(e) => return Err(e),
     }
-    Ok(match renamed_subjects(name, &deleted.name, configs) {
+    let get = |key: &str| configs.iter().find(|entry| entry.name == key)?.value.as_deref();
+    Ok(match renamed_subjects(name, &deleted.name, get) {
         Some(why) => Verdict::Unchecked(why),
         None => Verdict::Works { ends, unchecked },
     })
 }
 
-/// Why a topic that had `former_name` may reject the schemas that it took then. Subjects go by the
-/// topic's name, and a Kafka client cannot see the registry.
-fn renamed_subjects(
+/// Scrubs the topic, since nothing has read its logs while it was deleted. Returns the first range
+/// that no repair could restore.
+async fn find_corruption(
+    client: &Admin,
     name: &str,
-    former_name: &str,
-    configs: &[DescribeConfigsResourceResult],
+    limit: Duration,
+    unchecked: &mut Vec<String>,
 ) -> Option<String> {
-    let get = |key: &str| configs.iter().find(|entry| entry.name == key)?.value.as_deref();
-    let validation = Validation::of(get).filter(|_| name != former_name)?;
-
-    let suffix = |(strategy, part)| match strategy {
-        Some(Strategy::Topic) => Some(part),
-        Some(Strategy::TopicRecord) => Some("RECORD_NAME"),
-        Some(Strategy::Record) | None => None,
+    let mut admin = client.manager();
+    let reasons = match timeout(limit, scrub::verify_topic(&mut admin, name)).await {
+        Ok(Ok(report)) => match report.corrupt.first() {
+            Some((what, fix)) => return Some(format!("it has a corrupt replica on {what}; {fix}")),
+            None => report.unchecked,
+        },
+        Ok(Err(e)) => vec![e.to_string()],
+        Err(_) => vec!["the scrub takes longer than --timeout".to_owned()],
     };
-    let parts = [(validation.key, "key"), (validation.value, "value")];
-    let suffixes: BTreeSet<_> = parts.into_iter().filter_map(suffix).collect();
-    let alias = |suffix| {
-        format!("PUT /config/{name}-{suffix} with {{\"alias\": \"{former_name}-{suffix}\"}}")
-    };
-    let requests: Vec<_> = suffixes.into_iter().map(alias).collect();
 
-    (!requests.is_empty()).then(|| {
-        format!(
-            "it validates schemas under subjects of its new name, and rejects every record until \
-             those exist. To keep the old subjects, send the schema registry {}",
-            requests.join(" and ")
-        )
-    })
+    let line = |why| format!("its checksums: {why}. Run `vltava scrub --topic {name}`");
+    unchecked.extend(reasons.into_iter().map(line));
+    None
 }
 
 /// Waits up to `limit` for the topic `deleted` to work under `name`.
@@ -154,6 +147,10 @@ pub(super) async fn check(
         let attempt = timeout(ATTEMPT_TIMEOUT, examine(&mut client.manager(), name, deleted)).await;
         let lacks = match attempt {
             Ok(Ok(Verdict::Lacks(what))) => what,
+            Ok(Ok(Verdict::Works { ends, mut unchecked })) => {
+                let corrupt = Box::pin(find_corruption(client, name, limit, &mut unchecked)).await;
+                return corrupt.map_or(Verdict::Works { ends, unchecked }, Verdict::Lacks);
+            }
             Ok(Ok(verdict)) => return verdict,
             Ok(Err(e)) if e.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
                 let why = "that needs Describe and DescribeConfigs on the topic.";

@@ -21,7 +21,7 @@ use crate::{
 };
 
 const KEPT_WHEN: &str = "Deleted topics are kept for vltava.topic.undelete.ms, which is 0 by \
-                         default, or until a disk is 90 % full";
+                         default, or until they are purged";
 
 /// Restore a deleted topic with its records, configs and group offsets. Without a topic, list those
 /// that can be restored.
@@ -38,7 +38,7 @@ struct Arguments {
     /// Remove its data now, for good.
     #[arg(long, requires = "topic", conflicts_with = "name")]
     purge: bool,
-    /// Seconds to wait until the restored topic can be read and written.
+    /// Seconds to wait until the restored topic can be read and written, and again for its scrub.
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     timeout: u64,
     /// Print the list as JSON.
@@ -89,7 +89,6 @@ fn conclude(name: &str, partitions: i32, verdict: Verdict) -> ExitCode {
                 "not checked: whether its logs end where they did at the deletion, which only the \
                  brokers' disks record. The end offsets add up to {ends}"
             ));
-            note(&format!("not checked: its checksums. Run `vltava scrub --topic {name}`"));
             unchecked.iter().for_each(|what| note(&format!("not checked: {what}")));
             print(&format!("Restored topic {name} with {partitions} partition(s).\n"))
         }

@@ -18,20 +18,18 @@ use vltava_mirror::{
     state::{NOT_COPIED, STOPPED, UNSEEN, answered, change, settings},
 };
 
+use crate::client::partial::{Gap, Gaps, Partial};
 use crate::{
     admin::{
         Admin, AdminError,
-        partitions::{LATEST, TopicPartition, address},
+        partitions::{LATEST, TopicPartition},
     },
     base::ErrorCode,
     config::mirror::{CAUGHT_UP, LATE, Mirror, REPORT, STAGE, Stage},
     new_offsets::Offsets,
-    output::{note, print},
+    output::{accept_list, note, print, warn},
     table::{Cell, Table, Width},
-    wire::{
-        api::{cluster::DescribeLogDirsRequest, metadata::MetadataResponse},
-        frame::ApiKey,
-    },
+    wire::{api::metadata::MetadataResponse, frame::ApiKey},
 };
 
 /// From one look to the next.
@@ -55,7 +53,7 @@ pub(super) fn stopped(set: &BTreeMap<String, String>) -> Option<String> {
 /// Records that each partition has yet to read at the source; `None` where its leader does not know.
 type Behind = BTreeMap<TopicPartition, Option<i64>>;
 
-async fn behind(here: &mut Admin, known: &MetadataResponse) -> Result<Behind, AdminError> {
+async fn behind(here: &mut Admin, known: &MetadataResponse) -> Result<Partial<Behind>, AdminError> {
     let copies = copies(here, known).await?;
     let mut behind: Behind = partitions(known, &copies).into_iter().map(|tp| (tp, None)).collect();
     let leaders: BTreeMap<TopicPartition, i32> = known
@@ -67,14 +65,14 @@ async fn behind(here: &mut Admin, known: &MetadataResponse) -> Result<Behind, Ad
             (TopicPartition::new(name, p.partition_index), p.leader_id)
         })
         .collect();
-    for broker in here.describe_cluster(false).await?.brokers {
-        let request = DescribeLogDirsRequest { topics: None };
-        let answer = here.ask_node(&address(&broker)?, &request).await?;
-        AdminError::check(answer.error_code, None)?;
+
+    let mut gaps = Gaps::new();
+    let brokers = here.describe_cluster(false).await?.brokers;
+    for (id, answer) in here.log_dirs(&brokers).await?.accept(&mut gaps) {
         for topic in answer.results.iter().flat_map(|dir| &dir.topics) {
             for p in topic.partitions.iter().filter(|p| !p.is_future_key && p.offset_lag >= 0) {
                 let tp = TopicPartition::new(topic.name.as_str(), p.partition_index);
-                if leaders.get(&tp) == Some(&broker.broker_id)
+                if leaders.get(&tp) == Some(&id)
                     && let Some(behind) = behind.get_mut(&tp)
                 {
                     *behind = Some(p.offset_lag);
@@ -82,7 +80,7 @@ async fn behind(here: &mut Admin, known: &MetadataResponse) -> Result<Behind, Ad
             }
         }
     }
-    Ok(behind)
+    Ok(Partial::new(behind, gaps))
 }
 
 /// The partitions that get no records from the source. One that has just begun has some seconds.
@@ -91,7 +89,8 @@ pub(crate) async fn stalled(here: &mut Admin) -> Result<Vec<String>, AdminError>
     let mut stalled: Option<BTreeSet<TopicPartition>> = None;
     loop {
         let known = here.metadata(None).await?;
-        let unknown = behind(here, &known).await?.into_iter().filter(|(_, lag)| lag.is_none());
+        let lags = behind(here, &known).await?.complete()?;
+        let unknown = lags.into_iter().filter(|(_, lag)| lag.is_none());
         let mut now: BTreeSet<_> = unknown.map(|(tp, _)| tp).collect();
         now.retain(|tp| stalled.as_ref().is_none_or(|before| before.contains(tp)));
 
@@ -101,6 +100,15 @@ pub(crate) async fn stalled(here: &mut Admin) -> Result<Vec<String>, AdminError>
         stalled = Some(now);
         tokio::time::sleep(PAUSE).await;
     }
+}
+
+/// The mirror topics that may have missed tombstones or transaction markers.
+pub(crate) async fn stale_topics(
+    here: &mut Admin,
+    known: &MetadataResponse,
+) -> Result<BTreeSet<String>, AdminError> {
+    let stored = topic_values(here, known, CAUGHT_UP).await?.into_iter();
+    Ok(stored.filter(|(_, value)| is_marked_stale(value)).map(|(topic, _)| topic).collect())
 }
 
 /// What `status` prints.
@@ -120,7 +128,8 @@ pub(super) async fn describe(here: &mut Admin, as_json: bool) -> Result<String, 
         return Err(AdminError::Usage(text));
     };
     let known = here.metadata(None).await?;
-    let behind = behind(here, &known).await?;
+    let behind = accept_list(behind(here, &known).await?);
+    let stale = stale_topics(here, &known).await?;
     let stopped = stopped(&set).filter(|_| mirror.stage != Stage::Ending);
     let doing = match mirror.stage {
         _ if stopped.is_some() => "stopped",
@@ -130,7 +139,7 @@ pub(super) async fn describe(here: &mut Admin, as_json: bool) -> Result<String, 
     };
     let mut out = format!("Mirror of {}: {doing}\n", mirror.source);
     if !behind.is_empty() {
-        out += &format!("\n{}\n", table(&behind).lines().join("\n"));
+        out += &format!("\n{}\n", table(&behind, &stale).lines().join("\n"));
     }
     let notes_at = out.len();
     if let Some(why) = stopped {
@@ -140,30 +149,39 @@ pub(super) async fn describe(here: &mut Admin, as_json: bool) -> Result<String, 
         if let Some(left_out) = set.get(LATE) {
             out += &format!("\n{left_out}\n");
         }
-        for (topic, stored) in topic_values(here, &known, CAUGHT_UP).await? {
-            if is_marked_stale(&stored) {
-                out += &format!(
-                    "\ntopic {topic} {STALE_NOTICE}. promote compares its records; or delete it \
-                     here, and it is copied again\n"
-                );
-            }
+        for topic in &stale {
+            out += &format!(
+                "\ntopic {topic} {STALE_NOTICE}. promote compares its records; or delete it \
+                 here, and it is copied again\n"
+            );
         }
         if mirror.stage != Stage::Ending && behind.values().any(Option::is_none) {
             out += "\nBEHIND is - if a broker gets no response or an error from the source, as \
                  for a topic that was deleted there: see the broker's log\n";
         }
     }
+
+    let unseen = set.get(LATE).into_iter().flat_map(|text| text.lines());
+    let unseen = unseen.filter_map(|line| line.strip_prefix(UNSEEN));
+    warn(unseen.map(|line| Gap::Other(line.to_owned())));
+    if mirror.stage != Stage::Ending {
+        let unknown = behind.values().filter(|lag| lag.is_none()).count();
+        let text = format!("the lag of {unknown} partition(s) is unknown");
+        warn((unknown > 0).then_some(Gap::Other(text)));
+    }
+
     if as_json {
         let notes: Vec<_> = out[notes_at..].lines().filter(|line| !line.is_empty()).collect();
         return Ok(crate::table::json(serde_json::json!({
             "source": mirror.source, "stage": mirror.stage.text(),
-            "topics": table(&behind).objects(), "notes": notes,
+            "topics": table(&behind, &stale).objects(), "notes": notes,
         })));
     }
     Ok(out)
 }
 
-fn table(behind: &Behind) -> Table {
+/// What a `stale` topic has missed is in no offset, so it never shows as complete.
+fn table(behind: &Behind, stale: &BTreeSet<String>) -> Table {
     let mut topics: BTreeMap<&str, (i32, Option<i64>)> = BTreeMap::new();
     for (tp, behind) in behind {
         let (partitions, sum) = topics.entry(&tp.topic).or_insert((0, Some(0)));
@@ -171,6 +189,7 @@ fn table(behind: &Behind) -> Table {
         *sum = sum.zip(*behind).map(|(sum, more)| sum.saturating_add(more));
     }
     let row = |(topic, (partitions, behind)): (&str, (i32, Option<i64>))| {
+        let behind = behind.filter(|count| *count > 0 || !stale.contains(topic));
         vec![Cell::from(topic), partitions.into(), behind.into()]
     };
     Table {
@@ -244,7 +263,7 @@ pub(super) async fn loss(here: &mut Admin) -> Loss {
 
     let asked = async {
         let known = here.metadata(None).await?;
-        behind(here, &known).await
+        behind(here, &known).await?.complete().map_err(AdminError::from)
     };
     let behind = tokio::time::timeout(PAUSE * 2, asked).await.ok().and_then(Result::ok);
     // Before the first topic is created here, nothing is known.
@@ -345,7 +364,10 @@ async fn timely_reason(here: &mut Admin, ends: &mut Offsets) -> Result<Option<St
 /// Why a mirror does not end yet, and what to do about it. `ends`: where logs ended at the last look.
 async fn reason(here: &mut Admin, ends: &mut Offsets) -> Result<Option<String>, AdminError> {
     let known = here.metadata(None).await?;
-    let behind = behind(here, &known).await?;
+    let behind = match behind(here, &known).await?.complete() {
+        Ok(behind) => behind,
+        Err(gaps) => return Ok(Some(format!("{gaps}: see vltava doctor"))),
+    };
     if let Some((tp, _)) = behind.iter().find(|(_, behind)| behind.is_none()) {
         return Ok(Some(format!(
             "no response from the source for {tp}: if that lasts, check that the source has it \
@@ -363,8 +385,7 @@ async fn reason(here: &mut Admin, ends: &mut Offsets) -> Result<Option<String>, 
     }
     let open = ends.iter().find(|(tp, end)| stable.get(*tp).is_some_and(|stable| stable < *end));
     if let Some((tp, _)) = open {
-        let mut stored = topic_values(here, &known, CAUGHT_UP).await?.into_iter();
-        if stored.any(|(topic, value)| topic == tp.topic && is_marked_stale(&value)) {
+        if stale_topics(here, &known).await?.contains(&tp.topic) {
             return Ok(Some(format!(
                 "a transaction is open in {tp}, whose copy was behind for longer than \
                  delete.retention.ms, so the source may have deleted its marker. If its producer \
@@ -386,7 +407,7 @@ mod tests {
     fn a_topic_is_behind_by_the_sum_of_its_partitions() {
         let tp = TopicPartition::new;
         let behind = [(tp("a", 0), Some(3)), (tp("a", 1), Some(4)), (tp("b", 0), None)].into();
-        let lines = table(&behind).lines();
+        let lines = table(&behind, &BTreeSet::new()).lines();
         let fields: Vec<Vec<&str>> = lines.iter().map(|l| l.split_whitespace().collect()).collect();
         assert_eq!(fields[1..], [["a", "2", "7"], ["b", "1", "-"]]);
     }

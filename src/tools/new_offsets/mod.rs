@@ -14,11 +14,12 @@ use super::{
         partitions::{LATEST, TopicPartition, leaders},
     },
     args,
-    output::{incomplete, is_strict, print},
+    output::print,
     table::{Table, Width, json},
 };
 pub(crate) use crate::admin::partitions::{Offsets, found};
 use crate::base::ErrorCode;
+use crate::client::partial::{Gap, Partial};
 
 /// What `--topic` names: topics as a whole, and single partitions as in `topic:0,1`.
 ///
@@ -139,14 +140,11 @@ pub(super) async fn available(
     admin: &mut Admin,
     partitions: &BTreeSet<TopicPartition>,
     timestamp: i64,
-) -> Result<Offsets, AdminError> {
+) -> Result<Partial<Offsets>, AdminError> {
     let offline = leaderless(admin, partitions).await?;
-    if is_strict() && !offline.is_empty() {
-        incomplete(&format!("no leader reports the offsets of {}", args::joined(&offline)));
-    }
-
     let led = partitions - &offline;
-    found(admin.offsets(&led, timestamp).await?)
+    let offsets = found(admin.offsets(&led, timestamp).await?)?;
+    Ok(Partial::new(offsets, Gap::partitions(offline)))
 }
 
 /// The first offsets since `ms`, in milliseconds since the Unix epoch. Where nothing came since,

@@ -14,7 +14,7 @@ use super::{
             partitions::{TopicPartition, address, by_topic},
         },
         args,
-        output::print,
+        output::{note, print},
     },
     Arguments, moves,
     plan::Plan,
@@ -29,6 +29,7 @@ use crate::{
             AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
         },
     },
+    wire::manage::{ManageRequest, action},
 };
 
 /// Moves between directories begin within this time, if no other was given.
@@ -115,7 +116,10 @@ pub(super) async fn cancel(
     if active.is_empty() {
         print("None of the specified partition reassignments are active.\n");
     } else {
-        let errors = alter(admin, active.keys().map(|tp| (tp, None)), true).await?;
+        let errors = match a.allow_data_loss {
+            true => abort(admin, active.keys()).await?,
+            false => alter(admin, active.keys().map(|tp| (tp, None)), true).await?,
+        };
         if !errors.is_empty() {
             return Err(AdminError::usage(format!(
                 "Error cancelling partition reassignment{s} for:\n{}",
@@ -124,6 +128,16 @@ pub(super) async fn cancel(
         }
         let names = args::joined(active.keys());
         print(&format!("Successfully cancelled partition reassignment{s} for: {names}\n"));
+
+        let mut left = moves(admin).await?;
+        left.retain(|tp, _| active.contains_key(tp));
+        if !left.is_empty() {
+            note(&format!(
+                "The new replicas of {} stay until an original replica has been read back. If \
+                 --list keeps showing them, the leader's log says why.",
+                args::joined(left.keys())
+            ));
+        }
     }
     let dirs = match wanted.dirs.is_empty() {
         true => BTreeMap::new(),
@@ -143,6 +157,29 @@ pub(super) async fn cancel(
         throttles::clear(admin, &wanted.replicas).await?;
     }
     Ok(())
+}
+
+/// Cancels reassignments without a read-back. Returns a line for each that is rejected.
+async fn abort<'a>(
+    admin: &Admin,
+    partitions: impl Iterator<Item = &'a TopicPartition>,
+) -> Result<Vec<String>, AdminError> {
+    let mut manager = admin.manager();
+    let mut errors = Vec::new();
+    for tp in partitions {
+        let request = ManageRequest {
+            action: action::ABORT_MOVE,
+            name: tp.topic.clone(),
+            node: tp.partition,
+            ..Default::default()
+        };
+        match manager.manage(&request).await {
+            Ok(_) => {}
+            Err(e @ AdminError::Refused { .. }) => errors.push(format!("{tp}: {e}")),
+            Err(e) => return Err(e),
+        }
+    }
+    Ok(errors)
 }
 
 /// Gives partitions new replicas, or takes that back; a line for each that is refused.

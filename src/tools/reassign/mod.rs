@@ -45,6 +45,10 @@ struct Arguments {
     /// Cancel an active reassignment.
     #[arg(long)]
     cancel: bool,
+    /// With --cancel: delete the new replicas at once, even if acknowledged records are intact only
+    /// there.
+    #[arg(long)]
+    allow_data_loss: bool,
     /// List all active partition reassignments.
     #[arg(long)]
     list: bool,
@@ -153,7 +157,7 @@ fn check(a: &Arguments) -> Result<(), String> {
     };
     let with_plan: &[&str] = &["execute", "verify", "cancel"];
     // Each option, whether it is given, the actions that need it and those that may have it.
-    let options: [(&str, bool, &[&str], &[&str]); 11] = [
+    let options: [(&str, bool, &[&str], &[&str]); 12] = [
         ("reassignment-json-file", a.reassignment_json_file.is_some(), with_plan, with_plan),
         (
             "topics-to-move-json-file",
@@ -172,6 +176,7 @@ fn check(a: &Arguments) -> Result<(), String> {
         ),
         ("timeout", a.timeout.is_some(), &[], &["execute", "cancel"]),
         ("additional", a.additional, &[], &["execute"]),
+        ("allow-data-loss", a.allow_data_loss, &[], &["cancel"]),
         (
             "disallow-replication-factor-change",
             a.disallow_replication_factor_change,

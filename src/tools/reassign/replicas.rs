@@ -68,7 +68,7 @@ pub(super) async fn dirs(
     replicas: &BTreeMap<TopicPartition, Vec<i32>>,
 ) -> Result<BTreeMap<Replica, Dirs>, AdminError> {
     let ids: BTreeSet<i32> = replicas.values().flatten().copied().collect();
-    let brokers = admin.describe_cluster(false).await?.brokers;
+    let brokers = crate::output::accept(admin.running_brokers(&ids).await?);
     let mut out: BTreeMap<Replica, Dirs> = BTreeMap::new();
     for broker in brokers.iter().filter(|b| ids.contains(&b.broker_id)) {
         let request = DescribeLogDirsRequest { topics: None };

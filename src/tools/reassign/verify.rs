@@ -17,6 +17,7 @@ use super::{
     replicas::{self, Dirs, Replica},
     throttles,
 };
+use crate::client::partial::Gap;
 
 /// Says how far `wanted` is.
 ///
@@ -29,10 +30,14 @@ pub(super) async fn verify(
 ) -> Result<(), AdminError> {
     let moves = moves(admin).await?;
     let names: BTreeSet<&str> = wanted.replicas.keys().map(|tp| tp.topic.as_str()).collect();
-    let mut current = BTreeMap::new();
+    let mut current = BTreeMap::<TopicPartition, Vec<i32>>::new();
     for name in names {
-        // A topic that is gone has no replicas.
-        current.extend(replicas::current(admin, &[name].into()).await.unwrap_or_default());
+        match replicas::current(admin, &[name].into()).await {
+            Ok(found) => current.extend(found),
+            // A topic that is gone has no replicas.
+            Err(e) if e.code() == Some(crate::base::ErrorCode::UnknownTopicOrPartition) => {}
+            Err(e) => output::warn([Gap::unchecked(format!("topic {name}"), e)]),
+        }
     }
     let dirs = match wanted.dirs.is_empty() {
         true => BTreeMap::new(),

@@ -14,7 +14,10 @@ use vltava_registry::{
     subject::{self, ALL_CONTEXTS, escape},
 };
 
-use super::remote::{Remote, local};
+use super::{
+    configs::{self, Change, OnConflict},
+    remote::{Remote, local},
+};
 use crate::{
     base::ports::Fs as _, client::files::read_text, os::OsFs, output::note, progress::Progress,
 };
@@ -26,8 +29,15 @@ const FILE_BYTES_MAX: u64 = 4 << 30;
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Snapshot {
     /// By subject or context; the empty name is the default context.
-    configs: BTreeMap<String, Value>,
-    versions: Vec<Document>,
+    pub(super) configs: BTreeMap<String, Value>,
+    pub(super) versions: Vec<Document>,
+}
+
+/// What a copy changes in a registry.
+pub(super) struct Copied {
+    /// The number of versions that were missing.
+    pub(super) versions: usize,
+    pub(super) configs: Vec<Change>,
 }
 
 fn place(version: &Document) -> (String, i32) {
@@ -213,14 +223,21 @@ impl Snapshot {
         Ok(ordered)
     }
 
-    /// Returns how many versions were missing.
-    pub(super) fn write_to_registry(&self, remote: &Remote, is_dry: bool) -> Result<usize, Error> {
+    pub(super) fn write_to_registry(
+        &self,
+        remote: &Remote,
+        on_conflict: OnConflict,
+        is_dry: bool,
+    ) -> Result<Copied, Error> {
         let before = Self::of_registry(remote)?;
-        let missing =
-            self.missing_in(&before).map_err(|why| local(format!("Nothing was copied: {why}.")))?;
+        let refuse = |why: String| local(format!("Nothing was copied: {why}."));
+        let missing = self.missing_in(&before).map_err(refuse)?;
+        let configs = configs::plan(self, &before, on_conflict).map_err(refuse)?;
+        let copied = Copied { versions: missing.len(), configs };
         if is_dry {
-            return Ok(missing.len());
+            return Ok(copied);
         }
+
         // For whole contexts, so that no registration takes an id meanwhile.
         let contexts: BTreeSet<_> = missing.iter().map(|version| id_of(version).0).collect();
         let mut modes = Vec::new();
@@ -232,6 +249,7 @@ impl Snapshot {
             Ok(())
         });
         done = done.and_then(|()| self.write(remote, &missing, &before));
+        done = done.and_then(|()| self.write_configs(remote, &copied.configs));
         for (context, path, old) in modes {
             let restored = match old {
                 Some(old) => {
@@ -259,7 +277,7 @@ impl Snapshot {
             Some(lost) => {
                 Err(local(format!("The copy lacks version {} of {}.", lost.version, lost.subject)))
             }
-            None => Ok(missing.len()),
+            None => Ok(copied),
         }
     }
 
@@ -285,9 +303,12 @@ impl Snapshot {
                 )?;
             }
         }
-        for (scope, config) in
-            self.configs.iter().filter(|(s, c)| before.configs.get(*s) != Some(c))
-        {
+        Ok(())
+    }
+
+    fn write_configs(&self, remote: &Remote, changes: &[Change]) -> Result<(), Error> {
+        let changed: BTreeSet<_> = changes.iter().map(|change| change.scope.as_str()).collect();
+        for (scope, config) in self.configs.iter().filter(|(s, _)| changed.contains(s.as_str())) {
             let entries = config.as_object().into_iter().flatten();
             let body: BTreeMap<_, _> =
                 entries.map(|(key, v)| (key.replace("Level", ""), v)).collect();

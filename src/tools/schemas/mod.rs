@@ -1,5 +1,6 @@
 //! `vltava schemas`: the subjects of a schema registry, ours or any that has Confluent's API.
 
+mod configs;
 mod copy;
 pub(crate) mod remote;
 
@@ -18,7 +19,8 @@ use vltava_registry::{
 use vltava_schema::{Form, Format, SOURCE_BYTES_MAX, diff};
 
 use self::{
-    copy::Snapshot,
+    configs::OnConflict,
+    copy::{Copied, Snapshot},
     remote::{Remote, is_url, local},
 };
 use crate::{
@@ -128,6 +130,12 @@ struct Other {
     /// Look for conflicts, and change nothing.
     #[arg(long)]
     dry_run: bool,
+    /// Replace configs that the target has set or uses, such as its compatibility level.
+    #[arg(long)]
+    overwrite_configs: bool,
+    /// Leave those configs as they are, and copy the rest.
+    #[arg(long, conflicts_with = "overwrite_configs")]
+    keep_configs: bool,
 }
 
 fn open(url: Option<&str>, config: Option<&Path>) -> Result<Remote, Error> {
@@ -340,15 +348,30 @@ impl Other {
         is_remote.then(|| open(Some(&self.place), self.other_config.as_deref())).transpose()
     }
 
+    const fn on_conflict(&self) -> OnConflict {
+        match (self.overwrite_configs, self.keep_configs) {
+            (true, _) => OnConflict::Overwrite,
+            (_, true) => OnConflict::Keep,
+            _ => OnConflict::Refuse,
+        }
+    }
+
     fn copy(&self, all: &Snapshot, target: Option<&Remote>) -> Result<String, Error> {
         let (verb, summary) = (if self.dry_run { "Would copy" } else { "Copied" }, all.summary());
         let scope = "The source lists only the subjects that its user may see, and unless it is \
                      Vltava, no aliases or other subjects without versions.";
         Ok(match target {
             Some(remote) => {
-                let count = all.write_to_registry(remote, self.dry_run)?;
-                output::report_json(|| json!({ "dryRun": self.dry_run, "missing": count }));
-                format!("{verb} the {count} that were missing of {summary}. {scope}\n")
+                let Copied { versions, configs } =
+                    all.write_to_registry(remote, self.on_conflict(), self.dry_run)?;
+                output::report_json(
+                    || json!({ "dryRun": self.dry_run, "missing": versions, "configs": configs }),
+                );
+
+                let changed = if self.dry_run { "Would change" } else { "Changed" };
+                let lines: String =
+                    configs.iter().map(|one| format!("{changed} {one}.\n")).collect();
+                format!("{verb} the {versions} that were missing of {summary}. {scope}\n{lines}")
             }
             None => {
                 all.write_to_directory(Path::new(&self.place), self.dry_run)?;

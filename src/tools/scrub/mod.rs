@@ -130,6 +130,19 @@ async fn connect(
     Ok(Brokers::new(admin, &nodes, ids))
 }
 
+/// Has the brokers verify and repair their replicas of `topic`, without comparing them.
+pub(crate) async fn verify_topic(admin: &mut Admin, topic: &str) -> Result<Report, AdminError> {
+    let scope =
+        Scope { topic: Some(topic.to_owned()), partition: None, max_bytes_per_second: None };
+    let partitions = partitions(admin, &scope).await?;
+    let mut brokers = connect(admin, &scope, &partitions).await?;
+
+    let mut report = Report::default();
+    scan::Scan::run(&mut brokers, &scope).await.report(&mut report);
+    report.unchecked.extend(brokers.failed.iter().map(|(id, why)| format!("broker {id}: {why}")));
+    Ok(report)
+}
+
 async fn scrub(admin: &mut Admin, scope: &Scope) -> Result<Report, AdminError> {
     let at_start = partitions(admin, scope).await?;
     let mut brokers = connect(admin, scope, &at_start).await?;

@@ -5,6 +5,7 @@ use std::{fmt::Write as _, process::ExitCode};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::client::partial::Gap;
 use crate::output;
 
 /// How much was read, on a running broker or in a directory of a stopped one.
@@ -72,6 +73,8 @@ impl Report {
                 _ = writeln!(out, "{label}: {line}");
             }
         }
+        output::warn(self.unchecked.iter().cloned().map(Gap::Other));
+
         let (result, code) = match (self.corrupt.is_empty(), self.unchecked.is_empty()) {
             (true, true) => ("intact", ExitCode::SUCCESS),
             (true, false) => ("incomplete", ExitCode::FAILURE),

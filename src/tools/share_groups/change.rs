@@ -23,6 +23,7 @@ use super::{
 use crate::admin::share_groups::alter;
 use crate::{
     base::ErrorCode,
+    client::partial::Gaps,
     wire::api::{
         groups::DeleteGroupsRequest,
         share_groups::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequestTopic},
@@ -125,8 +126,11 @@ pub(super) async fn delete_offsets(admin: &mut Admin, a: &Arguments) -> Result<(
 /// # Errors
 /// See [`AdminError`]. What one group is refused is printed.
 pub(super) async fn delete(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
+    let mut gaps = Gaps::new();
+    let listed = share_groups(admin, &[]).await?.accept(&mut gaps);
     let known: BTreeMap<String, String> =
-        share_groups(admin, &[]).await?.into_iter().map(|g| (g.group_id, g.group_state)).collect();
+        listed.into_iter().map(|g| (g.group_id, g.group_state)).collect();
+
     let (mut done, mut failed) = (Vec::new(), BTreeMap::new());
     for id in wanted(admin, a).await? {
         let not_empty = || {
@@ -134,6 +138,11 @@ pub(super) async fn delete(admin: &mut Admin, a: &Arguments) -> Result<(), Admin
             AdminError::check(ErrorCode::NonEmptyGroup, text)
         };
         let result = match known.get(&id).map(String::as_str) {
+            // Only its coordinator can say that it is no share group.
+            None if !gaps.is_empty() => match described(admin, &id).await {
+                Ok(_) => delete_one(admin, &id).await,
+                Err(e) => Err(e),
+            },
             None => {
                 let text = Some(format!("Group '{id}' is not a share group."));
                 AdminError::check(ErrorCode::GroupIdNotFound, text)

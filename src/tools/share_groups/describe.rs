@@ -1,6 +1,6 @@
 //! `--describe`: where share groups begin, who is in them, or their state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -13,12 +13,14 @@ use super::{
             share_groups::{described_at_once, starts_at_once},
         },
         args,
+        new_offsets::leaderless,
         output::{self, note, print},
         table::{Table, Width, json},
     },
     Arguments, described, wanted,
 };
 pub(crate) use crate::admin::share_groups::starts;
+use crate::client::partial::Gap;
 use crate::wire::api::share_groups::{
     DescribeShareGroupOffsetsResponsePartition as Start, ShareGroupDescribed,
 };
@@ -43,6 +45,7 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
     };
     groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
     let mut objects: Vec<Value> = Vec::new();
+    let mut without_lag = BTreeSet::new();
     for group in groups {
         let id = group.group_id.as_str();
         let table = if a.members {
@@ -60,6 +63,7 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
             if starts.is_empty() {
                 note(&format!("\nShare group '{id}' has no offset information."));
             }
+            without_lag.extend(starts.iter().filter(|(_, p)| p.lag < 0).map(|(tp, _)| tp.clone()));
             offsets(id, &starts, a.verbose)
         };
         if a.json {
@@ -68,6 +72,10 @@ pub(super) async fn describe(admin: &mut Admin, a: &Arguments) -> Result<(), Adm
             print(&format!("\n{}\n", table.lines().join("\n")));
         }
     }
+
+    // A partition that the group has not read yet has no lag either.
+    let offline = leaderless(admin, &without_lag).await?;
+    output::warn(Gap::partitions(offline));
     if a.json {
         print(&json(objects));
     }

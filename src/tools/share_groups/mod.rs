@@ -20,6 +20,7 @@ use super::{
 pub(crate) use crate::admin::share_groups::described;
 use crate::base::ErrorCode;
 use crate::bootstrap::Servers;
+use crate::client::partial::Partial;
 use crate::wire::api::groups::ListedGroup;
 
 /// This tool helps to list, describe, reset and delete share groups.
@@ -220,8 +221,7 @@ fn check(a: &Arguments) -> Result<(), String> {
 async fn share_groups(
     admin: &mut Admin,
     states: &[String],
-) -> Result<Vec<ListedGroup>, AdminError> {
-    crate::coverage::of_groups(admin).await?;
+) -> Result<Partial<Vec<ListedGroup>>, AdminError> {
     admin.groups(states, &["share".to_owned()]).await
 }
 
@@ -231,10 +231,7 @@ async fn wanted(admin: &mut Admin, a: &Arguments) -> Result<Vec<String>, AdminEr
         let mut seen = BTreeSet::new();
         return Ok(a.group.iter().filter(|id| seen.insert(*id)).cloned().collect());
     }
-    if !a.describe {
-        crate::coverage::of_change(admin).await?;
-    }
-    Ok(share_groups(admin, &[]).await?.into_iter().map(|g| g.group_id).collect())
+    crate::groups::select_all(share_groups(admin, &[]).await?, !a.describe)
 }
 
 async fn list(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
@@ -247,7 +244,7 @@ async fn list(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
         })
     });
     let states = states.collect::<Result<Vec<_>, _>>()?;
-    let groups = share_groups(admin, &states).await?;
+    let groups = output::accept_list(share_groups(admin, &states).await?);
     if a.state.is_none() && !a.json {
         print(&groups.iter().map(|g| format!("{}\n", g.group_id)).collect::<String>());
         return Ok(());

@@ -15,10 +15,11 @@ use super::{
     admin::{self, Admin, AdminError, KeyType},
     args,
     new_offsets::reset::ResetOptions,
-    output::{error, exit_code, fail, print},
+    output::{accept_list, error, exit_code, fail, print},
     table::{Table, Width, json},
 };
 use crate::bootstrap::Servers;
+use crate::client::partial::Partial;
 use crate::{
     base::ErrorCode,
     wire::api::{
@@ -129,12 +130,12 @@ fn carry_out(a: &Arguments) -> Result<(), AdminError> {
     })
 }
 
-async fn streams_groups(admin: &mut Admin) -> Result<Vec<ListedGroup>, AdminError> {
-    crate::coverage::of_groups(admin).await?;
-    let mut groups = admin.groups(&[], &["Streams".to_owned()]).await?;
-    // Brokers before 3.8 do not know types.
-    groups.retain(|g| g.group_type.eq_ignore_ascii_case("streams"));
-    Ok(groups)
+async fn streams_groups(admin: &mut Admin) -> Result<Partial<Vec<ListedGroup>>, AdminError> {
+    Ok(admin.groups(&[], &["Streams".to_owned()]).await?.map(|mut groups| {
+        // Brokers before 3.8 do not know types.
+        groups.retain(|g| g.group_type.eq_ignore_ascii_case("streams"));
+        groups
+    }))
 }
 
 /// The groups that are named, or all.
@@ -142,10 +143,7 @@ async fn wanted(admin: &mut Admin, a: &Arguments) -> Result<Vec<String>, AdminEr
     if !a.all_groups {
         return Ok(a.group.clone());
     }
-    if !a.describe {
-        crate::coverage::of_change(admin).await?;
-    }
-    Ok(streams_groups(admin).await?.into_iter().map(|g| g.group_id).collect())
+    crate::groups::select_all(streams_groups(admin).await?, !a.describe)
 }
 
 /// One group.
@@ -171,7 +169,7 @@ pub(super) async fn described(
 }
 
 async fn list(admin: &mut Admin, a: &Arguments) -> Result<(), AdminError> {
-    let groups = streams_groups(admin).await?;
+    let groups = accept_list(streams_groups(admin).await?);
     let Some(states) = a.state.as_deref().or_else(|| a.json.then_some("")) else {
         print(&groups.iter().map(|g| format!("{}\n", g.group_id)).collect::<String>());
         return Ok(());

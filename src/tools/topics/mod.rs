@@ -11,14 +11,14 @@ use clap::{Args, Parser};
 use super::{
     admin::{self, Admin, AdminError, Bootstrap, ClientProperties, repeats},
     args,
-    output::{fail, note, print},
+    output::{accept, fail, note, print},
     table, topics_describe,
 };
 pub(crate) use crate::admin::topics::filter;
 use crate::{
     base::ErrorCode,
     wire::api::{
-        metadata::{MetadataRequest, MetadataResponseTopic},
+        metadata::MetadataResponseTopic,
         topics::{
             CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
             CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic,
@@ -355,7 +355,13 @@ fn assignments(text: Option<&str>) -> Result<Vec<Vec<i32>>, AdminError> {
     Ok(out)
 }
 
-/// All topics, or those whose names `topic` fits.
+pub(super) fn by_name(
+    topics: Vec<MetadataResponseTopic>,
+) -> BTreeMap<String, MetadataResponseTopic> {
+    topics.into_iter().filter_map(|t| Some((t.name.clone()?, t))).collect()
+}
+
+/// All topics, or those whose names `topic` fits. Warns of topics that ACLs hide.
 ///
 /// # Errors
 /// See [`AdminError`]; `Usage` if it is no regular expression.
@@ -365,11 +371,7 @@ pub(super) async fn matching(
     exclude_internal: bool,
 ) -> Result<BTreeMap<String, MetadataResponseTopic>, AdminError> {
     let filter = topic.map(filter).transpose()?;
-    let request =
-        MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
-    let answer = admin.ask(&request, |r| r.error_code).await?;
-    AdminError::check(answer.error_code, None)?;
-    let named = answer.topics.into_iter().filter_map(|t| Some((t.name.clone()?, t)));
+    let named = by_name(accept(admin.visible_topics(topic).await?)).into_iter();
     let mut named: Vec<_> = named.filter(|(_, t)| !(exclude_internal && t.is_internal)).collect();
     if let Some(filter) = filter {
         let names = named.iter().map(|(name, _)| name.as_str());

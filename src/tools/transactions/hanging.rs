@@ -6,15 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 
 use super::{
-    super::admin::{
-        Admin, AdminError,
-        partitions::{TopicPartition, address},
-    },
+    super::admin::{Admin, AdminError, partitions::TopicPartition},
     producers_of_each, state_of, table,
 };
 use crate::{
     base::{ErrorCode, ports::Clock as _},
+    client::partial::{Gap, Gaps},
     os::OsClock,
+    output,
     wire::{
         api::{offsets::ProducerState, txn::ListTransactionsRequest},
         scrub::HangingTransaction,
@@ -22,7 +21,6 @@ use crate::{
 };
 
 const MINUTE_MS: i64 = 60_000;
-const STATE_TOPIC: &str = "__transaction_state";
 /// As in Kafka's tool.
 const PARTITIONS_PER_REQUEST: usize = 500;
 
@@ -141,7 +139,7 @@ pub(crate) async fn of_any_age(
 async fn partitions(admin: &mut Admin, scope: &Scope) -> Result<Vec<TopicPartition>, AdminError> {
     let topics = match &scope.topic {
         Some(name) => admin.topics(&[name.as_str()].into()).await?.into_values().collect(),
-        None => admin.metadata(None).await?.topics,
+        None => output::accept(admin.visible_topics(None).await?),
     };
     let mut out = Vec::new();
     for topic in topics {
@@ -153,26 +151,6 @@ async fn partitions(admin: &mut Admin, scope: &Scope) -> Result<Vec<TopicPartiti
         out.extend(there.map(|p| TopicPartition::new(name.as_str(), p.partition_index)));
     }
     Ok(out)
-}
-
-/// The brokers that coordinate transactions; `None` if some transactions may have none just now.
-async fn coordinators(admin: &mut Admin) -> Result<Option<Vec<i32>>, AdminError> {
-    let Some(topic) = admin.metadata(Some(&[STATE_TOPIC].into())).await?.topics.pop() else {
-        return Ok(None);
-    };
-    match topic.error_code {
-        // Without the topic no transaction has a coordinator.
-        ErrorCode::None | ErrorCode::UnknownTopicOrPartition => {}
-        ErrorCode::TopicAuthorizationFailed => {
-            let brokers = admin.describe_cluster(true).await?.brokers;
-            return Ok(brokers.iter().map(|b| (!b.is_fenced).then_some(b.broker_id)).collect());
-        }
-        _ => return Ok(None),
-    }
-
-    let leaders: BTreeMap<_, _> =
-        topic.partitions.iter().map(|p| (p.partition_index, p.leader_id)).collect();
-    Ok(leaders.into_values().map(|id| (id >= 0).then_some(id)).collect())
 }
 
 /// Those of `open` that no coordinator has among its own.
@@ -189,17 +167,20 @@ async fn without_coordinator(
         ..Default::default()
     };
     let mut ids: BTreeMap<i64, String> = BTreeMap::new();
-    let before = coordinators(admin).await?;
-    for broker in admin.describe_cluster(false).await?.brokers {
-        let answer = admin.ask_node(&address(&broker)?, &request).await?;
-        AdminError::check(answer.error_code, None)?;
+    let mut gaps = Gaps::new();
+    for answer in admin.ask_coordinators(&request).await?.accept(&mut gaps).into_values() {
         ids.extend(
             answer.transaction_states.into_iter().map(|t| (t.producer_id, t.transactional_id)),
         );
     }
 
-    let is_any_unknown = open.iter().any(|(_, p)| !ids.contains_key(&p.producer_id));
-    if is_any_unknown && (before.is_none() || before != coordinators(admin).await?) {
+    // A gap can only hide a producer that was not found.
+    if open.iter().all(|(_, p)| ids.contains_key(&p.producer_id)) {
+        gaps.clear();
+    }
+    let is_outage = gaps.iter().any(|gap| !matches!(gap, Gap::Hidden { .. }));
+    output::warn(gaps);
+    if is_outage {
         let why = "it is unknown whether a transaction hangs, as a transaction coordinator is down \
                    or has just moved: start all brokers, and try again";
         AdminError::check(ErrorCode::CoordinatorNotAvailable, Some(why.to_owned()))?;

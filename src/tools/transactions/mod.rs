@@ -182,15 +182,12 @@ async fn list(admin: &mut Admin, a: &List, as_json: bool) -> Result<String, Admi
         transactional_id_pattern: a.transactional_id_pattern.clone(),
         ..Default::default()
     };
-    crate::coverage::of_transactions(admin).await?;
     let mut rows = Vec::new();
-    for broker in admin.describe_cluster(false).await?.brokers {
-        let answer = admin.ask_node(&address(&broker)?, &request).await?;
-        AdminError::check(answer.error_code, None)?;
+    for (broker, answer) in output::accept_list(admin.ask_coordinators(&request).await?) {
         rows.extend(answer.transaction_states.into_iter().map(|t| {
             [
                 t.transactional_id.into(),
-                broker.broker_id.into(),
+                broker.into(),
                 t.producer_id.into(),
                 t.transaction_state.into(),
             ]

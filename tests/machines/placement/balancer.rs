@@ -235,7 +235,9 @@ fn delete_and_decommission(f: &mut Fleet) -> pb::Manage {
     f.w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids: vec![topic_id.clone()] }));
     for node in [1, 2] {
         let (action, allow_fewer_racks) = (Action::Decommission.into(), true);
-        f.send(pb::Manage { action, node, allow_fewer_racks, ..Default::default() }).unwrap();
+        let request = pb::Manage { action, node, allow_fewer_racks, ..Default::default() };
+        assert_has(&f.send(request.clone()).unwrap_err(), "replicas of 1 deleted topic(s)");
+        f.send(pb::Manage { lose_deleted_topics: true, ..request }).unwrap();
     }
     let (action, name) = (Action::Undelete.into(), "t".to_owned());
     pb::Manage { action, topic_id, name, ..Default::default() }
@@ -363,4 +365,22 @@ fn a_cancelled_move_keeps_an_eligible_replica_until_it_stalls() {
 
     f.live(130_000);
     assert_eq!((f.count_on(4), f.w.partition("t", 0).replicas.len()), (0, 3));
+}
+
+#[test]
+fn a_reverted_move_claims_no_space_and_keeps_its_new_replica_until_the_read_back() {
+    let mut f = pair(50 * MIB);
+    f.w.confirms_reverts = true;
+    f.manage(Action::Run, -1).unwrap();
+    f.sizes.fill(15 * MIB);
+    f.live(1000);
+    f.live(1000);
+
+    let is_reverted = |p: &i32| numbers(f.w.partition("t", *p).removing()) == [2];
+    let reverted: Vec<_> = (0..6).filter(is_reverted).collect();
+    assert_eq!((reverted.len(), f.count_on(2)), (1, 3));
+
+    f.w.confirm("t", reverted[0]);
+    f.live(1000);
+    assert_eq!((f.count_on(2), f.w.image().management().moves().len()), (2, 2));
 }

@@ -113,7 +113,12 @@ impl Fleet {
     }
 
     pub(crate) fn manage(&mut self, action: Action, node: i32) -> Result<pb::ManageReply, String> {
-        self.send(pb::Manage { action: action.into(), node, ..Default::default() })
+        self.send(pb::Manage {
+            action: action.into(),
+            node,
+            lose_deleted_topics: true,
+            ..Default::default()
+        })
     }
 
     pub(crate) fn blockers(&mut self) -> String {

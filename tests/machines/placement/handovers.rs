@@ -116,3 +116,25 @@ fn a_broker_that_waits_to_stop_is_no_successor() {
     assert_eq!(w.hand_over(w.proposal("t", 0, &[], Some(1))), ErrorCode::IneligibleReplica);
     assert_eq!(w.hand_over(w.proposal("t", 0, &[], Some(3))), ErrorCode::None);
 }
+
+#[test]
+fn an_eligible_replica_that_is_behind_waits_while_the_stopped_leader_has_its_log() {
+    let endings: [fn(&mut World); 3] =
+        [|w| w.restart_clean(2), |w| w.start(2), |w| _ = w.elect(1, Some(("t", &[0])))];
+    for (ending, leader) in endings.into_iter().zip([2, 1, 1]) {
+        let mut w = World::with(true, &[1, 2, 3]);
+        w.create_keys("t", &[&[1, 2]], &[("min.insync.replicas", "2")]);
+        w.kill(1);
+        let mut notice = w.proposal("t", 0, &[], None);
+        notice.partitions[0].behind = vec![1];
+        assert_eq!(w.hand_over(notice), ErrorCode::None);
+
+        w.kill(2);
+        w.restart_clean(1);
+        assert_eq!(w.partition("t", 0).leader, None);
+
+        ending(&mut w);
+        assert_eq!(w.led("t", 0).0, leader);
+        assert!(w.partition("t", 0).last_known_elr().is_empty());
+    }
+}

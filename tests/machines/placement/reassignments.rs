@@ -1,7 +1,7 @@
 //! Stories of reassignments (KIP-455): partitions that move, that change their mind, that turn back.
 
 use super::world::{World, numbers};
-use vltava_app::base::ErrorCode;
+use vltava_app::{base::ErrorCode, controller::command::SubmitCommand, pb::controller as pb};
 
 const NONE: (ErrorCode, Option<String>) = (ErrorCode::None, None);
 
@@ -183,5 +183,43 @@ fn a_cancellation_leaves_acknowledged_records_on_min_insync_replicas() {
 
     assert_eq!(w.isr("t", 0, &[1, 2, 4]), ErrorCode::None);
     assert_eq!(w.reassign("t", 0, None), NONE);
+    assert_eq!(lies(&w), (vec![1, 2, 3], vec![], vec![]));
+}
+
+/// Broker 4 is in the ISR of a move to `[1, 4, 5]`, which has been cancelled twice.
+fn reverting() -> World {
+    let mut w = world();
+    w.confirms_reverts = true;
+    w.beat(1);
+    w.set("t", "min.insync.replicas", "2");
+    w.reassign("t", 0, Some(&[1, 4, 5]));
+    w.isr("t", 0, &[1, 2, 4]);
+
+    for _ in 0..2 {
+        assert_eq!(w.reassign("t", 0, None).0, ErrorCode::RequestTimedOut);
+        assert_eq!(lies(&w), (vec![1, 4, 5, 2, 3], vec![4, 5], vec![4, 5]));
+    }
+    w
+}
+
+#[test]
+fn a_cancellation_keeps_the_new_replicas_until_an_original_one_is_read_back() {
+    let mut w = reverting();
+    assert_eq!(w.hand_over(w.proposal("t", 0, &[4], None)), ErrorCode::IneligibleReplica);
+
+    // Broker 3 is not in sync, and is not waited for.
+    assert_eq!(w.hand_over(w.proposal("t", 0, &[1], None)), ErrorCode::None);
+    assert_eq!(lies(&w), (vec![1, 2, 3], vec![], vec![]));
+}
+
+#[test]
+fn a_new_replica_that_is_needed_after_the_cancellation_goes_only_by_an_override() {
+    let mut w = reverting();
+    w.isr("t", 0, &[1, 4]);
+    assert_eq!(w.confirm("t", 0), ErrorCode::IneligibleReplica);
+
+    let action = pb::manage::Action::AbortMove.into();
+    let abort = pb::Manage { action, name: "t".to_owned(), node: 0, ..Default::default() };
+    assert_eq!(w.submit(SubmitCommand::Manage(abort)).error, 0);
     assert_eq!(lies(&w), (vec![1, 2, 3], vec![], vec![]));
 }

@@ -91,13 +91,29 @@ fn unclean_recovery_elects_the_most_complete_log() {
 }
 
 #[test]
-fn the_wait_for_missing_replicas_is_bounded_and_longer_for_an_empty_broker() {
-    for (log, wait) in [(upto(9), 9_000), (log(&[], 0), 300_000)] {
-        let mut w = crashed(true, &[1]);
-        w.report_log(1, log);
-        w.live(wait - 1, &[1]);
+fn the_wait_for_missing_replicas_is_bounded() {
+    let mut w = crashed(true, &[1]);
+    w.report_log(1, upto(9));
+    w.live(8_999, &[1]);
+    assert_eq!(w.leader(), -1);
+    w.live(1, &[1]);
+    assert_eq!(w.leader(), 1);
+}
+
+#[test]
+fn time_alone_never_elects_a_log_that_is_known_to_be_short() {
+    let lost_tail = pb::LogPosition { intact_end: 2, high_watermark: 9, ..upto(9) };
+    for (last, other) in [(log(&[], 0), None), (lost_tail, None), (upto(5), Some(upto(9)))] {
+        let mut w = crashed(true, &[1, 2]);
+        if let Some(longer) = other {
+            w.report_log(2, longer);
+        }
+        w.kill(2);
+        w.report_log(1, last);
+        w.live(400_000, &[1]);
         assert_eq!(w.leader(), -1);
-        w.live(1, &[1]);
+
+        w.elect(1, None);
         assert_eq!(w.leader(), 1);
     }
 }

@@ -63,6 +63,8 @@ pub(crate) struct World {
     pub(crate) entries: Vec<usize>,
     /// Whether the brokers run a version that hands over.
     pub(crate) hands_over: bool,
+    /// Whether brokers can end a cancelled reassignment, as those after 0.5.0 do.
+    pub(crate) confirms_reverts: bool,
     /// The life of each broker.
     lives: BTreeMap<i32, i32>,
     /// Each broker's replica report and its version. Brokers without one run an older release.
@@ -129,6 +131,7 @@ impl World {
             policy: Policy::default(),
             entries: Vec::new(),
             hands_over: false,
+            confirms_reverts: false,
             lives: BTreeMap::new(),
             reports: BTreeMap::new(),
         };
@@ -307,6 +310,7 @@ impl World {
             report_version: self.reports.get(&broker).map_or(0, |(version, _)| *version),
             report: self.reports.get(&broker).map(|(_, report)| report.clone()),
             hands_over: self.hands_over,
+            confirms_reverts: self.confirms_reverts,
             ..pb::HeartbeatRequest::default()
         }
     }
@@ -424,6 +428,7 @@ impl World {
             partition_epoch: p.partition_epoch,
             safe_copies: safe_copies.iter().copied().map(member).collect(),
             successor: successor.map(member),
+            behind: Vec::new(),
         };
         let pb::IsrMember { broker_id, broker_epoch } = member(p.leader.unwrap().0);
         pb::HandOver { broker_id, broker_epoch, partitions: vec![item] }

@@ -145,11 +145,12 @@ fn a_scope_with_hidden_topics_is_not_a_match() {
     }
     let acl = "acls --add --allow-principal User:hr --topic hr- --resource-pattern-type prefixed";
     tool(&node, acl).unwrap();
-    eventually("it is hidden", || tool(&node, "topics --list").unwrap() == "shop-a\n");
+    eventually("it is hidden", || !tool(&node, "topics --list").unwrap().contains("hr-a"));
     let check =
         |scope| apply(&node, &topic("shop-a", ""), &format!("--check --prune topics={scope}"));
     assert_says(check("shop-.*"), "matches the files");
     assert_fails(check("shop-.*|hr-.*"), "topics that this user cannot see");
+    assert_fails(check(".*"), "topics that this user cannot see");
 }
 
 #[test]

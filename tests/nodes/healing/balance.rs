@@ -179,13 +179,18 @@ fn the_active_controller_is_decommissioned_as_a_voter_and_kept_out() {
 }
 
 /// A small file system for the log directory `small/data` of a node.
-struct Tmpfs(PathBuf);
+pub(crate) struct Tmpfs(PathBuf);
 
 impl Tmpfs {
     fn mount(node: &Node) -> Option<Self> {
+        Self::of_size(node, 100)
+    }
+
+    pub(crate) fn of_size(node: &Node, mib: u64) -> Option<Self> {
         let root = node.dir.join("small");
         fs::create_dir(&root).unwrap();
-        let options = ["-t", "tmpfs", "-o", "size=100m", "tmpfs"];
+        let size = format!("size={mib}m");
+        let options = ["-t", "tmpfs", "-o", size.as_str(), "tmpfs"];
         if !Command::new("mount").args(options).arg(&root).status().is_ok_and(|s| s.success()) {
             crate::harness::cannot_run("needs permission to mount a tmpfs");
             return None;
@@ -193,7 +198,7 @@ impl Tmpfs {
         Some(Self(root))
     }
 
-    fn free_mib(&self) -> u64 {
+    pub(crate) fn free_mib(&self) -> u64 {
         OsFs.space(&self.0).unwrap().usable >> 20
     }
 }

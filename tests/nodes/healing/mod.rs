@@ -1,6 +1,6 @@
 //! A cluster that manages itself, driven by the commands of `docs/runbook.md`.
 
-mod balance;
+pub(crate) mod balance;
 pub(crate) mod hold;
 mod recovery;
 mod undelete;

@@ -1,8 +1,9 @@
 //! `vltava undelete`.
 
-use std::fs;
+use std::{fs, os::unix::fs::FileExt as _};
 
 use rdkafka::Offset;
+use vltava_app::testing::batches::Batch;
 
 use super::{
     assert_fails, assert_has, balance::internal_factor, commit, committed, entries, placement,
@@ -105,7 +106,8 @@ fn a_topic_that_is_restored_after_decommissions_works_or_says_what_it_lacks() {
     write(&cluster, "t", 2, 0..100);
     delete(&cluster);
     let removed = [4, 3].map(|id| {
-        let said = tool(cluster.node(1), &format!("decommission {id}")).unwrap();
+        let said =
+            tool(cluster.node(1), &format!("decommission {id} --lose-deleted-topics")).unwrap();
         assert!(said.contains("keep its disks"), "{said}");
         cluster.nodes.pop().unwrap()
     });
@@ -148,6 +150,23 @@ fn the_command_says_what_it_has_not_checked_and_fails_without_the_files() {
 }
 
 #[test]
+fn a_topic_that_was_corrupted_while_it_was_deleted_is_not_called_restored() {
+    let cluster = Cluster::of(1, &format!("{KEY}=3600000\n"));
+    let node = cluster.node(1);
+    // Several batches, since loading a log verifies the last ones.
+    node.make(&requests::create("t", 1, 1));
+    for _ in 0..4 {
+        node.ask(&requests::produce("t", &Batch::of(1, 10_000, -1), None), 9);
+    }
+    let path = node.data.join("t-0/00000000000000000000.log");
+    let segment = fs::File::options().write(true).open(path).unwrap();
+    delete(&cluster);
+    segment.write_all_at(b"rot", 5000).unwrap();
+
+    assert_fails(tool(node, "undelete t"), "corrupt replica");
+}
+
+#[test]
 fn a_broker_that_started_without_the_files_does_not_count_as_a_copy() {
     let roles = [Roles::Both, Roles::Broker, Roles::Broker];
     let mut cluster = Cluster::with(&roles, &format!("{KEY}=3600000\n{}", internal_factor(1)));
@@ -161,7 +180,7 @@ fn a_broker_that_started_without_the_files_does_not_count_as_a_copy() {
     cluster.await_brokers();
     let node = cluster.node(1);
     eventually("broker 3 has reported it", || tool(node, "undelete").unwrap().contains("KiB"));
-    tool(node, "decommission 3 --no-wait").unwrap();
+    tool(node, "decommission 3 --no-wait --lose-deleted-topics").unwrap();
     eventually("it is blocked", || tool(node, "balance status").unwrap().contains("last copy"));
     tool(node, "undelete t").unwrap();
     assert_has(&cluster, "t", 1, 50);

@@ -153,6 +153,8 @@ fn a_short_log_in_a_copy_of_a_stopped_node_is_corrupt() {
 fn a_copy_that_looks_like_a_lost_tail_is_accepted_by_one_command() {
     let mut node = copied(&format!("data/t-0 {METADATA}/*.log"));
     shell(&node, OVERWRITTEN);
+    let dry_run = format!("storage accept-copy --dry-run -c {}", node.config());
+    run(&dry_run, 0, &["t-0: gave up offsets 100 to 199", "Nothing was changed"]);
     assert!(node.refusal().contains("vltava storage accept-copy"));
     accept(&node, 0, &["The metadata log: gave up offsets", "t-0: gave up offsets 100 to 199"]);
     assert_serves(&mut node, 0..100, 100);

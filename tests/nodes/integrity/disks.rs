@@ -414,6 +414,7 @@ fn a_filling_disk_purges_deleted_topics_and_is_relieved_by_the_balancer() {
         return;
     };
     let node = cluster.node(1);
+    super::space::allow_early_purges(node);
     for (topic, dir) in [("gone", B), ("elsewhere", "a"), ("live", B)] {
         create(node, topic, dir, &[1]);
         node.ask(&requests::produce(topic, &Batch::of(100, 1000, -1), None), 9);

@@ -49,6 +49,11 @@ pub(super) fn held(node: &Node, kind: &str) -> u64 {
     samples.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
 }
 
+pub(super) fn allow_early_purges(node: &Node) {
+    let change = [("vltava.topic.undelete.purge.early", Some("true"))];
+    assert_eq!(node.alter((requests::BROKER, ""), &change).error_code, ErrorCode::None);
+}
+
 fn status(node: &Node) -> ManageResponse {
     node.ask(&ManageRequest::default(), 0)
 }
@@ -78,6 +83,8 @@ fn a_purge_is_announced_frees_enough_at_once_and_spares_what_cannot_help() {
     };
     disks[0].fill_to(85);
     await_report(node, 84);
+    tool(node, "doctor", 1, &["vltava undelete --purge"]);
+    allow_early_purges(node);
     assert_eq!(restorable(), ["large", "tiny1", "tiny2"]);
     let warning = "at 10 % free, deleted topics are purged";
     tool(node, "doctor", 1, &["holds deleted topics 10.1 MiB", warning]);
@@ -97,6 +104,21 @@ fn a_purge_is_announced_frees_enough_at_once_and_spares_what_cannot_help() {
 }
 
 #[test]
+fn a_full_disk_purges_deleted_topics_only_once_that_is_allowed() {
+    let Some((cluster, disks)) = start(&[Roles::Both], UNDELETE) else { return };
+    let node = cluster.node(1);
+    create(node, "large", B, &[1]);
+    write(node, "large", 20, MIB / 2);
+    tool(node, "topics --delete --topic large", 0, &[]);
+    disks[0].fill_to(92);
+    await_report(node, 91);
+    assert_eq!(status(node).deleted.len(), 1);
+
+    node.alter((requests::BROKER, ""), &[("vltava.topic.undelete.purge.early", Some("true"))]);
+    eventually("it is purged", || status(node).deleted.is_empty());
+}
+
+#[test]
 fn files_that_wait_and_the_oldest_quarantine_files_go_before_a_deleted_topic() {
     let settings = format!("{UNDELETE}log.segment.delete.delay.ms=3600000\nlog.retention.ms=-1\n");
     let Some((mut cluster, disks)) = start(&[Roles::Both], &settings) else { return };
@@ -110,6 +132,7 @@ fn files_that_wait_and_the_oldest_quarantine_files_go_before_a_deleted_topic() {
     [1, 2].into_iter().for_each(|at| fs::write(quarantined(at), vec![1; 6 * MIB]).unwrap());
     cluster.node_mut(1).restart();
     let node = cluster.node(1);
+    allow_early_purges(node);
     tool(node, "topics --delete --topic kept", 0, &[]);
     node.alter((requests::BROKER, ""), &[("vltava.topic.undelete.ms", Some("0"))]);
     tool(node, "topics --delete --topic gone", 0, &[]);
@@ -148,8 +171,9 @@ fn the_quarantine_file_of_a_repair_is_counted_and_expires_with_the_retention() {
 fn reassigned_while_down() -> Cluster {
     let settings = format!("{HTTP}log.dirs=DIR/data\nlog.segment.delete.delay.ms=0\n");
     let mut cluster = Cluster::with_brokers(2, &settings);
-    fill(cluster.node(2), &[2, 3], "20000", 3);
     let manifest = cluster.node(3).data.join(".vltava_manifest");
+    fs::copy(&manifest, cluster.node(3).dir.join("empty-manifest")).unwrap();
+    fill(cluster.node(2), &[2, 3], "20000", 3);
     eventually("the manifest has it", || fs::read_to_string(&manifest).unwrap().contains("\nt 0 "));
     eventually("the metadata is noted", || cluster.node(3).data.join(".vltava_assigned").exists());
     cluster.node_mut(3).kill();
@@ -163,11 +187,16 @@ fn reassigned_while_down() -> Cluster {
 
 #[test]
 fn a_replica_that_the_cluster_moved_away_is_deleted_when_its_broker_returns() {
-    let mut cluster = reassigned_while_down();
-    cluster.node_mut(3).restart();
-    let node = cluster.node(3);
-    node.await_log("Reason: the replica is reassigned to other brokers as of metadata offset");
-    eventually("its files are gone", || named(&node.data, "t-0").is_empty());
+    // The manifest lacks a log of the last second, and the other file one of an earlier run.
+    for lacking in [".vltava_manifest", ".vltava_created"] {
+        let mut cluster = reassigned_while_down();
+        let node = cluster.node(3);
+        fs::copy(node.dir.join("empty-manifest"), node.data.join(lacking)).unwrap();
+        cluster.node_mut(3).restart();
+        let node = cluster.node(3);
+        node.await_log("Reason: the replica is reassigned to other brokers as of metadata offset");
+        eventually("its files are gone", || named(&node.data, "t-0").is_empty());
+    }
 }
 
 #[test]

@@ -2,12 +2,17 @@
 
 use std::{fs, path::Path, process::Command};
 
+use rdkafka::{
+    message::{Header, Headers as _, Message as _, OwnedHeaders, OwnedMessage},
+    producer::{BaseRecord, Producer as _},
+};
+
 use super::{
     assert_line, await_same_ends, clusters, done, places, producer, refused, run, send,
     start_mirror, topic_id,
 };
 use crate::{
-    harness::{CLUSTER_ID, Cluster, Node, eventually, requests},
+    harness::{CLUSTER_ID, Cluster, Node, PATIENCE, eventually, read, requests},
     healing::hold::{back_up_metadata, recover_from_backup},
 };
 
@@ -219,7 +224,32 @@ fn schema_ids_are_not_given_again_after_a_failover_without_the_registrys_topic()
     assert_line(&run(copy, "mirror failover").0, "differs: ", cause);
     register(copy, "user");
     let (_, first) = copy.get("/subjects/user/versions/1", "application/json").unwrap();
-    assert!(first.contains(r#""id":1000001"#), "{first}");
+    let first: serde_json::Value = serde_json::from_str(&first).unwrap();
+    assert!(first["id"].as_i64() > Some(1_000_000), "{first}");
+}
+
+/// Writes a binary value, an empty one and a tombstone to `orders-0`, each with headers.
+fn send_binary(node: &Node) {
+    let binary: &[u8] = b"\0\0\0\0\x01\xff\n\t";
+    let producer = producer(node);
+    for payload in [Some(binary), Some(&binary[..0]), None] {
+        let headers = OwnedHeaders::new()
+            .insert(Header { key: "trace", value: Some(binary) })
+            .insert(Header { key: "trace", value: payload });
+        let record =
+            BaseRecord::<[u8], [u8]>::to("orders").partition(0).key(binary).headers(headers);
+        producer.send(BaseRecord { payload, ..record }).map_err(|(e, _)| e).unwrap();
+    }
+    producer.flush(PATIENCE).unwrap();
+}
+
+/// All but the offsets of the three records of `orders-0` from `offset` on.
+fn contents(node: &Node, offset: usize) -> Vec<String> {
+    let describe = |record: &OwnedMessage| {
+        let headers: Vec<_> = record.headers().unwrap().iter().map(|h| (h.key, h.value)).collect();
+        format!("{:?}", (record.timestamp(), record.key(), record.payload(), headers))
+    };
+    read(node.client(), "orders", 1, offset + 3)[offset..].iter().map(describe).collect()
 }
 
 #[test]
@@ -231,7 +261,7 @@ fn the_way_back_of_the_manual_saves_the_records_that_were_never_mirrored() {
     start_mirror(old, new, "orders");
     assert_eq!(places(new.client(), "orders", 30).len(), 30);
     done(new, "mirror failover");
-    send(&producer(old), "orders", 1);
+    send_binary(old);
     send(&producer(new), "orders", 6);
 
     let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/mirror.md");
@@ -243,21 +273,23 @@ fn the_way_back_of_the_manual_saves_the_records_that_were_never_mirrored() {
         .collect();
     let dir = old.dir.clone();
     let follow = |line: &str| {
-        let line = format!("{} {line} 2>&1", env!("CARGO_BIN_EXE_vltava"));
+        let line = format!("2>&1 {} {line}", env!("CARGO_BIN_EXE_vltava"));
         let output = Command::new("sh").args(["-c", &line]).current_dir(&dir).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
     };
-    let [status, save, end_watch, create] = &lines[..] else { panic!("{lines:?}") };
+    let [status, save, replay, end_watch, create] = &lines[..] else { panic!("{lines:?}") };
 
     eventually("they are named", || follow(status).contains("orders-0 from offset 10"));
     follow(save);
-    let saved = fs::read_to_string(dir.join("orders-0.txt")).unwrap();
-    assert_eq!(saved.lines().next(), Some("null\t0"), "{saved}");
+    let told = follow(replay);
+    assert!(told.contains("Wrote 3 records"), "{told}");
+    assert_eq!(contents(new, 12), contents(old, 10));
 
     assert!(follow(end_watch).contains("no longer watched"));
     format_again(clusters.node_mut(1), OTHER_ID);
     assert!(follow(create).contains("Started"));
     let [old, new] = [1, 2].map(|id| clusters.node(id));
     eventually("the topic is created", || topic_id(old, "orders").is_some());
-    assert_eq!(places(old.client(), "orders", 36), places(new.client(), "orders", 36));
+    assert_eq!(read(old.client(), "orders", 3, 39).len(), 39);
+    assert_eq!(contents(old, 12), contents(new, 12));
 }

@@ -54,7 +54,8 @@ fn keys(node: &Node) -> Vec<String> {
 /// A compacted topic whose copy was stopped until the source had dropped the tombstone of the key
 /// `erased`, and the marker that aborted the key `aborted`.
 fn copy_that_missed_a_compaction() -> Cluster {
-    let mut clusters = clusters(1, 1, "log.cleaner.backoff.ms=50\n");
+    let settings = "log.cleaner.backoff.ms=50\nvltava.http.listener=127.0.0.1:HTTP\n";
+    let mut clusters = clusters(1, 1, settings);
     let (source, copy) = (clusters.node(1), clusters.node(2));
     let configs = [
         ("cleanup.policy", "compact"),
@@ -98,7 +99,15 @@ fn a_copy_that_missed_a_compaction_is_not_promoted_until_it_is_copied_again() {
     let (source, copy) = (clusters.node(1), clusters.node(2));
     assert_eq!(keys(copy), ["erased", "aborted", "committed"]);
     assert_line(&refused(copy, "promote --quiet 1"), "differs: ", "t-0 has other records");
-    assert!(done(copy, "mirror status").contains("topic t may keep deleted keys"));
+    let status = done(copy, "mirror status");
+    assert!(status.lines().any(|line| line.split_whitespace().eq(["t", "1", "-"])), "{status}");
+    for told in [status, run(copy, "doctor").0] {
+        assert!(told.contains("topic t may keep deleted keys"), "{told}");
+    }
+    eventually("the metric shows it", || {
+        let (_, page) = copy.get("/metrics", "*/*").unwrap();
+        page.contains("vltava_mirror_topic_stale{topic=\"t\"} 1")
+    });
 
     done(copy, "topics --delete --topic t");
     eventually("it is created again", || {

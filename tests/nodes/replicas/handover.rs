@@ -156,3 +156,20 @@ fn a_safe_copy_has_the_log_end_in_its_epoch() {
     assert_eq!((results[0].is_leader, results[0].log_end), (true, RECORDS));
     assert_eq!(results[4].error_code, ErrorCode::ReplicaNotAvailable);
 }
+
+#[test]
+fn a_follower_that_stopped_first_and_starts_first_waits_for_its_leader() {
+    let mut cluster = Cluster::with_brokers(2, "min.insync.replicas=2\n");
+    cluster.node(2).place("t", &[&[2, 3]]);
+    cluster.node_mut(3).stop();
+    eventually("the ISR shrinks", || cluster.node(2).partition("t", 0).unwrap().isr_nodes == [2]);
+    write(cluster.node(2));
+    cluster.node_mut(2).stop();
+
+    cluster.node_mut(3).restart();
+    eventually("broker 3 is unfenced", || {
+        cluster.node(3).metadata().is_some_and(|m| m.brokers.iter().any(|b| b.node_id == 3))
+    });
+    cluster.node_mut(2).restart();
+    assert_leads_with_all_records(cluster.node(2));
+}

@@ -1,6 +1,6 @@
 //! Replicas that move between the log directories of their broker, whatever happens meanwhile.
 
-use std::fs;
+use std::{fs, os::unix::fs::FileExt as _};
 
 use vltava_app::{
     base::ErrorCode,
@@ -198,4 +198,27 @@ fn a_batch_above_a_lowered_segment_size_is_replicated_and_moved() {
     leader.reassign("t", &[3]);
     eventually("the new replica leads", || follower.partition("t", 0).unwrap().leader_id == 3);
     check(&cluster, 3, "t", &[1, 1, 1]);
+}
+
+#[test]
+fn a_corrupt_future_replica_does_not_replace_the_current_one() {
+    let cluster = Cluster::with_brokers(1, "");
+    let node = cluster.node(2);
+    node.place("t", &[&[2]]);
+    node.produce("t", 60, MIB / 10);
+    let (from, to) = home(node, "t");
+    node.alter((BROKER, "2"), &[(RATE, Some("200000"))]);
+    assert_eq!(move_to(node, "t", to), ErrorCode::None);
+    eventually("a part is copied", || {
+        lies(node, "t").concat().iter().any(|p| p.is_future_key && p.partition_size > 0)
+    });
+
+    let future = node.dir.join(to).join(&node.on_disk(to, "t")[0]);
+    let segment = fs::File::options().write(true).open(future.join("00000000000000000000.log"));
+    segment.unwrap().write_all_at(b"rot", 5000).unwrap();
+    node.alter((BROKER, "2"), &[(RATE, Some("1000000000"))]);
+
+    node.await_log("The replica move is cancelled");
+    eventually("the replica stays", || is_there(node, "t", from));
+    check(&cluster, 2, "t", &[60]);
 }

@@ -149,7 +149,7 @@ fn a_backup_is_not_overwritten_by_a_log_that_has_lost_its_records() {
     let drill = Cluster::of(1, &(bucket.settings() + "vltava.remote.storage.read.only=true\n"));
     run(drill.node(1), " --tiered").unwrap();
     assert_reads(&drill, 0..200);
-    tool(node, "bucket clean --execute").unwrap();
+    tool(node, "bucket clean --execute --discard-records").unwrap();
     await_saved(node, "t-0", 20);
 }
 

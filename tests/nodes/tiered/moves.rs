@@ -3,7 +3,10 @@
 use std::{fs, os::unix::fs::FileExt as _};
 
 use super::{Bucket, SEGMENT, TIERED, assert_reads, await_offset, start, tiered, write};
-use crate::harness::{Cluster, Node, Roles, eventually, requests};
+use crate::{
+    harness::{Cluster, Node, Roles, eventually, requests},
+    healing::tool,
+};
 
 const WAITS: &str = "A reassignment waits for broker";
 
@@ -99,4 +102,47 @@ fn a_lower_replication_factor_repairs_the_replica_that_stays_first() {
     node.reassign("t", &[1]);
     eventually("the move ends", || replicas(node) == [1]);
     assert_reads(&cluster, 0..2 * SEGMENT);
+}
+
+#[test]
+fn a_cancelled_move_repairs_the_original_replica_from_the_new_one() {
+    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker, Roles::Broker], "");
+    let small = [("internal.segment.bytes", "100000")];
+    cluster.node(1).make(&requests::with(requests::place("t", &[&[1]]), &small));
+    write(cluster.node(1), 0..2 * SEGMENT);
+
+    // No move to broker 3 can end.
+    cluster.node_mut(3).stop();
+    let node = cluster.node(1);
+    node.reassign("t", &[2, 3]);
+    eventually("broker 2 has a copy", || node.partition("t", 0).unwrap().isr_nodes.contains(&2));
+    corrupt_first_segment(node);
+
+    let plan = node.dir.join("plan.json");
+    let text = r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[2,3]}]}"#;
+    fs::write(&plan, text).unwrap();
+    let file = format!("--reassignment-json-file {}", plan.display());
+    let cancel = format!("reassign-partitions --cancel --preserve-throttles {file}");
+    tool(node, &cancel).unwrap();
+    eventually("the move is reverted", || replicas(node) == [1]);
+    assert_reads(&cluster, 0..2 * SEGMENT);
+
+    node.reassign("t", &[3]);
+    tool(node, &format!("{cancel} --allow-data-loss")).unwrap();
+    eventually("the move is aborted", || replicas(node) == [1]);
+}
+
+#[test]
+fn a_move_keeps_the_local_copy_of_a_segment_whose_object_is_corrupt() {
+    let (cluster, bucket) = start(2, "");
+    let node = cluster.node(1);
+    upload(node);
+    let object = fs::File::options().write(true).open(bucket.objects(".log").remove(0));
+    object.unwrap().write_all_at(&[0xff; 100], 5000).unwrap();
+
+    node.reassign("t", &[2]);
+    node.await_log(WAITS);
+    assert!(node.said(WAITS)[0].contains("checksum"));
+    assert_eq!(replicas(node), [1, 2]);
+    assert_reads(&cluster, 0..2 * SEGMENT + 10);
 }

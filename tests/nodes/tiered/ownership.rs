@@ -25,11 +25,40 @@ fn a_clone_beside_its_original_changes_nothing_even_once_that_is_down() {
     assert_reads(&cluster, 0..500);
 }
 
+/// Waits until the broker has recorded its log directory, and returns the folder of that object.
+fn await_disk(bucket: &Bucket) -> PathBuf {
+    let disks = bucket.path().join("vltava/disks");
+    let is_whole = |entry: fs::DirEntry| !entry.file_name().to_string_lossy().contains('#');
+    eventually("the disk is recorded", || {
+        disks.read_dir().into_iter().flatten().flatten().any(is_whole)
+    });
+    disks
+}
+
+#[test]
+fn a_clone_of_a_stopped_cluster_deletes_nothing_until_it_claims_the_bucket() {
+    let (mut cluster, bucket) = filled("");
+    await_disk(&bucket);
+    cluster.node_mut(1).stop();
+    let before = bucket.objects(".log");
+
+    let clone = clone_of(&cluster.node(1).data, &bucket.settings());
+    await_offset(clone.node(1), LATEST, 400);
+    delete_records(clone.node(1), SEGMENT);
+    await_doctor(clone.node(1), "this cluster is a copy");
+    assert_eq!(bucket.objects(".log"), before);
+
+    tool(clone.node(1), "bucket claim").unwrap();
+    eventually("the first segment is gone", || !before[0].exists());
+}
+
 #[test]
 fn an_original_notices_a_clone_that_ran_meanwhile_and_takes_its_bucket_back() {
     let grace = "vltava.remote.storage.delete.grace.ms=3600000\n";
     let (mut cluster, bucket) = filled("");
     let node = cluster.node_mut(1);
+    // As with a snapshot of the block device, nothing tells the clone from the original.
+    fs::remove_dir_all(await_disk(&bucket)).unwrap();
     node.stop();
     let clone = clone_of(&node.data, &(bucket.settings() + grace));
     (0..30).for_each(|_| send(clone.node(1), 0, &Batch::of(10, 1000, now_ms())));
@@ -44,7 +73,7 @@ fn an_original_notices_a_clone_that_ran_meanwhile_and_takes_its_bucket_back() {
     let node = cluster.node(1);
     tool(node, "bucket claim").unwrap();
     await_doctor(node, "has records up to offset 629 that this log lacks");
-    tool(node, "bucket clean --execute").unwrap();
+    tool(node, "bucket clean --execute --discard-records").unwrap();
     write(node, 400..500);
     await_offset(node, LOCAL, 450);
     assert_reads(&cluster, 0..500);
@@ -68,7 +97,8 @@ fn a_restore_takes_the_bucket_of_a_live_cluster_only_by_force_which_can_be_undon
     tool(old, "bucket claim --force").unwrap();
     await_doctor(new, "take the bucket back");
     await_doctor(old, "that this log lacks");
-    tool(old, "bucket clean --execute").unwrap();
+    assert_fails(tool(old, "bucket clean --execute"), "--discard-records");
+    tool(old, "bucket clean --execute --discard-records").unwrap();
     write(old, 400..500);
     await_offset(old, LOCAL, 450);
     assert_reads(&production, 0..500);

@@ -54,9 +54,9 @@ pub const RETENTION_MS: i64 = 8000;
 const HEARTBEAT_MS: i64 = 500;
 
 fn settings_of(topic: &str) -> Arc<PartitionSettings> {
-    let tier = (topic == "t").then_some(TierConfig {
+    let tier = matches!(topic, "t" | "t-copy").then_some(TierConfig {
         retention_ms: -1,
-        retention_bytes: 3000,
+        retention_bytes: if topic == "t" { 3000 } else { -1 },
         local_ms: -1,
         local_bytes: 700,
         copies: true,
@@ -155,10 +155,11 @@ impl Broker {
         tasks.spawn(Service::new(host, self.tier.clone(), self.table.clone()).run());
         let broker = self.clone();
         tasks.spawn(async move { broker.keeper().run().await });
-        for lane in 0..3 {
+        let keys = [TIERED, super::copy::TIERED_COPY].into_iter();
+        for (key, lane) in keys.flat_map(|key| [0, 1, 2].map(|lane| (key, lane))) {
             let broker = self.clone();
             tasks.spawn(async move {
-                let worker = Worker { host: &*broker, tier: &broker.tier, key: TIERED };
+                let worker = Worker { host: &*broker, tier: &broker.tier, key };
                 let mut backlog = Backlog::default();
                 loop {
                     let again = match lane {
@@ -275,6 +276,20 @@ impl backup::Host for Host {
 
     fn retention(&self) -> Vec<Config> {
         Vec::new()
+    }
+
+    fn allows_everyone(&self) -> bool {
+        false
+    }
+
+    fn commit_head(
+        &self,
+        key: Key,
+        epoch: LeaderEpoch,
+        previous: u64,
+        head: Head,
+    ) -> BoxFuture<'_, Result<(), String>> {
+        tiered::Host::commit(&*self.0, key, epoch, previous, Some(head))
     }
 
     fn submit(&self, change: Change) -> BoxFuture<'_, Result<(), String>> {

@@ -25,6 +25,7 @@ use vltava_app::{
             backup::cleanable_below,
             follower::{FetchedPartition, Followed, LeaderBounds},
             lead::FollowerRead,
+            restore::restore_pause,
         },
         table::Slot,
         upkeep_driver,
@@ -88,6 +89,8 @@ pub struct Cluster {
     pub time: Arc<Time>,
     /// Since when a commit lacks markers.
     pub committing: Mutex<Option<Mono>>,
+    /// Until then the followers of [`PLAIN`] do not fetch.
+    pub lags_until: Mutex<Mono>,
     /// Of each group.
     pub offsets: Mutex<BTreeMap<String, Offset>>,
     controller: Mutex<Controller>,
@@ -127,6 +130,7 @@ impl Cluster {
             store: store.clone(),
             time: time.clone(),
             committing: Mutex::default(),
+            lags_until: Mutex::default(),
             offsets: Mutex::default(),
             controller: Controller::of(bootstrap, &metadata, time.now()).into(),
             brokers: Mutex::default(),
@@ -261,6 +265,9 @@ impl Cluster {
 
     /// Each follower of the partition fetches once.
     pub fn replicate(&self, key: Key) {
+        if key == PLAIN && self.time.now().mono < *self.lags_until.lock().unwrap() {
+            return;
+        }
         let Some(state) = self.state(key) else { return };
         for id in state.replicas.iter().copied().filter(|id| Some(*id) != state.leader) {
             let slots = self.leader(key).zip(self.broker(id).table.by_id(key.0, key.1));
@@ -284,7 +291,8 @@ impl Cluster {
     /// Returns whether the follower has all.
     fn fetch(&self, leader: &Slot, id: NodeId, follower: &Slot) -> bool {
         let (mut l, mut f, now) = (leader.lock(), follower.lock(), self.time.now());
-        let asks = f.leader_epoch() == l.leader_epoch() && !f.awaits_tier();
+        let asks =
+            f.leader_epoch() == l.leader_epoch() && !f.awaits_tier() && restore_pause(&f).is_none();
         let Some(at) = asks.then(|| f.next_fetch(now)).flatten() else { return false };
         let (fetch_offset, leader_epoch) = (at.offset, at.current_leader_epoch);
         let read = FollowerRead {

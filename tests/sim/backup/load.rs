@@ -1,5 +1,5 @@
-//! The applications: one with transactions, one that commits its offset after its output, and two
-//! that only write.
+//! The applications: one with transactions, one that commits its offset after its output, which
+//! it writes with `acks=all` or `acks=1`, and two that only write.
 
 use std::{
     sync::{
@@ -16,6 +16,7 @@ use vltava_app::{
     log::Origin,
     metadata::tiers::Key,
     record::{Scratch, Validated},
+    replica::partition::backup::acknowledge,
     testing::batches::Batch,
 };
 
@@ -76,6 +77,18 @@ async fn write(cluster: &Cluster, key: Key, make: impl FnOnce(i32) -> Bytes) -> 
     }
 }
 
+/// Writes to [`PLAIN`] with `acks=1` while its followers lag, and returns the offset after `batch`.
+/// No fault loses it: they strike only when all is replicated.
+fn write_to_leader(cluster: &Cluster, batch: &Bytes) -> Option<Offset> {
+    let slot = cluster.leader(PLAIN)?;
+    let now = cluster.time.now();
+    *cluster.lags_until.lock().unwrap() = now.mono.after_ms(cluster.below(400) as i64);
+
+    let mut partition = slot.lock();
+    partition.produce(batch, false, 11, now, &mut Scratch::default()).ok()?;
+    acknowledge(&mut partition, now.mono).then(|| partition.log.log_end_offset())
+}
+
 impl Load {
     fn value(&self) -> u64 {
         self.values.fetch_add(4, Relaxed) + 1
@@ -120,11 +133,15 @@ impl Load {
 
     async fn act(&self, cluster: &Cluster, application: usize) {
         let (value, count) = (self.value(), 1 + cluster.below(3));
-        let plain = |_| records::batch(value, count, -1, -1, -1);
+        let plain = |_: i32| records::batch(value, count, -1, -1, -1);
         match application {
             0 => self.transact(cluster).await,
             1 => {
-                if let Some(end) = write(cluster, PLAIN, plain).await {
+                let end = match cluster.below(8) {
+                    0 => write_to_leader(cluster, &plain(0)),
+                    _ => write(cluster, PLAIN, plain).await,
+                };
+                if let Some(end) = end {
                     cluster.offsets.lock().unwrap().insert(AT_LEAST_ONCE.into(), end);
                 }
             }

@@ -4,6 +4,7 @@
 
 mod broker;
 mod cluster;
+mod copy;
 mod load;
 mod oracle;
 mod store;
@@ -374,7 +375,10 @@ impl World {
         self.live(15, true).await;
         self.calm_down().await;
         match self.rng.below(4) {
-            0 => self.run_beside_clone().await,
+            0 => {
+                self.run_beside_clone().await;
+                Box::pin(self.restore_copies()).await;
+            }
             1 => self.go_on_from_old_disks(old).await,
             _ => self.restore().await,
         }

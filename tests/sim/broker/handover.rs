@@ -67,6 +67,9 @@ impl World {
         for inspection in inspections {
             life.handovers.syncing.push((from, call.clone(), inspection.result().boxed_local()));
         }
+
+        let key = (call.replica.topic_id, call.replica.partition);
+        self.oracle.planned.read_back.entry(key).or_default().push(call.broker);
     }
 
     pub fn handover_is_due(&mut self, b: usize) {

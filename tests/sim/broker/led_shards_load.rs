@@ -22,6 +22,7 @@ use crate::{
         BrokerEvent,
         machine::{Kind, Simulated},
     },
+    plan::SECOND,
     world::{Event, World},
 };
 
@@ -109,6 +110,15 @@ impl World {
             Ok(load) => {
                 life.coordination.loading.insert(key, M::loading(load));
                 self.load_in(b, M::KIND, partition, M::LOAD_US);
+            }
+            // As in the driver: a repair brings no new election.
+            Err(code) if code != ErrorCode::NotLeaderOrFollower => {
+                drop(slot);
+                self.note(format_args!(
+                    "broker {b} loads {} {partition} again: {code:?}",
+                    M::TOPIC
+                ));
+                self.load_in(b, M::KIND, partition, SECOND);
             }
             Err(code) => {
                 slot.role = Role::Failed;

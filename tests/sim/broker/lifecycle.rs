@@ -77,6 +77,7 @@ impl World {
             witness,
             want_shut_down: is_drained,
             hands_over: true,
+            confirms_reverts: true,
             ..pb::HeartbeatRequest::default()
         };
         self.ask(b, Asked::Heartbeat, Command::Heartbeat(request));

@@ -1,6 +1,6 @@
 //! What must hold, one invariant a file. Each has an id, which a violation names.
 
-mod acknowledged;
+pub mod acknowledged;
 mod agreement;
 pub mod compaction;
 mod enough;

@@ -2,12 +2,15 @@
 //! its successor every record that it ever acknowledges, with acks=1 too.
 //!
 //! `safe-copy`: when a move completes, each new replica has synced what was committed before it began.
+//!
+//! `read-back`: a cancelled move drops its new replicas only after one that stays was asked to
+//! vouch for its log.
 
 use std::collections::BTreeMap;
 
 use vltava_app::{
     base::{LeaderEpoch, NodeId, Offset},
-    metadata::{Delta, PartitionRegistration},
+    metadata::{Delta, PartitionRegistration, reverts::is_reverting},
 };
 
 use crate::{broker::handover::Leaving, net::Key, plan::Fault, world::World};
@@ -20,6 +23,8 @@ pub struct Planned {
     successors: BTreeMap<(Key, LeaderEpoch), NodeId>,
     /// What was committed when each move began.
     floors: BTreeMap<Key, Offset>,
+    /// The replicas that were asked for a safe copy since each move began.
+    pub read_back: BTreeMap<Key, Vec<NodeId>>,
 }
 
 impl World {
@@ -42,11 +47,26 @@ impl World {
                 self.check_successor(key, old.leader_epoch);
             }
 
+            self.check_read_back(key, old, new);
             if old.removing().is_empty() {
                 self.oracle.planned.floors.insert(key, self.oracle.committed_end(key));
-            } else if !old.removing().iter().any(|n| new.has_replica(*n)) {
+            } else if !is_reverting(old) && !old.removing().iter().any(|n| new.has_replica(*n)) {
                 old.adding().iter().for_each(|n| self.check_safe_copy(key, *n));
             }
+        }
+    }
+
+    fn check_read_back(
+        &mut self,
+        key: Key,
+        old: &PartitionRegistration,
+        new: &PartitionRegistration,
+    ) {
+        let asked = self.oracle.planned.read_back.entry(key).or_default();
+        if old.adding().is_empty() {
+            asked.clear();
+        } else if !old.adding().iter().chain(asked.iter()).any(|n| new.has_replica(*n)) {
+            self.violate("read-back", format!("{key:?} has dropped {:?} unchecked", old.adding()));
         }
     }
 

@@ -211,6 +211,7 @@ def node_faults() -> Iterator[Scenario]:
     crl_expiry = 'vltava_crl_expiry_timestamp_seconds{listener="SSL"}'
     introspections = 'vltava_oauth_introspection_failures_total{listener="SSL"}'
     registry, registry_max = "vltava_registry_bytes", {"vltava_registry_max_bytes": since(0, 100)}
+    stale_topic = 'vltava_mirror_topic_stale{topic="t"}'
     behind = 'vltava_mirror_records_behind{topic="t",partition="0"}'
     overloaded = 'vltava_overloaded{resource="cpu"}'
     cases: list[tuple[str, int, dict[str, Value], dict[str, Value]]] = [
@@ -235,8 +236,10 @@ def node_faults() -> Iterator[Scenario]:
         ("BackupIsTooOld", 8, {unsaved: lambda m: 60 * m} | backup_age, {unsaved: lambda m: 60 * (m % 5)} | backup_age),
         ("RestorePointIsTooOld", 8, {point_age: lambda m: 60 * m} | backup_age, {point_age: lambda m: 60 * (m % 5)} | backup_age),
         ("RestorePointsAreInexact", 21, {exact_age: lambda m: 60 * m} | backup_age, {exact_age: lambda m: 60 * (m % 15)} | backup_age),
+        ("RestorePointHasLostRecords", 5, *flag("vltava_restore_point_partitions_forked")),
         ("RemoteLogFails", 5, {problems: since(0, 1)}, {problems: lambda m: int(m < 3)}),
         ("RemoteStorageFails", 11, bucket_errors(lambda m: 2 * m), bucket_errors(since(3, 9))),
+        ("MirrorTopicIsStale", 5, {stale_topic: since(0, 1)}, {stale_topic: since(0, 0)}),
         ("MirrorIsSilent", 5, {behind: since(0, -1)}, {behind: since(0, 1000)}),
     ]
     for alert, minute, bad, good in cases:

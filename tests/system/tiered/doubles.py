@@ -163,7 +163,9 @@ class S3(Double):
         self.written: set[str] = set()
         #: What it does with If-None-Match: "honor", "ignore" or "reject".
         self.conditions = "honor"
-        self.has_object_lock = self.is_full = self.denies_kms = self.archives_segments = False
+        self.has_object_lock = self.is_full = self.denies_kms = False
+        #: Objects with this in their keys are archived.
+        self.archived_part = ""
         #: A bucket policy denies uploads without this KMS key.
         self.kms_key: str | None = None
         #: Every request must have it.
@@ -190,7 +192,7 @@ class S3(Double):
         if self.timeouts and request.method == "GET" and not request.key:
             self.timeouts -= 1
             raise Rejection(400, "RequestTimeout", "Your socket connection to the server was not read from or written to.")
-        if request.method == "GET" and self.archives_segments and request.key.endswith(".log"):
+        if request.method == "GET" and self.archived_part and self.archived_part in request.key:
             raise Rejection(403, "InvalidObjectState", "The operation is not valid for the object's storage class")
         if "uploads" in request.query or (request.method == "PUT" and "uploadId" not in request.query):
             self.admit_object(request)

@@ -72,7 +72,7 @@ def check_no_orphans(cluster: Cluster, store: Store, partitions: int) -> None:
 
     def is_clean() -> bool:
         # A killed leader's upload stays until an operator removes it.
-        attempt(cluster.bootstrap, "bucket clean --execute")
+        attempt(cluster.bootstrap, "bucket clean --execute --discard-records")
         return counts() == [listed(cluster)] * 3 + [partitions]
     try:
         until(is_clean, 90, "the deletions", pause=0.5)

@@ -1,6 +1,7 @@
 """What S3 and Google Cloud respond with beside success. Each case has one node and its own double."""
 import argparse
 import subprocess
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -11,7 +12,7 @@ from harness.cluster import Cluster, find_program
 from harness.node import until
 
 from .common import attempt, await_remote, check, digest, produce, running, tool
-from .doubles import S3, Google, google, s3
+from .doubles import S3, Google, Rejection, Request, Response, google, s3
 from .stores import BUCKET, PREFIX
 
 WAIT_SECONDS = 30
@@ -91,7 +92,7 @@ def kms(folder: Path) -> None:
 
 def archived(folder: Path) -> None:
     double = S3()
-    double.archives_segments = True
+    double.archived_part = ".log"
     with node_on(folder, double) as cluster:
         before = upload(cluster, "events", 20)
         with ThreadPoolExecutor() as pool:
@@ -99,8 +100,61 @@ def archived(folder: Path) -> None:
             try:
                 await_diagnosis(cluster, "the object is archived", "lifecycle rule")
             finally:
-                double.archives_segments = False
+                double.archived_part = ""
             check(reader.result() == before, "the consumer skipped archived records")
+
+
+def archived_point(folder: Path) -> None:
+    double = S3()
+    with node_on(folder, double, {"backup.age.ms": "3600000"}) as cluster:
+        upload(cluster, "events", 20)
+        tool(cluster.bootstrap, "topics --create --topic plain --partitions 1")
+        produce(cluster.bootstrap, "plain", 20, 100)
+        until(lambda: attempt(cluster.bootstrap, "backup now").returncode == 0, WAIT_SECONDS, "a point", pause=0.3)
+
+        for part in (".log", "backup/data/"):
+            double.archived_part = part
+            done = subprocess.run([find_program(), "restore", "plan", "-c", cluster.node(1).config], capture_output=True, text=True, check=False)
+            check(done.returncode == 1 and "the object is archived" in done.stdout + done.stderr, f"{part}: {done.stdout}{done.stderr}")
+
+
+class ColdBackup(S3):
+    """The records of the restore points can be archived, or slow to list."""
+    DATA = "vltava/backup/data"
+    is_archived = is_slow = False
+
+    def respond(self, bucket: str, request: Request) -> Response:
+        if self.is_slow and self.DATA in request.query.get("prefix", ""):
+            time.sleep(5)  # Longer than a request waits for the check.
+        if self.is_archived and request.method == "GET" and self.DATA in request.key:
+            return Rejection(403, "InvalidObjectState").response
+        return super().respond(bucket, request)
+
+
+def checks_of_points(folder: Path) -> None:
+    def fails(line: str, phrase: str) -> None:
+        done = attempt(cluster.bootstrap, line)
+        check(done.returncode == 1 and phrase in done.stdout + done.stderr, f"{line}: {done.stdout}{done.stderr}")
+
+    double = ColdBackup()
+    double.is_versioned = True
+    with node_on(folder, double, {"backup.age.ms": "3600000"}) as cluster:
+        tool(cluster.bootstrap, "topics --create --topic events --partitions 1")
+        produce(cluster.bootstrap, "events", 20, 100)
+        until(lambda: attempt(cluster.bootstrap, "backup now").returncode == 0, WAIT_SECONDS, "a point", pause=0.3)
+        check("noncurrent versions" in tool(cluster.bootstrap, "backup now --rewrite"), "an erasure does not mention the versions")
+
+        double.is_archived = True
+        for line in ["backup status", "backup now", "doctor"]:
+            fails(line, "is archived")
+
+        double.is_archived, double.is_slow = False, True
+        tool(cluster.bootstrap, "backup status")
+        with double.lock:
+            double.objects = {key: content for key, content in double.objects.items() if double.DATA not in key}
+        fails("backup status", "cannot be restored")
+        fails("backup status --wait 0", "incomplete")
+        double.is_slow = False
 
 
 def retention_of_a_full_store(folder: Path) -> None:
@@ -167,6 +221,8 @@ CASES: dict[str, Callable[[Path], None]] = {
     "Object Lock": object_lock,
     "SSE-KMS": kms,
     "archived objects": archived,
+    "archived and slow restore points": checks_of_points,
+    "an archived restore point": archived_point,
     "a full store": partial(diagnosis, "is_full", True, "the store is full"),
     "retention of a full store": retention_of_a_full_store,
     "If-None-Match is rejected": partial(diagnosis, "conditions", "reject", "does not support conditional writes"),

@@ -19,7 +19,8 @@ is_cluster_stopping() {
 
 # Prints the verdict, without the tool's progress notes.
 ask() {
-  timeout 15 /chart/admin.sh safe-to-stop "$(node_id)" --allow-unavoidable 2>&1 | sed '/^waiting for /d'
+  timeout 15 /chart/admin.sh safe-to-stop "$(node_id)" --allow-unavoidable 2>&1 |
+    sed '/^waiting for /d; /^Warning: the result is incomplete/d'
 }
 
 previous=''

@@ -30,6 +30,7 @@ use crate::{
     os::{OsFs, process},
     takeover::{
         self, WAYS_FROM_ZOOKEEPER, Weight, brokers,
+        rollback::Dropped,
         swap::{self, Way},
     },
     tools::{
@@ -86,6 +87,12 @@ struct Exchange {
     /// For a rollback: the version of Apache Kafka that will start, such as 3.9.
     #[arg(long, value_name = "VERSION", value_parser = release)]
     kafka_version: Option<Release>,
+    /// For a rollback: accept that Apache Kafka ignores the ACLs that deny a Group: principal.
+    #[arg(long)]
+    drop_group_denials: bool,
+    /// For a rollback: accept that Apache Kafka deletes what vltava.deletion.hold keeps.
+    #[arg(long)]
+    drop_deletion_hold: bool,
 }
 
 fn release(text: &str) -> Result<Release, &'static str> {
@@ -182,6 +189,10 @@ impl Exchange {
         )
     }
 
+    const fn dropped(&self) -> Dropped {
+        Dropped { group_denials: self.drop_group_denials, deletion_hold: self.drop_deletion_hold }
+    }
+
     /// The options for the next command, with the configuration file `config`.
     fn options(&self, config: Option<&Path>) -> String {
         let path = |option, file: &Path| format!(" {option} {}", file.display());
@@ -199,6 +210,8 @@ impl Exchange {
             .chain(digest)
             .chain(controllers)
             .chain(version)
+            .chain(self.drop_group_denials.then(|| " --drop-group-denials".to_owned()))
+            .chain(self.drop_deletion_hold.then(|| " --drop-deletion-hold".to_owned()))
             .collect()
     }
 }
@@ -253,6 +266,7 @@ fn plan(a: &Plan) -> Result<ExitCode, String> {
         let mut node = Node::load(sources, zookeeper)?;
         node.has_chosen_voters = a.on.controllers.is_some();
         node.kafka_version = a.on.kafka_version;
+        node.dropped = a.on.dropped();
         let (stopped, plan) = node.plan(&a.on.from)?;
         let can_go = show(&node, &plan);
         if let Some(dir) = &a.output {
@@ -351,6 +365,7 @@ fn exchange(a: &Exchange, way: Way) -> Result<ExitCode, String> {
         let mut node = Node::load(sources, zookeeper)?;
         node.has_chosen_voters = a.controllers.is_some();
         node.kafka_version = a.kafka_version;
+        node.dropped = a.dropped();
         Ok((node.exchange(way, &a.from, way == Way::ToKafka)?, node.config.node_id))
     })?;
     let (system, back) = match way {

@@ -33,6 +33,7 @@ pub(super) struct Node<'a> {
     pub(super) has_chosen_voters: bool,
     /// The release that will start after a rollback, if the operator has named it.
     pub(super) kafka_version: Option<Release>,
+    pub(super) dropped: rollback::Dropped,
     /// Why the start of its container would reject the directories.
     wrong_cluster: Option<String>,
 }
@@ -80,6 +81,7 @@ impl<'a> Node<'a> {
         });
         Ok(Self {
             kafka_version: None,
+            dropped: rollback::Dropped::default(),
             wrong_cluster,
             config,
             warnings,
@@ -138,6 +140,7 @@ impl<'a> Node<'a> {
         if plan.way == Way::ToKafka {
             self.judge_edits(findings)?;
             rollback::judge_release(&plan.metadata.image, self.kafka_version, findings);
+            rollback::judge_protections(&plan.metadata.image, self.dropped, findings);
             super::tiered::judge_rollback(&self.fs, config, &self.keys, findings);
             return Ok(plan);
         }

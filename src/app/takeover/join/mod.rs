@@ -6,6 +6,7 @@
 //! * [`carrier_driver`]: what the broker asks of the active controller, and what clients ask of it.
 //! * [`line_driver`]: a connection to a controller; [`commands`]: questions and answers, translated.
 //! * [`admission`]: whether this broker can serve there at all.
+//! * [`disks_driver`]: whether these controllers are the ones that assigned its logs.
 //!
 //! Kafka's own metadata directory stays as it is, so that its broker can come back, until our controllers
 //! have taken over.
@@ -23,11 +24,13 @@
 mod admission;
 mod carrier_driver;
 mod commands;
+mod disks_driver;
 mod follow_driver;
 mod join_driver;
 mod line_driver;
 mod tail;
 
+pub(crate) use disks_driver::check_disks;
 pub use join_driver::Joined;
 
 use crate::quorum::Address;

@@ -11,7 +11,10 @@ use crate::{
         management::{Goal, ReplicaMove},
     },
     replica::{
-        fetcher::plan::Key, partition::Partition, publish::Published, quota::Quota,
+        fetcher::plan::Key,
+        partition::{Partition, restore::restore_pause},
+        publish::Published,
+        quota::Quota,
         table::ReplicaTable,
     },
 };
@@ -119,6 +122,11 @@ impl ReplicaTable {
         if partition.awaits_tier() {
             self.tiered.hurry(key);
             return Some(TIER_PAUSE);
+        }
+        if let Some(why) = restore_pause(partition) {
+            let partition = partition.log.topic_partition();
+            tracing::warn!(%partition, "Pausing the replication of restored records: {why}");
+            return Some(SPACE_PAUSE);
         }
         if partition.lag() == Some(0) {
             return None;

@@ -19,7 +19,12 @@ use futures::task::AtomicWaker;
 use super::{Misplaced, balanced::Source};
 use crate::{
     base::{ErrorCode, Mono, Now, Offset, PartitionId, TopicPartition, Uuid, ports::FileSlice},
-    log::{Log, LogError, gate::Reason},
+    log::{
+        Log, LogError,
+        dir::future,
+        gate::Reason,
+        integrity::read_back::{Progress, ReadBack},
+    },
     record::batch::batches,
     replica::{
         fetcher::plan::Key,
@@ -30,6 +35,8 @@ use crate::{
 
 /// Bytes that are copied at once, unless one batch has more.
 const COPY_BYTES: usize = 1 << 20;
+/// Bytes that are read back at once.
+const READ_BACK_BYTES: usize = 16 << 20;
 /// Partitions that are not here yet and whose directory is remembered.
 const PREFERRED_MAX: usize = 100_000;
 
@@ -39,6 +46,10 @@ pub struct FutureReplica {
     /// Which of the table's directories it is made in.
     pub dir: usize,
     log: Mutex<Log>,
+    /// Locked after `log`.
+    read_back: Mutex<Progress>,
+    /// It has caught up once, and its read-back has not reached the end since.
+    is_reading_back: AtomicBool,
     start: AtomicI64,
     end: AtomicI64,
     size: AtomicU64,
@@ -57,6 +68,8 @@ impl FutureReplica {
             dir,
             size: AtomicU64::new(log.size()),
             log: Mutex::new(log),
+            read_back: Mutex::default(),
+            is_reading_back: AtomicBool::new(false),
             start,
             end,
             void,
@@ -231,17 +244,19 @@ impl Partition {
         copy: &FutureReplica,
         place: impl FnOnce() -> Result<(), LogError>,
         now: Now,
-    ) -> Result<bool, LogError> {
+    ) -> Result<Option<ReadBack>, LogError> {
         if !matches!(self.align(copy, now)?, Missing::Nothing) {
-            return Ok(false);
+            return Ok(None);
         }
         let mut log = copy.lock();
         let whole = (log.log_start_offset(), log.log_end_offset())
             == (self.log.log_start_offset(), self.log.log_end_offset());
         if !whole {
-            return Ok(false);
+            return Ok(None);
         }
-        log.flush(now)?;
+        let Some(proof) = held(&copy.read_back).advance(&mut log, READ_BACK_BYTES, now)? else {
+            return Ok(None);
+        };
         log.close_files();
         log.succeed(&self.log);
         place()?;
@@ -256,7 +271,7 @@ impl Partition {
         drop(log);
         self.tell_flushed();
         self.advance(now.mono);
-        Ok(true)
+        Ok(Some(proof))
     }
 }
 
@@ -336,11 +351,17 @@ impl ReplicaTable {
         copy.void.store(true, Ordering::Release);
         let target = &self.dirs()[copy.dir].log_dir;
         let (dir, id, unique) = (Arc::clone(target), slot.id(), self.entropy.uuid());
+        let may_be_last_copy = self.dirs()[slot.dir()].log_dir.offline_reason().is_some()
+            || state.log.corruption().iter().any(|range| range.from < copy.end());
         target.run(move || {
             let mut log = copy.lock();
             log.close_files();
             let due = now.mono.after_ms(log.config().file_delete_delay_ms);
-            if let Err(e) = dir.drop_future(&id, unique, due) {
+            let done = match may_be_last_copy {
+                true => future::keep_as_stray(&dir, &id, unique),
+                false => dir.drop_future(&id, unique, due),
+            };
+            if let Err(e) = done {
                 tracing::warn!(partition = %id, "Failed to delete the future replica: {e}");
             }
         });
@@ -393,15 +414,33 @@ impl ReplicaTable {
         Ok(if moved { bytes.len() } else { 0 })
     }
 
-    /// Forces the copy of `slot` to disk, without holding up the partition.
+    /// Syncs the copy of `slot` and reads a part of it back, without holding up the partition.
+    /// Returns whether more is left.
     ///
     /// # Errors
-    /// Of the copy's log.
-    pub(super) fn flush_copy(&self, slot: &Slot, now: Now) -> Result<(), LogError> {
-        let Some(copy) = slot.lock().future.clone() else { return Ok(()) };
+    /// Of the copy's log, also if it is corrupt.
+    pub(super) fn read_back_more(&self, slot: &Slot, now: Now) -> Result<bool, LogError> {
+        let Some(copy) = slot.lock().future.clone() else { return Ok(false) };
         let mut log = copy.lock();
-        let over = copy.void.load(Ordering::Acquire) || self.moves.is_stopped();
-        if over { Ok(()) } else { log.flush(now) }
+        if copy.void.load(Ordering::Acquire) || self.moves.is_stopped() {
+            return Ok(false);
+        }
+
+        let has_more = held(&copy.read_back).advance(&mut log, READ_BACK_BYTES, now)?.is_none();
+        copy.is_reading_back.store(has_more, Ordering::Release);
+        Ok(has_more)
+    }
+
+    /// Continues a read-back that has begun. A busy partition rarely has nothing to copy.
+    ///
+    /// # Errors
+    /// As [`ReplicaTable::read_back_more`].
+    pub(super) fn resume_read_back(&self, slot: &Slot, now: Now) -> Result<(), LogError> {
+        let copy = slot.lock().future.clone();
+        if copy.is_some_and(|copy| copy.is_reading_back.load(Ordering::Acquire)) {
+            self.read_back_more(slot, now)?;
+        }
+        Ok(())
     }
 
     /// Lets the copy of `slot` take its place if it has everything; tells whether it did.
@@ -416,9 +455,7 @@ impl ReplicaTable {
             return Ok(false);
         }
         let place = || self.dirs()[copy.dir].log_dir.promote_future(&id);
-        if !state.swap(&copy, place, now)? {
-            return Ok(false);
-        }
+        let Some(proof) = state.swap(&copy, place, now)? else { return Ok(false) };
         slot.moved(copy.dir);
         self.choice().added(copy.dir);
         self.choice().removed(from);
@@ -429,7 +466,7 @@ impl ReplicaTable {
         let unique = self.entropy.uuid();
         let old = &self.dirs()[from].log_dir;
         if let Err(e) =
-            old.delete_log(&id, Reason::MovedToDirectory, unique, now.mono.after_ms(delay))
+            old.delete_log(&id, Reason::MovedToDirectory(proof), unique, now.mono.after_ms(delay))
         {
             tracing::error!(partition = %id, "Failed to delete the replica that was moved: {e}");
         }

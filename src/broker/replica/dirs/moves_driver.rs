@@ -43,7 +43,7 @@ struct Mover {
 
 /// What became of one look at a move.
 enum Step {
-    /// Bytes were copied.
+    /// Bytes were copied or read back.
     Copied,
     /// It waits.
     Waits,
@@ -157,13 +157,17 @@ impl Mover {
         if copied > 0 {
             self.table.quotas.moves.record(copied, self.table.clock.now().mono);
             quota.inspect(|quota| quota.record(copied, now));
+            self.work(slot, |table, slot| table.resume_read_back(slot, table.clock.now())).await?;
             return Ok(Step::Copied);
         }
         let Some((dir, true)) = self.table.move_of(slot) else { return Ok(Step::Waits) };
+        // First, as a start trusts a copy in the directory that the controller names.
+        if self.work(slot, |table, slot| table.read_back_more(slot, table.clock.now())).await? {
+            return Ok(Step::Copied);
+        }
         if (self.said)(key.0, key.1) != Some(dir) {
             return Ok(Step::Tell(dir));
         }
-        self.work(slot, |table, slot| table.flush_copy(slot, table.clock.now())).await?;
         let done =
             self.work(slot, |table, slot| table.complete_move(slot, table.clock.now())).await?;
         Ok(if done { Step::Done } else { Step::Copied })

@@ -2,13 +2,16 @@
 //! member of its ISR. So the broker first acknowledges only what all of those have, and waits until
 //! they have the rest. Where one lags, it hands that partition to a member that does not.
 //!
+//! An eligible leader replica that is down cannot catch up. The broker reports it to the
+//! controller, which then keeps the partition for this broker's return.
+//!
 //! In a healthy cluster that takes one fetch and no request, so it also works under older
 //! controllers and Apache Kafka's.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use crate::{
-    base::Mono,
+    base::{Mono, TopicPartition},
     replica::table::{ReplicaTable, Slot},
 };
 
@@ -27,6 +30,8 @@ pub struct Drain {
     began: Mono,
     /// The fewest offsets that were missing so far, and since when.
     fewest: (i64, Mono),
+    /// The partition epoch in which replicas were reported as behind. The controller raises it.
+    reported: BTreeMap<TopicPartition, i32>,
 }
 
 impl Drain {
@@ -36,17 +41,17 @@ impl Drain {
         // First, so that a log that is not stored yet has acknowledged nothing on its own.
         table.brokers.handovers.begin_leaving();
         let began = table.clock.now().mono;
-        Self { open: Vec::new(), began, fewest: (i64::MAX, began) }
+        Self { open: Vec::new(), began, fewest: (i64::MAX, began), reported: BTreeMap::new() }
     }
 
     /// Returns whether waiting any longer is of use.
     pub fn step(&mut self, table: &ReplicaTable) -> bool {
         let now = table.clock.now().mono;
-        let mut missing = self.close_complete(now);
+        let mut missing = self.close_complete(table, now);
         if self.open.is_empty() {
             // Also at the end: this broker may have been elected while it waited.
             self.open = table.stored();
-            missing = self.close_complete(now);
+            missing = self.close_complete(table, now);
             self.fewest = (missing, now);
         }
 
@@ -57,13 +62,22 @@ impl Drain {
     }
 
     /// Returns how many offsets the followers of the partitions that stay open lack.
-    fn close_complete(&mut self, now: Mono) -> i64 {
+    fn close_complete(&mut self, table: &ReplicaTable, now: Mono) -> i64 {
         let picks = now.since(self.began) >= GRACE;
         let mut missing = 0_i64;
         self.open.retain(|slot| {
             // Followers cannot fetch from a stalled disk.
             let Ok(mut partition) = slot.lock_for_io() else { return false };
-            let Some(shortfall) = partition.shortfall_of_heirs(now) else { return false };
+            let Some(shortfall) = partition.shortfall_of_heirs(now) else {
+                let Some(behind) = partition.left_behind() else { return false };
+                let reported_in = *self.reported.entry(slot.id()).or_insert_with(|| {
+                    table.brokers.handovers.report_behind(slot, &partition, &behind);
+                    partition.partition_epoch
+                });
+                let is_pending = reported_in == partition.partition_epoch;
+                missing = missing.saturating_add(i64::from(is_pending));
+                return is_pending;
+            };
 
             missing = missing.saturating_add(shortfall.offsets.end - shortfall.offsets.start);
             if let Some(successor) = shortfall.complete.filter(|_| picks) {

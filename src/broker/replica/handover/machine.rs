@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 use crate::{
     base::{Mono, NodeId, Offset},
     controller::required_copies,
-    metadata::PartitionRegistration,
+    metadata::{PartitionRegistration, reverts::is_reverting},
     replica::partition::safe_copy::LogEnd,
 };
 
@@ -71,7 +71,8 @@ impl fmt::Display for Lagging {
 /// A reassignment that removes replicas.
 #[derive(Debug)]
 struct Reassignment {
-    required: Vec<NodeId>,
+    /// `None` if it is cancelled: then any one of the replicas that stay will do.
+    required: Option<Vec<NodeId>>,
     /// The target, in its order.
     staying: Vec<NodeId>,
 }
@@ -139,7 +140,8 @@ impl Handover {
     /// Takes the reassignment from new metadata.
     pub(in crate::replica) fn assign(&mut self, p: &PartitionRegistration) {
         self.reassignment = (!p.removing().is_empty()).then(|| Reassignment {
-            required: required_copies(&p.replicas, p.adding(), p.removing()),
+            required: (!is_reverting(p))
+                .then(|| required_copies(&p.replicas, p.adding(), p.removing())),
             staying: p.replicas.iter().copied().filter(|n| !p.removing().contains(n)).collect(),
         });
     }
@@ -241,18 +243,23 @@ impl Handover {
         }
 
         let Reassignment { required, staying } = self.reassignment.as_ref()?;
+        let kept: Vec<_> = staying.iter().copied().filter(in_isr).collect();
+        let required = match required {
+            Some(required) => required.clone(),
+            None if kept.contains(&view.me) => vec![view.me],
+            None => vec![*kept.first()?],
+        };
         if !required.iter().all(in_isr) {
             return None;
         }
-        let kept: Vec<_> = staying.iter().copied().filter(in_isr).collect();
         if kept.contains(&view.me) {
-            return Some(attempt(required.clone(), kept, Vec::new()));
+            return Some(attempt(required, kept, Vec::new()));
         }
 
         // The controller rejects a successor that is less fit than another, so each gets its turn.
         let mut candidates = kept.clone();
         candidates.rotate_left(usize::try_from(self.failures).ok()?.checked_rem(kept.len())?);
-        Some(attempt(required.clone(), kept, candidates))
+        Some(attempt(required, kept, candidates))
     }
 }
 

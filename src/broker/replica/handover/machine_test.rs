@@ -133,3 +133,14 @@ fn a_move_asks_for_the_new_log_end_after_the_log_was_truncated_and_has_grown_aga
     l.log_end = LogEnd { offset: 130, last_epoch: 1 };
     assert_eq!(l.step(1, [130, 130]), [Effect::Sync { broker: NodeId(3), end: l.log_end }]);
 }
+
+#[test]
+fn a_cancelled_move_reads_back_one_original_replica() {
+    for (added, original, successor) in [(3, 1, None), (1, 2, Some(2))] {
+        let mut l = Leader::new(&[1, 2, 3, 4], &[added], &[added]);
+        assert_eq!(l.step(0, [100, 100]), [Effect::Sync { broker: NodeId(original), end: END }]);
+
+        l.machine.synced(NodeId(original), 0, END);
+        assert_eq!(l.step(1, [100, 100]), proposal(&[original], successor));
+    }
+}

@@ -35,12 +35,26 @@ pub(in crate::replica) struct Shared {
     waker: AtomicWaker,
     /// The broker is stopping: see `drain`. Never reset.
     is_leaving: AtomicBool,
+    /// The proposals of the drain that are yet to be sent.
+    notices: Mutex<Vec<pb::HandOverItem>>,
 }
 
 impl Shared {
     pub(in crate::replica) fn wake(&self, tp: &TopicPartition) {
         self.woken.lock().unwrap_or_else(PoisonError::into_inner).insert(tp.clone());
         self.waker.wake();
+    }
+
+    /// Tells the controller, once, that the replicas `behind` lack acknowledged records.
+    pub(super) fn report_behind(&self, slot: &Slot, partition: &Partition, behind: &[NodeId]) {
+        let behind = behind.iter().map(|id| id.0).collect();
+        let notice = pb::HandOverItem { behind, ..proposal(slot, partition) };
+        self.notices.lock().unwrap_or_else(PoisonError::into_inner).push(notice);
+        self.wake(&slot.id());
+    }
+
+    fn take_notices(&self) -> Vec<pb::HandOverItem> {
+        std::mem::take(&mut self.notices.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     fn take_woken(&self) -> BTreeSet<TopicPartition> {
@@ -139,6 +153,7 @@ impl Schedule {
                 self.order.insert((at, tp));
             }
         }
+        requests.proposals.extend(table.brokers.handovers.take_notices());
         assert_eq!(self.due.len(), self.order.len());
         requests
     }
@@ -166,12 +181,9 @@ fn step(slot: &Slot, now: Now, requests: &mut Requests) -> Option<Mono> {
             }),
             Effect::Propose { safe_copies, successor } => {
                 requests.proposals.push(pb::HandOverItem {
-                    topic_id: Bytes::copy_from_slice(&slot.topic_id.0),
-                    partition: slot.partition,
-                    leader_epoch: partition.leader_epoch,
-                    partition_epoch: partition.partition_epoch,
                     safe_copies: safe_copies.iter().map(|id| member(&partition, *id)).collect(),
                     successor: successor.map(|id| member(&partition, id)),
+                    ..proposal(slot, &partition)
                 });
             }
             Effect::GaveUp(lagging) => tracing::warn!(
@@ -182,6 +194,17 @@ fn step(slot: &Slot, now: Now, requests: &mut Requests) -> Option<Mono> {
         }
     }
     next
+}
+
+/// An empty proposal in the current epochs.
+fn proposal(slot: &Slot, partition: &Partition) -> pb::HandOverItem {
+    pb::HandOverItem {
+        topic_id: Bytes::copy_from_slice(&slot.topic_id.0),
+        partition: slot.partition,
+        leader_epoch: partition.leader_epoch,
+        partition_epoch: partition.partition_epoch,
+        ..pb::HandOverItem::default()
+    }
 }
 
 /// With the broker epoch of its fetches: a later incarnation may have lost what those reported.

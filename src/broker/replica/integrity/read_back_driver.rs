@@ -5,7 +5,8 @@
 //!
 //! A scrub can take longer than any request, so it runs in the background, and the leader asks again.
 //!
-//! Rejected: downloading the objects, which would make a tiered move as slow as a full copy.
+//! Objects within the local retention are downloaded, since the replica that goes may have their
+//! only intact copy. Downloading older ones would make a tiered move as slow as a full copy.
 
 use std::{
     collections::BTreeMap,
@@ -20,13 +21,15 @@ use super::{
     scrub_driver::{Replica, Scrubber},
 };
 use crate::{
-    base::Mono,
+    base::{Mono, Offset, ports::Clock},
     config::tier::URL,
-    log::integrity::LogAccess as _,
+    log::{LogConfig, integrity::LogAccess as _},
     metadata::tiers::Key,
+    net::bucket::StoreError,
+    pb::tier::Segment,
     replica::table::Slot,
     sched::pool::READ_BACKS,
-    tier::{names::Folder, rebuild_driver::Wanted},
+    tier::{Tier, list::Summarized as _, names::Folder, rebuild_driver::Wanted},
     wire::safe_copy::SyncReplica,
 };
 
@@ -37,6 +40,8 @@ const FAILED_LIFETIME: Duration = Duration::from_secs(5);
 
 /// Requests to the bucket at a time.
 const LISTINGS_MAX: usize = 16;
+/// Segments that are downloaded at a time, each chunk by chunk.
+const DOWNLOADS_MAX: usize = 4;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::replica) enum ReadBack {
@@ -50,15 +55,43 @@ pub(super) struct ReadBacks {
     /// Each with the time at which it is forgotten.
     outcomes: Mutex<BTreeMap<Key, (ReadBack, Mono)>>,
     listings: Semaphore,
+    downloads: Semaphore,
+    /// The segment at which a download failed. The next attempt resumes there, until that time.
+    suspects: Mutex<BTreeMap<Key, (Offset, Mono)>>,
 }
 
 impl Default for ReadBacks {
     fn default() -> Self {
-        Self { outcomes: Mutex::default(), listings: Semaphore::new(LISTINGS_MAX) }
+        Self {
+            outcomes: Mutex::default(),
+            listings: Semaphore::new(LISTINGS_MAX),
+            downloads: Semaphore::new(DOWNLOADS_MAX),
+            suspects: Mutex::default(),
+        }
     }
 }
 
 impl ReadBacks {
+    fn suspects(&self, now: Mono) -> MutexGuard<'_, BTreeMap<Key, (Offset, Mono)>> {
+        let mut suspects = self.suspects.lock().unwrap_or_else(PoisonError::into_inner);
+        suspects.retain(|_, (_, until)| now < *until);
+        suspects
+    }
+
+    async fn download(
+        &self,
+        tier: &Tier,
+        folder: &Folder,
+        segment: &Segment,
+    ) -> Result<(), StoreError> {
+        let _turn = self.downloads.acquire().await;
+        let index = tier.load_index(folder, segment).await?;
+        for chunk in 0..index.layout.chunks.len() {
+            tier.load_chunk(folder, segment, &index, chunk).await?;
+        }
+        Ok(())
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, (ReadBack, Mono)>> {
         self.outcomes.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -95,7 +128,7 @@ impl Scrubber {
 
     async fn check_copy(self: &Arc<Self>, key: Key) -> Result<(), String> {
         let slot = self.init.table.by_id(key.0, key.1).ok_or("it has no such replica")?;
-        check_bucket(&slot, &self.read_backs.listings)
+        check_bucket(&slot, &self.read_backs, &*self.init.table.clock)
             .await
             .map_err(|why| format!("{}: {why}", slot.id()))?;
 
@@ -116,22 +149,61 @@ impl Scrubber {
     }
 }
 
-/// Whether this broker's bucket has a whole object for each remote segment, if the replica needs any.
-async fn check_bucket(slot: &Slot, listings: &Semaphore) -> Result<(), String> {
-    let remote = slot.try_lock().map_err(|_| "its log is busy")?.remote_part();
+/// Whether this broker's bucket has a whole object for each remote segment, if the replica needs
+/// any, and an intact one for each that another replica may have on its disk.
+async fn check_bucket(slot: &Slot, shared: &ReadBacks, clock: &dyn Clock) -> Result<(), String> {
+    let (remote, config, local_start) = {
+        let partition = slot.try_lock().map_err(|_| "its log is busy")?;
+        let log = &partition.log;
+        (partition.remote_part(), Arc::clone(log.config()), log.log_start_offset())
+    };
     let Some((tier, head)) = remote else { return Ok(()) };
     let tier =
         tier.ok_or_else(|| format!("it is in tiered storage, but the broker has no {URL}"))?;
 
-    let _turn = listings.acquire().await;
-    let folder = Folder::of((slot.topic_id, slot.partition), &head);
+    let key = (slot.topic_id, slot.partition);
+    let folder = Folder::of(key, &head);
+    let turn = shared.listings.acquire().await;
     let found = tier.find(&folder, Wanted::of(&head)).await.map_err(|e| e.to_string())?;
-
-    let mut defects = found.list.segments.iter().filter_map(|s| tier.defect(&found.inventory, s));
-    defects.next().map_or(Ok(()), |defect| {
-        Err(format!(
+    drop(turn);
+    let segments = &found.list.segments;
+    if let Some(defect) = segments.iter().find_map(|s| tier.defect(&found.inventory, s)) {
+        return Err(format!(
             "{defect}. Check {URL} of that broker; else put the object back, or give it up with \
              `vltava bucket repair --skip`"
-        ))
-    })
+        ));
+    }
+
+    let now = clock.now();
+    let resume_at = shared.suspects(now.mono).remove(&key).map_or(0, |(base, _)| base);
+    let mut wanted = within_local_retention(segments, &config, now.wall_ms);
+    wanted.retain(|segment| (resume_at..local_start).contains(&segment.base));
+    for segment in wanted {
+        if let Err(e) = shared.download(&tier, &found.inventory.folder, segment).await {
+            let failed = clock.now().mono;
+            shared.suspects(failed).insert(key, (segment.base, failed.after(PASSED_LIFETIME)));
+            return Err(format!(
+                "{e}. If the object is corrupt, put it back; or save its records from the old \
+                 replica, and then lower the topic's local retention"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Those of `segments` that local retention has not given up, oldest first.
+fn within_local_retention<'a>(
+    segments: &'a [Segment],
+    config: &LogConfig,
+    now_ms: i64,
+) -> Vec<&'a Segment> {
+    let bytes_max = u64::try_from(config.retention_bytes).unwrap_or(u64::MAX);
+    let mut later_bytes: u64 = segments.iter().map(|segment| segment.sum().bytes).sum();
+    let is_expired = |segment: &&Segment| {
+        let summary = segment.sum();
+        later_bytes -= summary.bytes;
+        let age_ms = now_ms.saturating_sub(summary.newest_ms);
+        later_bytes >= bytes_max || (0..age_ms).contains(&config.retention_ms)
+    };
+    segments.iter().skip_while(is_expired).collect()
 }

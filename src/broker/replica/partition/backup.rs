@@ -3,9 +3,9 @@
 
 use std::{ops::Range, sync::Arc};
 
-use super::{Partition, Refusal};
+use super::{Partition, Refusal, restore::Restored};
 use crate::{
-    base::{LeaderEpoch, Mono, Mutant, Now, Offset, mutant},
+    base::{ErrorCode, LeaderEpoch, Mono, Mutant, Now, Offset, mutant},
     config::tier::is_never_tiered,
     log::{LogError, gate::Reason},
     metadata::{backup::Load, tiers::Head},
@@ -21,9 +21,10 @@ pub(in crate::replica) struct Backup {
     /// Retention leaves the segments from this offset on, until that time.
     pin: Option<(Offset, Mono)>,
     saved: Option<Saved>,
-    /// A compaction that a change of the policy has cut short leaves no other trace.
-    was_compacted: bool,
+    /// Producers are rejected: the broker is stopping and no later point would have their records.
+    is_closed: bool,
     load: Option<Arc<Load>>,
+    pub(super) restored: Restored,
 }
 
 /// What the newest point has of a partition.
@@ -59,6 +60,9 @@ impl Start {
 pub(crate) struct End {
     pub(crate) high_watermark: Offset,
     pub(crate) log_end: Offset,
+    /// Producers may have been told that the records below it are written. With `acks=1` it can be
+    /// above the high watermark.
+    pub(crate) acked_end: Offset,
     /// Whether records with `acks=1` wait above the high watermark, as the ISR is below its minimum.
     pub(crate) has_uncommitted: bool,
     pub(crate) bytes: u64,
@@ -72,6 +76,13 @@ pub(crate) struct End {
 #[must_use]
 pub fn cleanable_below(partition: &Partition) -> Offset {
     partition.cleanable_below()
+}
+
+/// Acknowledges the whole log of `partition` as for `acks=1`. Returns whether it could at once.
+#[cfg(feature = "sim")]
+pub fn acknowledge(partition: &mut Partition, now: Mono) -> bool {
+    let last = partition.log.log_end_offset() - 1;
+    partition.await_leader_ack(last, now).is_none()
 }
 
 impl Partition {
@@ -91,11 +102,25 @@ impl Partition {
         }
     }
 
-    /// To be called before the settings change.
-    pub(super) fn note_policy(&mut self) {
-        if self.settings.log.compact && self.is_in_points() {
-            self.backup.get_or_insert_default().was_compacted = true;
+    fn is_closed(&self) -> bool {
+        self.backup.as_ref().is_some_and(|backup| backup.is_closed)
+    }
+
+    /// Rejects producers from now on. Returns whether it has accepted them so far.
+    pub(crate) fn close_for_last_point(&mut self) -> bool {
+        !std::mem::replace(&mut self.backup.get_or_insert_default().is_closed, true)
+    }
+
+    /// Undoes that, as no point will be written.
+    pub(crate) fn reopen_to_producers(&mut self) {
+        if let Some(backup) = &mut self.backup {
+            backup.is_closed = false;
         }
+    }
+
+    /// Fails with the error that producers would get a moment later, and retry.
+    pub(super) fn check_last_point(&self) -> Result<(), ErrorCode> {
+        if self.is_closed() { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(()) }
     }
 
     /// The offset from which retention must leave the segments.
@@ -153,13 +178,20 @@ impl Partition {
         let log_end = self.log.log_end_offset();
         let needed = self.settings.min_insync_replicas;
         let is_degraded = self.leader().is_some_and(|led| led.isr().len() < led.min_isr(needed));
+        let acked_end = match self.leader() {
+            // What is still being replicated is acknowledged before the stop.
+            Some(_) if self.is_closed() => log_end,
+            Some(leader) => leader.acked_end.min(log_end),
+            None => 0,
+        };
+
         End {
             high_watermark: self.high_watermark,
             log_end,
+            acked_end,
             has_uncommitted: is_degraded && self.high_watermark < log_end,
             bytes: self.log.size(),
-            is_compacted: self.settings.log.compact
-                || self.backup.as_ref().is_some_and(|backup| backup.was_compacted),
+            is_compacted: self.settings.log.compact,
             cleaned: self.log.first_dirty().unwrap_or(0),
         }
     }
@@ -168,9 +200,13 @@ impl Partition {
 
     /// Takes the load that the metadata has.
     pub(in crate::replica) fn set_load(&mut self, load: Option<Arc<Load>>) {
+        if let Some(load) = &load {
+            self.backup.get_or_insert_default().restored.end = load.end;
+        }
         if load.is_some() || self.backup.is_some() {
             self.backup.get_or_insert_default().load = load;
         }
+        self.note_restore_space();
     }
 
     pub(super) fn load(&self) -> Option<&Load> {

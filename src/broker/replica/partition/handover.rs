@@ -95,6 +95,15 @@ impl Partition {
         self.shortfall(&rivals)
     }
 
+    /// The replicas that a clean election could prefer to this leader once it has stopped as the
+    /// last member of the ISR, although they lack acknowledged records.
+    pub(in crate::replica) fn left_behind(&self) -> Option<Vec<NodeId>> {
+        if self.leader()?.isr().len() > 1 || self.settings.unclean_leader_election {
+            return None;
+        }
+        Some(self.shortfall_of_rivals()?.lagging)
+    }
+
     fn shortfall(&self, followers: &[Remote]) -> Option<Shortfall> {
         let leader = self.leader()?;
         let acked_end = leader.acked_end.min(self.log.log_end_offset());

@@ -181,6 +181,7 @@ impl Partition {
     ) -> Result<ProduceContext, Refusal> {
         self.check_append(producer.acks == Acks::All)?;
         self.check_cut_off(now.mono)?;
+        self.check_last_point()?;
         self.check_writers()?;
         self.write_kept_markers(now)?;
         Ok(ProduceContext { now_ms: now.wall_ms, api_version: producer.api_version })

@@ -20,6 +20,7 @@ mod leader_test;
 mod mirror;
 mod read;
 mod report;
+pub mod restore;
 pub mod safe_copy;
 mod tiered;
 pub mod timed;
@@ -179,7 +180,6 @@ impl Partition {
 
     /// Takes over changed settings.
     pub fn configure(&mut self, settings: Arc<PartitionSettings>) {
-        self.note_policy();
         self.log.set_config(Arc::clone(&settings.log));
         if let Some(copy) = &self.future {
             copy.lock().set_config(Arc::clone(&settings.log));

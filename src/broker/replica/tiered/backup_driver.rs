@@ -130,6 +130,8 @@ impl Worker<'_> {
                 Ok(chunk) => (chunk, offsets.clone()),
                 Err(e) => return Ok(Err(e)),
             };
+            let bytes = chunk.len() as u64;
+            self.with(move |p, _| p.admit_restored(bytes)).await?.map_err(text)?;
             self.with(move |p, now| p.append_restored(&chunk, offsets, now))
                 .await?
                 .map_err(text)?;

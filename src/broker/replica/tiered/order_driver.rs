@@ -1,6 +1,8 @@
 //! What `vltava bucket repair` and `clean` have a leader do. An order runs in the lane of the
 //! uploads, so that no upload of this leader is in flight.
 
+use std::time::Duration;
+
 use super::{
     Backlog,
     plan::LeaderView,
@@ -9,15 +11,22 @@ use super::{
 };
 use crate::{
     log::gate::Reason,
-    metadata::tiers::Head,
+    metadata::{backup::Backups, tiers::Head},
     pb::tier::Segment,
     tier::{
         Tier,
         hold::{Hold, MAY_BE_IN_POINTS},
+        keeper_driver::is_conflict,
         list::Summarized as _,
         rebuild::skipped,
     },
 };
+
+/// Before the retries of an order whose head another lane has replaced meanwhile.
+const CONFLICT_PAUSES_MS: [u64; 4] = [50, 200, 1000, 3000];
+/// Unknown objects can be the only copy of records.
+pub(crate) const NEEDS_DISCARD: &str =
+    "that loses records which this cluster lacks, so it needs --discard-records";
 
 /// An operator's command for one partition.
 #[derive(Debug, Clone, Copy)]
@@ -25,7 +34,8 @@ pub(crate) enum Order {
     /// Writes a list that is lost, and with `skips` and `executes` gives up unreadable segments.
     Repair { skips: bool, executes: bool },
     /// Removes the unknown objects, or without `executes` only names them.
-    Clean { executes: bool },
+    /// Records that the log lacks go only with `discards`.
+    Clean { executes: bool, discards: bool },
 }
 
 /// Lines for the operator.
@@ -53,10 +63,24 @@ impl Worker<'_> {
         order: Order,
         backlog: &mut Backlog,
     ) -> Result<Outcome, String> {
+        for pause in CONFLICT_PAUSES_MS {
+            match Box::pin(self.try_order(order, backlog)).await {
+                Err(why) if is_conflict(&why) => {
+                    tokio::time::sleep(Duration::from_millis(pause)).await
+                }
+                done => return done,
+            }
+        }
+        Box::pin(self.try_order(order, backlog)).await
+    }
+
+    async fn try_order(&self, order: Order, backlog: &mut Backlog) -> Result<Outcome, String> {
         let Some((view, head)) = self.settled(backlog).await? else {
             return Err("its leader has changed, or has yet to list its segments".to_owned());
         };
-        if head.is_restoring {
+        // A restore uploads outside this lane, so its next segment would count as unknown.
+        let is_loading = Backups::of(&self.host.tiers()).loads().contains_key(&self.key);
+        if head.is_restoring || is_loading {
             return Err(
                 "it is being restored: wait for `vltava restore run`, or repeat that".into()
             );
@@ -68,7 +92,15 @@ impl Worker<'_> {
             Order::Repair { skips, executes } => {
                 self.repair(&view, &head, survey, (skips, executes)).await
             }
-            Order::Clean { executes } => self.clean(&view, &head, survey, executes).await,
+            Order::Clean { executes, discards } => {
+                let is_allowed = discards || survey.fork.is_none();
+                let mut outcome = self.clean(&view, &head, survey, executes && is_allowed).await?;
+                if !is_allowed {
+                    let lines = if executes { &mut outcome.problems } else { &mut outcome.notes };
+                    lines.push(NEEDS_DISCARD.to_owned());
+                }
+                Ok(outcome)
+            }
         }
     }
 

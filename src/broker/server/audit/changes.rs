@@ -291,6 +291,7 @@ impl Audited for ManageRequest {
             }
             a::PURGE => return topic(format!("PURGE id={topic_id}")),
             a::SET_FACTOR => format!("REPLICAS factor={node}, topics={}", quote(&self.name)),
+            a::ABORT_MOVE => format!("ABORT_MOVE topic={}, partition={node}", quote(&self.name)),
             a::RUN => format!("BALANCE throttle={throttle}"),
             a::CANCEL => "CANCEL_BALANCE".to_owned(),
             a::DECOMMISSION => format!("DECOMMISSION node={node}, throttle={throttle}"),
@@ -316,6 +317,9 @@ impl Audited for TierRequest {
         let detail = match self.action {
             tier::action::CLAIM => format!("CLAIM force={execute}"),
             tier::action::REPAIR => format!("REPAIR topic={topic} skip={skip} execute={execute}"),
+            tier::action::CLEAN if *skip => {
+                format!("CLEAN topic={topic} execute={execute} discard-records=true")
+            }
             tier::action::CLEAN => format!("CLEAN topic={topic} execute={execute}"),
             tier::action::BACKUP_ORDER => {
                 crate::server::backup::describe_order(&self.backup).unwrap_or_default()

@@ -14,7 +14,7 @@ use crate::{
         required_copies,
         turn::{Turn, uuid_of},
     },
-    metadata::PartitionRegistration,
+    metadata::{PartitionRegistration, reverts::is_reverting},
 };
 
 /// Blockers of one kind that are named.
@@ -199,6 +199,12 @@ impl Turn<'_> {
                 )
             } else if progress.1.after_ms(IDLE_MS + pause_ms) > self.now.mono {
                 return None;
+            } else if is_reverting(p) {
+                format!(
+                    "the reverted move of {} keeps its new replicas until the original ones are in \
+                     sync and read back: if that lasts, see its leader's log, or reassign it",
+                    name()
+                )
             } else if let Some(leader) = p.leader.filter(|_| is_read_back(p)) {
                 format!(
                     "the move of {} waits until its new copy is synced and read back: if that \

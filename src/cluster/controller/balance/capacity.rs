@@ -31,7 +31,7 @@ use crate::{
         index::PartitionKey,
         turn::{Turn, uuid_of},
     },
-    metadata::{BrokerRegistration, management::Goal},
+    metadata::{BrokerRegistration, management::Goal, reverts::is_reverting},
     pb::controller as pb,
 };
 
@@ -178,7 +178,8 @@ impl Turn<'_> {
             all.extend(brokers.into_iter().map(|broker| (*key, broker)));
         }
         let arrival = |(key, broker): (PartitionKey, NodeId)| {
-            let assigned = image.topics().partition(key.0, key.1)?.directory(broker)?;
+            let p = image.topics().partition(key.0, key.1).filter(|p| !is_reverting(p))?;
+            let assigned = p.directory(broker)?;
             let target = moves.get(&key).and_then(|m| m.directory).filter(|(on, _)| *on == broker);
             let bytes = usage.size(key).bytes.saturating_sub(usage.copied_to(key, broker));
             Some(Arrival { key, broker, dir: target.map_or(assigned, |(_, dir)| dir), bytes })

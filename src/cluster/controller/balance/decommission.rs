@@ -106,6 +106,25 @@ impl Turn<'_> {
         Ok(())
     }
 
+    /// Rejects a new decommission that would leave replicas of deleted topics behind. Nothing moves
+    /// those, or reads back the ones that remain. ACLs may hide their names from the caller.
+    pub(super) fn check_deleted_topics(&self, node: NodeId) -> Result<(), Refusal> {
+        let management = self.image().management();
+        let deleted = management.deleted().values();
+        let count =
+            deleted.filter(|kept| kept.partitions.iter().any(|p| p.has_replica(node))).count();
+        if count == 0 || management.decommission(node).is_some() {
+            return Ok(());
+        }
+
+        let why = format!(
+            "it has replicas of {count} deleted topic(s), which are not moved and may be the only \
+             intact ones. Restore or purge them with `vltava undelete`, or pass \
+             --lose-deleted-topics"
+        );
+        Err(rejected(node, &why))
+    }
+
     /// Whether the cluster can do without `node`. Brokers that are down count as if they were back.
     fn check_removal(
         &self,

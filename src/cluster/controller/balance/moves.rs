@@ -21,6 +21,7 @@ use crate::{
     metadata::{
         PartitionRegistration,
         management::{Goal, ManagementRecord, ReplicaMove},
+        reverts::is_reverting,
     },
 };
 
@@ -35,6 +36,8 @@ const SETTLE_MS: i64 = 10_000;
 const RESTART_MS: i64 = 60_000;
 /// A move that copies nothing for so long is reverted, and planned again.
 const STALL_MS: i64 = 120_000;
+/// A move between directories reports no progress while it is read back, at this rate or faster.
+const READ_BACK_BYTES_PER_MS: u64 = 5 << 10;
 /// Twice the default of `file.delete.delay.ms`.
 pub(super) const FREED_AFTER_MS: i64 = 120_000;
 /// Sizes change during a run, so it ends after so many plans even if another would move more.
@@ -133,8 +136,9 @@ impl Turn<'_> {
             if progress.0 != copied {
                 *progress = (copied, now);
             }
+            let read_back_ms = if is_local(&m) { copied / READ_BACK_BYTES_PER_MS } else { 0 };
             // Another copy would wait for the same upgrade.
-            let is_stalled = progress.1.after_ms(STALL_MS) <= now
+            let is_stalled = progress.1.after_ms(STALL_MS + read_back_ms.cast_signed()) <= now
                 && self.cannot_confirm(&p).is_none()
                 && !is_read_back(&p);
             let leaves =
@@ -159,7 +163,7 @@ impl Turn<'_> {
                 self.draft.push(ManagementRecord::Move(key, None).into());
                 continue;
             }
-            if (is_stalled || !is_wanted) && self.revert(key, &m) {
+            if (is_stalled || !is_wanted || is_reverting(&p)) && self.revert(key, &m) {
                 continue;
             }
             let inflow = size.bytes_per_second;
@@ -181,7 +185,7 @@ impl Turn<'_> {
     }
 
     /// Ends a move where it began, if that is possible. A broker gives up a move between its
-    /// directories when the record goes.
+    /// directories when the record goes. The record of a reassignment stays during its read-back.
     pub(super) fn revert(&mut self, key: PartitionKey, m: &ReplicaMove) -> bool {
         let progress = self.balancer.progress.get(&key);
         let is_stalled = progress.is_some_and(|(_, at)| at.after_ms(STALL_MS) <= self.now.mono);
@@ -189,7 +193,10 @@ impl Turn<'_> {
             is_local(m) || (m.directory.is_none() && self.revert_reassignment(key, is_stalled));
         if is_reverted {
             self.balancer.usage.forget_move(key);
-            self.draft.push(ManagementRecord::Move(key, None).into());
+            let p = self.image().topics().partition(key.0, key.1);
+            if !p.is_some_and(|p| is_reverting(p)) {
+                self.draft.push(ManagementRecord::Move(key, None).into());
+            }
         }
         is_reverted
     }

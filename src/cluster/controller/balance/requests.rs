@@ -69,6 +69,9 @@ impl Turn<'_> {
                 }
             }
             Action::Decommission => {
+                if !r.lose_deleted_topics {
+                    self.check_deleted_topics(NodeId(r.node))?;
+                }
                 self.begin_decommission(
                     NodeId(r.node),
                     throttle(r.throttle)?,
@@ -81,6 +84,10 @@ impl Turn<'_> {
                 return Ok(pb::ManageReply { blockers, ..self.status() });
             }
             Action::Purge => self.purge(uuid_of(&r.topic_id))?,
+            Action::AbortMove => {
+                self.abort_reassignment(&r.name, r.node)?;
+                return Ok(pb::ManageReply::default());
+            }
         }
         self.balance_if_due();
         Ok(self.status())

@@ -168,8 +168,8 @@ impl Turn<'_> {
             }
         }
         if new.logs.values().any(|log| log.since == self.now.mono) {
-            let waits = [true, false].map(|has_records| self.recovery_wait_ms(has_records));
-            self.reports.deadlines.extend(waits.map(|ms| self.now.mono.after_ms(ms)));
+            let deadline = self.now.mono.after_ms(self.recovery_wait_ms());
+            self.reports.deadlines.insert(deadline);
         }
         self.reports.by_broker.insert(broker.id, new);
         for (key, leader_epoch) in disputes {

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::{
     controller::{
         command::{SubmitBody, SubmitCommand},
-        retries::{complete, topics_of, waits},
+        retries::{accept_reverting, complete, topics_of, waits},
     },
     pb::controller as pb,
 };
@@ -69,5 +69,6 @@ pub(super) async fn settle<F: Future<Output = pb::SubmitReply>>(
         }
         complete(&mut reply, &next);
     }
+    accept_reverting(&mut reply);
     reply
 }

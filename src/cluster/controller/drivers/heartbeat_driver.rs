@@ -205,6 +205,7 @@ impl Life {
             report: (wishes.report_version != self.confirmed_report).then(|| wishes.report.clone()),
             witness: wishes.witness.clone(),
             hands_over: true,
+            confirms_reverts: true,
         }
     }
 

@@ -35,6 +35,9 @@ const RESEND_MS: i64 = 1000;
 const EXPIRY_MS: i64 = 30_000;
 /// The result for a partition whose request must be repeated once its leader has handed over.
 pub(in crate::controller) const AWAITS_HANDOVER: ErrorCode = ErrorCode::RequestTimedOut;
+/// The message of such a result for a cancellation that is committed, and ends by itself.
+pub(in crate::controller) const AWAITS_READ_BACK: &str =
+    "The reassignment is cancelled. Its new replicas stay until an original one is read back.";
 
 /// The replicas that must be in sync, and safe copies, before a reassignment completes. A smaller
 /// replication factor waits for every target, lest the ISR shrink needlessly.
@@ -66,6 +69,8 @@ struct OfLeader {
     broker_epoch: i64,
     /// Its heartbeats say that it cannot hand over.
     is_older: bool,
+    /// Its heartbeats say that it cannot end a cancelled reassignment.
+    ignores_reverts: bool,
     wanted: BTreeMap<PartitionKey, Wanted>,
     /// The keys of `wanted` that were never sent.
     unsent: BTreeSet<PartitionKey>,
@@ -96,6 +101,16 @@ impl Handovers {
     }
 }
 
+/// Lists the eligible leader replicas among `behind` after the leader in `last_known_elr`, so that
+/// they wait for its return. Removing them from the ELR instead would risk committed records if the
+/// leader comes back without its log.
+fn mark_behind(key: PartitionKey, p: &PartitionRegistration, behind: &[i32]) -> PartitionChange {
+    let behind = p.elr().iter().copied().filter(|n| behind.contains(&n.0));
+    let marked: Vec<NodeId> = p.leader.into_iter().chain(behind).collect();
+    let last_known_elr = (marked.len() > 1).then_some(marked);
+    PartitionChange { last_known_elr, ..PartitionChange::of(key.0, key.1) }
+}
+
 /// The result of a request that waits for `successor`. It stands if that never catches up.
 pub(super) fn awaits(successor: NodeId) -> Refusal {
     let text = format!(
@@ -108,9 +123,17 @@ pub(super) fn awaits(successor: NodeId) -> Refusal {
 impl Turn<'_> {
     /// Whether the broker is known to run a version that neither hands over nor syncs on request.
     pub(in crate::controller) fn is_older(&self, broker: NodeId) -> bool {
-        let epoch = self.image().brokers().get(broker).map(|b| b.epoch);
-        let own = self.handovers.by_leader.get(&broker);
-        own.is_some_and(|own| own.is_older && Some(own.broker_epoch) == epoch)
+        self.handovers_of(broker).is_some_and(|own| own.is_older)
+    }
+
+    /// Whether the leader of `p` is known to be too old to end a cancelled reassignment.
+    pub(super) fn leader_ignores_reverts(&self, p: &PartitionRegistration) -> bool {
+        p.leader.and_then(|leader| self.handovers_of(leader)).is_some_and(|own| own.ignores_reverts)
+    }
+
+    fn handovers_of(&self, broker: NodeId) -> Option<&OfLeader> {
+        let epoch = self.image().brokers().get(broker)?.epoch;
+        self.handovers.by_leader.get(&broker).filter(|own| own.broker_epoch == epoch)
     }
 
     /// Whether a running broker has yet to hand over a partition.
@@ -150,11 +173,12 @@ impl Turn<'_> {
     pub(in crate::controller) fn wanted_leaders(
         &mut self,
         broker: &BrokerRegistration,
-        hands_over: bool,
+        heartbeat: &pb::HeartbeatRequest,
     ) -> Vec<pb::WantedLeader> {
         let now = self.now.mono;
         let own = self.handovers.of(broker);
-        own.is_older = !hands_over;
+        own.is_older = !heartbeat.hands_over;
+        own.ignores_reverts = !heartbeat.confirms_reverts;
         if own.is_older {
             // They were wanted before its first heartbeat to this controller.
             own.wanted.clear();
@@ -212,6 +236,12 @@ impl Turn<'_> {
         let p = topic.partition(key.1).ok_or_else(unknown)?;
         let epochs = (item.leader_epoch, item.partition_epoch);
         super::alter_partition::check_epochs(sender.id, p, epochs).map_err(Refusal::bare)?;
+
+        if !item.behind.is_empty() {
+            let change = mark_behind(key, p, &item.behind);
+            self.draft.push(Record::PartitionChange(change));
+            return Ok(());
+        }
 
         let Some(change) = self.confirmed_change(topic, p, item) else {
             self.draft.push(Record::PartitionChange(PartitionChange::of(key.0, key.1)));

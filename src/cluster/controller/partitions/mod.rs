@@ -214,7 +214,14 @@ impl<'a> ChangeBuilder<'a> {
         if mutant(Mutant::DropReplicaEarly) {
             isr.clone_from(&replicas);
         }
-        let required = required_copies(&self.replicas, &self.adding, &self.removing);
+        let is_reverting = self.adding == self.removing;
+        if is_reverting && !self.may_drop_added(&isr) {
+            return;
+        }
+        let required = match is_reverting {
+            true => Vec::new(),
+            false => required_copies(&self.replicas, &self.adding, &self.removing),
+        };
         if isr.is_empty() || !required.iter().all(|n| isr.contains(n)) {
             return;
         }
@@ -229,6 +236,18 @@ impl<'a> ChangeBuilder<'a> {
         (self.isr, self.replicas) = (isr, replicas);
         self.adding.clear();
         self.removing.clear();
+    }
+
+    /// Whether a cancelled reassignment can do without its new replicas. Those in the ISR have kept
+    /// counting towards `min.insync.replicas` since the cancellation.
+    fn may_drop_added(&self, original_isr: &[NodeId]) -> bool {
+        let complete = self.isr.iter().chain(&self.elr).copied();
+        let (added, original): (Vec<NodeId>, Vec<NodeId>) =
+            complete.partition(|n| self.adding.contains(n));
+        let factor = self.replicas.len().saturating_sub(self.adding.len());
+        let has_enough = added.is_empty() || original.len() >= self.rules.min_isr.min(factor);
+
+        has_enough && original_isr.iter().any(|n| self.confirmed.safe_copies.contains(n))
     }
 
     /// While the ISR is below its minimum, replicas that leave it stay eligible.
@@ -251,8 +270,19 @@ impl<'a> ChangeBuilder<'a> {
     }
 
     fn may_be_elected(&self, n: NodeId) -> bool {
-        let trusted = self.isr.contains(&n) || (self.isr.is_empty() && self.elr.contains(&n));
+        let trusted = self.isr.contains(&n)
+            || (self.isr.is_empty() && self.elr.contains(&n) && !self.awaits_last_leader(n));
         trusted && !self.isr_is_suspect() && (self.may_lead)(n)
+    }
+
+    /// Whether `n` lacks `acks=1` records that the last leader stopped with, and can still serve.
+    fn awaits_last_leader(&self, n: NodeId) -> bool {
+        let [last, behind @ ..] = self.partition.last_known_elr() else { return false };
+        let is_unfit = || (self.may_lead)(*last) && self.fitness(*last) != Fitness::Fit;
+        behind.contains(&n)
+            && self.elr.contains(last)
+            && self.rules.election != Election::Unclean
+            && !is_unfit()
     }
 
     /// Whether the ISR's last member restarted uncleanly, and its log is compared with the others.
@@ -354,7 +384,19 @@ impl<'a> ChangeBuilder<'a> {
 
     fn set_last_known_leader(&self, change: &mut PartitionChange) {
         let p = self.partition;
-        let last = if change.leader.unwrap_or(p.leader).is_some() {
+        let leader = change.leader.unwrap_or(p.leader);
+        // The replicas that are behind stay listed while that leader is alone, or is waited for.
+        if let [last, _, ..] = *p.last_known_elr() {
+            change.last_known_elr = match leader {
+                Some(_) if leader == p.leader && change.isr.is_none() => None,
+                Some(_) => Some(Vec::new()),
+                None if self.elr.contains(&last) => None,
+                None => Some(vec![last]),
+            };
+            return;
+        }
+
+        let last = if leader.is_some() {
             None
         } else if !self.rules.elr && self.unclean_shutdown.is_some_and(|n| *p.isr == [n]) {
             // It stays in the ISR, so this is the only record that its log may be short.

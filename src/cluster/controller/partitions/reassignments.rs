@@ -1,21 +1,23 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (KIP-455). A partition that moves
 //! first gains the replicas of its target; those that it leaves go once its leader confirms that
 //! the added ones are safe copies (`handover`). A cancellation must leave the committed records on
-//! `min.insync.replicas` replicas. Otherwise the rules are those of
+//! `min.insync.replicas` replicas, and drops the added ones only after a read-back
+//! (`metadata/reverts`). Otherwise the rules are those of
 //! `ReplicationControlManager`, `PartitionReassignmentReplicas` and `PartitionReassignmentRevert`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ChangeBuilder, Election, elections::Effect, handover};
 use crate::{
-    base::{ErrorCode, NodeId, PartitionId, Uuid},
+    base::{ErrorCode, Mutant, NodeId, PartitionId, Uuid, mutant},
     controller::{
         command::{Outcome, Refusal, SubmitBody, partition_result},
         index::{PartitionKey, is_reassigning},
         turn::Turn,
     },
     metadata::{
-        PartitionRegistration, Record, Topic, management::ManagementRecord, record::PartitionChange,
+        PartitionRegistration, Record, Topic, management::ManagementRecord,
+        record::PartitionChange, reverts::is_reverting,
     },
     pb::controller as pb,
 };
@@ -57,6 +59,16 @@ fn factor_of(p: &PartitionRegistration) -> usize {
     all.iter().filter(|n| !p.removing().contains(n)).count()
 }
 
+/// The change that cancels the reassignment of `p`, but keeps its new replicas for now.
+fn begin_revert((id, number): PartitionKey, p: &PartitionRegistration) -> PartitionChange {
+    let elr: Vec<NodeId> = p.elr().iter().copied().filter(|n| !p.adding().contains(n)).collect();
+    PartitionChange {
+        removing: Some(p.adding().to_vec()),
+        elr: (elr != p.elr()).then_some(elr),
+        ..PartitionChange::of(id, number)
+    }
+}
+
 fn ids(nodes: &[NodeId]) -> Vec<i32> {
     nodes.iter().map(|n| n.0).collect()
 }
@@ -86,14 +98,8 @@ impl Turn<'_> {
         wanted: &pb::ReassignablePartition,
         allow_factor_change: bool,
     ) -> Result<(), Refusal> {
-        let unknown = |text| Refusal::new(ErrorCode::UnknownTopicOrPartition, text);
-        let Some(topic) = self.image().topics().by_name(name) else {
-            return Err(unknown(format!("Unable to find a topic named {name}.")));
-        };
         let number = wanted.partition;
-        let Some(p) = topic.partition(number) else {
-            return Err(unknown(format!("Unable to find partition {name}:{number}.")));
-        };
+        let (topic, p) = self.find_partition(name, number)?;
         let change = match &wanted.replicas {
             None => self.cancel(topic, number, p),
             Some(target) => self.move_to(topic, number, p, &target.nodes, allow_factor_change),
@@ -107,6 +113,43 @@ impl Turn<'_> {
         {
             return Err(handover::awaits(successor));
         }
+        self.apply_manual(key, change);
+
+        let after = self.image().topics().partition(key.0, key.1);
+        match after.is_some_and(|p| is_reverting(p)) {
+            true => Err(Refusal::new(handover::AWAITS_HANDOVER, handover::AWAITS_READ_BACK)),
+            false => Ok(()),
+        }
+    }
+
+    /// Cancels a reassignment at once. The operator has given up what only its new replicas hold.
+    pub(in crate::controller) fn abort_reassignment(
+        &mut self,
+        name: &str,
+        number: PartitionId,
+    ) -> Result<(), Refusal> {
+        let (topic, p) = self.find_partition(name, number)?;
+        let key = (topic.id, number);
+        let change = self.take_back(topic, number, p)?;
+        self.apply_manual(key, change);
+        Ok(())
+    }
+
+    fn find_partition(
+        &self,
+        name: &str,
+        number: PartitionId,
+    ) -> Result<(&Topic, &PartitionRegistration), Refusal> {
+        let unknown = |text| Refusal::new(ErrorCode::UnknownTopicOrPartition, text);
+        let topic = self.image().topics().by_name(name);
+        let topic =
+            topic.ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
+        let p = topic.partition(number);
+        let p = p.ok_or_else(|| unknown(format!("Unable to find partition {name}:{number}.")))?;
+        Ok((topic, p.as_ref()))
+    }
+
+    fn apply_manual(&mut self, key: PartitionKey, change: Option<PartitionChange>) {
         // From now on it is the operator's: the balancer neither throttles nor reverts it.
         if self.image().management().moves().contains_key(&key) {
             self.draft.push(ManagementRecord::Move(key, None).into());
@@ -114,7 +157,13 @@ impl Turn<'_> {
         if let Some(change) = change {
             self.draft.push(Record::PartitionChange(change));
         }
-        Ok(())
+    }
+
+    /// Whether a cancellation in `p` waits for a read-back. An older leader would never end it.
+    fn reads_back(&self, p: &PartitionRegistration) -> bool {
+        !p.adding().is_empty()
+            && !self.leader_ignores_reverts(p)
+            && !mutant(Mutant::RevertWithoutReadBack)
     }
 
     /// The record that starts a move of the balancer. New replicas go to the given directories.
@@ -176,8 +225,16 @@ impl Turn<'_> {
         number: PartitionId,
         p: &PartitionRegistration,
     ) -> Result<Option<PartitionChange>, Refusal> {
+        if is_reverting(p) && self.reads_back(p) {
+            return Ok(None);
+        }
+
         let change = self.take_back(topic, number, p)?;
         let needed = self.needed_copies(topic, p);
+        let is_clean = original(p).any(|n| p.isr.contains(&n));
+        if needed.is_empty() && is_clean && self.reads_back(p) {
+            return Ok(Some(begin_revert((topic.id, number), p)));
+        }
         if needed.is_empty() || self.unclean_election(&topic.name) {
             return Ok(change);
         }
@@ -185,16 +242,16 @@ impl Turn<'_> {
         let text = format!(
             "Unable to revert partition assignment for {}:{number}: without the new replicas {:?}, \
              acknowledged records would be on fewer than min.insync.replicas replicas. Wait until \
-             the original replicas are in sync, or reassign the partition to running brokers.",
+             the original replicas are in sync, or reassign the partition to running brokers. \
+             To accept that risk, run `vltava reassign-partitions --cancel --allow-data-loss`.",
             topic.name,
             ids(&needed)
         );
         Err(Refusal::new(ErrorCode::InvalidReplicaAssignment, text))
     }
 
-    /// Reverts a move of the balancer, unless its new replicas are needed, or one of them leads and
-    /// must first hand over. A stalled move keeps only those in the ISR: one on a dead broker would
-    /// block the partition's repair.
+    /// Reverts a move of the balancer, or begins to, unless its new replicas are needed. A stalled
+    /// move keeps only those in the ISR: one on a dead broker would block the partition's repair.
     pub(in crate::controller) fn revert_reassignment(
         &mut self,
         (id, number): PartitionKey,
@@ -206,6 +263,10 @@ impl Turn<'_> {
             return false;
         };
 
+        if is_reverting(p) && self.reads_back(p) {
+            return true;
+        }
+
         let mut needed = self.needed_copies(topic, p);
         needed.retain(|n| !is_stalled || p.isr.contains(n));
         if !needed.is_empty() {
@@ -215,7 +276,10 @@ impl Turn<'_> {
             return false;
         }
 
-        let change = self.take_back(topic, number, p).ok().flatten();
+        let change = match self.reads_back(p) {
+            true => Some(begin_revert((id, number), p)),
+            false => self.take_back(topic, number, p).ok().flatten(),
+        };
         let change = change.filter(|change| self.defer_to_leader(change).is_none());
         change.map(|change| self.draft.push(Record::PartitionChange(change))).is_some()
     }
@@ -284,7 +348,7 @@ impl Turn<'_> {
             .build(topic.id, number)
     }
 
-    /// Undoes the reassignment under way.
+    /// Undoes the reassignment under way, and drops its new replicas without a read-back.
     fn take_back(
         &self,
         topic: &Topic,

@@ -2,7 +2,9 @@
 //! controller compares the logs that the brokers report and elects the most complete one.
 //!
 //! It always waits for the last known leader, as Kafka does: that replica alone may hold the newest
-//! records. From then on it waits a bounded time for the others.
+//! records. From then on it waits a bounded time for the others, or a cluster that restarts without
+//! one of its brokers would stay down. But time alone never elects a log that is known to lack
+//! records: that takes the missing replicas, or an unclean election.
 
 use std::cmp::Reverse;
 
@@ -44,15 +46,19 @@ fn branches_off(log: &LogPosition, base: &LogPosition) -> bool {
     })
 }
 
+fn committed_end(p: &PartitionRegistration, logs: &[(NodeId, &LogPosition)]) -> Offset {
+    // An unclean election voids the high watermarks from before it.
+    let current = logs.iter().filter(|(_, log)| last_epoch(log) >= p.unclean_epoch());
+    current.map(|(_, log)| log.high_watermark).max().unwrap_or(0)
+}
+
 fn rank_logs(
     p: &PartitionRegistration,
     logs: &[(NodeId, &LogPosition)],
     last_leader: Option<&LogPosition>,
 ) -> Vec<(NodeId, Rank)> {
     let all = || logs.iter().map(|(_, log)| *log);
-    // An unclean election voids the high watermarks from before it.
-    let current = all().filter(|log| last_epoch(log) >= p.unclean_epoch());
-    let committed = current.map(|log| log.high_watermark).max().unwrap_or(0);
+    let committed = committed_end(p, logs);
     let rank = |log: &LogPosition| {
         // A log whose records all expired has no epoch: it is compared by its end alone.
         let shorter = all().filter(|other| other.intact_end <= log.intact_end);
@@ -83,11 +89,9 @@ impl Turn<'_> {
         }
     }
 
-    /// How long a recovery waits for missing replicas. Brokers without any record have probably lost
-    /// their disks, and electing one of them would empty the partition.
-    pub(in crate::controller) fn recovery_wait_ms(&self, has_records: bool) -> i64 {
-        let wait = self.settings.session_timeout_ms.min(WAIT_MS_MAX);
-        if has_records { wait } else { wait.max(self.settings.unclean_interval_ms) }
+    /// How long a recovery waits for missing replicas.
+    pub(in crate::controller) fn recovery_wait_ms(&self) -> i64 {
+        self.settings.session_timeout_ms.min(WAIT_MS_MAX)
     }
 
     fn never_reports(&self, broker: NodeId) -> bool {
@@ -131,14 +135,21 @@ impl Turn<'_> {
         // An older broker that is down may come back upgraded.
         let is_older = |n| self.never_reports(n) && self.may_lead(p, n, effect);
         let all_reported = p.replicas.iter().all(|n| log_of(*n).is_some() || is_older(*n));
-        if all_reported && ranks.iter().all(|(_, rank)| *rank <= best) {
+        if ranks.iter().any(|(_, rank)| *rank > best) {
+            return Recovery::Wait;
+        }
+        if all_reported {
             return Recovery::Elect(winner);
         }
+
+        // A broker without any record has probably lost its disk, unless a majority is as empty.
         let has_records = self.report_of(winner).is_some_and(|report| report.has_records);
-        let wait = self.recovery_wait_ms(has_records || logs.len() * 2 > p.replicas.len());
+        let has_lost_disk = !has_records && logs.len() * 2 <= p.replicas.len();
+        let is_short = has_lost_disk || best.intact_end < committed_end(p, &logs);
+
+        let wait = self.recovery_wait_ms();
         let timed_out = last_log.is_some_and(|log| log.since.after_ms(wait) <= self.now.mono);
-        let matches_last = ranks.iter().all(|(n, rank)| Some(*n) != last || *rank <= best);
-        if timed_out && matches_last { Recovery::Elect(winner) } else { Recovery::Wait }
+        if timed_out && !is_short { Recovery::Elect(winner) } else { Recovery::Wait }
     }
 
     /// `follower` holds committed records that the leader of `leader_epoch` lacks. That disproves

@@ -1,4 +1,4 @@
-//! Early purges of deleted topics, for a file system that is nearly full.
+//! Early purges of deleted topics, for a file system that is nearly full. They are off by default.
 //!
 //! A purge cannot be undone and takes the topic from every broker, so it is the last step of the
 //! order in `log/dir/space`. It frees enough at once, spares every topic that it does not need, and is
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use crate::{
     base::{Uuid, ports::Space, space::choose},
     controller::turn::{Turn, uuid_of},
-    metadata::management::ManagementRecord,
+    metadata::{hold::purges_early, management::ManagementRecord},
     pb::controller as pb,
 };
 
@@ -25,7 +25,7 @@ struct Candidate {
 impl Turn<'_> {
     /// Purges deleted topics for those of one broker's `dirs` that are nearly full.
     pub(in crate::controller) fn reclaim(&mut self, dirs: &[pb::DirUsage]) {
-        if self.image().holds_deletion() {
+        if self.image().holds_deletion() || !purges_early(self.image()) {
             return;
         }
         let mut by_file_system = BTreeMap::<_, Vec<_>>::new();

@@ -201,8 +201,9 @@ impl Turn<'_> {
         let restore = self.restore_with(abort.restore)?;
 
         for id in self.loading_topics(restore.id) {
-            // Without its heads, or the objects of a tiered topic would be purged.
+            // A head that stays has its objects purged, and only those of a copy are its own.
             let heads = self.image().tiers().of_topic(id).map(|(key, _)| *key);
+            let heads = heads.filter(|_| restore.is_whole);
             let loads = self.backups().loads().range((id, 0)..=(id, i32::MAX));
             let mut records = vec![Record::RemoveTopic { id }];
             records.extend(heads.map(|key| Record::from(TierRecord::Head(key, None))));

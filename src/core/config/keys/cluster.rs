@@ -32,7 +32,8 @@ keys! {
     /// partition falls below `min.insync.replicas`.
     "vltava.controlled.shutdown.force": boolean(false).broker() => controlled_shutdown_force: bool;
     /// How long, in milliseconds, a broker waits while the controller delays its shutdown because
-    /// partitions would fall below `min.insync.replicas`; a second signal ends the wait.
+    /// partitions would fall below `min.insync.replicas`; a second signal ends the wait. It also
+    /// limits the wait for the ownership of the bucket before a last restore point.
     "vltava.controlled.shutdown.wait.ms": long(15_000).min(0).broker()
         => controlled_shutdown_wait_ms: i64;
     /// The most partitions that the cluster may have, not counting internal topics. The active
@@ -52,8 +53,11 @@ keys! {
     "vltava.balancer.dead.broker.ms": long(1_800_000).min(1000).cluster_wide()
         => balancer_dead_broker_ms: i64;
     /// How long, in milliseconds, a deleted topic can be restored with `vltava undelete`; 0 for
-    /// not at all. A disk that is over 90 % full ends that earlier.
+    /// not at all.
     "vltava.topic.undelete.ms": long(0).min(0).cluster_wide() => undelete_ms: i64;
+    /// Lets a disk that is over 90 % full purge deleted topics from all brokers before they expire.
+    /// It applies only as a cluster-wide dynamic config, not in a file.
+    "vltava.topic.undelete.purge.early": boolean(false).cluster_wide();
     /// Pauses retention, compaction, bucket cleanup, the expiry of deleted topics and of committed
     /// offsets, and the balancer's `auto` mode. `vltava recover run` sets it and `vltava recover
     /// confirm` lifts it. It applies only as a cluster-wide dynamic config, not in a file.

@@ -29,6 +29,9 @@ keys! {
     /// offsets in the bucket. Without it, SCRAM credentials are not uploaded and cannot be
     /// restored.
     "vltava.remote.storage.encryption.key": password().broker();
+    /// Further encryption keys, separated by commas, that are only used for reading. They keep
+    /// earlier restore points readable after a key rotation.
+    "vltava.remote.storage.decryption.keys": password().broker();
     /// Memory, in bytes, for records that are read from the bucket, with their indexes.
     /// Unless set, it scales with `vltava.memory.budget.bytes`.
     "vltava.remote.storage.cache.bytes": long(100_663_296).min(8_388_608).broker()
@@ -39,8 +42,8 @@ keys! {
     /// Puts every topic into the bucket, compacted ones too, so that a restore lacks no record
     /// that is older than this many milliseconds. -1: only tiered topics are in the bucket.
     "vltava.remote.storage.backup.age.ms": long(-1).min(-1).cluster_wide() => backup_age_ms: i64;
-    /// How long, in milliseconds, a restore point is kept. A change applies to later points only.
-    /// The time does not count while no points are written.
+    /// How long, in milliseconds, a restore point is kept. A change applies to later points only,
+    /// and none expires before an earlier one. The time does not count while no points are written.
     "vltava.remote.storage.backup.retention.ms": long(259_200_000).min(0).cluster_wide()
         => backup_retention_ms: i64;
     /// Whether a cluster that has no backup yet starts with restore points, which ends rollback to

@@ -97,6 +97,28 @@ impl LogDir {
     }
 }
 
+/// Gives the copy of `tp` in `dir` up, but keeps its files as a stray. `unique` is a fresh id.
+///
+/// # Errors
+/// `Full`, `Io`, `Offline`: it keeps its name.
+pub fn keep_as_stray(dir: &LogDir, tp: &TopicPartition, unique: Uuid) -> Result<(), LogError> {
+    let Some(name) = dir.futures().remove(tp) else { return Ok(()) };
+    dir.check()?;
+
+    let from = dir.path().join(name);
+    let stray = names::doomed_dir(tp, unique, Fate::Stray);
+    match dir.fs().rename(&from, &dir.path().join(&stray)) {
+        Err(e) if is_missing(&e) => return Ok(()),
+        done => done.map_err(|e| dir.fault("renaming", &from, e))?,
+    }
+    tracing::warn!(
+        partition = %tp,
+        "Keeping the future replica as {stray}: the current one is offline or corrupt"
+    );
+    dir.note_stray(&stray);
+    dir.sync_dir(dir.path())
+}
+
 impl Log {
     /// Takes the place of `other`, both being logs of one partition: a flush of that one that is
     /// still under way proves nothing about this.

@@ -6,9 +6,11 @@
 //! the disk holds, so that nothing is ever tried again.
 
 pub(super) mod assigned;
+mod barrier;
 mod copy;
+pub mod created;
 pub mod flush_driver;
-mod future;
+pub mod future;
 pub mod held;
 pub(super) mod journal;
 mod opener;
@@ -178,6 +180,8 @@ impl LogDir {
         dir.is_copy.fetch_or(opener == Opener::AcceptCopy, Ordering::AcqRel);
         dir.replay_journal(opener, state.clean)?;
         dir.replay_ring(opener, state.clean)?;
+        // An operator or an older version may have removed their files.
+        barrier::ALL.into_iter().try_for_each(|name| dir.lift_barrier(name))?;
         state.partitions.iter().for_each(|found| dir.expect_quarantined(&found.tp));
         let strays = state.leftovers.iter().filter(|leftover| leftover.fate == Fate::Stray);
         strays.for_each(|stray| dir.note_stray(&stray.name));

@@ -171,7 +171,7 @@ impl LogDir {
             } else if let Some(tp) = TopicPartition::from_dir_name(&entry.name) {
                 let known = known.get(&tp).copied();
                 state.partitions.push(FoundPartition { tp, known });
-            } else {
+            } else if !super::barrier::ALL.contains(&entry.name.as_str()) {
                 let dir = self.path().display();
                 tracing::warn!(%dir, entry.name, "Ignoring a directory that is not a partition");
             }

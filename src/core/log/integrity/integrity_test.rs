@@ -230,6 +230,19 @@ fn any_fault_in_any_file_is_contained_and_repaired() {
 }
 
 #[test]
+fn a_scrub_saves_a_deleted_segment_that_is_still_open() {
+    let (fs, log) = replica();
+    let path = file(&log, 0);
+    let bytes = fs.read(&path, u64::MAX).unwrap();
+    fetch(&log, 0).unwrap();
+    fs.remove_file(&path).unwrap();
+
+    heal(&log, &[]);
+    assert!(log.borrow().corruption().is_empty());
+    assert_eq!(fs.read(&path, u64::MAX).unwrap(), bytes);
+}
+
+#[test]
 fn a_healthy_log_has_no_findings() {
     let (fs, mut log) = replica();
     for cleanly in [false, true, true, false] {
@@ -457,6 +470,25 @@ fn purge(log: Log) -> Log {
 }
 
 #[test]
+fn a_compacted_log_that_loses_its_files_twice_stays_corrupt() {
+    let (fs, log) = with_deleted_key();
+    let log = RefCell::new(purge(log));
+    let folder = Path::new("/data/t-0");
+    for _ in 0..3 {
+        log.borrow_mut().close_files();
+        for entry in fs.read_dir(folder).unwrap() {
+            fs.remove_file(&folder.join(entry.name)).unwrap();
+        }
+        heal(&log, &[]);
+    }
+
+    stop(log.into_inner(), true);
+    let log = start(&fs, &compacting());
+    heal(&log, &[]);
+    assert_eq!(log.borrow().corruption().first().map(|range| range.from), Some(0));
+}
+
+#[test]
 fn a_repair_between_differently_compacted_replicas_revives_no_key() {
     for local_is_purged in [true, false] {
         let ((fs, local), (_, peer)) = (with_deleted_key(), with_deleted_key());
@@ -496,6 +528,7 @@ fn a_lost_compacted_log_may_span_more_offsets_than_a_segment() {
 fn a_known_loss_in_a_compacted_log_outlives_its_summary() {
     let (fs, mut log) = with_deleted_key();
     log.flush(at(0)).unwrap();
+    log.close_files();
     fs.remove_dir_all(Path::new("/data/t-0")).unwrap();
     let log = RefCell::new(log);
     heal(&log, &[]);

@@ -30,6 +30,7 @@ mod indexes;
 mod integrity_test;
 mod offline;
 mod peer;
+pub mod read_back;
 mod repair;
 mod rewrite;
 mod scrub;

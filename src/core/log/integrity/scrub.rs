@@ -104,6 +104,9 @@ pub fn scrub(
         log.dir.check()?;
         log.load(now)?;
         if log.is_on_disk() {
+            // All at once: the scrub's own reads push descriptors out of the cache.
+            let home = Home::of(&log.dir, &log.tp);
+            log.segments.iter_mut().try_for_each(|segment| segment.rescue(home))?;
             if scope == ScrubScope::All {
                 log.load_restored_files(now)?;
             }
@@ -274,6 +277,7 @@ impl Log {
         let txns = self.txn_entries(at, true)?;
         let (dir, folder) = self.folder_to_sync();
         let (home, segment) = (Home::of(&self.dir, &self.tp), &mut self.segments[at]);
+        segment.rescue(home)?;
         // An open descriptor would hide that the file was deleted or replaced.
         segment.close_files(dir.files());
         Ok(Some(Target {
@@ -312,6 +316,7 @@ impl Log {
         holes.extend(later.cloned());
         // The derived files still describe corrupt batches correctly, and a repair replaces them.
         if !holes.is_empty() {
+            segment.restore_evidence(home)?;
             return self.replace_holes(at, holes, now).map(|()| true);
         }
         if let Some(entries) = &target.unverified_txns {

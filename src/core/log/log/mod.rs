@@ -535,6 +535,9 @@ impl Log {
     /// directory without it could be taken for another topic of the same name.
     pub(super) fn make_folder(&mut self) -> Result<(), LogError> {
         let folder = self.folder();
+        if let Some(topic_id) = self.topic_id {
+            super::dir::created::record(&self.dir, self.id, topic_id, self.tp.partition);
+        }
         self.dir.add_stored(self.id, &self.tp);
         self.dir.fs().create_dir_all(&folder).map_err(|e| self.fault("making", &folder, e))?;
         self.write_topic_id()

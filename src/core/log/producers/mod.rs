@@ -7,6 +7,7 @@ mod marker;
 mod replay;
 mod skipped;
 pub mod snapshot;
+mod tracker;
 pub(super) mod verification;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use crate::{
 };
 pub(super) use marker::Marker;
 pub use skipped::{TxnDecision, lacks_marker};
+pub use tracker::ProducerTracker;
 
 /// A batch that was appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -8,7 +8,7 @@ use crate::{
     base::Offset,
     log::{
         CorruptRange,
-        checkpoint::{checksummed, field, verified},
+        checkpoint::{CHECKPOINT_BYTES_MAX, checksummed, field, verified},
         error::LogError,
         log::Home,
         names,
@@ -163,7 +163,6 @@ impl Segment {
         if holes == self.holes() {
             return Ok(());
         }
-        let (path, text) = (home.path(self.base, names::CORRUPT), text(&holes));
         let ranges: Arc<[_]> = holes.iter().map(|h| h.range(home, self.base)).collect();
         if holes.is_empty() {
             self.holes = None;
@@ -172,9 +171,27 @@ impl Segment {
         home.dir.corrupt_logs().register(home.tp, self.base, &ranges);
         self.holes = Some(Box::new(Holes { list: holes, _registered: ranges }));
         self.suspect = true;
-        home.restore_folder()?;
+        self.write_holes(home)
+    }
 
-        match home.dir.write_atomic(&path, &text) {
+    /// Writes again what shows that records are missing, if it is gone too. The next start would
+    /// take them for compacted.
+    pub(in crate::log) fn restore_evidence(&mut self, home: Home<'_>) -> Result<(), LogError> {
+        let path = home.path(self.base, names::CORRUPT);
+        if !self.holes().is_empty()
+            && home.dir.read_text(&path, CHECKPOINT_BYTES_MAX)? != Some(text(self.holes()))
+        {
+            self.write_holes(home)?;
+        }
+        if self.next.is_some() && self.max.is_some() && self.read_summary(home)?.is_none() {
+            self.write_summary(home)?;
+        }
+        Ok(())
+    }
+
+    fn write_holes(&self, home: Home<'_>) -> Result<(), LogError> {
+        home.restore_folder()?;
+        match home.dir.write_atomic(&home.path(self.base, names::CORRUPT), &text(self.holes())) {
             Err(LogError::Full(_)) => Ok(()),
             done => done,
         }

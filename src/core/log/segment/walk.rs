@@ -237,9 +237,12 @@ impl Walk {
         if contents.complete && !contents.compacted {
             return true;
         }
+        let is_last = self.pos + h.size as u64 == self.layout.size;
         let in_place = self.expected.saturating_add(i64::from(h.last_offset_delta) + 1);
         match following {
             Some(f) => (in_place..h.next_offset()).contains(&f.base_offset),
+            // A batch with the last byte also has the last offset.
+            None if is_last && contents.complete => contents.end != Some(h.next_offset()),
             // The last batch of a log under recovery has nothing to confirm it.
             None => {
                 let one_bit = (h.base_offset ^ self.expected).count_ones() == 1;

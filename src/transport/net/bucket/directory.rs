@@ -1,6 +1,8 @@
 //! [`Store`] over a directory that all brokers mount.
 //!
 //! A directory that is gone is not an empty bucket: every request then fails, and none creates it.
+//! Nor is the mount point that an unmount leaves. A remount may change the directory's identity
+//! too, so another directory is accepted if it has the owner objects.
 
 use std::{
     collections::BTreeMap,
@@ -19,23 +21,51 @@ use super::{
     cloud::{Cloud, failed},
     staged::Staged,
 };
-use crate::base::ports::Fs;
+use crate::base::{blocking::Mutex, ports::Fs};
 
 /// Linux's `NAME_MAX`.
 const FILE_NAME_BYTES_MAX: usize = 255;
+/// Every bucket that a cluster has used has this folder.
+const OWNERS: &str = "vltava/owner";
+
+/// A directory's device, and its id there.
+type Identity = (Option<u64>, Option<String>);
 
 #[derive(Debug, Clone)]
 struct Root {
     path: PathBuf,
     /// Where `path` led at the start, and where objects are still read.
     target: PathBuf,
+    /// The path of [`OWNERS`].
+    owners: PathBuf,
+    /// The directory that was last seen with that folder.
+    used: Arc<Mutex<Option<Identity>>>,
     fs: Arc<dyn Fs>,
 }
 
 impl Root {
+    /// Whether a directory that is no bucket has taken the place of one.
+    fn is_replaced(&self) -> io::Result<bool> {
+        let identify = || (self.fs.device(&self.target), self.fs.file_id(&self.target));
+        let identity = identify();
+        if self.used.lock().as_ref() == Some(&identity) {
+            return Ok(false);
+        }
+
+        // A mount between the two calls would otherwise vouch for the mount point.
+        if self.fs.stat(&self.owners)?.is_some() && identify() == identity {
+            *self.used.lock() = Some(identity);
+            return Ok(false);
+        }
+        Ok(self.used.lock().is_some())
+    }
+
     fn check_mounted(&self) -> io::Result<()> {
         let why = match self.fs.canonical(&self.path) {
-            Ok(target) if target == self.target => return Ok(()),
+            Ok(target) if target == self.target => match self.is_replaced()? {
+                true => "the bucket is no longer there: mount it, or restart the node",
+                false => return Ok(()),
+            },
             Ok(_) => "its link now leads to another directory: restore it, or restart the node",
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
                 "the directory does not exist: mount it"
@@ -75,7 +105,9 @@ pub(super) struct Directory {
 
 impl Directory {
     pub(super) fn new(path: PathBuf, fs: Arc<dyn Fs>, reader: Cloud) -> io::Result<Self> {
-        let root = Root { target: fs.canonical(&path)?, path, fs };
+        let target = fs.canonical(&path)?;
+        let owners = target.join(format!("{}{OWNERS}", reader.prefix));
+        let root = Root { path, target, owners, used: Arc::default(), fs };
         Ok(Self { root, reader, listing: tokio::sync::Mutex::default() })
     }
 
@@ -335,5 +367,22 @@ mod tests {
         // As a write that passed the check just before.
         assert!(Staged::begin(&root, "p-a/put").is_err());
         assert!(!root.exists());
+    }
+
+    #[tokio::test]
+    async fn nothing_is_written_under_the_mount_point_of_an_unmounted_bucket() {
+        let parent = tempfile::tempdir().unwrap();
+        let (store, root) = bucket(parent.path());
+        store.put("vltava/owner/1", Bytes::new()).await.unwrap();
+
+        fs::rename(&root, parent.path().join("away")).unwrap();
+        fs::create_dir(&root).unwrap();
+        let error = store.put("a/segment", Bytes::new()).await.unwrap_err();
+        assert!(error.to_string().contains("mount it"), "{error}");
+        assert_eq!(root.read_dir().unwrap().count(), 0);
+
+        // As a remount on another device.
+        fs::create_dir_all(root.join("p-vltava/owner")).unwrap();
+        store.put("a/segment", Bytes::new()).await.unwrap();
     }
 }

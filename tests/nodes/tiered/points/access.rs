@@ -22,7 +22,9 @@ fn a_copy_is_not_open_to_more_users_than_its_original() {
 
     let staging = Cluster::of(1, &(bucket.settings() + READ_ONLY));
     assert_fails(run(staging.node(1), " --topic t --as t"), "would let everyone in");
-    let said = run(staging.node(1), " --topic t --as t --ignore-problems").unwrap();
+    let other_risk = run(staging.node(1), " --topic t --as t --accept missing-records");
+    assert_fails(other_risk, "--accept wider-access");
+    let said = run(staging.node(1), " --topic t --as t --accept wider-access").unwrap();
     assert!(said.contains("would let everyone in"), "{said}");
 }
 
@@ -60,4 +62,16 @@ fn a_denial_that_went_with_its_topic_still_counts() {
     tool(node, "acls --remove --force --topic t").unwrap();
 
     assert_fails(run(node, " --topic t --as x"), "it lacks (principal=User:eve");
+}
+
+#[test]
+fn the_acls_that_the_manual_names_are_enough() {
+    let (cluster, _bucket, _) = saved(&OPEN.replace("User:ANONYMOUS", "User:admin"), &[], 10);
+    let node = cluster.node(1);
+    let allow = "acls --add --allow-principal User:ANONYMOUS --operation";
+    tool(node, &format!("{allow} Describe --topic t --topic x")).unwrap();
+    tool(node, &format!("{allow} Alter --operation ClusterAction --cluster")).unwrap();
+    eventually("they apply", || tool(node, "configs --describe --broker 1").is_err());
+
+    run(node, " --topic t --as x").unwrap();
 }

@@ -69,6 +69,31 @@ fn a_point_without_acknowledged_records_below_min_isr_is_not_exact() {
     point(cluster.node(1));
 }
 
+#[test]
+fn the_last_exact_point_outlasts_an_offline_partition() {
+    let bucket = Bucket::new();
+    let short = "vltava.remote.storage.backup.retention.ms=0\n";
+    let mut cluster = Cluster::with(&TWO, &(bucket.settings() + POINTS + short));
+    plain(cluster.node(1), &[2], &[]);
+    write(cluster.node(2), 0..10);
+    eventually("a point is exact", || tool(cluster.node(1), "backup now").is_ok());
+    cluster.node_mut(2).stop();
+
+    let node = cluster.node(1);
+    let inexact = number_in(&tool(node, "backup now").unwrap_err());
+    let has_exact = || restore(node, "list").unwrap().contains("  exact");
+    assert!(has_exact());
+    eventually("the status names the stopped broker", || {
+        let said = tool(node, "backup status --json").unwrap_or_else(|said| said);
+        said.contains("broker 2 is down")
+    });
+
+    let expire = format!("backup expire --before {inexact} --execute");
+    assert_fails(tool(node, &expire), "--discard-last-exact");
+    tool(node, &format!("{expire} --discard-last-exact")).unwrap();
+    assert!(!has_exact());
+}
+
 /// A `restore run` that has attached to the unfinished restore.
 struct Watcher {
     child: Child,

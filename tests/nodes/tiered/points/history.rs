@@ -1,12 +1,20 @@
 //! Do points keep what a mistake or a fork has taken from the logs, and only for their retention?
 
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::{Duration, Instant},
+};
+
+use rdkafka::producer::{BaseProducer, BaseRecord};
+
 use super::*;
+use crate::harness::PATIENCE;
 
 #[test]
 fn a_wrong_retention_is_undone_in_the_running_cluster() {
     let (cluster, _bucket, before) = saved("", &[], 200);
     let node = cluster.node(1);
-    std::thread::sleep(std::time::Duration::from_millis(5));
+    std::thread::sleep(Duration::from_millis(5));
     let mistake = vltava_app::base::civil::rfc3339(now_ms());
 
     assert_eq!(alter(node, &[("retention.ms", "1")]), None);
@@ -83,7 +91,7 @@ fn a_log_that_has_forked_starts_a_new_chain_and_the_old_one_stays() {
     let doctor = tool(node, "doctor").unwrap_or_else(|said| said);
     let advice = doctor.split_once("`vltava restore run").unwrap_or_else(|| panic!("{doctor}")).1;
     run(node, &advice.split('`').next().unwrap().replace("NAME", "lost")).unwrap();
-    run(node, " --topic t --as now").unwrap();
+    run(node, " --topic t --as now --accept truncated-logs").unwrap();
     assert_eq!(metric(node, "vltava_restore_point_partitions_forked"), 1.0);
     assert_eq!(offsets_of(&cluster, "lost"), all(0..200));
     let now = read(cluster.client(), "now", 1, 233);
@@ -119,7 +127,7 @@ fn each_point_between_unclean_elections_has_the_log_that_was_served() {
 
     cluster.node_mut(3).restart();
     cluster.await_brokers();
-    run(cluster.node(1), " --topic t --as newest").unwrap();
+    run(cluster.node(1), " --topic t --as newest --accept truncated-logs").unwrap();
     run(cluster.node(1), &format!(" --point {shorter} --topic t --as between")).unwrap();
     assert_eq!(offsets_of(&cluster, "newest"), all(0..210));
     let between = read(cluster.client(), "between", 1, 133);
@@ -141,6 +149,13 @@ fn the_records_of_a_lost_disk_stay_when_retention_passes_their_offsets() {
     // The replica is offline until the controller has learned of its new directory.
     let elect = "leader-election --election-type unclean --topic t --partition 0";
     eventually("it is elected", || tool(node, elect).is_ok());
+    await_offset(node, LATEST, 0);
+    let empty = point(node);
+    let lost = "the log of t-0 has lost records that point";
+    assert_fails(restore(node, "verify"), lost);
+    assert_fails(run(node, " --topic t --as x"), lost);
+    assert!(restore(node, &format!("plan --point {empty}")).unwrap().contains(lost));
+
     write(node, 0..400);
     assert_eq!(alter(node, &[("retention.bytes", "1")]), None);
     eventually("retention has passed them", || offset(node, EARLIEST) > 100);
@@ -160,6 +175,34 @@ fn a_clean_stop_writes_a_point() {
     let new = Cluster::of(1, &(bucket.settings() + READ_ONLY));
     run(new.node(1), "").unwrap();
     assert_eq!(offsets_of(&new, "t"), all(0..110));
+}
+
+#[test]
+fn a_stop_right_after_a_restart_saves_every_acknowledged_record() {
+    let (mut cluster, _bucket, _) = saved("", &[], 10);
+    let node = cluster.node_mut(1);
+    node.kill_and_restart();
+    write(node, 10..20);
+
+    let producer: BaseProducer = node.client().set("linger.ms", "0").create().unwrap();
+    let has_stopped = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let began = Instant::now();
+            while !has_stopped.load(Relaxed) && began.elapsed() < PATIENCE {
+                _ = producer.send(BaseRecord::to("t").key("k").payload("v"));
+                producer.poll(Duration::from_millis(1));
+            }
+        });
+        eventually("records arrive", || offset(node, LATEST) > 20);
+        node.stop();
+        has_stopped.store(true, Relaxed);
+    });
+    drop(producer);
+
+    let end = saved_end(node, "t-0").unwrap();
+    node.restart();
+    await_offset(node, LATEST, end);
 }
 
 #[test]
@@ -238,12 +281,12 @@ fn the_tier_keeps_what_a_point_names_until_that_has_expired() {
     write(node, 400..600);
     await_offset(node, TIERED, 539);
     let after = point(node);
-    std::thread::sleep(std::time::Duration::from_secs(1));
+    std::thread::sleep(Duration::from_secs(1));
     run(node, &format!(" --point {before} --topic t --as back")).unwrap();
     assert_eq!(offsets_of(&cluster, "back"), all(0..400));
     let drill = Cluster::of(1, &(bucket.settings() + READ_ONLY));
     run(drill.node(1), &format!(" --point {before}")).unwrap();
-    std::thread::sleep(std::time::Duration::from_secs(1));
+    std::thread::sleep(Duration::from_secs(1));
     assert_eq!(offsets_of(&drill, "t"), all(0..400), "the owner's later start is not the point's");
 
     let first = bucket.objects(".log").into_iter();
@@ -300,14 +343,14 @@ fn a_broker_whose_file_lacks_the_age_takes_part() {
 }
 
 #[test]
-fn an_erasure_includes_what_a_compaction_between_two_points_has_removed() {
+fn an_erasure_includes_what_a_compaction_has_removed_before_a_restart() {
     erase_after_compaction("");
     // So slow that the change of the policy ends it midway.
     erase_after_compaction("log.cleaner.io.max.bytes.per.second=2000000\n");
 }
 
 fn erase_after_compaction(settings: &str) {
-    let (cluster, bucket, _) = saved(settings, &[("min.cleanable.dirty.ratio", "0")], 0);
+    let (mut cluster, bucket, _) = saved(settings, &[("min.cleanable.dirty.ratio", "0")], 0);
     let node = cluster.node(1);
     let put = |value: &[u8]| {
         let (key, values) = (Some(b"k".to_vec()), vec![value.repeat(10_000)]);
@@ -319,9 +362,40 @@ fn erase_after_compaction(settings: &str) {
     point(node);
 
     alter(node, &[("cleanup.policy", "compact")]);
-    eventually("it is compacted", || read(cluster.client(), "t", 1, 1)[0].offset() > 0);
+    eventually("it is compacted", || {
+        point(node);
+        read(cluster.client(), "t", 1, 1)[0].offset() > 0
+    });
     alter(node, &[("cleanup.policy", "delete")]);
+    cluster.node_mut(1).kill_and_restart();
+
+    let node = cluster.node(1);
+    await_offset(node, LATEST, 76);
     let clean = number_in(&tool(node, "backup now --rewrite").unwrap());
     tool(node, &format!("backup expire --before {clean} --execute")).unwrap();
     assert!(!bucket.has_bytes(b"secret"));
+}
+
+#[test]
+fn an_erasure_after_a_restore_names_a_deleted_tiered_topic() {
+    let (old, bucket) = start(1, POINTS);
+    create(old.node(1), &[]);
+    old.node(1).create("other", 1);
+    write(old.node(1), 0..100);
+    await_offset(old.node(1), LOCAL, SEGMENT);
+    point(old.node(1));
+    tool(old.node(1), "topics --delete --topic t").unwrap();
+    point(old.node(1));
+    drop(old);
+
+    let new = Cluster::of(1, &(bucket.settings() + POINTS));
+    let node = new.node(1);
+    run(node, " --force").unwrap();
+    assert_fails(tool(node, "backup now --rewrite"), "segments of topic t,");
+
+    tool(node, &format!("backup expire --before {} --execute", point(node))).unwrap();
+    assert_fails(tool(node, "bucket clean --execute"), "--discard-records");
+    assert!(!bucket.objects(".log").is_empty());
+    tool(node, "bucket clean --execute --discard-records").unwrap();
+    assert!(bucket.objects(".log").is_empty());
 }

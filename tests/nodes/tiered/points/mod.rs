@@ -6,6 +6,7 @@ mod degraded;
 mod history;
 mod objects;
 mod restore;
+mod space;
 mod upgrade;
 
 use rdkafka::Message as _;

@@ -68,9 +68,9 @@ fn a_corrupt_newest_point_is_not_passed_over_in_silence() {
 }
 
 #[test]
-fn a_new_encryption_key_leaves_nothing_stale_in_a_restore() {
+fn a_new_encryption_key_leaves_nothing_stale_and_the_old_one_still_restores() {
     let key = |c: &str| format!("vltava.remote.storage.encryption.key={}\n", c.repeat(32));
-    let (mut cluster, bucket, _) = saved(&key("a"), &[], 100);
+    let (mut cluster, bucket, old) = saved(&key("a"), &[], 100);
     commit(cluster.node(1), "g", 7);
     let settings = cluster.settings(&(bucket.settings() + POINTS + &key("b")));
     let node = cluster.node_mut(1);
@@ -82,6 +82,24 @@ fn a_new_encryption_key_leaves_nothing_stale_in_a_restore() {
     point(node);
     let verified = restore(node, "verify").unwrap();
     assert!(verified.contains("100 records") && verified.contains("1 groups"), "{verified}");
+
+    for _ in 0..8 {
+        point(node);
+    }
+    let verify_old = format!("verify --point {old}");
+    let said = restore(node, &verify_old).unwrap_err();
+    assert!(said.contains("decryption.keys") && !said.contains("corrupt"), "{said}");
+
+    node.stop();
+    node.configure(&settings.replace(&key("b"), &key("a")));
+    assert!(restore(node, &verify_old).unwrap().contains("100 records"));
+
+    let others = ["c", "a"].map(|c| c.repeat(32)).join(", ");
+    node.configure(&format!("{settings}\nvltava.remote.storage.decryption.keys={others}\n"));
+    node.restart();
+    run(node, &format!(" --point {old} --topic t --as old")).unwrap();
+    eventually("all is well", || tool(node, "backup status").is_ok());
+    assert_eq!(offsets_of(&cluster, "old"), all(0..100));
 }
 
 #[test]
@@ -126,6 +144,11 @@ fn no_command_vouches_for_a_point_that_the_bucket_has_lost() {
         point(node);
         assert!(restore(node, "verify").unwrap().contains("verified: 100 records"));
     }
+
+    let next = point(node);
+    assert_fails(tool(node, "backup status"), "were deleted before their time");
+    tool(node, &format!("backup expire --before {next} --execute")).unwrap();
+    eventually("all is well", || tool(node, "backup status").is_ok());
 }
 
 #[test]
@@ -156,7 +179,7 @@ fn after_a_start_from_old_disks_nothing_is_cleaned_that_a_point_needs() {
         point(node);
     }
     tool(node, &format!("backup expire --before {} --execute", point(node))).unwrap();
-    eventually("it is cleaned", || tool(node, "bucket clean --execute").is_ok());
+    eventually("it is cleaned", || tool(node, "bucket clean --execute --discard-records").is_ok());
 }
 
 #[test]
@@ -175,4 +198,23 @@ fn a_bad_tiered_segment_of_a_point_is_named() {
     for command in ["status", "now", &format!("expire --before {number}")] {
         assert_fails(tool(node, &format!("backup {command}")), "does not exist");
     }
+}
+
+#[test]
+fn an_empty_mount_point_is_not_taken_for_a_new_bucket() {
+    let (mut cluster, bucket, _) = saved("", &[], 10);
+    let node = cluster.node_mut(1);
+    node.stop();
+    bucket.unmount();
+    fs::create_dir(bucket.path()).unwrap();
+    node.restart();
+
+    for command in ["backup now", "backup status", "doctor"] {
+        assert_fails(tool(node, command), "Check that it is mounted");
+    }
+    assert_fails(tool(node, "bucket claim"), "lacks this cluster's restore points");
+
+    // This fails unless the directory is still empty.
+    bucket.mount();
+    eventually("points go on", || tool(node, "backup now").is_ok());
 }

@@ -91,7 +91,7 @@ fn a_restore_goes_on_without_a_corrupt_piece_only_if_the_operator_says_so() {
     spoil(&bucket);
     let new = Cluster::of(1, &(bucket.settings() + POINTS));
 
-    assert_fails(run(new.node(1), ""), "--ignore-problems");
+    assert_fails(run(new.node(1), ""), "--accept missing-records");
     assert!(run(new.node(1), " --ignore-problems").unwrap().contains("records may be missing"));
     assert_eq!(offsets_of(&new, "t"), [all(0..10), all(20..30)].concat());
 }
@@ -319,4 +319,51 @@ fn the_records_of_a_mirror_topic_are_saved_once_it_is_promoted() {
 
     tool(node, "mirror promote --quiet 1 --fence").unwrap();
     await_saved(node, "t-0", 100);
+}
+
+#[test]
+fn a_point_is_readable_behind_any_number_of_unreadable_ones() {
+    let (cluster, bucket, number) = saved("", &[], 10);
+    let node = cluster.node(1);
+    node.freeze();
+    let last = bucket.of_points("points").pop().unwrap();
+    for later in number + 1..number + 100 {
+        fs::write(last.with_file_name(format!("{later:020}")), [1; 600]).unwrap();
+    }
+
+    assert!(restore(node, &format!("verify --point {number}")).unwrap().contains("10 records"));
+    assert!(restore(node, "list").unwrap().contains("unreadable"));
+    for words in ["plan", "plan --point 2100-01-01T00:00:00Z"] {
+        assert_fails(restore(node, words), &format!("Pass --point {number}"));
+    }
+    node.thaw();
+}
+
+#[test]
+fn a_corrupt_tiered_segment_stops_a_copy_and_a_whole_restore() {
+    let (old, bucket) = start(1, POINTS);
+    let node = old.node(1);
+    create(node, &[]);
+    write(node, 0..200);
+    await_offset(node, LOCAL, 180);
+    point(node);
+    let path = bucket.objects(".log").remove(1);
+    fs::write(&path, vec![0; 9 * BATCH_BYTES]).unwrap();
+    let cause = format!("{} is corrupt", path.display());
+
+    let new = Cluster::of(1, &(bucket.settings() + READ_ONLY));
+    assert_fails(run(new.node(1), ""), &cause);
+
+    assert_fails(run(node, " --topic t --as aborted"), &cause);
+    assert_eq!(bucket.objects(".log").len(), 3);
+    assert_fails(tool(node, "bucket clean --topic aborted --execute"), "is being restored");
+    run(node, " --abort").unwrap();
+    eventually("its segment is purged", || {
+        _ = tool(node, &format!("backup expire --before {} --execute", point(node)));
+        bucket.objects(".log").iter().all(|path| !path.to_str().unwrap().contains("/aborted-"))
+    });
+
+    assert_fails(run(node, " --topic t --as x"), &cause);
+    run(node, " --topic t --as x --accept missing-records").unwrap();
+    assert_eq!(offsets_of(&old, "x"), [all(0..90), all(180..200)].concat());
 }

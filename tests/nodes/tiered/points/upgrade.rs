@@ -59,3 +59,19 @@ fn a_cluster_with_only_tiered_topics_begins_its_backup_with_points() {
     // Until the first point the age applies to the tier, which may have uploaded the active segment.
     eventually("only the tier is left", || matches!(saved_end(node, "t-0"), Some(90 | 100)));
 }
+
+#[test]
+fn the_old_backup_is_cleaned_right_after_points_are_enabled() {
+    let old_way = format!("{OFTEN}vltava.remote.storage.backup.start.with.points=false\n");
+    // So slow that the order comes before the round that pauses the old backup.
+    let bucket = Bucket::new();
+    let slow = bucket.settings().replace("task.interval.ms=100", "task.interval.ms=2000");
+    let cluster = Cluster::of(1, &(slow + &old_way));
+    let node = cluster.node(1);
+    plain(node, &[1], &[]);
+    write(node, 0..10);
+    await_saved(node, "t-0", 10);
+
+    tool(node, "backup enable").unwrap();
+    tool(node, "bucket clean --execute").unwrap();
+}

@@ -10,6 +10,8 @@ NOISE = re.compile("^(" + "|".join([
     # Logs of Java's client, with exceptions; and what is left of the tool's own logs around an exception.
     LOG + r"\w+ .*\((?!org.apache.kafka.tools)[\w.$]+\)(\n\S*Exception.*)?(\n\s+at .*)*",
     r"\s*\([\w.$]+\)", r"SLF4J: .*",
+    # Kafka's tools do not say what they could not see.
+    r"Warning: the result is incomplete: .*",
     # What Kafka recommends.
     r"The consumer rebalance protocol .*",
     # How `Tools.java` ends a tool, and what some make of it.

@@ -77,6 +77,8 @@ SCRATCH = (
     ".vltava_probe",
     ".vltava_scrub_position",
     ".vltava_assigned",
+    ".vltava_created",
+    "vltava_must_replay_*",
     ".vltava_running",
 )
 

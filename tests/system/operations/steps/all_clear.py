@@ -109,7 +109,7 @@ def trust_decommission(world: World, node: str, worst: str, load: str) -> None:
     """Its disks are wiped as soon as the command has ended. Brokers that are down go too, or it would wait for them."""
     def ask(seconds: float) -> bool:
         for number in sorted(world.leaving, key=lambda number: number != leaver.id):
-            if not world.tool("decommission", number, seconds=seconds).is_ok:
+            if not world.tool("decommission", number, "--lose-deleted-topics", seconds=seconds).is_ok:
                 return False
             retire(world, number)
         return True

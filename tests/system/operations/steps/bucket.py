@@ -119,7 +119,7 @@ def offloaded(world: World, topic: str) -> Partition:
 
 def planned_ends(world: World) -> tuple[dict[str, int], str]:
     """Where a restore would end each partition, and all that it says. No ends if it has a problem."""
-    plan = run("restore", "plan", "-c", world.sound_brokers()[0].config, "--keep-expired")
+    plan = run("restore", "plan", "-c", world.sound_brokers()[0].config, "--keep-expired", "--accept=truncated-logs")
     rows = [row for line in plan.text.splitlines() if len(row := line.split()) > 4 and row[2].isdigit()]
     return {row[0]: int(row[2]) for row in rows if plan.is_ok and "had stopped" not in plan.text}, plan.text
 
@@ -183,7 +183,7 @@ def lose_objects(world: World, what: str) -> None:
 def clean_bucket(world: World) -> None:
     """It must take no record of a live topic, or of one that can be undeleted."""
     world.await_replicas()
-    world.tool("bucket", "clean", "--execute")
+    world.tool("bucket", "clean", "--execute", "--discard-records")
 
 
 @step("bucket", 2, topic=TOPICS)

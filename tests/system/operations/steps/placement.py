@@ -121,7 +121,7 @@ def spare_brokers(world: World, partition: Partition) -> list[int]:
 def begin_decommission(world: World, node: Node) -> None:
     world.need_controller()
     world.model.allow_purge()
-    world.tool("decommission", node.id, "--no-wait")
+    world.tool("decommission", node.id, "--no-wait", "--lose-deleted-topics")
     # The command may have failed after its request took effect.
     if any(row["node"] == node.id for row in world.insist("balancer", lambda: status(world))["decommissions"]):
         world.leaving.add(node.id)

@@ -183,6 +183,9 @@ def produce_bulk(world: World, topic: str, percent: int) -> None:
     world.await_replicas()
     world.insist("metadata", world.refresh)
     world.model.allow_purge()
+    scope = ("--entity-type", "brokers", "--entity-default")
+    if not world.tool("configs", "--alter", *scope, "--add-config", "vltava.topic.undelete.purge.early=true").is_ok:
+        raise Skip
     live = {node.id: deployment.live_percent(node.id) for node in deployment.brokers()}
     for count in range(deployment.layout.disk_mib * (1 << 20) // BULK_BYTES):
         partition = partitions[count % len(partitions)]

@@ -59,7 +59,7 @@ def copy_bucket(world: World) -> Directory:
 
 
 def run_restore(restored: Copy, *flags: str) -> Output:
-    return restored.tool("restore", "run", "-c", restored.node.config, "--max-replication-factor", 1, "--keep-expired", *flags)
+    return restored.tool("restore", "run", "-c", restored.node.config, "--max-replication-factor", 1, "--keep-expired", "--accept=truncated-logs", *flags)
 
 
 def must_restore(restored: Copy, *flags: str) -> Output:
@@ -198,7 +198,7 @@ def restore_by_force(world: World, topic: str) -> None:
 
     def resume() -> None:
         expire_if_advised(world)
-        check("bucket", "clean", "--execute")
+        check("bucket", "clean", "--execute", "--discard-records")
         if set(segments(store, partition)) - set(before):
             raise Pending("no-way-back", f"the segments that staging has added to {partition} stay")
 

@@ -72,7 +72,7 @@ def serves(lab: Lab, records: list[Record], *more: Record) -> None:
     lab.equal("producers keep their ids", [api.register("orders-value", text) for text in [avro("a"), SPACED, avro("a", "b")]],
               [11, 12, 12])
     new = api.post("orders-value", avro("d")).json
-    lab.equal("the next id and version", (new["id"], new["version"]), (51 + SKIPPED_IDS, 4))
+    lab.check("the next id and version", new["id"] > 50 + SKIPPED_IDS and new["version"] == 4, new)
     lab.check("the first write shuts others out", wire.produce(node.address, TOPIC, ["{}"], keys=["{}"]).error, "no error")
     for query in ["", "?permanent=true"]:
         lab.responds("a subject is deleted", api.send("DELETE", f"/subjects/items-value{query}"), 200)
@@ -129,7 +129,8 @@ def beside_another_registry(lab: Lab) -> None:
     write(node, HISTORY[1:2])
     lab.responds("the other's write is served at once", api.get("/schemas/ids/12"), 200)
     lab.equal("the other leaves", member.leave(), 0)
-    lab.equal("then ours writes", api.register("orders-value", avro("z")), 13 + SKIPPED_IDS)
+    new = api.register("orders-value", avro("z"))
+    lab.check("then ours writes", new > 12 + SKIPPED_IDS, new)
 
 
 def after_a_recent_write(lab: Lab) -> None:
@@ -167,6 +168,7 @@ def restore(lab: Lab) -> None:
     settings = {"vltava.remote.storage.url": f"file://{bucket}", "remote.log.manager.task.interval.ms": "200",
                 "vltava.remote.storage.backup.age.ms": "1000"}
     source = lab.broker(settings)
+    source.create("orders", confluent_value_schema_validation="true")
     highest = max(source.api.register("orders-value", avro(field)) for field in "ab")
     before, end = source.api.versions(), str(source.end(TOPIC))
 
@@ -175,12 +177,20 @@ def restore(lab: Lab) -> None:
         return any(TOPIC in line and end in line.split() for line in plan.stdout.splitlines())
 
     eventually("the backup", is_saved)
+    plan = lab.tool("restore", "plan", "-c", source.config, "--topic", "orders", "--as", "before")
+    lab.contains("a validated copy needs an alias", plan, 'PUT /config/before-value with {"alias": "orders-value"}')
     source.kill()
+    drill = lab.broker({**settings, "vltava.remote.storage.read.only": "true"})
+    lab.tool("restore", "run", "-c", drill.config, "--bootstrap-server", drill.bootstrap)
+    taken = drill.api.register("orders-value", avro("drill"))
+    drill.kill()
+
     copy = lab.broker(settings)
     lab.equal("the new cluster is empty", copy.api.versions(), {})
     lab.tool("restore", "run", "-c", copy.config, "--bootstrap-server", copy.bootstrap, "--force")
     lab.equal("the restored schemas", copy.api.versions(), before)
     continues(lab, copy, highest)
+    lab.responds("the id of another restore stays unused", copy.api.get(f"/schemas/ids/{taken}"), 40403)
 
 
 def import_and_export(lab: Lab) -> None:
@@ -199,7 +209,8 @@ def import_and_export(lab: Lab) -> None:
     for path, level in [("/config", "FULL"), ("/config/orders-value", "NONE")]:
         lab.responds("a config", source.send("PUT", path, {"compatibility": level}), 200)
 
-    lab.tool("schemas", "--url", direct.url, "import", source.url, "--dry-run")
+    lab.contains("a dry run", lab.tool("schemas", "--url", direct.url, "import", source.url, "--dry-run"),
+                 "from BACKWARD to FULL")
     lab.equal("a dry run writes nothing", direct.versions(deleted=True), {})
     lab.tool("schemas", "--url", direct.url, "import", source.url)
     highest = source.register("orders-value", avro("late"))
@@ -212,7 +223,15 @@ def import_and_export(lab: Lab) -> None:
         for path in ["/config", "/config/orders-value", "/mode", "/mode/:.test:?defaultToGlobal=true",
                      "/subjects/notes-value/versions/1", "/subjects/baskets-value/versions/1"]:
             lab.equal(path, copy.get(path).json, source.get(path).json)
-        lab.equal("the next id", copy.register("orders-value", avro("new")), highest + 1)
+        new = copy.register("orders-value", avro("new"))
+        lab.equal("new ids skip those that the source may give", new, highest + SKIPPED_IDS + 1)
+
+    indirect.send("PUT", "/config/orders-value", {"compatibility": "FULL"})
+    again = ["schemas", "--url", indirect.url, "import", source.url]
+    lab.contains("a level of the target", lab.tool(*again, code=1), "orders-value from FULL to NONE")
+    for flag, level in [("--keep-configs", "FULL"), ("--overwrite-configs", "NONE")]:
+        lab.tool(*again, flag)
+        lab.responds(flag, indirect.get("/config/orders-value"), 200, level)
 
     taken.register("mine-value", '"string"')
     saved = (lab.folder / "export/schemas.json").read_text()
@@ -227,7 +246,6 @@ def import_and_export(lab: Lab) -> None:
     lab.contains("a taken id", lab.tool("schemas", "--url", taken.url, "import", source.url, code=1), "id 1", "mine-value")
     lab.equal("a conflict changes nothing", (list(taken.versions(deleted=True)), taken.get("/mode").json),
               ([("mine-value", 1)], {"mode": "READWRITE"}))
-    source.register("spare-value", avro("new"))
     source.register("orders-value", avro("diverged"))
     lab.contains("a taken version", lab.tool("schemas", "--url", direct.url, "import", source.url, code=1), "version 5")
 

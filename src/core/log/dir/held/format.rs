@@ -9,6 +9,8 @@
 //!
 //! A record counts once its half's state includes it. After a power cut the state can be newer than
 //! the half. So the check depends on the generation, and on a salt that no client knows.
+//!
+//! Generations begin at 2, so that a state of zeros before a half with records shows corruption.
 
 use std::io;
 
@@ -21,6 +23,7 @@ const MAGIC: &[u8; 16] = b"vltava-held-1\n\0\0";
 const STATES_AT: usize = 32;
 const HEADER_BYTES: usize = 4096;
 const FRAME_BYTES: usize = 8;
+const FIRST_GENERATION: u32 = 2;
 static ZEROS: [u8; 4096] = [0; 4096];
 
 const fn file_bytes(half_bytes: usize) -> usize {
@@ -35,6 +38,8 @@ pub(super) fn half_bytes_in(file_bytes: u64) -> usize {
 
 pub(super) fn empty_file(salt: u64, half_bytes: usize) -> Vec<u8> {
     let mut file = [&MAGIC[..], &salt.to_be_bytes(), &(half_bytes as u64).to_be_bytes()].concat();
+    file.extend(pair(FIRST_GENERATION, 0));
+    file.extend(pair(FIRST_GENERATION - 1, 0));
     file.resize(file_bytes(half_bytes), 0);
     file
 }
@@ -93,7 +98,7 @@ impl Ring {
             mapping,
             salt,
             half_bytes,
-            generation: 0,
+            generation: FIRST_GENERATION,
             used: 0,
             is_switched: false,
             used_before: 0,
@@ -197,16 +202,23 @@ impl<'a> Contents<'a> {
             halves.reverse();
         }
 
-        for ((generation, used), half) in halves {
-            let rest = &mut half.get(..used)?;
+        let take_record = |rest: &mut &'a [u8], generation: u32| -> Option<&'a [u8]> {
+            let (length, stored) = take_pair(rest)?;
+            let record = rest.split_off(..length as usize)?;
+            let (head, batches) = record.split_at_checked(head_bytes(record)?)?;
+            (check(checksum(head, batches), salt, generation) as usize == stored).then_some(record)
+        };
+
+        for ((generation, used), mut half) in halves {
+            // Version 0.5.0 began at generation 0, and released it with this state.
+            if (generation, used) == (0, 0) && half.iter().take(FRAME_BYTES).any(|byte| *byte != 0)
+            {
+                take_record(&mut half, 0)?;
+            }
+
+            let mut rest = half.get(..used)?;
             while !rest.is_empty() {
-                let (length, stored) = take_pair(rest)?;
-                let record = rest.split_off(..length as usize)?;
-                let (head, batches) = record.split_at_checked(head_bytes(record)?)?;
-                if check(checksum(head, batches), salt, generation) as usize != stored {
-                    return None;
-                }
-                self.records.push(record);
+                self.records.push(take_record(&mut rest, generation)?);
             }
         }
         Some(())

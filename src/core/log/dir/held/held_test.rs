@@ -382,6 +382,29 @@ fn a_segment_that_is_lost_after_a_kill_is_reported_and_is_no_power_cut() {
 }
 
 #[test]
+fn zeroed_states_are_corruption() {
+    let fs = killed_with_manifest();
+    let file = fs.open(&Path::new("/data").join(RING_FILE), OpenMode::ReadWrite).unwrap();
+    file.write_all_at(&[&[0; 16]], 32).unwrap();
+
+    let error = try_open(Opener::Node, &fs).unwrap_err().to_string();
+    assert!(error.contains("it is corrupt") && has_ring(&fs), "{error}");
+}
+
+#[test]
+fn a_directory_that_kafka_rejects_stays_until_the_ring_is_replayed() {
+    let fs = killed_with_manifest();
+    let stops_kafka = || {
+        let entries = fs.read_dir(Path::new("/data")).unwrap();
+        entries.iter().any(|e| e.is_dir && TopicPartition::from_dir_name(&e.name).is_none())
+    };
+    assert!(stops_kafka());
+
+    try_open(Opener::Tool, &fs).unwrap();
+    assert!(!stops_kafka());
+}
+
+#[test]
 fn a_declared_copy_may_have_a_torn_ring() {
     let fs = killed_with_manifest();
     corrupt_ring(&fs);

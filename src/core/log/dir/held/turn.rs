@@ -17,7 +17,7 @@ use crate::{
         ports::{File, OpenMode},
         space::{PREALLOCATE_PERCENT, shortfall},
     },
-    log::{LogDir, LogError, integrity::Manifest},
+    log::{LogDir, LogError, dir::barrier, integrity::Manifest},
 };
 
 /// The ring takes at most this fraction of the file system.
@@ -118,6 +118,7 @@ impl LogDir {
 
     /// Writes and syncs every page, so that no mapped write has to allocate a block.
     fn create_ring(&self, terms: &Terms) -> io::Result<(Arc<dyn File>, Ring)> {
+        self.raise_barrier(barrier::RING)?;
         let content = format::empty_file(terms.salt, terms.half_bytes);
         let file = self.fs.open(&self.path.join(RING_FILE), OpenMode::Truncate)?;
         file.write_all_at(&[&content], 0)?;
@@ -239,6 +240,7 @@ impl LogDir {
     pub(super) fn remove_ring(&self) -> Result<(), LogError> {
         let removed = self.fs.remove_file(&self.path.join(RING_FILE));
         removed.map_err(|e| self.fatal("removing the held appends in", e))?;
+        self.lift_barrier(barrier::RING)?;
         self.sync_files(&[], std::slice::from_ref(&self.path))
     }
 }

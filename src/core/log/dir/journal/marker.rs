@@ -13,7 +13,10 @@
 use std::io;
 
 use super::FILES;
-use crate::log::{LogDir, LogError, dir::SMALL_FILE_BYTES_MAX};
+use crate::log::{
+    LogDir, LogError,
+    dir::{SMALL_FILE_BYTES_MAX, barrier},
+};
 
 pub(super) const MARKER: &str = "vltava-journal-required";
 /// For whoever finds the file. The identity of the run follows it.
@@ -22,6 +25,7 @@ const NOTICE: &str = "The hidden files .vltava_journal.0 and .1 hold acknowledge
 
 impl LogDir {
     pub(super) fn write_journal_marker(&self) -> io::Result<()> {
+        self.raise_barrier(barrier::JOURNAL)?;
         let text = format!("{NOTICE}{}", self.run_identity().unwrap_or_default());
         self.fs.write_atomic(&self.path.join(MARKER), text.as_bytes())
     }

@@ -310,6 +310,7 @@ impl LogDir {
             let removed = self.fs.remove_file(&self.path.join(name));
             removed.map_err(|e| self.fatal("removing the journal in", e))?;
         }
+        self.lift_barrier(super::barrier::JOURNAL)?;
         self.sync_files(&[], std::slice::from_ref(&self.path))
     }
 

@@ -24,7 +24,7 @@ use crate::{
     },
     log::{
         FileCache, LogDir, LogError,
-        dir::{Opener, held::RING_FILE},
+        dir::{Opener, barrier, held::RING_FILE},
         error::{is_full, is_missing},
         log::flush::Unsynced,
         names,
@@ -77,7 +77,7 @@ impl LogDir {
     #[doc(hidden)]
     pub fn complete_segments(fs: &Arc<dyn Fs>, path: &Path) -> Result<(), LogError> {
         let is_absent = |name: &str| matches!(fs.stat(&path.join(name)), Ok(None));
-        if FILES.into_iter().chain([MARKER, RING_FILE]).all(is_absent) {
+        if FILES.into_iter().chain([MARKER, RING_FILE]).chain(barrier::ALL).all(is_absent) {
             return Ok(());
         }
         Opener::Tool.open(Arc::clone(fs), path, Arc::new(FileCache::new(1))).map(drop)

@@ -1,0 +1,79 @@
+//! The check of the bucket for `vltava backup status` and `vltava doctor`. Listing a large bucket
+//! outlasts a request, so the check runs as a task, and the command polls for it by its number.
+//!
+//! One check runs at a time, and serves all who asked before it began. So no command gets a result
+//! that is older than its request, and any number of them queue at most one more check.
+
+use super::Service;
+
+/// The numbers of checks: `ended <= begun <= wanted <= begun + 1`.
+#[derive(Debug, Default)]
+pub(super) struct Checks {
+    wanted: u64,
+    begun: u64,
+    ended: u64,
+    /// What the check `ended` has found.
+    problems: Vec<String>,
+}
+
+impl Checks {
+    /// The check that a request waits for. `polled` may be from before a restart.
+    fn request(&mut self, polled: Option<u64>) -> u64 {
+        let next = self.begun + 1;
+        let number = polled.map_or(next, |number| number.clamp(1, next));
+        self.wanted = self.wanted.max(number);
+        number
+    }
+}
+
+impl Service {
+    /// Asks for a new check, or again for the one that is `polled`. Returns its number.
+    pub(crate) fn request_check(&self, polled: Option<u64>) -> u64 {
+        let mut number = 0;
+        self.checks.send_modify(|checks| number = checks.request(polled));
+        number
+    }
+
+    /// Waits for the check `number`, and returns its problems.
+    pub(crate) async fn await_check(&self, number: u64) -> Vec<String> {
+        let mut changes = self.checks.subscribe();
+        // It cannot fail, as `self` has the sender.
+        _ = changes.wait_for(|checks| checks.ended >= number).await;
+        self.checks.borrow().problems.clone()
+    }
+
+    pub(super) async fn run_checks(&self) {
+        let mut changes = self.checks.subscribe();
+        loop {
+            _ = changes.wait_for(|checks| checks.wanted > checks.begun).await;
+            self.checks.send_modify(|checks| checks.begun += 1);
+
+            let mut problems = match Box::pin(self.examine()).await {
+                Ok(defects) => defects,
+                Err(why) => vec![format!("the newest point cannot be read: {why}")],
+            };
+            let image = self.host.image();
+            if let Err(why) = Box::pin(self.tier.probe_segments(image.tiers())).await {
+                problems.push(format!("tiered segments cannot be read: {why}"));
+            }
+
+            self.checks.send_modify(|checks| {
+                checks.ended = checks.begun;
+                checks.problems = problems;
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_waits_for_a_check_that_begins_after_it() {
+        let mut checks = Checks { wanted: 3, begun: 3, ended: 2, problems: Vec::new() };
+        assert_eq!((checks.request(Some(3)), checks.wanted), (3, 3));
+        assert_eq!([None, None, Some(99)].map(|polled| checks.request(polled)), [4; 3]);
+        assert_eq!(checks.wanted, 4);
+    }
+}

@@ -1,0 +1,94 @@
+//! Tells a copy of a cluster's files from the cluster while that is down, and writes no heartbeat.
+//!
+//! Each broker records in the bucket where its log directory is, under the directory's id. A copy
+//! has that id too, but is another directory in another place. Either alone proves nothing: files
+//! that are restored in place replace the original, and a volume moves with its container.
+//!
+//! Directories are identified by their birth times, since some file systems number their inodes at
+//! each mount. Host names and addresses change at ordinary restarts. What is unknown is no copy, as
+//! a wrong verdict stops the uploads. A block-level snapshot cannot be told from its original.
+
+use std::path::Path;
+
+use super::Tier;
+use crate::{
+    base::{Uuid, ports::Fs},
+    net::bucket::StoreError,
+};
+
+const DISKS: &str = "vltava/disks";
+
+/// Where a log directory is.
+#[derive(Debug)]
+pub(crate) struct Disk {
+    id: Uuid,
+    birth: String,
+    /// Its parent's birth time, and its name there.
+    place: String,
+}
+
+fn birth_of(fs: &dyn Fs, path: &Path) -> Option<String> {
+    let id = fs.file_id(path)?;
+    let (_inode, birth) = id.split_once(' ')?;
+    (!birth.starts_with("0.")).then(|| birth.to_owned())
+}
+
+impl Disk {
+    /// `None` if the file system has no birth times.
+    pub(crate) fn of(fs: &dyn Fs, path: &Path, id: Uuid) -> Option<Self> {
+        let path = fs.canonical(path).ok()?;
+        let parent = birth_of(fs, path.parent()?).unwrap_or_default();
+        let place = format!("{parent}/{}", path.file_name()?.to_string_lossy());
+        Some(Self { id, birth: birth_of(fs, &path)?, place })
+    }
+
+    fn name(&self) -> String {
+        format!("{DISKS}/{}", self.id)
+    }
+
+    fn content(&self) -> String {
+        format!("{} {}\n", self.birth, self.place)
+    }
+
+    fn is_copy_of(&self, recorded: &str) -> bool {
+        let words = recorded.strip_suffix('\n').and_then(|line| line.split_once(' '));
+        words.is_some_and(|(birth, place)| birth != self.birth && place != self.place)
+    }
+}
+
+impl Tier {
+    pub(super) async fn put_disk(&self, disk: &Disk) -> Result<(), StoreError> {
+        self.store.put(&disk.name(), disk.content().into()).await
+    }
+
+    /// Whether this broker runs on a copy of the directory that has last used the bucket.
+    pub(super) async fn is_disk_copied(&self) -> Result<bool, StoreError> {
+        let Some(disk) = self.disk.get() else { return Ok(false) };
+        match self.store.get(&disk.name(), None).await {
+            Ok(recorded) => Ok(str::from_utf8(&recorded).is_ok_and(|text| disk.is_copy_of(text))),
+            Err(failed @ StoreError::Failed(..)) => Err(failed),
+            Err(_) => Ok(false),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_is_another_directory_in_another_place() {
+        let disk = |birth: &str, place: &str| Disk {
+            id: Uuid::ZERO,
+            birth: birth.into(),
+            place: place.into(),
+        };
+        let recorded = disk("5.1", "2.0/my data").content();
+
+        assert!(disk("9.1", "8.0/my data").is_copy_of(&recorded));
+        assert!(disk("9.1", "2.0/clone").is_copy_of(&recorded));
+        assert!(!disk("9.1", "2.0/my data").is_copy_of(&recorded), "restored in place");
+        assert!(!disk("5.1", "8.0/my data").is_copy_of(&recorded), "in a new container");
+        assert!(!disk("9.1", "8.0/my data").is_copy_of("5.1 2"), "a truncated object");
+    }
+}

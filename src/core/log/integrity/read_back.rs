@@ -1,0 +1,112 @@
+//! Reads a copy back from its disk, before another copy on the same broker is deleted.
+//!
+//! This is the only source of [`ReadBack`], which the gate requires for that deletion. Unlike a
+//! scrub it records nothing, as a future replica is no replica yet, and it follows a growing log.
+
+use std::io;
+
+use crate::{
+    base::{Now, Offset, TopicPartition, ports::OpenMode},
+    log::{CorruptRange, Log, LogDir, LogError, log::Home, names, segment::walk::Item},
+};
+
+/// How much of two replicas is compared at a time.
+const COMPARED_BYTES: usize = 1 << 20;
+
+/// Shows that the copy that stays was read to its end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadBack(());
+
+/// How far one log has been read back.
+#[derive(Debug, Default)]
+pub struct Progress {
+    /// The batches below this offset were intact.
+    next: Offset,
+    /// The count of the log's truncations for which that holds.
+    truncations: u32,
+}
+
+impl Progress {
+    /// Syncs `log`, and verifies about `bytes_max` more of it. `None` unless that reached its end.
+    ///
+    /// # Errors
+    /// `Unreadable` if it is corrupt, or those of the disk.
+    pub fn advance(
+        &mut self,
+        log: &mut Log,
+        bytes_max: usize,
+        now: Now,
+    ) -> Result<Option<ReadBack>, LogError> {
+        log.load(now)?;
+        log.flush(now)?;
+        if self.truncations != log.truncations {
+            *self = Self { next: 0, truncations: log.truncations };
+        }
+        if self.next >= log.end {
+            return Ok(Some(ReadBack(())));
+        }
+
+        let first = log.segment_at(self.next).unwrap_or(0);
+        let home = Home::of(&log.dir, &log.tp);
+        let mut bytes = 0;
+        for segment in log.segments.iter_mut().skip(first) {
+            // An open descriptor would hide a deleted file, and the page cache a bad write.
+            segment.close_files(home.dir.files());
+            segment.log_file(home)?.evict(0, segment.size);
+            let mut walk = segment.walk(home, self.next)?;
+            walk.expect_bytes(bytes_max);
+
+            while let Some(item) =
+                walk.next_item().map_err(|e| segment.read_error(home, &walk, e))?
+            {
+                match item {
+                    Item::Batch(_, header) if header.next_offset() <= self.next => {}
+                    Item::Batch(..) if bytes >= bytes_max => return Ok(None),
+                    Item::Batch(_, header) => {
+                        self.next = header.next_offset();
+                        bytes += header.size;
+                    }
+                    Item::Corrupt(hole) => {
+                        return Err(LogError::Unreadable(Box::new(CorruptRange {
+                            from: hole.offsets.start,
+                            to: hole.offsets.end,
+                            file: home.path(segment.base, names::LOG),
+                            cause: hole.cause,
+                        })));
+                    }
+                }
+            }
+        }
+        Ok(Some(ReadBack(())))
+    }
+}
+
+/// `None` unless each segment of `tp` in `second` equals the start of that segment in `kept`.
+///
+/// # Errors
+/// A segment is missing in `kept`, is shorter there, or cannot be read.
+pub fn compare(
+    tp: &TopicPartition,
+    second: &LogDir,
+    kept: &LogDir,
+) -> io::Result<Option<ReadBack>> {
+    let mut left = vec![0; COMPARED_BYTES];
+    let mut right = vec![0; COMPARED_BYTES];
+    let segments = second.segment_sizes(tp).map_err(io::Error::other)?;
+
+    for (base, size) in segments.into_iter().filter(|(_, size)| *size > 0) {
+        let name = format!("{tp}/{}", names::file(base, names::LOG));
+        let second_file = second.fs().open(&second.path().join(&name), OpenMode::Read)?;
+        let kept_file = kept.fs().open(&kept.path().join(&name), OpenMode::Read)?;
+
+        for position in (0..size).step_by(COMPARED_BYTES) {
+            let count = usize::try_from(size - position).unwrap_or(usize::MAX).min(COMPARED_BYTES);
+            second_file.read_exact_at(&mut left[..count], position)?;
+            kept_file.read_exact_at(&mut right[..count], position)?;
+            if left[..count] != right[..count] {
+                return Ok(None);
+            }
+        }
+    }
+    Ok(Some(ReadBack(())))
+}

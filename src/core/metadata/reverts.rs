@@ -1,0 +1,25 @@
+//! A cancelled reassignment that still has its new replicas.
+//!
+//! They may hold the only intact copy of some records, so they go only once an original replica has
+//! been read back. Until then they are listed as both adding and removing. That needs no new
+//! record, and an older controller can still cancel or replace the reassignment.
+//!
+//! Rejected: an ordinary reassignment to the original replicas. It waits for those that are down,
+//! and a repeated cancellation would undo it.
+
+use super::PartitionRegistration;
+use crate::base::NodeId;
+
+/// Whether the reassignment of `p` is cancelled, and waits for the read-back.
+#[must_use]
+pub fn is_reverting(p: &PartitionRegistration) -> bool {
+    !p.adding().is_empty() && p.adding() == p.removing()
+}
+
+/// Whether the replica on `broker` remains only as a source for repairs. It fetches nothing, since
+/// moves are often cancelled for their load or their space.
+#[must_use]
+pub fn is_abandoned(p: &PartitionRegistration, broker: NodeId) -> bool {
+    let is_eligible = p.isr.contains(&broker) || p.elr().contains(&broker);
+    is_reverting(p) && p.adding().contains(&broker) && !is_eligible
+}

@@ -1,0 +1,208 @@
+//! Does a report say what it could not see, and keep its exit code?
+
+use std::{fs, process::Command};
+
+use serde_json::Value;
+use vltava_app::tools::page::Page;
+
+use crate::harness::{Cluster, Node, Roles, eventually, requests};
+
+const WARNING: &str = "Warning: the result is incomplete: ";
+const NO_GROUPS: &str = "__consumer_offsets is offline";
+const AUTHORIZER: &str =
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
+
+/// Each report, and what it lacks without broker 2.
+const REPORTS: [(&str, &str); 10] = [
+    ("consumer-groups --list", NO_GROUPS),
+    ("consumer-groups --list --json", NO_GROUPS),
+    ("consumer-groups --describe --all-groups", NO_GROUPS),
+    ("share-groups --list", NO_GROUPS),
+    ("streams-groups --list", NO_GROUPS),
+    ("groups --list", NO_GROUPS),
+    ("transactions list", "__transaction_state is offline"),
+    ("log-dirs --describe", "broker 2 is down"),
+    ("configs --describe --entity-type brokers", "broker 2 is down"),
+    ("broker-api-versions", "broker 2 is down"),
+];
+
+/// The same for the pages of the web console.
+const PAGES: [(&str, &str); 4] = [
+    ("/", "broker 2 is down"),
+    ("/maintenance", "broker 2 is down"),
+    ("/groups", NO_GROUPS),
+    ("/transactions", "__transaction_state is offline"),
+];
+
+#[derive(Debug)]
+struct Ran {
+    is_success: bool,
+    out: String,
+    err: String,
+}
+
+impl Ran {
+    fn warns(&self, gap: &str) -> bool {
+        self.err.lines().any(|line| line.starts_with(WARNING) && line.contains(gap))
+    }
+
+    fn json(&self) -> Value {
+        serde_json::from_str(&self.out).unwrap()
+    }
+}
+
+fn run(node: &Node, line: &str) -> Ran {
+    let mut words = line.split(' ');
+    let mut command = Command::new(env!("CARGO_BIN_EXE_vltava"));
+    command.args(words.next()).arg("--bootstrap-server").arg(node.address()).args(words);
+
+    let output = command.output().unwrap();
+    Ran {
+        is_success: output.status.success(),
+        out: String::from_utf8(output.stdout).unwrap(),
+        err: String::from_utf8(output.stderr).unwrap(),
+    }
+}
+
+/// A page of the web console.
+fn view(node: &Node, path: &str) -> String {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let answer = runtime.block_on(async {
+        let page = Page::new(node.address(), |_| Vec::new());
+        Box::pin(page.answer(path, "")).await
+    });
+
+    assert_eq!(answer.status, 200, "{path}: {}", answer.body);
+    answer.body
+}
+
+#[test]
+fn reports_name_frozen_brokers_and_offline_coordinators() {
+    let settings = "broker.session.timeout.ms=300000\ntransaction.state.log.min.isr=1\n";
+    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker], settings);
+    let node = cluster.node(1);
+    for topic in ["__consumer_offsets", "__transaction_state"] {
+        node.make(&requests::place(topic, &[&[2], &[2], &[2]]));
+    }
+    for (line, _) in REPORTS {
+        let ran = run(node, line);
+        assert!(ran.is_success && !ran.err.contains(WARNING), "{line}: {ran:?}");
+    }
+
+    for (path, _) in PAGES {
+        eventually(path, || !view(node, path).contains("is incomplete"));
+    }
+
+    let file = node.dir.join("client.properties");
+    fs::write(&file, "request.timeout.ms=1000\ndefault.api.timeout.ms=1000\n").unwrap();
+    let line = format!("log-dirs --describe --output json --command-config {}", file.display());
+    cluster.node(2).freeze();
+    eventually("the broker that responds is reported", || {
+        let ran = run(node, &line);
+        assert!(!ran.is_success, "{ran:?}");
+        ran.warns("broker 2")
+            && ran.json()["brokers"][0]["broker"] == 1
+            && ran.json()["incomplete"][0]["kind"] == "broker"
+    });
+    for (tool, seen) in [
+        ("broker-api-versions", "-> ERROR"),
+        ("configs --describe --entity-type brokers", "for broker 1"),
+    ] {
+        eventually(tool, || {
+            let ran = run(node, &format!("{tool} --command-config {}", file.display()));
+            ran.warns("broker 2") && ran.out.contains(seen)
+        });
+    }
+    assert!(view(node, "/maintenance").contains("not respond"));
+    cluster.node(2).thaw();
+
+    cluster.node_mut(2).stop();
+    let node = cluster.node(1);
+    eventually("it is fenced", || node.metadata().is_some_and(|m| m.brokers.len() == 1));
+    for (line, gap) in REPORTS {
+        let ran = run(node, line);
+        assert!(ran.is_success && ran.warns(gap), "{line}: {ran:?}");
+    }
+    for (path, gap) in PAGES {
+        let page = view(node, path);
+        assert!(page.contains("The result is incomplete") && page.contains(gap), "{path}: {page}");
+    }
+    for line in ["groups --list --output json", "consumer-groups --delete --all-groups"] {
+        let ran = run(node, line);
+        assert!(!ran.is_success && ran.warns(NO_GROUPS), "{line}: {ran:?}");
+        assert!(!ran.out.contains("successful"), "{line}: {ran:?}");
+    }
+}
+
+#[test]
+fn a_fenced_broker_is_not_awaited_and_fails_nothing_if_it_is_empty() {
+    let settings = format!(
+        "{AUTHORIZER}allow.everyone.if.no.acl.found=true\n\
+         broker.session.timeout.ms=4000\nbroker.heartbeat.interval.ms=200\n"
+    );
+    let cluster = Cluster::with(&[Roles::Both, Roles::Broker], &settings);
+    let node = cluster.node(1);
+    node.make(&requests::place("secret", &[&[1]]));
+    assert!(run(node, "acls --add --allow-principal User:bob --topic secret").is_success);
+
+    cluster.node(2).freeze();
+    let ran = run(node, "groups --list --output json");
+    assert!(ran.is_success && !ran.err.contains(WARNING), "{ran:?}");
+
+    let ran = run(node, "log-dirs --describe --output json");
+    assert!(ran.is_success && ran.warns("broker 2 is down"), "{ran:?}");
+
+    let file = node.dir.join("topic.yml");
+    let topic = "apiVersion: kafka.strimzi.io/v1\nkind: KafkaTopic\nmetadata: {name: shop-a}\n\
+        spec: {partitions: 1, replicas: 1}";
+    fs::write(&file, topic).unwrap();
+    let ran = run(node, &format!("apply -f {} --prune topics=shop-.*", file.display()));
+    assert!(ran.is_success && !ran.err.contains(WARNING), "{ran:?}");
+}
+
+#[test]
+fn a_list_causes_no_denial_on_a_healthy_cluster() {
+    let node = Node::alone(&format!("{AUTHORIZER}allow.everyone.if.no.acl.found=true\n"));
+    for resource in ["--topic *", "--cluster"] {
+        let ran = run(&node, &format!("acls --add --allow-principal User:bob {resource}"));
+        assert!(ran.is_success, "{ran:?}");
+    }
+    eventually("groups are filtered", || run(&node, "groups --list").warns("any groups"));
+
+    // The log has every earlier denial once it has this one.
+    let count_denials = |marker: &str| {
+        run(&node, &format!("transactions describe-producers --topic {marker} --partition 0"));
+        node.await_log(marker);
+        node.said("is Denied").iter().filter(|line| line.contains("LITERAL:__")).count()
+    };
+    let before = count_denials("first-marker");
+    for line in ["groups --list", "transactions list", "topics --list"] {
+        let ran = run(&node, line);
+        assert!(ran.is_success && ran.warns("ACLs hide"), "{line}: {ran:?}");
+    }
+
+    assert_eq!(count_denials("second-marker"), before, "{}", node.log());
+}
+
+#[test]
+fn reports_count_the_topics_that_acls_hide() {
+    let node = Node::alone(&format!("{AUTHORIZER}allow.everyone.if.no.acl.found=true\n"));
+    node.create("open", 1);
+    node.create("secret", 1);
+    assert!(!run(&node, "topics --list").err.contains(WARNING));
+
+    assert!(run(&node, "acls --add --allow-principal User:bob --topic secret").is_success);
+    eventually("it is hidden", || run(&node, "topics --list").out == "open\n");
+    for line in ["topics --describe", "get-offsets --output json", "export", "doctor"] {
+        let ran = run(&node, line);
+        assert!(ran.is_success && ran.warns("ACLs hide"), "{line}: {ran:?}");
+    }
+    assert_eq!(run(&node, "doctor --output json").json()["result"], "incomplete");
+    for line in ["topics --describe --topic open", "get-offsets --topic-partitions open:0,open:1"] {
+        assert!(!run(&node, line).err.contains(WARNING), "{line}");
+    }
+
+    let ran = run(&node, "safe-to-stop 1 --allow-unavoidable --output json");
+    assert!(!ran.is_success && ran.warns("1 topic(s) on broker 1"), "{ran:?}");
+    assert_eq!(ran.json()["incomplete"][0]["kind"], "hidden");
+}
