@@ -206,3 +206,21 @@ fn reports_count_the_topics_that_acls_hide() {
     assert!(!ran.is_success && ran.warns("1 topic(s) on broker 1"), "{ran:?}");
     assert_eq!(ran.json()["incomplete"][0]["kind"], "hidden");
 }
+
+#[test]
+fn a_prune_warns_if_it_cannot_count_the_hidden_topics() {
+    let node = Node::alone(&format!("{AUTHORIZER}allow.everyone.if.no.acl.found=true\n"));
+    node.create("shop-a", 1);
+    node.create("shop-x", 1);
+    for acl in ["User:bob --topic shop-x", "User:ANONYMOUS --cluster --operation DescribeConfigs"] {
+        assert!(run(&node, &format!("acls --add --allow-principal {acl}")).is_success);
+    }
+    eventually("the count is hidden", || run(&node, "topics --list").warns("any topics"));
+
+    let file = node.dir.join("topic.yml");
+    let topic = "apiVersion: kafka.strimzi.io/v1\nkind: KafkaTopic\nmetadata: {name: shop-a}\n\
+        spec: {partitions: 1, replicas: 1}";
+    fs::write(&file, topic).unwrap();
+    let ran = run(&node, &format!("apply -f {} --check --prune topics=shop-.*", file.display()));
+    assert!(ran.is_success && ran.warns("any topics"), "{ran:?}");
+}

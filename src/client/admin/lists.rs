@@ -228,10 +228,11 @@ impl Admin {
     /// # Errors
     /// See [`AdminError`].
     pub async fn name_hidden_topics(&mut self) -> Result<Partial<BTreeSet<String>>, AdminError> {
-        let count = Box::pin(self.count_hidden_topics()).await?.unwrap_or(0);
-        if count == 0 {
-            return Ok(Partial::default());
-        }
+        let count = match Box::pin(self.count_hidden_topics()).await? {
+            None => return Ok(Partial::new(BTreeSet::new(), [filtered("topics")])),
+            Some(0) => return Ok(Partial::default()),
+            Some(count) => count,
+        };
 
         let mut gaps = Gaps::new();
         let brokers = self.all_nodes().await?.accept(&mut gaps);

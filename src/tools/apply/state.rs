@@ -154,7 +154,10 @@ pub(super) async fn hidden_from_prune(
         }));
     }
 
-    let lines = gaps.iter().map(|gap| format!("? {gap}")).collect();
+    // A user without Describe on the cluster can never rule hidden topics out. That is only a
+    // warning, or each of its checks would fail.
+    let certain = gaps.iter().filter(|gap| !matches!(gap, Gap::Hidden { .. }));
+    let lines = certain.map(|gap| format!("? {gap}")).collect();
     output::warn(gaps);
     Ok(lines)
 }
