@@ -108,22 +108,28 @@ async fn examine(
     })
 }
 
-/// Scrubs the topic, since nothing has read its logs while it was deleted. Returns the first range
-/// that no repair could restore.
+/// Scrubs the topic, since nothing has read its logs while it was deleted. Returns the verdict if a
+/// range could not be repaired, or if the scrub has not ended.
 async fn find_corruption(
     client: &Admin,
     name: &str,
     limit: Duration,
     unchecked: &mut Vec<String>,
-) -> Option<String> {
+) -> Option<Verdict> {
     let mut admin = client.manager();
-    let reasons = match timeout(limit, scrub::verify_topic(&mut admin, name)).await {
-        Ok(Ok(report)) => match report.corrupt.first() {
-            Some((what, fix)) => return Some(format!("it has a corrupt replica on {what}; {fix}")),
+    let Ok(scrubbed) = timeout(limit, scrub::verify_topic(&mut admin, name)).await else {
+        unchecked.iter().for_each(|what| note(&format!("not checked: {what}")));
+        let why = format!("its scrub exceeds --timeout. Run `vltava scrub --topic {name}`.");
+        return Some(Verdict::Unchecked(why));
+    };
+    let reasons = match scrubbed {
+        Ok(report) => match report.corrupt.first() {
+            Some((what, fix)) => {
+                return Some(Verdict::Lacks(format!("it has a corrupt replica on {what}; {fix}")));
+            }
             None => report.unchecked,
         },
-        Ok(Err(e)) => vec![e.to_string()],
-        Err(_) => vec!["the scrub takes longer than --timeout".to_owned()],
+        Err(e) => vec![e.to_string()],
     };
 
     let line = |why| format!("its checksums: {why}. Run `vltava scrub --topic {name}`");
@@ -148,8 +154,8 @@ pub(super) async fn check(
         let lacks = match attempt {
             Ok(Ok(Verdict::Lacks(what))) => what,
             Ok(Ok(Verdict::Works { ends, mut unchecked })) => {
-                let corrupt = Box::pin(find_corruption(client, name, limit, &mut unchecked)).await;
-                return corrupt.map_or(Verdict::Works { ends, unchecked }, Verdict::Lacks);
+                let found = Box::pin(find_corruption(client, name, limit, &mut unchecked)).await;
+                return found.unwrap_or(Verdict::Works { ends, unchecked });
             }
             Ok(Ok(verdict)) => return verdict,
             Ok(Err(e)) if e.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
