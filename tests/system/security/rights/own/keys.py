@@ -129,7 +129,7 @@ def scrub_cases(node: SecuredNode) -> Results:
 def manage_cases(node: SecuredNode) -> Results:
     """No request names a node or a topic that exists, so none changes anything."""
     may_alter = ["root", "all", "denied", "alterer", "deleter"]
-    for action in range(11):
+    for action in range(12):
         frame = struct.pack(">hhihx", MANAGE, 0, 7, -1) + struct.pack(">bi16sBq?x", action, 999, b"", 1, 0, False)
         for user in USERS:
             with node.enter(Asker(user, BROKER, user)) as line:
