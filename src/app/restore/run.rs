@@ -254,6 +254,15 @@ fn check_problems(plan: &Plan, options: &Options) -> Result<(), String> {
     Err(lines.join("\n"))
 }
 
+/// Fails if the objects of `plan` cannot be read. This takes a request for each.
+async fn check_objects(tier: &Tier, plan: &mut Plan, options: &Options) -> Result<(), String> {
+    plan.check_readable(tier).await;
+    check_problems(plan, options)?;
+
+    Box::pin(plan.check_kept_segments(tier)).await.map_err(failed)?;
+    check_problems(plan, options)
+}
+
 /// How a restore has ended.
 #[derive(Debug)]
 pub(crate) struct Restored {
@@ -384,18 +393,15 @@ pub(crate) async fn run(
     if is_whole && !tier.is_read_only() {
         await_silence(tier, options.forces).await?;
         if plan.sources.is_none() {
+            // The claim fences a running cluster, which a restore that then stops must not do.
+            check_objects(tier, &mut plan, options).await?;
             token = take_bucket(tier, &cluster_id).await?;
         }
         // The old cluster may have written more meanwhile.
         plan = read(admin).await?;
         check_problems(&plan, options)?;
     }
-
-    // These take a request for each object, so only the final plan gets them.
-    plan.check_readable(tier).await;
-    check_problems(&plan, options)?;
-    Box::pin(plan.check_kept_segments(tier)).await.map_err(failed)?;
-    check_problems(&plan, options)?;
+    check_objects(tier, &mut plan, options).await?;
 
     keep_passwords(admin, &mut plan).await?;
     let has_ignored_problems = match plan.sources {

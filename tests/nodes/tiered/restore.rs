@@ -237,3 +237,22 @@ fn an_offset_is_not_restored_to_a_topic_that_took_the_name_while_its_coordinator
     fill(old.node(1));
     await_plan(old.node(1), " 0 groups");
 }
+
+#[test]
+fn a_restore_that_stops_at_a_corrupt_segment_has_not_taken_the_bucket() {
+    let bucket = lost_cluster("");
+    let segment = bucket.objects(".log").into_iter().min().unwrap();
+    let mut content = fs::read(&segment).unwrap();
+    let at = content.len() / 2;
+    content[at] ^= 1;
+    fs::write(segment, content).unwrap();
+
+    let owners = || {
+        let all = bucket.path().join("vltava/owner").read_dir().unwrap();
+        all.map(|entry| entry.unwrap().file_name()).collect::<std::collections::BTreeSet<_>>()
+    };
+    let before = owners();
+    let cluster = Cluster::of(1, &bucket.settings());
+    assert_fails(run(cluster.node(1), " --max-replication-factor 1 --force"), "is corrupt");
+    assert_eq!(owners(), before);
+}
