@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 use tokio::task::JoinSet;
 use vltava_client::{
     admin::{Admin, AdminError, backup::checked_status, partitions::address},
-    partial::Gaps,
+    partial::{Gap, Gaps},
 };
 
 use super::{Check, Finding};
@@ -112,23 +112,32 @@ async fn ask_all(
     responses.into_iter().filter_map(conclude).collect()
 }
 
+/// A check of the bucket that began with the status `probed`, and has not ended. Only an older
+/// broker names no check to wait for.
+fn unfinished(probed: &Status, gap: &Gap) -> Finding {
+    match probed.pending_check {
+        0 => Finding::out_of_reach("the backup", gap),
+        _ => Finding::failed("the backup", gap),
+    }
+}
+
 /// What the brokers report of the restore points, once they have checked the bucket.
 async fn examine_points(
     client: &Admin,
     brokers: &[DescribeClusterBroker],
     states: &[(i32, TierResponse)],
 ) -> Vec<Finding> {
-    let mut gaps = Gaps::new();
+    let mut out = Vec::new();
     let mut all = Vec::new();
     for (id, state) in states {
         let Some(broker) = brokers.iter().find(|broker| broker.broker_id == *id) else { continue };
-        all.push(
-            checked_status(client.manager(), broker, state, CHECK_WAIT).await.accept(&mut gaps),
-        );
+        let mut gaps = Gaps::new();
+        let status = checked_status(client.manager(), broker, state, CHECK_WAIT).await;
+        all.push(status.accept(&mut gaps));
+        out.extend(gaps.iter().map(|gap| unfinished(&Status::read(&state.backup), gap)));
     }
 
     let points = Status::most_telling(all);
-    let mut out: Vec<_> = gaps.iter().map(|gap| Finding::out_of_reach("the backup", gap)).collect();
     out.extend(points.problems.iter().map(|why| Finding::new("the backup needs attention", why)));
     out.extend(points.notes.into_iter().map(Finding::note));
     out
@@ -173,4 +182,20 @@ pub(super) async fn examine(client: &Admin, brokers: &[DescribeClusterBroker]) -
     out.extend(Box::pin(examine_points(client, brokers, &states)).await);
     out.extend(exposure(&states).into_iter().filter(|_| !is_reported));
     out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::outcome::verdict, *};
+
+    #[test]
+    fn a_check_that_timed_out_has_not_passed() {
+        let gap = Gap::unchecked("the bucket", "the check timed out");
+        let passes = |pending_check| {
+            let probed = Status { pending_check, ..Status::default() };
+            verdict(&[unfinished(&probed, &gap)], false).is_success
+        };
+        assert!(!passes(3));
+        assert!(passes(0), "an older broker");
+    }
 }
