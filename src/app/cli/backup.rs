@@ -45,7 +45,7 @@ enum Command {
         /// Upload again what may still have records that the logs have deleted.
         #[arg(long)]
         rewrite: bool,
-        /// First read the newest point, and upload again what is corrupt.
+        /// First read the newest point, and upload again what is corrupt or archived.
         #[arg(long)]
         verify: bool,
     },

@@ -29,7 +29,7 @@ use crate::{
         backup::{Departed, Partition, Selection},
         tier::{Config, PartitionHead, Topic},
     },
-    tier::Tier,
+    tier::{Tier, is_archived},
 };
 
 const COPY_DISABLE: &str = "remote.log.copy.disable";
@@ -344,10 +344,13 @@ impl Plan {
         for ((name, entry), of_tier) in entries.iter().zip(of_tier) {
             let of_chain = of_chains.remove(&point::key_of(entry)).unwrap_or_default();
             let all = of_tier.map_err(text)?.into_iter().chain(of_chain);
-            problems.extend(all.map(|defect| format!("{name}: {defect}")));
+            problems.extend(all.map(|defect| match is_archived(&defect) {
+                true => Risk::UnreadableObjects.problem(format!("{name}: {defect}")),
+                false => Problem::missing(format!("{name}: {defect}")),
+            }));
         }
         problems.dedup();
-        self.problems.extend(problems.into_iter().map(Problem::missing));
+        self.problems.extend(problems);
         Ok(())
     }
 
@@ -383,7 +386,11 @@ impl Plan {
                     loaded.skipped
                 }
                 Err(LoadError::Defect(defect)) => vec![defect],
-                Err(LoadError::Failed(why)) => return Err(format!("{name}: {why}")),
+                Err(LoadError::Failed(why)) => {
+                    let line = format!("{name} is not verified: {why}");
+                    self.problems.push(Risk::UnreadableObjects.problem(line));
+                    continue;
+                }
             };
             for defect in defects {
                 let problem = Problem::missing(format!("{name}: {defect}"));

@@ -6,14 +6,21 @@
 
 use super::Service;
 
+/// What a check has found.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Findings {
+    pub(crate) problems: Vec<String>,
+    pub(crate) notes: Vec<String>,
+}
+
 /// The numbers of checks: `ended <= begun <= wanted <= begun + 1`.
 #[derive(Debug, Default)]
 pub(super) struct Checks {
     wanted: u64,
     begun: u64,
     ended: u64,
-    /// What the check `ended` has found.
-    problems: Vec<String>,
+    /// Of the check `ended`.
+    findings: Findings,
 }
 
 impl Checks {
@@ -34,12 +41,12 @@ impl Service {
         number
     }
 
-    /// Waits for the check `number`, and returns its problems.
-    pub(crate) async fn await_check(&self, number: u64) -> Vec<String> {
+    /// Waits for the check `number`, and returns its findings.
+    pub(crate) async fn await_check(&self, number: u64) -> Findings {
         let mut changes = self.checks.subscribe();
         // It cannot fail, as `self` has the sender.
         _ = changes.wait_for(|checks| checks.ended >= number).await;
-        self.checks.borrow().problems.clone()
+        self.checks.borrow().findings.clone()
     }
 
     pub(super) async fn run_checks(&self) {
@@ -48,18 +55,18 @@ impl Service {
             _ = changes.wait_for(|checks| checks.wanted > checks.begun).await;
             self.checks.send_modify(|checks| checks.begun += 1);
 
-            let mut problems = match Box::pin(self.examine()).await {
-                Ok(defects) => defects,
-                Err(why) => vec![format!("the newest point cannot be read: {why}")],
-            };
+            let mut findings = Box::pin(self.examine()).await.unwrap_or_else(|why| Findings {
+                problems: vec![format!("the newest point cannot be read: {why}")],
+                notes: Vec::new(),
+            });
             let image = self.host.image();
             if let Err(why) = Box::pin(self.tier.probe_segments(image.tiers())).await {
-                problems.push(format!("tiered segments cannot be read: {why}"));
+                findings.problems.push(format!("tiered segments cannot be read: {why}"));
             }
 
             self.checks.send_modify(|checks| {
                 checks.ended = checks.begun;
-                checks.problems = problems;
+                checks.findings = findings;
             });
         }
     }
@@ -71,7 +78,7 @@ mod tests {
 
     #[test]
     fn a_request_waits_for_a_check_that_begins_after_it() {
-        let mut checks = Checks { wanted: 3, begun: 3, ended: 2, problems: Vec::new() };
+        let mut checks = Checks { wanted: 3, begun: 3, ended: 2, findings: Findings::default() };
         assert_eq!((checks.request(Some(3)), checks.wanted), (3, 3));
         assert_eq!([None, None, Some(99)].map(|polled| checks.request(polled)), [4; 3]);
         assert_eq!(checks.wanted, 4);

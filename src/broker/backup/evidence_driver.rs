@@ -7,7 +7,9 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, future::BoxFuture, stream};
 
 use super::{
-    Bucket, LoadError, Loader, Service, Sink, names,
+    Bucket, LoadError, Loader, Service, Sink,
+    check_driver::Findings,
+    names,
     point::{self, Point},
     status::name_in,
 };
@@ -87,11 +89,11 @@ impl Bucket<'_> {
 
 impl Service {
     /// The points that the bucket has lost, and what it lacks of the newest. The objects of that
-    /// one are listed, and the oldest probed.
-    pub(super) async fn examine(&self) -> Result<Vec<String>, StoreError> {
-        let Some(known) = self.newest() else { return Ok(Vec::new()) };
+    /// one are listed, and the oldest of all points probed.
+    pub(super) async fn examine(&self) -> Result<Findings, StoreError> {
+        let Some(known) = self.newest() else { return Ok(Findings::default()) };
         if self.check_enabled(&self.host.image()).is_err() {
-            return Ok(Vec::new());
+            return Ok(Findings::default());
         }
         let (bucket, number) = (Bucket(&self.tier), known.header.number);
 
@@ -99,8 +101,9 @@ impl Service {
             Err(failed @ StoreError::Failed(..)) => return Err(failed),
             unreadable => Vec::from_iter(unreadable.err()),
         };
-        defects.extend(bucket.audit(&known.body.partitions, false).await?.into_values().flatten());
-
+        let sizes = bucket.data_sizes().await?;
+        let of_chains = bucket.audit_listed(&known.body.partitions, &sizes, false).await?;
+        defects.extend(of_chains.into_values().flatten());
         defects.extend(bucket.tier_defects(&known, false).await?);
 
         // A sweep may have taken what only that point named.
@@ -108,10 +111,23 @@ impl Service {
         let line = |defect| {
             format!("restore point {number} cannot be restored: {defect}. Run `vltava backup now`")
         };
-        let mut lines = Vec::from_iter(defects.first().filter(|_| !has_expired).map(line));
+        let mut problems = Vec::from_iter(defects.first().filter(|_| !has_expired).map(line));
 
-        lines.extend(Box::pin(bucket.lost_history()).await?);
-        Ok(lines)
+        // Points can be kept longer than records, so the newest may name no old object.
+        let probed = match bucket.probe_oldest(&sizes).await {
+            Ok(()) => self.tier.probe_object(&names::point(known.header.oldest)).await,
+            failed => failed,
+        };
+        problems.extend(probed.err().map(|why| {
+            format!(
+                "not all restore points can be restored: {why}. For a new point that needs no \
+                 archived object, run `vltava backup now --verify`"
+            )
+        }));
+
+        let losses = Box::pin(bucket.lost_history()).await?;
+        problems.extend(losses.problem());
+        Ok(Findings { problems, notes: Vec::from_iter(losses.note()) })
     }
 
     /// Whether kept points may name tiered objects that this cluster's metadata does not know, as

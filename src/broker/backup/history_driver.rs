@@ -4,11 +4,19 @@
 //! Points have consecutive numbers, and each says whether the oldest went before their time. An
 //! operator's expiry looks the same, so it leaves an object that tells the two apart. Only the
 //! check reads that object: no deletion depends on it.
+//!
+//! The loss of the oldest points is a problem: the history is shorter than configured, and an expiry
+//! that deletes nothing more acknowledges it. A gap between points is only a note, as the points
+//! around it are intact, and only their deletion would close it.
+
+use std::ops::RangeInclusive;
 
 use super::Bucket;
 use crate::net::bucket::StoreError;
 
 const EXPIRED: &str = "vltava/expired";
+/// So many gaps are named.
+const GAPS_MAX: usize = 5;
 
 /// The last `backup expire --execute`.
 #[derive(Debug, Clone, Copy, Default)]
@@ -24,34 +32,78 @@ impl Expired {
         Some(Self { before: before.parse().ok()?, is_all: is_all.parse().ok()? })
     }
 
+    fn content(self) -> String {
+        format!("{} {}\n", self.before, self.is_all)
+    }
+
     /// The point before which all were deleted on purpose, or 0.
     fn boundary(self, newest: u64) -> u64 {
         if self.before <= newest { self.before } else { u64::from(self.is_all) }
     }
 }
 
-/// The point after the last one that is lost. `numbers` are listed, and the newest point says that
-/// they begin at `oldest`, and that those before `shortened` went early.
-fn first_after_loss(numbers: &[u64], oldest: u64, shortened: u64, expired: Expired) -> Option<u64> {
-    let boundary = expired.boundary(*numbers.last()?);
-    let lacks_parent = |number: &u64| {
-        *number > oldest.max(boundary).max(1) && numbers.binary_search(&(number - 1)).is_err()
-    };
-    let after_gap = numbers.iter().copied().rfind(lacks_parent);
-    after_gap.or_else(|| (shortened > boundary).then_some(shortened.max(oldest)))
+/// The points that should still be kept, and are not in the bucket.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Losses {
+    /// The oldest point that is left, if earlier ones are lost.
+    first_left: Option<u64>,
+    /// Between the points that are left.
+    gaps: Vec<RangeInclusive<u64>>,
+}
+
+impl Losses {
+    /// `numbers` are listed, and the newest point says that they begin at `oldest`, and that those
+    /// before `shortened` went early.
+    fn find(numbers: &[u64], oldest: u64, shortened: u64, expired: Expired) -> Self {
+        let kept = &numbers[numbers.partition_point(|number| *number < oldest)..];
+        let Some((&first, &last)) = kept.first().zip(kept.last()) else { return Self::default() };
+        let boundary = expired.boundary(last);
+
+        let is_shortened = first > oldest.max(boundary).max(1) || shortened > boundary;
+        let between = kept.windows(2).map(|pair| (pair[0] + 1).max(boundary)..=pair[1] - 1);
+        Self {
+            first_left: is_shortened.then_some(first),
+            gaps: between.filter(|gap| !gap.is_empty()).collect(),
+        }
+    }
+
+    pub(super) fn problem(&self) -> Option<String> {
+        let number = self.first_left?;
+        Some(format!(
+            "restore points from before number {number} were deleted before their time: check the \
+             bucket's lifecycle rules. To acknowledge that, run `vltava backup expire --before \
+             {number} --execute`, which keeps the remaining points"
+        ))
+    }
+
+    pub(super) fn note(&self) -> Option<String> {
+        let name = |gap: &RangeInclusive<u64>| match gap.start() == gap.end() {
+            true => gap.start().to_string(),
+            false => format!("{} to {}", gap.start(), gap.end()),
+        };
+        let mut named: Vec<_> = self.gaps.iter().take(GAPS_MAX).map(name).collect();
+        let more = self.gaps.len() - named.len();
+        named.extend((more > 0).then(|| format!("and {more} more ranges")));
+
+        (!named.is_empty()).then(|| {
+            format!(
+                "these restore points were deleted before their time: {}. The others do not \
+                 depend on them. Check who can delete objects in the bucket",
+                named.join(", ")
+            )
+        })
+    }
 }
 
 impl Bucket<'_> {
     pub(super) async fn put_expired(self, expired: Expired) -> Result<(), StoreError> {
-        let content = format!("{} {}\n", expired.before, expired.is_all);
-        self.0.store.put(EXPIRED, content.into()).await
+        self.0.store.put(EXPIRED, expired.content().into()).await
     }
 
-    /// A line for the operator, if points are lost that should still be kept.
-    pub(super) async fn lost_history(self) -> Result<Option<String>, StoreError> {
+    pub(super) async fn lost_history(self) -> Result<Losses, StoreError> {
         // In this order: whatever allows a deletion is written before it.
         let numbers = self.numbers().await?;
-        let Some(newest) = self.newest().await?.point else { return Ok(None) };
+        let Some(newest) = self.newest().await?.point else { return Ok(Losses::default()) };
         let expired = match self.0.store.get(EXPIRED, None).await {
             Ok(content) => Expired::parse(&content).unwrap_or_default(),
             Err(failed @ StoreError::Failed(..)) => return Err(failed),
@@ -59,33 +111,62 @@ impl Bucket<'_> {
         };
 
         let shortened = newest.body.shortened.map_or(0, |shortened| shortened.before);
-        let first = first_after_loss(&numbers, newest.header.oldest, shortened, expired);
-        Ok(first.map(|number| {
-            format!(
-                "restore points from before number {number} were deleted before their time: \
-                 check the bucket's lifecycle rules. To give up that history, run `vltava backup \
-                 expire --before {number} --execute`"
-            )
-        }))
+        Ok(Losses::find(&numbers, newest.header.oldest, shortened, expired))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use prost::Message as _;
+
     use super::*;
+    use crate::pb::backup::{Point, Shortened};
+
+    const fn before(before: u64) -> Expired {
+        Expired { before, is_all: false }
+    }
 
     #[test]
     fn only_retention_and_operators_may_delete_points() {
-        let before = |before| Expired { before, is_all: false };
+        let none = Losses::default();
+        let from = |number| Losses { first_left: Some(number), gaps: Vec::new() };
 
-        assert_eq!(first_after_loss(&[2, 5, 6], 5, 0, before(0)), None, "during a sweep");
-        assert_eq!(first_after_loss(&[5, 7, 8], 5, 0, before(0)), Some(7));
+        assert_eq!(Losses::find(&[2, 5, 6], 5, 0, before(0)), none, "during a sweep");
+        assert_eq!(Losses::find(&[5, 7, 8], 5, 0, before(7)), none, "during an expiry");
         for (oldest, shortened) in [(5, 0), (7, 7)] {
-            assert_eq!(first_after_loss(&[7, 8], oldest, shortened, before(6)), Some(7));
-            assert_eq!(first_after_loss(&[7, 8], oldest, shortened, before(7)), None);
+            assert_eq!(Losses::find(&[7, 8], oldest, shortened, before(6)), from(7));
+            assert_eq!(Losses::find(&[7, 8], oldest, shortened, before(7)), none);
         }
 
-        assert_eq!(first_after_loss(&[1], 1, 1, before(9)), Some(1));
-        assert_eq!(first_after_loss(&[1], 1, 1, Expired { before: 9, is_all: true }), None);
+        assert_eq!(Losses::find(&[1], 1, 1, before(9)), from(1));
+        assert_eq!(Losses::find(&[1], 1, 1, Expired { before: 9, is_all: true }), none);
+    }
+
+    #[test]
+    fn no_advice_deletes_an_intact_point() {
+        let numbers = [5, 7, 8, 12];
+        let gaps = Losses::find(&numbers, 5, 0, before(0));
+        assert_eq!(gaps.problem(), None);
+        assert!(gaps.note().unwrap().contains("their time: 6, 9 to 11. "));
+
+        let both = Losses::find(&numbers, 3, 0, before(0));
+        assert!(both.problem().unwrap().contains("--before 5 "));
+        assert_eq!(both.note(), gaps.note());
+    }
+
+    #[test]
+    fn the_samples_of_format_13_are_read() {
+        let sample = include_str!("../../../tests/golden/format-13.expired");
+        let expired = Expired::parse(sample.as_bytes()).unwrap();
+        assert_eq!((expired.before, expired.is_all), (851, true));
+        assert_eq!(expired.content(), sample);
+
+        // The body of a point, without its checksum or encryption.
+        let sample = include_bytes!("../../../tests/golden/format-13.point");
+        let point = Point::decode(&sample[..]).unwrap();
+        assert_eq!(point.shortened, Some(Shortened { before: 851, until_ms: 259_200_000 }));
+        let links = &point.partitions[0].chain.as_ref().unwrap().links;
+        let key_ids: Vec<_> = links.iter().map(|link| link.key_id).collect();
+        assert_eq!(key_ids, [None, Some(0x1234_5678), Some(0)]);
     }
 }

@@ -8,9 +8,10 @@ use tokio::time::{sleep, timeout};
 use super::{
     Bucket, Service,
     history_driver::Expired,
-    point::is_exact,
+    point::{Point, is_exact},
     schedule,
     sweep::{Keep, Swept},
+    sweep_driver::named_sizes,
     writer_driver::{Occasion, Written},
 };
 use crate::{
@@ -153,11 +154,7 @@ impl Service {
         let kind = if is_exact(header) { "an exact" } else { "an inexact" };
         report.lines.push(format!("wrote {kind} restore point: number {number}, as of {time}"));
         report.problems = super::status::flaws(&point);
-        let defects =
-            Bucket(&self.tier).tier_defects(&point, order.verifies).await.map_err(text)?;
-        report.problems.extend(defects.first().map(|defect| {
-            format!("it is not whole: {defect}. Put that back, or see `vltava bucket repair`")
-        }));
+        report.problems.extend(self.check_written(&point, order.verifies).await);
         if overdue > 0 {
             report.problems.push(format!("{overdue} partitions are not rewritten: run this again"));
             report.problems.extend(point.body.doubts.iter().filter(|_| is_exact(header)).cloned());
@@ -166,11 +163,33 @@ impl Service {
                 "to erase deleted records from the bucket, run `vltava backup expire --before \
                  {number}`"
             ));
-            let unerased = self.unerased(&point).await.map_err(text)?;
-            report.problems.extend(unerased.iter().map(|line| format!("not erased: {line}")));
+            report.problems.extend(match self.unerased(&point).await {
+                Ok(lines) => lines.iter().map(|line| format!("not erased: {line}")).collect(),
+                Err(why) => vec![format!("the erasure cannot be checked: {why}")],
+            });
             report.lines.extend(self.version_notes().await);
         }
         Ok(report)
+    }
+
+    /// What a restore could not read of the new `point`. With `reads`, the content of its tiered
+    /// segments is checked too.
+    async fn check_written(&self, point: &Point, reads: bool) -> Vec<String> {
+        let bucket = Bucket(&self.tier);
+        let of_tier = match bucket.tier_defects(point, reads).await {
+            Ok(defects) => defects.first().map(|defect| {
+                format!("it is not whole: {defect}. Put that back, or see `vltava bucket repair`")
+            }),
+            Err(why) => Some(format!("its tiered segments cannot be read: {why}")),
+        };
+
+        let of_chains = bucket.probe_oldest(&named_sizes(point)).await.err().map(|why| {
+            format!(
+                "its records cannot be read: {why}. To upload archived ones again, run `vltava \
+                 backup now --verify`"
+            )
+        });
+        of_tier.into_iter().chain(of_chains).collect()
     }
 
     /// For `vltava bucket clean`: the metadata and offsets of the backup before the points. With the

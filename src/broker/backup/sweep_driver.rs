@@ -22,7 +22,9 @@ use crate::{
     metadata::{backup::Backups, tiers::Key},
     net::bucket::StoreError,
     pb::backup::{Link, Partition},
-    tier::{backup_driver::ReadError, hold::Kept, names::Folder, rebuild_driver::Wanted},
+    tier::{
+        backup_driver::ReadError, hold::Kept, is_archived, names::Folder, rebuild_driver::Wanted,
+    },
 };
 
 /// Partitions that are looked at together.
@@ -34,8 +36,11 @@ const AUDIT_MS_MAX: i64 = 3_600_000;
 /// By default the lifecycle rules of S3 archive no smaller object.
 const ARCHIVED_BYTES_MIN: u64 = 128 << 10;
 
-/// The objects of each partition that are missing, truncated or corrupt.
+/// The objects of each partition that are missing, truncated, corrupt or archived.
 pub type Defects = BTreeMap<Key, Vec<StoreError>>;
+
+/// The bytes of objects in [`DATA`].
+pub(super) type Sizes = BTreeMap<ObjectId, u64>;
 
 /// What the chores remember.
 #[derive(Debug, Default)]
@@ -47,13 +52,36 @@ pub(super) struct Chores {
     kept: Option<u64>,
 }
 
+/// Whether another attempt may succeed, so that `error` says nothing about the object.
+fn is_transient(error: &StoreError) -> bool {
+    matches!(error, StoreError::Failed(..)) && !is_archived(error)
+}
+
+/// The objects that a lifecycle rule archives first.
+fn oldest_objects(sizes: &Sizes) -> BTreeSet<ObjectId> {
+    let oldest = |bytes_min: u64| sizes.iter().find(|(_, size)| **size >= bytes_min);
+    [1, ARCHIVED_BYTES_MIN].into_iter().filter_map(oldest).map(|(id, _)| *id).collect()
+}
+
+/// The objects that `point` names without its pages, and how long they are at least. The first
+/// piece of a chain is in no page, and is about its oldest.
+pub(super) fn named_sizes(point: &Point) -> Sizes {
+    let chains = point.body.partitions.iter().filter_map(|entry| entry.chain.as_ref());
+    let mut sizes = Sizes::new();
+    for link in chains.flat_map(|chain| &chain.links) {
+        let size = sizes.entry(names::object_of(link)).or_default();
+        *size = link.position.saturating_add(link.length).max(*size);
+    }
+    sizes
+}
+
 /// Fails only if a request did. A bad object becomes one of the `defects`.
 fn unless_bad<T>(
     result: Result<T, StoreError>,
     defects: &mut Vec<StoreError>,
 ) -> Result<Option<T>, StoreError> {
     match result {
-        Err(failed @ StoreError::Failed(..)) => Err(failed),
+        Err(failed) if is_transient(&failed) => Err(failed),
         other => Ok(other.map_err(|defect| defects.push(defect)).ok()),
     }
 }
@@ -72,15 +100,15 @@ impl Bucket<'_> {
     async fn defects_of(
         self,
         entry: &Partition,
-        sizes: &BTreeMap<ObjectId, u64>,
+        sizes: &Sizes,
         reads: bool,
     ) -> Result<Vec<StoreError>, StoreError> {
         let mut defects = Vec::new();
         for chain in entry.chain.iter().chain(&entry.next) {
             let links = match self.read_links(chain).await {
                 Ok(links) => links,
-                Err(ReadError::Store(failed @ StoreError::Failed(..))) => return Err(failed),
-                // Also a page whose key is gone: only a new chain does without it.
+                Err(ReadError::Store(failed)) if is_transient(&failed) => return Err(failed),
+                // Also a page that is archived, or whose key is gone: only a new chain does without it.
                 Err(unreadable) => {
                     defects.push(unreadable.into_store_error());
                     continue;
@@ -104,24 +132,15 @@ impl Bucket<'_> {
         Ok(defects)
     }
 
-    /// Fails if the oldest objects of `entries` are archived, which a listing does not show.
-    async fn probe_oldest(
-        self,
-        entries: &[Partition],
-        sizes: &BTreeMap<ObjectId, u64>,
-    ) -> Result<(), StoreError> {
-        // The first piece of a chain is in no page, and is about its oldest.
-        let mut named = BTreeSet::new();
-        for entry in entries {
-            let Some(chain) = &entry.chain else { continue };
-            named.extend(chain.links.iter().map(names::object_of));
-        }
+    /// Lists the objects of all points.
+    pub(super) async fn data_sizes(self) -> Result<Sizes, StoreError> {
+        let all = self.0.store.sizes(DATA, &|_| true).await?.into_iter();
+        Ok(all.filter_map(|(name, size)| Some((names::parse_object(&name)?, size))).collect())
+    }
 
-        let oldest = |bytes_min: u64| {
-            named.iter().copied().find(|id| sizes.get(id).is_some_and(|size| *size >= bytes_min))
-        };
-        let samples: BTreeSet<_> = [1, ARCHIVED_BYTES_MIN].into_iter().filter_map(oldest).collect();
-        for id in samples {
+    /// Fails if the oldest objects of `sizes` are archived, which a listing does not show.
+    pub(super) async fn probe_oldest(self, sizes: &Sizes) -> Result<(), StoreError> {
+        for id in oldest_objects(sizes) {
             self.0.probe_object(&names::object(id)).await?;
         }
         Ok(())
@@ -132,11 +151,16 @@ impl Bucket<'_> {
     /// # Errors
     /// A request failed.
     pub async fn audit(self, entries: &[Partition], reads: bool) -> Result<Defects, StoreError> {
-        let sizes = self.0.store.sizes(DATA, &|_| true).await?.into_iter();
-        let sizes = sizes.filter_map(|(name, size)| Some((names::parse_object(&name)?, size)));
-        let sizes: &BTreeMap<_, _> = &sizes.collect();
-        self.probe_oldest(entries, sizes).await?;
+        self.audit_listed(entries, &self.data_sizes().await?, reads).await
+    }
 
+    /// The same, for a caller that has the listing.
+    pub(super) async fn audit_listed(
+        self,
+        entries: &[Partition],
+        sizes: &Sizes,
+        reads: bool,
+    ) -> Result<Defects, StoreError> {
         let audit = |at: usize| async move {
             let defects = self.defects_of(&entries[at], sizes, reads).await?;
             Ok::<_, StoreError>((point::key_of(&entries[at]), defects))
@@ -293,5 +317,17 @@ impl Service {
 
     pub(super) fn set_kept(&self, kept: Kept) {
         *self.tier.kept.lock() = kept;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_object_and_the_oldest_large_one_are_probed() {
+        let large = ARCHIVED_BYTES_MIN;
+        let sizes = Sizes::from([((1, 9), 10), ((2, 5), 10), ((3, 7), large), ((4, 1), large)]);
+        assert_eq!(oldest_objects(&sizes), BTreeSet::from([(1, 9), (3, 7)]));
     }
 }

@@ -127,7 +127,10 @@ pub(super) async fn status_for(broker: &Broker, caller: &Caller, request: &TierR
     if polled.is_some() || (probes && is_janitor(&image, broker.node_id)) {
         let number = service.request_check(polled);
         match timeout(CHECK_WAIT, service.await_check(number)).await {
-            Ok(problems) => status.problems.extend(problems),
+            Ok(findings) => {
+                status.problems.extend(findings.problems);
+                status.notes.extend(findings.notes);
+            }
             Err(_) => {
                 status.pending_check = number;
                 status.notes.push(CHECK_UNFINISHED.to_owned());
@@ -142,8 +145,11 @@ pub(super) fn describe_order(content: &[u8]) -> Option<String> {
     Some(match Order::decode(content).unwrap_or_default().kind {
         Some(order::Kind::Poll(_)) => return None,
         Some(order::Kind::Now(now)) => format!("BACKUP NOW rewrite={}", now.rewrites),
-        Some(order::Kind::Expire(order::Expire { before, executes, .. })) => {
-            format!("BACKUP EXPIRE before={before} execute={executes}")
+        Some(order::Kind::Expire(order::Expire { before, executes, discards_last_exact })) => {
+            format!(
+                "BACKUP EXPIRE before={before} execute={executes} \
+                 discard-last-exact={discards_last_exact}"
+            )
         }
         Some(order::Kind::Change(Change { kind: Some(change::Kind::Begin(restore)) })) => {
             let point = restore.source.map_or(0, |source| source.number);
@@ -425,5 +431,20 @@ impl Host for OfBroker {
 
     fn stand_in(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async { self.broker.tier_keeper(&self.tier).stand_in().await })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_audit_log_names_the_loss_of_the_last_exact_point() {
+        let expire = order::Expire { before: 7, executes: true, discards_last_exact: true };
+        let order = Order { kind: Some(order::Kind::Expire(expire)) };
+        assert_eq!(
+            describe_order(&order.encode_to_vec()).unwrap(),
+            "BACKUP EXPIRE before=7 execute=true discard-last-exact=true"
+        );
     }
 }

@@ -91,4 +91,19 @@ mod tests {
         assert!(!disk("5.1", "8.0/my data").is_copy_of(&recorded), "in a new container");
         assert!(!disk("9.1", "8.0/my data").is_copy_of("5.1 2"), "a truncated object");
     }
+
+    #[test]
+    fn the_sample_of_format_13_is_read() {
+        let sample = include_str!("../../../tests/golden/format-13.disk");
+        let original = Disk {
+            id: Uuid::ZERO,
+            birth: "1767225660.987654321".into(),
+            place: "1767225600.123456789/data".into(),
+        };
+        assert_eq!(original.content(), sample);
+        assert!(!original.is_copy_of(sample));
+
+        let copy = Disk { birth: "9.1".into(), place: "8.1/data".into(), ..original };
+        assert!(copy.is_copy_of(sample));
+    }
 }

@@ -74,6 +74,7 @@ pub use self::{
     objects_driver::{Newest, SegmentIndex},
     pace_driver::Pace,
     points_driver::configure_backup,
+    probe_driver::is_archived,
     read_driver::{Miss, Remote, RemoteRead},
     rebuild_driver::newest_after,
 };

@@ -1,5 +1,6 @@
 """What S3 and Google Cloud respond with beside success. Each case has one node and its own double."""
 import argparse
+import re
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -157,6 +158,38 @@ def checks_of_points(folder: Path) -> None:
         double.is_slow = False
 
 
+def repair_of_an_archived_point(folder: Path) -> None:
+    def expect(code: int, line: str, *phrases: str) -> str:
+        if line.startswith("restore"):
+            done = subprocess.run([find_program(), *line.split(), "-c", cluster.node(1).config], capture_output=True, text=True, check=False)
+        else:
+            done = attempt(cluster.bootstrap, line)
+        said = done.stdout + done.stderr
+        check(done.returncode == code and all(phrase in said for phrase in phrases), f"{line}: {said}")
+        return said
+
+    double = S3()
+    with node_on(folder, double, {"backup.age.ms": "3600000"}) as cluster:
+        tool(cluster.bootstrap, "topics --create --topic events --partitions 1")
+        produce(cluster.bootstrap, "events", 20, 100)
+        until(lambda: attempt(cluster.bootstrap, "backup now").returncode == 0, WAIT_SECONDS, "a point", pause=0.3)
+        with double.lock:
+            double.archived_part = min(key for key in double.objects if ColdBackup.DATA in key).rsplit("/", 1)[1]
+
+        for line in ["restore plan", "restore verify"]:
+            expect(1, line, "is archived", "--accept unreadable-objects")
+            expect(0, f"{line} --accept unreadable-objects", "is archived")
+        expect(1, "backup now", "wrote an exact restore point", "is archived", "backup now --verify")
+        repaired = re.findall(r"restore point: number (\d+),", expect(0, "backup now --verify", "events-0 is uploaded again"))[0]
+        expect(0, "restore verify", "verified: 20 records")
+
+        # Only earlier points name the archived object now.
+        for line in ["backup status", "doctor"]:
+            expect(1, line, "is archived")
+        expect(0, f"backup expire --before {repaired} --execute")
+        until(lambda: attempt(cluster.bootstrap, "backup status").returncode == 0, WAIT_SECONDS, "a good status", pause=0.3)
+
+
 def retention_of_a_full_store(folder: Path) -> None:
     double = S3()
 
@@ -223,6 +256,7 @@ CASES: dict[str, Callable[[Path], None]] = {
     "archived objects": archived,
     "archived and slow restore points": checks_of_points,
     "an archived restore point": archived_point,
+    "the repair of an archived restore point": repair_of_an_archived_point,
     "a full store": partial(diagnosis, "is_full", True, "the store is full"),
     "retention of a full store": retention_of_a_full_store,
     "If-None-Match is rejected": partial(diagnosis, "conditions", "reject", "does not support conditional writes"),

@@ -218,3 +218,50 @@ fn an_empty_mount_point_is_not_taken_for_a_new_bucket() {
     bucket.mount();
     eventually("points go on", || tool(node, "backup now").is_ok());
 }
+
+#[test]
+fn a_point_that_is_lost_between_others_costs_no_other() {
+    let (cluster, bucket, first) = saved("", &[], 100);
+    let node = cluster.node(1);
+    let lost = point(node);
+    point(node);
+    fs::remove_file(bucket.path().join(format!("vltava/backup/points/{lost:020}"))).unwrap();
+
+    let doctor = tool(node, "doctor").unwrap_or_else(|said| said);
+    for said in [tool(node, "backup status").unwrap(), doctor] {
+        assert!(said.contains(&format!("before their time: {lost}. ")), "{said}");
+        assert!(!said.contains("backup expire"), "{said}");
+    }
+    restore(node, &format!("verify --point {first}")).unwrap();
+}
+
+#[test]
+fn exact_points_go_on_during_a_rolling_key_rotation() {
+    let key = |c: &str| format!("vltava.remote.storage.encryption.key={}\n", c.repeat(32));
+    let other = |c: &str| format!("vltava.remote.storage.decryption.keys={}\n", c.repeat(32));
+    let (mut cluster, bucket) = start(3, &format!("{POINTS}{}", key("a")));
+    plain(cluster.node(1), &[1, 2, 3], &[]);
+    await_first_point(cluster.node(1));
+    write(cluster.node(1), 0..100);
+    let old = point(cluster.node(1));
+
+    for keys in [key("a") + &other("b"), key("b") + &other("a")] {
+        let settings = cluster.settings(&(bucket.settings() + POINTS + &keys));
+        for id in 1..=3 {
+            let node = cluster.node_mut(id);
+            node.stop();
+            node.configure(&settings);
+            node.restart();
+            cluster.await_brokers();
+            eventually("an exact point", || tool(cluster.node(id), "backup now").is_ok());
+        }
+    }
+    let verify_old = format!("verify --point {old}");
+    assert!(restore(cluster.node(1), &verify_old).unwrap().contains("verified: 100 records"));
+
+    let settings = cluster.settings(&(bucket.settings() + POINTS + &key("b")));
+    let node = cluster.node_mut(1);
+    node.configure(&settings);
+    assert!(restore(node, "verify").unwrap().contains("verified: 100 records"));
+    assert_fails(restore(node, &verify_old), "decryption.keys");
+}
