@@ -165,18 +165,25 @@ async fn leave(broker: &Broker, signals: &mut Signals) {
         let allowed = allowed.wait_for(|s| {
             matches!(s, BrokerState::PendingControlledShutdown | BrokerState::ShuttingDown)
         });
+        // The controller may allow the stop at any moment, and then moves the leaders at once.
+        let allowed = async {
+            tokio::select! {
+                _ = allowed => {}
+                () = handover::driver::keep_draining(&broker.replicas) => {}
+            }
+        };
         match within(wait.saturating_sub(began.elapsed()), signals, allowed).await {
             End::Done => {}
             End::TimeUp => {
                 tracing::warn!("Stopping although partitions fall below min.insync.replicas");
                 write_last_point(broker, true, signals).await;
-                broker.lifecycle.force_controlled_shutdown();
+                drain_and_force(broker).await;
             }
             End::Signal => {
                 tracing::info!(
                     "Received a second stop signal: no longer waiting for other replicas"
                 );
-                broker.lifecycle.force_controlled_shutdown();
+                drain_and_force(broker).await;
             }
         }
     } else {
@@ -194,6 +201,12 @@ async fn leave(broker: &Broker, signals: &mut Signals) {
             tracing::info!("Received a second stop signal: no longer waiting for leaders to move")
         }
     }
+}
+
+/// Ends the wait for other replicas, during which `acks=1` records may have been acknowledged.
+async fn drain_and_force(broker: &Broker) {
+    _ = tokio::time::timeout(DRAIN_MIN, handover::driver::drain(&broker.replicas)).await;
+    broker.lifecycle.force_controlled_shutdown();
 }
 
 async fn write_last_point(broker: &Broker, is_forced: bool, signals: &mut Signals) {

@@ -23,3 +23,12 @@ pub fn is_abandoned(p: &PartitionRegistration, broker: NodeId) -> bool {
     let is_eligible = p.isr.contains(&broker) || p.elr().contains(&broker);
     is_reverting(p) && p.adding().contains(&broker) && !is_eligible
 }
+
+/// The replication factor that limits `min.insync.replicas`. The replicas of a cancelled
+/// reassignment are left out, as they may never join the ISR. Leader and controller must agree on
+/// it: a leader with a lower minimum would commit records that eligible leader replicas lack.
+#[must_use]
+pub fn replication_factor(p: &PartitionRegistration) -> usize {
+    let cancelled = if is_reverting(p) { p.adding().len() } else { 0 };
+    p.replicas.len().saturating_sub(cancelled).max(1)
+}

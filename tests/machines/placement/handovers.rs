@@ -2,12 +2,13 @@
 
 use vltava_app::{
     base::{ErrorCode, NodeId},
-    pb::controller::manage::Action,
+    controller::command::SubmitCommand,
+    pb::controller::{self as pb, manage::Action},
 };
 
 use super::{
-    fleet::{Fleet, MIB},
-    world::{World, numbers},
+    fleet::{Fleet, MIB, bytes},
+    world::{World, dir, numbers},
 };
 
 /// Broker 2 leads a partition that prefers broker 1.
@@ -117,18 +118,37 @@ fn a_broker_that_waits_to_stop_is_no_successor() {
     assert_eq!(w.hand_over(w.proposal("t", 0, &[], Some(3))), ErrorCode::None);
 }
 
+/// The follower 1 has stopped, and the leader 2 has reported it as behind.
+fn left_behind() -> World {
+    let mut w = World::with(true, &[1, 2, 3]);
+    w.create_keys("t", &[&[1, 2]], &[("min.insync.replicas", "2")]);
+    w.assign_dir("t", 0, 2, dir(2, 1));
+    w.kill(1);
+
+    let mut notice = w.proposal("t", 0, &[], None);
+    notice.partitions[0].behind = vec![1];
+    assert_eq!(w.hand_over(notice), ErrorCode::None);
+    w
+}
+
+fn unregister(w: &mut World, broker_id: i32) {
+    let command = SubmitCommand::UnregisterBroker(pb::UnregisterBroker { broker_id });
+    assert_eq!(w.submit(command).error, 0);
+}
+
 #[test]
 fn an_eligible_replica_that_is_behind_waits_while_the_stopped_leader_has_its_log() {
-    let endings: [fn(&mut World); 3] =
-        [|w| w.restart_clean(2), |w| w.start(2), |w| _ = w.elect(1, Some(("t", &[0])))];
-    for (ending, leader) in endings.into_iter().zip([2, 1, 1]) {
-        let mut w = World::with(true, &[1, 2, 3]);
-        w.create_keys("t", &[&[1, 2]], &[("min.insync.replicas", "2")]);
-        w.kill(1);
-        let mut notice = w.proposal("t", 0, &[], None);
-        notice.partitions[0].behind = vec![1];
-        assert_eq!(w.hand_over(notice), ErrorCode::None);
-
+    let endings: [fn(&mut World); 4] = [
+        |w| {
+            w.restart_clean(2);
+            assert_eq!(w.isr("t", 0, &[2, 1]), ErrorCode::None);
+        },
+        |w| w.start(2),
+        |w| _ = w.elect(1, Some(("t", &[0]))),
+        |w| unregister(w, 2),
+    ];
+    for (ending, leader) in endings.into_iter().zip([2, 1, 1, 1]) {
+        let mut w = left_behind();
         w.kill(2);
         w.restart_clean(1);
         assert_eq!(w.partition("t", 0).leader, None);
@@ -137,4 +157,36 @@ fn an_eligible_replica_that_is_behind_waits_while_the_stopped_leader_has_its_log
         assert_eq!(w.led("t", 0).0, leader);
         assert!(w.partition("t", 0).last_known_elr().is_empty());
     }
+}
+
+#[test]
+fn a_leader_that_cannot_return_is_not_waited_for() {
+    let losses: [fn(&mut World); 2] = [
+        |w| {
+            w.kill(2);
+            unregister(w, 2);
+        },
+        |w| {
+            let offline_log_dirs = vec![bytes(dir(2, 1))];
+            w.beat_with(pb::HeartbeatRequest { offline_log_dirs, ..w.heartbeat(2) });
+        },
+    ];
+    for loss in losses {
+        let mut w = left_behind();
+        loss(&mut w);
+        w.restart_clean(1);
+        assert_eq!(w.led("t", 0).0, 1);
+    }
+}
+
+#[test]
+fn a_replica_stays_behind_while_its_leader_restarts_alone() {
+    let mut w = left_behind();
+    w.kill(2);
+    w.restart_clean(2);
+    assert_eq!(w.led("t", 0).0, 2);
+
+    w.kill(2);
+    w.restart_clean(1);
+    assert_eq!(w.partition("t", 0).leader, None);
 }

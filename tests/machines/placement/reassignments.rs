@@ -223,3 +223,28 @@ fn a_new_replica_that_is_needed_after_the_cancellation_goes_only_by_an_override(
     assert_eq!(w.submit(SubmitCommand::Manage(abort)).error, 0);
     assert_eq!(lies(&w), (vec![1, 2, 3], vec![], vec![]));
 }
+
+/// A topic on brokers 1 and 2 with a minimum of 3 moves to `[1, 3]`, and all three are in sync.
+fn moving_below_its_minimum() -> World {
+    let mut w = World::with(true, &[1, 2, 3]);
+    w.create_keys("t", &[&[1, 2]], &[("min.insync.replicas", "3")]);
+    w.confirms_reverts = true;
+    w.beat(1);
+    w.reassign("t", 0, Some(&[1, 3]));
+    assert_eq!(w.isr("t", 0, &[1, 2, 3]), ErrorCode::None);
+    w
+}
+
+#[test]
+fn no_replica_stays_eligible_while_a_cancellation_lets_the_leader_commit_without_it() {
+    let mut w = moving_below_its_minimum();
+    w.isr("t", 0, &[1, 3]);
+    assert_eq!(numbers(w.partition("t", 0).elr()), [2]);
+    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::RequestTimedOut);
+    assert!(w.partition("t", 0).elr().is_empty());
+
+    let mut w = moving_below_its_minimum();
+    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::RequestTimedOut);
+    assert_eq!(w.isr("t", 0, &[1, 3]), ErrorCode::None);
+    assert!(w.partition("t", 0).elr().is_empty());
+}

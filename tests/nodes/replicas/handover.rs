@@ -6,6 +6,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use vltava_app::{
     base::ErrorCode,
     testing::batches::Batch,
@@ -20,7 +21,7 @@ use vltava_app::{
 };
 
 use crate::{
-    harness::{Cluster, Node, eventually, requests},
+    harness::{Cluster, Node, PATIENCE, eventually, requests},
     healing::{assert_fails, tool},
 };
 
@@ -41,11 +42,15 @@ pub(super) fn write(leader: &Node) {
 #[track_caller]
 fn assert_leads_with_all_records(node: &Node) {
     eventually("it leads", || node.partition("t", 0).is_some_and(|p| p.leader_id == node.id));
+    assert_eq!(log_end(node), RECORDS);
+}
+
+fn log_end(node: &Node) -> i64 {
     let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
     let topics = vec![ListOffsetsTopic { name: "t".to_owned(), partitions }];
     // This replica id gets the log end instead of the high watermark.
     let request = ListOffsetsRequest { replica_id: -2, topics, ..Default::default() };
-    assert_eq!(node.ask(&request, 6).topics[0].partitions[0].offset, RECORDS);
+    node.ask(&request, 6).topics[0].partitions[0].offset
 }
 
 #[test]
@@ -165,11 +170,57 @@ fn a_follower_that_stopped_first_and_starts_first_waits_for_its_leader() {
     eventually("the ISR shrinks", || cluster.node(2).partition("t", 0).unwrap().isr_nodes == [2]);
     write(cluster.node(2));
     cluster.node_mut(2).stop();
+    assert_follower_waits_for_leader(&mut cluster);
+}
 
+/// Starts the follower 3 before the leader 2.
+fn assert_follower_waits_for_leader(cluster: &mut Cluster) {
     cluster.node_mut(3).restart();
     eventually("broker 3 is unfenced", || {
         cluster.node(3).metadata().is_some_and(|m| m.brokers.iter().any(|b| b.node_id == 3))
     });
     cluster.node_mut(2).restart();
     assert_leads_with_all_records(cluster.node(2));
+}
+
+#[test]
+fn a_follower_also_waits_for_what_its_leader_acknowledged_while_waiting_to_stop() {
+    let settings = "min.insync.replicas=2\nvltava.controlled.shutdown.wait.ms=5000\n";
+    let mut cluster = Cluster::with_brokers(3, settings);
+    let isr = |cluster: &Cluster| cluster.node(2).partition("t", 0).unwrap().isr_nodes;
+    cluster.node(2).place("t", &[&[2, 3, 4]]);
+    cluster.node_mut(4).kill();
+    eventually("the ISR shrinks", || isr(&cluster).len() == 2);
+    cluster.node_mut(3).stop();
+    eventually("the leader is alone", || isr(&cluster) == [2]);
+
+    cluster.node(2).terminate();
+    // Its first drain has ended by then.
+    sleep(Duration::from_millis(500));
+    write(cluster.node(2));
+    assert!(cluster.node_mut(2).ended().success());
+    assert_follower_waits_for_leader(&mut cluster);
+}
+
+#[test]
+fn a_follower_does_not_wait_for_records_that_nobody_acknowledged() {
+    let mut cluster = Cluster::with_brokers(2, "min.insync.replicas=2\n");
+    let leads = |node: &Node| node.partition("t", 0).is_some_and(|p| p.leader_id == node.id);
+    cluster.node(2).place("t", &[&[2, 3]]);
+    cluster.node_mut(3).stop();
+    eventually("the ISR shrinks", || cluster.node(2).partition("t", 0).unwrap().isr_nodes == [2]);
+
+    // It stays above the high watermark, as does one with `acks=all` whose follower has stopped.
+    let producer: BaseProducer = cluster.node(2).client().set("acks", "0").create().unwrap();
+    producer.send(BaseRecord::<str, str>::to("t").payload("v")).unwrap();
+    producer.flush(PATIENCE).unwrap();
+    eventually("the record arrives", || log_end(cluster.node(2)) == 1);
+    drop(producer);
+
+    cluster.node_mut(2).stop();
+    cluster.node_mut(2).restart();
+    eventually("broker 2 takes over", || leads(cluster.node(2)));
+    cluster.node_mut(2).stop();
+    cluster.node_mut(3).restart();
+    eventually("broker 3 leads", || leads(cluster.node(3)));
 }

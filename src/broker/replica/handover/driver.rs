@@ -38,6 +38,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
 const LONGEST_WAIT: Duration = Duration::from_secs(3600);
 const DRAIN_POLL: Duration = Duration::from_millis(2);
+/// Each step of a finished drain visits every partition.
+const DRAINED_POLL: Duration = Duration::from_millis(250);
 
 /// What the driver works with.
 #[derive(Debug)]
@@ -203,5 +205,15 @@ pub async fn drain(table: &ReplicaTable) {
     let mut drain = Drain::begin(table);
     while blocking::call(|| drain.step(table)) {
         tokio::time::sleep(DRAIN_POLL).await;
+    }
+}
+
+/// Continues a finished [`drain`] for what the broker acknowledges while it waits to stop. Never
+/// ends.
+pub async fn keep_draining(table: &ReplicaTable) {
+    let mut drain = Drain::begin(table);
+    loop {
+        tokio::time::sleep(DRAINED_POLL).await;
+        blocking::call(|| drain.step(table));
     }
 }

@@ -96,9 +96,11 @@ impl Partition {
     }
 
     /// The replicas that a clean election could prefer to this leader once it has stopped as the
-    /// last member of the ISR, although they lack acknowledged records.
+    /// last member of the ISR, although they lack records that it has acknowledged. What it merely
+    /// took over does not count, or topics with only `acks=all` would wait for it too.
     pub(in crate::replica) fn left_behind(&self) -> Option<Vec<NodeId>> {
-        if self.leader()?.isr().len() > 1 || self.settings.unclean_leader_election {
+        let leader = self.leader()?;
+        if !leader.has_acked || leader.isr().len() > 1 || self.settings.unclean_leader_election {
             return None;
         }
         Some(self.shortfall_of_rivals()?.lagging)

@@ -31,6 +31,7 @@ impl Partition {
     fn note_acked(&mut self, offset: Offset) {
         if let Role::Leader(leader) = &mut self.role {
             leader.acked_end = leader.acked_end.max(offset.saturating_add(1));
+            leader.has_acked = true;
         }
     }
 

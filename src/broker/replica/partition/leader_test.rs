@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::leader::{FollowerAt, IsrAnswer, IsrNext, IsrProposal, Leader, Standing};
 use crate::{
     base::{ErrorCode, Mono, NodeId, Offset, Uuid},
-    metadata::{LeaderRecoveryState, PartitionRegistration},
+    metadata::{LeaderRecoveryState, PartitionRegistration, topics::Exceptional},
     replica::brokers::Brokers,
 };
 
@@ -204,4 +204,20 @@ fn who_fetched_before_it_was_registered_joins_no_isr() {
     fetch(&mut leader, 2, 100, 100, 2);
     let proposal = leader.propose(0, &when(&all, 100, 50, 2));
     assert_eq!(isr(proposal.as_ref()), [(1, 10), (2, 20)]);
+}
+
+#[test]
+fn the_replicas_of_a_cancelled_reassignment_do_not_raise_min_insync_replicas() {
+    let mut p = registered(&[1], 5);
+    let adding = ids(&[2, 3]);
+    p.set_exceptional(Exceptional { adding, removing: ids(&[1]), ..Exceptional::default() });
+    let mut leader = Leader::new(ME, &p, 50, at(0));
+    assert_eq!(leader.min_isr(2), 2);
+
+    let adding = ids(&[2, 3]);
+    p.set_exceptional(Exceptional { adding, removing: ids(&[2, 3]), ..Exceptional::default() });
+    leader.update(&p, 50, at(1));
+    assert_eq!(leader.min_isr(2), 1);
+    let nobody = brokers(&[]);
+    assert_eq!(leader.reached(&Standing { min_isr: 2, ..when(&nobody, 60, 50, 2) }), Some(60));
 }

@@ -11,7 +11,7 @@ use crate::{
     },
     metadata::{
         BrokerRegistration, Record, features::METADATA_VERSION_CORDONED,
-        record::BrokerRegistrationChange,
+        record::BrokerRegistrationChange, reverts,
     },
     pb::controller as pb,
 };
@@ -149,10 +149,11 @@ impl Turn<'_> {
         for (topic_id, partition) in self.in_isr_of(broker) {
             let Some(topic) = self.image().topics().by_id(topic_id) else { continue };
             let Some(p) = topic.partition(partition) else { continue };
-            let min = self.min_isr(&topic.name, p.replicas.len());
+            let factor = reverts::replication_factor(p);
+            let min = self.min_isr(&topic.name, factor);
             let brokers = self.image().brokers();
             let left = p.isr.iter().filter(|n| **n != broker && brokers.is_active(**n)).count();
-            if left < min && p.replicas.len() > min {
+            if left < min && factor > min {
                 return Some(format!(
                     "without broker {broker}, partition {}-{partition} would have {left} in-sync \
                      replica(s), fewer than its min.insync.replicas of {min}",

@@ -17,7 +17,7 @@ use super::brokers::reports::Fitness;
 use crate::base::{Mutant, NodeId, PartitionId, Uuid, mutant};
 use crate::metadata::features::METADATA_VERSION_QUIET_SHRINK;
 use crate::metadata::record::PartitionChange;
-use crate::metadata::{LeaderRecoveryState, PartitionRegistration};
+use crate::metadata::{LeaderRecoveryState, PartitionRegistration, reverts};
 
 /// Which leader is wanted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,6 +55,8 @@ enum Recovery {
 #[derive(Debug, Default)]
 struct Advice {
     unfit: Vec<(NodeId, Fitness)>,
+    /// Replicas on an unregistered broker or in an offline log directory.
+    lost: Vec<NodeId>,
     recovery: Recovery,
 }
 
@@ -85,9 +87,13 @@ impl<'a> ChangeBuilder<'a> {
         may_lead: &'a dyn Fn(NodeId) -> bool,
         default_dir: &'a dyn Fn(NodeId) -> Uuid,
     ) -> Self {
+        let min_isr = match reverts::is_reverting(partition) {
+            true => rules.min_isr.min(reverts::replication_factor(partition)),
+            false => rules.min_isr,
+        };
         Self {
             partition,
-            rules,
+            rules: Rules { min_isr, ..rules },
             may_lead,
             default_dir,
             isr: partition.isr.to_vec(),
@@ -282,6 +288,7 @@ impl<'a> ChangeBuilder<'a> {
         behind.contains(&n)
             && self.elr.contains(last)
             && self.rules.election != Election::Unclean
+            && !self.advice.lost.contains(last)
             && !is_unfit()
     }
 
@@ -387,8 +394,11 @@ impl<'a> ChangeBuilder<'a> {
         let leader = change.leader.unwrap_or(p.leader);
         // The replicas that are behind stay listed while that leader is alone, or is waited for.
         if let [last, _, ..] = *p.last_known_elr() {
+            // After its restart it no longer knows that it has acknowledged those records.
+            let returns_alone = p.elr().contains(&last) && change.isr.as_deref() == Some(&[last]);
             change.last_known_elr = match leader {
                 Some(_) if leader == p.leader && change.isr.is_none() => None,
+                Some(_) if returns_alone => None,
                 Some(_) => Some(Vec::new()),
                 None if self.elr.contains(&last) => None,
                 None => Some(vec![last]),

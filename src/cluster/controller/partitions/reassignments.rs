@@ -59,16 +59,6 @@ fn factor_of(p: &PartitionRegistration) -> usize {
     all.iter().filter(|n| !p.removing().contains(n)).count()
 }
 
-/// The change that cancels the reassignment of `p`, but keeps its new replicas for now.
-fn begin_revert((id, number): PartitionKey, p: &PartitionRegistration) -> PartitionChange {
-    let elr: Vec<NodeId> = p.elr().iter().copied().filter(|n| !p.adding().contains(n)).collect();
-    PartitionChange {
-        removing: Some(p.adding().to_vec()),
-        elr: (elr != p.elr()).then_some(elr),
-        ..PartitionChange::of(id, number)
-    }
-}
-
 fn ids(nodes: &[NodeId]) -> Vec<i32> {
     nodes.iter().map(|n| n.0).collect()
 }
@@ -166,6 +156,24 @@ impl Turn<'_> {
             && !mutant(Mutant::RevertWithoutReadBack)
     }
 
+    /// The change that cancels the reassignment of `p`, but keeps its new replicas for now.
+    fn begin_revert(
+        &self,
+        topic: &Topic,
+        number: PartitionId,
+        p: &PartitionRegistration,
+    ) -> PartitionChange {
+        // The minimum may fall, and the leader then commits without the eligible leader replicas.
+        let is_below_min = p.isr.len() < self.min_isr(&topic.name, original(p).count());
+        let stays = |n: &NodeId| is_below_min && !p.adding().contains(n);
+        let elr: Vec<NodeId> = p.elr().iter().copied().filter(stays).collect();
+        PartitionChange {
+            removing: Some(p.adding().to_vec()),
+            elr: (elr != p.elr()).then_some(elr),
+            ..PartitionChange::of(topic.id, number)
+        }
+    }
+
     /// The record that starts a move of the balancer. New replicas go to the given directories.
     pub(in crate::controller) fn reassignment(
         &self,
@@ -233,7 +241,7 @@ impl Turn<'_> {
         let needed = self.needed_copies(topic, p);
         let is_clean = original(p).any(|n| p.isr.contains(&n));
         if needed.is_empty() && is_clean && self.reads_back(p) {
-            return Ok(Some(begin_revert((topic.id, number), p)));
+            return Ok(Some(self.begin_revert(topic, number, p)));
         }
         if needed.is_empty() || self.unclean_election(&topic.name) {
             return Ok(change);
@@ -277,7 +285,7 @@ impl Turn<'_> {
         }
 
         let change = match self.reads_back(p) {
-            true => Some(begin_revert((id, number), p)),
+            true => Some(self.begin_revert(topic, number, p)),
             false => self.take_back(topic, number, p).ok().flatten(),
         };
         let change = change.filter(|change| self.defer_to_leader(change).is_none());

@@ -83,7 +83,10 @@ impl Turn<'_> {
         effect: Effect,
     ) -> Advice {
         let all = p.replicas.iter().map(|n| (*n, self.fitness(key, p, *n)));
+        let is_lost =
+            |n: &NodeId| self.image().brokers().get(*n).is_none() || self.is_offline(p, *n);
         Advice {
+            lost: p.replicas.iter().copied().filter(is_lost).collect(),
             unfit: all.filter(|(_, fitness)| *fitness != Fitness::Fit).collect(),
             recovery: self.recovery(key, p, rules.election == Election::Unclean, effect),
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, Mutant, NodeId, Offset, mutant},
-    metadata::{LeaderRecoveryState, PartitionRegistration},
+    metadata::{LeaderRecoveryState, PartitionRegistration, reverts},
     replica::brokers::Brokers,
 };
 
@@ -185,6 +185,7 @@ pub struct Leader {
     isr: Box<[NodeId]>,
     recovery: LeaderRecoveryState,
     remotes: Box<[Remote]>,
+    replication_factor: usize,
     proposed: Option<Box<Proposed>>,
     watched: bool,
     /// The count of heartbeats when it sent its producers away, if no follower has fetched since.
@@ -195,6 +196,8 @@ pub struct Leader {
     pub(super) required_start: Offset,
     /// No `acks=1` record at or above it has been acknowledged, by this leader or an earlier one.
     pub(super) acked_end: Offset,
+    /// It has acknowledged an `acks=1` record itself. Until then `acked_end` is only a bound.
+    pub(super) has_acked: bool,
     /// The broker is stopping, so a follower that joins the ISR may be elected at once.
     pub(super) is_leaving: bool,
 }
@@ -210,12 +213,14 @@ impl Leader {
             isr: Box::default(),
             recovery: LeaderRecoveryState::Recovered,
             remotes: Box::default(),
+            replication_factor: 1,
             proposed: None,
             watched: false,
             cut_off_at: None,
             lacks_markers: false,
             required_start: 0,
             acked_end: end,
+            has_acked: false,
             is_leaving: false,
         };
         leader.assign(registration);
@@ -248,6 +253,7 @@ impl Leader {
         let known = |id: &NodeId| self.remotes.iter().find(|r| r.id == *id).copied();
         let others = registration.replicas.iter().filter(|id| **id != self.me);
         self.remotes = others.map(|id| known(id).unwrap_or_else(|| Remote::new(*id))).collect();
+        self.replication_factor = reverts::replication_factor(registration);
         self.commit_isr(registration.isr.clone());
         self.recovery = registration.recovery;
     }
@@ -299,7 +305,7 @@ impl Leader {
     /// `min.insync.replicas`, as far as there are so many replicas.
     #[must_use]
     pub fn min_isr(&self, configured: usize) -> usize {
-        configured.min(self.remotes.len() + 1)
+        configured.min(self.replication_factor)
     }
 
     fn is_added(&self, id: NodeId) -> bool {

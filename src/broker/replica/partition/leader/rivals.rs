@@ -10,7 +10,8 @@ impl Leader {
     /// The followers that the controller could elect cleanly: the maximal ISR, and below
     /// `min_isr` also the eligible leader replicas, which can be any.
     pub(in crate::replica) fn rivals(&self, min_isr: usize) -> impl Iterator<Item = &Remote> {
-        let has_elr = self.isr.len() < self.min_isr(min_isr);
+        // An unclean election may also pick a replica of a cancelled reassignment.
+        let has_elr = min_isr == usize::MAX || self.isr.len() < self.min_isr(min_isr);
         self.remotes
             .iter()
             .filter(move |r| has_elr || self.isr.contains(&r.id) || self.is_added(r.id))
