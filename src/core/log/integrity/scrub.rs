@@ -100,13 +100,16 @@ pub fn scrub(
     now: Now,
     pace: &mut dyn FnMut(u64) -> bool,
 ) -> Result<(), Interrupted> {
-    let end = log.with(|log| {
+    // All at once: the scrub's own reads push descriptors out of the cache.
+    let deleted = log.with(|log| {
         log.dir.check()?;
         log.load(now)?;
+        log.find_deleted(0..log.segments.len())
+    })?;
+    deleted.into_iter().try_for_each(|segment| segment.rescue(log))?;
+
+    let end = log.with(|log| {
         if log.is_on_disk() {
-            // All at once: the scrub's own reads push descriptors out of the cache.
-            let home = Home::of(&log.dir, &log.tp);
-            log.segments.iter_mut().try_for_each(|segment| segment.rescue(home))?;
             if scope == ScrubScope::All {
                 log.load_restored_files(now)?;
             }
@@ -115,7 +118,7 @@ pub fn scrub(
         Ok(log.end)
     })?;
     let (mut from, mut txns, mut attempts) = (0, TxnCheck::default(), 0);
-    while let Some(target) = log.with(|log| log.begin_scrub(from, scope, now))? {
+    while let Some(target) = next_target(log, from, scope, now)? {
         if target.layout.base != from || attempts > 0 {
             txns.skip();
         }
@@ -132,6 +135,21 @@ pub fn scrub(
         }
     }
     if scope == ScrubScope::All { verify_snapshots(log) } else { Ok(()) }
+}
+
+/// Begins the scrub of the next segment, which may have been deleted since the scrub began.
+fn next_target(
+    log: &impl LogAccess,
+    from: Offset,
+    scope: ScrubScope,
+    now: Now,
+) -> Result<Option<Target>, Interrupted> {
+    let deleted = log.with(|log| {
+        let next = log.next_to_scrub(from, scope);
+        log.find_deleted(next.map_or(0..0, |at| at..at + 1))
+    })?;
+    deleted.into_iter().try_for_each(|segment| segment.rescue(log))?;
+    log.with(|log| log.begin_scrub(from, scope, now))
 }
 
 fn verify_snapshots(log: &impl LogAccess) -> Result<(), Interrupted> {
@@ -262,6 +280,11 @@ impl Log {
     }
 
     /// The first segment in `scope` that ends after `from`.
+    fn next_to_scrub(&self, from: Offset, scope: ScrubScope) -> Option<usize> {
+        let mut candidates = self.segment_at(from).unwrap_or(0)..self.segments.len();
+        candidates.find(|at| scope == ScrubScope::All || self.segments[*at].suspect)
+    }
+
     fn begin_scrub(
         &mut self,
         from: Offset,
@@ -269,15 +292,10 @@ impl Log {
         now: Now,
     ) -> Result<Option<Target>, LogError> {
         self.dir.check()?;
-        let mut candidates = self.segment_at(from).unwrap_or(0)..self.segments.len();
-        let Some(at) = candidates.find(|at| scope == ScrubScope::All || self.segments[*at].suspect)
-        else {
-            return Ok(None);
-        };
+        let Some(at) = self.next_to_scrub(from, scope) else { return Ok(None) };
         let txns = self.txn_entries(at, true)?;
         let (dir, folder) = self.folder_to_sync();
         let (home, segment) = (Home::of(&self.dir, &self.tp), &mut self.segments[at]);
-        segment.rescue(home)?;
         // An open descriptor would hide that the file was deleted or replaced.
         segment.close_files(dir.files());
         Ok(Some(Target {

@@ -1,60 +1,278 @@
 //! Saves a segment that was deleted under a running broker, while its descriptor is still open.
+//!
+//! The copy is made without the log's lock, which is taken only for the last appends and the rename.
+//! If it fails or does not fit, the descriptor is closed all the same: the segment was probably
+//! deleted to free space, and only a recorded loss is repaired from other replicas.
 
-use std::{io, path::Path};
+use std::{
+    io,
+    ops::Range,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use super::Segment;
 use crate::{
-    base::ports::{File, Fs, OpenMode},
-    log::{LogError, log::Home, names},
+    base::{
+        Offset,
+        ports::{File, Fs, OpenMode},
+    },
+    log::{
+        Log, LogDir, LogError,
+        integrity::{Interrupted, LogAccess},
+        log::Home,
+        names,
+    },
 };
 
+/// Bytes that are copied at once, and that may be left to copy under the lock.
 const COPY_BYTES: usize = 1 << 20;
+/// How often the copy tries to catch up with appends.
+const ROUNDS_MAX: usize = 16;
 
-impl Segment {
-    /// Writes the file again if only the descriptor has it. On an error that stays open.
-    pub(in crate::log) fn rescue(&mut self, home: Home<'_>) -> Result<(), LogError> {
-        if !self.file.is_open() && self.held_file().is_none() {
-            return Ok(());
-        }
-        let file = self.log_file(home)?;
-        let path = home.path(self.base, names::LOG);
-        let fault = |e| home.dir.fault("restoring", &path, e);
+/// A segment that only its descriptor still has.
+pub(in crate::log) struct Deleted {
+    dir: Arc<LogDir>,
+    /// The log's id and its count of truncations: under both, the segment only grows.
+    version: (u64, u32),
+    base: Offset,
+    path: PathBuf,
+    /// Keeps the records, even if the cache closes its descriptor.
+    file: Arc<dyn File>,
+    size: u64,
+}
 
-        // Opening a deleted file by its path creates it empty.
-        let fs = home.dir.fs();
-        if fs.stat(&path).map_err(fault)?.is_some_and(|entry| entry.len > 0) {
-            return Ok(());
-        }
-        let size = file.len().map_err(fault)?.min(self.size);
-        if size == 0 {
-            return Ok(());
-        }
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    #[error("only {0} bytes are free")]
+    NoSpace(u64),
+    #[error("it grows faster than it is copied")]
+    Outpaced,
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Interrupted(#[from] Interrupted),
+}
 
-        home.restore_folder()?;
-        write_copy(&**fs, &*file, size, &path).map_err(fault)?;
-        self.close_files(home.dir.files());
-        tracing::warn!(
-            partition = %home.tp,
-            "Restored {}, which was deleted while in use. To free space, lower the retention",
-            path.display()
-        );
-        home.dir.sync_dir(&home.dir.folder(home.tp))?;
-        home.dir.sync_dir(home.dir.path())
+/// What follows a round of copying.
+enum Next {
+    Restored,
+    /// The segment was removed or replaced meanwhile.
+    Obsolete,
+    /// The segment has grown to this size.
+    CatchUp(Arc<dyn File>, u64),
+}
+
+impl Log {
+    /// Those of the segments at `positions` that only their descriptors still have.
+    pub(in crate::log) fn find_deleted(
+        &mut self,
+        positions: Range<usize>,
+    ) -> Result<Vec<Deleted>, LogError> {
+        let (home, version) = (Home::of(&self.dir, &self.tp), (self.id, self.truncations));
+        let is_open = |s: &&mut Segment| s.file.is_open() || s.held_file().is_some();
+        let mut found = Vec::new();
+        for segment in self.segments[positions].iter_mut().filter(is_open) {
+            let (base, size, file) = (segment.base, segment.size, segment.log_file(home)?);
+            let path = home.path(base, names::LOG);
+            let fault = |e| home.dir.fault("checking", &path, e);
+            if size > 0
+                && is_gone(&**home.dir.fs(), &path).map_err(fault)?
+                && !file.is_empty().map_err(fault)?
+            {
+                home.restore_folder()?;
+                found.push(Deleted { dir: Arc::clone(&self.dir), version, base, path, file, size });
+            }
+        }
+        Ok(found)
     }
 }
 
-fn write_copy(fs: &dyn Fs, source: &dyn File, size: u64, path: &Path) -> io::Result<()> {
-    let tmp = path.with_extension(format!("{}{}", names::LOG, names::TMP));
-    let write = || -> io::Result<()> {
-        let target = fs.open(&tmp, OpenMode::Truncate)?;
-        let mut buffer = vec![0; COPY_BYTES];
-        for position in (0..size).step_by(COPY_BYTES) {
-            buffer.truncate(usize::try_from(size - position).unwrap_or(COPY_BYTES));
-            source.read_exact_at(&mut buffer, position)?;
-            target.write_all_at(&[&buffer], position)?;
+impl Deleted {
+    /// Writes the file again, or else leaves it to the scrub to record the loss.
+    pub(in crate::log) fn rescue(self, access: &impl LogAccess) -> Result<(), Interrupted> {
+        let path = self.path.display();
+        match self.restore(access) {
+            Ok(false) => Ok(()),
+            Ok(true) => {
+                tracing::warn!(
+                    "Restored {path}, which was deleted while in use. To free space, lower the \
+                     retention"
+                );
+                let mut parents = self.path.ancestors().skip(1).take(2);
+                Ok(parents.try_for_each(|parent| self.dir.sync_dir(parent))?)
+            }
+            Err(Failure::Interrupted(e)) => Err(e),
+            Err(e) => {
+                tracing::error!(
+                    "Failed to restore {path}, which was deleted while in use: {e}. Its records \
+                     count as lost on this replica. To free space, lower the retention"
+                );
+                access.with(|log| {
+                    if let Some(segment) = self.segment(log) {
+                        segment.suspect = true;
+                        segment.close_files(self.dir.files());
+                    }
+                    Ok(())
+                })
+            }
         }
-        target.sync()?;
-        fs.rename(&tmp, path)
+    }
+
+    /// Returns whether the file was still needed.
+    fn restore(&self, access: &impl LogAccess) -> Result<bool, Failure> {
+        // Twice its size, so that appends do not meet a full disk meanwhile.
+        let fs = &**self.dir.fs();
+        let usable = fs.space(self.dir.path()).map_or(u64::MAX, |space| space.usable);
+        if usable / 2 < self.size {
+            return Err(Failure::NoSpace(usable));
+        }
+
+        // Two scrubs may run at once.
+        let tmp = self.path.with_extension(format!("{}{}", self.dir.log_id(), names::TMP));
+        write_copy(fs, &tmp, |target| {
+            let (mut source, mut bytes) = (Arc::clone(&self.file), 0..self.size);
+            for _ in 0..ROUNDS_MAX {
+                copy_synced(&*source, target, bytes.clone())?;
+                match access.with(|log| Ok(self.finish(log, target, &tmp, bytes.end)))?? {
+                    Next::Restored => return Ok(true),
+                    Next::Obsolete => return Ok(false),
+                    Next::CatchUp(file, size) => (source, bytes) = (file, bytes.end..size),
+                }
+            }
+            Err(Failure::Outpaced)
+        })
+    }
+
+    /// Puts the copy, which has the first `copied` bytes, in place unless it lacks much.
+    fn finish(
+        &self,
+        log: &mut Log,
+        target: &dyn File,
+        tmp: &Path,
+        copied: u64,
+    ) -> Result<Next, Failure> {
+        if !Arc::ptr_eq(&log.dir, &self.dir) || (log.id, log.truncations) != self.version {
+            return Err(Interrupted::Changed.into());
+        }
+        let (fs, tp) = (&**self.dir.fs(), log.tp.clone());
+        let Some(segment) = self.segment(log) else { return Ok(Next::Obsolete) };
+        if segment.size < copied || !is_gone(fs, &self.path)? {
+            return Ok(Next::Obsolete);
+        }
+
+        if segment.size > copied {
+            // The file that was found may lack appends that are held back.
+            let file = segment.log_file(Home::of(&self.dir, &tp)).map_err(Interrupted::Log)?;
+            if segment.size - copied > COPY_BYTES as u64 {
+                return Ok(Next::CatchUp(file, segment.size));
+            }
+            copy_synced(&*file, target, copied..segment.size)?;
+        }
+
+        fs.rename(tmp, &self.path)?;
+        segment.close_files(self.dir.files());
+        Ok(Next::Restored)
+    }
+
+    fn segment<'a>(&self, log: &'a mut Log) -> Option<&'a mut Segment> {
+        let at = log.segments.binary_search_by_key(&self.base, |segment| segment.base).ok()?;
+        log.segments.get_mut(at).filter(|_| Arc::ptr_eq(&log.dir, &self.dir))
+    }
+}
+
+/// Opening a deleted file by its path creates it empty.
+fn is_gone(fs: &dyn Fs, path: &Path) -> io::Result<bool> {
+    Ok(fs.stat(path)?.is_none_or(|entry| entry.len == 0))
+}
+
+/// Has `fill` write the file `tmp`, and removes that unless `fill` says that it has renamed it.
+fn write_copy(
+    fs: &dyn Fs,
+    tmp: &Path,
+    fill: impl FnOnce(&dyn File) -> Result<bool, Failure>,
+) -> Result<bool, Failure> {
+    let target = fs.open(tmp, OpenMode::Truncate)?;
+    let renamed = fill(&*target);
+    if !matches!(renamed, Ok(true)) {
+        _ = fs.remove_file(tmp);
+    }
+    renamed
+}
+
+/// Copies as much of `bytes` as `source` has. The scrub finds what is missing.
+fn copy_synced(source: &dyn File, target: &dyn File, bytes: Range<u64>) -> io::Result<()> {
+    let end = bytes.end.min(source.len()?);
+    let mut buffer = vec![0; COPY_BYTES];
+    for position in (bytes.start..end).step_by(COPY_BYTES) {
+        buffer.truncate(usize::try_from(end - position).unwrap_or(COPY_BYTES));
+        source.read_exact_at(&mut buffer, position)?;
+        target.write_all_at(&[&buffer], position)?;
+    }
+    target.sync()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+    use crate::{
+        log::{
+            fixture::{append, at, new_log, sim, small},
+            integrity::{ScrubScope, scrub},
+        },
+        testing::{
+            batches::Batch,
+            fs::{Op, SimFs},
+        },
     };
-    write().inspect_err(|_| _ = fs.remove_file(&tmp))
+
+    const FILE: &str = "/data/t-0/00000000000000000000.log";
+
+    /// A log with three records, whose only segment is deleted.
+    fn deleted() -> (SimFs, RefCell<Log>) {
+        let fs = sim(1);
+        let mut log = new_log(&fs, &small());
+        append(&mut log, &Batch::of(3, 60, 0), 0).unwrap();
+        fs.remove_file(Path::new(FILE)).unwrap();
+        (fs, RefCell::new(log))
+    }
+
+    fn scrub_all(log: &RefCell<Log>) {
+        scrub(log, ScrubScope::All, at(50_000), &mut |_| true).unwrap();
+    }
+
+    #[test]
+    fn a_rescue_that_does_not_fit_or_fails_leaves_a_recorded_loss() {
+        let faults: [fn(&SimFs, u64); 2] = [
+            |fs, size| fs.set_room(Some(size * 2 - 1)),
+            |fs, _| fs.fail_next(Op::Write, names::TMP, io::ErrorKind::StorageFull),
+        ];
+        for fault in faults {
+            let (fs, log) = deleted();
+            fault(&fs, log.borrow().size());
+            let found = log.borrow_mut().find_deleted(0..1).unwrap();
+            assert_eq!(found.len(), 1);
+            found.into_iter().try_for_each(|deleted| deleted.rescue(&log)).unwrap();
+
+            fs.free_disk();
+            scrub_all(&log);
+            assert_eq!(log.borrow().corruption().first().map(|range| range.from), Some(0));
+            let files = fs.read_dir(Path::new("/data/t-0")).unwrap();
+            assert!(files.iter().all(|file| !file.name.ends_with(names::TMP)));
+        }
+    }
+
+    #[test]
+    fn a_rescue_includes_what_is_appended_meanwhile() {
+        let (fs, log) = deleted();
+        let found = log.borrow_mut().find_deleted(0..1).unwrap();
+        append(&mut log.borrow_mut(), &Batch::of(3, 60, 1), 1).unwrap();
+        found.into_iter().try_for_each(|deleted| deleted.rescue(&log)).unwrap();
+
+        assert_eq!(fs.stat(Path::new(FILE)).unwrap().unwrap().len, log.borrow().size());
+        scrub_all(&log);
+        assert!(log.borrow().corruption().is_empty());
+    }
 }
