@@ -88,7 +88,8 @@ impl ReplicaTable {
             match diff.new.filter(|p| p.has_replica(self.node_id)) {
                 Some(new) => self.take_on(&diff, new, settings, &mut published),
                 None if mine(diff.old) => {
-                    let slot = self.take_out((diff.topic_id, diff.partition), &mut published);
+                    let key = (diff.topic_id, diff.partition);
+                    let slot = self.take_out(key, !delta.crosses_recovery(), &mut published);
                     match slot {
                         Some(slot) if diff.new.is_some() => {
                             moved.entry(slot.dir()).or_default().push(slot);
@@ -328,9 +329,22 @@ impl ReplicaTable {
         log_dir.run(move || dir.keep_as_stray(&id, unique).is_ok())
     }
 
-    /// Takes a replica out of service. Its files stay where they are.
-    pub(super) fn take_out(&self, key: Key, published: &mut Published) -> Option<Arc<Slot>> {
+    /// Takes a replica out of service. Its files stay where they are. A future replica is deleted
+    /// if a committed decision gives the replica up, and is otherwise kept as a stray.
+    pub(super) fn take_out(
+        &self,
+        key: Key,
+        is_given_up: bool,
+        published: &mut Published,
+    ) -> Option<Arc<Slot>> {
         self.postponed.lock().remove(&key);
+        // First, as a read-back would find no replica, or a new and empty one.
+        let slot = self.by_id(key.0, key.1)?;
+        if let Ok(mut partition) = slot.try_lock() {
+            self.give_up(&slot, &mut partition, self.clock.now());
+        }
+        self.end_cancelled(key, is_given_up);
+
         let slot = self.remove(key.0, key.1)?;
         published.following.push(Following {
             slot: Arc::clone(&slot),
@@ -350,6 +364,8 @@ impl ReplicaTable {
                 leads: false,
             });
         }
+
+        // A request may have begun another move meanwhile.
         if let Ok(mut partition) = slot.try_lock() {
             self.give_up(&slot, &mut partition, self.clock.now());
         }

@@ -11,9 +11,12 @@ use vltava_app::{
     },
 };
 
-use crate::harness::{
-    Cluster, Node, eventually,
-    requests::{self, BROKER, TOPIC},
+use crate::{
+    harness::{
+        Cluster, Node, eventually,
+        requests::{self, BROKER, TOPIC},
+    },
+    healing::tool,
 };
 
 const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
@@ -221,4 +224,54 @@ fn a_corrupt_future_replica_does_not_replace_the_current_one() {
     node.await_log("The replica move is cancelled");
     eventually("the replica stays", || is_there(node, "t", from));
     check(&cluster, 2, "t", &[60]);
+}
+
+/// Begins a slow move of a new topic. Returns the directory of the replica, and the other one.
+fn move_a_part(node: &Node, topic: &str) -> (&'static str, &'static str) {
+    node.place(topic, &[&[2]]);
+    node.produce(topic, 60, MIB / 10);
+    let (from, to) = home(node, topic);
+    node.alter((BROKER, "2"), &[(RATE, Some("200000"))]);
+    assert_eq!(move_to(node, topic, to), ErrorCode::None);
+    eventually("a part is copied", || {
+        lies(node, topic).concat().iter().any(|p| p.is_future_key && p.partition_size > 0)
+    });
+    (from, to)
+}
+
+fn corrupt(node: &Node, dir: &str) {
+    let path = node.dir.join(dir).join("t-0/00000000000000000000.log");
+    fs::File::options().write(true).open(path).unwrap().write_all_at(b"rot", 5000).unwrap();
+}
+
+#[test]
+fn a_cancelled_move_keeps_the_future_replica_only_if_the_current_one_is_corrupt() {
+    for is_corrupt in [false, true] {
+        let cluster = Cluster::with_brokers(1, "log.segment.delete.delay.ms=100\n");
+        let node = cluster.node(2);
+        let (from, to) = move_a_part(node, "t");
+        if is_corrupt {
+            corrupt(node, from);
+        }
+
+        assert_eq!(move_to(node, "t", from), ErrorCode::None);
+        if is_corrupt {
+            node.await_log("Keeping the future replica");
+            assert!(node.on_disk(to, "t")[0].ends_with("-stray"));
+        } else {
+            eventually("the future replica goes", || node.on_disk(to, "t").is_empty());
+        }
+    }
+}
+
+#[test]
+fn the_future_replica_of_a_deleted_topic_goes_although_the_current_one_is_corrupt() {
+    let cluster = Cluster::with_brokers(1, "log.segment.delete.delay.ms=100\n");
+    let node = cluster.node(2);
+    let (from, to) = move_a_part(node, "t");
+    corrupt(node, from);
+    assert!(tool(node, "scrub").is_err());
+
+    assert!(tool(node, "topics --delete --topic t").is_ok());
+    eventually("the future replica goes", || node.on_disk(to, "t").is_empty());
 }

@@ -3,6 +3,7 @@
 //! (KIP-858). Uses `base`, `metadata`.
 
 mod balanced;
+mod cancelled_driver;
 pub mod moves;
 pub mod moves_driver;
 mod shelves;

@@ -16,7 +16,7 @@ use std::{
 use arc_swap::ArcSwap;
 use futures::task::AtomicWaker;
 
-use super::{Misplaced, balanced::Source};
+use super::{Misplaced, balanced::Source, cancelled_driver::Cancelled};
 use crate::{
     base::{ErrorCode, Mono, Now, Offset, PartitionId, TopicPartition, Uuid, ports::FileSlice},
     log::{
@@ -128,6 +128,8 @@ pub(in crate::replica) struct Moves {
     moving: Mutex<BTreeSet<Key>>,
     /// Replicas that stay where they are although the controller was told else.
     reverted: Mutex<Vec<Misplaced>>,
+    /// Future replicas that wait for the read-back of the current one.
+    pub(super) cancelled: Mutex<Vec<Cancelled>>,
     /// Where partitions shall lie that are not here yet.
     preferred: Mutex<BTreeMap<TopicPartition, usize>>,
     /// The replicas that the balancer copies to this broker or within it.
@@ -147,7 +149,7 @@ impl Moves {
         self.stopped.store(true, Ordering::Release);
     }
 
-    fn is_stopped(&self) -> bool {
+    pub(super) fn is_stopped(&self) -> bool {
         self.stopped.load(Ordering::Acquire)
     }
 
@@ -166,6 +168,14 @@ impl Moves {
 
     pub(super) fn take_reverted(&self) -> Vec<Misplaced> {
         std::mem::take(&mut *held(&self.reverted))
+    }
+
+    /// The cancelled moves whose read-back is to be started. Each comes with a reverted one.
+    pub(super) fn start_cancelled(&self) -> Vec<Cancelled> {
+        let start = |copy: &mut Cancelled| {
+            (!std::mem::replace(&mut copy.is_started, true)).then(|| copy.clone())
+        };
+        held(&self.cancelled).iter_mut().filter_map(start).collect()
     }
 
     pub(super) fn poll_any(&self, cx: &mut std::task::Context<'_>) -> std::task::Poll<()> {
@@ -351,20 +361,28 @@ impl ReplicaTable {
         copy.void.store(true, Ordering::Release);
         let target = &self.dirs()[copy.dir].log_dir;
         let (dir, id, unique) = (Arc::clone(target), slot.id(), self.entropy.uuid());
-        let may_be_last_copy = self.dirs()[slot.dir()].log_dir.offline_reason().is_some()
-            || state.log.corruption().iter().any(|range| range.from < copy.end());
+        let cancelled = Cancelled {
+            key: (slot.topic_id, slot.partition),
+            id: slot.id(),
+            dir: copy.dir,
+            unique,
+            end: copy.end(),
+            delete_delay_ms: state.log.config().file_delete_delay_ms,
+            is_started: false,
+        };
+        let is_empty = copy.size() == 0;
         target.run(move || {
             let mut log = copy.lock();
             log.close_files();
-            let due = now.mono.after_ms(log.config().file_delete_delay_ms);
-            let done = match may_be_last_copy {
-                true => future::keep_as_stray(&dir, &id, unique),
-                false => dir.drop_future(&id, unique, due),
-            };
-            if let Err(e) = done {
-                tracing::warn!(partition = %id, "Failed to delete the future replica: {e}");
+            if let Err(e) = future::set_aside(&dir, &id, unique) {
+                tracing::warn!(partition = %id, "Failed to rename the future replica: {e}");
             }
         });
+        held(&self.moves.cancelled).push(cancelled);
+        if is_empty {
+            self.settle_cancelled(|copy| copy.unique == unique, true);
+        }
+
         slot.set_target(slot.dir());
         let dir = self.dirs()[slot.dir()].id;
         let stays =

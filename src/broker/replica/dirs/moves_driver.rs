@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::Misplaced;
+use super::{Misplaced, cancelled_driver};
 use crate::{
     base::{PartitionId, Uuid},
     log::LogError,
@@ -76,9 +76,15 @@ pub fn start(
 
 impl Mover {
     async fn run(mut self) {
+        let mut read_backs = JoinSet::new();
         loop {
             poll_fn(|cx| self.table.moves.poll_any(cx)).await;
             self.tell(self.table.moves.take_reverted());
+            while read_backs.try_join_next().is_some() {}
+            for copy in self.table.moves.start_cancelled() {
+                read_backs.spawn(cancelled_driver::settle(Arc::clone(&self.table), copy));
+            }
+
             let (mut copied, mut done) = (false, false);
             for keys in self.table.moves.all().chunks(self.at_once) {
                 let steps = join_all(keys.iter().map(|key| self.step(*key))).await;

@@ -45,7 +45,8 @@ impl ReplicaTable {
         };
         let mut by_dir = BTreeMap::<usize, Vec<Arc<Slot>>>::new();
         for slot in delta.changed_topics().filter(leaves).flat_map(|id| self.of_topic(id)) {
-            self.take_out((slot.topic_id, slot.partition), published);
+            let key = (slot.topic_id, slot.partition);
+            self.take_out(key, !delta.crosses_recovery(), published);
             by_dir.entry(slot.dir()).or_default().push(slot);
         }
         for (dir, slots) in by_dir {

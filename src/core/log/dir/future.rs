@@ -83,6 +83,16 @@ impl LogDir {
         due: Mono,
     ) -> Result<(), LogError> {
         let Some(name) = self.futures().remove(tp) else { return Ok(()) };
+        self.delete_future(tp, &name, unique, due)
+    }
+
+    fn delete_future(
+        &self,
+        tp: &TopicPartition,
+        name: &str,
+        unique: Uuid,
+        due: Mono,
+    ) -> Result<(), LogError> {
         self.check()?;
         let from = self.path().join(name);
         let permit = Reason::MoveAbandoned.permit(tp, format_args!("{}", from.display()));
@@ -97,26 +107,49 @@ impl LogDir {
     }
 }
 
-/// Gives the copy of `tp` in `dir` up, but keeps its files as a stray. `unique` is a fresh id.
+/// Gives the copy of `tp` in `dir` up, but keeps its files under the name of a stray, which a crash
+/// makes them. `unique` is a fresh id, and names them for [`keep_set_aside`] or [`drop_set_aside`].
 ///
 /// # Errors
 /// `Full`, `Io`, `Offline`: it keeps its name.
-pub fn keep_as_stray(dir: &LogDir, tp: &TopicPartition, unique: Uuid) -> Result<(), LogError> {
+pub fn set_aside(dir: &LogDir, tp: &TopicPartition, unique: Uuid) -> Result<(), LogError> {
     let Some(name) = dir.futures().remove(tp) else { return Ok(()) };
     dir.check()?;
 
     let from = dir.path().join(name);
-    let stray = names::doomed_dir(tp, unique, Fate::Stray);
-    match dir.fs().rename(&from, &dir.path().join(&stray)) {
+    let to = dir.path().join(names::doomed_dir(tp, unique, Fate::Stray));
+    match dir.fs().rename(&from, &to) {
         Err(e) if is_missing(&e) => return Ok(()),
         done => done.map_err(|e| dir.fault("renaming", &from, e))?,
     }
-    tracing::warn!(
-        partition = %tp,
-        "Keeping the future replica as {stray}: the current one is offline or corrupt"
-    );
-    dir.note_stray(&stray);
     dir.sync_dir(dir.path())
+}
+
+/// Reports a copy that was set aside as a stray.
+pub fn keep_set_aside(dir: &LogDir, tp: &TopicPartition, unique: Uuid) {
+    let stray = names::doomed_dir(tp, unique, Fate::Stray);
+    if matches!(dir.fs().stat(&dir.path().join(&stray)), Ok(Some(_))) {
+        tracing::warn!(
+            partition = %tp,
+            "Keeping the future replica as {stray}: the current one is offline, corrupt or gone"
+        );
+        dir.note_stray(&stray);
+    }
+}
+
+/// Removes a copy that was set aside when `due` has come.
+///
+/// # Errors
+/// `Full`, `Io`, `Offline`: the next start finds a stray.
+pub fn drop_set_aside(
+    dir: &LogDir,
+    tp: &TopicPartition,
+    unique: Uuid,
+    due: Mono,
+) -> Result<(), LogError> {
+    let stray = names::doomed_dir(tp, unique, Fate::Stray);
+    dir.forget_stray(&stray);
+    dir.delete_future(tp, &stray, unique, due)
 }
 
 impl Log {
