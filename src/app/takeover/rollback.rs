@@ -37,6 +37,7 @@ use crate::{
         features::{KRAFT_VERSION, oldest_release},
         hold,
         loader::image_of,
+        reverts::is_reverting,
     },
     record::{Records, Scratch, records::section},
 };
@@ -216,6 +217,25 @@ pub(crate) fn judge_protections(image: &Image, dropped: Dropped, out: &mut Findi
     }
 }
 
+/// Refuses cancelled reassignments that still have their new replicas: Apache Kafka never ends one.
+fn judge_reverts(image: &Image, out: &mut Findings) {
+    let mut pending = Vec::new();
+    for topic in image.topics().iter() {
+        let reverting = topic.iter().filter(|(_, p)| is_reverting(p));
+        pending.extend(reverting.map(|(number, _)| format!("{}-{number}", topic.name)));
+    }
+
+    if !pending.is_empty() {
+        let text = format!(
+            "{} has a cancelled reassignment that Apache Kafka cannot finish. Start the cluster, \
+             and wait until `vltava reassign-partitions --list` no longer shows it, or end it \
+             with `--cancel --allow-data-loss`",
+            some("partition", &pending)
+        );
+        out.add(Weight::Refuses, text);
+    }
+}
+
 /// Whether a partition of `__consumer_offsets` has an offset commit of version 4, as earlier versions of
 /// Vltava wrote at every feature level.
 fn has_new_offsets(fs: &dyn Fs, folder: &Path) -> io::Result<bool> {
@@ -277,6 +297,7 @@ impl StoppedNode<'_> {
             );
             out.add(Weight::Refuses, text);
         }
+        judge_reverts(&found.image, out);
         let management = found.image.management();
         let kept: Vec<_> =
             management.deleted().values().map(|k| k.topic.name.to_string()).collect();
@@ -419,7 +440,32 @@ fn for_kafka(mut record: Record) -> Option<Record> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Sources, load};
+    use crate::{
+        base::{NodeId, Uuid},
+        config::{Sources, load},
+        metadata::{PartitionRegistration, record::Partition, topics::Exceptional},
+    };
+
+    #[test]
+    fn a_cancelled_reassignment_must_end_first() {
+        let judge = |removed: i32| {
+            let (replicas, topic_id) = ([NodeId(1), NodeId(2)], Uuid([7; 16]));
+            let mut state = PartitionRegistration::new(&replicas, &[Uuid::ZERO; 2], &[NodeId(1)]);
+            let (adding, removing) = (vec![NodeId(2)], vec![NodeId(removed)]);
+            state.set_exceptional(Exceptional { adding, removing, ..Exceptional::default() });
+            let records = [
+                Record::Topic { name: "t".into(), id: topic_id },
+                Record::Partition(Partition { topic_id, partition: 0, state }),
+            ];
+
+            let mut out = Findings::default();
+            judge_reverts(&image_of(Image::default().position, records).unwrap(), &mut out);
+            out
+        };
+        assert!(judge(1).can_go());
+        assert!(!judge(2).can_go());
+        assert!(judge(2).to_string().contains("partition t-0 has a cancelled reassignment"));
+    }
 
     fn edits(first_line: &str) -> String {
         let text = format!(
