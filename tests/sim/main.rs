@@ -210,18 +210,29 @@ fn a_lost_first_segment_is_noticed_without_manifest_and_epochs() {
 
 #[test]
 fn seeds_with_a_bad_disk_that_once_failed() {
+    #[rustfmt::skip]
     let seeds = [
         // The disk fails while the oracle reads around a corrupt range.
         710_188, 710_440, 710_644,
         // The last batch of a compacted segment has a wrong base offset.
         710_355,
         // The directory of a compacted log is deleted again before its repair.
-        710_462, // An unclean recovery times out.
-        710_700, // A coordinator loads a corrupt log.
+        710_462,
+        // A new leader's log ends below the committed offset.
+        710_584,
+        // An unclean recovery times out.
+        710_700,
+        // A coordinator loads a corrupt log.
         710_860,
     ];
     let bad: Vec<_> = seeds.iter().flat_map(|seed| run_all(BAD_DISK_SEEDS + seed, 1, 1)).collect();
     assert_eq!(bad, []);
+}
+
+/// A segment of `__share_group_state` was unreadable.
+#[test]
+fn a_managed_seed_that_once_failed() {
+    assert_eq!(run_all(MANAGED_SEEDS + 710_418, 1, 1), []);
 }
 
 #[test]

@@ -35,3 +35,31 @@ pub(in crate::log) fn record(dir: &LogDir, log_id: u64, topic_id: Uuid, partitio
     let file = dir.fs.open(&dir.path.join(FILE), OpenMode::ReadWrite);
     _ = file.and_then(|file| file.write_all_at(&[&slot(topic_id, partition)], position));
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        base::ports::Fs as _,
+        log::fixture::{dir, sim},
+    };
+
+    /// Partitions 0 and 258 of one topic, with an unused slot between them.
+    const SAMPLE: &[u8] = include_bytes!("../../../../tests/golden/format-13.created");
+    const TOPIC_ID: Uuid = Uuid([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16]);
+
+    #[test]
+    fn the_sample_of_format_13_is_read_and_written() {
+        let fs = sim(1);
+        let dir = dir(&fs);
+        let path = dir.path.join(".vltava_created");
+        fs.write_atomic(&path, SAMPLE).unwrap();
+        assert_eq!([0, 1, 258].map(|p| contains(&dir, TOPIC_ID, p)), [true, false, true]);
+        assert!(!contains(&dir, Uuid([1; 16]), 0));
+
+        begin_run(&dir);
+        record(&dir, 0, TOPIC_ID, 0);
+        record(&dir, 2, TOPIC_ID, 258);
+        assert_eq!(fs.read(&path, u64::MAX).unwrap(), SAMPLE);
+    }
+}
