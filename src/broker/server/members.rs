@@ -10,6 +10,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use tokio::{runtime::Handle, task::JoinSet};
 
 use crate::{
     base::Principal,
@@ -28,6 +29,9 @@ use crate::{
     server::{context::Admin, controller::Controller},
 };
 
+/// How often the metadata is checked for new hosts. The resolver limits the look-ups themselves.
+const HOSTS_INTERVAL: Duration = Duration::from_secs(1);
+
 /// See the file's head.
 #[derive(Debug)]
 pub struct Members {
@@ -37,39 +41,58 @@ pub struct Members {
     authorizer: Option<Arc<Authorizer>>,
     /// What the cluster begins with: the nodes' own passwords are there before there is a quorum.
     bootstrap: Arc<Image>,
+    /// Runs [`prefetch_hosts`] until it is dropped.
+    _prefetch: JoinSet<()>,
 }
 
 impl Members {
     /// For the listener of that name.
     #[must_use]
     pub fn at(controller: &Arc<Controller>, listener: &str, bootstrap: &Arc<Image>) -> Self {
+        let mut prefetch = JoinSet::new();
+        if controller.settings.admits_nodes_by_host()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            prefetch.spawn_on(prefetch_hosts(Arc::clone(controller)), &runtime);
+        }
+
         Self {
             controller: Arc::clone(controller),
             listener: listener.to_owned(),
             terms: controller.settings.listener(listener).and_then(|l| l.sasl.clone()),
             authorizer: Authorizer::of(&controller.settings),
             bootstrap: Arc::clone(bootstrap),
+            _prefetch: prefetch,
         }
-    }
-
-    /// The hosts of all controllers and registered brokers.
-    fn cluster_hosts(&self) -> BTreeSet<String> {
-        let (image, settings) = (self.image(), &self.controller.settings);
-        let brokers = image.brokers().iter().flat_map(|b| &b.endpoints);
-        let controllers = image.brokers().controllers().flat_map(|c| &c.endpoints);
-        let mut hosts: BTreeSet<_> =
-            brokers.chain(controllers).map(|e| e.host.to_string()).collect();
-        hosts.extend(self.controller.handle.voters().into_iter().map(|voter| voter.host));
-        // A controller without metadata knows the others only from its configuration.
-        hosts.extend(settings.voters.iter().map(|voter| voter.host.clone()));
-        hosts.extend(settings.bootstrap_servers.iter().map(|(host, _)| host.clone()));
-        hosts
     }
 
     /// The newest metadata that says who somebody is.
     fn image(&self) -> Arc<Image> {
         let image = self.controller.image();
         if image.is_blank() { Arc::clone(&self.bootstrap) } else { image }
+    }
+}
+
+/// The hosts of all controllers and registered brokers.
+fn cluster_hosts(controller: &Controller, image: &Image) -> BTreeSet<String> {
+    let settings = &controller.settings;
+    let brokers = image.brokers().iter().flat_map(|b| &b.endpoints);
+    let controllers = image.brokers().controllers().flat_map(|c| &c.endpoints);
+    let mut hosts: BTreeSet<_> = brokers.chain(controllers).map(|e| e.host.to_string()).collect();
+    hosts.extend(controller.handle.voters().into_iter().map(|voter| voter.host));
+    // A controller without metadata knows the others only from its configuration.
+    hosts.extend(settings.voters.iter().map(|voter| voter.host.clone()));
+    hosts.extend(settings.bootstrap_servers.iter().map(|(host, _)| host.clone()));
+    hosts
+}
+
+/// Most nodes first connect to a standby controller in a failover, when DNS may be down too.
+async fn prefetch_hosts(controller: Arc<Controller>) {
+    loop {
+        for host in cluster_hosts(&controller, &controller.image()) {
+            resolver::prefetch(&host);
+        }
+        tokio::time::sleep(HOSTS_INTERVAL).await;
     }
 }
 
@@ -134,10 +157,7 @@ impl Gate for Members {
 
     fn admits_host(&self, host: IpAddr) -> BoxFuture<'_, bool> {
         let host = host.to_canonical();
-        let matches = move |name: String| async move {
-            let found = resolver::resolve_current(&name, 0).await;
-            found.is_ok_and(|found| found.iter().any(|at| at.ip().to_canonical() == host))
-        };
+        let matches = move |name: String| async move { resolver::resolves_to(&name, host).await };
         Box::pin(async move {
             if !self.controller.settings.admits_nodes_by_host() {
                 return false;
@@ -146,7 +166,8 @@ impl Gate for Members {
                 return true;
             }
             // In any order: the name of a dead host may take long to fail.
-            let all: FuturesUnordered<_> = self.cluster_hosts().into_iter().map(matches).collect();
+            let hosts = cluster_hosts(&self.controller, &self.image());
+            let all: FuturesUnordered<_> = hosts.into_iter().map(matches).collect();
             all.any(std::future::ready).await
         })
     }

@@ -26,12 +26,24 @@ use crate::{base::blocking::Mutex, config::load::java, sched::threads::RESOLVER_
 
 /// A look-up that takes longer leaves its callers with the previous answer, if there is one.
 const WAIT_IF_KNOWN: Duration = Duration::from_millis(100);
+/// As [`WAIT_IF_KNOWN`], for decisions about access. Well below the timeout of a quorum request.
+const WAIT_FOR_ACCESS: Duration = Duration::from_millis(500);
 /// An outcome is reused for so long, so that retries and strangers cannot multiply queries.
 const REUSE: Duration = Duration::from_millis(500);
 const PREFETCH_INTERVAL: Duration = Duration::from_secs(30);
+const PREFETCH_RETRY: Duration = Duration::from_secs(5);
 const SLOW: Duration = Duration::from_secs(1);
 /// Beyond so many names, the one that was looked up longest ago is dropped.
 const NAMES_MAX: usize = 4096;
+/// `EAI_NONAME` and `EAI_NODATA` in glibc, musl and macOS. The standard library keeps only the text,
+/// which is never translated, since the process sets no locale.
+const NO_SUCH_NAME: [&str; 5] = [
+    "Name or service not known",
+    "No address associated with",
+    "Name does not resolve",
+    "Name has no usable address",
+    "nodename nor servname provided",
+];
 
 static SYSTEM: LazyLock<Arc<Resolver>> = LazyLock::new(|| Resolver::new(ask_system));
 /// Overrides the variables of the process.
@@ -45,12 +57,19 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     SYSTEM.resolve(host, port).await
 }
 
-/// The addresses that `host` has now, however long that takes. For decisions about access.
+/// The addresses that `host` has now, however long that takes.
 ///
 /// # Errors
-/// The look-up failed.
+/// The look-up failed. `NotFound` means that the name has no address; after any other error it may
+/// have one.
 pub async fn resolve_current(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     SYSTEM.resolve_current(host, port).await
+}
+
+/// Whether `address` belongs to `host`, for decisions about access. While DNS is slow or fails, its
+/// last answer applies, also if that was "no such name".
+pub async fn resolves_to(host: &str, address: IpAddr) -> bool {
+    SYSTEM.resolves_to(host, address.to_canonical()).await
 }
 
 /// Waits until one of `servers` has an address, or all their look-ups have failed. For use before a
@@ -69,7 +88,10 @@ pub async fn await_any(servers: &[(String, u16)]) {
 
 /// Starts a look-up unless there was a recent one, so that a failover will not wait for DNS.
 pub fn prefetch(host: &str) {
-    let is_recent = |name: &Name| name.began.elapsed() < PREFETCH_INTERVAL;
+    let is_recent = |name: &Name| {
+        let interval = if name.failure.is_some() { PREFETCH_RETRY } else { PREFETCH_INTERVAL };
+        name.began.elapsed() < interval
+    };
     if literal(host).is_none() && !SYSTEM.inspect(host, is_recent) {
         SYSTEM.look_up(host);
     }
@@ -114,8 +136,17 @@ pub(super) fn literal(host: &str) -> Option<IpAddr> {
 }
 
 fn ask_system(host: &str) -> io::Result<Vec<SocketAddr>> {
-    let found = (unbracketed(host), 0).to_socket_addrs()?;
+    let found = (unbracketed(host), 0).to_socket_addrs().map_err(classify)?;
     keep_usable(found, is_ipv4_only())
+}
+
+/// Gives the kind `NotFound` to "no such name", and to no other failure of the system's look-up.
+fn classify(error: io::Error) -> io::Error {
+    let text = error.to_string();
+    match NO_SUCH_NAME.iter().any(|known| text.contains(known)) {
+        true => io::Error::new(io::ErrorKind::NotFound, text),
+        false => io::Error::other(text),
+    }
 }
 
 fn keep_usable(
@@ -124,7 +155,8 @@ fn keep_usable(
 ) -> io::Result<Vec<SocketAddr>> {
     let usable: Vec<_> = found.filter(|at| at.is_ipv4() || !ipv4_only).collect();
     if usable.is_empty() {
-        return Err(io::Error::other("no IPv4 address, and java.net.preferIPv4Stack is set"));
+        let why = "no IPv4 address, and java.net.preferIPv4Stack is set";
+        return Err(io::Error::new(io::ErrorKind::NotFound, why));
     }
     Ok(usable)
 }
@@ -138,7 +170,9 @@ struct Name {
     /// `None` while the last look-up is queued or running.
     ended: Option<Instant>,
     /// Of the last look-up that ended.
-    failure: Option<String>,
+    failure: Option<io::Error>,
+    /// Whether DNS has said "no such name" since it gave `addresses`.
+    is_deleted: bool,
     was_slow: bool,
 }
 
@@ -149,9 +183,13 @@ impl Name {
         addresses
     }
 
+    fn has(&self, address: IpAddr) -> bool {
+        !self.is_deleted && self.addresses.iter().any(|at| at.ip().to_canonical() == address)
+    }
+
     fn outcome(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
         match &self.failure {
-            Some(why) => Err(io::Error::other(format!("DNS look-up of {host}: {why}"))),
+            Some(why) => Err(io::Error::new(why.kind(), format!("DNS look-up of {host}: {why}"))),
             None => Ok(self.at_port(port)),
         }
     }
@@ -165,10 +203,12 @@ impl Name {
         match outcome {
             Ok(addresses) => {
                 self.addresses = addresses;
+                self.is_deleted = false;
                 (self.was_slow && !was_slow).then(|| format!("took {} ms", took.as_millis()))
             }
             Err(error) => {
-                self.failure = Some(error.to_string());
+                self.is_deleted |= error.kind() == io::ErrorKind::NotFound;
+                let error = self.failure.insert(error);
                 let last = self.addresses.first().filter(|_| !had_failed)?.ip();
                 Some(format!("failed, so {last} stays in use: {error}"))
             }
@@ -221,6 +261,20 @@ impl Resolver {
         let mut name = self.look_up(host);
         let name = name.wait_for(|name| name.ended.is_some()).await.map_err(io::Error::other)?;
         name.outcome(host, port)
+    }
+
+    async fn resolves_to(self: &Arc<Self>, host: &str, address: IpAddr) -> bool {
+        if let Some(literal) = literal(host) {
+            return literal.to_canonical() == address;
+        }
+
+        let mut name = self.look_up(host);
+        let deadline = name.borrow().began + WAIT_FOR_ACCESS;
+        _ = timeout_at(deadline, name.wait_for(|name| name.ended.is_some())).await;
+
+        // The name may have moved to this address, so a denial waits for the look-up.
+        let decided = name.wait_for(|name| name.has(address) || name.ended.is_some()).await;
+        decided.is_ok_and(|name| name.has(address))
     }
 
     fn inspect(&self, host: &str, test: impl FnOnce(&Name) -> bool) -> bool {
@@ -290,8 +344,14 @@ impl State {
             }
         }
 
-        let addresses = Vec::new();
-        let name = Name { addresses, began, ended: None, failure: None, was_slow: false };
+        let name = Name {
+            addresses: Vec::new(),
+            began,
+            ended: None,
+            failure: None,
+            is_deleted: false,
+            was_slow: false,
+        };
         self.names.entry(host.to_owned()).or_insert_with(|| watch::Sender::new(name)).clone()
     }
 }
@@ -348,7 +408,7 @@ pub(super) mod tests {
     }
 
     #[tokio::test]
-    async fn the_last_answer_serves_connections_but_grants_no_access() {
+    async fn the_last_answer_serves_connections_but_is_not_current() {
         let (resolver, respond) = scripted();
         respond.send(Ok(at(1))).unwrap();
         resolver.resolve("a", 9).await.unwrap();
@@ -365,6 +425,49 @@ pub(super) mod tests {
         let (current, ()) = tokio::join!(resolver.resolve_current("a", 9), change);
         assert_eq!(current.unwrap(), at(2));
         assert_eq!(resolver.resolve("a", 9).await.unwrap(), at(2));
+    }
+
+    #[tokio::test]
+    async fn access_follows_the_last_answer_while_dns_is_slow_or_fails() {
+        let (resolver, respond) = scripted();
+        let admits = |host| resolver.resolves_to("a", at(host)[0].ip());
+        // Ends the running look-up, or a new one.
+        let answer = async |outcome| {
+            sleep(REUSE).await;
+            let mut name = resolver.look_up("a");
+            respond.send(outcome).unwrap();
+            name.wait_for(|name| name.ended.is_some()).await.unwrap();
+        };
+        let down = || Err(io::Error::other("down"));
+
+        answer(Ok(at(1))).await;
+        sleep(REUSE).await;
+        assert!(admits(1).await, "DNS is slow");
+        assert_eq!(admits(2).now_or_never(), None, "the name may have moved");
+        answer(down()).await;
+        assert!(admits(1).await, "DNS fails");
+
+        answer(Ok(at(2))).await;
+        assert_eq!(tokio::join!(admits(1), admits(2), answer(Ok(at(2)))), (false, true, ()));
+
+        answer(Err(io::ErrorKind::NotFound.into())).await;
+        answer(down()).await;
+        assert!(!tokio::join!(admits(2), answer(down())).0, "an outage revives no deleted name");
+        answer(Ok(at(2))).await;
+        assert!(admits(2).await, "the name is back");
+    }
+
+    #[test]
+    fn only_a_missing_name_is_not_found() {
+        let kind = |text| {
+            let text = format!("failed to lookup address information: {text}");
+            classify(io::Error::other(text)).kind()
+        };
+        assert_eq!(kind("Name or service not known"), io::ErrorKind::NotFound);
+        assert_eq!(kind("Name does not resolve"), io::ErrorKind::NotFound);
+        assert_eq!(kind("Temporary failure in name resolution"), io::ErrorKind::Other);
+        assert_eq!(kind("Try again"), io::ErrorKind::Other);
+        assert_eq!(classify(io::ErrorKind::NotFound.into()).kind(), io::ErrorKind::Other);
     }
 
     #[tokio::test]

@@ -14,7 +14,7 @@ from harness.node import until
 
 from . import wire
 from .deployment import NODES, TARGET, Deployment, VltavaNodes, retry
-from .network import NAMES, SPARE, NameServer, Router, address_of, enter
+from .network import NAMES, OUTSIDE, SPARE, NameServer, Router, address_of, enter
 from .quiet import QuietClient
 from .syncs import SyncGate
 
@@ -192,6 +192,43 @@ class FailingLookups(NameCase):
         self.dns.affected = set()
 
 
+class AdmissionByHost(NameCase):
+    """With an authorizer, a controller listener without authentication admits nodes by the names of their hosts."""
+
+    listeners = f"{CHART_LISTENERS},INTERNAL://:9094"
+
+    def prepare(self) -> None:
+        # Replication needs ClusterAction, so brokers authenticate to each other.
+        self.nodes.configure({
+            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "allow.everyone.if.no.acl.found": "true",
+            "super.users": "User:broker",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,INTERNAL:SASL_PLAINTEXT",
+            "inter.broker.listener.name": "INTERNAL",
+            "sasl.enabled.mechanisms": "PLAIN",
+            "sasl.mechanism.inter.broker.protocol": "PLAIN",
+            "listener.name.internal.plain.sasl.jaas.config":
+                'org.apache.kafka.common.security.plain.PlainLoginModule required username="broker" password="b" user_broker="b";'})
+        for node, name in NAMES.items():
+            self.nodes.settings[node]["advertised.listeners"] += f",INTERNAL://{name}:9094"
+
+    def disrupt(self, quiet: QuietClient) -> None:
+        if isinstance(self.nodes, VltavaNodes):
+            # The cluster's first ACL ends ClusterAction for everybody else. Kafka's nodes would need one each.
+            self.nodes.run_tool("acls", "--add", "--cluster", "--operation", "All", "--allow-principal", "User:ANONYMOUS",
+                                "--allow-host", address_of(OUTSIDE, 4))
+            time.sleep(STEADY_SECONDS)
+        super().disrupt(quiet)
+
+
+class SlowLookupsWithAuthorizer(AdmissionByHost, SlowLookups):
+    pass
+
+
+class FailingLookupsWithAuthorizer(AdmissionByHost, FailingLookups):
+    pass
+
+
 class SwappedAddresses(NameCase):
     """Of the standby controllers, while the active one keeps running."""
 
@@ -366,6 +403,8 @@ FAULTS: dict[str, tuple[type[Case], float]] = {
 }
 CASES: dict[str, tuple[type[Case], float]] = {
     **{f"{name}@{scope}": fault for name, fault in FAULTS.items() for scope in ["all", "one"]},
+    **{f"lookup-{seconds}s-authorizer": (SlowLookupsWithAuthorizer, seconds) for seconds in [15, 5]},
+    "lookup-fails-authorizer": (FailingLookupsWithAuthorizer, 0),
     "distance-with-loss": (DistanceWithLoss, 0.3),
     "thin-link": (ThinLink, 2_000_000 / 8),
     "swapped-addresses": (SwappedAddresses, 0),
