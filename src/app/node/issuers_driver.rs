@@ -23,8 +23,8 @@ use crate::{
 const DOCUMENT_MAX: usize = 1024 * 1024;
 /// The least time between a load and a reload that a client causes, which any client can do.
 const RELOAD_PAUSE: Duration = Duration::from_secs(3);
-/// How long the start waits for the first load. Clients treat a rejected token as fatal, but a provider
-/// that hangs must not keep the other listeners closed.
+/// How long the start waits for the first load. Until then clients with tokens are disconnected, but a
+/// provider that hangs must not keep the other listeners closed.
 const FIRST_LOAD_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a failure it is read again, ever later (`sasl.oauthbearer.jwks.endpoint.retry.backoff.*`).
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
@@ -83,7 +83,12 @@ pub(crate) async fn start(
     };
     let mut all: Vec<_> = urls.into_iter().map(spawn).collect();
     drop(pending);
-    _ = timeout(FIRST_LOAD_TIMEOUT, first_loads.closed()).await;
+    if timeout(FIRST_LOAD_TIMEOUT, first_loads.closed()).await.is_err() {
+        tracing::warn!(
+            "A JWKS has not been loaded yet, and clients that need it are disconnected until it \
+             is. Check the JWKS endpoint and the name servers"
+        );
+    }
     for terms in config.listeners.iter().filter_map(|l| l.sasl.as_ref()?.kerberos.as_ref()) {
         issuers.renew(&terms.keytab, keytab(terms, &**fs)?);
         let (terms, fs, issuers) = (terms.clone(), Arc::clone(fs), Arc::clone(issuers));
@@ -125,16 +130,16 @@ impl JwksLoader {
         drop(pending);
         let mut backoff = RETRY.0;
         loop {
+            let requested = async {
+                sleep(RELOAD_PAUSE).await;
+                self.issuers.reload_requested(&self.url).await;
+            };
             if let Err(why) = result {
                 tracing::warn!("Failed to load the JWKS from {}: {why}", self.url);
-                sleep(backoff).await;
+                _ = timeout(backoff, requested).await;
                 backoff = (backoff * 2).min(RETRY.1);
             } else {
                 backoff = RETRY.0;
-                let requested = async {
-                    sleep(RELOAD_PAUSE).await;
-                    self.issuers.reload_requested(&self.url).await;
-                };
                 _ = timeout(self.terms.refresh, requested).await;
             }
             result = self.load().await;

@@ -281,6 +281,11 @@ impl Exchange {
                 let identity = Identity { principal, by_token: false, until_ms: Some(until) };
                 Ok(Progress::In(identity, Vec::new()))
             }
+            // The token may be valid, so the client is only disconnected here too.
+            Err(oauth::Refused::UnknownKey(_)) if known.issuer.is_missing() => {
+                self.needs_jwks_reload = true;
+                Err(Refusal { told: String::new(), why: "the JWKS has not been loaded yet".into() })
+            }
             Err(why) => {
                 let Some(status) = why.status() else {
                     return Err(Refusal::untold(&why, self.mechanism));

@@ -80,16 +80,38 @@ fn start_controller(jwks: &str, variables: &[(&str, &str)]) -> Node {
     node
 }
 
-/// Authenticates as a node does before gRPC.
 pub(super) fn is_admitted(node: &Node, token: &str) -> bool {
+    authenticate(node, token).0 == 1
+}
+
+/// Authenticates as a node does before gRPC. Returns the status and the length of its message.
+fn authenticate(node: &Node, token: &str) -> (u8, u32) {
     let message = oauth::message(token);
     let length = u32::try_from(message.len()).unwrap().to_be_bytes();
     let mut stream = TcpStream::connect(node.controller_address()).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     stream.write_all(&[&b"NODE\0\0\0\x0bOAUTHBEARER"[..], &length, &message].concat()).unwrap();
-    let mut status = [0];
-    stream.read_exact(&mut status).unwrap();
-    status == [1]
+    let mut head = [0; 5];
+    stream.read_exact(&mut head).unwrap();
+    let [status, length @ ..] = head;
+    (status, u32::from_be_bytes(length))
+}
+
+#[test]
+fn no_token_is_called_invalid_before_the_jwks_has_arrived() {
+    // A refusal without a message, for which a Kafka listener only closes the connection.
+    const DISCONNECTED: (u8, u32) = (2, 0);
+    let [(key, valid), (_, foreign)] = ["ours", "theirs"].map(issue);
+    let provider = Arc::new(Mutex::new(Provider { keys: vec![key], requests: 0 }));
+
+    let stalled = provider.lock().unwrap();
+    let node = start_controller(&serve(&provider), &[]);
+    assert_eq!(authenticate(&node, &valid), DISCONNECTED);
+
+    drop(stalled);
+    eventually("the JWKS is loaded", || is_admitted(&node, &valid));
+    assert_ne!(authenticate(&node, &foreign), DISCONNECTED);
+    assert!(!is_admitted(&node, &foreign));
 }
 
 #[test]

@@ -286,6 +286,11 @@ impl KeySet {
         self.keys.iter().all(|key| key.public == PublicKey::OtherCurve)
     }
 
+    /// Whether this only stands in for a set that has never been loaded.
+    pub(crate) fn is_missing(&self) -> bool {
+        self.loaded_ms.is_none() && self.keys.is_empty()
+    }
+
     /// The key that Kafka chooses (jose4j's `VerificationJwkSelector`). Trying the other candidates
     /// too would accept tokens that Kafka rejects.
     pub(super) fn select(&self, header: &Value) -> Result<&Key, Refused> {
