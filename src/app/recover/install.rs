@@ -2,13 +2,9 @@
 //! directory. While the staging directory exists no node starts, and a repeated run completes the
 //! work.
 
-use std::{
-    net::{TcpStream, ToSocketAddrs as _},
-    sync::Arc,
-    time::Duration,
-};
+use std::sync::Arc;
 
-use super::{Outcome, Survey, at, some};
+use super::{Outcome, at};
 use crate::{
     base::{TopicPartition, ports::Fs},
     config::{ServerConfig, meta_properties::METADATA_LOG},
@@ -18,32 +14,6 @@ use crate::{
     quorum::{begin_with, read_at_rest, salvage},
     record::bootstrap::{FIRST_CHECKPOINT, encode_first},
 };
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Fails if a majority of the controllers that this node knows accepts connections.
-pub(crate) fn check_quorum_is_lost(config: &ServerConfig, own: &Survey) -> Result<(), String> {
-    let configured = config.voters.iter().map(|v| (v.host.clone(), v.port)).collect();
-    let recorded = own.voters.iter().map(|(_, host, port)| (host.clone(), *port)).collect();
-    let lists: [Vec<_>; 3] = [configured, recorded, config.bootstrap_servers.clone()];
-    let all = lists.into_iter().find(|list| !list.is_empty()).unwrap_or_default();
-    let answers = |(host, port): &&(String, u16)| {
-        let mut addresses =
-            (host.trim_matches(['[', ']']), *port).to_socket_addrs().into_iter().flatten();
-        addresses.any(|at| TcpStream::connect_timeout(&at, CONNECT_TIMEOUT).is_ok())
-    };
-    let up: Vec<_> =
-        all.iter().filter(answers).map(|(host, port)| format!("{host}:{port}")).collect();
-    if up.len() * 2 <= all.len() {
-        return Ok(());
-    }
-    Err(format!(
-        "a majority of the controllers is running ({}), so nothing was changed. If the cluster \
-         works, it needs no recovery: a controller without metadata gets it from the others. \
-         Otherwise stop all nodes first",
-        some(up)
-    ))
-}
 
 /// Whether this node's metadata is that of `outcome`, or has grown from it.
 pub(crate) fn is_installed(fs: &Arc<dyn Fs>, config: &ServerConfig, outcome: &Outcome) -> bool {

@@ -18,6 +18,7 @@ mod bucket;
 mod confirm;
 mod fates;
 mod install;
+mod liveness;
 mod mirror;
 mod outcome;
 #[cfg(test)]
@@ -28,7 +29,8 @@ mod topics;
 mod verify;
 
 pub(crate) use confirm::{lift_hold, pending_deletions};
-pub(crate) use install::{check_quorum_is_lost, install, is_installed};
+pub(crate) use install::{install, is_installed};
+pub(crate) use liveness::check_quorum_is_lost;
 pub(crate) use outcome::Outcome;
 pub(crate) use survey::Survey;
 pub(crate) use verify::verify;
