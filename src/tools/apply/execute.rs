@@ -1,18 +1,25 @@
 //! Sends the steps of a plan: once for the cluster to validate them, and once to make them.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
 use super::{
     plan::{Action, Stage, Step},
     subjects::Subjects,
 };
 use crate::{
-    admin::{Admin, AdminError, changes::Change, partitions::address},
+    admin::{Address, Admin, AdminError, changes::Change, partitions::address},
     base::ErrorCode,
     config::policy,
     manage::when_reported,
+    net::{resolver, steps},
     output::note,
     progress::Progress,
     wire::{
@@ -208,26 +215,51 @@ async fn within_quota(
 /// Waits until every broker responds or is fenced. Until it is fenced, one that has just failed counts
 /// as a leader, whose replica is the one to keep.
 async fn await_settled_brokers(admin: &mut Admin) -> Result<(), AdminError> {
-    let deadline = Instant::now() + FENCED_WITHIN;
-    'all: loop {
-        for broker in admin.describe_cluster(false).await?.brokers {
-            let mut probe = admin.manager();
-            let address = address(&broker)?;
-            let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
-            if let Ok(Ok(_)) = timeout(RESPONSE_WITHIN, probe.ask_node(&address, &request)).await {
-                continue;
-            }
-            if Instant::now() >= deadline {
-                return Err(AdminError::Usage(format!(
-                    "Broker {} does not respond, so no replica is removed: check {}:{}.",
-                    broker.broker_id, address.0, address.1
-                )));
-            }
-            sleep(POLL).await;
-            continue 'all;
+    let mut connected = BTreeMap::new();
+    let mut first_miss = None;
+    while let Some((id, (host, port))) = find_silent_broker(admin, &mut connected).await? {
+        if first_miss.get_or_insert_with(Instant::now).elapsed() >= FENCED_WITHIN {
+            return Err(AdminError::Usage(format!(
+                "Broker {id} does not respond, so no replica is removed: check {host}:{port}."
+            )));
         }
-        return Ok(());
+        sleep(POLL).await;
     }
+    Ok(())
+}
+
+/// Probes all unfenced brokers at once. An earlier response would not show that a broker still runs,
+/// so only its connection is kept, in `connected`: the next probe then takes one round trip.
+async fn find_silent_broker(
+    admin: &mut Admin,
+    connected: &mut BTreeMap<i32, Admin>,
+) -> Result<Option<(i32, Address)>, AdminError> {
+    let brokers = admin.describe_cluster(false).await?.brokers;
+    brokers.iter().for_each(|broker| resolver::prefetch(&broker.host));
+    for broker in brokers.iter().filter(|broker| !connected.contains_key(&broker.broker_id)) {
+        _ = resolver::resolve(&broker.host, 0).await;
+    }
+
+    let mut probes = JoinSet::new();
+    for broker in &brokers {
+        let (id, address) = (broker.broker_id, address(broker)?);
+        let mut client = connected.remove(&id).unwrap_or_else(|| admin.manager());
+        probes.spawn(async move {
+            let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+            let response = Box::pin(client.ask_node(&address, &request));
+            let responds = matches!(steps::within(RESPONSE_WITHIN, response).await, Ok(Ok(_)));
+            (id, address, responds.then_some(client))
+        });
+    }
+
+    let mut silent = BTreeMap::new();
+    for (id, address, client) in probes.join_all().await {
+        match client {
+            Some(client) => _ = connected.insert(id, client),
+            None => _ = silent.insert(id, address),
+        }
+    }
+    Ok(silent.pop_first())
 }
 
 async fn replicate(
