@@ -276,6 +276,30 @@ async fn controllers_join_by_themselves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_controller_that_is_slow_to_join_stays_a_learner() {
+    // Longer than the leader lets one attempt to join take.
+    const STALL: Duration = Duration::from_secs(13);
+    let mut c = Cluster::new(true);
+    c.up(1, &[1]).await;
+    let alone = c.commit("alone").await + 1;
+
+    // Node 2 can call the leader, but nobody serves the port that it advertises.
+    let advertised = c.bind(2).await;
+    let elsewhere = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    c.start(2, key(2).directory_id, &[], elsewhere).await;
+    let enrolled = c.described(|d| d.high_watermark > alone).await.high_watermark;
+    tokio::time::sleep(STALL).await;
+    let later = c.described(|_| true).await.high_watermark;
+    assert_eq!(later, enrolled, "the learner was removed, and its transfer began again");
+
+    let routes = c.members[&2].quorum.routes();
+    let listener = serve(advertised, None, None, routes, Arc::new(|_, _| {})).unwrap();
+    c.voters_are(&[1, 2]).await;
+    listener.shutdown().await;
+    c.all_down().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replaced_disk_joins_by_itself() {
     let mut c = Cluster::new(true);
     c.up(1, &[1]).await;
