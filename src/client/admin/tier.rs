@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// The response of each live broker by its id, with a gap for each fenced one.
-pub type Responses = Partial<Vec<(i32, Result<TierResponse, AdminError>)>>;
+type Responses = Partial<Vec<(i32, Result<TierResponse, AdminError>)>>;
 
 impl Admin {
     /// Sends `request` to any broker. `self` is from [`Admin::manager`].
