@@ -13,8 +13,8 @@
 //!   and 11 are files that a crash leaves, whose samples their own tests open.
 //! * 10: version 0.5.0. The same, with restore points.
 //!
-//! This build writes format 12. Its samples are a producer snapshot and a batch of metadata records,
-//! which unit tests read.
+//! This build writes format 13. The samples of formats 12 and 13 are single files and objects, which
+//! unit tests read.
 //!
 //! `OLD=path/to/vltava FORMAT=N cargo test --test nodes formats::write -- --ignored` makes one.
 
