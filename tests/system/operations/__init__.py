@@ -15,8 +15,13 @@ faults show when two of them meet. The oracle is therefore a model of what the m
   world       all of those together: retries, the current faults, and violations
   checks      the cluster against the model
   overload    clients that keep the brokers short of memory while the steps run
+  overlap/    faults, commands and clients at the same time, within one step
+  slow        slow syncs, look-ups and links, for that step
+  reports/    every reporting command, and something for it to show
+  scratch     topics of those steps, which the model does not know
   history     the same run for `vltava histcheck`, as a second opinion
   steps/      what clients, operators and faults do, by subject
+  isolation   the namespaces of one run
   runner      the command line
 
 Rules for steps:
@@ -24,7 +29,7 @@ Rules for steps:
   subsequence of a script is a script, and shrinking needs no knowledge of steps.
 - Steps run one at a time, and retry until their outcome is known, which keeps the model exact. Faults, transactions,
   moves, mirrors and group members outlast the step that began them: that is where features meet. Concurrent producers
-  run within a step, and their records join the model when it ends.
+  run within a step, and their records join the model when it ends. So do the faults and commands of `overlap`.
 - Up to two nodes are faulty, and a step heals them only if it cannot go on otherwise. No fault destroys the last copy
   of a record, so no promise is ever void.
 - A step that asks a tool for an all-clear does not heal first, and at once does the worst that the answer permits. In a

@@ -13,6 +13,7 @@ from harness import disk
 from harness.cluster import Cluster, Node, find_program
 from harness.node import CLUSTER_ID, Vltava, free_ports, properties
 
+from . import slow
 from .script import Layout
 
 #: Timers are short, so that a pause of seconds outlasts each of them. Failure detection has its defaults.
@@ -81,10 +82,11 @@ class Deployment:
 
     def __init__(self, folder: Path, layout: Layout, has_cuts: bool, stack: ExitStack) -> None:
         self.folder, self.layout, self.stack = folder, layout, stack
+        has_namespaces = has_cuts or bool(layout.slow_network)
         combined = 3 if layout.controllers == 3 else 0
         self.scratch = self.mount("scratch", 2048)
         self.cluster = Cluster.make(folder / "cluster", combined, layout.controllers - combined,
-                                    layout.nodes - layout.controllers, changes=SETTINGS | REPLICATED, namespaces=has_cuts,
+                                    layout.nodes - layout.controllers, changes=SETTINGS | REPLICATED, namespaces=has_namespaces,
                                     data=lambda number: self.scratch / f"metadata-{number}")
         #: Without the decommissioned ones.
         self.nodes: dict[int, Node] = dict(self.cluster.nodes)
@@ -95,13 +97,18 @@ class Deployment:
         self.disks = {node.id: self.add_disk(f"disk-{node.id}", layout.last_disk_mib if node.id == layout.nodes else layout.disk_mib)
                       for node in self.brokers()}
         stack.callback(self._kill_all)
+        self.slow_disks = slow.Disks(self.cluster) if layout.slow_disks else None
+        self.names = slow.Names(self.cluster) if layout.slow_network else None
+        self.links = slow.Links(self.cluster) if layout.slow_network else None
         for node in self.nodes.values():
-            (node.row["http_port"],) = [9644] if has_cuts else free_ports(1, node.host)
+            (node.row["http_port"],) = [9644] if has_namespaces else free_ports(1, node.host)
             self.configure(node, {"vltava.http.listener": f"{node.host}:{node.row['http_port']}", "metadata.log.dir": node.data})
             if node.broker:
                 self._configure_broker(node)
             if layout.secured:
                 self.configure(node, AUTHORIZER)
+            if self.names:
+                self.configure(node, {"controller.quorum.voters": self.names.voters})
             if layout.synced:
                 self.configure(node, {"log.flush.interval.messages": 1})
             if layout.min_memory:
@@ -192,6 +199,12 @@ class Deployment:
 
     def brokers(self) -> list[Node]:
         return [node for node in self.nodes.values() if node.broker]
+
+    def servers(self) -> str:
+        return ",".join(f"{node.host}:{node.address[1]}" for node in self.brokers())
+
+    def start(self, node: Node) -> None:
+        node.start(self.slow_disks.gates[node.id].launcher if self.slow_disks else ())
 
     def log_dirs(self, number: int) -> list[Path]:
         return [self.disks[number] / f"log-{index}" for index in range(self.layout.directories)]

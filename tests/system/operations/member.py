@@ -1,12 +1,13 @@
 """A member of a consumer group, as a process: `member.py SERVERS GROUP TOPIC PROTOCOL`.
 
 It prints the partition, offset and id of each record before it commits it, and leaves the group on SIGTERM.
+A fatal error ends it with code 1.
 """
 import signal
 import sys
 import threading
 
-from confluent_kafka import Consumer
+from confluent_kafka import Consumer, KafkaError
 
 
 def main(servers: str, group: str, topic: str, protocol: str) -> None:
@@ -19,7 +20,11 @@ def main(servers: str, group: str, topic: str, protocol: str) -> None:
 
     consumer.subscribe([topic])
     while not is_over.is_set():
-        if (message := consumer.poll(0.2)) is not None and not message.error():
+        if (message := consumer.poll(0.2)) is None:
+            continue
+        if (error := message.error()) and (error.fatal() or error.code() == KafkaError._FATAL):
+            sys.exit(str(error))
+        if not error:
             print(message.partition(), message.offset(), message.headers()[0][0], flush=True)
             consumer.store_offsets(message)
     consumer.close()

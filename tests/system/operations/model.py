@@ -17,6 +17,9 @@ class Violation(Exception):
         super().__init__(f"{kind}: {text}")
         self.kind = kind
 
+    def __reduce__(self) -> tuple[type["Violation"], tuple[str, str]]:
+        return type(self), (self.kind, str(self).removeprefix(f"{self.kind}: "))
+
 
 class Pending(Violation):
     """A violation only if it lasts."""

@@ -6,10 +6,9 @@ and the script for --replay.
 import argparse
 import math
 import os
+import select
 import shutil
-import signal
 import subprocess
-import sys
 import tempfile
 import time
 import traceback
@@ -17,7 +16,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatch
-from itertools import chain, takewhile
+from itertools import chain, islice, takewhile
 from pathlib import Path
 
 from harness.node import ROOT, NotRun
@@ -25,6 +24,7 @@ from security.rights.messages import Messages, of_kafka
 
 from . import search, steps
 from .deployment import Deployment
+from .isolation import Isolated
 from .model import Violation
 from .script import STEPS, Script, Skip
 from .world import World
@@ -36,6 +36,26 @@ class Result:
     ran: list[int] = field(default_factory=list)
     violation: Violation | None = None
     known: list[Violation] = field(default_factory=list)
+    seconds: float = 0
+    #: Of the model, its nodes and its tools.
+    cpu_seconds: float = 0
+
+
+@dataclass
+class Run:
+    name: str
+    script: Script
+    folder: Path
+    process: Isolated[Result]
+
+    def fileno(self) -> int:
+        return self.process.fileno()
+
+    def result(self) -> Result:
+        try:
+            return self.process.result()
+        except ChildProcessError as error:
+            return Result(list(range(len(self.script.calls))), Violation("harness", str(error)))
 
 
 @dataclass
@@ -49,7 +69,7 @@ class Runner:
             return kind != wanted if wanted else any(fnmatch(kind, pattern) for pattern in self.options.known)
 
         def log(text: str) -> None:
-            line = f"{time.strftime('%T', time.gmtime())} {time.monotonic() - began:5.1f} " + text.replace("\n", "\n" + " " * 19)
+            line = f"{time.strftime('%T', time.gmtime())} {time.monotonic() - began:7.3f} " + text.replace("\n", "\n" + " " * 21)
             print(line, file=trace, flush=True)
             if self.options.verbose:
                 print(line, flush=True)
@@ -82,22 +102,40 @@ class Runner:
         if result.violation and is_known(result.violation.kind):
             result.known.append(result.violation)
             result.violation = None
+        result.seconds, result.cpu_seconds = time.monotonic() - began, sum(os.times()[:4])
         return result
+
+    def begin(self, name: str, script: Script, wanted: str | None = None) -> Run:
+        folder = Path(tempfile.mkdtemp(prefix="vltava-operations-"))
+        return Run(name, script, folder, Isolated(lambda: self.play(script, folder, wanted)))
 
     def shrink(self, script: Script, kind: str) -> Script:
         def replay(candidate: Script) -> list[int] | None:
-            with tempfile.TemporaryDirectory(prefix="vltava-operations-") as folder:
-                result = self.play(candidate, Path(folder), kind)
+            run = self.begin("shrinking", candidate, kind)
+            result = run.result()
+            shutil.rmtree(run.folder)
+            if result.violation and result.violation.kind != kind:
+                result.violation = None
             print(f"  {len(candidate.calls)} steps: {'fail' if result.violation else 'pass'}", flush=True)
             return result.ran if result.violation else None
         return search.shrink(script, replay, self.options.shrink)
 
-    def test(self, name: str, script: Script) -> bool:
-        folder, began = Path(tempfile.mkdtemp(prefix="vltava-operations-")), time.monotonic()
-        result = self.play(script, folder)
+    def test(self, scripts: Iterator[tuple[str, Script]]) -> Iterator[bool]:
+        """Whether each has passed, in the order in which they end."""
+        runs: list[Run] = []
+        while True:
+            runs += [self.begin(name, script) for name, script in islice(scripts, self.options.jobs - len(runs))]
+            if not runs:
+                return
+            for run in select.select(runs, [], [])[0]:
+                runs.remove(run)
+                yield self.conclude(run)
+
+    def conclude(self, run: Run) -> bool:
+        name, script, folder, result = run.name, run.script, run.folder, run.result()
         features = " ".join(sorted({STEPS[script.calls[index].name].feature or "" for index in result.ran})).strip()
         print(f"{'FAIL' if result.violation else 'ok':4} {name}: {len(result.ran)} steps in "
-              f"{time.monotonic() - began:.0f} s ({features})", flush=True)
+              f"{result.seconds:.0f} s, {result.cpu_seconds:.0f} s of CPU ({features})", flush=True)
         for violation in result.known:
             print(f"  known: {str(violation).splitlines()[0]}", flush=True)
         if not result.violation and not result.known:
@@ -131,6 +169,9 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--only", action="store_true", help="enable no other features")
     parser.add_argument("--overload", action="store_true",
                         help="run the same steps with the minimum memory budget, beside clients that exhaust it")
+    parser.add_argument("--overlap", action="store_true",
+                        help="add steps in which faults, commands and clients overlap, and reports of a degraded cluster")
+    parser.add_argument("--jobs", type=int, default=1, metavar="N", help="scripts at a time")
     parser.add_argument("--known", action="append", default=[], metavar="KIND",
                         help="print violations of this kind (a glob) and go on")
     parser.add_argument("--shrink", type=float, default=600, metavar="SECONDS", help="for each failure; 0 for none")
@@ -141,6 +182,8 @@ def parse() -> argparse.Namespace:
     options = parser.parse_args()
     if not options.seeds and not options.replay:
         parser.error("pass --seeds or --replay")
+    if options.jobs < 1:
+        parser.error("--jobs must be at least 1")
     try:
         options.scripts = {str(file): Script.parse(file.read_text()) for file in options.replay}
     except (OSError, ValueError) as error:
@@ -162,13 +205,13 @@ def add_overload(name: str, script: Script) -> tuple[str, Script]:
 def main() -> int:
     options = parse()
     scripts: Iterator[tuple[str, Script]] = chain(options.scripts.items(), generate(options))
+    if options.overlap:
+        scripts = ((f"{name} --overlap", search.add_overlap(script)) for name, script in scripts)
     if options.overload:
         scripts = (add_overload(name, script) for name, script in scripts)
     if options.print:
         print("\n".join(f"# {name}\n{script}" for name, script in scripts), end="")
         return 0
-    # On SIGTERM it still kills its nodes and unmounts their disks.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     results: list[bool] = []
     try:
         if os.geteuid() != 0:
@@ -176,8 +219,7 @@ def main() -> int:
         jars = subprocess.run([ROOT / "scripts/peer/resolve"], stdout=subprocess.PIPE, text=True, check=True).stdout
         runner = Runner(options, of_kafka(jars.strip()))
         deadline = time.monotonic() + 60 * options.minutes
-        for name, script in takewhile(lambda _: time.monotonic() < deadline, scripts):
-            results.append(runner.test(name, script))
+        results.extend(runner.test(takewhile(lambda _: time.monotonic() < deadline, scripts)))
     except NotRun as reason:
         print(f"not run: {reason}\n{results.count(True)} passed, {results.count(False)} failed, 1 skipped")
         return int(not all(results))

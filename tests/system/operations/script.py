@@ -21,6 +21,7 @@ class Step:
     action: Action
     #: The step occurs in the seeds that enable this feature; in all seeds if it is None.
     feature: str | None
+    #: 0: no seed draws it, so it changes no script. `search.add_overlap` inserts those.
     weight: int
     #: The values of each argument. A script may omit the first.
     choices: Mapping[str, Sequence[Value]]
@@ -66,6 +67,10 @@ class Layout:
     min_memory: int = 0
     #: 1: the clients of `overload` run beside all steps.
     pressure: int = 0
+    #: 1: a step can delay the syncs of the nodes.
+    slow_disks: int = 0
+    #: 1: a step can delay look-ups, and delay or drop packets between nodes. Like cuts, it excludes `s3`.
+    slow_network: int = 0
 
 
 @dataclass(frozen=True)

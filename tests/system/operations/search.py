@@ -14,6 +14,8 @@ from hypothesis.internal.conjecture import engine
 from harness.node import CACHE
 
 from .script import STEPS, TOPICS, Call, Layout, Script, Value
+from .steps.degraded_reports import STATES
+from .steps.overlap import SLOW_DISKS, SLOW_NETWORKS
 
 # Not in the working directory.
 set_hypothesis_home_dir(CACHE / "hypothesis")
@@ -21,7 +23,7 @@ SETTINGS = settings(database=None, deadline=None, suppress_health_check=list(Hea
 
 
 def features() -> list[str]:
-    return sorted({step.feature for step in STEPS.values() if step.feature})
+    return sorted({step.feature for step in STEPS.values() if step.feature and step.weight})
 
 
 @st.composite
@@ -78,6 +80,28 @@ def generate(number: int, required: Collection[str], length: int, adds_features:
 
     collect()
     return drawn[-1]
+
+
+def add_overlap(script: Script) -> Script:
+    """Inserts the steps that no seed draws. The script itself seeds their places and arguments."""
+    chance, calls = Random(str(script)), list(script.calls)
+
+    def insert(name: str, **fixed: Value) -> None:
+        arguments = {key: chance.choice(values) for key, values in STEPS[name].choices.items()}
+        # After the first topics exist.
+        calls.insert(chance.randint(min(2 * len(TOPICS), len(calls)), len(calls)), Call(name, arguments | fixed))
+
+    conditions = SLOW_DISKS + (SLOW_NETWORKS if script.layout.store == "directory" else [])
+    slow = chance.choice(["none", chance.choice(conditions)])
+    insert("overlap", slow=slow, **({} if slow == "none" else {"bursts": 1}))
+
+    has_bucket = any(STEPS[call.name].feature == "bucket" for call in calls)
+    is_possible = {"failing-bucket": has_bucket, "hidden-topics": script.layout.secured}
+    insert("report_degraded", state=chance.choice([state for state in STATES if is_possible.get(state, True)]))
+
+    layout = replace(script.layout, slow_disks=script.layout.slow_disks | (slow in SLOW_DISKS),
+                     slow_network=script.layout.slow_network | (slow in SLOW_NETWORKS))
+    return Script(layout, calls)
 
 
 def subsequences(indexes: Sequence[int]) -> st.SearchStrategy[tuple[int, ...]]:

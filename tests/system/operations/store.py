@@ -35,6 +35,13 @@ class Directory:
     def set_writable(self, is_writable: bool) -> None:
         disk.run("mount", "-o", "remount,rw" if is_writable else "remount,ro", self.path)
 
+    def set_readable(self, is_readable: bool) -> None:
+        """Otherwise it is like the empty mount point of a network file system."""
+        if is_readable:
+            disk.run("umount", "--lazy", self.path)
+        else:
+            disk.run("mount", "-t", "tmpfs", "-o", "ro", "tmpfs", self.path)
+
     def export(self, target: Path) -> None:
         shutil.copytree(self.path, target)
 
@@ -46,12 +53,13 @@ class S3(doubles.S3):
         super().__init__()
         #: Uploads of these objects fail.
         self.rejects: Callable[[str], bool] | None = None
+        self.is_readable = True
         self.keys = deployment.stack.enter_context(doubles.s3(self)).keys()
         self.prefix = self.keys[URL].rpartition("/")[2] + "/"
 
     def admit(self, request: doubles.Request) -> None:
         super().admit(request)
-        if request.method == "PUT" and self.rejects and self.rejects(request.key):
+        if not self.is_readable or (request.method == "PUT" and self.rejects and self.rejects(request.key)):
             raise doubles.Rejection(403, "AccessDenied", "Access Denied")
 
     def contents(self) -> dict[str, bytes]:
@@ -67,6 +75,9 @@ class S3(doubles.S3):
 
     def set_writable(self, is_writable: bool) -> None:
         self.is_full = not is_writable
+
+    def set_readable(self, is_readable: bool) -> None:
+        self.is_readable = is_readable
 
     def export(self, target: Path) -> None:
         for name, content in self.contents().items():

@@ -1,10 +1,11 @@
-"""What goes on between the requests of steps: brokers that stop responding, and brokers that are fenced."""
+"""What goes on between the requests of steps: brokers that stop responding or are fenced, and nodes that spin."""
 import re
 import threading
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
+from typing import Self
 
 from harness import probe
 from harness.cluster import Node
@@ -15,6 +16,8 @@ FENCED = re.compile(rb"roker (\d+) was fenced: ")
 INTERVAL_SECONDS = 0.5
 #: The silence after which a witness names a broker, and two heartbeats.
 PROBE_SECONDS = 1 + 2 * 0.25
+#: A node spins if it is busy for this share of each interval, until it has used so much CPU time.
+BUSY_SHARE, SPIN_CPU_SECONDS = 0.8, 3
 
 
 def names_silent_brokers(witness: Node) -> bool:
@@ -92,3 +95,50 @@ class Fences:
                 self.positions[path] += len(lines)
                 fenced.update(map(int, FENCED.findall(lines)))
         return fenced
+
+
+class Spins(threading.Thread):
+    """Notes a node that never rests. On a busy host a spin gets little CPU, but its thread is always ready to run."""
+
+    def __init__(self, nodes: Iterable[Node]) -> None:
+        super().__init__()
+        self.nodes = list(nodes)
+        self.culprit: str | None = None
+        #: Set after each interval in which all nodes have rested.
+        self.is_calm = False
+        self.is_over = threading.Event()
+
+    def __enter__(self) -> Self:
+        self.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.is_over.set()
+        self.join()
+
+    @staticmethod
+    def sample(node: Node) -> dict[Path, list[float]]:
+        """The seconds that each thread has run, and has waited for a CPU."""
+        threads = {}
+        with suppress(OSError):
+            for task in Path(f"/proc/{node.pid}/task").iterdir():
+                with suppress(OSError):
+                    threads[task] = [int(field) / 1e9 for field in (task / "schedstat").read_text().split()[:2]]
+        return threads
+
+    def run(self) -> None:
+        before, began = {node: self.sample(node) for node in self.nodes}, time.monotonic()
+        # The CPU time of each node since it last rested.
+        streaks = dict.fromkeys(self.nodes, 0.0)
+        while not self.is_over.wait(INTERVAL_SECONDS):
+            after, now = {node: self.sample(node) for node in self.nodes}, time.monotonic()
+            for node, threads in after.items():
+                spent = [(ran - before[node][task][0], waited - before[node][task][1])
+                         for task, (ran, waited) in threads.items() if task in before[node]]
+                cpu = sum(ran for ran, _ in spent)
+                is_busy = max([cpu, *map(sum, spent)]) > BUSY_SHARE * (now - began)
+                streaks[node] = streaks[node] + cpu if is_busy else 0
+                if streaks[node] > SPIN_CPU_SECONDS and not self.culprit:
+                    self.culprit = f"node {node.id} has used {streaks[node]:.0f} s of CPU without a rest, at {time.strftime('%T', time.gmtime())}"
+            self.is_calm |= not any(streaks.values())
+            before, began = after, now

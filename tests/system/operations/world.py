@@ -34,6 +34,8 @@ DOWN = {"kill", "stop", "power_cut"}
 #: Under these a leader may go on acknowledging, and be replaced at any time, even soon after they end.
 LINGERING = {"cut_one_way", "fill"}
 CUTS = {"isolate", "cut_one_way", "cut_follower"}
+#: The prefix of the topics of `scratch`.
+SCRATCH = "scratch-"
 
 
 def micros() -> int:
@@ -94,6 +96,9 @@ class World:
         if kind not in self._parts:
             self._parts[kind] = kind(self)
         return self._parts[kind]
+
+    def has_part(self, kind: Callable[["World"], object]) -> bool:
+        return kind in self._parts
 
     def report(self, violation: Violation) -> None:
         """For a violation after which the run can go on."""
@@ -240,7 +245,8 @@ class World:
         def compare() -> None:
             wanted = {topic.name: topic.id for topic in self.model.live()}
             for node in self.sound_brokers():
-                found = {name: topic.id for name, topic in self.client.metadata(node.address).topics.items() if name[0] != "_"}
+                found = {name: topic.id for name, topic in self.client.metadata(node.address).topics.items()
+                         if not name.startswith(("_", SCRATCH))}
                 if found != wanted:
                     raise Pending("topics-differ", f"broker {node.id} has {found}, not {wanted}")
         self.insist("metadata", compare)
@@ -293,6 +299,12 @@ class World:
         self.await_topics()
 
     def start(self, nodes: Collection[Node]) -> None:
+        for node in nodes:
+            self.deployment.start(node)
+        self.await_ready(nodes)
+
+    def await_ready(self, nodes: Collection[Node]) -> None:
+        """From now on they must keep running."""
         def check() -> None:
             # A node whose decommission has ended is not let in again.
             for node in (node for node in nodes if node.id not in self.leaving):
@@ -301,12 +313,18 @@ class World:
                     raise Pending("not-ready", f"node {node.id}: {text}")
 
         self.is_settled = False
-        for node in nodes:
-            node.start()
-            self.running.add(node.id)
+        self.running.update(node.id for node in nodes)
         self.insist("start", check, heals=False)
         self.note_fences()
         self._serving.update(node.id for node in nodes)
+
+    def stop_watching(self, nodes: Collection[Node]) -> None:
+        """Until `await_ready` they may be in any state."""
+        numbers = {node.id for node in nodes}
+        self.running -= numbers
+        self._serving -= numbers
+        self.is_settled = False
+        self.endanger()
 
     def stop(self, nodes: Collection[Node], hands_over: bool = True, is_cleared: bool = False) -> None:
         """Cleanly. A second signal ends the wait for other brokers to take the leaderships. `is_cleared`: by

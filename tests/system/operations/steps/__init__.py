@@ -12,6 +12,7 @@ from . import (
     console,
     consumers,
     declared,
+    degraded_reports,
     disks,
     forks,
     load,
@@ -19,6 +20,7 @@ from . import (
     mirror,
     nodes,
     outages,
+    overlap,
     placement,
     points,
     producers,
@@ -30,8 +32,8 @@ from . import (
 )
 
 #: Importing a module registers its steps.
-MODULES = [access, all_clear, bucket, console, consumers, declared, disks, forks, load, members, mirror, nodes, outages, placement,
-           points, producers, record_tools, recovery, restores, schemas, topics]
+MODULES = [access, all_clear, bucket, console, consumers, declared, degraded_reports, disks, forks, load, members, mirror, nodes,
+           outages, overlap, placement, points, producers, record_tools, recovery, restores, schemas, topics]
 
 
 def begin(world: World, features: Collection[str | None]) -> None:

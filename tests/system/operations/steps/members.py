@@ -24,6 +24,7 @@ class Group:
         self.era = (0, 0)
         self.members: list[subprocess.Popen[bytes]] = []
         self.output = world.deployment.folder / "members.txt"
+        self.log = world.deployment.folder / "members-log.txt"
         world.deployment.stack.callback(self.kill)
 
     def kill(self) -> None:
@@ -48,6 +49,8 @@ def finish(world: World) -> None:
         return
 
     def compare() -> None:
+        if any(member.poll() is not None for member in group.members):
+            raise Violation("client-fatal", f"a member has ended: {group.log.read_text().splitlines()[-1:]}")
         delivered = group.delivered()
         world.model.expire(now_ms())
         for partition in set(topic.partitions) - world.spoiled:
@@ -85,9 +88,8 @@ def join_group(world: World, topic: str, protocol: str) -> None:
         group.era = era(world)
         group.output.write_text("")
 
-    servers = ",".join(f"{node.host}:{node.address[1]}" for node in world.deployment.brokers())
-    with open(group.output, "ab") as output, open(group.output.with_name("members-log.txt"), "ab") as log:
-        command = [sys.executable, "-P", str(PROGRAM), servers, group.name, group.topic.name, group.protocol]
+    with open(group.output, "ab") as output, open(group.log, "ab") as log:
+        command = [sys.executable, "-P", str(PROGRAM), world.deployment.servers(), group.name, group.topic.name, group.protocol]
         group.members.append(subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=log))
 
 

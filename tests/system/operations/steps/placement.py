@@ -184,7 +184,7 @@ def balance(world: World, then: str) -> None:
     with supervised(world, lambda *_: bool(plan["moves"]) or not is_small(world)):
         world.tool("balance", "run", "--no-wait")
         finish_moves(world)
-    if world.tool("balance", "plan").text.endswith("nothing to move.") and is_small(world) and not world.model.racks:
+    if world.tool("balance", "plan").stdout.rstrip().endswith("nothing to move.") and is_small(world) and not world.model.racks:
         counts = Counter(number for replicas in assignments(world).values() for number in replicas)
         spread = [counts[node.id] for node in world.sound_brokers()]
         if max(spread) - min(spread) > 2 + 0.16 * max(spread):
