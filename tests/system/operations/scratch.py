@@ -3,6 +3,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from .client import TOPIC, Address, ok
 from .model import Pending
+from .steps.mirror import Copy
 from .steps.topics import TOPIC_EXISTS, remove_topics
 from .world import SCRATCH, World
 
@@ -50,10 +51,14 @@ class Scratch:
         self.world.insist("configs", lambda: self.world.client.alter_configs(TOPIC, topic, {key: value}))
         self.world.insist("configs", compare)
 
-    def remove(self, names: Collection[str] | None = None) -> None:
-        """By default all of them."""
+    def clear(self) -> None:
+        """A mirror keeps what its source has deleted, and would not be promoted with it."""
+        self.remove([name for name in self.world.insist("metadata", self.world.client.metadata).topics if name.startswith(SCRATCH)])
+        if self.world.has_part(Copy) and (copy := self.world.part(Copy)).exists and copy.node.alive():
+            copy.tool("topics", "--delete", "--if-exists", "--topic", f"{SCRATCH}.*")
+
+    def remove(self, names: Collection[str]) -> None:
         topics = self.world.insist("metadata", self.world.client.metadata).topics
-        names = names or [name for name in topics if name.startswith(SCRATCH)]
         remove_topics(self.world, [topics[name].id for name in names])
         self._await_topics(names, False)
 

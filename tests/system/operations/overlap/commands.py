@@ -20,6 +20,7 @@ from ..world import World
 
 #: A failure with one of these leaves the outcome open. Every other failure is definite.
 INDEFINITE = re.compile(r"outcome is unknown|timed out|TimeoutException|disconnected", re.IGNORECASE)
+PROGRESS = re.compile(r"^waiting for .*", re.MULTILINE)
 #: Some of Kafka's tools exit with 0 after such a line.
 ERROR = re.compile(r"^Error", re.MULTILINE)
 
@@ -155,7 +156,7 @@ class Command:
 
         is_applied = self.world.insist("command", self.change.is_applied)
         has_failed = code or ERROR.search(text)
-        self.is_open |= bool(has_failed and INDEFINITE.search(text))
+        self.is_open |= bool(has_failed and INDEFINITE.search(PROGRESS.sub("", text)))
         if not has_failed and not is_applied:
             self.world.report(Violation("false-success", f"nothing has changed, but {outcome}"))
         if has_failed and is_applied and not self.is_open:

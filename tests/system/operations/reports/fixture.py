@@ -97,4 +97,4 @@ def remove(world: World) -> None:
     """Empty groups and transactional ids stay, as those of other steps do."""
     if world.deployment.layout.secured:
         world.insist("access", partial(set_acls, world, False))
-    world.part(Scratch).remove()
+    world.part(Scratch).clear()

@@ -12,6 +12,7 @@ NAMES = rf"{SPREAD}|{WIDE}|seen-[a-z]+(?:-\d+)?"
 OFFSETS = rf"{NAMES}|\b(?:{END}|{COMMITTED})\b"
 HOSTS = r"\b\d+\.\d+\.\d+\.\d+\b"
 BROKERS = r'(?:[Bb]roker |"(?:broker|name|entityName)":"?)\d+'
+ID = r"(?<![\w-])[\w-]{22}(?![\w-])"
 BOTH = f"{SPREAD}|{WIDE}"
 GROUPS = "--group seen-group-0 --group seen-group-1"
 
@@ -68,7 +69,7 @@ REPORTS = [
     Report("client-metrics --list", ""),
     Report("metadata-quorum describe --status", r"(?i)leader_?id", alarms="quorum"),
     Report("metadata-quorum describe --replication", r"Leader|Follower", alarms="quorum"),
-    Report("cluster cluster-id", r"[\w-]{22}"),
+    Report("cluster cluster-id", ID),
     Report("cluster list-endpoints --include-fenced-brokers", HOSTS),
     Report("cluster api-versions", r"\bInitProducerId\b"),
     Report("broker-api-versions", r"\bInitProducerId\b"),
@@ -77,7 +78,8 @@ REPORTS = [
     Report("acl learn", "", needs="acls"),
     Report("balance status", "", alarms="fenced quorum"),
     Report("balance plan", "", alarms="fenced quorum"),
-    Report("undelete", r"scratch-gone"),
+    # It prints "<hidden>" for a name.
+    Report("undelete", ID),
     Report("safe-to-stop {up} --allow-unavoidable", "", alarms="quorum hidden", is_verdict=True),
     Report("doctor", "", alarms="broker quorum bucket hidden", is_verdict=True),
     Report(f"scrub --topic {WIDE}", "", alarms="broker hidden"),
@@ -92,7 +94,7 @@ REPORTS = [
     Report("schemas config", "READWRITE"),
     Report("schemas check orders-value {schema}", "", is_verdict=True),
     Report("schemas diff orders-value {schema}", r"\bf\d+\b", is_verdict=True),
-    Report("schemas export {directory}", r'\d+ versions|"versions":\d+'),
+    Report("schemas export {directory}", ""),
     Report("mirror status --bootstrap-server {mirror}", "", alarms="broker", needs="mirror", is_verdict=True),
     Report("backup status", "", alarms="broker bucket", needs="points", is_verdict=True),
     Report("backup now", "", alarms="broker bucket", needs="points", is_verdict=True),

@@ -164,4 +164,4 @@ def overlap(world: World, topic: str, seed: int, bursts: int, protocol: str, slo
         checks.data(world)
         world.expect("doctor", lambda: check_doctor(world, before))
         check_spins(world, spins)
-    scratch.remove()
+    scratch.clear()
