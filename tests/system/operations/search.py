@@ -97,7 +97,9 @@ def add_overlap(script: Script) -> Script:
 
     has_bucket = any(STEPS[call.name].feature == "bucket" for call in calls)
     is_possible = {"failing-bucket": has_bucket, "hidden-topics": script.layout.secured}
-    insert("report_degraded", state=chance.choice([state for state in STATES if is_possible.get(state, True)]))
+    # It starts over a hundred processes, and has few variants.
+    if chance.randrange(3) == 0:
+        insert("report_degraded", state=chance.choice([state for state in STATES if is_possible.get(state, True)]))
 
     layout = replace(script.layout, slow_disks=script.layout.slow_disks | (slow in SLOW_DISKS),
                      slow_network=script.layout.slow_network | (slow in SLOW_NETWORKS))
