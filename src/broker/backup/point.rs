@@ -216,11 +216,12 @@ impl Draft<'_> {
     }
 
     /// Remembers that the oldest points are gone, which [`Draft::line`] takes as it finds.
-    fn shortened(&self, had_points: bool) -> Option<pb::Shortened> {
+    fn shortened(&self) -> Option<pb::Shortened> {
         let Header { number, clock_ms, .. } = self.header;
         let is_shortened = match self.parent {
             Some(parent) => self.lowest > parent.header.oldest,
-            None => had_points && self.lowest == number,
+            // The brokers remember the last number, also if the bucket has no point left.
+            None => number > 1 && self.lowest == number,
         };
 
         let until_ms = clock_ms.saturating_add(self.retention_ms);
@@ -363,7 +364,7 @@ impl Draft<'_> {
             timeline: self.timeline,
             own_from: continued.map_or(first_own, |old| old.body.own_from),
             doubts: doubts(&collected),
-            shortened: self.shortened(Backups::of(before.tiers()).is_active()),
+            shortened: self.shortened(),
             partitions,
             groups,
             groups_behind_ms,

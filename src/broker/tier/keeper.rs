@@ -15,6 +15,7 @@ pub(super) struct Terms<'a> {
     pub(super) epoch: i64,
     pub(super) newest_epoch: i64,
     pub(super) period_ms: i64,
+    pub(super) uses_points: bool,
 }
 
 /// The answer to the [`Effect`] of the same name.
@@ -164,8 +165,10 @@ impl<'a> Step<'a> {
     }
 
     fn needs_new_token(&self) -> bool {
-        let Terms { token, newest_epoch, .. } = self.terms;
-        token.state() == TokenState::Initial || newest_epoch > token.covers
+        let Terms { token, newest_epoch, uses_points, .. } = self.terms;
+        token.state() == TokenState::Initial
+            || newest_epoch > token.covers
+            || (uses_points && token.is_first())
     }
 
     fn renew(&mut self) -> Effect {
@@ -211,12 +214,33 @@ mod tests {
     /// The action of a keeper in `epoch`, if the newest owner object has `newest`.
     fn action(token: &str, epoch: i64, newest: &str, more: Vec<Event>) -> Effect {
         let token = Token::parse(token);
-        let (mut step, _) =
-            Step::start(Terms { token, epoch, newest_epoch: epoch, period_ms: 1000 });
+        let terms =
+            Terms { token, epoch, newest_epoch: epoch, period_ms: 1000, uses_points: false };
+        action_with(terms, newest, more)
+    }
+
+    fn action_with(terms: Terms<'_>, newest: &str, more: Vec<Event>) -> Effect {
+        let (mut step, _) = Step::start(terms);
         let generation = Token::parse(newest).generation;
         let owner = Owner { generation, cluster_id: String::new(), token: newest.to_owned() };
         let first = step.on(Event::Owner(Some(owner).filter(|_| !newest.is_empty())));
         more.into_iter().fold(first, |_, event| step.on(event))
+    }
+
+    #[test]
+    fn with_points_the_first_token_is_replaced_once_it_has_its_object() {
+        let action = |token, newest, more| {
+            let token = Token::parse(token);
+            let terms =
+                Terms { token, epoch: 7, newest_epoch: 7, period_ms: 1000, uses_points: true };
+            action_with(terms, newest, more)
+        };
+        let empty = vec![Event::Unclaimed(true), Event::Heartbeat(None), Event::Owner(None)];
+        let rotate = Action::Rotate { is_new_lineage: false, succeeded: None };
+
+        assert_eq!(action("a.1.x.7", "", empty), Effect::Act(Action::Publish));
+        assert_eq!(action("a.1.x.7", "a.1.x.7", vec![]), Effect::Act(rotate));
+        assert_eq!(action("a.2.y.7", "a.2.y.7", vec![]), Effect::Act(Action::Beat));
     }
 
     #[test]

@@ -68,6 +68,11 @@ pub(crate) fn is_conflict(why: &str) -> bool {
     why.starts_with(&format!("the controller responded with {}", ErrorCode::InvalidUpdateVersion))
 }
 
+/// Points are active before the cluster has claimed its bucket, so that alone says nothing.
+fn may_have_points(tiers: &Tiers, token: Token<'_>) -> bool {
+    Backups::of(tiers).is_active() && !token.is_first()
+}
+
 impl Tier {
     /// From now on it writes only while the token covers this broker epoch.
     pub fn follow_epoch(&self, epoch: watch::Receiver<i64>) {
@@ -119,7 +124,7 @@ impl Tier {
                 }
                 let has_backup = self.has_any_backup().await?;
                 // A bucket without what this cluster has uploaded was emptied, or is not mounted.
-                let has_uploaded = Backups::of(tiers).is_active()
+                let has_uploaded = may_have_points(tiers, token)
                     || tiers.heads().values().any(|head| head.has_segments());
                 Ok(!has_backup && !has_uploaded)
             }
@@ -289,8 +294,13 @@ impl Keeper<'_> {
     /// Returns the milliseconds until the next step.
     async fn step(&self, image: &Image, token: Token<'_>) -> Result<i64, KeeperError> {
         let (tier, period_ms) = (self.tier, self.period_ms());
-        let terms =
-            Terms { token, epoch: self.epoch(), newest_epoch: newest_epoch(image), period_ms };
+        let terms = Terms {
+            token,
+            epoch: self.epoch(),
+            newest_epoch: newest_epoch(image),
+            period_ms,
+            uses_points: Backups::of(image.tiers()).is_active(),
+        };
         let (mut step, mut effect) = Step::start(terms);
         loop {
             let newest = step.newest.as_ref();
@@ -470,7 +480,7 @@ impl Keeper<'_> {
             }
             let has_uploaded = image.tiers().heads().values().any(|head| head.has_segments());
             if !has_uploaded
-                && Backups::of(image.tiers()).is_active()
+                && may_have_points(image.tiers(), token)
                 && newest.is_none()
                 && !tier.has_any_backup().await.map_err(text)?
             {

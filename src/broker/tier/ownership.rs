@@ -14,6 +14,8 @@
 //!   the two is told from another cluster's claim.
 //! - A token that begins a lineage because the owner object was lost names the token of the last
 //!   heartbeat. So the bucket stays this cluster's while the store rejects the new object.
+//! - A cluster with restore points replaces its first token once that has its object. So a later
+//!   token tells an emptied bucket from one that has rejected the first write.
 //! - A copy that starts while the original is down is known by its directory (`disk_driver`). One
 //!   that is not replaces the token, which the original notices.
 //! - A cluster that starts from old disks finds a newer backup of its metadata, and stops too.
@@ -115,6 +117,11 @@ impl<'a> Token<'a> {
     #[must_use]
     pub fn is_copy(&self) -> bool {
         self.state() == TokenState::Copy
+    }
+
+    /// Whether the bucket may never have had an owner object of this cluster.
+    pub(super) fn is_first(&self) -> bool {
+        self.state() == TokenState::Initial || self.generation == 1
     }
 
     fn unique(&self) -> &'a str {
