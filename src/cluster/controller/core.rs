@@ -92,7 +92,12 @@ pub struct Core {
     policy: Policy,
     voters: Voters,
     has_fixed_voters: bool,
+    /// When it last gave up the quorum leadership because it heard no broker.
+    yielded_at: Option<Mono>,
 }
+
+/// If the brokers are really gone, each voter yields once, and the last one fences them.
+const YIELD_INTERVAL_MS: i64 = 300_000;
 
 /// `core` under `vltava.quorum.fixed.voters`. Not a method, since the library exports [`Core`].
 #[must_use]
@@ -118,6 +123,7 @@ impl Core {
             policy,
             voters,
             has_fixed_voters: false,
+            yielded_at: None,
         }
     }
 
@@ -295,6 +301,16 @@ impl Core {
     /// Whether it hears no broker at all, and has postponed fencing them.
     pub(super) fn is_in_doubt(&self) -> bool {
         self.active.as_ref().is_some_and(|active| active.sessions.is_in_doubt())
+    }
+
+    /// Whether to transfer the quorum leadership now: another voter may hear the brokers.
+    pub(super) fn take_yield(&mut self, now: Mono) -> bool {
+        let is_due = self.yielded_at.is_none_or(|at| at.after_ms(YIELD_INTERVAL_MS) <= now);
+        let yields = is_due && self.is_in_doubt();
+        if yields {
+            self.yielded_at = Some(now);
+        }
+        yields
     }
 
     /// When [`Core::on_deadline`] has something to do if nothing happens before.

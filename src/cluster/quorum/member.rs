@@ -537,7 +537,7 @@ impl Quorum {
         self.transfer_leadership().await
     }
 
-    async fn transfer_leadership(&self) -> bool {
+    pub(crate) async fn transfer_leadership(&self) -> bool {
         let (raft, node_id) = (&self.raft.0, self.settings.node_id);
         Handover { raft, node_id, caller: &self.caller, changes: &self.changes }.run().await
     }

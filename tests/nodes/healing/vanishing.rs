@@ -43,3 +43,19 @@ fn a_leader_that_no_follower_can_dial_hands_over_and_is_named() {
     let (status, text) = node.get("/healthz?isr", "*/*").unwrap();
     assert!(status == 503 && text.contains("network of brokers 3"), "{text}");
 }
+
+#[test]
+fn a_controller_that_hears_no_broker_lets_another_one_lead() {
+    use Roles::{Broker, Controller};
+    let cluster = Cluster::with(&[Controller, Controller, Controller, Broker, Broker], "");
+    let (deaf, brokers) = (cluster.active(), &cluster.nodes[3..]);
+
+    // To the controller, this is the same as a link that drops everything.
+    brokers.iter().for_each(|broker| broker.freeze());
+    cluster.nodes[deaf].await_log("another voter may hear the brokers");
+    eventually("another controller is active", || cluster.active() != deaf);
+
+    brokers.iter().for_each(|broker| broker.thaw());
+    cluster.await_brokers();
+    assert_eq!(cluster.nodes[deaf].said("was fenced"), [""; 0]);
+}

@@ -474,6 +474,13 @@ impl Run {
         }
         self.commit(epoch, draft, waiting).await;
         self.core.responded(&heard, self.clock.now());
+        if self.quorum.voters().len() > 1 && self.core.take_yield(now.mono) {
+            tracing::warn!(
+                "Transferring the quorum leadership: another voter may hear the brokers"
+            );
+            let quorum = Arc::clone(&self.quorum);
+            tokio::spawn(async move { quorum.transfer_leadership().await });
+        }
         if let Some(voter) = self.core.voter_to_remove()
             && self.removal.as_ref().is_none_or(JoinHandle::is_finished)
         {
