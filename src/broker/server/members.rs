@@ -167,8 +167,14 @@ impl Gate for Members {
             }
             // In any order: the name of a dead host may take long to fail.
             let hosts = cluster_hosts(&self.controller, &self.image());
-            let all: FuturesUnordered<_> = hosts.into_iter().map(matches).collect();
-            all.any(std::future::ready).await
+            let all: FuturesUnordered<_> = hosts.iter().cloned().map(matches).collect();
+            if all.any(std::future::ready).await {
+                return true;
+            }
+
+            let voters = self.controller.handle.voters();
+            let voters: Vec<_> = voters.into_iter().map(|voter| voter.host).collect();
+            hosts.iter().any(|name| resolver::was_lost_with(name, host, &voters))
         })
     }
 

@@ -72,6 +72,13 @@ pub async fn resolves_to(host: &str, address: IpAddr) -> bool {
     SYSTEM.resolves_to(host, address.to_canonical()).await
 }
 
+/// Whether `host` had `address` until it went missing together with most of `witnesses`, which are
+/// names that must exist. A resolver that falls back to a server without the zone reports that.
+#[must_use]
+pub fn was_lost_with(host: &str, address: IpAddr, witnesses: &[String]) -> bool {
+    SYSTEM.was_lost_with(host, address.to_canonical(), witnesses)
+}
+
 /// Waits until one of `servers` has an address, or all their look-ups have failed. For use before a
 /// short timeout: a tool that has just started knows no name, and may make only one attempt.
 pub async fn await_any(servers: &[(String, u16)]) {
@@ -171,8 +178,8 @@ struct Name {
     ended: Option<Instant>,
     /// Of the last look-up that ended.
     failure: Option<io::Error>,
-    /// Whether DNS has said "no such name" since it gave `addresses`.
-    is_deleted: bool,
+    /// When DNS first said "no such name" after it gave `addresses`.
+    deleted_at: Option<Instant>,
     was_slow: bool,
 }
 
@@ -184,7 +191,11 @@ impl Name {
     }
 
     fn has(&self, address: IpAddr) -> bool {
-        !self.is_deleted && self.addresses.iter().any(|at| at.ip().to_canonical() == address)
+        self.deleted_at.is_none() && self.had(address)
+    }
+
+    fn had(&self, address: IpAddr) -> bool {
+        self.addresses.iter().any(|at| at.ip().to_canonical() == address)
     }
 
     fn outcome(&self, host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
@@ -203,11 +214,13 @@ impl Name {
         match outcome {
             Ok(addresses) => {
                 self.addresses = addresses;
-                self.is_deleted = false;
+                self.deleted_at = None;
                 (self.was_slow && !was_slow).then(|| format!("took {} ms", took.as_millis()))
             }
             Err(error) => {
-                self.is_deleted |= error.kind() == io::ErrorKind::NotFound;
+                if error.kind() == io::ErrorKind::NotFound {
+                    self.deleted_at.get_or_insert(self.began);
+                }
                 let error = self.failure.insert(error);
                 let last = self.addresses.first().filter(|_| !had_failed)?.ip();
                 Some(format!("failed, so {last} stays in use: {error}"))
@@ -275,6 +288,20 @@ impl Resolver {
         // The name may have moved to this address, so a denial waits for the look-up.
         let decided = name.wait_for(|name| name.has(address) || name.ended.is_some()).await;
         decided.is_ok_and(|name| name.has(address))
+    }
+
+    fn was_lost_with(&self, host: &str, address: IpAddr, witnesses: &[String]) -> bool {
+        let state = self.state.lock();
+        let find = |host: &str| state.names.get(host).map(watch::Sender::borrow);
+        let lost = find(host).filter(|name| name.had(address)).and_then(|name| name.deleted_at);
+        let Some(lost_at) = lost else { return false };
+
+        // Each name is noticed at its own next look-up.
+        let is_along = |witness: &&String| {
+            let deleted_at = find(witness).and_then(|name| name.deleted_at);
+            deleted_at.is_some_and(|at| at <= lost_at + 2 * PREFETCH_INTERVAL)
+        };
+        2 * witnesses.iter().filter(is_along).count() > witnesses.len()
     }
 
     fn inspect(&self, host: &str, test: impl FnOnce(&Name) -> bool) -> bool {
@@ -349,7 +376,7 @@ impl State {
             began,
             ended: None,
             failure: None,
-            is_deleted: false,
+            deleted_at: None,
             was_slow: false,
         };
         self.names.entry(host.to_owned()).or_insert_with(|| watch::Sender::new(name)).clone()
@@ -455,6 +482,35 @@ pub(super) mod tests {
         assert!(!tokio::join!(admits(2), answer(down())).0, "an outage revives no deleted name");
         answer(Ok(at(2))).await;
         assert!(admits(2).await, "the name is back");
+    }
+
+    #[tokio::test]
+    async fn a_missing_name_keeps_its_address_only_if_most_witnesses_went_with_it() {
+        let (resolver, _respond) = scripted();
+        let start = Instant::now();
+        let delete = |host: &str, seconds| {
+            let name = Name {
+                addresses: at(1),
+                began: start,
+                ended: Some(start),
+                failure: None,
+                deleted_at: Some(start + Duration::from_secs(seconds)),
+                was_slow: false,
+            };
+            resolver.state.lock().names.insert(host.to_owned(), watch::Sender::new(name));
+        };
+        let voters = ["v1", "v2", "v3"].map(str::to_owned);
+        let is_kept = |host, address| resolver.was_lost_with(host, at(address)[0].ip(), &voters);
+
+        delete("removed", 0);
+        delete("broker", 1000);
+        delete("v1", 1010);
+        assert!(!is_kept("broker", 1), "one voter is no majority");
+
+        delete("v2", 1020);
+        assert!(is_kept("broker", 1));
+        assert!(!is_kept("broker", 2), "it never had that address");
+        assert!(!is_kept("removed", 1), "an outage revives no deleted name");
     }
 
     #[test]

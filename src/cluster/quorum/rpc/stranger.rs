@@ -69,7 +69,8 @@ async fn identify(caller: &Caller, at: &str, key: &str) -> Option<String> {
             if !is_no_http2(caller, at).await {
                 return None;
             }
-            "responds, but is not a Vltava controller: check the host and port in"
+            "rejects this node, as its log then explains, or is not a Vltava controller: check the \
+             host and port in"
         }
     };
     Some(format!("{at} {what} {key}"))
