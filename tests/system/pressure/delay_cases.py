@@ -14,7 +14,7 @@ from harness.node import until
 
 from . import wire
 from .deployment import NODES, TARGET, Deployment, VltavaNodes, retry
-from .network import NAMES, OUTSIDE, SPARE, NameServer, Router, address_of, enter
+from .network import NAMES, NXDOMAIN, OUTSIDE, SPARE, NameServer, Router, address_of, enter
 from .quiet import QuietClient
 from .syncs import SyncGate
 
@@ -229,6 +229,14 @@ class FailingLookupsWithAuthorizer(AdmissionByHost, FailingLookups):
     pass
 
 
+class MissingNamesWithAuthorizer(FailingLookupsWithAuthorizer):
+    """As when the resolver falls back to a public server, which lacks the cluster's zone."""
+
+    def prepare(self) -> None:
+        super().prepare()
+        self.dns.failure = NXDOMAIN
+
+
 class SwappedAddresses(NameCase):
     """Of the standby controllers, while the active one keeps running."""
 
@@ -405,6 +413,7 @@ CASES: dict[str, tuple[type[Case], float]] = {
     **{f"{name}@{scope}": fault for name, fault in FAULTS.items() for scope in ["all", "one"]},
     **{f"lookup-{seconds}s-authorizer": (SlowLookupsWithAuthorizer, seconds) for seconds in [15, 5]},
     "lookup-fails-authorizer": (FailingLookupsWithAuthorizer, 0),
+    "lookup-missing-authorizer": (MissingNamesWithAuthorizer, 0),
     "distance-with-loss": (DistanceWithLoss, 0.3),
     "thin-link": (ThinLink, 2_000_000 / 8),
     "swapped-addresses": (SwappedAddresses, 0),

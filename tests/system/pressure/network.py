@@ -140,6 +140,7 @@ class NameServer:
         self.affected: set[int] = set()
         self.delay = 0.0
         self.fails = False
+        self.failure = SERVFAIL
         #: Queries of affected nodes, by host.
         self.hits: Counter[int] = Counter()
 
@@ -172,7 +173,7 @@ class NameServer:
         asker = ip_address(sender[0]).packed[-1]
         is_affected = asker in self.affected
         self.hits[asker] += is_affected
-        code = SERVFAIL if is_affected and self.fails else NOERROR if host else NXDOMAIN
+        code = self.failure if is_affected and self.fails else NOERROR if host else NXDOMAIN
 
         record = b""
         if host and code == NOERROR and RECORD_VERSIONS.get(kind) in self.versions:
