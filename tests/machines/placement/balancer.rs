@@ -382,5 +382,8 @@ fn a_reverted_move_claims_no_space_and_keeps_its_new_replica_until_the_read_back
 
     f.w.confirm("t", reverted[0]);
     f.live(1000);
-    assert_eq!((f.count_on(2), f.w.image().management().moves().len()), (2, 2));
+    // Broker 1 also balances its own directories.
+    let moves = f.w.image().management().moves().values();
+    let between_brokers = moves.filter(|m| m.directory.is_none()).count();
+    assert_eq!((f.count_on(2), between_brokers), (2, 2));
 }
