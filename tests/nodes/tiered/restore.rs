@@ -240,7 +240,7 @@ fn an_offset_is_not_restored_to_a_topic_that_took_the_name_while_its_coordinator
 
 #[test]
 fn a_restore_that_stops_at_a_corrupt_segment_has_not_taken_the_bucket() {
-    let bucket = lost_cluster("");
+    let bucket = lost_cluster(SECURE);
     let segment = bucket.objects(".log").into_iter().min().unwrap();
     let mut content = fs::read(&segment).unwrap();
     let at = content.len() / 2;
@@ -252,7 +252,7 @@ fn a_restore_that_stops_at_a_corrupt_segment_has_not_taken_the_bucket() {
         all.map(|entry| entry.unwrap().file_name()).collect::<std::collections::BTreeSet<_>>()
     };
     let before = owners();
-    let cluster = Cluster::of(1, &bucket.settings());
+    let cluster = Cluster::of(1, &(bucket.settings() + SECURE));
     assert_fails(run(cluster.node(1), " --max-replication-factor 1 --force"), "is corrupt");
     assert_eq!(owners(), before);
 }

@@ -23,7 +23,6 @@ fn on_small_disks(roles: &[Roles], settings: &str) -> Option<(Cluster, Vec<Tmpfs
     }
     cluster.nodes.iter().for_each(Node::await_listening);
     cluster.await_brokers();
-    await_first_point(cluster.node(1));
     Some((cluster, disks))
 }
 
@@ -41,6 +40,7 @@ fn a_tiered_topic_of_five_times_the_disks_is_restored_beside_a_producer() {
     let configs = [("internal.segment.bytes", "2100000"), ("file.delete.delay.ms", "0")];
     node.make(&tiered(requests::place("t", &[&[1, 2, 3]]), &configs));
     node.make(&requests::place("live", &[&[1, 2, 3]]));
+    await_first_point(node);
 
     let count = ((5 * DISK_MIB) << 20).div_ceil(RECORD_BYTES).next_multiple_of(10) as i64;
     let free_mib = || disks.iter().map(Tmpfs::free_mib).min().unwrap();
@@ -81,6 +81,7 @@ fn a_restore_that_does_not_fit_is_rejected_or_pauses_on_each_replica() {
     };
     let node = cluster.node(1);
     plain(node, &[1, 2], &[("min.insync.replicas", "1")]);
+    await_first_point(node);
     write(node, 0..3000);
     point(node);
 
