@@ -180,6 +180,8 @@ struct Name {
     failure: Option<io::Error>,
     /// When DNS first said "no such name" after it gave `addresses`.
     deleted_at: Option<Instant>,
+    /// When DNS last gave `addresses`.
+    found_at: Option<Instant>,
     was_slow: bool,
 }
 
@@ -215,6 +217,7 @@ impl Name {
             Ok(addresses) => {
                 self.addresses = addresses;
                 self.deleted_at = None;
+                self.found_at = self.ended;
                 (self.was_slow && !was_slow).then(|| format!("took {} ms", took.as_millis()))
             }
             Err(error) => {
@@ -296,10 +299,10 @@ impl Resolver {
         let lost = find(host).filter(|name| name.had(address)).and_then(|name| name.deleted_at);
         let Some(lost_at) = lost else { return false };
 
-        // Each name is noticed at its own next look-up.
+        // A witness that was found later shows that DNS had the zone, and so `host` is deleted.
         let is_along = |witness: &&String| {
-            let deleted_at = find(witness).and_then(|name| name.deleted_at);
-            deleted_at.is_some_and(|at| at <= lost_at + 2 * PREFETCH_INTERVAL)
+            let name = find(witness).filter(|name| name.deleted_at.is_some());
+            name.is_some_and(|name| name.found_at < Some(lost_at))
         };
         2 * witnesses.iter().filter(is_along).count() > witnesses.len()
     }
@@ -377,6 +380,7 @@ impl State {
             ended: None,
             failure: None,
             deleted_at: None,
+            found_at: None,
             was_slow: false,
         };
         self.names.entry(host.to_owned()).or_insert_with(|| watch::Sender::new(name)).clone()
@@ -488,13 +492,14 @@ pub(super) mod tests {
     async fn a_missing_name_keeps_its_address_only_if_most_witnesses_went_with_it() {
         let (resolver, _respond) = scripted();
         let start = Instant::now();
-        let delete = |host: &str, seconds| {
+        let delete = |host: &str, found, deleted| {
             let name = Name {
                 addresses: at(1),
                 began: start,
                 ended: Some(start),
                 failure: None,
-                deleted_at: Some(start + Duration::from_secs(seconds)),
+                deleted_at: Some(start + Duration::from_secs(deleted)),
+                found_at: Some(start + Duration::from_secs(found)),
                 was_slow: false,
             };
             resolver.state.lock().names.insert(host.to_owned(), watch::Sender::new(name));
@@ -502,12 +507,12 @@ pub(super) mod tests {
         let voters = ["v1", "v2", "v3"].map(str::to_owned);
         let is_kept = |host, address| resolver.was_lost_with(host, at(address)[0].ip(), &voters);
 
-        delete("removed", 0);
-        delete("broker", 1000);
-        delete("v1", 1010);
+        delete("removed", 0, 30);
+        delete("broker", 10, 40);
+        delete("v1", 31, 50);
         assert!(!is_kept("broker", 1), "one voter is no majority");
 
-        delete("v2", 1020);
+        delete("v2", 35, 60);
         assert!(is_kept("broker", 1));
         assert!(!is_kept("broker", 2), "it never had that address");
         assert!(!is_kept("removed", 1), "an outage revives no deleted name");
