@@ -422,7 +422,7 @@ impl Quorum {
         self.changes.remove(key, timeout).await?;
         // Raft lets it lead as a learner, but brokers send their requests only to voters.
         if key.id == self.settings.node_id {
-            self.transfer_leadership().await;
+            self.transfer_leadership(None).await;
         }
         Ok(())
     }
@@ -534,12 +534,12 @@ impl Quorum {
     /// more may be committed.
     pub async fn hand_over(&self) -> bool {
         self.handed_over.store(true, Ordering::Relaxed);
-        self.transfer_leadership().await
+        self.transfer_leadership(None).await
     }
 
-    pub(crate) async fn transfer_leadership(&self) -> bool {
-        let (raft, node_id) = (&self.raft.0, self.settings.node_id);
-        Handover { raft, node_id, caller: &self.caller, changes: &self.changes }.run().await
+    pub(crate) async fn transfer_leadership(&self, avoided: Option<NodeId>) -> bool {
+        let (raft, node_id, changes) = (&self.raft.0, self.settings.node_id, &self.changes);
+        Handover { raft, node_id, avoided, caller: &self.caller, changes }.run().await
     }
 
     /// Hands leadership over, unless that was tried, and stops.

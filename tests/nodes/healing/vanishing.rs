@@ -54,6 +54,9 @@ fn a_controller_that_hears_no_broker_lets_another_one_lead() {
     brokers.iter().for_each(|broker| broker.freeze());
     cluster.nodes[deaf].await_log("another voter may hear the brokers");
     eventually("another controller is active", || cluster.active() != deaf);
+    for controller in &cluster.nodes[..3] {
+        controller.await_log("This node is the active controller");
+    }
 
     brokers.iter().for_each(|broker| broker.thaw());
     cluster.await_brokers();

@@ -479,7 +479,9 @@ impl Run {
                 "Transferring the quorum leadership: another voter may hear the brokers"
             );
             let quorum = Arc::clone(&self.quorum);
-            tokio::spawn(async move { quorum.transfer_leadership().await });
+            // It may have yielded for the same reason.
+            let predecessor = quorum.leader_heard().map(|(node, _)| node);
+            tokio::spawn(async move { quorum.transfer_leadership(predecessor).await });
         }
         if let Some(voter) = self.core.voter_to_remove()
             && self.removal.as_ref().is_none_or(JoinHandle::is_finished)

@@ -21,6 +21,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 pub(crate) struct Handover<'a> {
     pub(crate) raft: &'a Raft,
     pub(crate) node_id: NodeId,
+    /// The last choice, however much of the log it has.
+    pub(crate) avoided: Option<NodeId>,
     pub(crate) caller: &'a Caller,
     pub(crate) changes: &'a VoterChanges,
 }
@@ -61,7 +63,10 @@ impl Handover<'_> {
         let replication = now.replication.as_ref().filter(|_| now.state == ServerState::Leader)?;
         let mut others = self.changes.voters();
         others.retain(|v| v.id != self.node_id);
-        others.sort_by_key(|v| std::cmp::Reverse(replication.get(&v.id).copied().flatten()));
+        others.sort_by_key(|v| {
+            let replicated = replication.get(&v.id).copied().flatten();
+            (Some(v.id) == self.avoided, std::cmp::Reverse(replicated))
+        });
         (!others.is_empty()).then_some(others)
     }
 
