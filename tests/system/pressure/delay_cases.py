@@ -14,7 +14,16 @@ from harness.node import until
 
 from . import wire
 from .deployment import NODES, TARGET, Deployment, VltavaNodes, retry
-from .network import NAMES, NXDOMAIN, OUTSIDE, SPARE, NameServer, Router, address_of, enter
+from .network import (
+    NAMES,
+    NXDOMAIN,
+    OUTSIDE,
+    SPARE,
+    NameServer,
+    Router,
+    address_of,
+    enter,
+)
 from .quiet import QuietClient
 from .syncs import SyncGate
 
