@@ -1,6 +1,9 @@
 //! What a stop left of moves between log directories: a copy that is not whole is completed, one
 //! whose replica is gone takes its place, and of two replicas of a partition the one stays that the
 //! metadata knows (`LogManager.loadLog`, `recoverAbandonedFutureLogs`).
+//!
+//! A copy whose move cannot continue becomes a stray. Nothing was read back in its place, and what
+//! the metadata lacks is no decision (`log/gate`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,8 +13,11 @@ use std::{
 use crate::{
     base::{TopicPartition, Uuid},
     log::{
-        DirState, Leftover, Log, LogError, LogInit, Recovery, gate::Reason, integrity::read_back,
-        names::Fate,
+        DirState, Leftover, Log, LogInit, Recovery,
+        dir::future,
+        gate::Reason,
+        integrity::read_back,
+        names::{self, Fate},
     },
     metadata::Image,
     replica::{settings::PartitionSettings, table::ReplicaTable},
@@ -52,8 +58,7 @@ pub(super) fn settle(table: &ReplicaTable, states: &[DirState], image: &Image) -
         for copy in state.leftovers.iter().filter(|l| l.fate == Fate::Future) {
             let tp = &copy.tp;
             let log_dir = &table.dirs()[dir].log_dir;
-            let (now, twice) =
-                (table.clock.now(), settled.resumed.iter().any(|(_, l)| l.tp == *tp));
+            let twice = settled.resumed.iter().any(|(_, l)| l.tp == *tp);
             match (said(table, image, tp), homes.get(tp)) {
                 (Some(_), Some(dirs)) if !dirs.contains(&dir) && !twice => {
                     settled.resumed.push((dir, copy.clone()));
@@ -73,11 +78,30 @@ pub(super) fn settle(table: &ReplicaTable, states: &[DirState], image: &Image) -
                         "Ignoring a future replica whose current replica was not found"
                     );
                 }
-                _ => log_dir.delete_leftover(copy, Reason::MoveAbandoned, now.mono),
+                (Some(_), Some(_)) => {
+                    let why = "the current replica is beside it, or another move continues";
+                    keep_as_stray(table, dir, copy, why);
+                }
+                (None, _) => {
+                    keep_as_stray(table, dir, copy, "the partition is not assigned to this broker");
+                }
             }
         }
     }
     settled
+}
+
+/// Renames the future replica `copy` in directory `dir` to `*-stray`, which is kept and reported.
+fn keep_as_stray(table: &ReplicaTable, dir: usize, copy: &Leftover, why: &str) {
+    let log_dir = &table.dirs()[dir].log_dir;
+    let unique = table.entropy.uuid();
+    tracing::warn!(copy = copy.name, "Renaming the future replica to *-stray: {why}");
+
+    log_dir.adopt_future(&copy.tp, &copy.name);
+    match future::set_aside(log_dir, &copy.tp, unique) {
+        Ok(()) => log_dir.note_stray(&names::doomed_dir(&copy.tp, unique, Fate::Stray)),
+        Err(e) => tracing::error!(copy = copy.name, "Failed to rename the future replica: {e}"),
+    }
 }
 
 /// The move of `tp` ended between the two renames, or somebody put a directory back.
@@ -148,20 +172,9 @@ pub(super) fn resume(
             // Copies have no place in checkpoints, and are few.
             recovery: Recovery::Unclean { recovery_point: 0 },
         };
-        let opened = Log::open(Arc::clone(log_dir), init, now);
-        let gone = |e: LogError| {
-            tracing::warn!(
-                copy = copy.name,
-                "Discarding a future replica that failed to open: {e}"
-            );
-            let due = now.mono;
-            if let Err(e) = log_dir.drop_future(&copy.tp, table.entropy.uuid(), due) {
-                tracing::error!(copy = copy.name, "Failed to delete the future replica: {e}");
-            }
-        };
-        match opened {
+        match Log::open(Arc::clone(log_dir), init, now) {
             Ok(log) => table.resume_move(&slot, dir, log),
-            Err(e) => gone(e),
+            Err(e) => keep_as_stray(table, dir, &copy, &format!("it failed to open: {e}")),
         }
     }
 }

@@ -17,7 +17,7 @@
 //! A copy goes only if another was read back, or a committed decision gives its records up.
 //! - Within a broker, the reason carries a [`ReadBack`], which only `integrity/read_back` can make.
 //!   The future replica of a cancelled move goes after a scrub of the current one
-//!   (`replica/dirs/cancelled_driver`).
+//!   (`replica/dirs/cancelled_driver`). One that a start cannot resume becomes a stray.
 //! - Between brokers, the controller commits a removal once the leader has confirmed the read-back
 //!   (`replica/handover`), whether the move completes or is cancelled (`metadata/reverts`).
 //! - A descriptor can be a copy too: the scrub saves a deleted file if it fits.

@@ -275,3 +275,34 @@ fn the_future_replica_of_a_deleted_topic_goes_although_the_current_one_is_corrup
     assert!(tool(node, "topics --delete --topic t").is_ok());
     eventually("the future replica goes", || node.on_disk(to, "t").is_empty());
 }
+
+#[test]
+fn future_replicas_that_a_start_cannot_resume_become_strays() {
+    let mut cluster = Cluster::with_brokers(1, "");
+    cluster.node(2).place("t", &[&[2]]);
+    cluster.node(2).produce("t", 10, 100);
+    let (from, to) = home(cluster.node(2), "t");
+    cluster.node_mut(2).kill();
+
+    // Beside its current replica; with another topic's id, so that it fails to open; of no topic.
+    let futures = [(from, "t"), (to, "t"), (to, "unknown")];
+    let other_id = "version: 0\ntopic_id: AQEBAQEBAQEBAQEBAQEBAQ\n";
+    for (dir, topic) in futures {
+        let name = format!("{topic}-0.{}-future", "ab".repeat(16));
+        let path = cluster.node(2).dir.join(dir).join(name);
+        fs::create_dir(&path).unwrap();
+        fs::write(path.join("partition.metadata"), other_id).unwrap();
+    }
+    cluster.node_mut(2).restart();
+    let node = cluster.node(2);
+    eventually("it is up", || node.partition("t", 0).is_some_and(|p| p.leader_id == 2));
+
+    for (dir, topic) in futures {
+        let names = node.on_disk(dir, topic);
+        assert!(names.iter().any(|name| name.ends_with("-stray")), "{topic} in {dir}: {names:?}");
+    }
+    eventually("doctor reports them", || {
+        tool(node, "doctor").unwrap_or_else(|said| said).contains("stray")
+    });
+    check(&cluster, 2, "t", &[10]);
+}

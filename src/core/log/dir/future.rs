@@ -75,7 +75,7 @@ impl LogDir {
     /// is a fresh id.
     ///
     /// # Errors
-    /// `Full`, `Io`, `Offline`: the next start finds it and removes it.
+    /// `Full`, `Io`, `Offline`: the next start finds a future replica.
     pub fn drop_future(
         &self,
         tp: &TopicPartition,
