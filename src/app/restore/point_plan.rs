@@ -25,11 +25,12 @@ use crate::{
         record::decode_batch,
         tiers::{ENABLE, Head, Summary},
     },
+    net::bucket::StoreErrorKind,
     pb::{
         backup::{Departed, Partition, Selection},
         tier::{Config, PartitionHead, Topic},
     },
-    tier::{Tier, is_archived},
+    tier::Tier,
 };
 
 const COPY_DISABLE: &str = "remote.log.copy.disable";
@@ -344,9 +345,11 @@ impl Plan {
         for ((name, entry), of_tier) in entries.iter().zip(of_tier) {
             let of_chain = of_chains.remove(&point::key_of(entry)).unwrap_or_default();
             let all = of_tier.map_err(text)?.into_iter().chain(of_chain);
-            problems.extend(all.map(|defect| match is_archived(&defect) {
-                true => Risk::UnreadableObjects.problem(format!("{name}: {defect}")),
-                false => Problem::missing(format!("{name}: {defect}")),
+            problems.extend(all.map(|defect| match StoreErrorKind::of(&defect) {
+                StoreErrorKind::Archived => {
+                    Risk::UnreadableObjects.problem(format!("{name}: {defect}"))
+                }
+                _ => Problem::missing(format!("{name}: {defect}")),
             }));
         }
         problems.dedup();

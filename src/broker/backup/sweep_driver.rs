@@ -20,11 +20,9 @@ use crate::{
     base::Mono,
     log::gate::Reason,
     metadata::{backup::Backups, tiers::Key},
-    net::bucket::StoreError,
+    net::bucket::{StoreError, StoreErrorKind},
     pb::backup::{Link, Partition},
-    tier::{
-        backup_driver::ReadError, hold::Kept, is_archived, names::Folder, rebuild_driver::Wanted,
-    },
+    tier::{backup_driver::ReadError, hold::Kept, names::Folder, rebuild_driver::Wanted},
 };
 
 /// Partitions that are looked at together.
@@ -54,7 +52,7 @@ pub(super) struct Chores {
 
 /// Whether another attempt may succeed, so that `error` says nothing about the object.
 fn is_transient(error: &StoreError) -> bool {
-    matches!(error, StoreError::Failed(..)) && !is_archived(error)
+    StoreErrorKind::of(error) == StoreErrorKind::Failed
 }
 
 /// The objects that a lifecycle rule archives first.

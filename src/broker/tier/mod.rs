@@ -74,7 +74,6 @@ pub use self::{
     objects_driver::{Newest, SegmentIndex},
     pace_driver::Pace,
     points_driver::configure_backup,
-    probe_driver::is_archived,
     read_driver::{Miss, Remote, RemoteRead},
     rebuild_driver::newest_after,
 };

@@ -23,14 +23,6 @@ fn nonce_name(nonce: &str) -> String {
     format!("{PROBES}/shared-{}", crc32c(nonce.as_bytes()) % NONCE_NAMES)
 }
 
-/// Whether `error` is about an object in a storage class that cannot be read at once. Unlike other
-/// failed requests, another attempt reads the same. The released [`StoreError`] can gain no variant
-/// for that, but its text begins with the cause.
-#[must_use]
-pub fn is_archived(error: &StoreError) -> bool {
-    matches!(error, StoreError::Failed(_, why) if why.starts_with("the object is archived"))
-}
-
 impl Tier {
     /// Writes, lists, reads and deletes an object.
     ///

@@ -5,6 +5,7 @@
 
 use std::error::Error;
 
+use super::StoreError;
 use crate::security::tls::check_openssl;
 
 /// Of the request, and of the response, which is an XML document.
@@ -13,6 +14,39 @@ const RESPONSE_CHARS_MAX: usize = 400;
 
 pub(super) const NO_CONDITIONAL_WRITES: &str = "the store does not support conditional writes \
     (If-None-Match), which keep two clusters from owning one bucket: upgrade it, or use another";
+
+/// Begins the description of [`StoreErrorKind::Archived`], and of nothing else.
+const ARCHIVED: &str = "the object is archived: restore it to a storage class that can be read at \
+    once, and exclude the prefix from the lifecycle rule that archives it";
+
+/// What a [`StoreError`] says about its object.
+///
+/// That type and the port that returns it are released, and can gain no variant or field. So the
+/// kind crosses the port in the description, which only this file writes and reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StoreErrorKind {
+    /// There is no such object.
+    Missing,
+    /// It is not what was written.
+    Corrupt,
+    /// Its storage class cannot be read at once. Another attempt fails the same way.
+    Archived,
+    /// Nothing: the request failed, and another attempt may succeed.
+    Failed,
+}
+
+impl StoreErrorKind {
+    /// The kind of `error`.
+    #[must_use]
+    pub fn of(error: &StoreError) -> Self {
+        match error {
+            StoreError::Missing(_) => Self::Missing,
+            StoreError::Corrupt(..) => Self::Corrupt,
+            StoreError::Failed(_, why) if why.starts_with(ARCHIVED) => Self::Archived,
+            StoreError::Failed(..) => Self::Failed,
+        }
+    }
+}
 
 /// An error with its sources, on one line.
 #[derive(Debug)]
@@ -67,8 +101,7 @@ impl Cause {
         Some(if self.lacks_bucket() {
             "the bucket does not exist: create it, or correct vltava.remote.storage.url"
         } else if self.has_code(&["InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"]) {
-            "the object is archived: restore it to a storage class that can be read at once, and \
-             exclude the prefix from the lifecycle rule that archives it"
+            ARCHIVED
         } else if self.has(&["with Object Lock parameters"]) {
             "the bucket has Object Lock, which requires checksums: set \
              vltava.remote.storage.s3.checksum=true"
@@ -156,6 +189,21 @@ mod tests {
             ("403 Forbidden", "RetentionPolicyNotMet", "retention policy"),
         ] {
             assert!(response("t", status, code).describe().contains(words), "{code}");
+        }
+    }
+
+    #[test]
+    fn only_the_response_code_makes_an_object_archived() {
+        for (name, code, kind) in [
+            ("t", "InvalidObjectState", StoreErrorKind::Archived),
+            ("t", "BlobArchived", StoreErrorKind::Archived),
+            ("t", "BlobBeingRehydrated", StoreErrorKind::Archived),
+            ("InvalidObjectState", "AccessDenied", StoreErrorKind::Failed),
+            (ARCHIVED, "Unknown", StoreErrorKind::Failed),
+        ] {
+            let why = response(name, "403 Forbidden", code).describe();
+            let error = StoreError::Failed(name.to_owned(), why);
+            assert_eq!(StoreErrorKind::of(&error), kind, "{error}");
         }
     }
 

@@ -16,7 +16,7 @@ use std::{collections::BTreeMap, fmt, ops::Range};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 
-pub use self::{cloud::UPLOAD_BYTES_MAX, connect::open};
+pub use self::{causes::StoreErrorKind, cloud::UPLOAD_BYTES_MAX, connect::open};
 
 /// Why a request did not succeed, by what the caller can do.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
