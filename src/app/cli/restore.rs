@@ -136,6 +136,7 @@ fn plan(bucket: &Bucket, verifies: bool) -> Result<String, String> {
         let (keeps_expired, now_ms) = (bucket.keep_expired, tier.clock.now().wall_ms);
         let target = Target { defaults, keeps_expired, now_ms };
         let mut plan = Box::pin(Plan::read(tier, &target, &bucket.choices())).await?;
+        plan.note_space(!tier.is_read_only());
         if !verifies {
             plan.check_readable(tier).await;
         }

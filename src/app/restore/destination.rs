@@ -89,6 +89,11 @@ fn sum(bytes: impl Iterator<Item = u64>) -> u64 {
     bytes.fold(0, u64::saturating_add)
 }
 
+/// What all replicas take together.
+fn needed_bytes(demands: &[Demand]) -> u64 {
+    sum(demands.iter().map(|d| d.bytes.saturating_mul(d.replicas as u64)))
+}
+
 /// Why no placement fits `demands` on `brokers`, each of which is a list of file systems.
 fn shortage(demands: &[Demand], brokers: &[Vec<u64>]) -> Option<String> {
     for Demand { bytes, replicas } in demands.iter().filter(|demand| demand.bytes > 0) {
@@ -104,7 +109,7 @@ fn shortage(demands: &[Demand], brokers: &[Vec<u64>]) -> Option<String> {
     // A broker has at most one replica of each partition, however large its disks are.
     let once = sum(demands.iter().map(|demand| demand.bytes));
     let usable = sum(brokers.iter().map(|disks| sum(disks.iter().copied()).min(once)));
-    let needed = sum(demands.iter().map(|d| d.bytes.saturating_mul(d.replicas as u64)));
+    let needed = needed_bytes(demands);
     (usable < needed).then(|| {
         format!(
             "the replicas need {} MiB, but the brokers can spare {} MiB for them",
@@ -115,18 +120,8 @@ fn shortage(demands: &[Demand], brokers: &[Vec<u64>]) -> Option<String> {
 }
 
 impl Plan {
-    /// Adds a problem if the disks of `brokers` cannot take the topics that are not among
-    /// `existing`, which an interrupted run has created.
-    pub(super) fn check_space(&mut self, brokers: &[Broker], existing: &[String]) {
-        let mut disks = Vec::new();
-        for Broker { id, available_bytes, .. } in brokers {
-            disks.push(available_bytes.clone().unwrap_or_else(|why| {
-                output::warn([Gap::unchecked(format!("the disk space of broker {id}"), why)]);
-                vec![u64::MAX]
-            }));
-        }
-
-        let may_upload = brokers.iter().all(|broker| !broker.is_read_only);
+    /// Of each partition of the topics that are not among `existing`.
+    fn demands(&self, existing: &[String], may_upload: bool) -> Vec<Demand> {
         let mut demands = Vec::new();
         for topic in self.backup.topics.iter().filter(|topic| !existing.contains(&topic.name)) {
             let sizes: Vec<u64> = match &self.sources {
@@ -139,6 +134,37 @@ impl Plan {
             let replicas = usize::try_from(topic.replication_factor).unwrap_or(0);
             demands.extend(sizes.into_iter().map(|bytes| Demand { bytes, replicas }));
         }
+        demands
+    }
+
+    /// Notes what [`Self::check_space`] will require, for a command that has no cluster to ask. The
+    /// disks of its own host prove nothing: it may be any host, and the cluster has others.
+    pub(crate) fn note_space(&mut self, may_upload: bool) {
+        let demands = self.demands(&[], may_upload);
+        let largest = demands.iter().map(|demand| demand.bytes).max().unwrap_or(0);
+
+        self.notes.push(format!(
+            "the restore needs {} MiB of disk space for all replicas, and {} MiB on one disk for \
+             each replica of the largest partition, besides the reserve that it leaves free. \
+             `vltava restore run` checks the brokers' disks first",
+            needed_bytes(&demands).div_ceil(1 << 20),
+            largest.div_ceil(1 << 20)
+        ));
+    }
+
+    /// Adds a problem if the disks of `brokers` cannot take the topics that are not among
+    /// `existing`, which an interrupted run has created.
+    pub(super) fn check_space(&mut self, brokers: &[Broker], existing: &[String]) {
+        let mut disks = Vec::new();
+        for Broker { id, available_bytes, .. } in brokers {
+            disks.push(available_bytes.clone().unwrap_or_else(|why| {
+                output::warn([Gap::unchecked(format!("the disk space of broker {id}"), why)]);
+                vec![u64::MAX]
+            }));
+        }
+
+        let may_upload = brokers.iter().all(|broker| !broker.is_read_only);
+        let demands = self.demands(existing, may_upload);
 
         if let Some(why) = shortage(&demands, &disks) {
             self.problems.push(Risk::LowSpace.problem(format!(

@@ -116,6 +116,24 @@ fn a_restore_that_does_not_fit_is_rejected_or_pauses_on_each_replica() {
 }
 
 #[test]
+fn a_plan_states_the_disk_space_that_the_restore_needs() {
+    let (cluster, _bucket) = start(2, POINTS);
+    let node = cluster.node(1);
+    plain(node, &[1, 2], &[]);
+    await_first_point(node);
+    write(node, 0..3000);
+    point(node);
+
+    for (words, needs) in [
+        ("plan", "needs 6 MiB of disk space for all replicas, and 3 MiB on one disk"),
+        ("plan --topic t --as x --tiered", "needs 0 MiB"),
+    ] {
+        let said = restore(node, words).unwrap();
+        assert!(said.contains(needs), "{words}: {said}");
+    }
+}
+
+#[test]
 fn transactions_that_span_segments_keep_their_outcome_on_the_way_to_the_tier() {
     let (cluster, bucket, _) = saved("transaction.partition.verification.enable=false\n", &[], 10);
     let node = cluster.node(1);
