@@ -149,15 +149,17 @@ fn ids_skip_once_in_a_copy_without_the_log() {
 }
 
 #[test]
-fn ids_skip_once_after_an_import() {
-    let mut log = Log::default();
-    log.expect(&[
-        ("PUT /mode", "{'mode':'IMPORT'}", "IMPORT"),
-        ("POST /subjects/a/versions", r"{'id':7,'schema':'\'int\''}", "'id':7"),
-        ("POST /subjects/b/versions", r"{'id':8,'schema':'\'string\''}", "'id':8"),
-        ("PUT /mode", "{'mode':'READWRITE'}", "READWRITE"),
-        ("POST /subjects/c/versions", LONG, "'id':10009"),
-    ]);
+fn ids_skip_once_after_an_import_and_differ_between_clusters() {
+    for (lineage, id) in [("one", "'id':12964497"), ("two", "'id':10449233")] {
+        let mut log = Log { lineage, ..Log::default() };
+        log.expect(&[
+            ("PUT /mode", "{'mode':'IMPORT'}", "IMPORT"),
+            ("POST /subjects/a/versions", r"{'id':7,'schema':'\'int\''}", "'id':7"),
+            ("POST /subjects/b/versions", r"{'id':8,'schema':'\'string\''}", "'id':8"),
+            ("PUT /mode", "{'mode':'READWRITE'}", "READWRITE"),
+            ("POST /subjects/c/versions", LONG, id),
+        ]);
+    }
 }
 
 #[test]

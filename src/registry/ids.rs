@@ -5,11 +5,16 @@
 //! clock moves through a cycle of ids, and a skip ends on the next id at its position. Whatever
 //! their logs contain, two copies then begin at least as far apart as their positions are.
 //!
+//! Imports of one export are often made at the same time, by automation. So each lineage shifts
+//! their position, and the clock only has to separate clusters that share an id.
+//!
 //! Rejected alternatives:
 //! * A reservation in the bucket: a drill may only read it, and a mirror has none.
 //! * The time itself as the id: 31 bits allow only one id a second, it is no help above a high
 //!   imported id, and one wrong clock would use up the range.
 //! * A random distance: it guarantees nothing.
+
+use md5::{Digest as _, Md5};
 
 /// The least that is skipped: more than a mirror or a backup can have missed.
 const SKIPPED_MIN: i64 = 10_000;
@@ -28,10 +33,14 @@ pub(crate) fn skip(last: i32, times: i32, now_ms: i64) -> i32 {
     advance(last, least + (position - i64::from(last) - least).rem_euclid(cycle))
 }
 
-/// The highest id to avoid after importing `id`: its source may have later ones. The distance is
-/// fixed, because imports are repeated, also back and forth, and test fixtures need stable ids.
-pub(crate) fn skip_imported(id: i32) -> i32 {
-    advance(id, SKIPPED_MIN)
+/// The highest id to avoid after importing `id` into a log of `lineage`: its source may have later
+/// ones. The skip starts at `id`, not at the counter, so that those of many schemas do not add up.
+pub(crate) fn skip_imported(id: i32, lineage: &str, now_ms: i64) -> i32 {
+    let digest: [u8; 16] = Md5::new_with_prefix(lineage).finalize().into();
+    let [a, b, c, d, ..] = digest;
+    let shift_ms = i64::from(u32::from_be_bytes([a, b, c, d])) * 1000;
+
+    skip(id, 1, now_ms.saturating_add(shift_ms))
 }
 
 /// Leaves at least half of the unused ids.
@@ -59,6 +68,17 @@ mod tests {
                 assert!(distance >= 16 * seconds.min(DAY_SECONDS), "{last} after {seconds} s");
             }
         }
+    }
+
+    #[test]
+    fn imports_begin_apart_in_other_clusters_and_at_other_times() {
+        let first = skip_imported(7, "a/0/0/0", NOW_MS);
+        let elsewhere = skip_imported(7, "b/0/0/0", NOW_MS);
+        let later = skip_imported(7, "a/0/0/0", NOW_MS + 3_600_000);
+
+        assert!(first.abs_diff(elsewhere) > 1_000_000, "{first} and {elsewhere}");
+        assert_eq!(first.abs_diff(later), 57_600);
+        assert!(first.min(elsewhere).min(later) >= 10_007);
     }
 
     #[test]

@@ -378,7 +378,7 @@ impl<'a> Call<'a> {
                 taken(format!("version {} of {subject}, which has id {},", old.version, old.id))
             }
             Some(old) if !old.is_deleted() => Ok(self.shown(old)?.to_json().into()),
-            _ => self.write(given, ids::skip_imported(id)),
+            _ => self.write(given, ids::skip_imported(id, self.lineage, self.now_ms)),
         }
     }
 

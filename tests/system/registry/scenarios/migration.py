@@ -11,6 +11,7 @@ from .lab import LISTENER, PROTECTION, TOPIC, Broker, Lab, avro, compact, eventu
 
 Record = tuple[str, str | None]
 READ_ONLY, SKIPPED_IDS, HOUR_MS = 42205, 10_000, 3_600_000
+ID_CYCLE = 1 << 24
 PROTO = 'syntax = "proto3";\n\nmessage Item {\n  int32 id = 1;\n}\n'
 BASKET = compact({"type": "record", "name": "Basket", "fields": [{"name": "order", "type": "Order"}]})
 REFERENCES = [{"name": "Order", "subject": "orders-value", "version": 1}]
@@ -217,14 +218,17 @@ def import_and_export(lab: Lab) -> None:
     lab.contains("a second run copies the rest", lab.tool("schemas", "--url", source.url, "export", direct.url), "the 1 that")
     lab.tool("schemas", "--url", source.url, "export", lab.folder / "export")
     lab.tool("schemas", "--url", indirect.url, "import", lab.folder / "export")
+    new_ids = []
     for copy in [direct, indirect]:
         for deleted in [False, True]:
             lab.equal(f"versions with deleted={deleted}", copy.versions(deleted), source.versions(deleted))
         for path in ["/config", "/config/orders-value", "/mode", "/mode/:.test:?defaultToGlobal=true",
                      "/subjects/notes-value/versions/1", "/subjects/baskets-value/versions/1"]:
             lab.equal(path, copy.get(path).json, source.get(path).json)
-        new = copy.register("orders-value", avro("new"))
-        lab.equal("new ids skip those that the source may give", new, highest + SKIPPED_IDS + 1)
+        new_ids.append(copy.register("orders-value", avro("new")))
+    lab.check("new ids skip those that the source may give",
+              all(0 < new - highest - SKIPPED_IDS <= ID_CYCLE for new in new_ids), new_ids)
+    lab.check("two imports continue with different ids", new_ids[0] != new_ids[1], new_ids)
 
     indirect.send("PUT", "/config/orders-value", {"compatibility": "FULL"})
     again = ["schemas", "--url", indirect.url, "import", source.url]
