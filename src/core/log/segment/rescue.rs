@@ -1,8 +1,9 @@
 //! Saves a segment that was deleted under a running broker, while its descriptor is still open.
 //!
 //! The copy is made without the log's lock, which is taken only for the last appends and the rename.
-//! If it fails or does not fit, the descriptor is closed all the same: the segment was probably
-//! deleted to free space, and only a recorded loss is repaired from other replicas.
+//! If it does not fit, the descriptor is closed all the same: the segment was probably deleted to
+//! free space, and only a recorded loss is repaired from other replicas. Any other error may pass,
+//! so it ends the scrub and leaves the descriptor open.
 
 use std::{
     io,
@@ -19,6 +20,7 @@ use crate::{
     },
     log::{
         Log, LogDir, LogError,
+        error::is_full,
         integrity::{Interrupted, LogAccess},
         log::Home,
         names,
@@ -27,7 +29,7 @@ use crate::{
 
 /// Bytes that are copied at once, and that may be left to copy under the lock.
 const COPY_BYTES: usize = 1 << 20;
-/// How often the copy tries to catch up with appends.
+/// How often the copy tries to catch up with appends, before it makes them wait.
 const ROUNDS_MAX: usize = 16;
 
 /// A segment that only its descriptor still has.
@@ -46,8 +48,6 @@ pub(in crate::log) struct Deleted {
 enum Failure {
     #[error("only {0} bytes are free")]
     NoSpace(u64),
-    #[error("it grows faster than it is copied")]
-    Outpaced,
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
@@ -89,7 +89,7 @@ impl Log {
 }
 
 impl Deleted {
-    /// Writes the file again, or else leaves it to the scrub to record the loss.
+    /// Writes the file again. If that does not fit, it leaves it to the scrub to record the loss.
     pub(in crate::log) fn rescue(self, access: &impl LogAccess) -> Result<(), Interrupted> {
         let path = self.path.display();
         match self.restore(access) {
@@ -103,6 +103,22 @@ impl Deleted {
                 Ok(parents.try_for_each(|parent| self.dir.sync_dir(parent))?)
             }
             Err(Failure::Interrupted(e)) => Err(e),
+            Err(Failure::Io(source)) if !is_full(&source) => {
+                tracing::error!(
+                    "Failed to restore {path}, which was deleted while in use: {source}. Fix that \
+                     and run `vltava scrub`. After a restart its records count as lost on this \
+                     replica"
+                );
+                // The first retry comes at once, as the cache may close the descriptor.
+                access.with(|log| {
+                    let tp = log.tp.clone();
+                    if let Some(segment) = self.segment(log) {
+                        segment.request_scrub(Home::of(&self.dir, &tp));
+                    }
+                    Ok(())
+                })?;
+                Err(LogError::Io { context: format!("restoring {path}"), source }.into())
+            }
             Err(e) => {
                 tracing::error!(
                     "Failed to restore {path}, which was deleted while in use: {e}. Its records \
@@ -132,25 +148,30 @@ impl Deleted {
         let tmp = self.path.with_extension(format!("{}{}", self.dir.log_id(), names::TMP));
         write_copy(fs, &tmp, |target| {
             let (mut source, mut bytes) = (Arc::clone(&self.file), 0..self.size);
-            for _ in 0..ROUNDS_MAX {
+            let mut rounds = 0;
+            loop {
                 copy_synced(&*source, target, bytes.clone())?;
-                match access.with(|log| Ok(self.finish(log, target, &tmp, bytes.end)))?? {
+                rounds += 1;
+                let rest_max = if rounds < ROUNDS_MAX { COPY_BYTES as u64 } else { u64::MAX };
+                match access
+                    .with(|log| Ok(self.finish(log, target, &tmp, bytes.end, rest_max)))??
+                {
                     Next::Restored => return Ok(true),
                     Next::Obsolete => return Ok(false),
                     Next::CatchUp(file, size) => (source, bytes) = (file, bytes.end..size),
                 }
             }
-            Err(Failure::Outpaced)
         })
     }
 
-    /// Puts the copy, which has the first `copied` bytes, in place unless it lacks much.
+    /// Puts the copy, which has the first `copied` bytes, in place unless it lacks over `rest_max`.
     fn finish(
         &self,
         log: &mut Log,
         target: &dyn File,
         tmp: &Path,
         copied: u64,
+        rest_max: u64,
     ) -> Result<Next, Failure> {
         if !Arc::ptr_eq(&log.dir, &self.dir) || (log.id, log.truncations) != self.version {
             return Err(Interrupted::Changed.into());
@@ -164,7 +185,7 @@ impl Deleted {
         if segment.size > copied {
             // The file that was found may lack appends that are held back.
             let file = segment.log_file(Home::of(&self.dir, &tp)).map_err(Interrupted::Log)?;
-            if segment.size - copied > COPY_BYTES as u64 {
+            if segment.size - copied > rest_max {
                 return Ok(Next::CatchUp(file, segment.size));
             }
             copy_synced(&*file, target, copied..segment.size)?;
@@ -219,6 +240,7 @@ mod tests {
     use super::*;
     use crate::{
         log::{
+            LogConfig,
             fixture::{append, at, new_log, sim, small},
             integrity::{ScrubScope, scrub},
         },
@@ -244,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rescue_that_does_not_fit_or_fails_leaves_a_recorded_loss() {
+    fn a_rescue_that_does_not_fit_leaves_a_recorded_loss() {
         let faults: [fn(&SimFs, u64); 2] = [
             |fs, size| fs.set_room(Some(size * 2 - 1)),
             |fs, _| fs.fail_next(Op::Write, names::TMP, io::ErrorKind::StorageFull),
@@ -262,6 +284,49 @@ mod tests {
             let files = fs.read_dir(Path::new("/data/t-0")).unwrap();
             assert!(files.iter().all(|file| !file.name.ends_with(names::TMP)));
         }
+    }
+
+    #[test]
+    fn a_rescue_that_fails_for_another_reason_is_retried() {
+        let (fs, log) = deleted();
+        fs.fail_next(Op::Write, names::TMP, io::ErrorKind::OutOfMemory);
+        let found = log.borrow_mut().find_deleted(0..1).unwrap();
+        assert!(found.into_iter().try_for_each(|deleted| deleted.rescue(&log)).is_err());
+        assert_eq!(log.borrow().dir.corrupt_logs().take_suspects().len(), 1);
+
+        scrub(&log, ScrubScope::Suspects, at(50_000), &mut |_| true).unwrap();
+        assert_eq!(fs.stat(Path::new(FILE)).unwrap().unwrap().len, log.borrow().size());
+        assert!(log.borrow().corruption().is_empty());
+    }
+
+    /// A log that grows by more than `COPY_BYTES` whenever it is not locked.
+    struct Busy(RefCell<Log>);
+
+    impl LogAccess for Busy {
+        fn with<R>(
+            &self,
+            f: impl FnOnce(&mut Log) -> Result<R, LogError>,
+        ) -> Result<R, Interrupted> {
+            append(&mut self.0.borrow_mut(), &Batch::of(1, COPY_BYTES, 0), 0).unwrap();
+            self.0.with(f)
+        }
+    }
+
+    #[test]
+    fn a_rescue_that_appends_outpace_ends_under_the_lock() {
+        let fs = sim(1);
+        let mut log = new_log(&fs, &LogConfig { segment_bytes: 1 << 30, ..small() });
+        append(&mut log, &Batch::of(3, 60, 0), 0).unwrap();
+        fs.remove_file(Path::new(FILE)).unwrap();
+        let found = log.find_deleted(0..1).unwrap();
+
+        let busy = Busy(RefCell::new(log));
+        found.into_iter().try_for_each(|deleted| deleted.rescue(&busy)).unwrap();
+
+        let Busy(log) = busy;
+        assert_eq!(fs.stat(Path::new(FILE)).unwrap().unwrap().len, log.borrow().size());
+        scrub_all(&log);
+        assert!(log.borrow().corruption().is_empty());
     }
 
     #[test]

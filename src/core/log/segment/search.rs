@@ -86,7 +86,7 @@ impl Segment {
         home.unread(self.base, names::LOG, walk.ahead(), e)
     }
 
-    fn request_scrub(&mut self, home: Home<'_>) {
+    pub(super) fn request_scrub(&mut self, home: Home<'_>) {
         // A known hole explains entries that cannot be confirmed.
         if self.holes().is_empty() && !std::mem::replace(&mut self.suspect, true) {
             home.dir.corrupt_logs().suspect(home.tp);
