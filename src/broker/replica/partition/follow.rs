@@ -298,6 +298,7 @@ impl Partition {
             );
             self.high_watermark = end;
         }
+        self.protected_end = self.protected_end.min(end);
         self.copy_cut(end);
         Ok(())
     }

@@ -3,7 +3,11 @@
 
 use std::ops::Range;
 
-use super::{Partition, leader::Remote, safe_copy::LogEnd};
+use super::{
+    Partition,
+    leader::{Leader, Remote},
+    safe_copy::LogEnd,
+};
 use crate::{
     base::{Mono, NodeId, Now, Offset},
     log::LogError,
@@ -95,15 +99,33 @@ impl Partition {
         self.shortfall(&rivals)
     }
 
+    /// A new leader cannot tell which of its uncommitted records were acknowledged with `acks=1`.
+    /// It protects them only if a third replica is eligible, lest topics with only `acks=all` wait
+    /// for it too. Of two, the other one wrote them, or this one did and has protected them since.
+    pub(super) fn protect_inherited(
+        &mut self,
+        leader: &Leader,
+        registration: &PartitionRegistration,
+    ) {
+        let in_sync = registration.isr.len();
+        let is_below_min = in_sync < leader.min_isr(self.settings.min_insync_replicas);
+        if is_below_min && in_sync + registration.elr().len() > 2 {
+            self.protected_end = self.log.log_end_offset();
+        }
+    }
+
     /// The replicas that a clean election could prefer to this leader once it has stopped as the
-    /// last member of the ISR, although they lack records that it has acknowledged. What it merely
-    /// took over does not count, or topics with only `acks=all` would wait for it too.
+    /// last member of the ISR, although they lack acknowledged records.
     pub(in crate::replica) fn left_behind(&self) -> Option<Vec<NodeId>> {
         let leader = self.leader()?;
-        if !leader.has_acked || leader.isr().len() > 1 || self.settings.unclean_leader_election {
+        let is_committed = self.protected_end <= self.high_watermark;
+        if is_committed || leader.isr().len() > 1 || self.settings.unclean_leader_election {
             return None;
         }
-        Some(self.shortfall_of_rivals()?.lagging)
+
+        let mut behind = self.shortfall_of_rivals()?.lagging;
+        behind.retain(|id| Some(*id) != leader.predecessor);
+        (!behind.is_empty()).then_some(behind)
     }
 
     fn shortfall(&self, followers: &[Remote]) -> Option<Shortfall> {

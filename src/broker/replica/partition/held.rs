@@ -31,7 +31,8 @@ impl Partition {
     fn note_acked(&mut self, offset: Offset) {
         if let Role::Leader(leader) = &mut self.role {
             leader.acked_end = leader.acked_end.max(offset.saturating_add(1));
-            leader.has_acked = true;
+            leader.predecessor = None;
+            self.protected_end = self.protected_end.max(offset.saturating_add(1));
         }
     }
 

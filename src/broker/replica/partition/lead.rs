@@ -86,7 +86,9 @@ impl Partition {
                 self.dismiss(ErrorCode::NotLeaderOrFollower);
                 self.upstream = None;
                 self.set_report_reason(None);
-                let leader = Leader::new(self.brokers.node_id, registration, end, now.mono);
+                let mut leader = Leader::new(self.brokers.node_id, registration, end, now.mono);
+                leader.predecessor = self.follows();
+                self.protect_inherited(&leader, registration);
                 self.role = Role::Leader(Box::new(leader));
             }
         }

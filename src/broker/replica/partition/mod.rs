@@ -14,6 +14,8 @@ mod handover;
 mod held;
 mod kept_markers;
 pub mod lead;
+#[cfg(test)]
+mod lead_test;
 pub mod leader;
 #[cfg(test)]
 mod leader_test;
@@ -72,6 +74,9 @@ pub struct Partition {
     /// -1 before the first registration.
     pub(super) partition_epoch: i32,
     pub(super) high_watermark: Offset,
+    /// The end of the `acks=1` records that a stop must protect: those that this replica has
+    /// acknowledged, or has taken over below `min.insync.replicas`. It outlasts the role.
+    protected_end: Offset,
     pub(super) committed: Waiters<oneshot::Sender<Committed>>,
     pub(super) flushed: Waiters<oneshot::Sender<Committed>>,
     /// Producers with `acks=1` that wait for the lease or the followers, with their last offsets.
@@ -133,6 +138,7 @@ impl Partition {
             leader_epoch: -1,
             partition_epoch: -1,
             high_watermark: high_watermark.clamp(start, end.max(start)),
+            protected_end: 0,
             committed: Waiters::default(),
             flushed: Waiters::default(),
             held: Waiters::default(),

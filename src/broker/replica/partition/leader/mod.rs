@@ -196,8 +196,8 @@ pub struct Leader {
     pub(super) required_start: Offset,
     /// No `acks=1` record at or above it has been acknowledged, by this leader or an earlier one.
     pub(super) acked_end: Offset,
-    /// It has acknowledged an `acks=1` record itself. Until then `acked_end` is only a bound.
-    pub(super) has_acked: bool,
+    /// The leader that it followed before, while that has all acknowledged records.
+    pub(super) predecessor: Option<NodeId>,
     /// The broker is stopping, so a follower that joins the ISR may be elected at once.
     pub(super) is_leaving: bool,
 }
@@ -220,7 +220,7 @@ impl Leader {
             lacks_markers: false,
             required_start: 0,
             acked_end: end,
-            has_acked: false,
+            predecessor: None,
             is_leaving: false,
         };
         leader.assign(registration);

@@ -1,0 +1,91 @@
+//! What a leader keeps through changes of its role and of the metadata.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use super::Partition;
+use crate::{
+    base::{LeaderEpoch, NodeId, Now, TopicPartition, Uuid, ports::Fs as _},
+    log::{FileCache, Log, LogConfig, LogDir},
+    metadata::{PartitionRegistration, topics::Exceptional},
+    record::Rules,
+    replica::{
+        brokers::Brokers,
+        quota::ThrottledReplicas,
+        settings::{PartitionSettings, Writers},
+    },
+    testing::{batches::Batch, fs::SimFs},
+};
+
+fn ids(ids: &[i32]) -> Vec<NodeId> {
+    ids.iter().map(|id| NodeId(*id)).collect()
+}
+
+/// The replica on broker 1, with one uncommitted record of leader epoch 1.
+fn replica(min_insync_replicas: usize) -> Partition {
+    let config = Arc::new(LogConfig::default());
+    let settings = PartitionSettings {
+        rules: Rules::default(),
+        log: Arc::clone(&config),
+        min_insync_replicas,
+        lag_max: Duration::from_secs(30),
+        followers_serve: false,
+        writers: Writers::Clients,
+        unclean_leader_election: false,
+        throttled: ThrottledReplicas::default(),
+    };
+
+    let fs = SimFs::new(1);
+    fs.create_dir_all(Path::new("/d")).unwrap();
+    let dir = LogDir::open(Arc::new(fs), Path::new("/d"), Arc::new(FileCache::new(16))).unwrap();
+    let id = TopicPartition::new("t", 0);
+    let mut log = Log::create(dir.0, id, Some(Uuid([1; 16])), config, Now::default());
+    log.append_follower(&Batch::of(1, 100, 0).at(0, 1).bytes(), 1, Now::default()).unwrap();
+    Partition::new(Brokers::new(NodeId(1)), log, Arc::new(settings), 0)
+}
+
+/// A partition on `replicas`, led by the first of `isr`.
+fn registered(
+    replicas: &[i32],
+    isr: &[i32],
+    elr: &[i32],
+    epoch: LeaderEpoch,
+) -> PartitionRegistration {
+    let dirs = vec![Uuid::ZERO; replicas.len()];
+    let mut p = PartitionRegistration::new(&ids(replicas), &dirs, &ids(replicas));
+    p.isr = ids(isr).into();
+    p.leader = p.isr.first().copied();
+    (p.leader_epoch, p.partition_epoch) = (epoch, epoch);
+    p.set_exceptional(Exceptional { elr: ids(elr), ..Exceptional::default() });
+    p
+}
+
+#[test]
+fn a_leader_that_is_elected_again_still_protects_what_it_acknowledged() {
+    let (mut partition, now) = (replica(2), Now::default());
+    partition.lead(&registered(&[1, 2], &[1], &[2], 1), now);
+    assert_eq!(partition.left_behind(), None, "nothing is acknowledged");
+    assert!(partition.await_leader_ack(0, now.mono).is_none());
+
+    partition.follow(&registered(&[1, 2], &[], &[1, 2], 2));
+    partition.lead(&registered(&[1, 2], &[1], &[2], 3), now);
+    assert_eq!(partition.left_behind(), Some(ids(&[2])));
+}
+
+#[test]
+fn a_successor_below_the_minimum_protects_its_records_from_a_third_replica() {
+    let (mut partition, now) = (replica(3), Now::default());
+    partition.follow(&registered(&[1, 2, 3], &[2, 1], &[3], 1));
+    partition.lead(&registered(&[1, 2, 3], &[1], &[2, 3], 2), now);
+    assert_eq!(partition.left_behind(), Some(ids(&[3])));
+
+    assert!(partition.await_leader_ack(0, now.mono).is_none());
+    assert_eq!(partition.left_behind(), Some(ids(&[2, 3])));
+}
+
+#[test]
+fn a_successor_leaves_nobody_behind_if_only_its_predecessor_is_eligible() {
+    let mut partition = replica(2);
+    partition.follow(&registered(&[1, 2, 3], &[2, 1], &[], 1));
+    partition.lead(&registered(&[1, 2, 3], &[1], &[2], 2), Now::default());
+    assert_eq!(partition.left_behind(), None);
+}
