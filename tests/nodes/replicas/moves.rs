@@ -277,6 +277,18 @@ fn the_future_replica_of_a_deleted_topic_goes_although_the_current_one_is_corrup
 }
 
 #[test]
+fn the_future_replica_of_a_topic_that_can_be_undeleted_stays() {
+    let cluster = Cluster::with_brokers(1, "vltava.topic.undelete.ms=3600000\n");
+    let node = cluster.node(2);
+    let (from, to) = move_a_part(node, "t");
+    corrupt(node, from);
+
+    assert!(tool(node, "topics --delete --topic t").is_ok());
+    node.await_log("Keeping the future replica");
+    assert!(node.on_disk(to, "t")[0].ends_with("-stray"));
+}
+
+#[test]
 fn future_replicas_that_a_start_cannot_resume_become_strays() {
     let mut cluster = Cluster::with_brokers(1, "");
     cluster.node(2).place("t", &[&[2]]);

@@ -46,7 +46,8 @@ impl ReplicaTable {
         let mut by_dir = BTreeMap::<usize, Vec<Arc<Slot>>>::new();
         for slot in delta.changed_topics().filter(leaves).flat_map(|id| self.of_topic(id)) {
             let key = (slot.topic_id, slot.partition);
-            self.take_out(key, !delta.crosses_recovery(), published);
+            // Shelving gives up no records, and a future replica may be their only intact copy.
+            self.take_out(key, false, published);
             by_dir.entry(slot.dir()).or_default().push(slot);
         }
         for (dir, slots) in by_dir {
