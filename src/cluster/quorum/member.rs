@@ -56,7 +56,7 @@ use super::{
         self,
         attend::{Granted, LeaderHeard, LeaderWatch},
         followers::Followers,
-        handover::Handover,
+        handover::{Handover, Successor},
     },
     voters::{
         VoterChanges,
@@ -422,7 +422,7 @@ impl Quorum {
         self.changes.remove(key, timeout).await?;
         // Raft lets it lead as a learner, but brokers send their requests only to voters.
         if key.id == self.settings.node_id {
-            self.transfer_leadership(None).await;
+            self.transfer_leadership(Successor::MostComplete).await;
         }
         Ok(())
     }
@@ -534,12 +534,12 @@ impl Quorum {
     /// more may be committed.
     pub async fn hand_over(&self) -> bool {
         self.handed_over.store(true, Ordering::Relaxed);
-        self.transfer_leadership(None).await
+        self.transfer_leadership(Successor::MostComplete).await
     }
 
-    pub(crate) async fn transfer_leadership(&self, avoided: Option<NodeId>) -> bool {
+    pub(crate) async fn transfer_leadership(&self, successor: Successor) -> bool {
         let (raft, node_id, changes) = (&self.raft.0, self.settings.node_id, &self.changes);
-        Handover { raft, node_id, avoided, caller: &self.caller, changes }.run().await
+        Handover { raft, node_id, successor, caller: &self.caller, changes }.run().await
     }
 
     /// Hands leadership over, unless that was tried, and stops.

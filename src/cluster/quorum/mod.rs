@@ -72,6 +72,7 @@ pub use storage::{
     origin::has_metadata,
     sync_times::slow_sync_time,
 };
+pub(crate) use upkeep::handover::Successor;
 
 /// A channel to a controller that connects at its first use; `None` if its address is none.
 pub(crate) fn channel_to(

@@ -29,7 +29,8 @@ use crate::{
     metadata::{Image, Update, receipts},
     pb::controller as pb,
     quorum::{
-        Leadership, MetadataSource as _, PeerCheck, ProposeError, Quorum, Subscription, Voter,
+        Leadership, MetadataSource as _, PeerCheck, ProposeError, Quorum, Subscription, Successor,
+        Voter,
     },
 };
 
@@ -479,9 +480,7 @@ impl Run {
                 "Transferring the quorum leadership: another voter may hear the brokers"
             );
             let quorum = Arc::clone(&self.quorum);
-            // It may have yielded for the same reason.
-            let predecessor = quorum.leader_heard().map(|(node, _)| node);
-            tokio::spawn(async move { quorum.transfer_leadership(predecessor).await });
+            tokio::spawn(async move { quorum.transfer_leadership(Successor::NextInTurn).await });
         }
         if let Some(voter) = self.core.voter_to_remove()
             && self.removal.as_ref().is_none_or(JoinHandle::is_finished)

@@ -7,22 +7,33 @@ use std::time::Duration;
 use openraft::{ServerState, async_runtime::watch::WatchReceiver as _};
 use tokio::time::Instant;
 
+use super::has_responded;
 use crate::{
     base::NodeId,
-    quorum::{machine::Raft, rpc::network::Caller, settings::Voter, voters::VoterChanges},
+    quorum::{machine::Raft, rpc::network::Caller, settings::Voter, types, voters::VoterChanges},
 };
 
 /// It waits so long for another to take over.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// While it waits, it looks so often whether the other is still there.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// A voter that was silent for so long, which is several heartbeats, misses its turn.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
+
+/// Which voter is to take over.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Successor {
+    /// The one that has most of the log.
+    MostComplete,
+    /// The one with the next id, cyclically, so that a series of transfers reaches every voter.
+    NextInTurn,
+}
 
 /// See the file's head.
 pub(crate) struct Handover<'a> {
     pub(crate) raft: &'a Raft,
     pub(crate) node_id: NodeId,
-    /// The last choice, however much of the log it has.
-    pub(crate) avoided: Option<NodeId>,
+    pub(crate) successor: Successor,
     pub(crate) caller: &'a Caller,
     pub(crate) changes: &'a VoterChanges,
 }
@@ -55,18 +66,27 @@ impl Handover<'_> {
         true
     }
 
-    /// The other voters, who has most of the log first; `None` if this member does not lead, or
-    /// there are none.
+    /// The other voters, best choice first; `None` if this member does not lead, or there are none.
     fn successors(&self) -> Option<Vec<Voter>> {
         let metrics = self.raft.metrics();
         let now = metrics.borrow_watched();
         let replication = now.replication.as_ref().filter(|_| now.state == ServerState::Leader)?;
         let mut others = self.changes.voters();
         others.retain(|v| v.id != self.node_id);
-        others.sort_by_key(|v| {
-            let replicated = replication.get(&v.id).copied().flatten();
-            (Some(v.id) == self.avoided, std::cmp::Reverse(replicated))
-        });
+
+        let replicated = |id: NodeId| replication.get(&id).copied().flatten();
+        // Not the whole log: a distant voter would never have its turn.
+        let keeps_up = |id: NodeId| {
+            types::position(replicated(id).as_ref()).epoch >= now.vote.leader_id.term
+                && has_responded(&now, id, SILENCE_MAX)
+        };
+        match self.successor {
+            Successor::MostComplete => others.sort_by_key(|v| std::cmp::Reverse(replicated(v.id))),
+            // Cached, as the key depends on the time.
+            Successor::NextInTurn => {
+                others.sort_by_cached_key(|v| rank_in_turn(self.node_id, v.id, keeps_up(v.id)));
+            }
+        }
         (!others.is_empty()).then_some(others)
     }
 
@@ -84,5 +104,30 @@ impl Handover<'_> {
         let wait = self.raft.wait(Some(LOOK_EVERY));
         let over = wait.metrics(|m| m.state != ServerState::Leader, "handed over");
         over.await.is_ok()
+    }
+}
+
+/// Sorts the voters after `leader` before the others, and those that do not keep up last.
+fn rank_in_turn(leader: NodeId, voter: NodeId, keeps_up: bool) -> (bool, bool, NodeId) {
+    (!keeps_up, voter < leader, voter)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first six leaders among five voters, if each yields.
+    fn leaders(first: i32, silent: &[i32]) -> Vec<i32> {
+        let next = |leader: &i32| {
+            let others = (1..=5).filter(|id| id != leader);
+            others.min_by_key(|id| rank_in_turn(NodeId(*leader), NodeId(*id), !silent.contains(id)))
+        };
+        std::iter::successors(Some(first), next).take(6).collect()
+    }
+
+    #[test]
+    fn every_voter_that_keeps_up_has_its_turn() {
+        assert_eq!(leaders(1, &[]), [1, 2, 3, 4, 5, 1]);
+        assert_eq!(leaders(3, &[4]), [3, 5, 1, 2, 3, 5]);
     }
 }

@@ -278,10 +278,13 @@ fn silent_learners(raft: &Raft) -> (bool, BTreeSet<NodeId>) {
     let metrics = raft.metrics();
     let m = metrics.borrow_watched();
     let members = m.membership_config.membership();
-    let heard = |id: &NodeId| {
-        let at = m.heartbeat.as_ref().and_then(|h| h.get(id)).copied().flatten();
-        at.is_some_and(|at| at.elapsed() < LOOK_EVERY * 5)
-    };
+    let heard = |id: &NodeId| has_responded(&m, *id, LOOK_EVERY * 5);
     let silent = members.non_write_voter_ids().filter(|id| !heard(id)).collect();
     (members.get_joint_config().len() > 1, silent)
+}
+
+/// Whether this leader has had a response from the member `id` lately.
+fn has_responded(m: &RaftMetrics<TypeConfig>, id: NodeId, within: Duration) -> bool {
+    let at = m.heartbeat.as_ref().and_then(|h| h.get(&id)).copied().flatten();
+    at.is_some_and(|at| at.elapsed() < within)
 }
