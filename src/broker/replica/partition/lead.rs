@@ -56,10 +56,19 @@ impl Partition {
     /// answered in the meantime changes nothing.
     pub fn lead(&mut self, registration: &PartitionRegistration, now: Now) {
         let same_epoch = self.leads() && registration.leader_epoch == self.leader_epoch;
-        let known = registration.partition_epoch <= self.partition_epoch;
-        if registration.partition_epoch < self.partition_epoch || (same_epoch && known) {
+        if registration.partition_epoch < self.partition_epoch {
             return;
         }
+        if same_epoch && registration.partition_epoch == self.partition_epoch {
+            // The controller's response had the ISR, but not the ELR.
+            if let Role::Leader(leader) = &mut self.role
+                && leader.count_replicas(registration)
+            {
+                self.advance(now.mono);
+            }
+            return;
+        }
+
         let skipped = registration.leader_epoch.saturating_sub(self.leader_epoch) > 1;
         if (self.leads() && !skipped) || !self.defers_leading(registration, now) {
             self.begin_leading(registration, now);

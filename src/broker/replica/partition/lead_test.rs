@@ -2,9 +2,9 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use super::Partition;
+use super::{Partition, leader::IsrAnswer};
 use crate::{
-    base::{LeaderEpoch, NodeId, Now, TopicPartition, Uuid, ports::Fs as _},
+    base::{LeaderEpoch, Mono, NodeId, Now, TopicPartition, Uuid, ports::Fs as _},
     log::{FileCache, Log, LogConfig, LogDir},
     metadata::{PartitionRegistration, topics::Exceptional},
     record::Rules,
@@ -88,4 +88,40 @@ fn a_successor_leaves_nobody_behind_if_only_its_predecessor_is_eligible() {
     partition.follow(&registered(&[1, 2, 3], &[2, 1], &[], 1));
     partition.lead(&registered(&[1, 2, 3], &[1], &[2], 2), Now::default());
     assert_eq!(partition.left_behind(), None);
+}
+
+/// A partition of broker 1 whose expansion to broker 2 is cancelled.
+fn reverting(isr: &[i32], elr: &[i32], partition_epoch: i32) -> PartitionRegistration {
+    let mut p = PartitionRegistration { partition_epoch, ..registered(&[1, 2], isr, &[], 1) };
+    let (adding, removing) = (ids(&[2]), ids(&[2]));
+    p.set_exceptional(Exceptional { adding, removing, elr: ids(elr), ..Exceptional::default() });
+    p
+}
+
+#[test]
+fn a_leader_commits_nothing_that_an_eligible_replica_of_a_cancelled_move_lacks() {
+    let (mut partition, now) = (replica(2), Now::default());
+    partition.lead(&reverting(&[1, 2], &[], 1), now);
+    partition.lead(&reverting(&[1], &[2], 2), now);
+    assert_eq!(partition.high_watermark(), 0);
+
+    partition.lead(&reverting(&[1], &[], 3), now);
+    assert_eq!(partition.high_watermark(), 1);
+}
+
+#[test]
+fn after_its_own_shrink_of_a_cancelled_move_a_leader_waits_to_see_the_elr() {
+    for (elr, committed) in [(vec![2], 0), (vec![], 1)] {
+        let mut partition = replica(2);
+        partition.lead(&reverting(&[1, 2], &[], 1), Now::default());
+
+        let later = Now { mono: Mono(0).after_ms(60_000), wall_ms: 60_000 };
+        let proposal = partition.isr_proposal(later).unwrap();
+        let answer = IsrAnswer { leader_epoch: 1, partition_epoch: 2, isr: ids(&[1]) };
+        partition.isr_answered(&proposal, Ok(answer), later);
+        assert_eq!(partition.high_watermark(), 0);
+
+        partition.lead(&reverting(&[1], &elr, 2), later);
+        assert_eq!(partition.high_watermark(), committed, "{elr:?}");
+    }
 }

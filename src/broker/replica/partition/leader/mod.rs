@@ -185,6 +185,7 @@ pub struct Leader {
     isr: Box<[NodeId]>,
     recovery: LeaderRecoveryState,
     remotes: Box<[Remote]>,
+    /// Limits `min.insync.replicas`: see [`Leader::count_replicas`].
     replication_factor: usize,
     proposed: Option<Box<Proposed>>,
     watched: bool,
@@ -253,9 +254,20 @@ impl Leader {
         let known = |id: &NodeId| self.remotes.iter().find(|r| r.id == *id).copied();
         let others = registration.replicas.iter().filter(|id| **id != self.me);
         self.remotes = others.map(|id| known(id).unwrap_or_else(|| Remote::new(*id))).collect();
-        self.replication_factor = reverts::replication_factor(registration);
+        self.count_replicas(registration);
         self.commit_isr(registration.isr.clone());
         self.recovery = registration.recovery;
+    }
+
+    /// Leaves the replicas of a cancelled reassignment out only while the ELR is empty. A controller
+    /// before 0.6.0 counts them, and takes the ELR to have all that is committed. Returns whether
+    /// the count has changed.
+    pub(super) fn count_replicas(&mut self, registration: &PartitionRegistration) -> bool {
+        let count = match registration.elr() {
+            [] => reverts::replication_factor(registration),
+            _ => registration.replicas.len(),
+        };
+        std::mem::replace(&mut self.replication_factor, count) != count
     }
 
     fn commit_isr(&mut self, isr: Box<[NodeId]>) {
@@ -512,6 +524,10 @@ impl Leader {
                 if !fits {
                     proposed.stale = true;
                     return IsrNext::Wait;
+                }
+                if self.isr.iter().any(|id| !answer.isr.contains(id)) {
+                    // Only the metadata tells whether that member has entered the ELR.
+                    self.replication_factor = self.remotes.len() + 1;
                 }
                 self.commit_isr(answer.isr.into());
                 self.mark_left_out(proposal, Admission::Doubtful);
