@@ -267,6 +267,20 @@ def untested() -> set[str]:
     return set(labels_in_annotations()) - fired
 
 
+def anchors(page: Path) -> set[str]:
+    text = page.read_text() if page.is_file() else ""
+    headings = re.findall(r"^#+ (.+)", text, re.MULTILINE)
+    slugs = {re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-") for heading in headings}
+    return slugs | set(re.findall(r'<a id="(.+?)">', text))
+
+
+def unlinked() -> set[str]:
+    """Alerts whose annotation `runbook` names no section of the manual."""
+    parts = re.split(r"- alert: (\w+)", ALERTS.read_text())
+    links = {name: re.search(r"runbook: '(.+)#(.+)'", text) for name, text in zip(parts[1::2], parts[2::2])}
+    return {name for name, link in links.items() if not link or link[2] not in anchors(ROOT / link[1])}
+
+
 def input_series(scenario: Scenario) -> list[dict[str, str]]:
     minutes = range(0, max(scenario.firing) + 1, scenario.step)
     scrapes = [{name: value for cluster in scenario.clusters for name, value in cluster.scrape(minute)
