@@ -1,5 +1,8 @@
 //! Compaction: the last record of each key stays; one that deletes its key stays for a while, and
 //! no older one outlives it.
+//!
+//! A scan that takes less than `delete.retention.ms` sees no older record of a deleted key without
+//! its tombstone.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,8 @@
 //! What was done to topics and settings, and what brokers said of them: one order explains all of it,
 //! and no topic id is used twice.
+//!
+//! A read may be stale by `lag_ms`, or by more between a fault and the recovery, but the reads of
+//! one broker never go back in time.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,6 +1,12 @@
 //! Share groups (KIP-932): what the members were handed out and said, and what is certainly wrong with
 //! it. A lock may end at any time that a fault or its own time allows, so a record that two members
 //! had is wrong only where an answer proves that the first had it still.
+//!
+//! A member certainly still has a record if its later acknowledgement succeeds and nobody completed
+//! the record before (Kafka reports success below the group's start offset), or if its lock has not
+//! expired and there was no fault or `left`. Delivery counts increase with each delivery, and
+//! exceed neither the limit nor the number of deliveries. In a drained group, every record is
+//! completed or has reached the limit.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,8 @@
 //! Transactions: all of one or nothing, never before its commit was asked for, never by a producer
 //! that was fenced.
+//!
+//! If a transaction's outcome is unknown, a complete `read_committed` scan has all of its records
+//! or none.
 
 use std::collections::{BTreeMap, HashMap};
 

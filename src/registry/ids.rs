@@ -13,6 +13,9 @@
 //! * The time itself as the id: 31 bits allow only one id a second, it is no help above a high
 //!   imported id, and one wrong clock would use up the range.
 //! * A random distance: it guarantees nothing.
+//!
+//! The ids last for 3,500 skips. Above one billion the cycle is shorter, so the distance between
+//! two copies is guaranteed for two hours instead of 11 days.
 
 use md5::{Digest as _, Md5};
 

@@ -4,6 +4,9 @@
 //! their ACLs let them change, which every broker computes alike, also after a restart.
 //!
 //! Limits judge changes, never the log: it loads whatever its size, and what adds nothing passes.
+//!
+//! Soft-deleted versions use up the limits too, as does each context that was ever used. Users
+//! whose ACLs overlap share the usage of those subjects.
 
 use serde_json::{Map, Value};
 

@@ -1,4 +1,7 @@
 //! The recovered metadata, as a function of the surveys alone.
+//!
+//! Epochs, the metadata offset and producer ids are raised far above all that the surveys show,
+//! because the lost controllers may have issued more of them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

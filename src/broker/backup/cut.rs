@@ -1,5 +1,8 @@
 //! What the brokers' reports of one attempt are worth. A report counts only if the controller
 //! confirms that its broker led the partition in that epoch: a deposed leader does not know it.
+//!
+//! A point is inexact if, for example, a partition is offline or changes its leader, or if it has
+//! `acks=1` records that wait for `min.insync.replicas`, or too long for a follower.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,6 +1,10 @@
 //! Which nodes may speak with a controller at one of its listeners: those that log in there, or show a
 //! certificate, and that stand for the cluster. Everybody else is `User:ANONYMOUS` and needs ClusterAction
 //! too, unless no listener authenticates and they connect from a host of the cluster.
+//!
+//! The hosts of the cluster are looked up every 30 s and for each new connection. While DNS fails
+//! or takes over 500 ms, its last response applies. A name that DNS reports as missing admits
+//! nobody, unless the names of most voters went missing with it, which is a fault of DNS.
 
 use std::{
     collections::BTreeSet,

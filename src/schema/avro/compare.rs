@@ -1,4 +1,6 @@
 //! Whether one Avro schema reads the data of another, by the rules of Java's `SchemaCompatibility`.
+//!
+//! Unlike in Java, an ambiguous alias matters only in the union branch that is read.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
 //! Avro schemas as Java's `Schema.Parser` reads them.
+//!
+//! Unlike in Java, the normalized form keeps an empty namespace.
 
 mod compare;
 mod decode;

@@ -2,7 +2,8 @@
 //!
 //! The question is too hard in general, so what cannot be proved keyword by keyword is incompatible.
 //! Two changes pass as in Confluent's registry, although validation can then fail: a new required
-//! property with a default, and a `oneOf` whose branches come to overlap.
+//! property with a default, and a `oneOf` whose branches come to overlap. Neither passes under
+//! `not`, `if`, `contains` and similar keywords.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -3,6 +3,8 @@
 //!
 //! `format` is an annotation. `unevaluatedProperties` and `unevaluatedItems` are compared but not
 //! validated, and dynamic references resolve statically.
+//!
+//! A schema has the keywords of the draft that its `$schema` names, or else those of all drafts.
 
 mod compare;
 mod parse;

@@ -3,6 +3,8 @@
 //! The engine expands a counted repetition into copies, and a Unicode class into hundreds of states,
 //! so `^\p{L}{1,255}$` takes megabytes. It reports no size, so a pattern is tried with rising limits,
 //! and weighs as much as the limit that it needed.
+//!
+//! `\b` and `\s` cover all of Unicode, and `&&` in a class is Java's intersection.
 
 use std::collections::BTreeMap;
 

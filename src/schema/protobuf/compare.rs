@@ -1,4 +1,6 @@
 //! Whether one Protobuf schema reads the data of another. Messages match by name, and fields by number.
+//!
+//! For a required field, every enum of an edition is treated as closed.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,8 @@
 //! Protobuf records as JSON and back, by `prost-reflect`. Decoding stops at 100 levels of nesting.
+//!
+//! Java and JavaScript leave the entry types of maps out of a record's message indexes, while
+//! Python and Go count them. Both forms are read, and Java's wins if the payload fits both equally.
+//! Java's form is written.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,8 @@
 //! Kerberos service tickets of this process: fetched from the KDC once for each host, shared by all connections
 //! to it, and replaced in the background when a connection finds one near its end.
+//!
+//! The next connection starts the renewal after 80 % of a ticket's lifetime, or after a rejection.
+//! The KDCs are tried in order, over TCP and then UDP, beginning with the last one that responded.
 
 use std::{
     collections::BTreeMap,

@@ -1,5 +1,8 @@
 //! A connection as the scheduler sees it. Its task finds it by [`Flow::current`], so that code at
 //! any depth queues and is accounted in the name of the right client.
+//!
+//! A principal has an equal share for each [`Class`] of connection that it keeps busy, so its
+//! producers, consumers and group requests do not compete with each other.
 
 use std::{
     cell::RefCell,

@@ -11,6 +11,8 @@
 //! snapshots are not needed.
 //!
 //! Does not know members or acknowledgements: it keeps what it is told.
+//!
+//! Known limit: each write of share state is a separate append.
 
 mod batches;
 pub mod calls;

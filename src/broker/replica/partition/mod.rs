@@ -4,6 +4,9 @@
 //!
 //! With the durable mode on, the high watermark counts this replica only up to its flushed offset,
 //! so that what is visible or acknowledged survives a power cut.
+//!
+//! Known limit: a read waits for the disk under the partition's lock at a log's first use after a
+//! clean start, and while a transaction index or producer state is rebuilt after corruption.
 
 mod answer;
 pub mod backup;

@@ -1,5 +1,8 @@
 //! Whether a follower may truncate its log to match the leader's. A cleanly elected leader has every
 //! committed record, so one that lacks any has lost data, and the follower's may be the last copy.
+//!
+//! Such a leader is replaced if it has committed nothing new. Otherwise its followers refuse to
+//! truncate, and the operator chooses one of the logs.
 
 use super::{Partition, report::ReportReason};
 use crate::{

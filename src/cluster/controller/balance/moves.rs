@@ -1,4 +1,12 @@
 //! Makes the planned moves a few at a time, as ordinary reassignments, and watches them.
+//!
+//! The replicas of a failed log directory are rebuilt in another directory of their broker if
+//! possible. Such a rebuild cannot be reverted, so it waits for space.
+//!
+//! A new replica in the ISR counts towards `min.insync.replicas`. While too few original replicas
+//! are in the ISR or eligible, a cancelled move completes with that replica, and drops only the new
+//! replicas that are behind. If that replica has since left the ISR, it is dropped after two
+//! minutes without progress, so that the partition can be repaired.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,5 +1,10 @@
 //! Sessions of brokers: when each was heard of, and how far it has read the metadata. Known to the
 //! active controller alone and lost with its activity (`BrokerHeartbeatManager.java`).
+//!
+//! If all brokers go silent at once, the controller suspects its own network. It transfers the
+//! quorum leadership to the next voter in turn, at most once in five minutes. If it keeps the
+//! leadership, it fences no broker for up to 60 s more, or until half a session after it hears one
+//! again.
 
 use std::collections::BTreeMap;
 

@@ -5,6 +5,9 @@
 //! records. From then on it waits a bounded time for the others, or a cluster that restarts without
 //! one of its brokers would stay down. But time alone never elects a log that is known to lack
 //! records: that takes the missing replicas, or an unclean election.
+//!
+//! A log is known to lack records if it ends below a reported high watermark, or if its broker has
+//! no records at all while no majority of the replicas has reported.
 
 use std::cmp::Reverse;
 

@@ -3,6 +3,10 @@
 //!
 //! Kafka's checkpoint files are weak evidence. They have no checksum, and they name topics, so after a
 //! crash they may still describe a deleted topic of the same name.
+//!
+//! Without a manifest, a short log is corrupt only after a clean shutdown, and otherwise causes a
+//! warning. After a kill, a `vltava-start-*` file that was renamed to a higher offset cannot be
+//! told from a `DeleteRecords` request.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

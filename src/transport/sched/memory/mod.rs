@@ -7,6 +7,10 @@
 //!
 //! Claiming in steps, as the bytes arrive, would waste less on slow senders. But partial requests
 //! could then hold the whole budget, and wait for each other.
+//!
+//! The budget does not cover the batch or response that each thread is working on, requests that
+//! hang on a stalled disk, one tiered batch above a quarter of the read cache, and one response for
+//! each replica fetcher.
 
 mod budget;
 mod ledger;

@@ -1,4 +1,8 @@
 //! Validation of a token's claims, by the rules of Kafka's two validators or of Strimzi's.
+//!
+//! Kafka's rules for signed tokens require `exp` and `iat`, and allow the configured skew for `exp`
+//! and `nbf`; `iat` may be in the future, but not after `exp`. Under Strimzi's rules, `exp` has no
+//! skew and `iat` is optional.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,9 @@
 //! JSON Web Key Sets (RFC 7517): parsing, choosing the key for a token, and verifying its signature
 //! (RFC 7518).
+//!
+//! As in Kafka, the first key that fits the token's `kid`, `alg` and `x5t` is chosen, and a token
+//! without `kid` works if the set has one key of that type. Strimzi's rules need an exact `kid`.
+//! HS256 is rejected: a key set is public, so its shared secret would be too.
 
 use base64::{
     Engine as _,

@@ -1,6 +1,9 @@
 //! The certificates of a node, which follow their files and settings while it runs. New ones are taken
 //! only if the others in the cluster would believe them (`SslFactory`); until then the old ones stay. Uses
 //! `server`, `client`, `store`.
+//!
+//! A changed truststore is loaded even if the new keystore is rejected, provided that it still
+//! trusts the certificate that the node presents to other nodes. The keystore is then tried again.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,8 @@
 //! The keys of a keystore with their certificate chains, and the choice of one for a handshake.
+//!
+//! A handshake uses a key that the peer supports, and prefers a valid certificate for the requested
+//! host name or CA. Metrics and the checks of a renewal cover one certificate: of those that are
+//! fit for the purpose and not a CA's, the one that expires last.
 
 use std::{cmp::Reverse, sync::Arc};
 

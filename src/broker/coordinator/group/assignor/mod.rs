@@ -1,5 +1,8 @@
 //! What assignors are given and give back, and which there are (`ConsumerGroupPartitionAssignor`).
 //! Neither of them looks at racks, as in Kafka 4.3. Synchronous.
+//!
+//! Assignors run under the lock of the coordinator's partition, so a slow one delays its other
+//! groups.
 
 mod mixed;
 mod range;

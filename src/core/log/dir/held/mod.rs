@@ -22,6 +22,9 @@
 //! - Locks are taken in the order partition, `upkeep`, `files`, a file's own, `ring`.
 //!
 //! A `write` to the ring for each request, in place of the mapping, saves nothing at saturation.
+//!
+//! Appends are not held on XFS with reflinks: `cp` would share the ring's blocks, and a mapped
+//! write could then end the process on a full disk.
 
 mod driver;
 mod file;

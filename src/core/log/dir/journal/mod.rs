@@ -20,6 +20,11 @@
 //! - A clean shutdown removes the files, so Apache Kafka and older versions find everything.
 //! - While the files may have entries, a visible file says so (`marker`).
 //! - Locks are taken in the order partition, `upkeep`, `writer`, `state`.
+//!
+//! The journal takes batches of up to 128 KiB. It is created once a partition has had a few synced
+//! appends, and takes at most 1 % of the file system. A truncated journal, or a corrupt last
+//! commit, is detected only as far as the manifest was on disk. If a segment with entries is
+//! missing, a start skips them, and the commands for a stopped node fail.
 
 pub(super) mod format;
 #[cfg(test)]

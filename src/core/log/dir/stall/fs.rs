@@ -1,6 +1,8 @@
 //! The file system of a log directory: reports every operation that can block to the monitor,
 //! connects its files to the tail cache, has the journal release a path before it changes, and
 //! writes out held appends before their path is read.
+//!
+//! Known limit: on a hung device, `stat`, `statvfs` and `sendfile` can block their caller.
 
 use std::{
     io,
