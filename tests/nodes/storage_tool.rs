@@ -339,6 +339,32 @@ fn an_unformatted_node_does_not_start_and_says_what_would_help() {
 }
 
 #[test]
+fn an_unformatted_controller_of_a_dynamic_quorum_is_told_how_to_join() {
+    let s = Scratch::new();
+    s.dynamic();
+    let ran = s.run(&["server", "start", "dynamic"]);
+    assert_eq!(ran.code, 1);
+    assert_eq!(
+        ran.err,
+        format!(
+            "No readable meta.properties files found: none of DIR/d is formatted\nfor the first \
+             controller of a new cluster, format first: {VLTAVA} storage format -t $({VLTAVA} \
+             storage random-uuid) -c dynamic -s\nto join an existing cluster, or after replacing a \
+             disk, use that cluster's id instead: {VLTAVA} storage format -t CLUSTER_ID -c dynamic \
+             --no-initial-controllers\n"
+        )
+    );
+
+    // Only the metadata disk is new.
+    let ran = s.run(&["storage", "format", "-t", "abc", "-c", "dynamic", "-s"]);
+    assert_eq!(ran.code, 0, "{ran:?}");
+    fs::remove_dir_all(s.path("d").join("__cluster_metadata-0")).unwrap();
+    s.file("replaced", "controller.quorum.bootstrap.servers=localhost:9093\nlog.dirs=DIR/m,DIR/d");
+    let ran = s.run(&["server", "start", "replaced"]);
+    assert!(ran.err.ends_with("-t abc -c replaced -g --no-initial-controllers\n"), "{ran:?}");
+}
+
+#[test]
 fn mistakes_in_a_file_are_told_together() {
     let s = Scratch::new();
     s.file("bad", "log.dirs=DIR/x\nnum.partitions=none\nnum.io.threads=-");

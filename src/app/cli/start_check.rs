@@ -59,17 +59,25 @@ pub(super) fn check_directories(config: &ServerConfig, file: &Path) -> Result<()
         Err(e) => e,
     };
     let hint = match &error {
+        IdentityError::NothingFormatted(_) if is_dynamic_controller(config) => {
+            dynamic_quorum_hint(config, file)
+        }
         IdentityError::NothingFormatted(_) => {
             let id = format!("$({} random-uuid)", storage_tool());
             let note = "(in a multi-node cluster, use the same id on every node)";
             format!("\nformat first: {} {note}", command(config, file, &id, ""))
         }
-        IdentityError::PartlyFormatted(_) => {
-            let id = ensemble.cluster_id().unwrap_or("CLUSTER_ID");
+        IdentityError::PartlyFormatted(dirs) => {
+            let id = quoted(ensemble.cluster_id().unwrap_or("CLUSTER_ID"));
+            // The cluster exists, so `-s` on a new metadata disk would create a separate quorum.
+            let rest = if is_dynamic_controller(config) && dirs.contains(&ensemble.metadata_dir) {
+                format_command(file, &id, " -g --no-initial-controllers")
+            } else {
+                command(config, file, &id, " -g")
+            };
             format!(
                 "\nif a disk is not mounted, mount it: formatting abandons its replicas\nformat \
-                 the rest: {}",
-                command(config, file, &quoted(id), " -g")
+                 the rest: {rest}"
             )
         }
         IdentityError::Damaged(dir, _) => {
@@ -98,13 +106,33 @@ pub(super) fn check_directories(config: &ServerConfig, file: &Path) -> Result<()
     Err(format!("{error}{hint}"))
 }
 
+fn is_dynamic_controller(config: &ServerConfig) -> bool {
+    config.voters.is_empty() && config.roles.controller
+}
+
+/// Both ways to format a controller of a dynamic quorum. Nothing on an empty disk tells which one
+/// applies, and `-s` in an existing cluster would create a separate quorum.
+fn dynamic_quorum_hint(config: &ServerConfig, file: &Path) -> String {
+    let new_id = format!("$({} random-uuid)", storage_tool());
+    format!(
+        "\nfor the first controller of a new cluster, format first: {}\nto join an existing \
+         cluster, or after replacing a disk, use that cluster's id instead: {}",
+        command(config, file, &new_id, ""),
+        format_command(file, "CLUSTER_ID", " --no-initial-controllers")
+    )
+}
+
 fn command(config: &ServerConfig, file: &Path, cluster_id: &str, flags: &str) -> String {
-    let quorum = if config.voters.is_empty() && config.roles.controller { " -s" } else { "" };
+    let quorum = if is_dynamic_controller(config) { " -s" } else { "" };
+    format_command(file, cluster_id, &format!("{flags}{quorum}"))
+}
+
+fn format_command(file: &Path, cluster_id: &str, flags: &str) -> String {
     let file = quoted(&file.display().to_string());
     // The reader of a service's log is another user, whose files the node could not write.
     let user = std::env::var("USER").ok().filter(|_| std::env::var_os("NOTIFY_SOCKET").is_some());
     let sudo = user.map(|user| format!("sudo -u {} ", quoted(&user))).unwrap_or_default();
-    format!("{sudo}{} format -t {cluster_id} -c {file}{flags}{quorum}", storage_tool())
+    format!("{sudo}{} format -t {cluster_id} -c {file}{flags}", storage_tool())
 }
 
 /// The storage tool as the reader can call it, who called this process.
