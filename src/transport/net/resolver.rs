@@ -226,7 +226,7 @@ impl Name {
                 }
                 let error = self.failure.insert(error);
                 let last = self.addresses.first().filter(|_| !had_failed)?.ip();
-                Some(format!("failed, so {last} stays in use: {error}"))
+                Some(format!("failed, so this node still connects to {last}: {error}"))
             }
         }
     }
