@@ -1,4 +1,5 @@
 """Whether a node keeps its throughput with ten times the clients that saturate it."""
+import statistics
 import time
 from pathlib import Path
 
@@ -8,6 +9,8 @@ KEPT_MIN = 0.8
 #: A node is saturated when neither twice nor four times the clients gain this much.
 GAIN_MIN = 1.1
 CLIENTS_MAX = 1024
+#: A host's speed drifts by a third within a minute, so only adjacent runs are compared.
+PAIRS = 5
 
 
 def run(case: str, server: str, directory: Path, options: Options) -> Result:
@@ -42,7 +45,11 @@ def run(case: str, server: str, directory: Path, options: Options) -> Result:
         if result.problems:
             return result
 
-        kept = measure(10 * saturating, options.seconds) / max(rates.values())
-        summary = f"{saturating} clients saturate the node, and ten times as many keep {kept:.0%} of the best throughput"
+        best = max(rates, key=rates.__getitem__)
+        ratios = [measure(10 * saturating, options.seconds) / measure(best, options.seconds) for _ in range(PAIRS)]
+        kept = statistics.median(ratios)
+
+        summary = (f"{saturating} clients saturate the node, and ten times as many keep {kept:.0%} "
+                   f"({min(ratios):.0%} to {max(ratios):.0%}) of the throughput of {best}")
         (result.notes if kept >= KEPT_MIN else result.problems).append(summary)
         return result
