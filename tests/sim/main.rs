@@ -236,6 +236,13 @@ fn a_managed_seed_that_once_failed() {
 }
 
 #[test]
+fn a_controller_that_hears_no_broker_may_postpone_fencing() {
+    for seed in [840_000, 840_010, 840_017, 840_019, 840_023, 840_058] {
+        assert_eq!(run_all(MANAGED_SEEDS + seed, 1, 1), []);
+    }
+}
+
+#[test]
 fn one_seed() {
     let seed = number("SEED").unwrap_or(1);
     println!("{:#?}", Plan::of(seed));

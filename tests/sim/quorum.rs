@@ -71,6 +71,8 @@ pub struct Quorum {
     next_flight: u64,
     /// When the active controller became so, and each broker last reached it, in microseconds.
     pub active_since: u64,
+    /// The last check at which it may have heard no broker for half a session.
+    pub all_silent_at: Option<u64>,
 }
 
 impl Quorum {
@@ -93,6 +95,7 @@ impl Quorum {
             truth: Loader::default(),
             next_flight: 0,
             active_since: 0,
+            all_silent_at: None,
         }
     }
 
