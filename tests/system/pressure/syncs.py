@@ -26,7 +26,7 @@ class SyncGate:
     def __init__(self, node: int) -> None:
         self.delay = 0.0
         self.delayed = 0
-        self.launcher = [sys.executable, "-I", __file__, f"/run/syncs-{node}"]
+        self.launcher = [sys.executable, "-IS", __file__, f"/run/syncs-{node}"]
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.socket.bind(self.launcher[-1])
         threading.Thread(target=self.accept, daemon=True).start()
@@ -42,8 +42,11 @@ class SyncGate:
             # ENOENT: the caller was killed.
             with suppress(FileNotFoundError):
                 call = fcntl.ioctl(listener, NOTIF_RECV, bytes(80))[:8]
-                self.delayed += bool(self.delay)
-                threading.Timer(self.delay, self.release, [listener, call]).start()
+                if self.delay:
+                    self.delayed += 1
+                    threading.Timer(self.delay, self.release, [listener, call]).start()
+                else:
+                    self.release(listener, call)
 
     @staticmethod
     def release(listener: int, call: bytes) -> None:

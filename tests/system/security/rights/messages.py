@@ -14,6 +14,7 @@ NUMBERS = {"bool": "?", "int8": "b", "int16": "h", "uint16": "H", "int32": "i", 
            "float64": "d"}
 
 
+@cache
 def _within(versions, version):
     """Whether `3+`, `0-12`, `4` or `none` has the version in it."""
     if versions in (None, "none"):
@@ -64,12 +65,16 @@ class _Codec:
     def __init__(self, message, version, flexible):
         self.version, self.flexible = version, flexible
         self.structs = {s["name"]: s["fields"] for s in message.get("commonStructs", [])}
+        # The message keeps its lists of fields alive, so their ids stay valid.
+        self.splits = message.setdefault(("splits", version), {})
 
     def split(self, fields):
         """Those that this version has: in place, and tagged."""
-        present = [f for f in fields if _within(f["versions"], self.version)]
-        tagged = [f for f in present if _within(f.get("taggedVersions"), self.version)]
-        return [f for f in present if f not in tagged], tagged
+        if id(fields) not in self.splits:
+            present = [f for f in fields if _within(f["versions"], self.version)]
+            tagged = [f for f in present if _within(f.get("taggedVersions"), self.version)]
+            self.splits[id(fields)] = [f for f in present if f not in tagged], tagged
+        return self.splits[id(fields)]
 
     def inner(self, field, kind):
         return field.get("fields") or self.structs[kind]
@@ -85,7 +90,7 @@ class _Writer(_Codec):
 
     def fields(self, fields, body):
         plain, tagged = self.split(fields)
-        out = b"".join(self.value(f, f["type"], body.get(f["name"], self.default(f))) for f in plain)
+        out = b"".join(self.value(f, f["type"], body[f["name"]] if f["name"] in body else self.default(f)) for f in plain)
         if self.flexible:
             given = sorted((f["tag"], self.value(f, f["type"], body[f["name"]])) for f in tagged if f["name"] in body)
             out += uvarint(len(given)) + b"".join(uvarint(t) + uvarint(len(v)) + v for t, v in given)
