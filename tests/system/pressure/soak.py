@@ -121,7 +121,7 @@ class Churn(Pressure):
 
     async def use_secure_listeners(self, _: str) -> None:
         await self.tls.shake_hands()
-        await self.scram.authenticate()
+        await self.scram.user.authenticate()
 
     def summarize(self, node: int, kind: str) -> list[float]:
         """The median of each quarter."""

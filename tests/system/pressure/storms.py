@@ -5,7 +5,9 @@ import hmac
 import ssl
 import subprocess
 from base64 import b64encode
+from collections.abc import Callable
 from secrets import token_hex
+from typing import ClassVar
 
 from harness import packages
 from harness.probe import string
@@ -14,7 +16,7 @@ from . import wire
 from .connection import Connection, connect
 from .deployment import NODES, retry
 from .load import Pressure
-from .wire import Request, compact
+from .wire import Address, Request, compact
 
 
 class MetadataStorm(Pressure):
@@ -91,41 +93,38 @@ class TlsStorm(Pressure):
             self.count(number)
 
 
-class ScramStorm(Pressure):
-    """1,000 clients reconnect and authenticate with SCRAM, again and again."""
-
-    name = "scram-storm"
-    clients = 1000
-    unit = "connections"
-    can_saturate = True
+class ScramUser:
     MECHANISM = "SCRAM-SHA-256"
     ITERATIONS = 4096
     SALT = "pressure"
+    #: Of a broker with the listener SASL_PLAINTEXT.
+    SETTINGS: ClassVar = {
+        "sasl.enabled.mechanisms": MECHANISM,
+        "listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config": "org.apache.kafka.common.security.scram.ScramLoginModule required;"}
 
-    def configure(self) -> None:
-        self.address = self.nodes.add_listener("SASL_PLAINTEXT")
-        self.nodes.configure({
-            "sasl.enabled.mechanisms": self.MECHANISM,
-            "listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config": "org.apache.kafka.common.security.scram.ScramLoginModule required;"})
+    def __init__(self, name: str, address: Address) -> None:
+        self.name = name
+        self.address = address
 
-    def prepare(self) -> None:
+    def create(self, send: Callable[[Request], object]) -> None:
+        """Returns when it can authenticate."""
         salted = hashlib.pbkdf2_hmac("sha256", b"password", self.SALT.encode(), self.ITERATIONS)
         self.client_key = hmac.digest(salted, b"Client Key", "sha256")
 
         # AlterUserScramCredentials, with no deletion and one upsertion.
         upsertion = compact(self.name) + b"\1" + wire.int32(self.ITERATIONS) + compact(self.SALT) + wire.varint(len(salted) + 1) + salted
-        self.nodes.request(Request(51, 0, b"\1\2" + upsertion + b"\0\0", is_flexible=True))
+        send(Request(51, 0, b"\1\2" + upsertion + b"\0\0", is_flexible=True))
         retry(lambda: asyncio.run(self.authenticate()))
 
     async def exchange(self, connection: Connection, message: str) -> str:
-        response = await connection.request(self.encode(Request(36, 1, wire.sized(message.encode()))))
+        response = await connection.request(Request(36, 1, wire.sized(message.encode())).frame(self.name))
         wire.check("SaslAuthenticate", response.take("h"))
         response.string()
         return response.raw(response.take("i")).decode()
 
     async def authenticate(self) -> None:
         async with connect(self.address) as connection:
-            response = await connection.request(self.encode(Request(17, 1, string(self.MECHANISM))))
+            response = await connection.request(Request(17, 1, string(self.MECHANISM)).frame(self.name))
             wire.check("SaslHandshake", response.take("h"))
 
             first = f"n={self.name},r={token_hex()}"
@@ -136,7 +135,23 @@ class ScramStorm(Pressure):
             proof = bytes(a ^ b for a, b in zip(self.client_key, signature, strict=True))
             await self.exchange(connection, f"{final},p={b64encode(proof).decode()}")
 
+
+class ScramStorm(Pressure):
+    """1,000 clients reconnect and authenticate with SCRAM, again and again."""
+
+    name = "scram-storm"
+    clients = 1000
+    unit = "connections"
+    can_saturate = True
+
+    def configure(self) -> None:
+        self.user = ScramUser(self.name, self.nodes.add_listener("SASL_PLAINTEXT"))
+        self.nodes.configure(ScramUser.SETTINGS)
+
+    def prepare(self) -> None:
+        self.user.create(self.nodes.request)
+
     async def run_client(self, number: int) -> None:
         while self.continues(number):
-            await self.authenticate()
+            await self.user.authenticate()
             self.count(number)

@@ -61,6 +61,11 @@ def compact(text: str) -> bytes:
     return varint(len(text) + 1) + text.encode()
 
 
+def compact_array(items: Iterable[bytes]) -> bytes:
+    encoded = list(items)
+    return varint(len(encoded) + 1) + b"".join(encoded)
+
+
 def crc_of_byte(crc: int) -> int:
     for _ in range(8):
         crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
@@ -116,14 +121,18 @@ def check_produce(response: Reader) -> None:
 
 
 def fetch(topic: str, partitions: Iterable[int], offset: int, max_bytes: int = MIB, min_bytes: int = 1, wait_ms: int = 500) -> Request:
+    return fetch_from(topic, dict.fromkeys(partitions, offset), max_bytes, min_bytes, wait_ms)
+
+
+def fetch_from(topic: str, offsets: dict[int, int], max_bytes: int = MIB, min_bytes: int = 1, wait_ms: int = 500, is_committed: bool = False) -> Request:
     """The defaults are those of Kafka's consumer. `max_bytes` applies to each partition."""
-    rows = array(struct.pack(">iqi", partition, offset, max_bytes) for partition in partitions)
-    return Request(1, 4, struct.pack(">iiiib", -1, wait_ms, min_bytes, 50 * MIB, 0) + array([string(topic) + rows]))
+    rows = array(struct.pack(">iqi", partition, offset, max_bytes) for partition, offset in offsets.items())
+    return Request(1, 4, struct.pack(">iiiib", -1, wait_ms, min_bytes, 50 * MIB, is_committed) + array([string(topic) + rows]))
 
 
-def commit(group: str, topic: str, partitions: Iterable[int], offset: int = 0) -> Request:
+def commit(group: str, topic: str, partitions: Iterable[int], offset: int = 0, generation: int = -1, member: str = "") -> Request:
     rows = array(struct.pack(">iq", partition, offset) + string("") for partition in partitions)
-    return Request(8, 5, string(group) + int32(-1) + string("") + array([string(topic) + rows]))
+    return Request(8, 5, string(group) + int32(generation) + string(member) + array([string(topic) + rows]))
 
 
 def check_commit(response: Reader) -> None:
