@@ -1,19 +1,23 @@
 """The rows of tests/bench/capacity, and one timed window of `fleet.c`."""
 import json
+import os
 import subprocess
 import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness import packages
+from harness import packages, probe
 from harness.node import binary, until
+from pressure import wire
 
 from .brokers import Broker
 from .generator import Window
 from .rows import Setup
+from .series import order_turns
 
 VALUE_BYTES = 200
 LEAD_SECONDS = 1
+LOGS_PER_REQUEST = 100
 
 
 @dataclass(frozen=True)
@@ -28,6 +32,8 @@ class Row:
     batches: int = 4
     """In each request, with one record each."""
     topic_configs: tuple[str, ...] = ()
+    has_many_logs: bool = False
+    """Whether a warm-up is too short to write to all partitions."""
 
 
 ROWS = [
@@ -36,7 +42,7 @@ ROWS = [
     Row("single", "one node, saturated", "one"),
     Row("synced", "one node, `flush.messages=1`", "one", topic_configs=("flush.messages=1",)),
     Row("connections", "one node, 1,000 connections", "one", producers=1000),
-    Row("partitions", "one node, 10,000 partitions", "one", partitions=10_000),
+    Row("partitions", "one node, 10,000 partitions", "one", partitions=10_000, has_many_logs=True),
     Row("tls", "one node, mutual TLS", "secure"),
 ]
 
@@ -54,6 +60,20 @@ def create_topic(broker: Broker, row: Row) -> None:
         run("acls", "--add", "--allow-principal", "User:CN=client", "--operation", "All")
         # Kafka responds before its broker has applied it.
         until(lambda: "CN=client" in run("acls", "--list"), 30, "the client's ACL", pause=0.05)
+
+
+def create_logs(single_nodes: list[Broker], row: Row) -> None:
+    """Vltava creates a log at its first write, which costs many appends and must not fall into a run.
+
+    The brokers alternate, so that none has the older files and kernel cache entries."""
+    batch = wire.plain_batch(VALUE_BYTES)
+    for turn, first in enumerate(range(0, row.partitions, LOGS_PER_REQUEST)):
+        request = wire.produce(row.name, range(row.partitions)[first:first + LOGS_PER_REQUEST], batch)
+        for broker in order_turns(single_nodes, turn):
+            wire.check_produce(probe.ask(broker.address, request.key, request.version, request.body, wire.TIMEOUT_MS / 1000))
+
+    # Or the kernel would write the new directories back during one broker's run.
+    os.sync()
 
 
 class Fleet:

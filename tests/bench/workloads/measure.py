@@ -2,10 +2,11 @@
 import argparse
 import mmap
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
+from typing import Protocol
 
 from harness.node import binary, resident_mib
 
@@ -43,13 +44,25 @@ def check_arguments(parser: argparse.ArgumentParser, args: argparse.Namespace) -
         parser.error("--seconds, --producers and --long-minutes must be at least 1")
 
 
-def is_steady(windows: list[Window]) -> bool:
+class Usage(Protocol):
+    @property
+    def cpu(self) -> float: ...
+
+    @property
+    def compiling(self) -> float: ...
+
+
+def is_compiler_quiet(windows: Sequence[Usage]) -> bool:
+    return sum(w.compiling for w in windows) < 0.15 * sum(w.cpu for w in windows)
+
+
+def is_steady(windows: Sequence[Usage]) -> bool:
     """Whether a JVM has all but stopped compiling, and its CPU has stopped falling."""
     if len(windows) < 4:
         return False
     before, last = windows[-4:-2], windows[-2:]
     falls = sum(w.cpu for w in last) < 0.97 * sum(w.cpu for w in before)
-    return not falls and sum(w.compiling for w in last) < 0.15 * sum(w.cpu for w in last)
+    return not falls and is_compiler_quiet(last)
 
 
 def touch_memory(gigabytes: float) -> None:

@@ -2,7 +2,7 @@
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
-Setup = Literal["one", "three", "secure"]
+Setup = Literal["one", "three", "secure", "listeners"]
 
 
 @dataclass(frozen=True)

@@ -106,9 +106,9 @@ class ThreeKafka(Three):
         if done.returncode:
             raise RuntimeError(f"Apache Kafka did not start: {done.stderr[-1000:]}")
 
-    def start(self):
+    def start(self, settings=SETTINGS):
         for node in self.ports:
-            self.start_node(node)
+            self.start_node(node, settings)
         for node, address in self.addresses().items():
             until(lambda: probe.answers(address), 120, f"Apache Kafka {node}", pause=0.05)
 
