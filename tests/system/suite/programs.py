@@ -104,9 +104,11 @@ def slow(is_full: bool, seed: int, logs: Path) -> list[Program]:
         Program("migration-reports", f"tests/system/migration-tests --only '^(?!guide|rounds)' {seeded}", "jvm"),
         Program("vanishing-leaders", f"tests/system/healing-rounds vanish {seeded}", "timing"),
         Program("calm-under-load", f"tests/system/healing-rounds calm {seeded}", "timing"),
-        # Only that these two run: their figures need a quiet machine.
+        # Only that these run: their figures need a quiet machine.
         Program("scale-benchmark", "scripts/bench-scale --partitions 2000 --written 500 --idle-seconds 1"),
         Program("workload-benchmark", "scripts/bench-vs-kafka --brokers vltava --only workloads --rows secure --runs 1 --seconds 1", "jvm"),
+        Program("paths-benchmark", f"{BENCH}/paths --no-kafka --runs 1 --scale 0.03 --touch-gb 0"),
+        Program("stalls-benchmark", f"{BENCH}/stalls --no-kafka --runs 1 --orders vltava-first --seconds 1 --warm-up 0", "jvm"),
         Program("pressure-saturation", "tests/bench/pressure --saturate --seconds 5", "timing"),
         Program("delays", "tests/bench/delays", "root timing"),
         Program("slow-links", f"scripts/fault-rounds --only slow-follower --rounds 20 {seeded}", "root timing"),
