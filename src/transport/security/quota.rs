@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -155,11 +156,13 @@ impl Bucket {
     }
 }
 
+/// The meters of some clients, on cache lines of their own.
 #[derive(Debug, Default)]
-struct Counted {
-    meters: BTreeMap<Sharing, Meter>,
-    buckets: BTreeMap<Sharing, Bucket>,
-}
+#[repr(align(128))]
+struct Shard(Mutex<BTreeMap<Sharing, Meter>>);
+
+/// Every request under a quota locks its meter, and should not wait for those of other quotas.
+const SHARDS: usize = 32;
 
 /// With more than this many clients counted, those that were silent are forgotten first.
 const CLIENTS_MAX: usize = 10_000;
@@ -170,7 +173,8 @@ pub struct Quotas {
     window: Window,
     /// Its length decides how many partitions a client can change at once.
     mutation_window: Window,
-    counted: Mutex<Counted>,
+    meters: Box<[Shard; SHARDS]>,
+    buckets: Mutex<BTreeMap<Sharing, Bucket>>,
 }
 
 /// The limit that holds for a client, if any does.
@@ -186,7 +190,7 @@ pub fn rate_of(
 /// Quotas that count controller mutations in a window of their own.
 #[must_use]
 pub fn with_mutation_window(window: Window, mutation_window: Window) -> Quotas {
-    Quotas { window, mutation_window, counted: Mutex::default() }
+    Quotas { window, mutation_window, ..Quotas::default() }
 }
 
 impl Quotas {
@@ -196,8 +200,9 @@ impl Quotas {
         with_mutation_window(window, window)
     }
 
-    fn counted(&self) -> MutexGuard<'_, Counted> {
-        self.counted.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_meters(&self, of: &Sharing) -> MutexGuard<'_, BTreeMap<Sharing, Meter>> {
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((&of.user, &of.client));
+        self.meters[hash as usize % SHARDS].0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The most that may be counted at once by a client that was silent; `None` without a limit.
@@ -226,13 +231,13 @@ impl Quotas {
         let Some((sharing, limit)) = limit_of(limits, what, user, client) else {
             return Duration::ZERO;
         };
-        let (window, mut counted) = (self.window, self.counted());
-        if counted.meters.len() >= CLIENTS_MAX && !counted.meters.contains_key(&sharing) {
+        let (window, mut meters) = (self.window, self.lock_meters(&sharing));
+        if meters.len() >= CLIENTS_MAX / SHARDS && !meters.contains_key(&sharing) {
             let kept = window.length.saturating_mul(window.samples);
             let speaks = |m: &Meter| m.samples.back().is_some_and(|(at, _)| now.since(*at) < kept);
-            counted.meters.retain(|_, meter| speaks(meter));
+            meters.retain(|_, meter| speaks(meter));
         }
-        let meter = counted.meters.entry(sharing).or_default();
+        let meter = meters.entry(sharing).or_default();
         meter.record(amount, now, window);
         meter.excess(limit, now, window)
     }
@@ -251,12 +256,13 @@ impl Quotas {
     ) -> Result<Duration, Duration> {
         let found = limit_of(limits, Limited::Mutations, user, client);
         let Some((sharing, rate)) = found else { return Ok(Duration::ZERO) };
-        let (window, mut counted) = (self.mutation_window, self.counted());
-        if counted.buckets.len() >= CLIENTS_MAX {
-            counted.buckets.retain(|_, bucket| bucket.tokens < 0.0);
+        let window = self.mutation_window;
+        let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        if buckets.len() >= CLIENTS_MAX {
+            buckets.retain(|_, bucket| bucket.tokens < 0.0);
         }
         let new = Bucket { tokens: f64::MAX, filled: now };
-        let bucket = counted.buckets.entry(sharing).or_insert(new);
+        let bucket = buckets.entry(sharing).or_insert(new);
         bucket.fill(rate, now, window);
         if bucket.tokens < 0.0 {
             return Err(bucket.debt(rate));
