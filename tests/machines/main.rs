@@ -1,11 +1,13 @@
 //! Do the machines decide rightly? Stories tell each step and its whole trace, histories are random
 //! and keep invariants. Logs lie in memory, and the time is told.
 
+mod catch_up;
 mod consumer_histories;
 mod consumer_stories;
 mod controller;
 mod follower;
 mod group_coordinators;
+mod lost_evidence;
 mod group_histories;
 mod group_stories;
 mod group_world;

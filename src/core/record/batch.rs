@@ -90,6 +90,7 @@ pub fn claims_transaction(bytes: &[u8]) -> bool {
     bytes.get(ATTRIBUTES_LOW_AT).is_some_and(|b| i16::from(*b) & TRANSACTIONAL != 0)
 }
 
+#[inline]
 fn array<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
     bytes.get(at..)?.first_chunk::<N>().copied()
 }
@@ -99,6 +100,7 @@ impl BatchHeader {
     ///
     /// # Errors
     /// `Truncated` below 61 bytes, `BadLength`, `BadMagic`. Does not look at the CRC.
+    #[inline]
     pub fn read(bytes: &[u8]) -> Result<Self, BatchError> {
         let short = BatchError::Truncated { have: bytes.len(), need: BATCH_HEADER_BYTES };
         let length = i32::from_be_bytes(array(bytes, 8).ok_or(short)?);

@@ -70,6 +70,7 @@ struct State {
     now_ms: i64,
     trace: Vec<String>,
     writes: u64,
+    bytes_read: usize,
     /// Changes until the state is kept, and the state that was.
     keep_in: Option<usize>,
     kept: Option<Vec<Node>>,
@@ -109,6 +110,7 @@ impl SimFs {
             now_ms: 0,
             trace: Vec::new(),
             writes: 0,
+            bytes_read: 0,
             keep_in: None,
             kept: None,
             cache_id: None,
@@ -232,6 +234,11 @@ impl SimFs {
     }
 }
 
+/// The bytes that were read from the files of `fs` since the last call.
+pub fn take_bytes_read(fs: &SimFs) -> usize {
+    std::mem::take(&mut fs.state().bytes_read)
+}
+
 fn missing() -> io::Error {
     io::ErrorKind::NotFound.into()
 }
@@ -331,6 +338,7 @@ impl File for SimFile {
         let have = data.get(index(pos)?..).unwrap_or_default();
         let n = have.len().min(buf.len());
         buf[..n].copy_from_slice(&have[..n]);
+        state.bytes_read += n;
         Ok(n)
     }
 

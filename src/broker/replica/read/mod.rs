@@ -7,6 +7,7 @@
 //! 2. `replica/read/sweep` reads each partition. `replica/partition/read` returns *file slices* up
 //!    to the high watermark or the last stable offset. A slice keeps its file open, so it survives
 //!    deletion. Batches older than a second are verified first, once (`log/log/verified`).
+//!    Consumers share a verification for a second (`log/log/shared`).
 //! 3. `replica/read/read_driver` does the waiting, for share groups too. A blocking thread reads
 //!    uncached index pages, without the partition lock. A fetch with too little data waits on
 //!    wake-ups that it registered under each partition's lock (`replica/wake_up`), and rereads only

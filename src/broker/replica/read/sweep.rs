@@ -155,6 +155,7 @@ impl Fetch {
                 continue;
             }
 
+            cursor.shares = is_consumer;
             cursor.allowance =
                 Some(allowance.checked_sub(PARTITION_BYTES).ok_or(Unfinished::Paused)?);
             let slot = self

@@ -8,7 +8,7 @@ use crate::{
     log::{
         Log, LogError,
         error::is_missing,
-        log::Home,
+        log::{Home, shared::Shared},
         names,
         segment::{
             holes::{Hole, Taint},
@@ -31,6 +31,7 @@ pub(in crate::log) struct Integrity {
     /// Changes when files are replaced, truncated or closed, which voids a scrub's findings.
     pub(in crate::log) generation: u64,
     pub(in crate::log) holds_tombstones: bool,
+    pub(in crate::log) shared: Shared,
 }
 
 impl Integrity {

@@ -14,6 +14,7 @@ mod journaled;
 pub(super) mod read;
 mod recent;
 pub(super) mod retention;
+pub(super) mod shared;
 pub(super) mod tiered;
 mod truncate;
 pub(super) mod verified;
@@ -442,6 +443,7 @@ impl Log {
     /// # Errors
     /// `Io`, `Offline`.
     pub fn rest_if_idle(&mut self, now: Now) -> Result<(), LogError> {
+        self.integrity.shared.expire(now.mono);
         let Some(active) = self.segments.last_mut() else { return Ok(()) };
         if active.appended_ms.is_some_and(|at| now.wall_ms.saturating_sub(at) < IDLE_MS) {
             return Ok(());

@@ -1,6 +1,6 @@
 //! Reading: offsets to slices of files, timestamps to batches (`LocalLog.read`,
 //! `UnifiedLog.fetchOffsetByTimestamp`). Every batch is verified before it is served, except those
-//! that were appended a moment ago.
+//! that were appended or verified a moment ago.
 
 use std::ops::Range;
 
@@ -134,7 +134,7 @@ impl Log {
                 break;
             }
             if !fresh || may_skip || !segment.holes().is_empty() {
-                match self.read_verified(at, from, limits, &mut skipped, cursor) {
+                match self.read_verified(at, from, limits, &mut skipped, cursor, now.mono) {
                     Err(LogError::Unreadable(_)) if mutant(Mutant::CorruptionSkipped) => {}
                     Ok(None) => {}
                     Ok(Some(read)) => return Ok(read),

@@ -9,7 +9,7 @@ use crate::base::{Mono, Offset};
 const BATCHES: usize = 64;
 /// For up to this long after its append a batch is served unverified. It was checked on arrival and
 /// is still in memory, so followers and live consumers cost no copy.
-const FRESH_MS: i64 = 1000;
+pub(super) const FRESH_MS: i64 = 1000;
 
 /// One batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,18 +1,26 @@
 //! Verifies batches before they are served. A fetch reads the same range again and again: in steps,
 //! and at every append while it waits. Its [`Cursor`] lets each read continue the previous one.
+//! Consumers also skip what another one has just verified (`shared`).
 
 use std::sync::Arc;
 
 use super::{
     Home, Log,
     read::{Limits, ReadSlices},
+    shared::Version,
 };
 use crate::{
     base::{
-        Now, Offset,
+        Mono, Now, Offset,
         ports::{File, FileSlice},
     },
-    log::{error::LogError, segment::walk::Item},
+    log::{
+        error::LogError,
+        segment::{
+            Segment,
+            walk::{Item, Walk},
+        },
+    },
     record::BatchHeader,
 };
 
@@ -23,6 +31,9 @@ pub struct Cursor {
     pub allowance: Option<usize>,
     /// Set by a read that has ended for lack of allowance.
     pub is_cut: bool,
+    /// Whether reads that skip empty batches share their verifications. Skipping what is shared
+    /// takes little of the allowance, which then does not bound the size of the result.
+    pub shares: bool,
     prefix: Option<Box<Prefix>>,
     restarts: u8,
 }
@@ -54,7 +65,7 @@ impl Cursor {
     /// Reads `allowance` bytes at a time.
     #[must_use]
     pub const fn with_allowance(allowance: usize) -> Self {
-        Self { allowance: Some(allowance), is_cut: false, prefix: None, restarts: 0 }
+        Self { allowance: Some(allowance), is_cut: false, shares: false, prefix: None, restarts: 0 }
     }
 
     /// As [`Log::read_if`]. The result begins at `from`, whatever was read before.
@@ -95,6 +106,61 @@ impl ReadSlices {
             None => self.slices.push(FileSlice { file: Arc::clone(file), pos, len: h.size }),
         }
     }
+
+    /// Adds all that `walk` has passed since the last batch here, and returns its size.
+    fn extend_to(&mut self, walk: &Walk) -> usize {
+        let Some(last) = self.slices.last_mut() else { return 0 };
+        let added = (walk.pos() - last.pos) as usize - last.len;
+
+        last.len += added;
+        (self.bytes, self.upper) = (self.bytes + added, walk.offset());
+        added
+    }
+}
+
+/// A jump searches the index, which takes about as long as verifying so many bytes.
+const JUMP_BYTES: usize = 32 << 10;
+
+/// Takes many batches at a time for one read, and counts the work of that read.
+struct Stride {
+    allowance: usize,
+    spent: usize,
+    max_bytes: usize,
+    /// The batches from the start of the read up to here need no verification.
+    verified_to: Offset,
+    has_jumped: bool,
+}
+
+impl Stride {
+    /// The bytes that may still be verified and added to `out`.
+    fn room(&self, out: &ReadSlices) -> usize {
+        self.max_bytes.saturating_sub(out.bytes).min(self.allowance.saturating_sub(self.spent))
+    }
+
+    /// Adds the batches below `stop` that need no step of their own. `out` ends where `walk` is.
+    fn extend(
+        &mut self,
+        out: &mut ReadSlices,
+        walk: &mut Walk,
+        segment: &mut Segment,
+        home: Home<'_>,
+        stop: Offset,
+    ) -> Result<(), LogError> {
+        walk.pass_buffered(stop, self.room(out));
+        self.spent += out.extend_to(walk);
+
+        let stop = stop.min(self.verified_to);
+        let space = self.max_bytes.saturating_sub(out.bytes);
+        if !self.has_jumped && out.upper < stop && space > JUMP_BYTES {
+            segment.jump(home, walk, stop, space)?;
+            walk.check_crc_from(self.verified_to);
+            walk.expect_bytes(space);
+            out.extend_to(walk);
+            self.spent += JUMP_BYTES;
+            self.has_jumped = true;
+        }
+        Ok(())
+    }
 }
 
 /// Empty batches that one read skips at most, as it holds the partition's lock: 4 MB.
@@ -116,6 +182,7 @@ impl Log {
         limits: Limits,
         skipped: &mut Skipped,
         cursor: &mut Cursor,
+        now: Mono,
     ) -> Result<Option<ReadSlices>, LogError> {
         let Limits { upper, max_bytes, at_least_one, may_wait, skips_empty, .. } = limits;
         let home = Home { may_wait, ..Home::of(&self.dir, &self.tp) };
@@ -148,9 +215,22 @@ impl Log {
         if known_bytes > 0 {
             walk.expect_bytes(max_bytes.saturating_sub(known_bytes));
         }
+
+        // A disk that has returned wrong bytes once gets no benefit of the doubt.
+        let is_sound = segment.holes().is_empty() && !segment.suspect;
+        let shares = cursor.shares && skips_empty && is_sound;
+        let version = shares.then(|| Version::new(walk.file(), rewrites));
+        let shared = &mut self.integrity.shared;
+        let verified_to = version.as_ref().map_or(start, |v| shared.verified_to(v, start, now));
+        walk.check_crc_from(verified_to);
+
+        let mut stride = Stride { allowance, spent: 0, max_bytes, verified_to, has_jumped: false };
         // The offset after the last batch that was taken or skipped.
         let mut passed = start;
         while passed < stop && skipped.count < SKIPPED_MAX {
+            let needs_body = walk.offset() >= verified_to;
+            walk.expect_at_most(if needs_body { stride.room(&out) } else { 0 });
+
             // A batch that does not fit is not worth verifying.
             let next = walk.peek().map_err(|e| segment.read_error(home, &walk, e))?;
             let too_large =
@@ -159,7 +239,7 @@ impl Log {
                 out.available = max_bytes;
                 break;
             }
-            if out.bytes - known_bytes >= allowance.max(1) {
+            if stride.spent >= allowance.max(1) {
                 cursor.is_cut = true;
                 break;
             }
@@ -181,6 +261,9 @@ impl Log {
                         walk.expect_bytes(max_bytes);
                     }
                     out.push(walk.file(), pos, &h);
+                    stride.spent += h.size;
+                    stride.extend(&mut out, &mut walk, segment, home, stop)?;
+                    passed = out.upper;
                 }
                 Some(Item::Corrupt(hole)) if hole.offsets.end <= start => {}
                 Some(Item::Corrupt(hole)) if out.bytes == 0 && hole.offsets.start < upper => {
@@ -191,6 +274,11 @@ impl Log {
                 None => break,
             }
         }
+        // A jump could not leave empty batches out.
+        if let Some(version) = version.filter(|_| skipped.count == 0) {
+            shared.add(version, verified_to..out.upper, now);
+        }
+
         // Only empty batches, and not for lack of space.
         if out.bytes == 0 && out.available == 0 && skipped.count > 0 {
             return Ok(if stop < upper { skipped.last.take() } else { None });
@@ -202,7 +290,7 @@ impl Log {
         out.available = out.available.max(out.bytes);
 
         if cursor.allowance.is_some() && out.bytes > known_bytes {
-            cursor.spend(out.bytes - known_bytes);
+            cursor.spend(stride.spent);
             let prefix = Prefix { read: out.clone(), from, max_bytes, segment: base, rewrites };
             cursor.prefix = Some(Box::new(prefix));
         }

@@ -55,6 +55,25 @@ impl Segment {
         Ok(walk)
     }
 
+    /// Moves `walk` over batches below `stop`, up to `max_bytes`, without reading them. It ends at
+    /// an index entry a little before those bounds, or stays if there is none.
+    pub(in crate::log) fn jump(
+        &mut self,
+        home: Home<'_>,
+        walk: &mut Walk,
+        stop: Offset,
+        max_bytes: usize,
+    ) -> Result<(), LogError> {
+        let limit = walk.pos().saturating_add(max_bytes as u64);
+        let Some((_, last)) = self.boundary(home, limit)? else { return Ok(()) };
+
+        let further = self.walk(home, last.min(stop))?;
+        if (walk.pos() + 1..=limit).contains(&further.pos()) && further.offset() <= stop {
+            *walk = further;
+        }
+        Ok(())
+    }
+
     /// The next item of `walk`. A hole is recorded.
     pub(in crate::log) fn step(
         &mut self,

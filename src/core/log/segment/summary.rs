@@ -4,7 +4,7 @@
 //! file is shorter than it was, or that a `.txnindex` is gone. The summary does. It is rarely synced:
 //! a segment without a valid one is checked by weaker rules until the scrubber has written it again.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, ops::Range};
 
 use super::Stamp;
 use crate::{
@@ -51,10 +51,25 @@ impl Contents {
         self.offset_sum = self.offset_sum.wrapping_add(h.base_offset);
         self.crc_sum = self.crc_sum.map(|sum| sum.wrapping_add(h.crc));
         self.has_producers |= h.has_producer_id();
-        let (epoch, last) = (h.partition_leader_epoch, h.last_offset());
+        let epoch = h.partition_leader_epoch;
+        self.add_run(EpochRun { epoch, first: h.base_offset, last: h.last_offset() });
+    }
+
+    pub(in crate::log) fn add_run(&mut self, new: EpochRun) {
         match self.epochs.last_mut() {
-            Some(run) if run.epoch == epoch => run.last = last,
-            _ => self.epochs.push(EpochRun { epoch, first: h.base_offset, last }),
+            Some(run) if run.epoch == new.epoch => run.last = new.last,
+            _ => self.epochs.push(new),
+        }
+    }
+
+    /// Adds the epochs that `known` has for unreadable `offsets`.
+    pub(in crate::log) fn copy_epochs(&mut self, known: &Self, offsets: &Range<Offset>) {
+        for run in &known.epochs {
+            let first = run.first.max(offsets.start);
+            let last = run.last.min(offsets.end - 1);
+            if first <= last {
+                self.add_run(EpochRun { first, last, ..*run });
+            }
         }
     }
 
@@ -72,9 +87,15 @@ impl Contents {
         }
     }
 
-    pub(super) fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+    pub(in crate::log) fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let run = self.epochs.get(self.epochs.partition_point(|run| run.last < offset))?;
         (run.first <= offset).then_some(run.epoch)
+    }
+
+    /// No offset from `from` up to the result is known to have another epoch than `epoch`.
+    pub(super) fn epoch_end(&self, epoch: LeaderEpoch, from: Offset) -> Offset {
+        let later = &self.epochs[self.epochs.partition_point(|run| run.last < from)..];
+        later.iter().find(|run| run.epoch != epoch).map_or(Offset::MAX, |run| run.first)
     }
 }
 

@@ -17,7 +17,7 @@ use crate::{
     },
     record::{
         BatchError, BatchHeader,
-        batch::{CRC_FROM, MAGIC},
+        batch::{CRC_FROM, MAGIC, crc32c},
     },
 };
 
@@ -70,6 +70,22 @@ impl Walk {
     /// About `bytes` will be read in sequence.
     pub(in crate::log) fn expect_bytes(&mut self, bytes: usize) {
         self.window.read_ahead = self.window.read_ahead.max(bytes.min(CHUNK_BYTES));
+        self.window.horizon = self.layout.size;
+    }
+
+    /// Reads no further ahead than `bytes` from here, and the header after them.
+    pub(in crate::log) fn expect_at_most(&mut self, bytes: usize) {
+        self.window.horizon = (self.pos + BATCH_HEADER_BYTES as u64).saturating_add(bytes as u64);
+    }
+
+    /// Where the next item begins.
+    pub(in crate::log) fn pos(&self) -> u64 {
+        self.pos
+    }
+
+    /// All batches before [`Walk::pos`] are below this offset, and no others.
+    pub(in crate::log) fn offset(&self) -> Offset {
+        self.expected
     }
 
     /// Moves to the batch of an index entry. False, and back at the start, if the file does not
@@ -128,6 +144,36 @@ impl Walk {
             false => format!("{cause} at position {pos}"),
         };
         Ok(Some(Item::Corrupt(Hole::new(from..self.expected, pos..self.pos, cause))))
+    }
+
+    /// Verifies and passes the buffered batches below `stop`, up to `max_bytes`, in one tight loop.
+    ///
+    /// It only takes batches that have records, and continue the previous one's offsets and epoch.
+    /// [`Walk::check`] accepts those whatever follows them. All else, and so every verdict of
+    /// corruption, is left to [`Walk::next_item`].
+    pub(in crate::log) fn pass_buffered(&mut self, stop: Offset, max_bytes: usize) {
+        let Some(epoch) = self.previous_epoch else { return };
+        let epoch_end = self.layout.contents.epoch_end(epoch, self.expected);
+        let stop = stop.min(epoch_end).min(self.offset_limit());
+        let buffered = self.window.buffered(self.pos);
+        let buffered = &buffered[..buffered.len().min(max_bytes)];
+
+        let mut rest = buffered;
+        while let Some(header) = rest.first_chunk::<BATCH_HEADER_BYTES>()
+            && let Ok(h) = BatchHeader::read(header)
+            && let Some((batch, after)) = rest.split_at_checked(h.size)
+            && h.base_offset == self.expected
+            && h.partition_leader_epoch == epoch
+            && h.last_offset_delta >= 0
+            && h.next_offset() <= stop
+            && h.records_count > 0
+            && crc32c(&batch[CRC_FROM..]) == h.crc
+        {
+            self.layout.may_have_gaps |= h.records_count <= h.last_offset_delta;
+            self.expected = h.next_offset();
+            rest = after;
+        }
+        self.pos += (buffered.len() - rest.len()) as u64;
     }
 
     /// The bytes of a batch that the walk returned.
@@ -193,9 +239,13 @@ impl Walk {
         Ok(valid || mutant(Mutant::CrcUnchecked) || mutant(Mutant::RecoveryTrustsTail))
     }
 
-    fn has_valid_offsets(&self, h: &BatchHeader) -> bool {
+    fn offset_limit(&self) -> Offset {
         let Layout { base, next, contents, .. } = &self.layout;
-        let limit = next.or(contents.end).unwrap_or(base + (1 << 31));
+        next.or(contents.end).unwrap_or(base + (1 << 31))
+    }
+
+    fn has_valid_offsets(&self, h: &BatchHeader) -> bool {
+        let limit = self.offset_limit();
         h.last_offset_delta >= 0 && h.base_offset >= self.expected && h.next_offset() <= limit
     }
 

@@ -10,6 +10,7 @@ use crate::{
 /// Stands in for unreadable bytes. Not zero: batches end in zeros, and would still pass their CRC.
 const FILLER: u8 = 0xa5;
 const PAGE_BYTES: usize = 4096;
+const READ_AHEAD_MIN: usize = 2 * PAGE_BYTES;
 /// Small enough to stay in the CPU's cache between the copy and the checksum.
 pub(in crate::log) const CHUNK_BYTES: usize = 64 << 10;
 
@@ -31,6 +32,8 @@ pub(super) struct Window {
     /// No byte exists from here on.
     pub(super) eof: u64,
     pub(super) read_ahead: usize,
+    /// Bytes from here on will hardly be needed, and get the minimum read-ahead.
+    pub(super) horizon: u64,
     access: Access,
     buf: Vec<u8>,
     held: Range<u64>,
@@ -42,7 +45,8 @@ impl Window {
             file,
             size,
             eof: size,
-            read_ahead: 2 * PAGE_BYTES,
+            read_ahead: READ_AHEAD_MIN,
+            horizon: size,
             access,
             buf: Vec::new(),
             held: 0..0,
@@ -54,9 +58,20 @@ impl Window {
         let left = usize::try_from(self.size.saturating_sub(pos)).unwrap_or(usize::MAX);
         let len = len.min(left);
         if pos < self.held.start || pos + len as u64 > self.held.end {
-            self.fill(pos, len.max(self.read_ahead).min(left))?;
+            let useful = usize::try_from(self.horizon.saturating_sub(pos)).unwrap_or(usize::MAX);
+            let ahead = self.read_ahead.min(useful).max(READ_AHEAD_MIN);
+            self.fill(pos, len.max(ahead).min(left))?;
         }
         Ok(&self.buf[(pos - self.held.start) as usize..][..len])
+    }
+
+    /// The file's bytes from `pos` on that are in the buffer.
+    pub(super) fn buffered(&self, pos: u64) -> &[u8] {
+        let (start, end) = (self.held.start, self.held.end.min(self.eof));
+        match (start..end).contains(&pos) {
+            true => &self.buf[(pos - start) as usize..(end - start) as usize],
+            false => &[],
+        }
     }
 
     /// Whether `range` has the CRC-32C `crc`. Memory does not grow with a corrupt length.
