@@ -594,23 +594,26 @@ public final class Scenarios {
         return c;
     }
 
-    /** Polls until `values` have come, all for the `times`th time, and says `type` of each. */
-    static List<ConsumerRecord<byte[], byte[]>> shared(KafkaShareConsumer<byte[], byte[]> c,
-            List<String> values, int times, Function<Integer, AcknowledgeType> type, long seconds)
+    /** Polls until `values` have come, all for the first time, and says `type` of each. */
+    static void shared(KafkaShareConsumer<byte[], byte[]> c,
+            List<String> values, Function<Integer, AcknowledgeType> type, long seconds)
             throws InterruptedException {
-        List<ConsumerRecord<byte[], byte[]>> all = new ArrayList<>();
         List<String> got = new ArrayList<>();
         until("records " + values, seconds, () -> {
             for (var r : c.poll(Duration.ofMillis(200))) {
-                all.add(r);
                 got.add(new String(r.value(), StandardCharsets.UTF_8));
-                equal(r.deliveryCount().map(Short::intValue).orElse(-1), times, "deliveries of " + r.offset());
-                AcknowledgeType said = type.apply(Integer.valueOf(got.get(got.size() - 1)));
-                if (said != null) c.acknowledge(r, said);
+                equal(r.deliveryCount().map(Short::intValue).orElse(-1), 1, "deliveries of " + r.offset());
+                c.acknowledge(r, type.apply(Integer.valueOf(got.get(got.size() - 1))));
             }
             return got.size() >= values.size();
         });
         equal(got, values, "records");
+    }
+
+    /** Each record as OFFSET#DELIVERY_COUNT. */
+    static List<String> deliveries(Iterable<ConsumerRecord<byte[], byte[]>> records) {
+        List<String> all = new ArrayList<>();
+        records.forEach(r -> all.add(r.offset() + "#" + r.deliveryCount().orElseThrow()));
         return all;
     }
 
@@ -633,7 +636,7 @@ public final class Scenarios {
             .all().get();
         produce(records(topic, numbers(0, 12)));
         var first = sharer(topic);
-        shared(first, numbers(0, 12), 1, i -> i < 7 ? AcknowledgeType.ACCEPT
+        shared(first, numbers(0, 12), i -> i < 7 ? AcknowledgeType.ACCEPT
             : i == 8 || i == 9 ? AcknowledgeType.REJECT : AcknowledgeType.RENEW, 30);
         equal(first.acquisitionLockTimeoutMs().orElse(-1), 15000, "time of the locks");
         equal(accepted(first), true, "acknowledgements");
@@ -646,7 +649,7 @@ public final class Scenarios {
             } catch (ExecutionException | InterruptedException e) { return false; }
         });
         // What was renewed comes to the member itself once more; what it releases goes to anybody.
-        shared(first, List.of("7", "10", "11"), 1,
+        shared(first, List.of("7", "10", "11"),
             i -> i == 7 ? AcknowledgeType.RELEASE : AcknowledgeType.ACCEPT, 30);
         equal(accepted(first), true, "what was renewed");
         List<KafkaShareConsumer<byte[], byte[]>> members = List.of(first, second), holder = new ArrayList<>();
@@ -661,13 +664,23 @@ public final class Scenarios {
         equal(held.get(0).offset() + " " + held.get(0).deliveryCount().get(), "7 2", "the second time");
         // Its lock ends, and another gets the record once more; then the holder's word does not count.
         var other = holder.get(0) == first ? second : first;
-        var again = shared(other, List.of("7"), 3, i -> null, 40);
+        List<ConsumerRecord<byte[], byte[]>> again = new ArrayList<>();
+        until("the record whose lock expired", 40, () -> {
+            other.poll(Duration.ofMillis(200)).forEach(again::add);
+            return !again.isEmpty();
+        });
         for (var r : held) holder.get(0).acknowledge(r, AcknowledgeType.ACCEPT);
         var late = holder.get(0).commitSync().values().stream().flatMap(java.util.Optional::stream)
             .map(Object::getClass).toList();
         equal(late, List.of(InvalidRecordStateException.class), "of a lock that ended");
         for (var r : again) other.acknowledge(r, AcknowledgeType.ACCEPT);
         equal(accepted(other), true, "what came back");
+        // If a response arrives as a poll begins, the client keeps fetching after that poll. The holder
+        // can thus acquire its own expired record, and then has the third delivery in its buffer.
+        if (!deliveries(again).equals(List.of("7#3"))) {
+            var prefetched = holder.get(0).poll(Duration.ofMillis(100));
+            equal(deliveries(prefetched) + " " + deliveries(again), "[7#3] [7#4]", "deliveries to the holder and the other");
+        }
         second.close();
         // Aborted records are for nobody; as many are handed out as are asked for.
         transact(topic, "x", false);
