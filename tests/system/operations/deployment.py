@@ -1,4 +1,5 @@
 """The processes of one run, their small disks, and the command-line tools. Needs root."""
+import os
 import shutil
 import subprocess
 import threading
@@ -65,12 +66,13 @@ def run(*words: object, seconds: float | None = None) -> Output:
     return Output(done.returncode == 0, done.stdout, (done.stdout + done.stderr).strip())
 
 
-def size(path: Path) -> int:
+def size(path: os.PathLike[str]) -> int:
     """Of the files under `path`, which a node may be deleting, without preallocated space."""
     total = 0
     try:
-        for entry in path.iterdir():
-            total += size(entry) if entry.is_dir() else entry.stat().st_size
+        with os.scandir(path) as entries:
+            for entry in entries:
+                total += size(entry) if entry.is_dir() else entry.stat().st_size
     except OSError:
         pass
     return total

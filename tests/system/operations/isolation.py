@@ -72,6 +72,9 @@ def _enter_namespaces() -> None:
         os.waitpid(child, 0)
         os._exit(0)
     LIBC.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+    # Linux may divide the CPU among sessions, and each node has one. In a shared session the steps and tools of all
+    # runs would starve, while their idle nodes use the CPU up.
+    os.setsid()
 
     disk.run("mount", "--make-rprivate", "/")
     disk.run("mount", "-t", "proc", "proc", "/proc")

@@ -15,6 +15,7 @@ from harness.node import CACHE
 
 from .script import STEPS, TOPICS, Call, Layout, Script, Value
 from .steps.degraded_reports import STATES
+from .steps.disturbed import BROKERS_MIN
 from .steps.overlap import SLOW_DISKS, SLOW_NETWORKS
 
 # Not in the working directory.
@@ -101,8 +102,17 @@ def add_overlap(script: Script) -> Script:
     if chance.randrange(3) == 0:
         insert("report_degraded", state=chance.choice([state for state in STATES if is_possible.get(state, True)]))
 
+    # Few scripts have a bucket, so those mostly restore.
+    brokers = script.layout.nodes - (script.layout.controllers == 1)
+    weights = {"disturb_promotion": 1, "disturb_decommission": 2 * (brokers >= BROKERS_MIN), "disturb_cluster_restore": 6 * has_bucket,
+               "disturb_topic_restore": 9 * (has_bucket and script.layout.backup != "old")}
+    insert(chance.choices(list(weights), list(weights.values()))[0])
+
     layout = replace(script.layout, slow_disks=script.layout.slow_disks | (slow in SLOW_DISKS),
                      slow_network=script.layout.slow_network | (slow in SLOW_NETWORKS))
+    # A follower that gets 1 KiB for each slow sync or round trip copies less than the clients write.
+    if slow.startswith(("trip", "loss")) or (slow in SLOW_DISKS and layout.synced):
+        layout = replace(layout, fetch_kib=Layout.fetch_kib)
     return Script(layout, calls)
 
 

@@ -6,7 +6,7 @@ import json
 import re
 import signal
 import subprocess
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -115,11 +115,13 @@ CHANGES = [create, apply, delete, undelete, grow, configure, reset_offsets, move
 MOVES = {move, move_new}
 
 
-class Command:
-    def __init__(self, world: World, change: Change) -> None:
+class Background:
+    """A command that runs while the step goes on."""
+
+    def __init__(self, world: World, words: Sequence[object], servers: str) -> None:
         self.world = world
-        self.change = change
-        self.line = " ".join(["vltava", *map(str, change.words)])
+        self.command = [find_program(), *map(str, words), "--bootstrap-server", servers]
+        self.line = " ".join(["vltava", *map(str, words)])
         self.output = world.deployment.folder / f"{world.part(Scratch).name()}.txt"
         #: An earlier attempt was killed, or has left its outcome open.
         self.is_open = False
@@ -127,9 +129,31 @@ class Command:
 
     def launch(self) -> subprocess.Popen[bytes]:
         self.world.log(f"begins: {self.line}")
-        command = [find_program(), *map(str, self.change.words), "--bootstrap-server", self.world.deployment.servers()]
         with open(self.output, "wb") as output:
-            return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+            return subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+
+    def await_end(self, seconds: float = 0) -> None:
+        def check() -> None:
+            try:
+                self.process.wait(1)
+            except subprocess.TimeoutExpired:
+                raise Pending("command-hangs", f"{self.line}, although all nodes run: {self.output.read_text()}") from None
+        self.world.insist("command", check, seconds=seconds)
+
+    def read_outcome(self, *expected: int) -> str:
+        """What it has printed, once it has ended. `expected`: exit codes besides 0 and 1."""
+        code, text = self.process.returncode, self.output.read_text().strip()
+        outcome = f"{self.line} has exited with {code}: {text}"
+        self.world.log(outcome)
+        if code not in (0, 1, *expected) or "panicked" in text:
+            raise Violation("command-crashes", outcome)
+        return text
+
+
+class Command(Background):
+    def __init__(self, world: World, change: Change) -> None:
+        super().__init__(world, change.words, world.deployment.servers())
+        self.change = change
 
     def kill_and_repeat(self) -> None:
         self.process.kill()
@@ -138,19 +162,10 @@ class Command:
             self.is_open = True
             self.process = self.launch()
 
-    def await_end(self) -> None:
-        def check() -> None:
-            if self.process.poll() is None:
-                raise Pending("command-hangs", f"{self.line}, although all nodes run: {self.output.read_text()}")
-        self.world.insist("command", check)
-
     def judge(self) -> bool:
         """Once it has ended, and all brokers have the controller's metadata. Returns whether nothing is left to do."""
-        code, text = self.process.returncode, self.output.read_text().strip()
+        code, text = self.process.returncode, self.read_outcome()
         outcome = f"{self.line} has exited with {code}: {text}"
-        self.world.log(outcome)
-        if code not in (0, 1) or "panicked" in text:
-            raise Violation("command-crashes", outcome)
         if not self.change.is_applied:
             return True
 

@@ -1,5 +1,6 @@
 """Producers of librdkafka that never give up. No fault that keeps the data may end them."""
 import itertools
+import json
 import logging
 import threading
 from collections.abc import Callable, Iterator
@@ -33,12 +34,16 @@ class Sender(threading.Thread):
         self.successes = 0
         self.failure: Violation | None = None
         self.is_over = threading.Event()
+        self.statistics = "{}"
 
         logger = logging.getLogger(name)
+        # Only its debug log has the errors that it retries.
+        logger.setLevel(logging.DEBUG)
         logger.addHandler(handler := logging.FileHandler(world.deployment.folder / "producers-log.txt"))
         handler.setFormatter(logging.Formatter("%(asctime)s %(message)s"))
         self.producer = Producer({"bootstrap.servers": world.deployment.servers(), "client.id": name, "linger.ms": 0,
-                                  "reconnect.backoff.max.ms": 500, "error_cb": self.note_error, "logger": logger, **settings})
+                                  "reconnect.backoff.max.ms": 500, "error_cb": self.note_error, "logger": logger,
+                                  "statistics.interval.ms": 5000, "stats_cb": self.note_statistics, "debug": "broker", **settings})
 
     def run(self) -> None:
         try:
@@ -51,6 +56,17 @@ class Sender(threading.Thread):
 
     def fail(self, kind: str, error: object) -> None:
         self.failure = self.failure or Violation(kind, f"{self.name}: {error}")
+
+    def note_statistics(self, text: str) -> None:
+        self.statistics = text
+
+    def describe_queues(self) -> str:
+        """They show whether it waits for a broker, or for itself."""
+        state = json.loads(self.statistics)
+        brokers = [{key: row[key] for key in ["nodeid", "state", "outbuf_cnt", "waitresp_cnt", "txidle"]} for row in state.get("brokers", {}).values()]
+        partitions = [{key: row[key] for key in ["partition", "broker", "leader", "msgq_cnt", "xmit_msgq_cnt", "msgs_inflight"]}
+                      for topic in state.get("topics", {}).values() for row in topic["partitions"].values() if row["msgs"]]
+        return f"{self.name}: {state.get('msg_cnt')} records wait, {partitions}, {brokers}, {state.get('eos')}"
 
     def note_error(self, error: KafkaError) -> None:
         if error.fatal():
@@ -160,7 +176,7 @@ def await_senders(world: World, senders: list[Sender], is_done: Callable[[Sender
         for sender in senders:
             if sender.failure:
                 raise sender.failure
-        if stuck := [sender.name for sender in senders if not is_done(sender)]:
+        if stuck := [sender.describe_queues() for sender in senders if not is_done(sender)]:
             raise Pending("stuck-write", f"no progress of {stuck}, although all nodes run")
 
     world.insist("write", check)

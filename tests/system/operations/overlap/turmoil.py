@@ -88,6 +88,9 @@ class Turmoil:
                 self.note_exit(node)
 
     def note_exit(self, node: Node, *expected: int) -> None:
+        # A node whose decommission has ended is not let in again.
+        if node.id in self.world.leaving:
+            expected += (0, 1)
         # SIGTERM itself ends a process that has no handler yet.
         if (code := node.process.wait()) not in [*expected, *([0, -signal.SIGTERM] if node in self.stopping else [])]:
             tail = (node.folder / "console.log").read_text(errors="replace").splitlines()[-3:]
@@ -97,6 +100,10 @@ class Turmoil:
         self.down.add(node)
         self.stopping.discard(node)
         self.frozen.discard(node)
+
+    def forget(self, nodes: set[Node]) -> None:
+        for group in (self.hit, self.down, self.stopping, self.frozen):
+            group.difference_update(nodes)
 
     def revive(self) -> None:
         self.check()

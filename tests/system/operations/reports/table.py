@@ -27,7 +27,7 @@ class Report:
     alarms: str = ""
     #: A verdict may be negative in the healthy cluster too.
     is_verdict: bool = False
-    #: What the run must have: `bucket`, `points`, `mirror` or `acls`.
+    #: What the run must have: `bucket`, `lists`, `points`, `mirror` or `acls`.
     needs: str = ""
     #: Troubles that it does not mention, by "Incomplete results" in docs/tools.md.
     overlooks: str = ""
@@ -99,7 +99,8 @@ REPORTS = [
     Report("backup status", "", alarms="broker bucket", needs="points", is_verdict=True),
     Report("backup now", "", alarms="broker bucket", needs="points", is_verdict=True),
     Report("backup expire --before 1", "", alarms="bucket", needs="points", is_verdict=True),
-    Report("bucket repair", "", alarms="broker bucket", needs="bucket", is_verdict=True),
+    # Without lists of segments it has nothing to ask the brokers.
+    Report("bucket repair", "", alarms="broker bucket", needs="lists", is_verdict=True),
     Report("bucket clean", "", alarms="bucket", needs="bucket", is_verdict=True),
     Report("restore list -c {config}", "", alarms="bucket", needs="points", is_verdict=True),
     Report("restore plan -c {config}", alarms="bucket", needs="points", is_verdict=True),

@@ -14,6 +14,7 @@ from . import (
     declared,
     degraded_reports,
     disks,
+    disturbed,
     forks,
     load,
     members,
@@ -32,8 +33,8 @@ from . import (
 )
 
 #: Importing a module registers its steps.
-MODULES = [access, all_clear, bucket, console, consumers, declared, degraded_reports, disks, forks, load, members, mirror, nodes,
-           outages, overlap, placement, points, producers, record_tools, recovery, restores, schemas, topics]
+MODULES = [access, all_clear, bucket, console, consumers, declared, degraded_reports, disks, disturbed, forks, load, members, mirror,
+           nodes, outages, overlap, placement, points, producers, record_tools, recovery, restores, schemas, topics]
 
 
 def begin(world: World, features: Collection[str | None]) -> None:

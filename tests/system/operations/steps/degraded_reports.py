@@ -22,7 +22,7 @@ from ..reports.table import Report
 from ..script import Skip, step
 from ..world import World
 from . import schemas
-from .bucket import Bucket, claim_if_advised
+from .bucket import Bucket, claim_if_advised, is_tiered
 from .declared import declare
 from .disks import repair
 from .load import has_space
@@ -106,6 +106,7 @@ class Operator:
 
 def applicable(world: World) -> list[Report]:
     has = {"": True, "acls": world.deployment.layout.secured, "bucket": world.has_part(Bucket),
+           "lists": any(map(is_tiered, world.model.partitions())),
            "points": world.has_part(Bucket) and world.part(Bucket).has_points,
            "mirror": world.has_part(Copy) and world.part(Copy).exists and world.part(Copy).node.alive()}
     return [report for report in table.REPORTS if has[report.needs]]

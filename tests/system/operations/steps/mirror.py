@@ -39,6 +39,7 @@ class Copy:
         # The source has gone back to old disks, and may have other records at offsets that were copied.
         self.has_forked = False
         self.was_stopped = False
+        self.has_lost_power = False
         self.has_all_topics = True
         deployment.stack.callback(self.node.kill)
 
@@ -54,10 +55,14 @@ class Copy:
         if not self.node.alive():
             self.node.start(self.world.patience)
 
+    def cut_power(self) -> None:
+        self.world.deployment.cut_power({self.disk: self.node})
+        self.has_lost_power = True
+
     def discard(self) -> None:
         self.node.kill()
         shutil.rmtree(self.node.log_dir)
-        self.exists = self.has_forked = self.was_stopped = False
+        self.exists = self.has_forked = self.was_stopped = self.has_lost_power = False
 
     def tool(self, *words: object) -> Output:
         done = run(*words, "--bootstrap-server", self.node.bootstrap)
@@ -130,12 +135,16 @@ def promote_mirror(world: World, worst: str) -> None:
         world.await_replicas()
         checks.data(world)
         done = promote(world.patience)
+    conclude_promotion(world, done, worst)
 
+
+def conclude_promotion(world: World, done: Output, worst: str) -> None:
+    mirror = world.part(Copy)
     if done.is_ok:
         if worst == "power-cut":
-            world.deployment.cut_power({mirror.disk: mirror.node})
+            mirror.cut_power()
             mirror.start()
-        compare_promoted(world, worst)
+        compare_promoted(world)
     elif mirror.has_forked and "does not end at the same offset" in done.text:
         world.log("the copy of a source that went back is not promoted")
     elif "the source may have deleted its marker" in done.text and mirror.was_stopped:
@@ -145,12 +154,12 @@ def promote_mirror(world: World, worst: str) -> None:
     mirror.discard()
 
 
-def compare_records(world: World, has_lost_power: bool = False) -> None:
+def compare_records(world: World) -> None:
     client = world.part(Copy).client
     for topic in world.model.live():
         # What a read of the copy shows must not become a promise about the source.
         for partition, twin in zip(topic.partitions, copy.deepcopy(topic).partitions, strict=True):
-            twin.may_undo_deletion |= has_lost_power
+            twin.may_undo_deletion |= world.part(Copy).has_lost_power
             if partition not in world.spoiled:
                 checks.records(world, twin, client, is_final=True)
 
@@ -163,9 +172,9 @@ def compare_access(world: World) -> None:
             world.report(Violation("copy-access", f"the ACLs and the quota are {found}, not {world.model.readable, world.model.quota}"))
 
 
-def compare_promoted(world: World, worst: str) -> None:
+def compare_promoted(world: World) -> None:
     mirror, model = world.part(Copy), world.model
-    compare_records(world, has_lost_power=worst == "power-cut")
+    compare_records(world)
     compare_access(world)
     compare_schemas(world)
     for topic in model.live():
@@ -254,5 +263,5 @@ def compare_retention(world: World, partition: Partition, client: Client) -> Non
 
 
 def finish(world: World) -> None:
-    if world.part(Copy).exists:
+    if world.has_part(Copy) and world.part(Copy).exists:
         promote_mirror(world, "nothing")

@@ -37,19 +37,23 @@ def enable_points(world: World) -> None:
     world.insist("points", enable)
 
 
-@step("bucket", 4)
-def mark_point(world: World) -> None:
+def write_point(world: World) -> int:
     def write() -> int:
         if not (done := world.tool("backup", "now")).is_ok:
             claim_if_advised(world)
             raise Pending("no-point", done.text)
         return int(re.findall(r"number (\d+)", done.text)[0])
 
+    return world.insist("points", write)
+
+
+@step("bucket", 4)
+def mark_point(world: World) -> None:
     if not world.part(Bucket).has_points or not world.model.live():
         raise Skip
     settle(world)
     checks.data(world)
-    world.part(Marks).partitions[world.insist("points", write)] = [twin(partition) for partition in saved(world)]
+    world.part(Marks).partitions[write_point(world)] = [twin(partition) for partition in saved(world)]
 
 
 def promised_around(marks: dict[int, list[Partition]], number: int) -> list[tuple[Partition, set[tuple[int, int]]]]:

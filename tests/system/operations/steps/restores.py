@@ -58,8 +58,12 @@ def copy_bucket(world: World) -> Directory:
     return Directory(path)
 
 
+def restore_words(restored: Copy) -> list[object]:
+    return ["restore", "run", "-c", restored.node.config, "--max-replication-factor", 1, "--keep-expired", "--accept=truncated-logs"]
+
+
 def run_restore(restored: Copy, *flags: str) -> Output:
-    return restored.tool("restore", "run", "-c", restored.node.config, "--max-replication-factor", 1, "--keep-expired", "--accept=truncated-logs", *flags)
+    return restored.tool(*restore_words(restored), *flags)
 
 
 def must_restore(restored: Copy, *flags: str) -> Output:
