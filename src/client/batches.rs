@@ -12,7 +12,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::{Partition, cluster::Topic, partitioner};
-use crate::record::{BatchBuilder, BatchFull, Compression};
+use crate::record::{BatchBuilder, BatchFull, Codec, Compression};
 
 /// A record to send. It is copied once, into its batch.
 #[derive(Debug, Clone, Copy, Default)]
@@ -65,6 +65,7 @@ impl<T> Batch<T> {
 struct Queue<T> {
     waiting: VecDeque<Batch<T>>,
     under_way: bool,
+    has_failed: bool,
     /// Whose numbers `sequence` counts.
     identity: Option<Identity>,
     sequence: i32,
@@ -73,7 +74,7 @@ struct Queue<T> {
 impl<T> Default for Queue<T> {
     fn default() -> Self {
         let (waiting, identity) = (VecDeque::new(), None);
-        Self { waiting, under_way: false, identity, sequence: 0 }
+        Self { waiting, under_way: false, has_failed: false, identity, sequence: 0 }
     }
 }
 
@@ -84,6 +85,8 @@ pub(super) struct Due<T> {
     pub(super) requests: BTreeMap<i32, Vec<(Partition, Batch<T>)>>,
     /// Topics with partitions that have no known leader.
     pub(super) lost: BTreeSet<Arc<str>>,
+    /// Batches that are given up, as one before them has failed.
+    pub(super) dropped: Vec<(Partition, Batch<T>)>,
     /// When there is more.
     pub(super) next: Option<Instant>,
 }
@@ -110,12 +113,26 @@ pub(super) struct Batches<T> {
     pub(super) size: usize,
     /// Whether batches are sent though they are not full.
     pub(super) hurry: bool,
+    /// Whether a partition gets nothing more after a batch of it has failed.
+    pub(super) stops_at_failure: bool,
+    /// A record whose batch alone would be larger than this is compressed.
+    pub(super) compress_above: usize,
 }
 
 impl<T> Batches<T> {
     pub(super) fn new(terms: Terms) -> Self {
         let (queues, sticky) = (BTreeMap::new(), BTreeMap::new());
-        Self { terms, queues, sticky, count: 0, untold: 0, size: 0, hurry: false }
+        Self {
+            terms,
+            queues,
+            sticky,
+            count: 0,
+            untold: 0,
+            size: 0,
+            hurry: false,
+            stops_at_failure: false,
+            compress_above: usize::MAX,
+        }
     }
 
     /// Chooses the record's partition. `seed` decides where the first record without a key goes.
@@ -194,6 +211,14 @@ impl<T> Batches<T> {
             }
             return Err((e, note));
         }
+        if begins && open.size() > self.compress_above {
+            let mut packed =
+                BatchBuilder::new(Compression::of(Codec::Zstd)).limit(terms.request_bytes_max);
+            if packed.append(timestamp, record.key, record.value, record.headers).is_ok() {
+                *open = packed;
+            }
+        }
+
         let size = open.size();
         self.size += size - batch.size;
         batch.size = size;
@@ -209,7 +234,11 @@ impl<T> Batches<T> {
         busy: &BTreeSet<i32>,
         leader: impl Fn(&Partition) -> Option<i32>,
     ) -> Due<T> {
-        let mut due = Due { requests: BTreeMap::new(), lost: BTreeSet::new(), next: None };
+        let dropped = match self.stops_at_failure {
+            true => self.give_up_where(|queue| queue.has_failed),
+            false => Vec::new(),
+        };
+        let mut due = Due { requests: BTreeMap::new(), lost: BTreeSet::new(), dropped, next: None };
         let mut sizes: BTreeMap<i32, usize> = BTreeMap::new();
         for (partition, queue) in self.queues.iter_mut().filter(|(_, q)| !q.under_way) {
             let several = queue.waiting.len() > 1;
@@ -257,6 +286,7 @@ impl<T> Batches<T> {
             queue.under_way = false;
             if broken {
                 queue.identity = None;
+                queue.has_failed = true;
             }
         }
     }
@@ -287,8 +317,16 @@ impl<T> Batches<T> {
 
     /// Gives up what waits.
     pub(super) fn give_up(&mut self) -> Vec<(Partition, Batch<T>)> {
+        self.give_up_where(|_| true)
+    }
+
+    fn give_up_where(
+        &mut self,
+        is_chosen: impl Fn(&Queue<T>) -> bool,
+    ) -> Vec<(Partition, Batch<T>)> {
         let mut out = Vec::new();
-        for (partition, queue) in &mut self.queues {
+        for (partition, queue) in self.queues.iter_mut().filter(|(_, queue)| is_chosen(queue)) {
+            queue.has_failed |= !queue.waiting.is_empty();
             for batch in queue.waiting.drain(..) {
                 self.count -= 1;
                 self.untold += 1;

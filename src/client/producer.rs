@@ -113,6 +113,17 @@ impl<T: Send + 'static> Producer<T> {
         done.inspect_err(|_| self.shared.count_failed(&topic.into(), 1))
     }
 
+    /// Sends nothing more to a partition after a failure there, so that the rest can be sent again
+    /// in order. Java's producer goes on.
+    pub fn stop_at_failure(&self) {
+        self.shared.with(|all| all.stops_at_failure = true);
+    }
+
+    /// Uses zstd for a record whose batch would otherwise have more than `bytes`.
+    pub fn compress_above(&self, bytes: usize) {
+        self.shared.with(|all| all.compress_above = bytes);
+    }
+
     /// The number of records so far that it rejected or gave up.
     pub fn failed_records(&self) -> u64 {
         self.shared.failed.load(Ordering::Relaxed)

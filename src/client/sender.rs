@@ -178,6 +178,11 @@ pub(super) async fn run<T: Send + 'static>(shared: Arc<Shared<T>>) {
         let mut next =
             due.as_ref().map_or(Some(now + shared.cluster.common.retry_backoff), |d| d.next);
         if let Some(due) = due {
+            for (partition, batch) in due.dropped {
+                let why =
+                    format!("given up, as another record for partition {} has failed", partition.1);
+                shared.finish(&partition, batch, Err(&ClientError::Usage(why)));
+            }
             for (node, parts) in due.requests {
                 busy.insert(node);
                 requests.spawn(request(Arc::clone(&shared), node, open.remove(&node), parts));

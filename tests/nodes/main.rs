@@ -27,6 +27,7 @@ mod metrics;
 mod mirror;
 mod operator;
 mod page;
+mod produce_tool;
 mod replicas;
 mod restarts;
 mod rights;

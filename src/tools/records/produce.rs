@@ -154,12 +154,19 @@ async fn produce(arguments: &Arguments) -> Result<ExitCode, String> {
     let producer = Producer::new(&properties, move |delivery, lines| {
         sender.send_modify(|receipts| receipts.add(&delivery, lines));
     });
+    let producer = producer.map_err(|e| e.to_string())?;
+    producer.stop_at_failure();
+    // A saved record may have fitted its topic only because it was compressed.
+    if let Some(max) = max.filter(|_| !properties.contains_key("compression.type")) {
+        producer.compress_above(max);
+    }
+
     let encoder =
         |part, choice, message| Encoder::new(topic, part, registry.as_ref(), choice, message);
     let mut writer = Writer {
         arguments,
         source,
-        producer: producer.map_err(|e| e.to_string())?,
+        producer,
         keys: encoder(Part::Key, arguments.key_schema, arguments.key_message.as_deref()),
         values: encoder(Part::Value, arguments.value_schema, arguments.value_message.as_deref()),
         detected: None,
