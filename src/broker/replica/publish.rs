@@ -198,6 +198,7 @@ impl ReplicaTable {
         published: &mut Published,
     ) {
         self.drop_if_rebuilt((diff.topic_id, diff.partition), new, published);
+        self.note_adding((diff.topic_id, diff.partition), new);
         if self.by_id(diff.topic_id, diff.partition).is_none() {
             let id = TopicPartition::new(Arc::clone(diff.topic), diff.partition);
             let said = new.directory(self.node_id).unwrap_or_default();
@@ -338,6 +339,7 @@ impl ReplicaTable {
         published: &mut Published,
     ) -> Option<Arc<Slot>> {
         self.postponed.lock().remove(&key);
+        self.moves.adding.end(key);
         // First, as a read-back would find no replica, or a new and empty one.
         let slot = self.by_id(key.0, key.1)?;
         if let Ok(mut partition) = slot.try_lock() {

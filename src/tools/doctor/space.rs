@@ -26,8 +26,9 @@ fn findings(dir: &DirectorySpace) -> Vec<Finding> {
     if dir.strays > 0 {
         out.push(Finding::new(
             format!("{place} has stray replicas: {}, with {}", dir.strays, mib(dir.stray_bytes)),
-            "no decision of the cluster explains them, so they are never deleted. The broker's \
-             log names them (*-stray): remove them if you do not need their records",
+            "a stray may be the only intact copy of its records, so it is never deleted. The \
+             broker's log names them (*-stray). Remove one only if `vltava scrub` finds its \
+             partition intact and no records are missing, or if you no longer need its topic",
         ));
     }
     let held = [

@@ -1,6 +1,6 @@
 //! `--skip`: shows, and with `--execute` gives up, the corrupt records that no replica has.
 
-use std::{ops::Range, process::ExitCode};
+use std::{ops::Range, process::ExitCode, time::Duration};
 
 use serde_json::{Value, json};
 
@@ -8,9 +8,16 @@ use super::{Scope, SkipOptions, connect, partitions, scan::Scan, scrub};
 use crate::{
     admin::{Admin, AdminError, configs::Kind},
     base::Offset,
+    health_check::within,
     output::{self, fail, print},
-    wire::scrub::{ScrubRequest, action},
+    wire::{
+        manage::ManageRequest,
+        scrub::{ScrubRequest, action},
+    },
 };
+
+/// Skipping needs no controller, so it does not wait long for one.
+const STRAYS_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Ranges = Vec<Range<Offset>>;
 
@@ -83,6 +90,7 @@ pub(super) async fn run(
         print(&format!("  offsets {} to {}\n", range.start, range.end - 1));
     }
     print(&consequences(admin, topic).await);
+    warn_of_strays(admin, name).await;
     if !brokers.failed.is_empty() && !options.ignore_unavailable_replicas {
         return Ok(fail(
             "Nothing was skipped: a replica that was not checked may have the records. Bring it \
@@ -115,6 +123,27 @@ pub(super) async fn run(
         print(&format!("Skipped on broker {id}.\n"));
     }
     Ok(scrub(admin, scope).await?.print())
+}
+
+/// A repair reads only the strays of its own broker, and not all that they have.
+async fn warn_of_strays(admin: &Admin, name: &str) {
+    let (mut manager, request) = (admin.manager(), ManageRequest::default());
+    match within(STRAYS_TIMEOUT, manager.manage(&request)).await {
+        Ok(status) => {
+            for dir in status.directories.iter().filter(|dir| dir.strays > 0) {
+                output::note(&format!(
+                    "Warning: {} of broker {} has strays. If one is named {name}.*-stray, keep \
+                     it: it may have these records.",
+                    dir.path, dir.broker
+                ));
+            }
+        }
+        Err(e) => {
+            output::note(&format!(
+                "Warning: strays may have these records, and were not listed: {e}"
+            ));
+        }
+    }
 }
 
 async fn consequences(admin: &mut Admin, topic: &str) -> String {

@@ -11,6 +11,7 @@ mod handover;
 mod lease;
 mod moves;
 mod pipelined;
+mod reserve;
 mod throttle;
 
 use std::fs;

@@ -23,7 +23,7 @@ const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const MIB: usize = 1 << 20;
 
 /// Has partition 0 of `topic` moved to the directory `dir` of the broker.
-fn move_to(node: &Node, topic: &str, dir: &str) -> ErrorCode {
+pub(super) fn move_to(node: &Node, topic: &str, dir: &str) -> ErrorCode {
     let request = AlterReplicaLogDirsRequest {
         dirs: vec![AlterReplicaLogDir {
             path: node.dir.join(dir).display().to_string(),
@@ -245,7 +245,7 @@ fn corrupt(node: &Node, dir: &str) {
 }
 
 #[test]
-fn a_cancelled_move_keeps_the_future_replica_only_if_the_current_one_is_corrupt() {
+fn a_cancelled_move_deletes_the_future_replica_or_repairs_the_current_one_from_it() {
     for is_corrupt in [false, true] {
         let cluster = Cluster::with_brokers(1, "log.segment.delete.delay.ms=100\n");
         let node = cluster.node(2);
@@ -256,12 +256,37 @@ fn a_cancelled_move_keeps_the_future_replica_only_if_the_current_one_is_corrupt(
 
         assert_eq!(move_to(node, "t", from), ErrorCode::None);
         if is_corrupt {
-            node.await_log("Keeping the future replica");
-            assert!(node.on_disk(to, "t")[0].ends_with("-stray"));
+            node.await_log("Repaired corrupt segments");
+            tool(node, "scrub").unwrap();
+            check(&cluster, 2, "t", &[60]);
         } else {
             eventually("the future replica goes", || node.on_disk(to, "t").is_empty());
         }
     }
+}
+
+#[test]
+fn a_future_replica_that_cannot_repair_the_current_one_is_kept_and_named() {
+    let cluster = Cluster::with_brokers(1, "log.segment.delete.delay.ms=100\n");
+    let node = cluster.node(2);
+    let (from, to) = move_a_part(node, "t");
+    corrupt(node, from);
+
+    // The CRC does not cover the leader epoch: this is a valid batch of another history.
+    let future = node.dir.join(to).join(&node.on_disk(to, "t")[0]);
+    let segment = fs::File::options().write(true).open(future.join("00000000000000000000.log"));
+    segment.unwrap().write_all_at(&7_i32.to_be_bytes(), 12).unwrap();
+    assert_eq!(move_to(node, "t", from), ErrorCode::None);
+    node.await_log("Keeping the future replica");
+
+    let stray = &node.on_disk(to, "t")[0];
+    assert!(stray.ends_with("-stray"));
+    for command in ["scrub", "doctor"] {
+        eventually(command, || tool(node, command).is_err_and(|said| said.contains(stray)));
+    }
+    eventually("a skip warns", || {
+        tool(node, "scrub --skip --topic t --partition 0").is_ok_and(|s| s.contains("has strays"))
+    });
 }
 
 #[test]

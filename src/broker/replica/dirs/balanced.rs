@@ -134,8 +134,11 @@ impl ReplicaTable {
         let pause = self.fetch_quotas(key, partition).filter_map(|quota| quota.pause(now)).max();
         let is_new = self.quotas.balancer.is_limited()
             && self.moves.balanced.load().get(&key) == Some(&Source::Leader);
-        let lacks_space = || self.by_id(key.0, key.1).is_some_and(|s| self.lacks_space(s.dir()));
-        pause.or_else(|| (is_new && lacks_space()).then_some(SPACE_PAUSE))
+        let lacks_space = || match is_new {
+            true => self.by_id(key.0, key.1).is_some_and(|s| self.lacks_space(s.dir())),
+            false => self.pauses_adding(key, partition),
+        };
+        pause.or_else(|| lacks_space().then_some(SPACE_PAUSE))
     }
 
     /// Starts the moves between log directories that `delta` orders, and ends those that it

@@ -6,6 +6,7 @@ mod balanced;
 mod cancelled_driver;
 pub mod moves;
 pub mod moves_driver;
+mod reserve;
 mod shelves;
 #[doc(hidden)]
 pub mod space_driver;

@@ -16,7 +16,7 @@ use std::{
 use arc_swap::ArcSwap;
 use futures::task::AtomicWaker;
 
-use super::{Misplaced, balanced::Source, cancelled_driver::Cancelled};
+use super::{Misplaced, balanced::Source, cancelled_driver::Cancelled, reserve::OptionalCopies};
 use crate::{
     base::{ErrorCode, Mono, Now, Offset, PartitionId, TopicPartition, Uuid, ports::FileSlice},
     log::{
@@ -134,6 +134,9 @@ pub(in crate::replica) struct Moves {
     preferred: Mutex<BTreeMap<TopicPartition, usize>>,
     /// The replicas that the balancer copies to this broker or within it.
     pub(super) balanced: ArcSwap<BTreeMap<Key, Source>>,
+    pub(super) futures: OptionalCopies,
+    /// The replicas that a reassignment adds to this broker.
+    pub(in crate::replica) adding: OptionalCopies,
     /// The broker closes its logs: nothing moves any more.
     stopped: AtomicBool,
     waker: AtomicWaker,
@@ -154,12 +157,14 @@ impl Moves {
     }
 
     pub(in crate::replica) fn begin(&self, key: Key) {
+        self.futures.begin(key);
         held(&self.moving).insert(key);
         self.waker.wake();
     }
 
     pub(in crate::replica) fn end(&self, key: Key) {
         held(&self.moving).remove(&key);
+        self.futures.end(key);
     }
 
     pub(in crate::replica) fn all(&self) -> Vec<Key> {
@@ -392,11 +397,17 @@ impl ReplicaTable {
         state.advance(now.mono);
     }
 
-    /// Copies what the copy of `slot` lacks, a part of it; tells how many bytes that were.
+    /// Copies what the copy of `slot` lacks, a part of it; tells how many bytes that were. If it
+    /// `may_pause`, nothing is copied into the reserve of the disk.
     ///
     /// # Errors
     /// Of either log.
-    pub(super) fn copy_more(&self, slot: &Slot, now: Now) -> Result<usize, LogError> {
+    pub(super) fn copy_more(
+        &self,
+        slot: &Slot,
+        may_pause: bool,
+        now: Now,
+    ) -> Result<usize, LogError> {
         let (copy, missing) = {
             let mut state = slot.lock();
             let Some(copy) = state.future.clone().filter(|_| !self.moves.is_stopped()) else {
@@ -405,7 +416,19 @@ impl ReplicaTable {
             let missing = state.align(&copy, now)?;
             (copy, missing)
         };
-        let Missing::Bytes { from, leader_epoch, slices } = missing else { return Ok(0) };
+
+        let (key, futures) = ((slot.topic_id, slot.partition), &self.moves.futures);
+        let Missing::Bytes { from, leader_epoch, slices } = missing else {
+            futures.resume(key);
+            return Ok(0);
+        };
+        let size = slices.iter().map(|slice| slice.len as u64).sum();
+        if !may_pause {
+            futures.resume(key);
+        } else if !futures.admit(key, &slot.id(), &self.dirs()[copy.dir].log_dir, size) {
+            return Ok(0);
+        }
+
         let bytes = read(&slices).map_err(|source| {
             let context = format!("reading {} for its move", slot.id());
             LogError::Io { context, source }

@@ -158,8 +158,13 @@ impl Mover {
         {
             return Ok(Step::Waits);
         }
-        let copied =
-            self.work(slot, |table, slot| table.copy_more(slot, table.clock.now())).await?;
+
+        // The copy is no longer optional once the controller names its directory.
+        let target = self.table.dirs()[slot.target()].id;
+        let may_pause = !is_balanced && (self.said)(key.0, key.1) != Some(target);
+        let copied = self
+            .work(slot, move |table, slot| table.copy_more(slot, may_pause, table.clock.now()))
+            .await?;
         if copied > 0 {
             self.table.quotas.moves.record(copied, self.table.clock.now().mono);
             quota.inspect(|quota| quota.record(copied, now));

@@ -8,6 +8,7 @@ mod repair_driver;
 mod schedule;
 mod scrub_driver;
 mod service;
+mod strays_driver;
 
 pub(super) use read_back_driver::ReadBack;
 pub use schedule::ScrubSettings;

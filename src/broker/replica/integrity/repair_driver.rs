@@ -5,10 +5,11 @@ use std::{ops::Range, sync::PoisonError, time::Duration};
 use super::{
     peers_driver::{Connections, RemotePeers},
     scrub_driver::{Replica, Scrubber, Unrepaired},
+    strays_driver::Strays,
 };
 use crate::{
-    base::Offset,
-    log::integrity::{self, Interrupted, LogAccess as _, Repaired, ScrubScope},
+    base::{Now, Offset},
+    log::integrity::{self, Interrupted, LogAccess as _, Peers as _, Repaired, ScrubScope},
     replica::table::Slot,
 };
 
@@ -63,7 +64,9 @@ impl Scrubber {
         let (replica, began) = (Replica(self, slot), self.init.table.clock.now());
         let mut peers = RemotePeers::new(self, slot, connections);
         let mut found = replica.with(|log| Ok(log.corruption()))?;
-        let done = integrity::repair(&replica, &mut peers, skip, began);
+        let intact_end = replica.with(|log| Ok(log.intact_end()))?;
+        let mut strays = Strays::find(&self.init.table, slot, intact_end);
+        let done = repair_from(&replica, &mut peers, &mut strays, skip, began);
         let (ranges, partition) = (replica.with(|log| Ok(log.corruption()))?, slot.id());
         if done.is_ok() && peers.have_all_responded() {
             let lost = ranges.clone();
@@ -86,6 +89,7 @@ impl Scrubber {
         let last = state.unrepaired.remove(&(slot.dir(), slot.id()));
         if let Some(first) = ranges.first() {
             let reason = match &done {
+                Ok(_) if peers.have_all_responded() => strays.caution() + &peers.explain(),
                 Ok(_) => peers.explain(),
                 Err(e) => format!("the repair failed and will be retried: {e}"),
             };
@@ -95,7 +99,7 @@ impl Scrubber {
                     "Failed to repair the corrupt replica ({first}): {reason}"
                 );
             }
-            let pause = if done.is_ok() {
+            let pause = if done.is_ok() && strays.count() == 0 {
                 RETRY_MIN
             } else {
                 RETRY_MIN.max(self.now().since(began.mono) * RETRY_FACTOR)
@@ -107,4 +111,30 @@ impl Scrubber {
         }
         done.map(drop)
     }
+}
+
+/// Strays come after the other replicas, and before anything is given up.
+fn repair_from(
+    replica: &impl integrity::LogAccess,
+    peers: &mut RemotePeers<'_>,
+    strays: &mut Strays,
+    skip: &[Range<Offset>],
+    now: Now,
+) -> Result<Repaired, Interrupted> {
+    if strays.count() == 0 {
+        return integrity::repair(replica, peers, skip, now);
+    }
+
+    let mut done = integrity::repair(replica, peers, &[], now)?;
+    if peers.have_all_responded() || !skip.is_empty() {
+        match integrity::repair(replica, strays, &[], now) {
+            Ok(more) => done.segments += more.segments,
+            Err(Interrupted::Changed) if strays.has_declined => {}
+            Err(e) => return Err(e),
+        }
+    }
+    if !skip.is_empty() {
+        done.segments += integrity::repair(replica, peers, skip, now)?.segments;
+    }
+    Ok(done)
 }

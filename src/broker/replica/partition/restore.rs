@@ -45,7 +45,7 @@ pub struct LowSpace {
 
 /// A large disk that is mostly used still has space for a small restore, so the reserve is lower
 /// there. It is never below the margin, or the usual reserve of a small disk.
-fn reserved_bytes(space: Space, usable_before: u64) -> u64 {
+pub(crate) fn reserved_bytes(space: Space, usable_before: u64) -> u64 {
     let percent = space.total / 100;
     let purge_level = percent * PURGE_PERCENT;
     let usual = purge_level + MARGIN_BYTES_MAX.min(percent * (RELEASE_PERCENT - PURGE_PERCENT));
