@@ -1,14 +1,15 @@
 //! Which lines of a log are told: what clients, peers and tries again can cause a thousand times a second
 //! is told once, and counted. A machine: lines and the time in, what to write out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A warning that comes again is counted for so long, then its count is told.
 const FIRST_PAUSE_MS: u64 = 60_000;
 /// Each pause is so many times as long as the one before.
 const LONGER: u64 = 10;
 const PAUSE_MAX_MS: u64 = 3_600_000;
-/// Lines that one place in the code may have told in a minute, whatever they say.
+/// Different lines that one place in the code may log in a minute. Repetitions end at this many lines
+/// in all, but take nothing from new lines: a client that retries must not hide the others.
 const LINES_MAX: usize = 100;
 const MINUTE_MS: u64 = 60_000;
 /// Warnings of one place that are remembered.
@@ -48,6 +49,7 @@ struct Place {
     /// When the current minute ends, and what came in it.
     minute_ms: u64,
     told: usize,
+    distinct: BTreeSet<String>,
     left_out: u64,
     last: String,
 }
@@ -74,12 +76,14 @@ impl Repeats {
             said.count += 1;
             return false;
         }
-        if place.told >= LINES_MAX || place.said.len() >= REMEMBERED_MAX {
+        let used = if place.distinct.contains(text) { place.told } else { place.distinct.len() };
+        if used >= LINES_MAX || place.said.len() >= REMEMBERED_MAX {
             place.left_out += 1;
             text.clone_into(&mut place.last);
             return false;
         }
         place.told += 1;
+        place.distinct.insert(text.to_owned());
         if from.is_warning {
             let due_ms = now_ms + FIRST_PAUSE_MS;
             place.said.insert(text.to_owned(), Said { count: 0, pause_ms: FIRST_PAUSE_MS, due_ms });
@@ -116,6 +120,7 @@ impl Repeats {
                     out.push(Counted::LeftOut(std::mem::take(&mut place.left_out), last));
                 }
                 (place.minute_ms, place.told) = (now_ms + MINUTE_MS, 0);
+                place.distinct.clear();
             }
         }
         out

@@ -37,7 +37,7 @@ use super::{
     login,
 };
 use crate::harness::{
-    Cluster, Raw, Roles, eventually,
+    Cluster, PATIENCE, Raw, Roles, eventually,
     requests::{BROKER, TOPIC, alter, create, with},
 };
 
@@ -218,5 +218,21 @@ async fn operations_on_nodes_features_groups_and_transactions_are_logged() {
     }
     eventually("the disabled feature is logged", || {
         node.said("Feature share.version changed").iter().any(|line| line.contains(" to 0"))
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_without_credentials_does_not_hide_a_wrong_password() {
+    const ATTEMPTS: usize = 120;
+    let (node, ..) = start("connection.failed.authentication.delay.ms=0\n").await;
+    for _ in 0..ATTEMPTS {
+        let mut client = Raw::dial(node.http, PATIENCE).await.unwrap();
+        assert!(client.try_ask(&create("t", 1, 1), 7).await.is_err());
+    }
+    node.await_log("Failed authentication");
+
+    assert!(Person::enter(&node, Login::plain("alice", "wrong")).await.is_err());
+    eventually("the wrong password has its own line", || {
+        node.said("principal=\"User:alice\"").iter().any(|line| !line.contains("suppressed"))
     });
 }
