@@ -2,8 +2,9 @@
 //!
 //! The copy is made without the log's lock, which is taken only for the last appends and the rename.
 //! If it does not fit, the descriptor is closed all the same: the segment was probably deleted to
-//! free space, and only a recorded loss is repaired from other replicas. Any other error may pass,
-//! so it ends the scrub and leaves the descriptor open.
+//! free space, and only a recorded loss is repaired from other replicas. Bad sectors are copied as
+//! corrupt bytes, which the scrub then records like those of any other segment. An error in writing
+//! the copy may pass, so it ends the scrub and leaves the descriptor open.
 
 use std::{
     io,
@@ -12,7 +13,10 @@ use std::{
     sync::Arc,
 };
 
-use super::Segment;
+use super::{
+    Segment,
+    window::{Access, Window},
+};
 use crate::{
     base::{
         Offset,
@@ -150,7 +154,7 @@ impl Deleted {
             let (mut source, mut bytes) = (Arc::clone(&self.file), 0..self.size);
             let mut rounds = 0;
             loop {
-                copy_synced(&*source, target, bytes.clone())?;
+                copy_synced(&source, target, bytes.clone())?;
                 rounds += 1;
                 let rest_max = if rounds < ROUNDS_MAX { COPY_BYTES as u64 } else { u64::MAX };
                 match access
@@ -188,11 +192,13 @@ impl Deleted {
             if segment.size - copied > rest_max {
                 return Ok(Next::CatchUp(file, segment.size));
             }
-            copy_synced(&*file, target, copied..segment.size)?;
+            copy_synced(&file, target, copied..segment.size)?;
         }
 
         fs.rename(tmp, &self.path)?;
         segment.close_files(self.dir.files());
+        // A scrub of only the suspects has to read the copy too.
+        segment.request_scrub(Home::of(&self.dir, &tp));
         Ok(Next::Restored)
     }
 
@@ -222,12 +228,16 @@ fn write_copy(
 }
 
 /// Copies as much of `bytes` as `source` has. The scrub finds what is missing.
-fn copy_synced(source: &dyn File, target: &dyn File, bytes: Range<u64>) -> io::Result<()> {
+fn copy_synced(source: &Arc<dyn File>, target: &dyn File, bytes: Range<u64>) -> io::Result<()> {
     let end = bytes.end.min(source.len()?);
     let mut buffer = vec![0; COPY_BYTES];
     for position in (bytes.start..end).step_by(COPY_BYTES) {
         buffer.truncate(usize::try_from(end - position).unwrap_or(COPY_BYTES));
-        source.read_exact_at(&mut buffer, position)?;
+        if source.read_exact_at(&mut buffer, position).is_err() {
+            // Only the pages that fail again are given up.
+            let mut window = Window::new(Arc::clone(source), end, Access::Salvaging);
+            buffer = window.bytes(position, buffer.len())?.to_vec();
+        }
         target.write_all_at(&[&buffer], position)?;
     }
     target.sync()
@@ -297,6 +307,25 @@ mod tests {
         scrub(&log, ScrubScope::Suspects, at(50_000), &mut |_| true).unwrap();
         assert_eq!(fs.stat(Path::new(FILE)).unwrap().unwrap().len, log.borrow().size());
         assert!(log.borrow().corruption().is_empty());
+    }
+
+    #[test]
+    fn only_a_lasting_read_error_becomes_a_recorded_loss() {
+        for lasts in [false, true] {
+            let (fs, log) = deleted();
+            let found = log.borrow_mut().find_deleted(0..1).unwrap();
+            match lasts {
+                true => fs.fail_always(Op::Read, FILE, io::ErrorKind::Other),
+                false => fs.fail_next(Op::Read, FILE, io::ErrorKind::Other),
+            }
+            found.into_iter().try_for_each(|deleted| deleted.rescue(&log)).unwrap();
+
+            // The copy is on other sectors.
+            fs.heal();
+            scrub(&log, ScrubScope::Suspects, at(50_000), &mut |_| true).unwrap();
+            let lost_from = log.borrow().corruption().first().map(|range| range.from);
+            assert_eq!(lost_from, lasts.then_some(0));
+        }
     }
 
     /// A log that grows by more than `COPY_BYTES` whenever it is not locked.
