@@ -537,3 +537,23 @@ fn a_damaged_file_is_called_damaged() {
         fs::write(&path, whole).unwrap();
     }
 }
+
+#[test]
+fn the_hint_for_a_corrupt_file_keeps_the_initial_voters() {
+    let founders = "--initial-controllers=1@localhost:9093:AQEBAQEBAQEBAQEBAQEBAQ,\
+                    2@[::1]:9094:AgICAgICAgICAgICAgICAg";
+    for flag in ["--standalone", "--no-initial-controllers", founders] {
+        let s = Scratch::new();
+        s.dynamic();
+        assert_eq!(s.run(&["storage", "format", "-t", "abc", "-c", "dynamic", flag]).code, 0);
+        let voters = s.first_checkpoint("d").voters;
+        fs::write(s.path("d").join(META_PROPERTIES), "").unwrap();
+
+        let said = s.run(&["server", "start", "dynamic"]).err;
+        let hint = said.split_once("keeps its partitions: ").unwrap().1;
+        let hint = hint.replace("DIR/", "").replace("CLUSTER_ID", "abc");
+        let ran = Command::new("sh").args(["-c", &hint]).current_dir(s.path("")).output().unwrap();
+        assert!(ran.status.success(), "{hint}: {ran:?}");
+        assert_eq!(s.first_checkpoint("d").voters, voters, "{hint}");
+    }
+}

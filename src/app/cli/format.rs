@@ -64,9 +64,14 @@ pub(super) fn standalone(
 
 /// This node's directory id as a voter, if its metadata directory was formatted for one.
 fn voter_before(config: &ServerConfig) -> Option<Uuid> {
+    voters_before(config)?.iter().find(|v| v.id == config.node_id).map(|v| v.directory)
+}
+
+/// The voters that the metadata directory was formatted with, if it still has them.
+pub(super) fn voters_before(config: &ServerConfig) -> Option<Vec<DynamicVoter>> {
     let path = config.metadata_log_dir.join(METADATA_LOG).join(FIRST_CHECKPOINT);
     let file = BootstrapFile::decode(&OsFs.read(&path, BOOTSTRAP_BYTES_MAX).ok()?).ok()?;
-    file.voters.iter().find(|v| v.id == config.node_id).map(|v| v.directory)
+    Some(file.voters)
 }
 
 /// Reads `--initial-controllers`; sorted by id (`DynamicVoters.parse`).

@@ -3,6 +3,7 @@
 
 use std::{io, path::Path};
 
+use super::format::voters_before;
 use crate::{
     base::ports::Fs,
     config::{
@@ -11,7 +12,9 @@ use crate::{
     },
     node::identity::holds_stray_metadata,
     os::OsFs,
-    preflight, takeover,
+    preflight,
+    record::bootstrap::DynamicVoter,
+    takeover,
 };
 
 /// The bytes of a small file, `None` if there is none.
@@ -67,14 +70,9 @@ pub(super) fn check_directories(config: &ServerConfig, file: &Path) -> Result<()
             let note = "(in a multi-node cluster, use the same id on every node)";
             format!("\nformat first: {} {note}", command(config, file, &id, ""))
         }
-        IdentityError::PartlyFormatted(dirs) => {
+        IdentityError::PartlyFormatted(_) => {
             let id = quoted(ensemble.cluster_id().unwrap_or("CLUSTER_ID"));
-            // The cluster exists, so `-s` on a new metadata disk would create a separate quorum.
-            let rest = if is_dynamic_controller(config) && dirs.contains(&ensemble.metadata_dir) {
-                format_command(file, &id, " -g --no-initial-controllers")
-            } else {
-                command(config, file, &id, " -g")
-            };
+            let rest = command(config, file, &id, " -g");
             format!(
                 "\nif a disk is not mounted, mount it: formatting abandons its replicas\nformat \
                  the rest: {rest}"
@@ -117,13 +115,30 @@ fn dynamic_quorum_hint(config: &ServerConfig, file: &Path) -> String {
     format!(
         "\nfor the first controller of a new cluster, format first: {}\nto join an existing \
          cluster, or after replacing a disk, use that cluster's id instead: {}",
-        command(config, file, &new_id, ""),
-        format_command(file, "CLUSTER_ID", " --no-initial-controllers")
+        format_command(file, &new_id, " -s"),
+        command(config, file, "CLUSTER_ID", "")
     )
 }
 
+/// How to format a controller of a dynamic quorum that exists. It repeats the first formatting, so
+/// that a founding voter keeps its directory id, and no other node founds a separate quorum.
+fn quorum_flag(config: &ServerConfig) -> String {
+    let entry = |DynamicVoter { id, host, port, directory, .. }: &DynamicVoter| {
+        let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
+        format!("{}@{host}:{port}:{directory}", id.0)
+    };
+    match &voters_before(config).unwrap_or_default()[..] {
+        [] => " --no-initial-controllers".to_owned(),
+        [only] if only.id == config.node_id => " -s".to_owned(),
+        all => {
+            let list: Vec<_> = all.iter().map(entry).collect();
+            format!(" --initial-controllers {}", quoted(&list.join(",")))
+        }
+    }
+}
+
 fn command(config: &ServerConfig, file: &Path, cluster_id: &str, flags: &str) -> String {
-    let quorum = if is_dynamic_controller(config) { " -s" } else { "" };
+    let quorum = if is_dynamic_controller(config) { quorum_flag(config) } else { String::new() };
     format_command(file, cluster_id, &format!("{flags}{quorum}"))
 }
 
