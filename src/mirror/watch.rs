@@ -9,9 +9,9 @@ use super::{
     named, plan, reads,
     remote::{Remote, SourceError},
     source,
-    state::{self, SOURCE_ID},
+    state::{self, SOURCE_ID, UNSEEN},
     transactions::Transactions,
-    view::Ends,
+    view::{Ends, Gap},
 };
 use crate::{
     admin::{
@@ -125,14 +125,16 @@ impl Watch {
         let sizes: BTreeMap<_, _> =
             known.topics.iter().map(|t| (t.topic_id, t.partitions.len())).collect();
         let (mut epochs, mut new) = (BTreeMap::new(), BTreeSet::new());
+        let mut offline = Vec::new();
         for topic in there.topics.iter().filter(|t| plan::is_copied(t, &selected)) {
             let size = sizes.get(&topic.topic_id).copied().unwrap_or(0);
-            for p in topic.partitions.iter().filter(|p| p.leader_id >= 0) {
+            for p in &topic.partitions {
                 let tp = TopicPartition::new(
                     topic.name.as_deref().unwrap_or_default(),
                     p.partition_index,
                 );
                 match usize::try_from(p.partition_index).is_ok_and(|index| index < size) {
+                    _ if p.leader_id < 0 => offline.push(tp.to_string()),
                     true => _ = epochs.insert(tp, p.leader_epoch),
                     false => _ = new.insert(tp),
                 }
@@ -142,9 +144,15 @@ impl Watch {
         let mut copied = reads::epoch_ends(&mut self.here, &epochs).await?;
         let first_late = reads::records_at(source.client(), &new, switch_ms).await?;
         copied.extend(first_late.into_iter().map(|(tp, (offset, _))| (tp, offset)));
-        // The log ends cover what the gaps would tell.
+
+        // The way back ends with formatting the source, so its list has to say what it lacks.
+        let mut gaps = Vec::new();
+        if !offline.is_empty() {
+            let text = format!("partitions without a leader at the source: {}", named(&offline));
+            gaps.push(Gap::Failure(text));
+        }
         let Ends { high_watermarks: mut ends, log_ends } =
-            source.ends(&copied.keys().cloned().collect()).await?.accept(&mut Vec::new());
+            source.ends(&copied.keys().cloned().collect()).await?.accept(&mut gaps);
         ends.extend(log_ends);
         let late = ends.iter().filter_map(|(tp, end)| {
             Some((tp, *copied.get(tp).filter(|from| (0..*end).contains(*from))?, *end))
@@ -161,7 +169,10 @@ impl Watch {
             );
             // The way back needs every offset.
             let rest = places.chunks(NAMED).skip(1).map(|more| format!("also: {}", named(more)));
-            state::report([first].into_iter().chain(rest))
+            let unseen = gaps
+                .iter()
+                .map(|(Gap::Failure(why) | Gap::Unchecked(why))| format!("{UNSEEN}{why}"));
+            state::report([first].into_iter().chain(rest).chain(unseen))
         }))
     }
 }

@@ -58,7 +58,7 @@ struct Arguments {
 enum Action {
     /// Start mirroring a cluster: topics, records, configs, ACLs, quotas and group offsets.
     Create(Create),
-    /// Show the lag of each topic in records.
+    /// Show the lag of each topic in records. Exits with 1 if this is no mirror, as after a switch.
     Status {
         #[command(flatten)]
         servers: Servers,

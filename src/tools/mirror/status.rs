@@ -119,8 +119,10 @@ pub(super) async fn describe(here: &mut Admin, as_json: bool) -> Result<String, 
             return Err(super::none());
         };
         print(&lines(set.get(REPORT)));
-        let late =
-            set.get(LATE).map_or("no records seen at the source are missing here", |late| late);
+        // The exit code is released, and 0 would vouch for a source that may not have been read.
+        let none = "the switch is complete, and no records seen at the source are missing here. \
+                    Brokers and partitions that are down are not checked";
+        let late = set.get(LATE).map_or(none, |late| late);
         let text = format!(
             "this cluster is not a mirror any more and is watching {}: {late}",
             former.source

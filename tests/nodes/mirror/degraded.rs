@@ -282,3 +282,24 @@ fn doctor_names_the_partitions_of_a_source_that_is_gone() {
             .contains("the source sends no response, or errors, for t-0")
     });
 }
+
+#[test]
+fn the_list_of_late_records_names_what_a_degraded_source_hides() {
+    let mut clusters = source_with_a_broker("", |_, settings| settings);
+    let topic = requests::place("t", &[&[1, 2]]);
+    clusters.node(1).make(&requests::with(topic, &[("min.insync.replicas", "2")]));
+    clusters.node(1).make(&requests::place("u", &[&[2]]));
+    write(clusters.node(1), 50, -1);
+    start_mirror(clusters.node(1), clusters.node(3), "t");
+    done(clusters.node(3), "mirror promote --quiet 1");
+
+    clusters.node_mut(2).stop();
+    write(clusters.node(1), 7, 1);
+    for part in [
+        "t-0 from offset 50",
+        "unseen: partitions without a leader at the source: u-0",
+        "unseen: t-0 has 7 records above its high watermark",
+    ] {
+        eventually(part, || refused(clusters.node(3), "status").contains(part));
+    }
+}
