@@ -11,7 +11,7 @@ use crate::{
     metadata::backup::{Restore, Stage},
     net::{resolver, steps},
     pb::backup::{Change, Order, Report, Status, change, order},
-    tier::SKIP_DEFECTS,
+    tier::{SKIP_DEFECTS, owner_driver::WAITING},
     tools::output,
     wire::{
         api::metadata::DescribeClusterBroker,
@@ -80,16 +80,22 @@ pub(crate) async fn order(admin: &mut Admin, kind: order::Kind) -> Result<Report
     while let Some((broker, state)) = states.next().await {
         match state {
             Ok(state) if state.problem.is_empty() && !state.backup.is_empty() => {
-                chosen = Some(broker);
+                chosen = Some((broker, state));
                 break;
             }
-            Ok(_) => chosen = Some(broker),
+            Ok(state) => chosen = Some((broker, state)),
             Err(why) => failure = format!("broker {}: {why}", broker.broker_id),
         }
     }
-    let address = address(&chosen.ok_or(failure)?).map_err(text)?;
+    let (broker, state) = chosen.ok_or(failure)?;
+    let address = address(&broker).map_err(text)?;
+    if matches!(kind, order::Kind::Now(_)) && state.notes.iter().any(|note| note == WAITING) {
+        output::note(WAITING);
+    }
 
-    let (mut manager, mut kind) = (admin.manager(), kind);
+    // The broker holds each poll, which the client would report as a broker that does not respond.
+    let (mut manager, mut kind) = (admin.manager().silent(), kind);
+    let mut notice = Some(format!("Waiting for broker {} to finish", broker.broker_id));
     loop {
         let backup = Order { kind: Some(kind) }.encode_to_vec().into();
         let request = TierRequest { action: action::BACKUP_ORDER, backup, ..Default::default() };
@@ -101,6 +107,9 @@ pub(crate) async fn order(admin: &mut Admin, kind: order::Kind) -> Result<Report
         match Report::decode(response.backup).map_err(text)? {
             report @ Report { ticket: 0, .. } => return Ok(report),
             Report { ticket, .. } => kind = order::Kind::Poll(ticket),
+        }
+        if let Some(notice) = notice.take() {
+            output::note(&notice);
         }
     }
 }

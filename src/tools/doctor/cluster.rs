@@ -239,15 +239,39 @@ fn examine_topic(
         out.push(Finding::new(what, cure));
     }
 
-    let offline = topic.partitions.iter().filter(|p| p.leader_id < 0).count();
-    if offline > 0 {
-        let all = topic.partitions.len();
-        let what = format!("topic {name}: {offline} of {all} partitions are offline");
-        let cure = "start the brokers of their last in-sync replicas, which kafka-topics.sh \
-                    --describe --unavailable-partitions lists";
-        out.insert(0, Finding::new(what, cure));
+    if let Some(finding) = of_offline(name, &topic.partitions, running) {
+        out.insert(0, finding);
     }
     out.extend(of_replication(name, &topic.partitions, running));
+}
+
+/// The offline partitions of a topic. An unclean election is advised only once no broker is left to
+/// start.
+fn of_offline(
+    name: &str,
+    partitions: &[MetadataResponsePartition],
+    running: &[i32],
+) -> Option<Finding> {
+    let offline = || partitions.iter().filter(|p| p.leader_id < 0);
+    offline().next()?;
+    let what = format!(
+        "topic {name}: {} of {} partitions are offline",
+        offline().count(),
+        partitions.len()
+    );
+
+    let replicas = offline().flat_map(|p| &p.replica_nodes);
+    let stopped: BTreeSet<_> = replicas.filter(|id| !running.contains(id)).collect();
+    let fix = if stopped.is_empty() {
+        "their brokers are running, so check their logs for a failed, unmounted or replaced disk. \
+         If the data is gone for good, run vltava leader-election --election-type unclean, which \
+         loses the records that the new leader lacks"
+            .to_owned()
+    } else {
+        format!("start brokers {}, with all their disks", joined(stopped))
+    };
+    let hint = "kafka-topics.sh --describe --unavailable-partitions lists the partitions";
+    Some(Finding::new(what, format!("{fix}; {hint}")))
 }
 
 /// The under-replicated partitions of a topic, and the brokers that are the likely cause.

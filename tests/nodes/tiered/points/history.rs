@@ -1,6 +1,8 @@
 //! Do points keep what a mistake or a fork has taken from the logs, and only for their retention?
 
 use std::{
+    io::{BufRead as _, BufReader},
+    process::{Command, Stdio},
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::{Duration, Instant},
 };
@@ -8,7 +10,7 @@ use std::{
 use rdkafka::producer::{BaseProducer, BaseRecord};
 
 use super::*;
-use crate::harness::PATIENCE;
+use crate::harness::{PATIENCE, binary};
 
 #[test]
 fn a_wrong_retention_is_undone_in_the_running_cluster() {
@@ -146,6 +148,7 @@ fn the_records_of_a_lost_disk_stay_when_retention_passes_their_offsets() {
     node.restart();
 
     let node = cluster.node(1);
+    await_doctor(node, "their brokers are running, so check");
     // The replica is offline until the controller has learned of its new directory.
     let elect = "leader-election --election-type unclean --topic t --partition 0";
     eventually("it is elected", || tool(node, elect).is_ok());
@@ -398,4 +401,23 @@ fn an_erasure_after_a_restore_names_a_deleted_tiered_topic() {
     assert!(!bucket.objects(".log").is_empty());
     tool(node, "bucket clean --execute --discard-records").unwrap();
     assert!(bucket.objects(".log").is_empty());
+}
+
+#[test]
+fn a_point_right_after_a_restart_says_what_it_waits_for() {
+    let (mut cluster, bucket, _) = saved("", &[], 10);
+    let usual = bucket.settings().replace("remote.log.manager.task.interval.ms=100\n", "");
+    let settings = cluster.settings(&(usual + POINTS));
+    let node = cluster.node_mut(1);
+    node.configure(&settings);
+    node.kill_and_restart();
+
+    let mut command = Command::new(binary());
+    command.args(["backup", "now", "--bootstrap-server", &node.address()]);
+    let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
+    let is_named = lines.any(|line| line.unwrap().contains("after a restart of all brokers"));
+    child.kill().unwrap();
+    child.wait().unwrap();
+    assert!(is_named);
 }
