@@ -8,6 +8,7 @@ mod lost_logs;
 mod ports;
 mod retries;
 mod slow_disks;
+mod stopping;
 mod turmoil;
 mod voters;
 
