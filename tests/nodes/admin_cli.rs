@@ -2,15 +2,20 @@
 
 use std::{
     fs,
+    io::{self, Read as _, Write as _},
+    net::{TcpListener, TcpStream},
     os::unix::process::CommandExt as _,
     process::{Command, Output, Stdio},
+    thread,
 };
 
-use crate::harness::{CLUSTER_ID, Cluster, Node, Roles, eventually, ports::free_port};
+use vltava_app::{os::limits::host_name, wire::frame::ApiKey};
+
+use crate::harness::{CLUSTER_ID, Cluster, Node, Roles, binary, eventually, ports::free_port};
 
 /// The binary under the name of one of Kafka's scripts.
 fn tool(name: &str, args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_vltava"));
+    let mut command = Command::new(binary());
     command.arg0(name).args(args).stdin(Stdio::null());
     command
 }
@@ -360,5 +365,82 @@ fn a_tool_says_what_it_waits_for() {
         let err = String::from_utf8(ran.stderr).unwrap();
         let waits = format!("waiting for {at}, up to 1 s: ");
         assert_eq!(err.matches(&waits).count(), 1, "{name}: {err}");
+    }
+}
+
+#[test]
+fn a_stopped_voter_of_an_idle_quorum_lags() {
+    let mut cluster = Cluster::with(&[Roles::Controller; 3], "");
+    let active = cluster.active();
+    let address = cluster.nodes[active].controller_address();
+    let status = |key: &str| {
+        let args = ["--bootstrap-controller", &address, "describe", "--status", "--json"];
+        let json: serde_json::Value = run("kafka-metadata-quorum.sh", &args).parse().unwrap();
+        json[key].as_i64().unwrap()
+    };
+    eventually("all have caught up", || status("maxFollowerLag") == 0);
+
+    // Not the first voter, which is the one to be reported among equal logs.
+    cluster.nodes[if active == 2 { 1 } else { 2 }].kill();
+    eventually("it lags", || !(0..2000).contains(&status("maxFollowerLagTimeMs")));
+}
+
+#[test]
+fn a_controller_that_listens_everywhere_is_added_by_its_host_name() {
+    let cluster = Cluster::unformatted(&[Roles::Controller]);
+    let node = cluster.node(1);
+    let (address, file) = (node.controller_address(), node.config());
+    for host in ["", "0.0.0.0"] {
+        node.configure(&format!(
+            "controller.quorum.bootstrap.servers={address}\nlisteners=CONTROLLER://{host}:9093\n"
+        ));
+        node.format(CLUSTER_ID, &["--no-initial-controllers", "--ignore-formatted"]);
+
+        let by = ["--bootstrap-controller", &address, "--command-config", &file];
+        let args = [&by[..], &["add-controller", "--dry-run"]].concat();
+        let said = run("kafka-metadata-quorum.sh", &args);
+        assert!(said.ends_with(&format!("CONTROLLER://{}:9093\n", host_name())), "{said}");
+    }
+}
+
+fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut size = [0; 4];
+    stream.read_exact(&mut size)?;
+    let mut body = vec![0; u32::from_be_bytes(size) as usize];
+    stream.read_exact(&mut body)?;
+    Ok([&size[..], &body].concat())
+}
+
+/// Forwards one connection to `target`, and closes it in place of a response to `lost`.
+fn forward(listener: &TcpListener, target: &str, lost: Option<ApiKey>) -> io::Result<()> {
+    let (mut client, _) = listener.accept()?;
+    let mut broker = TcpStream::connect(target)?;
+    loop {
+        let request = read_frame(&mut client)?;
+        broker.write_all(&request)?;
+        let response = read_frame(&mut broker)?;
+        if lost.is_some_and(|key| request[4..6] == key.code().to_be_bytes()) {
+            return Ok(());
+        }
+        client.write_all(&response)?;
+    }
+}
+
+#[test]
+fn a_change_whose_response_is_lost_is_not_called_a_failure() {
+    let node = Node::alone("");
+    for (action, key) in [
+        ("--create --partitions 1", ApiKey::CreateTopics),
+        ("--alter --partitions 2", ApiKey::CreatePartitions),
+        ("--delete", ApiKey::DeleteTopics),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let line =
+            format!("--bootstrap-server {} --topic t {action}", listener.local_addr().unwrap());
+        let target = node.address();
+        thread::spawn(move || [Some(key), None].map(|lost| forward(&listener, &target, lost)));
+
+        let said = refused("kafka-topics.sh", &line.split(' ').collect::<Vec<_>>());
+        assert!(said.contains("The outcome is unknown"), "{action}: {said}");
     }
 }

@@ -12,6 +12,7 @@ use crate::{
         endpoint::parse_host_port,
         meta_properties::{META_PROPERTIES, META_PROPERTIES_BYTES_MAX, MetaProperties},
     },
+    os::limits::host_name,
     wire::api::quorum::QuorumListener,
 };
 
@@ -134,7 +135,8 @@ fn listener(text: &str) -> Result<QuorumListener, String> {
     let (name, rest) =
         text.split_once("://").ok_or_else(|| format!("\"{text}\" is not NAME://host:port"))?;
     let (host, port) = parse_host_port(rest)?;
-    let host = if host.is_empty() { "localhost".to_owned() } else { host };
+    // As the controller advertises itself. This runs on its host, since it reads its directory.
+    let host = if host.is_empty() || host == "0.0.0.0" { host_name() } else { host };
     Ok(QuorumListener { name: name.to_uppercase(), host, port })
 }
 
@@ -163,7 +165,8 @@ mod tests {
         assert_eq!(
             NewController::of(&file).unwrap().to_string(),
             format!(
-                "controller 4 with directory id {id} and endpoints: CONTROLLER://localhost:9095"
+                "controller 4 with directory id {id} and endpoints: CONTROLLER://{}:9095",
+                host_name()
             )
         );
         file.insert("advertised.listeners".to_owned(), "CONTROLLER://[::1]:7".to_owned());

@@ -29,6 +29,8 @@ use crate::{
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// What the first line of the status is about.
 const CLUSTER_ID: &str = "ClusterId:";
+/// A voter that has not caught up for so long has missed several heartbeats.
+const STALE_MS: u64 = 2_000;
 
 /// This tool describes kraft metadata quorum status.
 #[derive(Debug, Parser)]
@@ -239,13 +241,22 @@ fn status_json(lines: &Status) -> String {
     table::json(pairs.collect::<serde_json::Map<String, Value>>())
 }
 
+/// The voter that `MaxFollowerLagTimeMs` is about, if one is stale. Kafka goes by the shortest log,
+/// but our idle quorum writes no records, so a stopped voter's log is as long as the others.
+fn stalest<'a>(leader: &QuorumReplica, voters: &'a [QuorumReplica]) -> Option<&'a QuorumReplica> {
+    let oldest = voters.iter().min_by_key(|voter| voter.last_caught_up_timestamp)?;
+    let age_ms = leader.last_caught_up_timestamp.abs_diff(oldest.last_caught_up_timestamp);
+    (age_ms >= STALE_MS).then_some(oldest)
+}
+
 fn status_lines(
     cluster_id: &str,
     quorum: &QuorumPartition,
     nodes: &BTreeMap<i32, QuorumNode>,
 ) -> Result<Status, AdminError> {
     let leader = leader_of(quorum)?;
-    let slowest = quorum.current_voters.iter().min_by_key(|v| v.log_end_offset).unwrap_or(leader);
+    let shortest = quorum.current_voters.iter().min_by_key(|v| v.log_end_offset).unwrap_or(leader);
+    let slowest = stalest(leader, &quorum.current_voters).unwrap_or(shortest);
     let lag_ms = if slowest.replica_id == leader.replica_id {
         0
     } else if leader.last_caught_up_timestamp >= 0 && slowest.last_caught_up_timestamp >= 0 {
@@ -262,7 +273,7 @@ fn status_lines(
         ("LeaderId:", quorum.leader_id.to_string()),
         ("LeaderEpoch:", quorum.leader_epoch.to_string()),
         ("HighWatermark:", quorum.high_watermark.to_string()),
-        ("MaxFollowerLag:", (leader.log_end_offset - slowest.log_end_offset).to_string()),
+        ("MaxFollowerLag:", (leader.log_end_offset - shortest.log_end_offset).to_string()),
         ("MaxFollowerLagTimeMs:", lag_ms.to_string()),
         ("CurrentVoters:", shown(&quorum.current_voters)),
         ("CurrentObservers:", shown(&quorum.observers)),
