@@ -15,6 +15,7 @@ use crate::{
         order::{Expire, Kind, Now},
     },
     restore::watch,
+    tier::REPAIR_COMMAND,
     tools::output,
     wire::tier::{TierResponse, action},
 };
@@ -109,6 +110,11 @@ async fn status(admin: &mut Admin, wait: Duration, data: &mut Value) -> Result<R
                 } else if state.backup_age_ms < 0 && !state.is_read_only {
                     report.problems.push(format!("the backup is off: set {BACKUP_AGE}"));
                 }
+
+                // A listing does not show the corrupt segments that brokers have come across.
+                let of_topics = state.topics.iter().flat_map(|topic| &topic.problems);
+                let defects = of_topics.filter(|why| why.contains(REPAIR_COMMAND));
+                report.problems.extend(defects.map(|why| format!("broker {id}: {why}")));
 
                 let status = Box::pin(checked_status(admin.manager(), &broker, &state, wait)).await;
                 if !status.is_complete() {

@@ -33,7 +33,8 @@ enum Command {
         #[arg(long)]
         force: bool,
     },
-    /// Rebuild lost lists from the segments, and name the segments that cannot be read.
+    /// Rebuild lost lists from the segments, upload bad segments again from the leader, and name
+    /// those that remain unreadable.
     Repair {
         #[command(flatten)]
         scope: Scope,

@@ -300,7 +300,7 @@ impl Plan {
     ) -> Result<Self, String> {
         let chosen =
             if choices.ignores_points { None } else { choose(tier, choices.point).await? };
-        match chosen {
+        let mut plan = match chosen {
             Some(chosen) => Box::pin(Self::of_points(tier, chosen, target, choices)).await,
             None if choices.copy.is_some() => Err(format!(
                 "--topic needs restore points, and {} has no complete one: see `vltava \
@@ -308,7 +308,9 @@ impl Plan {
                 tier.store.url("")
             )),
             None => Box::pin(Self::without_points(tier, target, choices)).await,
-        }
+        }?;
+        Box::pin(plan.note_skipped(tier)).await;
+        Ok(plan)
     }
 
     async fn without_points(

@@ -13,7 +13,7 @@ use crate::{
     record::batch::batches,
     tier::{
         Tier,
-        list::is_skipped,
+        list::{Summarized as _, is_skipped},
         names::{Folder, MANIFEST},
     },
 };
@@ -100,6 +100,22 @@ async fn probe(tier: &Tier, entries: &[Partition]) -> Result<(), StoreError> {
     stream::iter(distinct).map(get).buffered(PROBES_MAX).try_collect().await
 }
 
+async fn skipped_notes(tier: &Tier, name: String, entry: Partition) -> Vec<String> {
+    let Some(head) = &entry.head else { return Vec::new() };
+    let folder = Folder::of(key_of(&entry), head);
+    let segments = match tier.segments_of(&folder, head, entry.start).await {
+        Ok(segments) => segments,
+        Err(why) => return vec![format!("{name} was not checked for skipped offsets: {why}")],
+    };
+
+    let note = |run: &[Segment]| {
+        let first = run.first().filter(|first| is_skipped(first))?.base.max(entry.start);
+        let last = run.last()?.sum().end - 1;
+        Some(format!("{name} lacks offsets {first} to {last}, which an operator has given up"))
+    };
+    segments.chunk_by(|a, b| is_skipped(a) == is_skipped(b)).filter_map(note).collect()
+}
+
 impl Plan {
     /// The partitions whose tiered segments the cluster takes over, without reading them.
     fn kept_entries(&self) -> Vec<Partition> {
@@ -108,6 +124,18 @@ impl Plan {
             return kept.map(|(_, key, head)| entry_of(key, head)).collect();
         };
         sources.kept_entries()
+    }
+
+    /// Notes the offsets that an operator has given up, which a partition's start and end hide.
+    pub(super) async fn note_skipped(&mut self, tier: &Tier) {
+        let entries: Vec<(String, Partition)> = match self.sources {
+            Some(_) => self.entries().into_iter().map(|(name, e)| (name, e.clone())).collect(),
+            None => {
+                self.keyed_heads().map(|(name, key, head)| (name, entry_of(key, head))).collect()
+            }
+        };
+        let each = stream::iter(entries).map(|(name, entry)| skipped_notes(tier, name, entry));
+        self.notes.extend(each.buffered(CONCURRENCY).concat().await);
     }
 
     /// Adds a problem if an object cannot be read, as when it is archived.

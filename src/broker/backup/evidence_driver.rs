@@ -19,7 +19,7 @@ use crate::{
     net::bucket::StoreError,
     pb::backup::Partition,
     record::batch::{BATCH_BODY_AT, BatchHeader},
-    tier::{hold::Kept, list::Summarized as _, names::Folder},
+    tier::{backup_driver::ReadError, hold::Kept, list::Summarized as _, names::Folder},
 };
 
 /// Partitions that are looked at together.
@@ -39,7 +39,7 @@ impl Sink for Discard {
 
 impl Bucket<'_> {
     /// What the tiered segments of `point` lack, by a listing, or with `reads` by their content.
-    /// Unlike a chain, they cannot be uploaded again.
+    /// Unlike a chain, no round uploads them again.
     pub(super) async fn tier_defects(
         self,
         point: &Point,
@@ -60,6 +60,25 @@ impl Bucket<'_> {
         };
         let tiered: Vec<_> = (0..entries.len()).filter(|at| entries[*at].head.is_some()).collect();
         stream::iter(tiered).map(defects).buffered(CONCURRENCY).try_concat().await
+    }
+
+    /// The points from `oldest` on that this broker has no key for. A key that was removed too early
+    /// is that of the oldest, so the others are read only then.
+    async fn key_problem(self, oldest: u64) -> Result<Option<String>, StoreError> {
+        let mut numbers = self.numbers().await?;
+        numbers.retain(|number| *number >= oldest);
+        let Some(&first) = numbers.first() else { return Ok(None) };
+        let Err(ReadError::Key(why) | ReadError::WrongKey(why)) = self.hashed_header(first).await
+        else {
+            return Ok(None);
+        };
+
+        let count = self.headers(&numbers).await.iter().filter(|header| header.is_err()).count();
+        Ok(Some(format!(
+            "{count} of {} restore points cannot be read: {why}. To give them up, see `vltava \
+             restore list` and `vltava backup expire`",
+            numbers.len()
+        )))
     }
 
     /// The offsets of the oldest batch or tiered segment of `entry`, if its log start is within that.
@@ -124,6 +143,8 @@ impl Service {
                  archived object, run `vltava backup now --verify`"
             )
         }));
+
+        problems.extend(Box::pin(bucket.key_problem(known.header.oldest)).await?);
 
         let losses = Box::pin(bucket.lost_history()).await?;
         problems.extend(losses.problem());

@@ -285,6 +285,10 @@ impl Service {
             report.lines.push(tier.to_owned());
         }
         if !order.executes {
+            let before = numbers.last().map_or(0, |last| last + 1);
+            let forks =
+                known.point.iter().flat_map(|point| super::status::fork_notes(point, before));
+            report.lines.extend(forks.map(|line| format!("note: {line}")));
             report.lines.push(format!("would delete {history}"));
             report.lines.push("To do that, add --execute.".to_owned());
             return Ok(report);

@@ -75,8 +75,10 @@ pub fn flaws(point: &Point) -> Vec<String> {
     lines
 }
 
-fn fork_notes(point: &Point) -> impl Iterator<Item = String> {
-    let forked = point.body.partitions.iter().filter(|entry| entry.forked_after > 0);
+/// The records that the logs have lost, and that only points before `before` have.
+pub(super) fn fork_notes(point: &Point, before: u64) -> impl Iterator<Item = String> {
+    let forked =
+        point.body.partitions.iter().filter(move |entry| (1..before).contains(&entry.forked_after));
     forked.take(NAMES_MAX).map(|entry| {
         let (name, number) = (name_in(point, entry), entry.forked_after);
         let topic = name.rsplit_once('-').map_or("", |(topic, _)| topic);
@@ -202,7 +204,9 @@ impl Service {
             let partition = image.topics().partition(key.0, key.1)?;
             let replicas = partition.replicas.len();
             let in_sync = if partition.leader.is_some() { partition.isr.len() } else { 0 };
-            (in_sync < replicas).then(|| {
+            // A broker without a replica leaves this to those that have one.
+            let needed = self.table.min_insync_replicas(*key).unwrap_or(1);
+            (in_sync < needed.min(replicas)).then(|| {
                 format!(
                     "{} has {in_sync} of {replicas} replicas in sync, and cannot finish below \
                      min.insync.replicas",
@@ -278,7 +282,7 @@ impl Service {
         );
 
         status.notes.push(match &point {
-            None => "this cluster has written no restore point yet".to_owned(),
+            None => "no restore point of this cluster was found in the bucket".to_owned(),
             Some(point) => format!(
                 "the newest restore point is number {}, as of {}, and is {}",
                 point.header.number,
@@ -286,9 +290,13 @@ impl Service {
                 if is_exact(&point.header) { "exact" } else { "not exact" }
             ),
         });
-        status
-            .notes
-            .extend(point.as_deref().filter(|_| names_topics).into_iter().flat_map(fork_notes));
+        status.notes.extend(
+            point
+                .as_deref()
+                .filter(|_| names_topics)
+                .into_iter()
+                .flat_map(|point| fork_notes(point, u64::MAX)),
+        );
         status.notes.extend(point.and_then(|point| retention_note(&point, settings.retention_ms)));
         if image.configs().of_kind(ResourceType::Topic).any(|(_, keys)| keys.contains_key(ORIGIN)) {
             status.notes.push("mirror topics are in no point until they are promoted".to_owned());

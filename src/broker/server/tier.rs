@@ -167,6 +167,13 @@ async fn order(broker: &Broker, request: &TierRequest) -> TierResponse {
             Err(why) => response.problems.push(named(why)),
         }
     }
+    if let Some(id) =
+        image.topics().id_of(&request.topic).filter(|_| request.action == action::REPAIR)
+    {
+        let table = Arc::clone(&broker.replicas);
+        let defects = spawn_blocking(move || table.followers_defects(id)).await;
+        response.problems.extend(defects.unwrap_or_default());
+    }
     response
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{cache::Id, names};
+use super::{REPAIR_COMMAND, cache::Id, names};
 use crate::{
     base::{Mono, Offset},
     metadata::tiers::{Head, Key},
@@ -62,7 +62,7 @@ impl Failures {
         }
         let text = format!(
             "{error}: put it back, or give up its records, which end before offset {end} of \
-             partition {}, with `vltava bucket repair --skip`",
+             partition {}, with `{REPAIR_COMMAND} --skip`",
             key.1
         );
         self.objects.insert(object, Failure { at: now, chunk: id.1, end, text: text.clone() });

@@ -9,7 +9,7 @@
 //! 2. On the leader, `replica/tiered/plan` decides. `copy_driver` uploads a segment and a new root,
 //!    and asks the controller to move the head. That checks the broker epoch, the leader epoch and
 //!    the previous head (`controller/topics/tiered`). Replicas delete local segments only below the
-//!    end of a committed head.
+//!    end of a committed head, after a read-back (`replica/partition/local_copy`).
 //! 3. A fetch below the local log takes chunks from `tier/cache`, and never waits there: a download
 //!    wakes it, as an append would.
 //! 4. Before its first upload a leader *surveys* the partition's objects
@@ -77,6 +77,10 @@ pub use self::{
     read_driver::{Miss, Remote, RemoteRead},
     rebuild_driver::newest_after,
 };
+
+/// What a topic's problem names if a remote segment is missing or corrupt.
+#[doc(hidden)]
+pub const REPAIR_COMMAND: &str = "vltava bucket repair";
 
 /// How the problem of a restored partition ends that only the operator can resolve.
 #[doc(hidden)]

@@ -1,6 +1,6 @@
 //! Reads objects past the cache, and verifies them.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::Range};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -18,7 +18,7 @@ use crate::{
     base::{Offset, Uuid},
     log::{ProducerEntry, gate::Reason, producers::snapshot},
     metadata::tiers::{Head, Key},
-    net::bucket::StoreError,
+    net::bucket::{StoreError, UPLOAD_BYTES_MAX},
     pb::tier::{Extent, Layout, List, Segment},
     record::batch::{batches, check_crc, crc32c},
 };
@@ -27,6 +27,28 @@ use crate::{
 pub(super) const CONCURRENCY: usize = 16;
 /// No part of an object is longer than Kafka's largest segment.
 const EXTENT_BYTES_MAX: u64 = i32::MAX as u64;
+
+/// A read-back has so many requests in flight, which together take the memory of one upload.
+const READ_BACK_REQUESTS: usize = 2;
+const READ_BACK_BYTES: u64 = (UPLOAD_BYTES_MAX / READ_BACK_REQUESTS) as u64;
+
+/// Groups adjacent `extents` into requests.
+fn coalesce(extents: impl Iterator<Item = Extent>) -> Vec<(Range<u64>, Vec<Extent>)> {
+    let mut requests: Vec<(Range<u64>, Vec<Extent>)> = Vec::new();
+    for extent in extents {
+        let end = extent.position.saturating_add(extent.length);
+        match requests.last_mut() {
+            Some((range, parts))
+                if range.end == extent.position && end - range.start <= READ_BACK_BYTES =>
+            {
+                range.end = end;
+                parts.push(extent);
+            }
+            _ => requests.push((extent.position..end, vec![extent])),
+        }
+    }
+    requests
+}
 
 /// How a segment is read.
 #[derive(Debug)]
@@ -208,6 +230,57 @@ impl Tier {
             next = h.next_offset();
         }
         Ok(content)
+    }
+
+    /// Verifies the chunks of `segment` that have `offsets`. It does not take the consumers' quota,
+    /// which may be lower than the rate at which the disks fill.
+    pub(crate) async fn read_back(
+        &self,
+        folder: &Folder,
+        segment: &Segment,
+        offsets: Range<Offset>,
+    ) -> Result<(), StoreError> {
+        let index = self.load_index(folder, segment).await?;
+        let chunks = &index.layout.chunks;
+        let first = chunks.partition_point(|chunk| chunk.offset <= offsets.start).saturating_sub(1);
+        let end = chunks.partition_point(|chunk| chunk.offset < offsets.end).max(first);
+        let memory = segment.sum().bytes.min(UPLOAD_BYTES_MAX as u64) as u32;
+        let _memory = self.upload_memory.acquire_many(memory).await;
+
+        // Apache Kafka's segments have checksums only in their batches, and do take the quota.
+        if segment.layout.is_none() {
+            for number in first..end {
+                self.load_chunk(folder, segment, &index, number).await?;
+            }
+            return Ok(());
+        }
+
+        let name = &folder.object(segment, LOG);
+        let requests = coalesce(chunks[first..end].iter().filter_map(|chunk| chunk.extent));
+        let check =
+            |(range, parts): (Range<u64>, Vec<Extent>)| self.check_extents(name, range, parts);
+        stream::iter(requests).map(check).buffered(READ_BACK_REQUESTS).try_collect().await
+    }
+
+    async fn check_extents(
+        &self,
+        name: &str,
+        range: Range<u64>,
+        parts: Vec<Extent>,
+    ) -> Result<(), StoreError> {
+        if range.end - range.start > EXTENT_BYTES_MAX {
+            return Err(self.corrupt(name, "its layout is invalid"));
+        }
+        let content = self.store.get(name, Some(range.clone())).await?;
+
+        for Extent { position, length, crc } in parts {
+            let rest = content.get((position - range.start) as usize..).unwrap_or_default();
+            if rest.get(..length as usize).map(crc32c) != Some(crc) {
+                let why = format!("the checksum of {length} bytes at position {position} is wrong");
+                return Err(self.corrupt(name, why));
+            }
+        }
+        Ok(())
     }
 
     async fn load_snapshot(

@@ -4,6 +4,7 @@ mod backup;
 mod faults;
 mod features;
 mod lists;
+mod local_copies;
 mod moves;
 mod ownership;
 mod points;

@@ -24,21 +24,14 @@ fn upload(node: &Node) {
 }
 
 #[test]
-fn a_move_keeps_the_local_copy_of_a_segment_that_the_bucket_has_lost() {
+fn a_move_first_replaces_a_segment_that_the_bucket_has_lost() {
     let (cluster, bucket) = start(2, "");
     let node = cluster.node(1);
     upload(node);
     let object = bucket.objects(".log").remove(0);
-    let saved = fs::read(&object).unwrap();
     fs::remove_file(&object).unwrap();
 
     node.reassign("t", &[2]);
-    node.await_log(WAITS);
-    assert!(node.said(WAITS)[0].contains(object.file_name().unwrap().to_str().unwrap()));
-    assert_eq!(replicas(node), [1, 2]);
-    assert_reads(&cluster, 0..2 * SEGMENT + 10);
-
-    fs::write(&object, saved).unwrap();
     eventually("the move ends", || replicas(node) == [2]);
     assert_reads(&cluster, 0..2 * SEGMENT + 10);
 }
@@ -133,7 +126,7 @@ fn a_cancelled_move_repairs_the_original_replica_from_the_new_one() {
 }
 
 #[test]
-fn a_move_keeps_the_local_copy_of_a_segment_whose_object_is_corrupt() {
+fn a_move_first_replaces_a_segment_whose_object_is_corrupt() {
     let (cluster, bucket) = start(2, "");
     let node = cluster.node(1);
     upload(node);
@@ -143,6 +136,6 @@ fn a_move_keeps_the_local_copy_of_a_segment_whose_object_is_corrupt() {
     node.reassign("t", &[2]);
     node.await_log(WAITS);
     assert!(node.said(WAITS)[0].contains("checksum"));
-    assert_eq!(replicas(node), [1, 2]);
+    eventually("the move ends", || replicas(node) == [2]);
     assert_reads(&cluster, 0..2 * SEGMENT + 10);
 }

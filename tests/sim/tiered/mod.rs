@@ -3,6 +3,7 @@
 
 pub mod bucket;
 pub mod cluster;
+mod loss;
 pub mod oracle;
 
 use std::{
@@ -59,6 +60,7 @@ struct World {
     /// Of every batch that was appended, committed or not.
     appended: Vec<(Offset, usize)>,
     retention_bytes: i64,
+    retention: loss::Retention,
 }
 
 impl World {
@@ -116,6 +118,7 @@ impl World {
             oracle: Oracle::default(),
             deleted_to: 0,
             appended: Vec::new(),
+            retention: loss::Retention::On,
             retention_bytes,
         }
     }
@@ -353,9 +356,7 @@ impl World {
         match self.rng.below(20) {
             0..=4 => self.produce(!is_stormy),
             5 if is_stormy && self.rng.one_in(2) => self.strike(step, at),
-            6 | 7 => {
-                _ = self.brokers[at].0.partition.lock().unwrap().delete_expired(self.now()).unwrap()
-            }
+            6 | 7 => self.apply_retention(at),
             8..=10 => {
                 let start = self.state().1.start;
                 let from = start + self.rng.below((self.oracle.end - start).max(1) as usize) as i64;
@@ -416,6 +417,10 @@ impl World {
 
 /// The objects that are left, or what went wrong.
 pub fn run(seed: u64) -> Result<Vec<String>, String> {
+    run_with(seed, loss::Retention::On)
+}
+
+fn run_with(seed: u64, after_loss: loss::Retention) -> Result<Vec<String>, String> {
     let runtime = || {
         tokio::runtime::Builder::new_current_thread()
             .enable_time()
@@ -426,6 +431,7 @@ pub fn run(seed: u64) -> Result<Vec<String>, String> {
     let run = async {
         let mut world = World::new(seed);
         world.run().await;
+        world.lose_objects(after_loss).await;
         world.shared.bucket.objects.lock().unwrap().keys().cloned().collect()
     };
     panic::catch_unwind(panic::AssertUnwindSafe(|| runtime().block_on(run))).map_err(|cause| {

@@ -73,6 +73,8 @@ pub(super) struct Fetcher {
     address: Option<Address>,
     commands: mpsc::UnboundedReceiver<Command>,
     plan: FetchPlan,
+    /// Tiered partitions whose local log start has moved.
+    trims: tokio::sync::broadcast::Receiver<Key>,
     calls: VecDeque<Call>,
     correlation_id: i32,
     versions: Versions,
@@ -102,6 +104,7 @@ impl Fetcher {
         let kind = if terms.from_source { "mirror" } else { "broker" };
         let client_id = format!("{kind}-{}-fetcher-{number}", table.node_id);
         Self {
+            trims: table.tiered.trims().subscribe(),
             table,
             terms,
             broker_epoch,
@@ -271,6 +274,11 @@ impl Fetcher {
                 self.send(peer, &request, self.versions.list_offsets).await?;
                 self.calls.push_back(Call::Bounds(bound, asked.clone()));
             }
+        }
+        while self.calls.is_empty()
+            && let Ok(key) = self.trims.try_recv()
+        {
+            self.plan.touch(key);
         }
         while self.plan.may_ask(self.fetches_in_flight()) {
             if self.plan.changed().len() >= MANY {

@@ -141,6 +141,10 @@ impl HandoverDriver {
                         ErrorCode::None if result.is_safe => call.confirm(&self.table),
                         ErrorCode::None => {}
                         code => {
+                            call.note_failure(
+                                &self.table,
+                                result.error_message.as_deref().unwrap_or_default(),
+                            );
                             warn(&result.error_message.unwrap_or_else(|| {
                                 format!("{code}. Check it with `vltava doctor`")
                             }))

@@ -86,11 +86,25 @@ pub struct SyncCall {
 }
 
 impl SyncCall {
+    /// The broker's read-back has failed with `error`. This leader may be able to replace the object.
+    pub(super) fn note_failure(&self, table: &ReplicaTable, error: &str) {
+        let Some(slot) = table.by_id(self.replica.topic_id, self.replica.partition) else { return };
+        if slot.try_lock().is_ok_and(|mut partition| partition.suspect_segment(error)) {
+            table.tiered.hurry_read_back((slot.topic_id, slot.partition));
+        }
+    }
+
     /// The broker has responded that its copy is safe.
     pub fn confirm(&self, table: &ReplicaTable) {
         let Some(slot) = table.by_id(self.replica.topic_id, self.replica.partition) else { return };
         // Without the lock the request is repeated.
         let Ok(mut partition) = slot.try_lock() else { return };
+
+        if self.replica.reads_back && !partition.check_move(self.broker, self.partition_epoch) {
+            drop(partition);
+            table.tiered.hurry_read_back((slot.topic_id, slot.partition));
+            return;
+        }
 
         let end = LogEnd { offset: self.replica.log_end, last_epoch: self.replica.last_epoch };
         if let Some(handover) = &mut partition.handover {

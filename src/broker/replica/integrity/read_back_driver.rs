@@ -7,6 +7,7 @@
 //!
 //! Objects within the local retention are downloaded, since the replica that goes may have their
 //! only intact copy. Downloading older ones would make a tiered move as slow as a full copy.
+//! The leader checks the few that are still local (`partition/local_copy`).
 
 use std::{
     collections::BTreeMap,
@@ -23,13 +24,13 @@ use super::{
 use crate::{
     base::{Mono, Offset, ports::Clock},
     config::tier::URL,
-    log::{LogConfig, integrity::LogAccess as _},
+    log::integrity::LogAccess as _,
     metadata::tiers::Key,
     net::bucket::StoreError,
     pb::tier::Segment,
-    replica::table::Slot,
+    replica::{partition::local_copy::within_local_retention, table::Slot},
     sched::pool::READ_BACKS,
-    tier::{Tier, list::Summarized as _, names::Folder, rebuild_driver::Wanted},
+    tier::{Tier, names::Folder, rebuild_driver::Wanted},
     wire::safe_copy::SyncReplica,
 };
 
@@ -169,8 +170,7 @@ async fn check_bucket(slot: &Slot, shared: &ReadBacks, clock: &dyn Clock) -> Res
     let segments = &found.list.segments;
     if let Some(defect) = segments.iter().find_map(|s| tier.defect(&found.inventory, s)) {
         return Err(format!(
-            "{defect}. Check {URL} of that broker; else put the object back, or give it up with \
-             `vltava bucket repair --skip`"
+            "{defect}. Check {URL} of that broker; else run `vltava bucket repair`"
         ));
     }
 
@@ -182,28 +182,8 @@ async fn check_bucket(slot: &Slot, shared: &ReadBacks, clock: &dyn Clock) -> Res
         if let Err(e) = shared.download(&tier, &found.inventory.folder, segment).await {
             let failed = clock.now().mono;
             shared.suspects(failed).insert(key, (segment.base, failed.after(PASSED_LIFETIME)));
-            return Err(format!(
-                "{e}. If the object is corrupt, put it back; or save its records from the old \
-                 replica, and then lower the topic's local retention"
-            ));
+            return Err(format!("{e}. If the object is corrupt, run `vltava bucket repair`"));
         }
     }
     Ok(())
-}
-
-/// Those of `segments` that local retention has not given up, oldest first.
-fn within_local_retention<'a>(
-    segments: &'a [Segment],
-    config: &LogConfig,
-    now_ms: i64,
-) -> Vec<&'a Segment> {
-    let bytes_max = u64::try_from(config.retention_bytes).unwrap_or(u64::MAX);
-    let mut later_bytes: u64 = segments.iter().map(|segment| segment.sum().bytes).sum();
-    let is_expired = |segment: &&Segment| {
-        let summary = segment.sum();
-        later_bytes -= summary.bytes;
-        let age_ms = now_ms.saturating_sub(summary.newest_ms);
-        later_bytes >= bytes_max || (0..age_ms).contains(&config.retention_ms)
-    };
-    segments.iter().skip_while(is_expired).collect()
 }

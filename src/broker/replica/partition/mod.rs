@@ -22,6 +22,7 @@ mod lead_test;
 pub mod leader;
 #[cfg(test)]
 mod leader_test;
+pub(super) mod local_copy;
 mod mirror;
 mod read;
 mod report;

@@ -1,11 +1,13 @@
 //! A partition with a remote log. Its local log starts where the local segments do; the head has
 //! the log start offset that clients see. Every change of that start goes through the controller,
 //! so the two tiers never have a gap: local records are deleted only below the end of a committed
-//! head.
+//! head, and only after a read-back (`local_copy`).
 
 use std::sync::Arc;
 
-use super::{Found, Isolation, Marks, Partition, Reading, Refusal, uploads::Unsaved};
+use super::{
+    Found, Isolation, Marks, Partition, Reading, Refusal, local_copy::LocalCopy, uploads::Unsaved,
+};
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mutant, Now, Offset, mutant},
     config::tier::URL,
@@ -38,6 +40,7 @@ pub(in crate::replica) struct Tiered {
     /// The leader no longer has the records that this follower needs.
     is_left_behind: bool,
     pub(super) unsaved: Unsaved,
+    pub(super) local_copy: LocalCopy,
     /// What the last survey has found.
     pub(in crate::replica) unknown_objects: u64,
     pub(in crate::replica) defect: Option<String>,
@@ -226,7 +229,8 @@ impl Partition {
         tiered.wanted_start = tiered.wanted_start.max(offset);
     }
 
-    /// Applies local retention, but only to what is uploaded or below the log start.
+    /// Applies retention. What only local retention takes is left to the tier's worker, which first
+    /// reads it back from the bucket.
     ///
     /// # Errors
     /// As `Log::delete_expired`.
@@ -245,11 +249,15 @@ impl Partition {
                 now,
             )?;
         }
-        let uploaded = match self.head().filter(|head| head.is_settled()) {
+        self.mark_expired(now)?;
+        let limit = match self.head().filter(|head| head.is_settled()) {
             _ if !self.is_tiered() || mutant(Mutant::TierDeletesEarly) => Offset::MAX,
+            Some(head) if self.settings.log.tier.is_some() => {
+                head.end().min(self.log.log_start_offset())
+            }
             head => head.map_or(0, |head| head.end()),
         };
-        self.log.delete_expired(self.high_watermark.min(uploaded).min(pinned), now)
+        self.log.delete_expired(self.high_watermark.min(limit).min(pinned), now)
     }
 
     /// Whether the log has other records than the bucket at the remote end.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::{
     backup_driver::Rewrite,
     plan::LeaderView,
+    trim_driver::Trimmed,
     verdict::Attempts,
     worker_driver::{Worker, epochs, text},
 };
@@ -98,11 +99,27 @@ impl Worker<'_> {
         Ok(view.zip(head))
     }
 
-    /// Surveys, expires, uploads or deletes once.
+    /// Surveys, expires, uploads or deletes once. On a follower too, it deletes a local segment that
+    /// has expired and was read back.
     ///
     /// # Errors
     /// Why the step failed.
     pub async fn copy(&self, backlog: &mut Backlog) -> Result<bool, String> {
+        // Side by side, so that neither halves the rate of the other.
+        let (trimmed, written) =
+            futures::future::join(Box::pin(self.trim()), Box::pin(self.write(backlog))).await;
+        if trimmed == Ok(Trimmed::FoundBad) {
+            backlog.is_surveyed = false;
+        }
+
+        // Nor does the failure of one slow the other. It is reported when that has caught up.
+        if trimmed == Ok(Trimmed::Advanced) || written == Ok(true) {
+            return Ok(true);
+        }
+        written.and(trimmed).map(|_| false)
+    }
+
+    async fn write(&self, backlog: &mut Backlog) -> Result<bool, String> {
         let found = self.settled(backlog).await?;
         let Some((view, head)) =
             found.filter(|(view, head)| !view.is_elected && !head.is_restoring)

@@ -42,6 +42,8 @@ enum Lane {
     Copy,
 }
 
+pub(super) type Trims = tokio::sync::broadcast::Sender<Key>;
+
 const LANES: [Lane; 3] = [Lane::Start, Lane::CatchUp, Lane::Copy];
 
 /// What the driver needs of its broker.
@@ -194,6 +196,10 @@ impl TierDriver {
             Lane::CatchUp => Box::pin(worker.catch_up()).await,
             Lane::Copy => Box::pin(worker.copy(backlog)).await,
         };
+        let follows = epoch.is_some_and(|(leader, _)| leader != self.table.node_id);
+        if lane == Lane::Copy && follows && done == Ok(true) {
+            _ = self.table.tiered.trims().send(key);
+        }
         // A change of the leader explains any failure.
         let is_same = slot.leader() == epoch && self.table.by_id(key.0, key.1).is_some();
         let done = done.or_else(|why| if is_same && why != WAITING { Err(why) } else { Ok(false) });
@@ -218,7 +224,8 @@ impl TierDriver {
                 // The cluster's first head starts its backups, also if nothing is written.
                 let is_used = p.any_head().is_some() || p.log.is_on_disk() || slot.partition == 0;
                 let is_in_bucket = p.is_uploaded() || p.any_head().is_some();
-                is_in_bucket && (p.awaits_tier() || (p.leads() && is_used))
+                p.awaits_read_back()
+                    || (is_in_bucket && (p.awaits_tier() || (p.leads() && is_used)))
             })
         };
         let slots = self.table.tiered_slots(&image).into_iter().filter(has_work);

@@ -6,8 +6,10 @@ mod copy_driver;
 pub mod driver;
 pub(crate) mod order_driver;
 pub mod plan;
+mod reupload_driver;
 mod status;
 mod survey_driver;
+mod trim_driver;
 mod verdict;
 mod worker_driver;
 

@@ -1,29 +1,31 @@
 //! What `vltava bucket repair` and `clean` have a leader do. An order runs in the lane of the
 //! uploads, so that no upload of this leader is in flight.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use super::{
     Backlog,
     plan::LeaderView,
+    reupload_driver::Defect,
     survey_driver::Survey,
     worker_driver::{Worker, text},
 };
 use crate::{
     log::gate::Reason,
     metadata::{backup::Backups, tiers::Head},
-    pb::tier::Segment,
+    replica::partition::local_copy::FollowerCopy,
     tier::{
         Tier,
         hold::{Hold, MAY_BE_IN_POINTS},
         keeper_driver::is_conflict,
-        list::Summarized as _,
         rebuild::skipped,
     },
 };
 
 /// Before the retries of an order whose head another lane has replaced meanwhile.
 const CONFLICT_PAUSES_MS: [u64; 4] = [50, 200, 1000, 3000];
+/// A repair uploads for so long, and leaves the rest to the surveys: its request would time out.
+const REUPLOAD_MS_MAX: i64 = 10_000;
 /// Unknown objects can be the only copy of records.
 pub(crate) const NEEDS_DISCARD: &str =
     "that loses records which this cluster lacks, so it needs --discard-records";
@@ -31,7 +33,8 @@ pub(crate) const NEEDS_DISCARD: &str =
 /// An operator's command for one partition.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Order {
-    /// Writes a list that is lost, and with `skips` and `executes` gives up unreadable segments.
+    /// Writes a list that is lost, and uploads unreadable segments again. With `skips` and
+    /// `executes` it gives up those that no replica has.
     Repair { skips: bool, executes: bool },
     /// Removes the unknown objects, or without `executes` only names them.
     /// Records that the log lacks go only with `discards`.
@@ -90,7 +93,7 @@ impl Worker<'_> {
         backlog.is_surveyed = false;
         match order {
             Order::Repair { skips, executes } => {
-                self.repair(&view, &head, survey, (skips, executes)).await
+                Box::pin(self.repair(view, head, survey, (skips, executes), backlog)).await
             }
             Order::Clean { executes, discards } => {
                 let is_allowed = discards || survey.fork.is_none();
@@ -106,25 +109,73 @@ impl Worker<'_> {
 
     async fn repair(
         &self,
+        mut view: LeaderView,
+        mut head: Arc<Head>,
+        mut survey: Survey,
+        flags: (bool, bool),
+        backlog: &mut Backlog,
+    ) -> Result<Outcome, String> {
+        let mut outcome = Outcome::default();
+        let deadline = self.tier.clock.now().mono.after_ms(REUPLOAD_MS_MAX);
+        self.recheck(&head, true).await?;
+        while survey.fork.is_none() && self.tier.clock.now().mono < deadline {
+            match self.reupload(&view, &head, &survey.own, backlog).await {
+                Ok(None) => break,
+                Ok(Some(done)) => {
+                    outcome.notes.push(format!(
+                        "uploaded offsets {} to {} again",
+                        done.start,
+                        done.end - 1
+                    ));
+                }
+                Err(why) if is_conflict(&why) => return Err(why),
+                Err(why) => {
+                    outcome.problems.push(format!("failed to upload records again: {why}"));
+                    break;
+                }
+            }
+            (view, head) = self.settled(backlog).await?.ok_or("its leader has changed")?;
+            self.recheck(&head, true).await?;
+            survey = self.look(&view, &head, backlog).await?;
+        }
+
+        let rest = self.repair_list(&view, &head, survey, flags).await?;
+        outcome.notes.extend(rest.notes);
+        outcome.problems.extend(rest.problems);
+        Ok(outcome)
+    }
+
+    async fn repair_list(
+        &self,
         view: &LeaderView,
         head: &Head,
         survey: Survey,
         (skips, executes): (bool, bool),
     ) -> Result<Outcome, String> {
         let (mut outcome, is_lost) = (Outcome::default(), survey.is_list_lost());
+        let defects = self.defects(&survey.own).await?;
         let (mut list, inventory) = (survey.own.list, survey.own.inventory);
-        let (bad, mut has_skipped) = (self.tier.bad_segments(self.key), false);
-        for segment in &mut list.segments {
-            let defect = self.tier.defect(&inventory, segment).map(text);
-            let read = |s: &Segment| format!("{} is corrupt", inventory.folder.object(s, "*"));
-            let Some(why) = defect.or_else(|| bad.contains(&segment.id).then(|| read(segment)))
-            else {
-                continue;
-            };
-            let offsets = format!("offsets {} to {}", segment.base, segment.sum().end - 1);
+        let mut has_skipped = false;
+        for Defect { index, offsets: range, mut why } in defects {
+            let segment = &mut list.segments[index];
+            let offsets = format!("offsets {} to {}", range.start, range.end - 1);
+            let is_local = range.end > view.local_start;
+            let copy = self.with(move |p, _| p.follower_copy(&range)).await?;
+            if let FollowerCopy::Down(id) = copy {
+                why = format!("{why} (broker {id} is down, and may have them)");
+            }
+
             if head.is_backup {
                 self.commit(view, Some(Head { is_paused: true, ..head.again() })).await?;
                 return Ok(Outcome::note(format!("{why}, so the backup is rewritten")));
+            } else if is_local {
+                let fix = "the leader has yet to upload its copy: run this again";
+                outcome.problems.push(format!("the bucket lacks {offsets}: {why}; {fix}"));
+            } else if let FollowerCopy::On(id) = copy {
+                outcome.problems.push(format!(
+                    "the bucket lacks {offsets}: {why}; broker {id} may still have them: make it \
+                     the leader, and run this again"
+                ));
             } else if skips && executes {
                 (*segment, has_skipped) = (skipped(segment, self.tier.entropy.uuid()), true);
                 outcome.notes.push(format!("gave up {offsets}: {why}"));

@@ -9,7 +9,10 @@ use std::{
 use arc_swap::ArcSwap;
 use futures::{channel::oneshot, task::AtomicWaker};
 
-use super::order_driver::{Order, Outcome};
+use super::{
+    driver::Trims,
+    order_driver::{Order, Outcome},
+};
 use crate::{
     base::blocking,
     metadata::{
@@ -19,11 +22,13 @@ use crate::{
     },
     pb::tier::{Coverage, coverage},
     replica::table::{ReplicaTable, Slot},
-    tier::Tier,
+    tier::{REPAIR_COMMAND, Tier},
 };
 
 /// Of one topic.
 const PROBLEMS_MAX: usize = 10;
+/// If a fetcher misses one, its leader only assumes more local records than there are.
+const TRIMS_MAX: usize = 4096;
 
 /// The table's part.
 #[derive(Debug, Default)]
@@ -34,6 +39,7 @@ pub struct Work {
     pub(super) urgent: blocking::Mutex<BTreeSet<Key>>,
     pub(super) waker: AtomicWaker,
     pub(super) orders: blocking::Mutex<BTreeMap<Key, Vec<Ordered>>>,
+    trims: OnceLock<Trims>,
 }
 
 /// An order that waits for its partition's turn.
@@ -54,6 +60,17 @@ impl Work {
         self.orders.lock().entry(key).or_default().push(Ordered { order, reply });
         self.hurry(key);
         outcome
+    }
+
+    /// The followers whose local log start has moved. An idle one would not tell its leader.
+    pub(in crate::replica) fn trims(&self) -> &Trims {
+        self.trims.get_or_init(|| Trims::new(TRIMS_MAX))
+    }
+
+    /// As [`Work::hurry`], also in the lane of uploads and read-backs.
+    pub(in crate::replica) fn hurry_read_back(&self, key: Key) {
+        self.orders.lock().entry(key).or_default();
+        self.hurry(key);
     }
 
     /// Has the driver look at a partition before its next round.
@@ -166,6 +183,26 @@ impl ReplicaTable {
         self.tiered_slots(image).into_iter().filter_map(defect).collect()
     }
 
+    /// The bad segments of `topic` that followers here have found. Their leaders may not know.
+    pub(crate) fn followers_defects(&self, topic: crate::base::Uuid) -> Vec<String> {
+        let defect = |slot: Arc<Slot>| {
+            let partition = slot.try_lock().ok().filter(|p| !p.leads())?;
+            Some(format!(
+                "{}: on broker {}, {}. If this persists, make that broker the leader",
+                slot.id(),
+                self.node_id,
+                partition.bad_segment()?.why
+            ))
+        };
+        self.of_topic(topic).into_iter().filter_map(defect).collect()
+    }
+
+    /// `min.insync.replicas` of a partition that has a replica here.
+    pub(crate) fn min_insync_replicas(&self, key: Key) -> Option<usize> {
+        let slot = self.by_id(key.0, key.1)?;
+        slot.try_lock().ok().map(|partition| partition.settings.min_insync_replicas)
+    }
+
     /// By topic. Takes the lock of each tiered partition in turn.
     pub fn tier_status(&self, image: &Image) -> BTreeMap<Arc<str>, TopicStatus> {
         let (mut all, now) = (BTreeMap::<_, TopicStatus>::new(), self.clock.now().mono);
@@ -182,8 +219,8 @@ impl ReplicaTable {
                 problems.extend(tier.bad_objects((slot.topic_id, slot.partition), head));
             }
             let defect = tiered.and_then(|t| t.defect.as_ref()).filter(|_| problems.is_empty());
-            problems
-                .extend(defect.map(|e| format!("{}: {e}: run `vltava bucket repair`", slot.id())));
+            let defect = partition.bad_segment().map(|bad| &bad.why).or(defect);
+            problems.extend(defect.map(|e| format!("{}: {e}: run `{REPAIR_COMMAND}`", slot.id())));
             if !partition.leads() && problems.is_empty() {
                 continue;
             }

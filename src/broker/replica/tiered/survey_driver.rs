@@ -1,6 +1,6 @@
 //! The survey: a leader compares its head with what the bucket holds, before its first upload and
 //! then now and again. It deletes what `verdict` allows, rewrites a list that is lost, and adopts
-//! segments that its metadata has missed.
+//! segments that its metadata has missed. It also has bad segments uploaded again.
 
 use std::collections::BTreeSet;
 
@@ -291,6 +291,19 @@ impl Worker<'_> {
                 "Rebuilt the list of remote segments from the segments"
             );
             return Ok(true);
+        }
+        match Box::pin(self.reupload(view, head, &survey.own, backlog)).await {
+            Ok(None) => {}
+            Ok(Some(_)) => {
+                backlog.is_surveyed = false;
+                return Ok(true);
+            }
+            // New uploads must go on. The local segment stays, and its read-back asks again.
+            Err(why) => tracing::warn!(
+                topic = %view.topic,
+                partition = self.key.1,
+                "Failed to upload the records of a bad remote segment again: {why}"
+            ),
         }
         backlog.is_surveyed = true;
         if !deletes || view.is_held {

@@ -89,6 +89,9 @@ fn a_new_encryption_key_leaves_nothing_stale_and_the_old_one_still_restores() {
     let verify_old = format!("verify --point {old}");
     let said = restore(node, &verify_old).unwrap_err();
     assert!(said.contains("decryption.keys") && !said.contains("corrupt"), "{said}");
+    for command in ["backup status", "doctor"] {
+        assert_fails(tool(node, command), "restore points cannot be read");
+    }
 
     node.stop();
     node.configure(&settings.replace(&key("b"), &key("a")));

@@ -1,0 +1,220 @@
+//! The local copy of uploaded records. A committed head shows that an upload once succeeded, not that
+//! the bucket still has it. So local retention only marks segments as due, and
+//! `replica/tiered/trim_driver` deletes each right after it has read the same offsets back.
+//!
+//! Invariants:
+//! - Each replica reads for itself. Nothing here is stored, or outlives the role.
+//! - Total retention and DeleteRecords are committed decisions, and need no bucket. They bound the
+//!   disk during an outage, as they do while uploads stall.
+//!
+//! Rejected: a read-back after the upload, which says nothing hours later; a listing, which shows no
+//! corruption; and the leader's word, which needs a new format, and is old when a follower acts.
+
+use std::{ops::Range, sync::Arc};
+
+use super::Partition;
+use crate::{
+    base::{Mono, NodeId, Now, Offset},
+    log::{LogConfig, LogError},
+    metadata::tiers::Head,
+    pb::tier::Segment,
+    tier::{list::Summarized as _, names},
+};
+
+/// A remote segment that has failed a read-back.
+#[derive(Debug, Clone)]
+pub(in crate::replica) struct BadSegment {
+    pub(in crate::replica) id: String,
+    pub(in crate::replica) base: Offset,
+    pub(in crate::replica) why: String,
+    /// When to read it again. `None` while only another broker has read it.
+    pub(in crate::replica) recheck_at: Option<Mono>,
+}
+
+/// A move's new replica downloads what is within the local retention. Older records can still be on
+/// the replica that goes, precisely when their object is bad, so the leader reads those.
+#[derive(Debug)]
+struct MoveCheck {
+    partition_epoch: i32,
+    unread: Range<Offset>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct LocalCopy {
+    /// Local retention has found segments to delete.
+    is_due: bool,
+    bad: Option<BadSegment>,
+    move_check: Option<MoveCheck>,
+}
+
+/// What the driver is to read back.
+#[derive(Debug)]
+pub(in crate::replica) struct ReadBackWork {
+    pub(in crate::replica) head: Arc<Head>,
+    pub(in crate::replica) config: Arc<LogConfig>,
+    /// The oldest local segment, if it has expired.
+    pub(in crate::replica) expired: Option<Range<Offset>>,
+    pub(in crate::replica) for_move: Option<Range<Offset>>,
+}
+
+/// Whether a follower has some offsets on its disk.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::replica) enum FollowerCopy {
+    None,
+    /// It has them, or is running and has yet to say.
+    On(NodeId),
+    /// It is down, and may have them.
+    Down(NodeId),
+}
+
+/// Those of `segments` that local retention has not given up, oldest first.
+pub(in crate::replica) fn within_local_retention<'a>(
+    segments: &'a [Segment],
+    config: &LogConfig,
+    now_ms: i64,
+) -> Vec<&'a Segment> {
+    let bytes_max = u64::try_from(config.retention_bytes).unwrap_or(u64::MAX);
+    let mut later_bytes: u64 = segments.iter().map(|segment| segment.sum().bytes).sum();
+    let is_expired = |segment: &&Segment| {
+        let summary = segment.sum();
+        later_bytes -= summary.bytes;
+        let age_ms = now_ms.saturating_sub(summary.newest_ms);
+        later_bytes >= bytes_max || (0..age_ms).contains(&config.retention_ms)
+    };
+    segments.iter().skip_while(is_expired).collect()
+}
+
+impl Partition {
+    fn local_copy(&mut self) -> &mut LocalCopy {
+        &mut self.tiered.get_or_insert_default().local_copy
+    }
+
+    /// The oldest local segment, if it is uploaded and beyond the local retention. The log's own plan
+    /// has the last word.
+    fn first_expired(&mut self, now: Now) -> Result<Option<Range<Offset>>, LogError> {
+        let config = Arc::clone(self.log.config());
+        let start = self.log.log_start_offset();
+        let uploaded = self.head().filter(|head| head.is_settled()).map_or(0, |head| head.end());
+        let limit = uploaded.min(self.high_watermark).min(self.pinned_from(now.mono));
+        if limit <= start || config.tier.is_none() || self.awaits_tier() || self.log.is_cleaning() {
+            return Ok(None);
+        }
+
+        let spans = self.log.spans_from(start, now)?;
+        let Some((first, later)) = spans.split_first() else { return Ok(None) };
+        let later_bytes: u64 = later.iter().map(|span| span.bytes).sum();
+        let is_excess = u64::try_from(config.retention_bytes).is_ok_and(|keep| later_bytes >= keep);
+        let is_old =
+            (0..now.wall_ms.saturating_sub(first.newest_ms)).contains(&config.retention_ms);
+        Ok((config.delete && first.end <= limit && (is_excess || is_old))
+            .then_some(start..first.end))
+    }
+
+    pub(super) fn mark_expired(&mut self, now: Now) -> Result<(), LogError> {
+        if self.first_expired(now)?.is_some() {
+            self.local_copy().is_due = true;
+        }
+        Ok(())
+    }
+
+    /// Whether the driver has work although this replica may not lead.
+    pub(in crate::replica) fn awaits_read_back(&self) -> bool {
+        self.tiered.as_ref().is_some_and(|t| t.local_copy.is_due || t.local_copy.bad.is_some())
+    }
+
+    pub(in crate::replica) fn read_back_work(
+        &mut self,
+        now: Now,
+    ) -> Result<Option<ReadBackWork>, LogError> {
+        let Some(head) = self.head().filter(|head| head.is_settled()).cloned() else {
+            self.tiered.iter_mut().for_each(|tiered| tiered.local_copy = LocalCopy::default());
+            return Ok(None);
+        };
+        let expired = if self.local_copy().is_due { self.first_expired(now)? } else { None };
+        let is_moving = self.handover.is_some();
+
+        let copy = self.local_copy();
+        copy.is_due = expired.is_some();
+        let unread = copy.move_check.as_ref().map(|check| check.unread.clone());
+        let for_move = unread.filter(|unread| is_moving && !unread.is_empty());
+        Ok(Some(ReadBackWork { head, config: Arc::clone(self.log.config()), expired, for_move }))
+    }
+
+    /// Deletes the segment whose `offsets` were just read back, if it is still due.
+    pub(in crate::replica) fn delete_read_back(
+        &mut self,
+        offsets: &Range<Offset>,
+        now: Now,
+    ) -> Result<bool, LogError> {
+        let is_covered = self.first_expired(now)?.is_some_and(|due| due.start >= offsets.start);
+        let is_deleted = is_covered && self.log.delete_expired(offsets.end, now)?.is_some();
+        self.local_copy().is_due = is_deleted;
+        if is_deleted {
+            self.log_start_moved();
+        }
+        Ok(is_deleted)
+    }
+
+    pub(in crate::replica) fn bad_segment(&self) -> Option<&BadSegment> {
+        self.tiered.as_ref()?.local_copy.bad.as_ref()
+    }
+
+    pub(in crate::replica) fn set_bad_segment(&mut self, bad: Option<BadSegment>) {
+        self.local_copy().bad = bad;
+    }
+
+    /// Takes the object that another broker's `error` names as a hint, which the driver verifies.
+    /// Returns whether that is news.
+    pub(in crate::replica) fn suspect_segment(&mut self, error: &str) -> bool {
+        let named = error.split(['/', ' ']).find_map(names::parse_object);
+        let Some((base, id, _)) = named.filter(|_| self.bad_segment().is_none()) else {
+            return false;
+        };
+        let why = error.split_once(". ").map_or(error, |(cause, _fix)| cause);
+        let why = format!("a reassignment waits for {why}");
+        self.set_bad_segment(Some(BadSegment { id: id.to_string(), base, why, recheck_at: None }));
+        true
+    }
+
+    /// Whether the bucket was seen to have the expired records that `target` lacks, and that another
+    /// replica still has. Starts that check.
+    pub(in crate::replica) fn check_move(&mut self, target: NodeId, partition_epoch: i32) -> bool {
+        let head = self.head().filter(|head| head.is_settled());
+        let Some((head, leader)) = head.zip(self.leader()) else { return true };
+        let own = self.log.log_start_offset();
+        let known =
+            leader.remotes().iter().filter(|r| r.log_start >= 0 && self.brokers.is_alive(r.id));
+        let unread = known.map(|r| r.log_start).fold(own, Offset::min).max(head.start)..head.end();
+        let kept_from =
+            leader.remotes().iter().find(|r| r.id == target).map_or(own, |r| r.log_start);
+        if (0..=unread.start).contains(&kept_from) {
+            return true;
+        }
+
+        let check = &mut self.local_copy().move_check;
+        check.take_if(|check| check.partition_epoch != partition_epoch);
+        check.get_or_insert(MoveCheck { partition_epoch, unread }).unread.is_empty()
+    }
+
+    pub(in crate::replica) fn advance_move_check(&mut self, done: &Range<Offset>) {
+        let check = self.local_copy().move_check.as_mut();
+        if let Some(check) = check.filter(|check| done.contains(&check.unread.start)) {
+            check.unread.start = done.end;
+        }
+    }
+
+    /// By the followers' last fetches.
+    pub(in crate::replica) fn follower_copy(&self, offsets: &Range<Offset>) -> FollowerCopy {
+        let mut found = FollowerCopy::None;
+        for remote in self.leader().into_iter().flat_map(|leader| leader.remotes()) {
+            let overlaps = remote.log_start.max(offsets.start) < remote.log_end.min(offsets.end);
+            if overlaps || remote.log_start < 0 {
+                if self.brokers.is_alive(remote.id) {
+                    return FollowerCopy::On(remote.id);
+                }
+                found = FollowerCopy::Down(remote.id);
+            }
+        }
+        found
+    }
+}
