@@ -48,6 +48,6 @@ pub use drivers::{
     registration_driver::{ControllerRegistration, ControllerSettings},
     service_driver,
 };
-pub use partitions::handover::required_copies;
+pub use partitions::handover::{copies_left, required_copies};
 pub use retries::{Attempt, handle_once};
 pub use schema::{ConfigSchema, EffectiveConfig};

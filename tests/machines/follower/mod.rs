@@ -6,5 +6,6 @@ mod direct;
 mod fetcher;
 mod gaps;
 mod mirror;
+mod moves;
 mod transactions;
 mod world;

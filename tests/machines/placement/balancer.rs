@@ -387,3 +387,41 @@ fn a_reverted_move_claims_no_space_and_keeps_its_new_replica_until_the_read_back
     let between_brokers = moves.filter(|m| m.directory.is_none()).count();
     assert_eq!((f.count_on(2), between_brokers), (2, 2));
 }
+
+#[test]
+fn a_drain_names_the_dead_broker_that_it_waits_for_and_ends_when_that_leaves_too() {
+    let mut f = Fleet::new(&[""; 4], &[&[1, 2]], MIB);
+    f.w.set("t", "min.insync.replicas", "2");
+    f.manage(Action::Decommission, 1).unwrap();
+    f.disks.remove(&2);
+    f.live(20_000);
+    f.w.isr("t", 0, &[1, 3]);
+    f.w.confirm("t", 0);
+    assert_has(&f.blockers(), "waits for broker 2: start it");
+
+    f.manage(Action::Decommission, 2).unwrap();
+    f.w.confirm("t", 0);
+    assert_eq!(numbers(&f.w.partition("t", 0).replicas), [3, 1]);
+
+    f.settle(10);
+    assert_eq!([1, 2, 3, 4].map(|broker| f.count_on(broker)), [0, 0, 1, 1]);
+}
+
+#[test]
+fn a_run_ends_although_sizes_change_faster_than_its_moves_complete() {
+    let brokers: [&[i32]; 4] = [&[1], &[2], &[3], &[4]];
+    let mut f = Fleet::new(&[""; 4], &brokers.repeat(6), MIB);
+    f.sizes[0] = 100 * MIB;
+    f.sizes[4] = 100 * MIB;
+    assert!(f.manage(Action::Run, -1).unwrap().is_running);
+
+    for tick in 0..200_u64 {
+        f.sizes = (0..24).map(|n| (1 + (tick * (n + 1) + n * n) % 29) * MIB).collect();
+        f.live(2500);
+
+        let moves = f.w.image().management().moves().clone();
+        let Some(((_, partition), m)) = moves.into_iter().next() else { continue };
+        f.complete(partition, &m);
+    }
+    assert_eq!(f.w.image().management().run(), None);
+}

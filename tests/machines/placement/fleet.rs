@@ -6,7 +6,7 @@ use bytes::Bytes;
 use vltava_app::{
     base::{NodeId, Uuid},
     controller::command::{SubmitBody, SubmitCommand},
-    metadata::management::Goal,
+    metadata::management::{Goal, ReplicaMove},
     pb::controller::{self as pb, manage::Action},
 };
 
@@ -127,20 +127,23 @@ impl Fleet {
 
     /// Completes every started move. Returns how many of them copied from a leader.
     pub(crate) fn catch_up(&mut self) -> usize {
-        let mut copied = 0;
-        for ((_, partition), m) in self.w.image().management().moves().clone() {
-            if let Some((broker, dir)) = m.directory.filter(|_| m.goal != Goal::Evacuate) {
-                self.w.assign_dir("t", partition, broker.0, dir);
-            } else {
-                let replicas = numbers(&self.w.partition("t", partition).replicas);
-                self.w.isr("t", partition, &replicas);
-                if !self.w.partition("t", partition).removing().is_empty() {
-                    self.w.confirm("t", partition);
-                }
-                copied += 1;
-            }
+        let moves = self.w.image().management().moves().clone();
+        moves.into_iter().filter(|((_, partition), m)| self.complete(*partition, m)).count()
+    }
+
+    /// Returns whether the move copied from a leader.
+    pub(crate) fn complete(&mut self, partition: i32, m: &ReplicaMove) -> bool {
+        if let Some((broker, dir)) = m.directory.filter(|_| m.goal != Goal::Evacuate) {
+            self.w.assign_dir("t", partition, broker.0, dir);
+            return false;
         }
-        copied
+
+        let replicas = numbers(&self.w.partition("t", partition).replicas);
+        self.w.isr("t", partition, &replicas);
+        if !self.w.partition("t", partition).removing().is_empty() {
+            self.w.confirm("t", partition);
+        }
+        true
     }
 
     /// Lets moves complete for `seconds`, and returns their number.

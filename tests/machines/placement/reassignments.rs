@@ -248,3 +248,37 @@ fn no_replica_stays_eligible_while_a_cancellation_lets_the_leader_commit_without
     assert_eq!(w.isr("t", 0, &[1, 3]), ErrorCode::None);
     assert!(w.partition("t", 0).elr().is_empty());
 }
+
+#[test]
+fn a_move_leaves_acknowledged_records_on_min_insync_replicas() {
+    let mut w = World::with(true, &[1, 2, 3]);
+    w.create_keys("t", &[&[2, 3]], &[("min.insync.replicas", "2")]);
+    w.kill(3);
+    assert_eq!(w.reassign("t", 0, Some(&[1, 3])), NONE);
+    assert_eq!(w.isr("t", 0, &[2, 1]), ErrorCode::None);
+    assert_eq!(w.confirm("t", 0), ErrorCode::IneligibleReplica);
+
+    w.kill(2);
+    assert_eq!(w.led("t", 0), (1, vec![1], vec![2]));
+    assert_eq!(w.confirm("t", 0), ErrorCode::IneligibleReplica, "2 still has the second copy");
+
+    w.start(3);
+    assert_eq!(w.isr("t", 0, &[1, 3]), ErrorCode::None);
+    assert_eq!(w.confirm("t", 0), ErrorCode::None);
+    assert_eq!(lies(&w), (vec![1, 3], vec![], vec![]));
+}
+
+#[test]
+fn two_dead_brokers_are_replaced_one_at_a_time() {
+    for (has_elr, min_isr) in [(true, "2"), (true, "3"), (false, "2"), (false, "3")] {
+        let mut w = World::with(has_elr, &[1, 2, 3, 4]);
+        w.create_keys("t", &[&[1, 2, 3]], &[("min.insync.replicas", min_isr)]);
+        w.kill(2);
+        w.kill(3);
+
+        assert_eq!(w.reassign("t", 0, Some(&[1, 2, 4])), NONE);
+        assert_eq!(w.isr("t", 0, &[1, 4]), ErrorCode::None);
+        assert_eq!(w.confirm("t", 0), ErrorCode::None);
+        assert_eq!(lies(&w), (vec![1, 2, 4], vec![], vec![]));
+    }
+}

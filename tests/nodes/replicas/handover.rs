@@ -118,7 +118,19 @@ fn below_min_isr(brokers: usize, settings: &str) -> Cluster {
 #[test]
 fn a_move_below_min_isr_takes_the_records_above_the_high_watermark() {
     let cluster = below_min_isr(3, "");
-    cluster.node(2).reassign("t", &[4, 3]);
+    cluster.node(2).reassign("t", &[4]);
+    assert_leads_with_all_records(cluster.node(4));
+}
+
+#[test]
+fn a_move_that_would_end_below_min_isr_waits_until_that_is_lowered() {
+    let cluster = below_min_isr(3, "");
+    let leader = cluster.node(2);
+    leader.reassign("t", &[4, 3]);
+    leader.await_log("fewer than min.insync.replicas of its target replicas are in sync");
+    assert_eq!(leader.partition("t", 0).unwrap().leader_id, 2);
+
+    tool(leader, "configs --alter --topic t --add-config min.insync.replicas=1").unwrap();
     assert_leads_with_all_records(cluster.node(4));
 }
 

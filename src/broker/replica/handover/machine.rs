@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use crate::{
     base::{Mono, NodeId, Offset},
-    controller::required_copies,
+    controller::{copies_left, required_copies},
     metadata::{PartitionRegistration, reverts::is_reverting},
     replica::partition::safe_copy::LogEnd,
 };
@@ -31,6 +31,7 @@ pub(in crate::replica) struct View<'a> {
     /// No `acks=1` record at or above it has been acknowledged.
     pub(in crate::replica) acked_end: Offset,
     pub(in crate::replica) isr: &'a [NodeId],
+    pub(in crate::replica) min_isr: usize,
     /// The followers' log ends.
     pub(in crate::replica) ends: &'a [(NodeId, Offset)],
 }
@@ -75,6 +76,8 @@ struct Reassignment {
     required: Option<Vec<NodeId>>,
     /// The target, in its order.
     staying: Vec<NodeId>,
+    /// See [`copies_left`].
+    copies_left: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -143,7 +146,14 @@ impl Handover {
             required: (!is_reverting(p))
                 .then(|| required_copies(&p.replicas, p.adding(), p.removing())),
             staying: p.replicas.iter().copied().filter(|n| !p.removing().contains(n)).collect(),
+            copies_left: copies_left(p),
         });
+    }
+
+    /// Whether the reassignment waits for a replica that it keeps. The controller would reject its
+    /// end, after a read-back for each attempt.
+    pub(in crate::replica) fn lacks_copies(&self, min_isr: usize) -> bool {
+        self.reassignment.as_ref().and_then(|r| r.copies_left).is_some_and(|n| n < min_isr)
     }
 
     pub(in crate::replica) fn want(&mut self, successor: NodeId) {
@@ -210,7 +220,10 @@ impl Handover {
             self.attempt = self.begin(view, now);
         }
 
-        let attempt = self.attempt.as_mut()?;
+        let Some(attempt) = self.attempt.as_mut() else {
+            // A lower minimum comes without a new registration.
+            return self.lacks_copies(view.min_isr).then(|| now.after(PAUSE_MAX));
+        };
         loop {
             match attempt.next(view, now, out) {
                 Next::Phase(phase) => (attempt.phase, attempt.since) = (phase, now),
@@ -242,14 +255,14 @@ impl Handover {
             return Some(attempt(Vec::new(), Vec::new(), vec![successor]));
         }
 
-        let Reassignment { required, staying } = self.reassignment.as_ref()?;
+        let Reassignment { required, staying, .. } = self.reassignment.as_ref()?;
         let kept: Vec<_> = staying.iter().copied().filter(in_isr).collect();
         let required = match required {
             Some(required) => required.clone(),
             None if kept.contains(&view.me) => vec![view.me],
             None => vec![*kept.first()?],
         };
-        if !required.iter().all(in_isr) {
+        if !required.iter().all(in_isr) || self.lacks_copies(view.min_isr) {
             return None;
         }
         if kept.contains(&view.me) {

@@ -45,6 +45,7 @@ impl Leader {
             log_end: self.log_end,
             acked_end: self.acked_end,
             isr: &ids(&[1, 2, 3]),
+            min_isr: 2,
             ends: &[(NodeId(2), second), (NodeId(3), third)],
         };
         let mut out = Vec::new();

@@ -37,7 +37,15 @@ impl Partition {
         }
 
         if self.handover.is_some() || is_moving {
-            self.handover.get_or_insert_default().assign(registration);
+            let handover = self.handover.get_or_insert_default();
+            handover.assign(registration);
+            if handover.lacks_copies(self.settings.min_insync_replicas) {
+                tracing::warn!(
+                    partition = %self.log.topic_partition(),
+                    "The reassignment waits: fewer than min.insync.replicas of its target replicas \
+                     are in sync. Start their brokers, or reassign the partition to running ones"
+                );
+            }
             self.wake_handover();
         }
     }
@@ -77,6 +85,7 @@ impl Partition {
             log_end,
             acked_end: leader.acked_end.min(log_end.offset),
             isr: leader.isr(),
+            min_isr: self.settings.min_insync_replicas,
             ends: &ends,
         };
         let next = handover.step(&view, now.mono, out);

@@ -66,6 +66,7 @@ impl Partition {
             {
                 self.advance(now.mono);
             }
+            self.assign_handover(registration);
             return;
         }
 

@@ -190,6 +190,12 @@ impl Turn<'_> {
                      which cannot confirm that a copy is safe. Upgrade it",
                     name()
                 )
+            } else if let Some(broker) = self.awaited_replicas(*key).first() {
+                format!(
+                    "the move of {} would leave fewer than min.insync.replicas replicas in sync, \
+                     and waits for broker {broker}: start it, or run `vltava decommission {broker}`",
+                    name()
+                )
             } else if let Some((broker, dir)) = full {
                 format!(
                     "the copy of {} stops when {} on broker {broker} is {FULL} % full. Free space \

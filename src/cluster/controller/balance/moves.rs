@@ -171,6 +171,12 @@ impl Turn<'_> {
                 self.draft.push(ManagementRecord::Move(key, None).into());
                 continue;
             }
+            // No plan replaces a replica of a moving partition. The next one has this move again.
+            let lost = self.awaited_replicas(key).into_iter().find(is_lost);
+            if let Some(change) = lost.and_then(|lost| self.remove_instead(key, lost)) {
+                self.draft.push(change);
+                continue;
+            }
             if (is_stalled || !is_wanted || is_reverting(&p)) && self.revert(key, &m) {
                 continue;
             }
@@ -262,11 +268,13 @@ impl Turn<'_> {
         let slack = suspicion_slack(plan.after.partitions.len());
         self.balancer.next_plan = now.after_ms(pause).after(slack).min(next_due);
         let is_over = plan.steps.is_empty() || self.balancer.passes >= PASSES_MAX;
+        // A plan beside running moves is no pass, so changing sizes could prolong a run for ever.
+        let can_wait = is_moving && plan.steps.iter().all(|step| step.goal >= Goal::Bytes);
         if is_run && is_over && !is_moving && down.is_none() {
             self.draft.push(ManagementRecord::BalanceRun(None).into());
             self.elect_preferred();
             self.balancer.elects = true;
-        } else if !is_run || !is_over {
+        } else if !is_run || !(is_over || can_wait) {
             self.balancer.passes += u32::from(is_run && !is_moving && down.is_none());
             self.balancer.queue = plan.steps.into();
         }

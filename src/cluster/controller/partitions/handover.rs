@@ -25,7 +25,10 @@ use crate::{
         index::PartitionKey,
         turn::{Turn, uuid_of},
     },
-    metadata::{BrokerRegistration, PartitionRegistration, Record, Topic, record::PartitionChange},
+    metadata::{
+        BrokerRegistration, PartitionRegistration, Record, Topic, record::PartitionChange,
+        reverts::is_reverting,
+    },
     pb::controller as pb,
 };
 
@@ -47,6 +50,23 @@ pub fn required_copies(replicas: &[NodeId], adding: &[NodeId], removing: &[NodeI
         true => replicas.iter().copied().filter(|n| !removing.contains(n)).collect(),
         false => adding.to_vec(),
     }
+}
+
+/// How many replicas with all committed records the reassignment of `p` would leave, if its new
+/// replicas are in sync, and it removes such a replica but keeps one that is behind.
+///
+/// Unlike in Kafka, it waits while that is less than `min.insync.replicas`: old and new replicas
+/// have acknowledged records together, so its end would stop writes and leave those records one
+/// failure from loss. Waiting for the whole target instead would keep an operator from replacing
+/// two dead brokers one at a time.
+#[must_use]
+pub fn copies_left(p: &PartitionRegistration) -> Option<usize> {
+    let is_complete = |n: &NodeId| p.isr.contains(n) || p.elr().contains(n);
+    let staying = || p.replicas.iter().filter(|n| !p.removing().contains(n));
+
+    let has_copied = !is_reverting(p) && p.adding().iter().all(|n| p.isr.contains(n));
+    let loses_copy = p.removing().iter().any(is_complete) && !staying().all(is_complete);
+    (has_copied && loses_copy).then(|| staying().filter(|n| is_complete(n)).count())
 }
 
 /// What a leader has confirmed.
@@ -280,6 +300,11 @@ impl Turn<'_> {
             .advice(self.advice((topic.id, item.partition), p, rules, Effect::default()))
             .confirmed(Confirmed { safe_copies, successor })
             .build(topic.id, item.partition)?;
+
+        let is_awaited = || !self.awaited_replicas((topic.id, item.partition)).is_empty();
+        if change.replicas.is_some() && is_awaited() {
+            return None;
+        }
 
         (change.leader.unwrap_or(p.leader) == successor.or(p.leader)).then_some(change)
     }

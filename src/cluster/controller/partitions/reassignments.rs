@@ -1,8 +1,8 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (KIP-455). A partition that moves
 //! first gains the replicas of its target; those that it leaves go once its leader confirms that
-//! the added ones are safe copies (`handover`). A cancellation must leave the committed records on
-//! `min.insync.replicas` replicas, and drops the added ones only after a read-back
-//! (`metadata/reverts`). Otherwise the rules are those of
+//! the added ones are safe copies (`handover`). Both its end and a cancellation must leave the
+//! committed records on `min.insync.replicas` replicas. A cancellation drops the added ones only
+//! after a read-back (`metadata/reverts`). Otherwise the rules are those of
 //! `ReplicationControlManager`, `PartitionReassignmentReplicas` and `PartitionReassignmentRevert`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -224,6 +224,38 @@ impl Turn<'_> {
             return Vec::new();
         }
         p.adding().iter().copied().filter(is_complete).collect()
+    }
+
+    /// The replicas that are behind, if a reassignment waits for them ([`handover::copies_left`]).
+    pub(in crate::controller) fn awaited_replicas(
+        &self,
+        (id, number): PartitionKey,
+    ) -> Vec<NodeId> {
+        let Some(topic) = self.image().topics().by_id(id) else { return Vec::new() };
+        let Some(p) = topic.partition(number) else { return Vec::new() };
+        if handover::copies_left(p).is_none_or(|n| n >= self.min_isr(&topic.name, factor_of(p))) {
+            return Vec::new();
+        }
+
+        let staying = p.replicas.iter().copied().filter(|n| !p.removing().contains(n));
+        staying.filter(|n| !p.isr.contains(n) && !p.elr().contains(n)).collect()
+    }
+
+    /// The record that makes a move remove the replica on `lost`, which it would wait for in vain,
+    /// instead of one that has all committed records.
+    pub(in crate::controller) fn remove_instead(
+        &self,
+        (id, number): PartitionKey,
+        lost: NodeId,
+    ) -> Option<Record> {
+        let topic = self.image().topics().by_id(id)?;
+        let p = topic.partition(number)?;
+        let kept = p.isr.iter().chain(p.elr()).copied().find(|n| p.removing().contains(n))?;
+
+        let staying = p.replicas.iter().copied().filter(|n| !p.removing().contains(n));
+        let target: Vec<_> = staying.map(|n| if n == lost { kept } else { n }).collect();
+        let change = self.change_to(topic, number, p, &target, &|n| self.default_dir(n));
+        change.map(Record::PartitionChange)
     }
 
     /// An operator's cancellation. A topic that allows unclean elections accepts the risk.
