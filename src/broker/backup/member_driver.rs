@@ -16,7 +16,7 @@ use super::{
     upload_driver::{Uploader, keys_of},
 };
 use crate::{
-    base::{Mono, PartitionId},
+    base::{Mono, PartitionId, Uuid},
     metadata::tiers::Key,
     pb::backup::{
         Author, Empty, Leadership, Prepare, Prepared, Released, Request, Response, Source, Upload,
@@ -131,8 +131,9 @@ impl Service {
             Step::RestoreOffsets(id) => Kind::Restored(self.restore_offsets(id).await?),
             Step::DescribeDestination(_) => Kind::Destination(self.describe_destination().await),
             Step::StandIn(_) => self.host.stand_in().await.map(|()| DONE)?,
-            Step::Stopping(epoch) => {
-                self.note_stopping(epoch, false).await;
+            Step::Stopping(incarnation) => {
+                let id = incarnation[..].try_into().map_err(|_| "the incarnation id is invalid")?;
+                self.note_stopping(Uuid(id), false).await;
                 DONE
             }
         };

@@ -91,8 +91,9 @@ pub(super) struct Memory {
     /// The partitions whose chains the next round is to replace.
     pub(super) defective: BTreeSet<Key>,
     pub(super) commit_delay: Duration,
-    /// The epochs of the brokers that have announced their stop.
-    pub(super) stopping: BTreeSet<i64>,
+    /// The incarnations of the brokers that have announced their stop. An epoch names no broker:
+    /// those that register in one batch share it.
+    pub(super) stopping: BTreeSet<Uuid>,
     /// This broker stops without a point.
     pub(super) has_last_point_failed: bool,
     pub(super) restoring: Restoring,

@@ -21,7 +21,9 @@ use super::{
     writer_driver::{Occasion, WriteError},
 };
 use crate::{
-    base::NodeId, metadata::BrokerRegistration, pb::backup::request::Step,
+    base::{NodeId, Uuid},
+    metadata::BrokerRegistration,
+    pb::backup::request::Step,
     tier::owner_driver::WAITING,
 };
 
@@ -52,7 +54,8 @@ impl Service {
     /// Writes a point before this broker stops, as it may be the last that runs.
     pub(crate) async fn write_last(self: &Arc<Self>, terms: StopTerms) {
         let image = self.host.image();
-        let Some(epoch) = image.brokers().get(self.table.node_id).map(|me| me.epoch) else {
+        let Some(incarnation) = image.brokers().get(self.table.node_id).map(|me| me.incarnation)
+        else {
             return;
         };
         let has_failed = self.memory.lock().has_last_point_failed;
@@ -60,7 +63,7 @@ impl Service {
             return;
         }
 
-        let is_first = !self.memory.lock().stopping.contains(&epoch);
+        let is_first = !self.memory.lock().stopping.contains(&incarnation);
         let on_since = self.memory.lock().on_since;
         let uptime = on_since.map_or(Duration::ZERO, |since| self.now().mono.since(since));
         if is_first && terms.awaits_ownership(uptime) {
@@ -69,9 +72,9 @@ impl Service {
 
         let last = async {
             if is_first {
-                self.announce_stop(epoch).await?;
+                self.announce_stop(incarnation).await?;
             }
-            let has_closed = self.note_stopping(epoch, terms.is_forced).await;
+            let has_closed = self.note_stopping(incarnation, terms.is_forced).await;
             if is_first || has_closed {
                 self.write_now(Occasion::Shutdown, POINT_TIMEOUT).await?;
             }
@@ -91,14 +94,14 @@ impl Service {
     }
 
     /// Tries the bucket first, so that one that is down rejects no producer.
-    async fn announce_stop(self: &Arc<Self>, epoch: i64) -> Result<(), WriteError> {
+    async fn announce_stop(self: &Arc<Self>, incarnation: Uuid) -> Result<(), WriteError> {
         self.check_writer().await?;
         self.refresh().await?;
 
         let members = schedule::members(&self.host.image());
         let mut calls = Vec::new();
         for broker in members {
-            calls.push(self.call(broker, 0, Step::Stopping(epoch)));
+            calls.push(self.call(broker, 0, Step::Stopping(incarnation.0.to_vec().into())));
         }
         _ = timeout(PEER_TIMEOUT, join_all(calls)).await;
         Ok(())
@@ -125,20 +128,24 @@ impl Service {
         }
     }
 
-    /// Notes that the broker with `epoch` stops. If this one does too, closes the partitions that
-    /// go offline. Returns whether any of them was open.
-    pub(super) async fn note_stopping(&self, epoch: i64, is_forced: bool) -> bool {
+    /// Notes that the broker with `incarnation` stops. If this one does too, closes the partitions
+    /// that go offline. Returns whether any of them was open.
+    pub(super) async fn note_stopping(&self, incarnation: Uuid, is_forced: bool) -> bool {
         let image = self.host.image();
         let stopping = {
             let mut memory = self.memory.lock();
             if memory.has_last_point_failed {
                 return false;
             }
-            memory.stopping.retain(|known| image.brokers().iter().any(|b| b.epoch == *known));
-            memory.stopping.insert(epoch);
+            memory.stopping.retain(|known| image.brokers().iter().any(|b| b.incarnation == *known));
+            memory.stopping.insert(incarnation);
             memory.stopping.clone()
         };
-        if image.brokers().get(self.table.node_id).is_none_or(|me| !stopping.contains(&me.epoch)) {
+        if image
+            .brokers()
+            .get(self.table.node_id)
+            .is_none_or(|me| !stopping.contains(&me.incarnation))
+        {
             return false;
         }
 
@@ -146,7 +153,7 @@ impl Service {
         let close = move || {
             let brokers = image.brokers();
             let stops = |b: &Arc<BrokerRegistration>| {
-                b.in_controlled_shutdown || stopping.contains(&b.epoch)
+                b.in_controlled_shutdown || stopping.contains(&b.incarnation)
             };
             let stays = |id: &NodeId| brokers.alive().any(|b| b.id == *id && !stops(b));
             // Otherwise the controller delays the stop, and a replica that is down may return.

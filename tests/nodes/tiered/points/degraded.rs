@@ -194,3 +194,32 @@ fn a_restore_of_an_emptied_partition_ends_only_when_its_followers_have_its_start
     cluster.node_mut(leader).kill();
     await_offset(cluster.node(5 - leader), LATEST, 200);
 }
+
+/// Brokers that register in one batch have the same epoch.
+#[test]
+fn a_stop_closes_no_partition_of_a_broker_that_registered_with_it() {
+    let (mut cluster, bucket) = start(1, POINTS);
+    cluster.node(1).create("first", 1);
+    await_first_point(cluster.node(1));
+    let ids = 2..=6;
+    cluster.node(1).freeze();
+    for id in ids.clone() {
+        cluster.add(id, Roles::Broker, &(bucket.settings() + POINTS));
+    }
+    ids.clone().for_each(|id| cluster.node(id).await_log("Starting Vltava"));
+    cluster.node(1).thaw();
+    cluster.await_brokers();
+
+    // No test can force a common batch, so any pair will do without one.
+    let epoch = |id: i32| {
+        let line = cluster.node(id).said("Successfully registered").remove(0);
+        line.split_once("epoch=").unwrap().1.to_owned()
+    };
+    let mut pairs = ids.flat_map(|a| (2..a).map(move |b| (a, b)));
+    let (stays, stops) = pairs.find(|(a, b)| epoch(*a) == epoch(*b)).unwrap_or((2, 3));
+    plain(cluster.node(stays), &[stays], &[]);
+    write(cluster.node(stays), 0..10);
+
+    cluster.node_mut(stops).stop();
+    write(cluster.node(stays), 10..20);
+}
