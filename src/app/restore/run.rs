@@ -19,9 +19,13 @@ use super::{Choices, Plan, PointChoice, Risk, Target, access, advice, destinatio
 use crate::{
     base::Uuid,
     config::tier::{READ_ONLY, URL},
-    metadata::{Record, backup::Restore, record::encode_batch},
+    metadata::{
+        Record,
+        backup::{Restore, Stage},
+        record::encode_batch,
+    },
     pb::{
-        backup::{Selection, change},
+        backup::{Selection, Status, change},
         tier::Backup,
     },
     tier::{Tier, owner_driver::CHECK_LASTS_MS, ownership::Liveness},
@@ -292,9 +296,8 @@ async fn resume(
     tier: &Tier,
     target: &Target,
     options: &Options,
+    statuses: Vec<Status>,
 ) -> Result<Option<Restored>, String> {
-    // A cluster of 0.4.0 does not know the request. Other failures repeat in later requests.
-    let statuses = watch::statuses(admin).await.unwrap_or_default();
     let Some((restore, names)) = watch::unfinished(statuses) else { return Ok(None) };
 
     // Without --point the newest is meant, and there may be a newer one by now.
@@ -320,6 +323,24 @@ async fn resume(
     }
     let has_ignored_problems = finish(admin, restore.id, &plan).await?;
     Ok(Some(Restored { origin: Origin::Resumed(number), has_ignored_problems }))
+}
+
+/// Says so if the cluster's last restore had the same destination, and has succeeded. The brokers
+/// go on without the command, so an operator who repeats an interrupted one may not know that.
+fn describe_finished(statuses: &[Status], choices: &Choices) -> Option<String> {
+    statuses.iter().find_map(|status| {
+        let restore = status.restore.as_ref()?;
+        let what = match (&choices.copy, restore.is_whole) {
+            (None, true) => "this cluster".to_owned(),
+            (Some((_, name)), false) if status.topics.contains(name) => format!("topic {name}"),
+            _ => return None,
+        };
+
+        let number = restore.source?.number;
+        let has_succeeded = restore.stage() == Stage::Done && restore.failure.is_empty();
+        has_succeeded
+            .then(|| format!("An earlier restore of {what}, from point {number}, has finished"))
+    })
 }
 
 /// Has the brokers restore from the points of `plan`, and continues as [`finish`].
@@ -361,9 +382,14 @@ pub(crate) async fn run(
         keeps_expired: options.keeps_expired,
         now_ms: tier.clock.now().wall_ms,
     };
-    if let Some(restored) = resume(admin, tier, &target, options).await? {
+
+    // A cluster of 0.4.0 does not know the request. Other failures repeat in later requests.
+    let statuses = watch::statuses(admin).await.unwrap_or_default();
+    let finished = describe_finished(&statuses, &options.choices);
+    if let Some(restored) = resume(admin, tier, &target, options, statuses).await? {
         return Ok(restored);
     }
+
     let read = async |admin: &mut Admin| {
         let mut plan = Plan::read(tier, &target, &options.choices).await?;
         let has_problems = !plan.open_problems(&options.choices.accepted).is_empty();
@@ -381,7 +407,18 @@ pub(crate) async fn run(
 
     let is_whole = options.choices.copy.is_none();
     let mut first = read(admin).await?;
-    let (cluster_id, existing) = check_cluster(admin, tier, &first, is_whole).await?;
+    let is_repeated = |names: &[String]| {
+        first.sources.is_some() && first.backup.topics.iter().any(|t| names.contains(&t.name))
+    };
+    let (cluster_id, existing) =
+        match (check_cluster(admin, tier, &first, is_whole).await, finished) {
+            (Err(why), Some(finished)) => return Err(format!("{why}\n{finished}")),
+            // A cluster that only reads the bucket.
+            (Ok((_, names)), Some(finished)) if is_repeated(&names) => {
+                return Err(format!("{finished}. To restore again, use a newly formatted cluster"));
+            }
+            (checked, _) => checked?,
+        };
     first.check_space(&brokers, &existing);
     check_problems(&first, options)?;
     if is_whole {

@@ -256,7 +256,7 @@ fn unreachable(a: &Create, e: &AdminError) -> AdminError {
 }
 
 async fn promote(here: &mut Admin, a: &Promote) -> Result<String, AdminError> {
-    let mirror = mirror(here).await?.ok_or_else(none)?;
+    let mirror = existing(here).await?;
     if let Some(why) = status::stopped(&state::settings(here).await?) {
         return Err(AdminError::Usage(format!("not promoted: {why}")));
     }
@@ -322,11 +322,10 @@ async fn set_stage(
     stage: Stage,
     options: Option<String>,
 ) -> Result<(), AdminError> {
-    match mirror(here).await? {
-        None => Err(none()),
+    match existing(here).await?.stage {
         // There is no way back: something may have been aborted.
-        Some(Mirror { stage: Stage::Ending, .. }) => Ok(()),
-        Some(_) => {
+        Stage::Ending => Ok(()),
+        Stage::Copying | Stage::Promoting => {
             change(
                 here,
                 [(STAGE, Some(stage.text().to_owned())), (PROMOTE, options), (REPORT, None)],
@@ -334,6 +333,20 @@ async fn set_stage(
             .await
         }
     }
+}
+
+/// The brokers finish a switch without its command, so an operator who repeats an interrupted one
+/// must learn that it has happened.
+async fn existing(here: &mut Admin) -> Result<Mirror, AdminError> {
+    let set = state::settings(here).await?;
+    let former = Mirror::watched(&set).filter(|former| !former.source.is_empty());
+    Mirror::of(&set).ok_or_else(|| match former {
+        Some(Mirror { source, .. }) => AdminError::Usage(format!(
+            "this cluster is not a mirror any more: an earlier command has switched over from \
+             {source}. vltava mirror status prints its report"
+        )),
+        None => none(),
+    })
 }
 
 fn none() -> AdminError {

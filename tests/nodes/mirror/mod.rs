@@ -239,6 +239,9 @@ fn a_cluster_is_copied_and_promoted() {
     done(copy, "mirror promote --quiet 1");
     assert_eq!(committed(copy, "billing", "orders", 1), Offset::Offset(50));
     assert!(refused(copy, "status").contains("is not a mirror"));
+    for action in ["promote", "failover"] {
+        assert!(refused(copy, action).contains("an earlier command has switched over"));
+    }
     // Producers and consumers go on here.
     let all = places(source.client(), "orders", 360);
     send(&producer(copy), "orders", 30);

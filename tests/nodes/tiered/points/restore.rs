@@ -16,6 +16,17 @@ fn left_behind() -> Bucket {
 }
 
 #[test]
+fn a_repeated_command_says_that_the_restore_has_finished() {
+    let bucket = left_behind();
+    let new = Cluster::of(1, &(bucket.settings() + READ_ONLY));
+
+    for (flags, what) in [("", "this cluster"), (" --topic t --as u", "topic u")] {
+        run(new.node(1), flags).unwrap();
+        assert_fails(run(new.node(1), flags), &format!("An earlier restore of {what}, from point"));
+    }
+}
+
+#[test]
 fn all_returns_on_every_replica_and_the_new_cluster_goes_on_with_the_points() {
     let (old, bucket) = start(3, POINTS);
     let node = old.node(1);
