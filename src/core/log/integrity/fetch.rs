@@ -39,8 +39,11 @@ fn epoch_at(epochs: &[(LeaderEpoch, Offset)], offset: Offset) -> Option<LeaderEp
 impl Fetcher<'_> {
     pub(super) fn fetch(&mut self, offsets: &Range<Offset>) -> Part {
         let (count, mut resume) = (self.peers.count(), offsets.end);
+        let mut unconfirmed = None;
+        let mut responses = 0;
         for peer in (self.preferred..count).chain(0..self.preferred) {
             let Some(read) = self.peers.read(peer, offsets.clone()) else { continue };
+            responses += 1;
             self.transferred += read.records.len() as u64;
             if read.next <= offsets.start {
                 let corrupt = read.corrupt.iter().filter(|r| r.contains(&offsets.start));
@@ -49,11 +52,31 @@ impl Fetcher<'_> {
                     resume = resume.min(readable);
                 }
             } else if self.shares_history(&read, offsets.end) && is_valid(&read, offsets) {
-                self.preferred = peer;
-                return Part::Records(read.records, read.next);
+                if self.is_confirmed(&read, offsets.end) {
+                    return self.accept(peer, read);
+                }
+                unconfirmed.get_or_insert((peer, read));
             }
         }
-        Part::Unavailable(resume)
+
+        // Those may be a former leader's uncommitted records, while a silent replica has the right ones.
+        match unconfirmed.filter(|_| responses == count) {
+            Some((peer, read)) => self.accept(peer, read),
+            None => Part::Unavailable(resume),
+        }
+    }
+
+    fn accept(&mut self, peer: usize, read: PeerRead) -> Part {
+        self.preferred = peer;
+        Part::Records(read.records, read.next)
+    }
+
+    /// Whether the peer's log reaches an epoch that this log is known to have at or after `end`.
+    fn is_confirmed(&self, read: &PeerRead, end: Offset) -> bool {
+        // Within a lost tail, only the last epoch is certain.
+        let witness = if end < self.intact_end { end } else { self.log_end - 1 };
+        let own = epoch_at(&self.epochs, witness);
+        own.is_some() && epoch_at(&read.epochs, witness.min(read.log_end - 1)) >= own
     }
 
     /// Whether any replica has any record of `offsets`.

@@ -24,6 +24,8 @@ pub(in crate::log) struct Integrity {
     pub(in crate::log) start_marker: Option<(Offset, Offset)>,
     /// Loading found an index below the first segment. A deletion would have removed it too.
     pub(in crate::log) lost_first_segment: bool,
+    /// Loading found that a corrupt segment is gone. Later snapshots may lack its producers.
+    pub(in crate::log) lost_holes: bool,
     /// The highest log end that the directory's manifest may promise.
     pub(in crate::log) recorded_end: Offset,
     /// The log was truncated below that.

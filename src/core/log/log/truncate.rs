@@ -33,6 +33,11 @@ impl Log {
         if self.segments.first().is_none_or(|s| s.base > offset) {
             return self.truncate_fully(offset, None, reason, now);
         }
+        // A corrupt range goes as a whole, which must not bring deleted offsets back.
+        let start = self.log_start;
+        if offset >= start && self.corruption().iter().any(|r| r.from < start && offset < r.to) {
+            return self.truncate_fully(start, None, reason, now);
+        }
         let permit = self.permit(offset..self.end, reason);
         let keep = self.segments.partition_point(|s| s.base <= offset);
         // The last goes first: a crash in between leaves no gap.

@@ -40,6 +40,17 @@ impl Log {
         Ok(())
     }
 
+    /// Takes the epoch of a lost tail from the manifest, if the epoch file was lost with it. A repair
+    /// could otherwise fill the tail with what a former leader wrote and never committed.
+    pub(super) fn restore_last_epoch(&mut self) {
+        if let Some((epoch, start)) = self.integrity.expected.last_epoch
+            && self.epochs.latest() < Some(epoch)
+            && (self.intact_end()..self.end).contains(&start)
+        {
+            self.epochs.assign(epoch, start);
+        }
+    }
+
     /// Reads the epochs below an offset from the batches; those behind it are kept.
     pub(super) fn rebuild_epochs(&mut self, below: Offset) -> Result<(), LogError> {
         let home = Home::of(&self.dir, &self.tp);

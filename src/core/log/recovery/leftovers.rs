@@ -74,6 +74,7 @@ impl Log {
         self.integrity.lost_first_segment |= orphans.any(|files| files.index.is_some());
         for (base, files) in &out {
             if files.log.is_none() {
+                self.integrity.lost_holes |= files.corrupt;
                 for suffix in [
                     names::INDEX,
                     names::TIME_INDEX,

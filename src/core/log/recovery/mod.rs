@@ -6,8 +6,10 @@
 //! range, and the records behind it stay. Works with no byte free on the disk: what cannot be written
 //! stays in memory.
 
+mod epoch_evidence;
 mod epochs;
 mod leftovers;
+mod rescan;
 mod segments;
 
 use super::{
@@ -16,11 +18,7 @@ use super::{
     integrity::Expected,
     log::{Home, Log, Presence},
     names,
-    segment::{
-        holes::Hole,
-        walk::{Item, Layout, Walk},
-        window::Access,
-    },
+    segment::walk::Item,
 };
 use crate::base::{Now, Offset};
 
@@ -102,6 +100,7 @@ impl Log {
             self.rebuild_epochs(first)?;
         }
         self.verify_epochs(bad_epochs)?;
+        self.restore_last_epoch();
         self.checkpointed = recovery_point;
         self.flushed = recovery_point.min(self.end);
         self.recovery_point = self.flushed.min(self.reliable());
@@ -175,110 +174,6 @@ impl Log {
             segment.contents.add(&h);
         }
         Ok(Some(*segment.contents.end.get_or_insert(segment.base)))
-    }
-
-    /// Verifies segment `at` and rebuilds its indexes and epochs. The log ends at a write that the
-    /// crash tore.
-    fn rescan(&mut self, at: usize, recovery_point: Offset, now: Now) -> Result<(), LogError> {
-        let (home, expected) = (Home::of(&self.dir, &self.tp), self.integrity.expected);
-        let segment = &mut self.segments[at];
-        let (base, size) = (segment.base, segment.size);
-        let fault = |e| home.fault("reading", base, names::LOG, e);
-        let mut layout =
-            Layout { epoch_max: expected.epoch_max.unwrap_or(i32::MAX), ..segment.layout() };
-        if !layout.may_have_gaps {
-            layout.contents.end = layout.contents.end.or(layout.next);
-        }
-        let mut walk = Walk::new(segment.log_file(home)?, layout, Access::Blocking);
-        walk.expect_bytes(usize::MAX);
-        segment.reset_txns(home)?;
-        home.remove(base, names::SUMMARY)?;
-        segment.start_over();
-        let (mut holes, mut torn, mut overruled) = (Vec::new(), None, None);
-        while let Some(item) = walk.next_item().map_err(fault)? {
-            let from = segment.contents.end.unwrap_or(base);
-            let hole = match item {
-                // Compaction may explain a gap before the last batch, but not one that moves it
-                // away from the acknowledged end.
-                Item::Batch(pos, h)
-                    if segment.next.is_none()
-                        && pos + h.size as u64 == size
-                        && (h.base_offset ^ from).count_ones() == 1
-                        && from + i64::from(h.last_offset_delta) + 1 == expected.acknowledged =>
-                {
-                    let cause = format!("wrong base offset at position {pos}");
-                    Hole::new(from..expected.acknowledged, pos..size, cause)
-                }
-                Item::Batch(pos, h) => {
-                    // The epoch file may be as old as the segment.
-                    let recorded = expected.last_epoch.filter(|(_, start)| *start <= h.base_offset);
-                    if self.epochs.epoch_at(h.base_offset).max(recorded.map(|(epoch, _)| epoch))
-                        > Some(h.partition_leader_epoch)
-                    {
-                        overruled.get_or_insert(pos);
-                    }
-                    if self.epochs.latest().is_none_or(|known| h.partition_leader_epoch > known) {
-                        self.epochs.assign(h.partition_leader_epoch, h.base_offset);
-                    }
-                    segment.note(home, &h, &self.config)?;
-                    continue;
-                }
-                Item::Corrupt(hole) => hole,
-            };
-            let is_tail = segment.next.is_none() && hole.bytes.end == size;
-            let was_on_disk = hole.offsets.start < expected.end
-                || segment.holes().iter().any(|known| known.overlaps(&hole.offsets))
-                || (!is_tail && hole.offsets.end <= recovery_point);
-            let interrupted = is_tail
-                && (self.config.preallocate
-                    || walk.is_partial_write(hole.bytes.start).map_err(fault)?);
-            let is_copied = self.dir.is_copy() && segment.next.is_some();
-            if !was_on_disk && !is_copied && (interrupted || !expected.writes_survived) {
-                torn = Some(hole);
-                break;
-            }
-            segment.note_hole(&hole);
-            holes.push(hole);
-        }
-        // A file that is too short and also contradicts the epochs is an older version of itself,
-        // with records that were truncated since.
-        let is_short = segment.next.is_none() && segment.contents.end < Some(expected.end);
-        if let Some(pos) = overruled.filter(|_| is_short) {
-            self.quarantine_tail(at, pos, now)?;
-            let what = format_args!("segment {base} from position {pos}");
-            let permit = Reason::OutdatedSegment.permit(&self.tp, what);
-            self.segments[at].cut(Home::of(&self.dir, &self.tp), pos, &permit)?;
-            return self.rescan(at, recovery_point, now);
-        }
-        segment.set_holes(home, holes)?;
-        // Who was killed may have left space that was set aside.
-        segment.tail_dirty = true;
-        self.end = segment.contents.end.unwrap_or(base);
-        self.closed_unsynced = true;
-        let Some(torn) = torn else {
-            return if segment.next.is_some() { segment.seal(home) } else { Ok(()) };
-        };
-        tracing::warn!(
-            partition = %self.tp, base,
-            "Truncating to offset {} after an unclean shutdown: {}",
-            self.end, torn.cause,
-        );
-        if self.end < expected.acknowledged {
-            match self.quarantine_tail(at, torn.bytes.start, now) {
-                Err(LogError::Full(_)) => {}
-                done => done?,
-            }
-        }
-        let permit = Reason::TornWrite.permit(&self.tp, format_args!("offsets from {}", self.end));
-        while self.segments.len() > at + 1
-            && let Some(segment) = self.segments.pop()
-        {
-            let (partition, base) = (&self.tp, segment.base);
-            tracing::warn!(%partition, "Deleting segment {base}: an earlier segment was truncated");
-            self.unlink(segment, &permit)?;
-        }
-        (self.segments[at].next, self.segments[at].epoch_max) = (None, i32::MAX);
-        self.segments[at].cut(Home::of(&self.dir, &self.tp), torn.bytes.start, &permit)
     }
 
     /// Makes log start, log end, epochs and segments agree.

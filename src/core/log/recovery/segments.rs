@@ -12,7 +12,8 @@ use crate::{
         names,
         segment::{
             Segment,
-            holes::{self, Hole, Taint},
+            holes::{self, Hole, Taint, WRONG_EPOCH},
+            summary::EpochRun,
         },
     },
 };
@@ -92,6 +93,8 @@ impl Log {
         let mut indexed = sizes.is_some_and(|(index, time)| segment.with_indexes(index, time));
         let has_summary = files.summary && (trusted || next.is_some());
         let summary = if has_summary { segment.read_summary(home)? } else { None };
+        // A power cut that tears the summary may also take the manifest.
+        let had_summary = self.integrity.expected.summarized || (has_summary && summary.is_none());
         match summary {
             Some(summary)
                 if summary.size == segment.size
@@ -117,8 +120,7 @@ impl Log {
             None => {}
         }
         // Whatever removed the summary may have removed the transaction index too.
-        let lost_summary =
-            trusted && self.integrity.expected.summarized && segment.txn_sum.is_none();
+        let lost_summary = trusted && had_summary && segment.txn_sum.is_none();
         indexed &= !(lost_summary && next.is_none());
         segment.txns_stale = lost_summary || (trusted && !indexed && segment.txn_sum.is_none());
         if files.corrupt {
@@ -146,12 +148,30 @@ impl Log {
             if known.last().is_some_and(|h| !h.offsets.is_empty() && Some(h.offsets.end) == next) {
                 segment.contents.end = segment.contents.end.or(next);
             }
+            // Nor may a scrub clear batches that only the summary had refuted.
+            if segment.contents.epochs.is_empty() {
+                let refuted = known.iter().filter(|h| h.cause.starts_with(WRONG_EPOCH));
+                let runs = refuted.flat_map(|h| self.epoch_runs(&h.offsets));
+                runs.for_each(|run| segment.contents.add_run(run));
+            }
             segment.set_holes(home, known)?;
             if segment.holes().is_empty() {
                 home.remove(base, names::CORRUPT)?;
             }
         }
         Ok((segment, indexed))
+    }
+
+    /// What the epoch file says of `offsets`.
+    fn epoch_runs(&self, offsets: &Range<Offset>) -> Vec<EpochRun> {
+        let starts = self.epochs.starts();
+        let ends = starts.iter().skip(1).map(|(_, start)| *start).chain([Offset::MAX]);
+        let runs = starts.iter().zip(ends).map(|(&(epoch, start), end)| EpochRun {
+            epoch,
+            first: start.max(offsets.start),
+            last: end.min(offsets.end) - 1,
+        });
+        runs.filter(|run| run.first <= run.last).collect()
     }
 
     /// The offset from which segments should exist; `None` if that is unknown.
@@ -188,7 +208,9 @@ impl Log {
         let mut segment = Segment::create(home, offsets.start, &self.config, now.wall_ms)?;
         (segment.next, segment.deleted_below) = (Some(offsets.end), self.log_start);
         segment.contents.add_unknown(offsets.end);
-        segment.add_hole(home, Hole::missing(offsets, 0))?;
+        let taint = if self.integrity.lost_holes { Taint::Producers } else { Taint::None };
+        segment.add_hole(home, Hole { taint, ..Hole::missing(offsets, 0) })?;
+        segment.txns_stale = true;
         segment.seal(home)?;
         self.entries_changed = self.entries_changed.wrapping_add(1);
         Ok(segment)

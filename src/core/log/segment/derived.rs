@@ -117,7 +117,10 @@ impl Segment {
         while let Some(item) = self.step(home, &mut walk)? {
             match item {
                 Item::Batch(_, h) => self.note(home, &h, config)?,
-                Item::Corrupt(hole) => self.note_hole(&hole),
+                Item::Corrupt(hole) => {
+                    self.contents.copy_epochs(&known, &hole.offsets);
+                    self.note_hole(&hole);
+                }
             }
         }
         self.size = size;

@@ -15,6 +15,9 @@ use crate::{
     },
 };
 
+/// How the cause begins if the batches are valid by themselves. It is stored in the `.corrupt` file.
+pub(in crate::log) const WRONG_EPOCH: &str = "wrong leader epoch";
+
 /// What was derived from a log while a hole was in it, and must be rebuilt after the repair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::log) enum Taint {

@@ -4,7 +4,7 @@
 use std::{io, sync::Arc};
 
 use super::{
-    holes::Hole,
+    holes::{Hole, WRONG_EPOCH},
     summary::Contents,
     window::{Access, CHUNK_BYTES, Window},
 };
@@ -273,7 +273,7 @@ impl Walk {
             return Ok(Err("batch offsets out of order"));
         }
         if self.has_wrong_epoch(&h, adjacent.map(|f| f.partition_leader_epoch)) {
-            return Ok(Err("wrong leader epoch"));
+            return Ok(Err(WRONG_EPOCH));
         }
         Ok(Ok(h))
     }

@@ -1,0 +1,167 @@
+//! Verifying one segment after an unclean stop, when it may have no summary.
+
+use super::epoch_evidence::EpochEvidence;
+use crate::{
+    base::{Now, Offset},
+    log::{
+        error::LogError,
+        gate::Reason,
+        integrity::Expected,
+        log::{Home, Log},
+        names,
+        segment::{
+            holes::{Hole, WRONG_EPOCH},
+            summary::EpochRun,
+            walk::{Item, Layout, Walk},
+            window::Access,
+        },
+    },
+    record::BatchHeader,
+};
+
+/// From this size on, compaction hardly ever leaves a gap that looks like one flipped bit.
+const SUSPECT_GAP: Offset = 256;
+
+/// Whether the last batch of a log belongs at `from`, although compaction could explain its gap.
+fn is_displaced(h: &BatchHeader, from: Offset, has_gaps: bool, expected: &Expected) -> bool {
+    let fits_manifest = from + i64::from(h.last_offset_delta) + 1 == expected.acknowledged;
+    // After a power cut the batch would be truncated, so the suspicion alone is not enough there.
+    let is_unconfirmed =
+        expected.writes_survived && !expected.foreign && expected.acknowledged <= from;
+    let is_suspect = is_unconfirmed && !has_gaps && h.base_offset - from >= SUSPECT_GAP;
+    (h.base_offset ^ from).count_ones() == 1 && (fits_manifest || is_suspect)
+}
+
+impl Log {
+    /// Verifies segment `at` and rebuilds its indexes and epochs. The log ends at a write that the
+    /// crash tore.
+    pub(super) fn rescan(
+        &mut self,
+        at: usize,
+        recovery_point: Offset,
+        now: Now,
+    ) -> Result<(), LogError> {
+        let (home, expected) = (Home::of(&self.dir, &self.tp), self.integrity.expected);
+        let segment = &mut self.segments[at];
+        let (base, size) = (segment.base, segment.size);
+        let fault = |e| home.fault("reading", base, names::LOG, e);
+        let mut layout =
+            Layout { epoch_max: expected.epoch_max.unwrap_or(i32::MAX), ..segment.layout() };
+        if !layout.may_have_gaps {
+            layout.contents.end = layout.contents.end.or(layout.next);
+        }
+        let summarized = layout.contents.clone();
+        let mut evidence = EpochEvidence::new(base, expected, self.epochs.clone());
+        let mut walk = Walk::new(segment.log_file(home)?, layout, Access::Blocking);
+        walk.expect_bytes(usize::MAX);
+        segment.reset_txns(home)?;
+        home.remove(base, names::SUMMARY)?;
+        segment.start_over();
+        let (mut holes, mut torn, mut overruled) = (Vec::<Hole>::new(), None, None);
+        while let Some(item) = walk.next_item().map_err(fault)? {
+            let from = segment.contents.end.unwrap_or(base);
+            let mut written_as = None;
+            let hole = match item {
+                Item::Batch(pos, h)
+                    if segment.next.is_none()
+                        && pos + h.size as u64 == size
+                        && is_displaced(&h, from, segment.contents.compacted, &expected) =>
+                {
+                    let cause = format!("wrong base offset at position {pos}");
+                    Hole::new(from..from + i64::from(h.last_offset_delta) + 1, pos..size, cause)
+                }
+                Item::Batch(pos, h) => {
+                    // The epoch file may be as old as the segment.
+                    let recorded = expected.last_epoch.filter(|(_, start)| *start <= h.base_offset);
+                    if self.epochs.epoch_at(h.base_offset).max(recorded.map(|(epoch, _)| epoch))
+                        > Some(h.partition_leader_epoch)
+                    {
+                        overruled.get_or_insert(pos);
+                    }
+
+                    let following = walk.peek().map_err(fault)?.map(|f| f.partition_leader_epoch);
+                    let epoch = evidence.judge(h.base_offset, h.partition_leader_epoch, following);
+                    let epoch = summarized.epoch_at(h.base_offset).unwrap_or(epoch);
+                    if self.epochs.latest().is_none_or(|known| epoch > known) {
+                        self.epochs.assign(epoch, h.base_offset);
+                    }
+                    if epoch == h.partition_leader_epoch {
+                        segment.note(home, &h, &self.config)?;
+                        continue;
+                    }
+
+                    written_as =
+                        Some(EpochRun { epoch, first: h.base_offset, last: h.last_offset() });
+                    let cause = format!("{WRONG_EPOCH} at position {pos}");
+                    Hole::new(from..h.next_offset(), pos..pos + h.size as u64, cause)
+                }
+                Item::Corrupt(hole) => hole,
+            };
+            let is_tail = segment.next.is_none() && hole.bytes.end == size;
+            let was_on_disk = hole.offsets.start < expected.end
+                || segment.holes().iter().any(|known| known.overlaps(&hole.offsets))
+                || (!is_tail && hole.offsets.end <= recovery_point);
+            let interrupted = is_tail
+                && (self.config.preallocate
+                    || walk.is_partial_write(hole.bytes.start).map_err(fault)?);
+            let is_copied = self.dir.is_copy() && segment.next.is_some();
+            if !was_on_disk && !is_copied && (interrupted || !expected.writes_survived) {
+                torn = Some(hole);
+                break;
+            }
+            // A later scrub has only these epochs to tell that the batches are still wrong.
+            match written_as {
+                Some(run) => segment.contents.add_run(run),
+                None => segment.contents.copy_epochs(&summarized, &hole.offsets),
+            }
+            segment.note_hole(&hole);
+            // An outdated file can have millions of such batches in a row.
+            match holes.last_mut().filter(|last| last.bytes.end == hole.bytes.start) {
+                Some(last) if written_as.is_some() => {
+                    last.offsets.end = hole.offsets.end;
+                    last.bytes.end = hole.bytes.end;
+                }
+                _ => holes.push(hole),
+            }
+        }
+        // A file that is too short and also contradicts the epochs is an older version of itself,
+        // with records that were truncated since.
+        let is_short = segment.next.is_none() && segment.contents.end < Some(expected.end);
+        if let Some(pos) = overruled.filter(|_| is_short) {
+            self.quarantine_tail(at, pos, now)?;
+            let what = format_args!("segment {base} from position {pos}");
+            let permit = Reason::OutdatedSegment.permit(&self.tp, what);
+            self.segments[at].cut(Home::of(&self.dir, &self.tp), pos, &permit)?;
+            return self.rescan(at, recovery_point, now);
+        }
+        segment.set_holes(home, holes)?;
+        // Who was killed may have left space that was set aside.
+        segment.tail_dirty = true;
+        self.end = segment.contents.end.unwrap_or(base);
+        self.closed_unsynced = true;
+        let Some(torn) = torn else {
+            return if segment.next.is_some() { segment.seal(home) } else { Ok(()) };
+        };
+        tracing::warn!(
+            partition = %self.tp, base,
+            "Truncating to offset {} after an unclean shutdown: {}",
+            self.end, torn.cause,
+        );
+        if self.end < expected.acknowledged {
+            match self.quarantine_tail(at, torn.bytes.start, now) {
+                Err(LogError::Full(_)) => {}
+                done => done?,
+            }
+        }
+        let permit = Reason::TornWrite.permit(&self.tp, format_args!("offsets from {}", self.end));
+        while self.segments.len() > at + 1
+            && let Some(segment) = self.segments.pop()
+        {
+            let (partition, base) = (&self.tp, segment.base);
+            tracing::warn!(%partition, "Deleting segment {base}: an earlier segment was truncated");
+            self.unlink(segment, &permit)?;
+        }
+        (self.segments[at].next, self.segments[at].epoch_max) = (None, i32::MAX);
+        self.segments[at].cut(Home::of(&self.dir, &self.tp), torn.bytes.start, &permit)
+    }
+}
