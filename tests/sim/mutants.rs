@@ -14,7 +14,7 @@ use crate::{
 /// Every bug that the simulation must find, and the first seed that met it when it was last looked for:
 /// the search begins there. That seed must hold without the bug: most lie beyond those that CI runs,
 /// so the same bug in the product would pass otherwise.
-const ALL: [(Mutant, u64); 41] = [
+const ALL: [(Mutant, u64); 42] = [
     (Mutant::AckBeforeIsr, 1),
     (Mutant::HighWatermarkIsLogEnd, 1),
     (Mutant::SkipEpochTruncation, 3),
@@ -28,6 +28,7 @@ const ALL: [(Mutant, u64); 41] = [
     (Mutant::DropReplicaEarly, 132),
     (Mutant::RevertWithoutReadBack, MANAGED_SEEDS + 1),
     (Mutant::WallClockSessions, 2),
+    (Mutant::DoubtDespiteHeartbeats, MANAGED_SEEDS + 1),
     (Mutant::RecoveryTrustsTail, 22),
     (Mutant::AckBeforeSync, 21),
     (Mutant::UncleanStaysEligible, 427),

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use vltava_app::{
     base::{NodeId, Offset},
-    replica::table::{ReplicaTable, Slot},
+    replica::table::Slot,
 };
 
 use crate::{
@@ -79,23 +79,19 @@ pub struct Sight {
     pub now: Seen,
 }
 
-fn look(table: &ReplicaTable) -> Vec<(Key, Arc<Slot>, Seen)> {
-    let look = |slot: Arc<Slot>| {
-        let p = slot.lock();
-        let seen = Seen {
-            leads: p.leads(),
-            epoch: p.leader_epoch(),
-            high_watermark: p.high_watermark(),
-            start: p.log.log_start_offset(),
-            end: p.log.log_end_offset(),
-            intact_end: p.log.intact_end(),
-            flushed: p.log.flushed_offset(),
-            compared: 0,
-        };
-        drop(p);
-        ((slot.topic_id, slot.partition), slot, seen)
-    };
-    table.all().into_iter().map(look).collect()
+fn look(slot: &Slot, compared: Offset) -> Seen {
+    let p = slot.lock();
+    Seen {
+        leads: p.leads(),
+        follows: p.follows(),
+        epoch: p.leader_epoch(),
+        high_watermark: p.high_watermark(),
+        start: p.log.log_start_offset(),
+        end: p.log.log_end_offset(),
+        intact_end: p.log.intact_end(),
+        flushed: p.log.flushed_offset(),
+        compared,
+    }
 }
 
 impl World {
@@ -103,17 +99,27 @@ impl World {
     pub fn observe(&mut self, b: usize) {
         let Some(life) = &mut self.brokers[b].life else { return };
         let (mut sights, mut serving) = (Vec::new(), Vec::new());
-        let found = look(&life.table);
-        life.seen.retain(|key, _| found.iter().any(|(k, ..)| k == key));
-        for (key, slot, mut now) in found {
-            let before = life.seen.get(&key).copied();
-            now.compared = before.map_or(0, |s| s.compared);
-            life.seen.insert(key, now);
+        let slots = life.table.all();
+
+        // This runs after every event, so the two sorted lists are walked together.
+        let keys = || slots.iter().map(|slot| (slot.topic_id, slot.partition));
+        let mut added = Vec::new();
+        if !keys().eq(life.seen.keys().copied()) {
+            added.extend(keys().filter(|key| !life.seen.contains_key(key)));
+            let last_seen = |key| (key, life.seen.get(&key).copied().unwrap_or_default());
+            life.seen = keys().map(last_seen).collect();
+            assert!(keys().eq(life.seen.keys().copied()), "the table is sorted by key");
+        }
+
+        for (slot, (&key, seen)) in slots.into_iter().zip(&mut life.seen) {
+            let now = look(&slot, seen.compared);
             if life.running && now.leads && life.serves.get(&key) != Some(&now.epoch) {
                 life.serves.insert(key, now.epoch);
                 serving.push((key, Arc::clone(&slot), now));
             }
+            let before = (!added.contains(&key)).then_some(*seen);
             if before != Some(now) {
+                *seen = now;
                 sights.push(Sight { key, slot, before, now });
             }
         }

@@ -71,7 +71,7 @@ pub struct Quorum {
     next_flight: u64,
     /// When the active controller became so, and each broker last reached it, in microseconds.
     pub active_since: u64,
-    /// The last check at which it may have heard no broker for half a session.
+    /// The last time at which it had heard no broker for half a session.
     pub all_silent_at: Option<u64>,
 }
 
@@ -204,6 +204,7 @@ impl World {
     pub fn seat_hears(&mut self, seat: usize, from: Place, message: Message) {
         let Message::Ask { req, command } = message else { return };
         if let (Command::Heartbeat(r), true) = (&command, self.quorum.leader == Some(seat)) {
+            self.note_silence();
             let b = usize::try_from(r.broker_id).unwrap();
             let [last, before] = self.brokers[b].heard_of;
             // Of many that come at once the first counts.

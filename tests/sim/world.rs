@@ -111,7 +111,7 @@ pub struct World {
     pub rng: Seeded,
     /// Microseconds since the beginning.
     pub now: u64,
-    queue: BTreeMap<(u64, u64), Event>,
+    queue: BTreeMap<(u64, u64), Box<Event>>,
     next_event: u64,
     pub trace: Trace,
     pub net: Network,
@@ -168,7 +168,7 @@ impl World {
 
     /// Lets `event` happen `after` microseconds from now.
     pub fn at(&mut self, after: u64, event: Event) {
-        self.queue.insert((self.now + after, self.next_event), event);
+        self.queue.insert((self.now + after, self.next_event), Box::new(event));
         self.next_event += 1;
     }
 
@@ -211,7 +211,7 @@ impl World {
             if self.healing_since.is_none() && at >= self.plan.safety_us {
                 self.heal();
             }
-            self.handle(event);
+            self.handle(*event);
             if self.healing_since.is_some_and(|since| self.is_over(since)) {
                 break;
             }

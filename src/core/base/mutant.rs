@@ -169,6 +169,9 @@ pub enum Mutant {
     /// A cancelled move drops its new replicas without a read-back.
     #[doc(hidden)]
     RevertWithoutReadBack,
+    /// A controller suspects itself although it hears some brokers.
+    #[doc(hidden)]
+    DoubtDespiteHeartbeats,
 }
 
 /// Whether that bug is planted.

@@ -71,17 +71,28 @@ pub struct Following {
     delayed: BTreeMap<Key, u64>,
     /// Partitions that have something to propose.
     due: Vec<Arc<Slot>>,
+    /// Rejected proposals wait for a backoff, as in `IsrDriver`.
+    retries: Vec<Arc<Slot>>,
     proposing: bool,
+}
+
+impl Following {
+    /// Whether no later timer has replaced this one.
+    pub fn awaits(&self, leader: usize, tick: u64) -> bool {
+        self.leaders.get(&leader).is_some_and(|fetching| fetching.tick == Some(tick))
+    }
+
+    pub fn end_backoff(&mut self) {
+        self.due.append(&mut self.retries);
+    }
 }
 
 impl World {
     /// Sees to it that every leader that a broker follows is asked.
     pub fn look_for_leaders(&mut self, b: usize) {
         let Some(life) = &mut self.brokers[b].life else { return };
-        let leaders: Vec<NodeId> =
-            life.table.all().iter().filter_map(|slot| slot.lock().follows()).collect();
         let mut idle = Vec::new();
-        for leader in leaders {
+        for leader in life.seen.values().filter_map(|seen| seen.follows) {
             let leader = usize::try_from(leader.0).unwrap();
             if life.following.leaders.entry(leader).or_default().tick.is_none() {
                 idle.push(leader);
@@ -104,15 +115,12 @@ impl World {
     }
 
     /// Asks a leader for what is followed of it.
-    pub fn follow(&mut self, b: usize, leader: usize, tick: u64) {
+    pub fn follow(&mut self, b: usize, leader: usize) {
         let now_us = self.now;
         let req = self.request();
         let Some(life) = &mut self.brokers[b].life else { return };
         let (epoch, now) = (life.epoch, life.table.clock.now());
         let fetching = life.following.leaders.entry(leader).or_default();
-        if fetching.tick != Some(tick) {
-            return;
-        }
         if epoch < 0 {
             // Not registered: see `Fetcher::connect`.
             self.follow_in(b, leader, 20 * MS);
@@ -423,20 +431,18 @@ impl World {
         let number = life.number;
         let now = life.table.clock.now();
         life.following.proposing = false;
-        let mut said = Vec::new();
         for (at, (slot, proposal)) in asked.into_iter().enumerate() {
             let answer = match &answers {
                 Ok(answers) => answers.get(at).map_or(Err(ErrorCode::UnknownServerError), answer),
                 Err(code) => Err(*code),
             };
-            said.push(format!("broker {b} {}: {proposal:?} answered {answer:?}", slot.id()));
+            let id = slot.id();
+            self.trace
+                .note(self.now, format_args!("broker {b} {id}: {proposal:?} answered {answer:?}"));
             let ask_again = slot.lock().isr_answered(&proposal, answer, now);
             if ask_again {
-                life.following.due.push(slot);
+                life.following.retries.push(slot);
             }
-        }
-        for line in said {
-            self.note(format_args!("{line}"));
         }
         let event = BrokerEvent::Propose;
         self.at(again_in, Event::Broker { broker: b, life: number, event });

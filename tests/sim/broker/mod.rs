@@ -136,6 +136,7 @@ pub enum Asked {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Seen {
     pub leads: bool,
+    pub follows: Option<NodeId>,
     pub epoch: i32,
     pub high_watermark: Offset,
     pub start: Offset,
@@ -404,28 +405,25 @@ impl World {
 
     /// Something happens to a broker.
     pub fn broker_event(&mut self, b: usize, life: u64, event: BrokerEvent) {
-        if self.brokers[b].life.as_ref().is_none_or(|l| l.number != life) {
-            return;
-        }
         self.wind(b);
+        let Some(life) = self.life(b).filter(|l| l.number == life) else { return };
         match event {
             BrokerEvent::Heartbeat => self.speak_up(b),
             BrokerEvent::Unanswered { req } => self.unanswered(b, req),
             BrokerEvent::Upkeep { round } => self.upkeep(b, round),
             BrokerEvent::Metadata { offset } => self.publish(b, offset),
             BrokerEvent::Flush => {
-                if let Some(l) = &mut self.brokers[b].life {
-                    l.flushing = false;
-                    l.flusher.step();
-                }
+                life.flushing = false;
+                life.flusher.step();
                 self.note(format_args!("broker {b} flushed"));
             }
-            BrokerEvent::Follow { leader, tick } => self.follow(b, leader, tick),
+            BrokerEvent::Follow { leader, tick } if !life.following.awaits(leader, tick) => return,
+            BrokerEvent::Follow { leader, .. } => self.follow(b, leader),
             BrokerEvent::Unbounded { key, leader_epoch } => {
                 self.bounded(b, key, leader_epoch, Err(ErrorCode::NetworkException));
             }
             BrokerEvent::Isr => self.look_after_isr(b),
-            BrokerEvent::Propose => {}
+            BrokerEvent::Propose => life.following.end_backoff(),
             BrokerEvent::Handover => self.handover_is_due(b),
             BrokerEvent::Load { kind, partition } => self.load(b, kind, partition),
             BrokerEvent::ShareUnanswered { req } => self.share_unanswered(b, req),
@@ -547,8 +545,8 @@ impl World {
     /// were asked for, a directory that failed, and what is to be checked.
     fn after_broker(&mut self, b: usize) {
         self.propose_isr(b);
-        self.look_for_leaders(b);
         self.observe(b);
+        self.look_for_leaders(b);
         self.run_handovers(b);
         self.release_parked(b);
         self.watch_led_shards(b);

@@ -372,6 +372,10 @@ impl World {
     fn consume(&mut self, client: usize, c: &mut Consumer) -> u64 {
         let pause = self.between(20 * MS, 100 * MS);
         let Some(key) = self.key_of(c.partition) else { return pause };
+        // A fetch returns one segment. At its usual pace, a consumer that has just started over
+        // would need longer for a log of small segments than the cluster has to heal.
+        let is_behind = c.position < self.oracle.committed_end(key);
+        let pause = if is_behind && self.healing_since.is_some() { pause / 4 } else { pause };
         if c.waits.is_some_and(|(_, since)| since + PATIENCE_US < self.now) {
             (c.waits, c.leader) = (None, None);
         }

@@ -1,6 +1,7 @@
 //! `sessions`: a broker is fenced for silence only after a whole session without a heartbeat, and
 //! then it is, whatever wall clocks say. The exception is a controller that hears no broker at all:
-//! it suspects itself, and fences nobody until half a session after it hears one again.
+//! it suspects itself, and fences nobody until half a session after it hears one again. A
+//! controller that does so while it hears a broker is still found (`DoubtDespiteHeartbeats`).
 
 use vltava_app::metadata::Delta;
 
@@ -14,8 +15,7 @@ use crate::{
 const ID: &str = "sessions";
 /// A controller's clock may run this much wrong, of a hundred.
 const DRIFT: u64 = 6;
-/// A silence can be this much longer than a check has seen.
-const CHECK_INTERVAL: u64 = 500 * MS;
+const HALF_SESSION: u64 = SESSION_MS as u64 * MS / 2;
 
 impl World {
     fn silent_since(&self, heard_of: u64) -> u64 {
@@ -46,18 +46,22 @@ impl World {
         }
     }
 
+    /// Notes whether the controller may suspect itself. Called before a heartbeat ends a silence.
+    pub fn note_silence(&mut self) {
+        let unfenced = self.quorum.image().brokers().iter().filter(|b| !b.fenced);
+        let last_heard = unfenced.map(|b| self.brokers[self.index_of(b.id)].heard_of[0]).max();
+        let silence = self.silent_since(last_heard.unwrap_or(self.now));
+        if self.policy().trusts_witnesses && silence > HALF_SESSION * (100 - DRIFT) / 100 {
+            self.quorum.all_silent_at = Some(self.now);
+        }
+    }
+
     pub fn check_sessions(&mut self) {
         let limit = SESSION_MS as u64 * MS * (100 + DRIFT) / 100 + SECOND;
         let image = self.quorum.image().clone();
 
-        let half = SESSION_MS as u64 * MS / 2;
-        let unfenced = image.brokers().iter().filter(|b| !b.fenced);
-        let last_heard = unfenced.map(|b| self.brokers[self.index_of(b.id)].heard_of[0]).max();
-        let silence = self.silent_since(last_heard.unwrap_or(self.now));
-        if silence + CHECK_INTERVAL > half * (100 - DRIFT) / 100 {
-            self.quorum.all_silent_at = Some(self.now);
-        }
-        let grace = CHECK_INTERVAL + half * (100 + DRIFT) / 100 + SECOND;
+        self.note_silence();
+        let grace = HALF_SESSION * (100 + DRIFT) / 100 + SECOND;
         if self.quorum.all_silent_at.is_some_and(|at| self.now < at + grace) {
             return;
         }

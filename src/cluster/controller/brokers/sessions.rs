@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    base::{Mono, NodeId, Offset},
+    base::{Mono, Mutant, NodeId, Offset, mutant},
     controller::core::Settings,
     metadata::Image,
 };
@@ -129,7 +129,8 @@ impl Sessions {
     /// to a broker that is heard, and would stop those that still serve clients.
     pub(super) fn doubt_if_all_are_silent(&mut self, now: Mono) {
         let contacts = || self.by_broker.values().filter_map(|s| s.contact);
-        let are_silent = contacts().all(|contact| contact.after_ms(self.timeout_ms / 2) < now);
+        let are_silent = contacts().all(|contact| contact.after_ms(self.timeout_ms / 2) < now)
+            || mutant(Mutant::DoubtDespiteHeartbeats);
         if !self.is_in_doubt && self.next_end() <= now && are_silent && contacts().count() > 1 {
             self.is_in_doubt = true;
             self.grace_until = now.after_ms(DOUBT_MS);
