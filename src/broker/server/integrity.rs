@@ -138,7 +138,6 @@ pub(super) async fn scrub(
         response.resources = overload::describe();
         if request.wants_report {
             response.report = Box::pin(node_report::compile(broker, caller)).await;
-            response.ranges = broker.scrubber.paused_moves(|topic| caller.sees_topic(topic));
         } else {
             // The tools warn if their list of topics is incomplete.
             node_report::hide_topics(&mut response.report, &broker.image(), caller);

@@ -92,6 +92,7 @@ pub(super) async fn compile(broker: &Broker, caller: &Caller) -> NodeReport {
         hanging: search.found,
         hanging_unknown: search.unknown,
         token_warnings: oauth::warnings(&broker.settings),
+        paused_moves: broker.scrubber.paused_moves(|topic| caller.sees_topic(topic)),
         slow_sync_ms: quorum::slow_sync_time()
             .map_or(0, |took| i64::try_from(took.as_millis()).unwrap_or(i64::MAX)),
         ..NodeReport::default()

@@ -138,6 +138,8 @@ messages! {
         token_warnings: Vec<String>;
         /// Of the controller in its process, if the last syncs of the metadata log were slow.
         slow_sync_ms: i64 = 0.., tag 0;
+        /// The moves to its log directories that wait for space, each with the cause.
+        paused_moves: Vec<String> = 0.., tag 1;
     }
 
     /// The outcome of a new connection to a node.

@@ -14,7 +14,7 @@ use crate::{
     health_check::within,
     wire::{
         api::metadata::DescribeClusterBroker,
-        scrub::{HangingTransaction, NodeReport, ScrubRequest, ScrubResponse, action},
+        scrub::{HangingTransaction, NodeReport, ScrubRequest, action},
     },
 };
 
@@ -36,30 +36,30 @@ pub(super) async fn examine(client: &Admin, brokers: &[DescribeClusterBroker]) -
 
     let mut out = Vec::new();
     let mut reports = Reports::new();
-    for (id, response) in BTreeMap::from_iter(calls.join_all().await) {
-        let Some(response) = Check::of(&subject(id)).conclude(response, &mut out) else { continue };
-        out.extend(of_moves(id, &response));
-        reports.insert(id, response.report);
+    for (id, report) in BTreeMap::from_iter(calls.join_all().await) {
+        let report = Check::of(&subject(id)).conclude(report, &mut out);
+        out.extend(report.iter().flat_map(|report| of_moves(id, report)));
+        reports.extend(report.map(|report| (id, report)));
     }
     out.extend(judge(reports));
     out
 }
 
-async fn fetch(client: Result<Admin, AdminError>) -> Result<ScrubResponse, AdminError> {
+async fn fetch(client: Result<Admin, AdminError>) -> Result<NodeReport, AdminError> {
     let request =
         ScrubRequest { action: action::DESCRIBE, wants_report: true, ..Default::default() };
     let response = client?.ask(&request, |_| ErrorCode::None).await?;
-    AdminError::check(response.error_code, response.error_message.clone())?;
-    Ok(response)
+    AdminError::check(response.error_code, response.error_message)?;
+    Ok(response.report)
 }
 
-/// A report comes with a range for each move that waits for space.
-fn of_moves(id: i32, response: &ScrubResponse) -> Vec<Finding> {
+fn of_moves(id: i32, report: &NodeReport) -> Vec<Finding> {
     let fix = "free or add disk space, or cancel the move (vltava reassign-partitions --cancel)";
-    let paused =
-        response.ranges.iter().filter(|r| r.error_code == ErrorCode::ReassignmentInProgress);
-    let causes = paused.filter_map(|range| range.error_message.as_ref());
-    causes.map(|what| Finding::new(format!("broker {id}: {what}"), fix)).collect()
+    report
+        .paused_moves
+        .iter()
+        .map(|what| Finding::new(format!("broker {id}: {what}"), fix))
+        .collect()
 }
 
 fn subject(id: i32) -> String {

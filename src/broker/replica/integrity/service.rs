@@ -113,15 +113,11 @@ impl Scrubber {
     }
 
     /// The moves that wait for space, for `vltava doctor`. `sees` tells which topics may be named.
-    pub(crate) fn paused_moves(&self, sees: impl Fn(&str) -> bool) -> Vec<ScrubRangeResult> {
+    pub(crate) fn paused_moves(&self, sees: impl Fn(&str) -> bool) -> Vec<String> {
         let paused = self.init.table.paused_moves().into_iter().take(RANGES_MAX);
         let results = paused.map(|(id, why)| {
             let name = if sees(&id.topic) { id.to_string() } else { "a hidden topic".to_owned() };
-            ScrubRangeResult {
-                error_code: ErrorCode::ReassignmentInProgress,
-                error_message: Some(format!("the move of {name} is paused: {why}")),
-                ..ScrubRangeResult::default()
-            }
+            format!("the move of {name} is paused: {why}")
         });
         results.collect()
     }
