@@ -30,7 +30,7 @@ use crate::{
     tier::{
         Settings, Tier,
         backup_driver::{backup_of, inherited_retention, set_decryption_keys, stamped},
-        configure_backup,
+        configure_backup, limit_transfers,
         owner_driver::WAITING,
     },
 };
@@ -53,9 +53,7 @@ pub(crate) fn open(
         is_single_threaded: false,
     };
     let tier = Tier::new(store, settings, Arc::clone(clock), Arc::clone(entropy));
-    // One upload must always fit.
-    tier.upload_memory
-        .forget_permits(Plan::FULL.uploads - plan.uploads.max(bucket::UPLOAD_BYTES_MAX));
+    limit_transfers(&tier, plan.uploads);
     tier.read_only.store(location.keys.read_only, Relaxed);
     set_decryption_keys(&tier, &config.layers);
     Ok(Some(tier))

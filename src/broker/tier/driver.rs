@@ -98,6 +98,8 @@ pub struct Tier {
     pub round_failures: blocking::Mutex<[Option<String>; 2]>,
     /// A permit for each byte of memory that uploads may take.
     pub upload_memory: Semaphore,
+    /// The same for read-backs, which would otherwise take most turns from the uploads.
+    pub(super) read_back_memory: Semaphore,
     /// The clocks.
     pub clock: Arc<dyn Clock>,
     /// For ids.
@@ -130,6 +132,14 @@ impl fmt::Debug for Tier {
     }
 }
 
+/// Lowers the memory of a new tier's uploads to `bytes`, and that of its read-backs to half of it.
+pub fn limit_transfers(tier: &Tier, bytes: usize) {
+    // One of each must always fit.
+    let excess = Plan::FULL.uploads - bytes.max(crate::net::bucket::UPLOAD_BYTES_MAX);
+    tier.upload_memory.forget_permits(excess);
+    tier.read_back_memory.forget_permits(excess / 2);
+}
+
 impl Tier {
     /// Sends nothing yet. Must be called within a runtime.
     pub fn new(
@@ -149,6 +159,7 @@ impl Tier {
             copy_pace: Pace::default(),
             fetch_pace: Pace::default(),
             upload_memory: Semaphore::new(Plan::FULL.uploads),
+            read_back_memory: Semaphore::new(Plan::FULL.uploads / 2),
             clock,
             entropy,
             runtime: Handle::current(),

@@ -69,7 +69,7 @@ pub(crate) mod rebuild_driver;
 mod repair_driver;
 
 pub use self::{
-    driver::{Counter, Settings, Tier},
+    driver::{Counter, Settings, Tier, limit_transfers},
     edit_driver::Edit,
     objects_driver::{Newest, SegmentIndex},
     pace_driver::Pace,

@@ -28,9 +28,9 @@ pub(super) const CONCURRENCY: usize = 16;
 /// No part of an object is longer than Kafka's largest segment.
 const EXTENT_BYTES_MAX: u64 = i32::MAX as u64;
 
-/// A read-back has so many requests in flight, which together take the memory of one upload.
+/// A read-back has so many requests in flight, which together take half the memory of one upload.
 const READ_BACK_REQUESTS: usize = 2;
-const READ_BACK_BYTES: u64 = (UPLOAD_BYTES_MAX / READ_BACK_REQUESTS) as u64;
+const READ_BACK_BYTES: u64 = (UPLOAD_BYTES_MAX / 2 / READ_BACK_REQUESTS) as u64;
 
 /// Groups adjacent `extents` into requests.
 fn coalesce(extents: impl Iterator<Item = Extent>) -> Vec<(Range<u64>, Vec<Extent>)> {
@@ -244,8 +244,8 @@ impl Tier {
         let chunks = &index.layout.chunks;
         let first = chunks.partition_point(|chunk| chunk.offset <= offsets.start).saturating_sub(1);
         let end = chunks.partition_point(|chunk| chunk.offset < offsets.end).max(first);
-        let memory = segment.sum().bytes.min(UPLOAD_BYTES_MAX as u64) as u32;
-        let _memory = self.upload_memory.acquire_many(memory).await;
+        let memory = segment.sum().bytes.min(UPLOAD_BYTES_MAX as u64 / 2) as u32;
+        let _memory = self.read_back_memory.acquire_many(memory).await;
 
         // Apache Kafka's segments have checksums only in their batches, and do take the quota.
         if segment.layout.is_none() {

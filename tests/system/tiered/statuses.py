@@ -93,9 +93,10 @@ def kms(folder: Path) -> None:
 
 def archived(folder: Path) -> None:
     double = S3()
-    double.archived_part = ".log"
     with node_on(folder, double) as cluster:
         before = upload(cluster, "events", 20)
+        # Only now: a broker keeps the segments that it cannot read back.
+        double.archived_part = ".log"
         with ThreadPoolExecutor() as pool:
             reader = pool.submit(digest, cluster.bootstrap, "events")
             try:

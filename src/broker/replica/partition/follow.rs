@@ -204,7 +204,8 @@ impl Partition {
             first.is_some_and(|(h, _)| h.base_offset < before && h.next_offset() > before);
         if straddles && self.log.intact_end() < before {
             // The end of a lost tail was an estimate, and is no batch boundary.
-            self.truncate(self.log.intact_end(), Reason::LostTail, now)?;
+            let to = self.log.intact_end().max(self.log.log_start_offset());
+            self.truncate(to, Reason::LostTail, now)?;
             return Ok(Followed::Moved { bytes: 0 });
         }
         if let Some((header, _)) = first
@@ -220,6 +221,10 @@ impl Partition {
                 now,
             )?;
             return Ok(Followed::Moved { bytes: 0 });
+        }
+        // Before the append, after which an unconfirmed log would look confirmed.
+        if self.is_tiered() && before == answer.log_start {
+            self.take_marks(answer, now)?;
         }
         if !answer.records.is_empty() {
             let epoch_max = self.epoch_max(answer.leader_epoch);
@@ -244,7 +249,7 @@ impl Partition {
             self.raise_high_watermark(answer.high_watermark.min(end));
         }
         let log_start = answer.log_start.min(self.high_watermark).min(end);
-        if log_start > self.log.log_start_offset() {
+        if log_start > self.log.log_start_offset() && !self.keeps_local_copy(answer, now)? {
             self.log.delete_below(log_start, Reason::LeaderLogStart(answer.log_start), now)?;
             if self.leads() {
                 self.log_start_moved();

@@ -12,7 +12,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use super::Partition;
+use super::{Partition, follower::FetchedPartition};
 use crate::{
     base::{Mono, NodeId, Now, Offset},
     log::{LogConfig, LogError},
@@ -44,6 +44,8 @@ pub(super) struct LocalCopy {
     /// Local retention has found segments to delete.
     is_due: bool,
     bad: Option<BadSegment>,
+    /// A read-back has failed since the last survey began.
+    has_failed: bool,
     move_check: Option<MoveCheck>,
 }
 
@@ -61,7 +63,7 @@ pub(in crate::replica) struct ReadBackWork {
 #[derive(Debug, Clone, Copy)]
 pub(in crate::replica) enum FollowerCopy {
     None,
-    /// It has them, or is running and has yet to say.
+    /// It has them, or is in sync and has yet to say.
     On(NodeId),
     /// It is down, and may have them.
     Down(NodeId),
@@ -108,6 +110,43 @@ impl Partition {
             (0..now.wall_ms.saturating_sub(first.newest_ms)).contains(&config.retention_ms);
         Ok((config.delete && first.end <= limit && (is_excess || is_old))
             .then_some(start..first.end))
+    }
+
+    /// The end of the local segments that are past the total retention, and so need no read-back.
+    /// The head cannot say so while its list is in a bucket that is down.
+    pub(super) fn total_retention_end(&mut self, now: Now) -> Result<Offset, LogError> {
+        let start = self.log.log_start_offset();
+        let Some(total) = self.log.config().tier else { return Ok(start) };
+        let bytes_max = u64::try_from(total.retention_bytes).unwrap_or(u64::MAX);
+
+        let spans = self.log.spans_from(start, now)?;
+        let mut later_bytes: u64 = spans.iter().map(|span| span.bytes).sum();
+        let expired = spans.iter().take_while(|span| {
+            later_bytes -= span.bytes;
+            let age_ms = now.wall_ms.saturating_sub(span.newest_ms);
+            later_bytes >= bytes_max || (0..age_ms).contains(&total.retention_ms)
+        });
+        Ok(expired.last().map_or(start, |span| span.end))
+    }
+
+    /// Whether this follower keeps the records below its leader's local log, as that leader may never
+    /// have read them from the bucket. It keeps none that could have diverged.
+    pub(super) fn keeps_local_copy(
+        &mut self,
+        fetched: &FetchedPartition,
+        now: Now,
+    ) -> Result<bool, LogError> {
+        let head = self.head().filter(|head| head.has_segments() && head.start < fetched.log_start);
+        let Some(head) =
+            head.cloned().filter(|_| self.log.config().tier.is_some() && !self.leads())
+        else {
+            return Ok(false);
+        };
+
+        let end = fetched.fetch_offset;
+        let is_confirmed_by_leader = end > fetched.log_start;
+        Ok(is_confirmed_by_leader
+            || (end == head.end() && self.log.epoch_at(end - 1, now)? == Some(head.end_epoch)))
     }
 
     pub(super) fn mark_expired(&mut self, now: Now) -> Result<(), LogError> {
@@ -160,7 +199,13 @@ impl Partition {
     }
 
     pub(in crate::replica) fn set_bad_segment(&mut self, bad: Option<BadSegment>) {
-        self.local_copy().bad = bad;
+        let copy = self.local_copy();
+        copy.has_failed |= bad.as_ref().is_some_and(|bad| bad.recheck_at.is_some());
+        copy.bad = bad;
+    }
+
+    pub(in crate::replica) fn take_failed_read_back(&mut self) -> bool {
+        std::mem::take(&mut self.local_copy().has_failed)
     }
 
     /// Takes the object that another broker's `error` names as a hint, which the driver verifies.
@@ -209,7 +254,10 @@ impl Partition {
         for remote in self.leader().into_iter().flat_map(|leader| leader.remotes()) {
             let overlaps = remote.log_start.max(offsets.start) < remote.log_end.min(offsets.end);
             if overlaps || remote.log_start < 0 {
-                if self.brokers.is_alive(remote.id) {
+                // One whose log directory has failed never says what it has, and cannot be elected.
+                let will_tell =
+                    overlaps || self.leader().is_some_and(|l| l.isr().contains(&remote.id));
+                if will_tell && self.brokers.is_alive(remote.id) {
                     return FollowerCopy::On(remote.id);
                 }
                 found = FollowerCopy::Down(remote.id);

@@ -48,7 +48,7 @@ pub(in crate::replica) struct Tiered {
     pub(in crate::replica) restore_defect: Option<String>,
     pub(in crate::replica) lag: Lag,
     /// For each lane of `replica/tiered`, why its last step failed.
-    pub(in crate::replica) problems: [Option<String>; 3],
+    pub(in crate::replica) problems: [Option<String>; 4],
 }
 
 fn refusal(miss: Miss) -> Refusal {
@@ -250,11 +250,10 @@ impl Partition {
             )?;
         }
         self.mark_expired(now)?;
+        let given_up = self.total_retention_end(now)?;
         let limit = match self.head().filter(|head| head.is_settled()) {
             _ if !self.is_tiered() || mutant(Mutant::TierDeletesEarly) => Offset::MAX,
-            Some(head) if self.settings.log.tier.is_some() => {
-                head.end().min(self.log.log_start_offset())
-            }
+            Some(head) if self.settings.log.tier.is_some() => head.end().min(given_up),
             head => head.map_or(0, |head| head.end()),
         };
         self.log.delete_expired(self.high_watermark.min(limit).min(pinned), now)
@@ -487,6 +486,7 @@ mod tests {
         partition.delete_expired(now).unwrap();
 
         assert_eq!(partition.log.log_start_offset(), 0);
+        assert!(!partition.awaits_read_back());
         assert!(partition.must_restart(&found(0), now));
     }
 

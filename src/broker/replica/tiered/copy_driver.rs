@@ -8,7 +8,6 @@ use bytes::Bytes;
 use super::{
     backup_driver::Rewrite,
     plan::LeaderView,
-    trim_driver::Trimmed,
     verdict::Attempts,
     worker_driver::{Worker, epochs, text},
 };
@@ -105,21 +104,13 @@ impl Worker<'_> {
     /// # Errors
     /// Why the step failed.
     pub async fn copy(&self, backlog: &mut Backlog) -> Result<bool, String> {
-        // Side by side, so that neither halves the rate of the other.
         let (trimmed, written) =
             futures::future::join(Box::pin(self.trim()), Box::pin(self.write(backlog))).await;
-        if trimmed == Ok(Trimmed::FoundBad) {
-            backlog.is_surveyed = false;
-        }
-
-        // Nor does the failure of one slow the other. It is reported when that has caught up.
-        if trimmed == Ok(Trimmed::Advanced) || written == Ok(true) {
-            return Ok(true);
-        }
-        written.and(trimmed).map(|_| false)
+        Ok(written? | trimmed?)
     }
 
-    async fn write(&self, backlog: &mut Backlog) -> Result<bool, String> {
+    /// The leader's part of [`Worker::copy`].
+    pub(super) async fn write(&self, backlog: &mut Backlog) -> Result<bool, String> {
         let found = self.settled(backlog).await?;
         let Some((view, head)) =
             found.filter(|(view, head)| !view.is_elected && !head.is_restoring)
@@ -146,6 +137,7 @@ impl Worker<'_> {
             backlog.hold = hold;
             backlog.survey_by(later());
         }
+        backlog.is_surveyed &= !self.with(|p, _| p.take_failed_read_back()).await?;
         if !backlog.is_surveyed {
             let surveyed = self.survey(&view, &head, backlog, false).await;
             if surveyed.is_err() && view.next_upload().is_some() {

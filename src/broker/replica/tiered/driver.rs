@@ -1,5 +1,5 @@
-//! Schedules the steps of tiered partitions in three lanes, so that neither DeleteRecords nor a new
-//! replica waits for uploads, or for a bucket that is down.
+//! Schedules the steps of tiered partitions in four lanes, so that DeleteRecords, a new replica and
+//! local retention wait neither for uploads nor for each other.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -39,12 +39,13 @@ const LOG_EVERY_MS: i64 = 10_000;
 enum Lane {
     Start,
     CatchUp,
+    Trim,
     Copy,
 }
 
 pub(super) type Trims = tokio::sync::broadcast::Sender<Key>;
 
-const LANES: [Lane; 3] = [Lane::Start, Lane::CatchUp, Lane::Copy];
+const LANES: [Lane; 4] = [Lane::Start, Lane::CatchUp, Lane::Trim, Lane::Copy];
 
 /// What the driver needs of its broker.
 pub struct TierDriver {
@@ -194,10 +195,11 @@ impl TierDriver {
         let done = match lane {
             Lane::Start => worker.move_start().await,
             Lane::CatchUp => Box::pin(worker.catch_up()).await,
-            Lane::Copy => Box::pin(worker.copy(backlog)).await,
+            Lane::Trim => Box::pin(worker.trim()).await,
+            Lane::Copy => Box::pin(worker.write(backlog)).await,
         };
         let follows = epoch.is_some_and(|(leader, _)| leader != self.table.node_id);
-        if lane == Lane::Copy && follows && done == Ok(true) {
+        if lane == Lane::Trim && follows && done == Ok(true) {
             _ = self.table.tiered.trims().send(key);
         }
         // A change of the leader explains any failure.
@@ -212,7 +214,7 @@ impl TierDriver {
         done.map_err(|why| format!("{}: {why}", slot.id()))
     }
 
-    /// The partitions that have work in some lane, each with whether that may be the first two.
+    /// The partitions that have work in some lane, each with whether that may be any but the last.
     fn round(&self) -> Vec<(Key, bool)> {
         let image = self.client.source().image();
         // A first head would begin the backup of earlier versions.
@@ -246,7 +248,7 @@ impl TierDriver {
     /// Works until the task is dropped.
     pub async fn run(self) {
         let (driver, mut steps) = (Arc::new(self), JoinSet::new());
-        let (mut queues, mut backlogs) = (<[Queue; 3]>::default(), BTreeMap::<Key, Backlog>::new());
+        let (mut queues, mut backlogs) = (<[Queue; 4]>::default(), BTreeMap::<Key, Backlog>::new());
         let (mut rounds, mut logged_until) = (interval(driver.interval), Mono(0));
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -271,7 +273,7 @@ impl TierDriver {
             });
             tokio::select! {
                 keys = urgent => for key in keys {
-                    let lanes = if work.orders.lock().contains_key(&key) { 3 } else { 2 };
+                    let lanes = if work.orders.lock().contains_key(&key) { 4 } else { 2 };
                     queues[..lanes].iter_mut().for_each(|queue| queue.add(key));
                 },
                 _ = rounds.tick() => {
@@ -286,7 +288,8 @@ impl TierDriver {
                 }
                 Some(Ok((lane, key, backlog, done))) = steps.join_next() => {
                     let again = queues[lane as usize].running.remove(&key) == Some(true);
-                    if again || done == Ok(true) || (done.is_err() && lane != Lane::Copy) {
+                    let is_urgent = matches!(lane, Lane::Start | Lane::CatchUp);
+                    if again || done == Ok(true) || (done.is_err() && is_urgent) {
                         queues[lane as usize].add(key);
                     }
                     if lane == Lane::Copy {

@@ -31,10 +31,11 @@ pub(super) enum Trimmed {
 }
 
 impl Worker<'_> {
-    /// Deletes one local segment, and checks one remote segment for a move.
-    pub(super) async fn trim(&self) -> Result<Trimmed, String> {
+    /// Deletes one local segment, and checks one remote segment for a move. Returns whether this
+    /// or the uploads may have more to do.
+    pub(super) async fn trim(&self) -> Result<bool, String> {
         let Some(work) = self.with(Partition::read_back_work).await?.map_err(text)? else {
-            return Ok(Trimmed::Nothing);
+            return Ok(false);
         };
 
         let mut done = self.recheck(&work.head, false).await?;
@@ -44,7 +45,7 @@ impl Worker<'_> {
         if let Some(offsets) = work.expired.clone() {
             done = done.max(self.delete_local(&work.head, offsets).await?);
         }
-        Ok(done)
+        Ok(done != Trimmed::Nothing)
     }
 
     async fn listed(&self, head: &Head, from: Offset) -> Result<Vec<Segment>, String> {

@@ -103,7 +103,8 @@ pub(super) fn newest_ms(
     config: &LogConfig,
     now_ms: i64,
 ) -> Result<i64, LogError> {
-    let present = now_ms.saturating_add(config.retention_ms.min(CLOCK_SKEW_MAX_MS));
+    let retention_ms = if config.retention_ms < 0 { i64::MAX } else { config.retention_ms };
+    let present = now_ms.saturating_add(retention_ms.min(CLOCK_SKEW_MAX_MS));
     let (timestamp, _) = segment.max_stamp(home)?;
     if (0..=present).contains(&timestamp) {
         return Ok(timestamp);
