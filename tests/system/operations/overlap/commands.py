@@ -137,8 +137,14 @@ class Background:
             try:
                 self.process.wait(1)
             except subprocess.TimeoutExpired:
+                self.follow_advice()
                 raise Pending("command-hangs", f"{self.line}, although all nodes run: {self.output.read_text()}") from None
         self.world.insist("command", check, seconds=seconds)
+
+    def follow_advice(self) -> None:
+        """A decommission waits for the last copy of a deleted topic."""
+        for topic in set(re.findall(r"run `vltava undelete --purge (\S+)`", self.output.read_text())):
+            self.world.tool("undelete", "--purge", topic)
 
     def read_outcome(self, *expected: int) -> str:
         """What it has printed, once it has ended. `expected`: exit codes besides 0 and 1."""

@@ -98,7 +98,7 @@ REPORTS = [
     Report("mirror status --bootstrap-server {mirror}", "", alarms="broker", needs="mirror", is_verdict=True),
     Report("backup status", "", alarms="broker bucket", needs="points", is_verdict=True),
     Report("backup now", "", alarms="broker bucket", needs="points", is_verdict=True),
-    Report("backup expire --before 1", "", alarms="bucket", needs="points", is_verdict=True),
+    Report("backup expire --before {point}", "", alarms="bucket", needs="points", is_verdict=True),
     # Without lists of segments it has nothing to ask the brokers.
     Report("bucket repair", "", alarms="broker bucket", needs="lists", is_verdict=True),
     Report("bucket clean", "", alarms="bucket", needs="bucket", is_verdict=True),

@@ -77,6 +77,8 @@ def settle(world: World) -> None:
 def claim_if_advised(world: World) -> None:
     """A deleted owner object is written again, unless a crash or old metadata comes between. Old metadata
     also lacks a later claim."""
+    if not world.has_part(Bucket):
+        return
     if world.part(Bucket).lost_owner and "object was deleted, run `vltava bucket claim`" in world.tool("doctor").text:
         world.tool("bucket", "claim")
     if world.part(Bucket).lost_claim and "take the bucket back with `vltava bucket claim`" in world.tool("doctor").text:

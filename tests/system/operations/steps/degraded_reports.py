@@ -29,6 +29,7 @@ from .load import has_space
 from .mirror import Copy
 from .nodes import fail
 from .placement import alter_assignment, assignments, finish_moves
+from .points import write_point
 
 STATES = ["below-min-isr", "no-coordinator", "no-quorum", "frozen-broker", "failing-bucket", "hidden-topics"]
 WARNING = "the result is incomplete: "
@@ -71,6 +72,9 @@ class Operator:
         self.values = {"up": up.id, "away": away.id, "config": up.config, **{name: f"{name}.json" for name in files}}
         if world.has_part(Copy):
             self.values["mirror"] = world.part(Copy).node.bootstrap
+        if world.has_part(Bucket) and world.part(Bucket).has_points:
+            # `backup expire` keeps the points before an incomplete one.
+            self.values["point"] = write_point(world)
         self.sign_in(up.address[1], "")
 
     def sign_in(self, port: int, properties: str) -> None:
@@ -122,8 +126,7 @@ def run_healthy(world: World, operator: Operator) -> dict[Report, Result]:
             if works and (result.facts(report) or not report.facts or result.code):
                 results[report] = result
         if failed := [str(result) for report, result in last.items() if report not in results]:
-            if world.has_part(Bucket):
-                claim_if_advised(world)
+            claim_if_advised(world)
             raise Pending("report-fails", "in the healthy cluster:\n" + "\n".join(failed))
 
     world.insist("reports", attempt)

@@ -75,7 +75,7 @@ def disturb_promotion(world: World, seed: int, worst: str) -> None:
 
     with node_faults(world, chance) as faults:
         promotion = Operation(world, ["mirror", "promote", "--quiet", 1, "--timeout", int(world.patience)], mirror.node.bootstrap,
-                              finished="is not a mirror", withdrawn="not promoted")
+                              finished="an earlier command has switched over", withdrawn="not promoted")
         promotion.disturb(chance, [*faults, *[partial(strike_copy, world, chance)] * 2], lead=chance.uniform(0, PROMOTION_SECONDS))
         if promotion.result.is_ok and worst == "power-cut":
             mirror.cut_power()

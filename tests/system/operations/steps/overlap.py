@@ -123,7 +123,8 @@ def diagnose(world: World) -> dict[str, str]:
     if not done.stdout.startswith("{"):
         raise OSError(done.text)
     findings = [row["message"] for row in json.loads(done.stdout)["findings"] if row["kind"] in ("problem", "checkFailed")]
-    return {re.sub(r"\d+", "", message): message for message in findings}
+    # The step's own topics and moves can upset the balance.
+    return {re.sub(r"\d+", "", message): message for message in findings if "is not balanced" not in message}
 
 
 def check_doctor(world: World, before: dict[str, str]) -> None:
