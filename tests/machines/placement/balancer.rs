@@ -425,3 +425,27 @@ fn a_run_ends_although_sizes_change_faster_than_its_moves_complete() {
     }
     assert_eq!(f.w.image().management().run(), None);
 }
+
+#[test]
+fn a_copy_of_a_deleted_topic_counts_only_once_its_broker_has_reported_since() {
+    for has_crashed in [false, true] {
+        let mut f = Fleet::new(&[""; 3], &[&[1, 2]], MIB);
+        f.w.set("", "vltava.topic.undelete.ms", "3600000");
+        f.manage(Action::Decommission, 2).unwrap();
+        let is_done = |f: &Fleet| f.w.image().brokers().get(NodeId(2)).is_none();
+
+        let disk = f.disks.remove(&1).unwrap();
+        let topic_ids = vec![bytes(f.w.topic_id("t"))];
+        f.w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids }));
+        f.live(1000);
+        assert!(!is_done(&f));
+
+        if has_crashed {
+            f.live(20_000);
+            f.w.start(1);
+        }
+        f.disks.insert(1, disk);
+        f.live(1000);
+        assert_eq!(is_done(&f), !has_crashed);
+    }
+}

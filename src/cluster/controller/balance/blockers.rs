@@ -193,7 +193,8 @@ impl Turn<'_> {
             } else if let Some(broker) = self.awaited_replicas(*key).first() {
                 format!(
                     "the move of {} would leave fewer than min.insync.replicas replicas in sync, \
-                     and waits for broker {broker}: start it, or run `vltava decommission {broker}`",
+                     and waits for broker {broker}: start it, or run `vltava decommission \
+                     {broker}`",
                     name()
                 )
             } else if let Some((broker, dir)) = full {

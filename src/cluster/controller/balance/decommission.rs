@@ -215,8 +215,10 @@ impl Turn<'_> {
         let kept = management.deleted().values().find(|kept| {
             (0..).zip(&kept.partitions).any(|(partition, p)| {
                 let keeps = |id| self.balancer.usage.keeps(id, (kept.topic.id, partition));
+                let has_closed = |id| self.balancer.usage.has_closed(id, &kept.topic);
                 // The metadata does not know of files that were removed since.
-                let replaces = |id: &NodeId| stays(id) && (keeps(*id) || !keeps(node));
+                let replaces =
+                    |id: &NodeId| stays(id) && has_closed(*id) && (keeps(*id) || !keeps(node));
                 // An eligible leader replica lacks what the ISR took with acks=1 after it left,
                 // and a last leader that is no longer eligible may lack committed records.
                 let ranks = [&p.isr[..], p.elr(), p.last_known_elr()];
@@ -226,8 +228,9 @@ impl Turn<'_> {
         })?;
         let name = &kept.topic.name;
         Some(format!(
-            "node {node} has the last copy of the deleted topic {name}: wait until it expires, \
-             restore it, or run `vltava undelete --purge {name}`"
+            "node {node} has the last copy of the deleted topic {name}, unless another broker \
+             reports one: wait until it expires, restore it, or run `vltava undelete --purge \
+             {name}`"
         ))
     }
 

@@ -13,7 +13,7 @@ use crate::{
         index::PartitionKey,
         turn::{Turn, uuid_of},
     },
-    metadata::{Image, PartitionRegistration},
+    metadata::{Image, PartitionRegistration, management::DeletedTopic},
     pb::controller as pb,
 };
 
@@ -25,6 +25,8 @@ struct Report {
     since_ms: i64,
     dirs: Vec<pb::DirUsage>,
     internal_topics: Vec<pb::InternalTopic>,
+    /// The deleted topics of which it had no open log, each with the time of its deletion.
+    closed: BTreeMap<Uuid, i64>,
 }
 
 #[derive(Debug, Default)]
@@ -96,6 +98,13 @@ impl Usage {
                 && t.bytes > 0
                 && (t.partitions.is_empty() || t.partitions.binary_search(&partition).is_ok())
         })
+    }
+
+    /// Whether the broker is known to have outlived the deletion of `topic`, which syncs its logs.
+    /// A member of the ISR may have lost power just before, and not be fenced yet.
+    pub(super) fn has_closed(&self, broker: NodeId, topic: &DeletedTopic) -> bool {
+        let report = self.reports.get(&broker);
+        report.and_then(|report| report.closed.get(&topic.id)) == Some(&topic.deleted_ms)
     }
 
     /// The bytes of each deleted topic, on all brokers.
@@ -177,8 +186,12 @@ impl Turn<'_> {
         let (image, usage) = (self.draft.image(), &mut self.balancer.usage);
         let now = self.now.mono;
         usage.copied.retain(|(key, on), _| *on != broker || is_arriving(image, *key, broker));
+        let deleted = image.management().deleted().values();
+        let mut closed: BTreeMap<Uuid, i64> =
+            deleted.map(|kept| (kept.topic.id, kept.topic.deleted_ms)).collect();
         for replica in &report.replicas {
             let key = (uuid_of(&replica.topic_id), replica.partition);
+            closed.remove(&key.0);
             let Some(p) = image.topics().partition(key.0, key.1) else { continue };
             let bytes = replica.bytes.min(BYTES_MAX);
             let is_first = p.isr.contains(&broker) && !usage.sizes.contains_key(&key);
@@ -200,7 +213,7 @@ impl Turn<'_> {
         let reports = &mut self.balancer.usage.reports;
         let earlier = reports.get(&broker).filter(|report| report.broker_epoch == broker_epoch);
         let since_ms = earlier.map_or(self.now.wall_ms, |report| report.since_ms);
-        reports.insert(broker, Report { broker_epoch, since_ms, dirs, internal_topics });
+        reports.insert(broker, Report { broker_epoch, since_ms, dirs, internal_topics, closed });
         Outcome::submit(0, None, SubmitBody::Results(pb::Results::default()))
     }
 }
