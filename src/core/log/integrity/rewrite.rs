@@ -18,7 +18,7 @@ use crate::{
         log::Home,
         names,
         segment::{
-            holes::Hole,
+            holes::{Hole, WRONG_EPOCH},
             txn_index::TxnEntry,
             walk::{Item, Walk},
             window::Access,
@@ -315,7 +315,17 @@ impl Log {
         walk.expect_bytes(usize::MAX);
         let nothing =
             Dirt { first_dirty: 0, upto: 0, clean_bytes: 0, dirty_bytes: 0, overdue: false };
-        let holes = segment.holes().to_vec();
+        let mut holes = segment.holes().to_vec();
+        // Batches of an outdated file need not end where the right ones do.
+        holes.dedup_by(|later, hole| {
+            let joins =
+                hole.cause.starts_with(WRONG_EPOCH) && hole.offsets.end == later.offsets.start;
+            if joins {
+                hole.offsets.end = later.offsets.end;
+                hole.bytes.end = later.bytes.end;
+            }
+            joins
+        });
         let mut work = self.begin_cleaning(nothing);
         work.reason = Reason::Repair;
         let source = Source {

@@ -4,10 +4,15 @@
 //! diverge. The manifest has a checksum, but only the last committed epoch. The epoch file has all
 //! epochs, but may itself be corrupt or stale, so it overrules only a batch that breaks the order.
 
+use std::ops::Range;
+
 use crate::{
     base::{LeaderEpoch, Offset},
-    log::{epochs::Epochs, integrity::Expected},
+    log::{epochs::Epochs, integrity::Expected, segment::summary::EpochRun},
 };
+
+/// From this size on, a rise by one bit is not taken for elections that the epoch file has missed.
+const SUSPECT_RISE: LeaderEpoch = 1024;
 
 pub(super) struct EpochEvidence {
     expected: Expected,
@@ -69,12 +74,25 @@ impl EpochEvidence {
         }
 
         let low = self.previous.unwrap_or(0);
-        let next = following.or(self.expected.epoch_max).unwrap_or(LeaderEpoch::MAX);
+        let plausible = filed.saturating_add(SUSPECT_RISE - 1);
+        let next = following.or(self.expected.epoch_max).unwrap_or(plausible);
         let later = self.expected.last_epoch.filter(|(_, start)| offset < *start);
         let high = later.map_or(next, |(last, _)| next.min(last - 1));
         let restores_order = (low..=high).contains(&filed) && !(low..=high).contains(&found);
         restores_order.then_some(filed)
     }
+}
+
+/// What `epochs` says of `offsets`.
+pub(super) fn runs_in(epochs: &Epochs, offsets: &Range<Offset>) -> Vec<EpochRun> {
+    let starts = epochs.starts();
+    let ends = starts.iter().skip(1).map(|(_, start)| *start).chain([Offset::MAX]);
+    let runs = starts.iter().zip(ends).map(|(&(epoch, start), end)| EpochRun {
+        epoch,
+        first: start.max(offsets.start),
+        last: end.min(offsets.end) - 1,
+    });
+    runs.filter(|run| run.first <= run.last).collect()
 }
 
 const fn differ_in_one_bit(a: LeaderEpoch, b: LeaderEpoch) -> bool {

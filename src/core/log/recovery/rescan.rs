@@ -1,6 +1,6 @@
 //! Verifying one segment after an unclean stop, when it may have no summary.
 
-use super::epoch_evidence::EpochEvidence;
+use super::epoch_evidence::{EpochEvidence, runs_in};
 use crate::{
     base::{Now, Offset},
     log::{
@@ -112,6 +112,13 @@ impl Log {
             // A later scrub has only these epochs to tell that the batches are still wrong.
             match written_as {
                 Some(run) => segment.contents.add_run(run),
+                None if hole.cause.starts_with(WRONG_EPOCH)
+                    && summarized.epoch_at(from).is_none() =>
+                {
+                    for run in runs_in(&self.epochs, &hole.offsets) {
+                        segment.contents.add_run(run);
+                    }
+                }
                 None => segment.contents.copy_epochs(&summarized, &hole.offsets),
             }
             segment.note_hole(&hole);

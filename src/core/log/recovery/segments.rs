@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use super::leftovers::Files;
+use super::{epoch_evidence::runs_in, leftovers::Files};
 use crate::{
     base::{Now, Offset},
     log::{
@@ -13,7 +13,6 @@ use crate::{
         segment::{
             Segment,
             holes::{self, Hole, Taint, WRONG_EPOCH},
-            summary::EpochRun,
         },
     },
 };
@@ -151,7 +150,7 @@ impl Log {
             // Nor may a scrub clear batches that only the summary had refuted.
             if segment.contents.epochs.is_empty() {
                 let refuted = known.iter().filter(|h| h.cause.starts_with(WRONG_EPOCH));
-                let runs = refuted.flat_map(|h| self.epoch_runs(&h.offsets));
+                let runs = refuted.flat_map(|h| runs_in(&self.epochs, &h.offsets));
                 runs.for_each(|run| segment.contents.add_run(run));
             }
             segment.set_holes(home, known)?;
@@ -160,18 +159,6 @@ impl Log {
             }
         }
         Ok((segment, indexed))
-    }
-
-    /// What the epoch file says of `offsets`.
-    fn epoch_runs(&self, offsets: &Range<Offset>) -> Vec<EpochRun> {
-        let starts = self.epochs.starts();
-        let ends = starts.iter().skip(1).map(|(_, start)| *start).chain([Offset::MAX]);
-        let runs = starts.iter().zip(ends).map(|(&(epoch, start), end)| EpochRun {
-            epoch,
-            first: start.max(offsets.start),
-            last: end.min(offsets.end) - 1,
-        });
-        runs.filter(|run| run.first <= run.last).collect()
     }
 
     /// The offset from which segments should exist; `None` if that is unknown.
