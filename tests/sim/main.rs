@@ -21,6 +21,7 @@ mod oracle;
 mod plan;
 mod quorum;
 mod records;
+mod regressions;
 mod schema;
 mod tiered;
 mod trace;

@@ -116,16 +116,16 @@ fn every_planted_bug_of_restore_points_is_found() {
     let _alone = ONE_AT_A_TIME.lock().unwrap();
     let bugs = [
         (Mutant::SweepIgnoresNumbers, 1),
-        (Mutant::ChainIgnoresFork, 22),
-        (Mutant::CleanerIgnoresPoints, 8),
+        (Mutant::ChainIgnoresFork, 77),
+        (Mutant::CleanerIgnoresPoints, 16),
         (Mutant::MergeUnchecked, 15),
         (Mutant::CutIgnoresCommits, 3),
         (Mutant::CutReadsEndsFirst, 2),
-        (Mutant::CutIgnoresAcks, 1),
-        (Mutant::AgeIgnoresBehind, 5),
-        (Mutant::ExpiryByWallClock, 3),
+        (Mutant::CutIgnoresAcks, 2),
+        (Mutant::AgeIgnoresBehind, 6),
+        (Mutant::ExpiryByWallClock, 11),
         (Mutant::TierIgnoresPoints, 1),
-        (Mutant::RestoreUnfenced, 12),
+        (Mutant::RestoreUnfenced, 18),
         (Mutant::RestoreLeavesTransactionsOpen, 6),
         (Mutant::KeeperSkipsWatch, 8),
     ];

@@ -73,6 +73,8 @@ pub struct Quorum {
     pub active_since: u64,
     /// The last time at which it had heard no broker for half a session.
     pub all_silent_at: Option<u64>,
+    /// The brokers that have asked to shut down, each with its epoch.
+    pub asked_to_stop: Vec<(i32, i64)>,
 }
 
 impl Quorum {
@@ -96,6 +98,7 @@ impl Quorum {
             next_flight: 0,
             active_since: 0,
             all_silent_at: None,
+            asked_to_stop: Vec::new(),
         }
     }
 
@@ -210,6 +213,9 @@ impl World {
             // Of many that come at once the first counts.
             let before = if last + ONE_ROUND < self.now { last } else { before };
             self.brokers[b].heard_of = [self.now, before];
+            if r.want_shut_down {
+                self.quorum.asked_to_stop.push((r.broker_id, r.broker_epoch));
+            }
             self.oracle.recoveries.hear(self.quorum.epoch, r, self.now);
         }
         self.quorum.seats[seat].asked.push(Ask { from, req, command });

@@ -23,6 +23,8 @@ pub const EPOCH_MS: i64 = 1_700_000_000_000;
 const HEALING_US: u64 = 10 * SECOND;
 /// Share groups must be done with what there is within this time.
 const DRAIN_US: u64 = 60 * SECOND;
+/// While retention changes sizes, a balancer run makes all its five passes, two seconds apart.
+const PASSES_US: u64 = 10 * SECOND;
 
 /// In place of an invariant, for a run that [`World::excuse`] has ended.
 const EXCUSED: &str = "excused";
@@ -284,7 +286,10 @@ impl World {
             return false;
         }
         // What was piled up for share groups they take at their own pace, writing all the while.
-        if self.shares_lack().is_some() && self.now < since + DRAIN_US {
+        let drains = self.shares_lack().is_some() && self.now < since + DRAIN_US;
+        let balances =
+            self.quorum.image().management().run().is_some() && self.now < since + PASSES_US;
+        if drains || balances {
             self.drained = self.now;
             return false;
         }

@@ -33,7 +33,8 @@ impl World {
                 continue;
             }
             let b = self.index_of(id);
-            let stopping = self.brokers[b].life.as_ref().is_some_and(|l| l.stopping);
+            // Its request counts, not its process, which may have been killed since.
+            let stopping = self.quorum.asked_to_stop.contains(&(id.0, new.epoch));
             // A heartbeat may come while what the silence before it led to is being committed.
             let [last, before] = self.brokers[b].heard_of;
             let counts = if last + ONE_ROUND < self.now { last } else { before };
