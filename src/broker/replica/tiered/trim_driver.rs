@@ -74,7 +74,10 @@ impl Worker<'_> {
             Err(failed @ StoreError::Failed(..)) => return Err(self.stalled(&failed)),
             Err(defect) => self.stalled(&defect),
         };
-        tracing::warn!(topic = %head.folder, partition = self.key.1, "Found a bad remote segment: {why}");
+        tracing::warn!(
+            topic = %head.folder, partition = self.key.1,
+            "Found a bad remote segment: {why}"
+        );
 
         let pause_ms = RECHECK_MS_MIN + (segment.sum().bytes / RECHECK_BYTES_PER_MS) as i64;
         let recheck_at = Some(self.tier.clock.now().mono.after_ms(pause_ms));
