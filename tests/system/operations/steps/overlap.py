@@ -32,8 +32,9 @@ HOLD_SECONDS = (0.05, 5)
 COMMANDS_MAX = 4
 #: A slow condition may delay each wait by this factor.
 SLOW_PATIENCE = 3
-#: Twice what a segment needs, with its indexes, its snapshot and its directory.
-SYNCS_PER_SEGMENT = 12
+#: A segment needs up to 13: its five files are synced again for a request that arrives during their sync. The rest
+#: is for a new replica to catch up.
+SYNCS_PER_SEGMENT = 50
 
 
 def can_be_slow(layout: Layout, slow: str) -> bool:
