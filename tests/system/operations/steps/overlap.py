@@ -9,8 +9,7 @@ from random import Random
 from harness.cluster import Node
 
 from .. import checks
-from ..client import TOPIC
-from ..model import Partition, Pending, Topic, Violation
+from ..model import Partition, Pending, Violation
 from ..overlap import commands, traffic
 from ..overlap.turmoil import Turmoil, log_uniform
 from ..scratch import Scratch
@@ -32,9 +31,6 @@ HOLD_SECONDS = (0.05, 5)
 COMMANDS_MAX = 4
 #: A slow condition may delay each wait by this factor.
 SLOW_PATIENCE = 3
-#: A segment needs up to 13: its five files are synced again for a request that arrives during their sync. The rest
-#: is for a new replica to catch up.
-SYNCS_PER_SEGMENT = 50
 
 
 def can_be_slow(layout: Layout, slow: str) -> bool:
@@ -69,22 +65,6 @@ def slowed(world: World, slow: str, nodes: list[Node]) -> Iterator[None]:
     # A node that keeps its connections needs no look-up.
     if count_hits() == before and kind != "lookup":
         raise RuntimeError(f"{slow} did not reach the nodes")
-
-
-@contextmanager
-def rolling_within_capacity(world: World, topic: Topic, slow: str) -> Iterator[None]:
-    """A log syncs the files of its closed segments one by one. If it rolls faster than that, its backlog grows without
-    bound, and so does the wait of a move or a clean stop (docs/limits.md)."""
-    def configure(value: object) -> None:
-        world.insist("configs", lambda: world.client.alter_configs(TOPIC, topic.name, {"segment.ms": str(value)}))
-
-    if not slow.startswith("sync") or "segment.ms" not in topic.configs:
-        yield
-        return
-
-    configure(SYNCS_PER_SEGMENT * int(slow.removeprefix("sync-")))
-    yield
-    configure(topic.configs["segment.ms"])
 
 
 def run_burst(world: World, chance: Random, loaded: Partition, without_names: list[Node]) -> list[commands.Command]:
@@ -168,7 +148,7 @@ def overlap(world: World, topic: str, seed: int, bursts: int, protocol: str, slo
     with Spins(nodes) as spins:
         with traffic.producers(world, loaded.topic) as await_progress:
             await_progress()
-            with rolling_within_capacity(world, loaded.topic, slow), slowed(world, slow, affected):
+            with slowed(world, slow, affected):
                 for _ in range(bursts):
                     running = run_burst(world, chance, loaded, affected if slow == "lookup-fails" else [])
                     await_progress()
