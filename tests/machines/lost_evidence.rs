@@ -109,6 +109,16 @@ fn a_flipped_epoch_file_makes_no_batch_corrupt() {
 }
 
 #[test]
+fn a_stale_epoch_file_refutes_no_batch_below_the_log_start() {
+    let written = [0, 2, 2, 2];
+    let expected =
+        Expected { start: Some(3), end: 0, last_epoch: Some((2, 3)), ..manifest(&written) };
+    let log = recover(&[(SEGMENT, &segment(&written)), (EPOCHS, b"0\n1\n0 0\n")], expected);
+    assert_eq!(log.borrow().log_end_offset(), 4);
+    assert!(corrupt_offsets(&log).is_empty());
+}
+
+#[test]
 fn an_older_version_of_a_segment_is_found_although_it_is_as_long() {
     let log = recover(&[(SEGMENT, &segment(&[0, 0, 0]))], manifest(&[0, 3, 3]));
     assert_eq!(corrupt_offsets(&log), [1, 2]);

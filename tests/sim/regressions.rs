@@ -2,7 +2,7 @@
 //! tests in `tests/machines`.
 
 use crate::{
-    plan::{BAD_DISK_SEEDS, MANAGED_SEEDS},
+    plan::{BAD_DISK_SEEDS, HOLDING_SEEDS, MANAGED_SEEDS},
     run_all,
 };
 
@@ -53,4 +53,9 @@ fn a_bad_disk_that_also_takes_the_evidence() {
         862_472, 862_626,
     ];
     seeds.into_iter().for_each(|seed| assert_holds(BAD_DISK_SEEDS + seed));
+}
+
+#[test]
+fn deleted_records_of_the_last_epoch_do_not_end_a_recovered_log() {
+    assert_holds(HOLDING_SEEDS + 880_210);
 }

@@ -75,9 +75,10 @@ impl EpochEvidence {
 
         let low = self.previous.unwrap_or(0);
         let plausible = filed.saturating_add(SUSPECT_RISE - 1);
-        let next = following.or(self.expected.epoch_max).unwrap_or(plausible);
+        let next = following.unwrap_or(plausible);
+        // Earlier batches may have the last epoch too: its start moves with the log start offset.
         let later = self.expected.last_epoch.filter(|(_, start)| offset < *start);
-        let high = later.map_or(next, |(last, _)| next.min(last - 1));
+        let high = later.map_or(next, |(last, _)| next.min(last));
         let restores_order = (low..=high).contains(&filed) && !(low..=high).contains(&found);
         restores_order.then_some(filed)
     }
