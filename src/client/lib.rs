@@ -8,6 +8,7 @@
 //! * [`producer`]: takes records; `batches` gathers them, `sender` sends them, `transactions`.
 //! * [`consumer`]: gives records; `fetcher` gets them, `positions` knows where to begin,
 //!   `group` shares partitions with others.
+//! * [`range`]: reads from given offsets, without a consumer.
 //! * [`share`]: acquires records one by one (KIP-932).
 //! * [`fetched`]: records as they came; [`settings`]: Java's properties; [`sensors`]: its metrics.
 //! * [`bootstrap`], [`pattern`]: addresses and topic patterns as Java's clients read them.
@@ -37,6 +38,7 @@ pub mod partitioner;
 pub mod pattern;
 mod positions;
 pub mod producer;
+pub mod range;
 mod sender;
 pub mod sensors;
 pub mod settings;

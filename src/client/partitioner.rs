@@ -1,10 +1,17 @@
-//! Which partition a key belongs to: that of Java's clients (`Utils.murmur2`). Uses nothing.
+//! Which partition a key belongs to: for Java's clients (`Utils.murmur2`) and librdkafka. Uses nothing.
 
 /// The partition of `key` among `count`.
-pub(super) fn of_key(key: &[u8], count: usize) -> i32 {
+pub fn of_key(key: &[u8], count: usize) -> i32 {
     let positive = murmur2(key) & 0x7fff_ffff;
     let count = u32::try_from(count.max(1)).unwrap_or(u32::MAX);
     i32::try_from(positive % count).unwrap_or_default()
+}
+
+/// The same for librdkafka's default partitioner, which takes the CRC-32.
+pub fn of_key_in_librdkafka(key: &[u8], count: usize) -> i32 {
+    let shift = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * 0xedb8_8320);
+    let crc = !key.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift));
+    i32::try_from(crc as usize % count.max(1)).unwrap_or_default()
 }
 
 /// MurmurHash2 by Austin Appleby, with Kafka's seed.

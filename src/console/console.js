@@ -3,18 +3,23 @@
 
 const RETRY_SECONDS = 10;
 
+/** The offset of the browser's zone at the date `at`, as in +01:00. */
+export function zoneAt(at) {
+  const pad = (number) => String(Math.floor(number)).padStart(2, '0');
+  const east = -at.getTimezoneOffset();
+  return `${east < 0 ? '-' : '+'}${pad(Math.abs(east) / 60)}:${pad(Math.abs(east) % 60)}`;
+}
+
 /** Shows the times below `root` in the browser's zone, in a form that "From time" accepts. */
 function localize(root) {
-  const pad = (number) => String(Math.floor(number)).padStart(2, '0');
   for (const time of root.querySelectorAll('time')) {
     const at = new Date(time.dateTime);
     if (Number.isNaN(at.getTime())) continue;
 
     const east = -at.getTimezoneOffset();
     const local = new Date(at.getTime() + east * 60_000).toISOString().slice(0, -1);
-    const zone = `${east < 0 ? '-' : '+'}${pad(Math.abs(east) / 60)}:${pad(Math.abs(east) % 60)}`;
     time.title = time.dateTime;
-    time.textContent = `${local.replace('T', ' ')} ${zone}`;
+    time.textContent = `${local.replace('T', ' ')} ${zoneAt(at)}`;
   }
 }
 
@@ -83,8 +88,8 @@ function update(main, fresh) {
 export async function refresh() {
   try {
     const fresh = await load(location.href);
-    // A tail that replaces an error page has to be started.
-    if (fresh.querySelector('#tail')) location.reload();
+    // A tail or a search that replaces an error page has to be started.
+    if (fresh.querySelector('#tail, .search')) location.reload();
     if (!getSelection().isCollapsed) throw new Error('it is not refreshed while text is selected.');
     update(document.querySelector('main'), fresh);
     reportStale('');

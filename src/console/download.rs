@@ -1,6 +1,7 @@
 //! All records of a search as a file, in chunks that the listener requests as it sends them.
 
 use tokio::time::timeout;
+use vltava_search::export::Format;
 
 use crate::{
     Answer, PAGE_TIMEOUT, Page, Viewer,
@@ -10,9 +11,7 @@ use crate::{
     layout::failure,
     query::Query,
     records::{
-        Output,
-        export::Format,
-        readable_topic,
+        Output, readable_topic,
         walk::{Selection, Walk},
     },
 };

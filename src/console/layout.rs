@@ -35,7 +35,7 @@ pub(super) struct Document {
     title: String,
     /// In seconds.
     pub(super) refresh: Option<u32>,
-    content: Markup,
+    pub(super) content: Markup,
     /// Shown beside the content.
     pub(super) aside: Option<Markup>,
     /// The name of the cluster, which is not shown before the sign-in.

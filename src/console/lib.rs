@@ -18,8 +18,6 @@ mod brokers;
 mod cluster;
 pub mod connect;
 pub mod download;
-#[doc(hidden)]
-pub mod filter;
 mod groups;
 mod history;
 mod lag;
@@ -61,7 +59,6 @@ use self::{
 };
 pub use self::{
     query::{href, under_prefix},
-    records::lines as record_lines,
     viewer::{Account, Viewer},
 };
 use vltava_client::{

@@ -2,17 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
-
 use crate::{
     admin::partitions::Offsets,
     admin::{
         Admin, AdminError,
         partitions::{Answers, TopicPartition, by_topic},
     },
-    base::{Offset, Uuid},
+    base::Offset,
     wire::api::{
-        fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData},
         offsets::{
             DescribeProducersRequest, DescribeProducersTopic, ListOffsetsPartition,
             ListOffsetsRequest, ListOffsetsTopic, OffsetForLeaderEpochRequest,
@@ -22,9 +19,8 @@ use crate::{
     },
 };
 
-const FETCH_BYTES: i32 = 4 << 20;
-const READ_UNCOMMITTED: i8 = 0;
-const READ_COMMITTED: i8 = 1;
+/// What one fetch reads of a partition.
+pub(super) const FETCH_BYTES: usize = 4 << 20;
 
 fn all<T>(answers: Answers<T>) -> Result<BTreeMap<TopicPartition, T>, AdminError> {
     answers.into_iter().map(|(tp, answer)| Ok((tp, answer?))).collect()
@@ -138,53 +134,6 @@ pub(super) async fn producers(
         .collect()
     });
     all(answers.await?)
-}
-
-/// The batches from `offset` on, as many as one response holds.
-pub(super) async fn fetch(
-    admin: &mut Admin,
-    tp: &TopicPartition,
-    topic_id: Uuid,
-    offset: Offset,
-) -> Result<Bytes, AdminError> {
-    let data = fetch_isolated(admin, tp, topic_id, offset, READ_UNCOMMITTED).await?;
-    Ok(data.records.bytes().cloned().unwrap_or_default())
-}
-
-/// The same for a `read_committed` consumer.
-pub(super) async fn fetch_committed(
-    admin: &mut Admin,
-    tp: &TopicPartition,
-    topic_id: Uuid,
-    offset: Offset,
-) -> Result<PartitionData, AdminError> {
-    fetch_isolated(admin, tp, topic_id, offset, READ_COMMITTED).await
-}
-
-async fn fetch_isolated(
-    admin: &mut Admin,
-    tp: &TopicPartition,
-    topic_id: Uuid,
-    offset: Offset,
-    isolation_level: i8,
-) -> Result<PartitionData, AdminError> {
-    let request = |_: &BTreeSet<TopicPartition>| {
-        let partition = FetchPartition {
-            partition: tp.partition,
-            fetch_offset: offset,
-            partition_max_bytes: FETCH_BYTES,
-            ..FetchPartition::default()
-        };
-        let topics =
-            vec![FetchTopic { topic: tp.topic.clone(), topic_id, partitions: vec![partition] }];
-        FetchRequest { max_bytes: FETCH_BYTES, isolation_level, topics, ..FetchRequest::default() }
-    };
-    let one = BTreeSet::from([tp.clone()]);
-    let answers = admin.ask_leaders(&one, request, |response| {
-        let rows = response.responses.into_iter().flat_map(|t| t.partitions);
-        rows.map(|p| (tp.clone(), p.error_code, p)).collect()
-    });
-    Ok(all(answers.await?)?.into_values().next().unwrap_or_default())
 }
 
 /// Ends the open transaction of `producer` in one partition.

@@ -1,7 +1,12 @@
 //! Ends the transactions that are open in a copy. Their coordinator stays behind in the source, so
 //! [`super::outcome`] decides each across all partitions. Uses `admin`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use vltava_client::range::{self, Fetched, Position, Query};
 
 use super::{
     named,
@@ -16,9 +21,7 @@ use crate::{
     },
     base::Offset,
     config::mirror::{Origin, REPORT},
-    record::{
-        BatchError, BatchHeader, EndTxnMarker, Records, Scratch, batch::batches, records::section,
-    },
+    record::{BatchHeader, EndTxnMarker, Records, Scratch, records::section},
     wire::api::offsets::ProducerState,
 };
 
@@ -27,6 +30,8 @@ pub(super) const UNPROVEN: &str = "unproven: ";
 /// Offsets that are read before the first one of interest, for the producer's previous transaction.
 const LOOK_BACK: Offset = 1000;
 const MARKER_BYTES_MAX: usize = 1024;
+/// For records that a quota or tiered storage holds back.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The origin of each copied topic.
 pub(super) type Origins = BTreeMap<String, Origin>;
@@ -169,18 +174,17 @@ async fn spans(
 ) -> Result<Spans, AdminError> {
     let (mut spans, mut next) = (Spans::new(), offsets.start);
     while next < offsets.end {
-        let (before, bytes) = (next, reads::fetch(here, tp, origin.topic_id, next).await?);
-        for batch in batches(&bytes) {
-            let (header, batch) = match batch {
-                Ok(whole) => whole,
-                // A response may end within a batch.
-                Err(BatchError::Truncated { .. }) => break,
-                Err(e) => {
-                    return Err(AdminError::usage(format!(
-                        "{tp} is corrupt at offset {next}: {e}"
-                    )));
-                }
-            };
+        let query = Query {
+            positions: [(tp.clone(), Position::new(origin.topic_id, next))].into(),
+            is_committed: false,
+            bytes_max: reads::FETCH_BYTES,
+            may_be_empty: true,
+            timeout: READ_TIMEOUT,
+        };
+        let fetched = range::read(here, &query).await?;
+
+        let before = next;
+        for (header, batch) in fetched.values().flat_map(Fetched::batches) {
             if header.partition_leader_epoch >= origin.first_epoch() && !header.is_control() {
                 // Clients wrote this after the switch.
                 return Ok(spans);

@@ -14,8 +14,10 @@ mod groups;
 mod needs;
 mod offsets;
 mod once;
+mod produce;
 mod records;
 mod replay;
+mod resend;
 mod schemas;
 mod seen;
 mod topics;
@@ -27,6 +29,7 @@ use std::{collections::BTreeMap, str::FromStr, time::Duration};
 use futures::future::BoxFuture;
 use maud::{Markup, html};
 use tokio::time::{sleep, timeout};
+use vltava_search::number::parse_grouped;
 
 use self::{
     form::Field,
@@ -132,6 +135,7 @@ struct Call<'a> {
 fn find(name: &str) -> Option<&'static Action> {
     let all = [
         topics::ACTIONS,
+        produce::ACTIONS,
         records::ACTIONS,
         replay::ACTIONS,
         offsets::ACTIONS,
@@ -193,7 +197,7 @@ impl Query {
         name: &str,
     ) -> Result<Option<T>, AdminError> {
         let parse = |text: &str| {
-            text.parse().ok().filter(|n| *n >= T::default()).ok_or_else(|| {
+            parse_grouped(text).filter(|n| *n >= T::default()).ok_or_else(|| {
                 AdminError::Usage(format!("Invalid {name} {text}: use a number from 0."))
             })
         };
@@ -287,14 +291,16 @@ impl Page {
         {
             return self.unbound(viewer, action, &input, &e);
         }
-        if name == "produce"
-            && input.given("topic").is_some()
-            && let Err(e) = Box::pin(self.draft(viewer, &mut input)).await
-        {
-            return self.unbound(viewer, action, &input, &e);
+        let mut notes = Markup::default();
+        if name == "produce" && input.given("topic").is_some() {
+            match Box::pin(self.draft(viewer, action, &mut input)).await {
+                Ok(drafted) => notes = drafted,
+                Err(e) => return self.unbound(viewer, action, &input, &e),
+            }
         }
 
         let mut form = self.render_form(action, &input, None);
+        form.content = html! { (notes) (form.content) };
         form.aside = self.current_values(viewer, name, &input).await;
         form
     }

@@ -3,6 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use vltava_search::{
+    number::parse_grouped,
+    time::{TIME_RULE, parse_time},
+};
+
 use super::{
     Action, Binding, Call, Needs, Outcome,
     form::{
@@ -21,7 +26,6 @@ use crate::{
     metadata::acls::{Operation, ResourceKind},
     now_ms,
     query::{Query, link},
-    records::parse_time,
     table::{
         Cell,
         Column::{Number, Text},
@@ -55,14 +59,16 @@ fn command(q: &Query) -> String {
     let scope = q
         .given("topic")
         .map_or_else(|| " --all-topics".to_owned(), |_| q.option("--topic", "topic"));
+    let amount =
+        parse_grouped(q.get("value")).map_or_else(|| q.word("value"), |n: i64| n.to_string());
     let target = match q.get("to") {
         "time" => {
             let time = parse_time(q.get("value").trim(), now_ms())
                 .map(|ms| Civil::from_unix_ms(ms).to_string().replace(' ', "T").replace(',', "."));
             format!("--to-datetime {}", quote(time.as_deref().unwrap_or("TIME")))
         }
-        "offset" => format!("--to-offset {}", q.word("value")),
-        "shift" => format!("--shift-by {}", q.word("value")),
+        "offset" => format!("--to-offset {amount}"),
+        "shift" => format!("--shift-by {amount}"),
         end => format!("--to-{end}"),
     };
     format!(
@@ -160,9 +166,8 @@ async fn preview(
         None => old.keys().cloned().collect(),
     };
     let given = match to {
-        "time" => parse_time(value, now_ms())
-            .ok_or("use an age such as 2h, or UTC as in 2026-01-31 14:30"),
-        "offset" | "shift" => value.parse().map_err(|_| "use a whole number"),
+        "time" => parse_time(value, now_ms()).ok_or(TIME_RULE),
+        "offset" | "shift" => parse_grouped(value).ok_or("use a whole number"),
         _ => value.is_empty().then_some(0).ok_or("leave it empty"),
     };
     let given = given.map_err(|rule| {

@@ -9,6 +9,7 @@ use std::{collections::BTreeMap, time::Duration};
 use maud::html;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
+use vltava_search::decoder::Decoder;
 
 use super::{
     Action, Binding, Call, Needs, Outcome,
@@ -28,7 +29,6 @@ use crate::{
     query::link,
     records::{
         Entry, Output,
-        decoder::Decoder,
         walk::{Selection, Span, Walk},
     },
     table::{
@@ -56,8 +56,11 @@ pub(super) const ACTIONS: &[Action] = &[
             optional("target", "To the topic", Line("the one that each dead letter came from")),
             optional("find", "Find", Line("all records")),
             optional("as", "As", Choice(&["text", "json", "hex"])),
+            optional("exception", "Exception of the dead letters", Line("any")),
+            optional("undecodable", "Undecodable records", Choice(&["fail", "skip"])),
             optional("partition", "Partition, or a range", Line("all")),
             optional("time", "From time (UTC)", Line("the start")),
+            optional("until", "To time (UTC)", Line("the end")),
             optional("offset", "From offset", Line("the start")),
             optional("key-as", "Key decoder for the search", Choice(Decoder::NAMES)),
             optional("value-as", "Value decoder for the search", Choice(Decoder::NAMES)),
@@ -127,9 +130,7 @@ async fn replay(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
 }
 
 fn copy_of(call: &Call<'_>, partition: i32, entry: &Entry) -> Result<NewRecord, AdminError> {
-    let record = entry.record().ok_or_else(|| "it is corrupt".to_owned());
-    let copy = record.and_then(|record| NewRecord::copy_of(&record, call.input.given("target")));
-    copy.map_err(|why| {
+    entry.copy(call.input.given("target")).map_err(|why| {
         AdminError::Usage(format!("Offset {} of partition {partition}: {why}.", entry.offset))
     })
 }
@@ -165,10 +166,13 @@ async fn preview(call: &mut Call<'_>, selection: Selection) -> Result<Outcome, A
             tokio::task::coop::consume_budget().await;
         }
     }
+
+    let skipped = (walk.skipped() > 0).then(|| {
+        format!(" It skips {} that the search could not decode.", count(walk.skipped(), "record"))
+    });
     if plan.records == 0 {
-        return Err(AdminError::usage(
-            "No committed record before the last stable offset matches.",
-        ));
+        let none = "No committed record before the last stable offset matches.".to_owned();
+        return Err(AdminError::Usage(none + &skipped.unwrap_or_default()));
     }
 
     let targets = table([Text("To the topic"), Number("Records")], &plan.targets, |(name, to)| {
@@ -179,6 +183,7 @@ async fn preview(call: &mut Call<'_>, selection: Selection) -> Result<Outcome, A
             "This replays " b { (count(plan.records, "committed record")) }
             ", and none that arrive from now on."
         }
+        @if let Some(text) = skipped { p.notice { (text) } }
         @if unstable > 0 { p.notice {
             "A transaction is open: the last " (number(unstable)) " offsets are left out."
         } }

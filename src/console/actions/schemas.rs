@@ -10,6 +10,7 @@ use vltava_registry::{
     subject::escape,
 };
 use vltava_schema::{SOURCES_MAX, Schema, frame};
+use vltava_search::Missing;
 
 use super::{
     Action, Binding, Call, Needs, Outcome,
@@ -153,6 +154,41 @@ impl Call<'_> {
         encoded.await.flatten().map_err(|why| {
             AdminError::Usage(format!("The record does not match {subject}: {why}."))
         })
+    }
+
+    /// The same in schema `id` of the registry that decodes records.
+    pub(super) async fn encode_by_id(
+        &self,
+        id: i32,
+        message: Option<&str>,
+        json: String,
+    ) -> Result<Vec<u8>, AdminError> {
+        let unusable = |why: &str| AdminError::Usage(format!("Schema {id} cannot be used: {why}"));
+        let registry =
+            self.node.registry.as_ref().ok_or_else(|| unusable("there is no registry."))?;
+        let schema = match Box::pin(registry.for_writing(id, self.viewer.registry_user())).await {
+            Ok(schema) => schema,
+            Err(Missing::Unknown) => return Err(unusable("the registry does not have it.")),
+            Err(Missing::Invalid(why) | Missing::Unavailable(why)) => return Err(unusable(&why)),
+        };
+
+        let message = message.map(str::to_owned);
+        let payload = worker::run(move || encode_shown(&schema, &json, message.as_deref())).await;
+        payload.flatten().map(|payload| frame::join(id, &payload)).map_err(|why| {
+            AdminError::Usage(format!("The record does not match schema {id}: {why}."))
+        })
+    }
+}
+
+pub(super) fn encode_shown(
+    schema: &Schema,
+    json: &str,
+    message: Option<&str>,
+) -> Result<Vec<u8>, String> {
+    match message {
+        None => schema.encode_shown(json.as_bytes()),
+        Some(_) if schema.format_name() == "Protobuf" => schema.encode(json.as_bytes(), message),
+        Some(name) => Err(format!("only Protobuf has messages, so remove {name} after the id")),
     }
 }
 

@@ -6,22 +6,26 @@ use vltava_client::{
     ClientError,
     producer::{Outgoing, Producer},
 };
+use vltava_search::dead_letters;
 
-use crate::{Page, admin::AdminError, base::ErrorCode, record::Record, records::dead_letters};
+use crate::{Page, admin::AdminError, base::ErrorCode, records::Entry};
 
 const HEADERS_MAX: i32 = 10_000;
+
+pub(super) type Headers = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
 pub(super) struct NewRecord {
     pub(super) topic: String,
     pub(super) partition: Option<i32>,
     pub(super) key: Option<Vec<u8>>,
     pub(super) value: Option<Vec<u8>>,
-    pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    pub(super) headers: Headers,
 }
 
-impl NewRecord {
+impl Entry {
     /// A copy for `target`, or without one the dead letter as it was before it failed.
-    pub(super) fn copy_of(record: &Record<'_>, target: Option<&str>) -> Result<Self, String> {
+    pub(super) fn copy(&self, target: Option<&str>) -> Result<NewRecord, String> {
+        let record = &self.record().ok_or("it is corrupt")?;
         if record.headers_count > HEADERS_MAX {
             return Err(format!("a copy may have {HEADERS_MAX} headers"));
         }
@@ -30,7 +34,10 @@ impl NewRecord {
         let topic = topic.ok_or("it is no dead letter, so name a topic")?.to_owned();
         // Share groups can leave the key and the value out.
         if origin.is_some() && record.key.is_none() && record.value.is_none() {
-            return Err("the dead letter is empty, so copy the original record".to_owned());
+            return Err(
+                "the dead letter is empty, so use Edit and resend, which loads its original"
+                    .to_owned(),
+            );
         }
 
         let headers = record
@@ -38,7 +45,7 @@ impl NewRecord {
             .filter(|(name, _)| origin.is_none() || !dead_letters::is_diagnostic(name))
             .map(|(name, value)| (name.to_vec(), value.map(Vec::from)))
             .collect();
-        Ok(Self {
+        Ok(NewRecord {
             topic,
             partition: origin.and_then(|origin| origin.partition),
             key: record.key.map(Vec::from),
@@ -46,7 +53,9 @@ impl NewRecord {
             headers,
         })
     }
+}
 
+impl NewRecord {
     /// Leaves the partition to the key if the topic does not have the original one.
     pub(super) fn fit(&mut self, partitions: usize) {
         self.partition.take_if(|n| !usize::try_from(*n).is_ok_and(|n| n < partitions));

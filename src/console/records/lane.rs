@@ -10,15 +10,9 @@ use std::{
 };
 
 use bytes::Bytes;
+use vltava_client::range::Fetched;
 
-use crate::{
-    record::{
-        BatchHeader, EndTxnMarker, Record, Records, Scratch,
-        batch::{BatchError, batches},
-        records::section,
-    },
-    wire::api::fetch::AbortedTransaction,
-};
+use crate::record::{BatchHeader, EndTxnMarker, Record, Records, Scratch, records::section};
 
 /// What one batch may become when it is decompressed.
 const INFLATED_BYTES_MAX: usize = 32 << 20;
@@ -63,18 +57,6 @@ impl Entry {
     }
 }
 
-/// The response to a Fetch.
-#[derive(Debug, Default)]
-pub(super) struct Fetched {
-    pub(super) bytes: Bytes,
-    /// The limit of the request.
-    pub(super) bytes_max: usize,
-    /// Only a `read_committed` fetch has them.
-    pub(super) aborted: Option<Vec<AbortedTransaction>>,
-    /// The offset that the response could not go beyond.
-    pub(super) visible_end: i64,
-}
-
 #[derive(Debug)]
 pub(super) struct Lane {
     pub(super) partition: i32,
@@ -84,6 +66,8 @@ pub(super) struct Lane {
     is_backward: bool,
     window: i64,
     pub(super) queue: VecDeque<Entry>,
+    /// The fetched and decompressed bytes that the queue refers to, until it is empty.
+    queued_bytes: usize,
     /// Why the lane cannot continue.
     pub(super) failure: Option<String>,
     /// The first batch that was skipped, and why.
@@ -105,6 +89,7 @@ impl Lane {
             is_backward,
             window,
             queue,
+            queued_bytes: 0,
             failure: None,
             skipped: None,
         }
@@ -149,17 +134,7 @@ impl Lane {
     /// work in bytes.
     pub(super) fn accept(&mut self, fetched: &Fetched, queued_max: usize) -> usize {
         let (from, end) = (self.next_fetch().0, self.unread.end);
-        let mut whole = Vec::new();
-        for batch in batches(&fetched.bytes) {
-            match batch {
-                Ok(batch) => whole.push(batch),
-                Err(BatchError::Truncated { .. }) if !whole.is_empty() => break,
-                Err(e) => {
-                    self.failure = Some(format!("a batch after offset {from} is corrupt: {e}"));
-                    return fetched.bytes.len();
-                }
-            }
-        }
+        let whole: Vec<_> = fetched.batches().collect();
         let reached = whole.last().map_or(fetched.visible_end, |(last, _)| last.next_offset());
         let mut work = fetched.bytes.len();
         if reached <= from {
@@ -219,7 +194,12 @@ impl Lane {
         } else {
             self.unread.start = done.end;
         }
+        self.queued_bytes = work;
         work
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        if self.queue.is_empty() { 0 } else { self.queued_bytes }
     }
 
     /// The next `room` records of a batch within `range`, in the lane's order, and the batch's size.
@@ -327,7 +307,10 @@ fn read_marker(header: &BatchHeader, batch: &[u8]) -> Option<Outcome> {
 #[cfg(test)]
 mod tests {
     use super::{Outcome::*, *};
-    use crate::record::{BatchBuilder, batch::assign};
+    use crate::{
+        record::{BatchBuilder, batch::assign},
+        wire::api::fetch::AbortedTransaction,
+    };
 
     fn data(offset: i64, producer: i64) -> Bytes {
         let mut batch =

@@ -1,11 +1,11 @@
 //! A line for each record, which opens to its key, value and headers. Synchronous.
 
 use maud::{Markup, html};
+use vltava_search::dead_letters::Origin;
 
 use super::{
-    dead_letters::Origin,
     lane::Outcome,
-    scan::{Field, Message},
+    scan::{Field, Message, Scan},
     view::View,
 };
 use crate::{
@@ -16,14 +16,16 @@ use crate::{
 
 impl View<'_> {
     /// `gaps` are items that follow the records.
-    pub(super) fn list(&self, messages: &[Message], is_open: bool, gaps: &Markup) -> Markup {
+    pub(super) fn list(&self, scan: &Scan, is_open: bool, gaps: &Markup) -> Markup {
         html! {
             div.line.heads.selectable[self.offers_copy] aria-hidden="true" {
                 span { "Partition" } span { "Offset" } span { "Time" }
-                span { "Key" } span { "Value" }
+                span { "Key" }
+                @if scan.request.columns.is_empty() { span { "Value" } }
+                @else { span.cells { @for name in &scan.request.columns { span { (name) } } } }
             }
             ol.records.selectable[self.offers_copy] {
-                @for message in messages { (self.record(message, is_open)) }
+                @for message in &scan.found { (self.record(message, scan, is_open)) }
                 (gaps)
             }
             @if self.offers_copy {
@@ -36,7 +38,7 @@ impl View<'_> {
         }
     }
 
-    fn record(&self, m: &Message, is_open: bool) -> Markup {
+    fn record(&self, m: &Message, scan: &Scan, is_open: bool) -> Markup {
         let preview = |field: Option<&Field>| match field {
             Some(field) => html! { (field.preview) },
             None => html! { i.quiet { "null" } },
@@ -52,12 +54,8 @@ impl View<'_> {
                     span.offset { (m.offset) }
                     span.quiet { @if m.timestamp >= 0 { (time(m.timestamp)) } }
                     code { (preview(m.key.as_ref())) }
-                    code {
-                        span.outcome { @if let Some(mark) = m.outcome.mark() {
-                            span.tag.unknown { (mark) } " "
-                        } }
-                        (preview(m.value.as_ref()))
-                    }
+                    @if m.cells.is_empty() { code { (marks(m)) (preview(m.value.as_ref())) } }
+                    @else { code.cells { (cells(m, &scan.request.columns)) } }
                 }
                 (self.content(m))
             }
@@ -72,6 +70,8 @@ impl View<'_> {
         let place = format!("{partition}-{offset}");
         let resend =
             [("topic", self.query.get("topic")), (TOPIC_ID, &self.topic_id), ("from", &place)];
+        // A dead letter goes to another topic.
+        let may_resend = if m.origin.is_some() { self.offers_repair } else { self.offers_resend };
 
         html! { div.content {
             dl {
@@ -89,7 +89,7 @@ impl View<'_> {
             }
             p.pager {
                 a href=(self.link(&single)) { "Link to the whole record" }
-                @if self.offers_resend && m.outcome == Outcome::Final {
+                @if may_resend && m.outcome == Outcome::Final {
                     a href=(link("/do/produce", &resend)) { "Edit and resend" }
                 }
                 @if let Some(origin) = &m.origin { (original(origin)) }
@@ -111,6 +111,25 @@ impl View<'_> {
             }
         }
     }
+}
+
+fn marks(m: &Message) -> Markup {
+    html! {
+        span.outcome { @if let Some(mark) = m.outcome.mark() { span.tag.unknown { (mark) } " " } }
+        @if let Some(name) = m.exception.as_deref().filter(|name| *name != "unknown") {
+            @let class = name.rsplit('.').next().filter(|_| !name.contains(' '));
+            @if m.cells.is_empty() { span.tag.bad title=(name) { (class.unwrap_or(name)) } " " }
+        }
+    }
+}
+
+fn cells(m: &Message, columns: &[String]) -> Markup {
+    html! { @for (index, (name, cell)) in columns.iter().zip(&m.cells).enumerate() {
+        span data-name=(name) {
+            @if index == 0 { (marks(m)) }
+            @match cell { Some(text) => (text), None => i.quiet { "absent" } }
+        }
+    } }
 }
 
 fn original(Origin { topic, partition, offset }: &Origin) -> Markup {

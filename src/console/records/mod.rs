@@ -1,23 +1,16 @@
 //! The records of a topic: browsing, search and live tail.
 //!
 //! A request does a bounded amount of work and keeps no state: links carry the position in each
-//! partition. Only a [`walk`], for a download or a replay, goes on to the end of a search.
+//! partition, and the [`tally`] of a search. A [`walk`], for a download or a replay, goes on by itself.
 
-mod binary;
-pub(crate) mod dead_letters;
-pub(crate) mod decoder;
-mod encoding;
-pub(crate) mod export;
 mod fetch;
 mod lane;
-pub mod lines;
 mod list;
 mod pending;
-mod reading;
 mod request;
 mod scan;
 mod tail;
-mod text;
+mod tally;
 mod view;
 pub(crate) mod walk;
 
@@ -26,23 +19,21 @@ use std::{collections::BTreeMap, ops::Range, time::Duration};
 use tokio::time::{Instant, timeout};
 
 pub(super) use self::{
-    fetch::{first_timestamp, with_record},
+    fetch::{entry_at, first_timestamp},
     lane::Entry,
-    request::{parse_positions, parse_time},
+    request::parse_positions,
     scan::Output,
-    text::{parse_hex, pretty},
 };
 use self::{
     lane::Lane,
     pending::Pending,
     request::Request,
     scan::{Need, Scan, Terms},
-    text::{Form, Wanted},
     view::View,
 };
 use super::{
     Page, Shown, Viewer,
-    cluster::{Cluster, Leaders, leaders, topic_name, unavailable},
+    cluster::{Cluster, Leaders, leaders, unavailable},
     query::Query,
     worker,
 };
@@ -97,6 +88,7 @@ impl Page {
             topic_id: topic.topic_id.to_string(),
             offers_copy: offers("copy") && query.get("tail").is_empty(),
             offers_resend: offers("produce"),
+            offers_repair: offers("copy"),
             links_schemas: self.registry.as_ref().is_some_and(Registry::is_own),
         };
 
@@ -108,7 +100,9 @@ impl Page {
             Ok(request) => request,
             Err(why) => return Ok(view.rejection(&why)),
         };
-        if view.is_replaced() {
+        if view.is_replaced() && request.so_far.is_some() {
+            return Ok(view.rejection("The topic was deleted and created again: search again."));
+        } else if view.is_replaced() {
             request.cursor.clear();
         }
 
@@ -117,41 +111,47 @@ impl Page {
         let mut leaders = leaders([&topic]);
         leaders.retain(|tp, _| request.partitions.contains(&tp.partition));
         let (ranges, lanes) = plan(cluster, &leaders, &request).await;
-        let terms = self.terms(&topic, &request);
-        let scan = self.scan(cluster, viewer, &leaders, name, Scan::new(terms, lanes)).await;
-        let scan = scan.map_err(unavailable)?;
+        let scan = self.new_scan(&topic, request, lanes);
+        let scan = self.scan(cluster, viewer, &leaders, name, scan).await.map_err(unavailable)?;
 
-        if request.wanted != Wanted::All
-            && !request.is_tail
-            && scan.found.is_empty()
-            && scan.terms.form == Form::Text
-            && query.get("find").contains(['<', '>', '=', '~'])
-        {
+        if view.is_query_as_text(&scan) {
             cluster
                 .warn("This was a search for text. To compare fields, search as json.".to_owned());
         }
         view::warnings(&ranges, &scan).into_iter().for_each(|text| cluster.warn(text));
-        Ok(view.results(&request, &ranges, &scan))
+        Ok(view.results(&ranges, &scan))
     }
 
-    /// The terms of a page.
-    fn terms(&self, topic: &MetadataResponseTopic, request: &Request) -> Terms {
-        let is_search = request.wanted != Wanted::All;
-        let listed = if request.is_tail && !request.cursor.is_empty() { TAIL_SHOWN } else { SHOWN };
-        Terms {
-            wanted: request.wanted.clone(),
-            from_ms: request.time,
-            form: request.form,
-            decoders: request.decoders,
+    /// With the terms of a page.
+    fn new_scan(
+        &self,
+        topic: &MetadataResponseTopic,
+        mut request: Request,
+        lanes: Vec<Lane>,
+    ) -> Box<Scan> {
+        request.search.uses_schemas &= self.registry.is_some() && !topic.is_internal;
+        let records_max = match &request.so_far {
+            _ if request.is_single => 1,
+            _ if request.is_tail && !request.cursor.is_empty() => TAIL_SHOWN,
+            Some(earlier) => SHOWN.saturating_sub(earlier.found).max(1),
+            None => SHOWN,
+        };
+
+        // Each request opens connections, and drops what it has fetched ahead. So the first is short, to
+        // show the page soon, and the others read more.
+        let work_max = match request.so_far {
+            Some(_) => 512 << 20,
+            None if request.is_tail && request.is_search() => 16 << 20,
+            None => 64 << 20,
+        };
+        let terms = Terms {
             output: Output::Messages,
-            is_backward: request.is_backward,
-            decodes: self.registry.is_some() && !topic.is_internal,
-            internal: binary::internal_table(topic_name(topic)),
-            records_max: if request.is_single { 1 } else { listed },
+            records_max,
             shown_bytes: if request.is_single { 1 << 20 } else { 4 << 10 },
-            work_max: if request.is_tail && is_search { 16 << 20 } else { 64 << 20 },
+            work_max,
             time_max: Duration::from_secs(if request.is_tail { 2 } else { 4 }),
-        }
+        };
+        Box::new(Scan::new(request, terms, lanes))
     }
 
     /// Gives `scan` what it needs until it is done.
@@ -161,15 +161,18 @@ impl Page {
         viewer: &Viewer,
         leaders: &Leaders,
         topic: &str,
-        mut scan: Scan,
-    ) -> Result<Scan, String> {
-        let share = if scan.terms.wanted == Wanted::All { 2 << 20 } else { 8 << 20 };
+        mut scan: Box<Scan>,
+    ) -> Result<Box<Scan>, String> {
+        let share = if scan.request.is_search() { 8 << 20 } else { 2 << 20 };
         let bytes_max = (share / scan.lanes.len().max(1)).clamp(32 << 10, fetch::BYTES_MAX);
         let mut lookup_time = Duration::ZERO;
         let mut pending = Pending::new();
         loop {
             let need;
             (need, scan) = pending.during(worker::run(move || (scan.advance(), scan))).await?;
+
+            let began = Instant::now();
+            let has_time = lookup_time < LOOKUP_TIME && scan.registry_problem.is_none();
             match (need, &self.registry) {
                 (Need::Records(indexes), _) => {
                     let read = |lane: &Lane| {
@@ -187,10 +190,11 @@ impl Page {
                         pending.start(index, read(&scan.lanes[index]));
                     }
                     scan.fetched = pending.take(&indexes).await;
+                    continue;
                 }
                 (Need::Schema { id, may_query }, Some(registry)) => {
-                    let (began, mut found) = (Instant::now(), registry.cached(id));
-                    let queries = found.is_none() && may_query && lookup_time < LOOKUP_TIME;
+                    let mut found = registry.cached(id);
+                    let queries = found.is_none() && may_query && has_time;
                     if queries {
                         found = Some(pending.during(registry.lookup(id)).await);
                     }
@@ -199,11 +203,16 @@ impl Page {
                         found = Some(pending.during(check).await);
                     }
                     scan.add_schema(id, found, queries);
-                    lookup_time += began.elapsed();
-                    scan.deadline += began.elapsed();
                 }
+                (Need::KeyIds(subject), Some(registry)) if has_time => {
+                    let found = pending.during(Box::pin(registry.ids_of(&subject))).await;
+                    scan.add_key_ids(subject, Some(found));
+                }
+                (Need::KeyIds(subject), _) => scan.add_key_ids(subject, None),
                 _ => return Ok(scan),
             }
+            lookup_time += began.elapsed();
+            scan.deadline += began.elapsed();
         }
     }
 }

@@ -1,10 +1,13 @@
-// The record viewer: folded and colored JSON, and the live tail. A record's text only ever becomes
-// text nodes.
+// The record viewer: folded and colored JSON, long searches and the live tail. A record's text only
+// ever becomes text nodes.
 
-import { load, patch, reportStale, sleep } from './console.js';
+import { load, patch, reportStale, sleep, zoneAt } from './console.js';
 
 const TAIL_SECONDS = 1;
 const TAIL_ROWS_MAX = 1000;
+const RETRY_SECONDS = 2;
+/** A date, with the year first or after dots, and perhaps a time of day. */
+const WITHOUT_ZONE = /^(?:(\d{4})[-/]?(\d\d?)[-/]?(\d\d?)|(\d\d?)\. *(\d\d?)\. *(\d{4}))(?:(?:T| +)(\d\d?)[\d:.,]*)?$/i;
 const TOKEN = /("(?:[^"\\]|\\.)*")(:)?|true|false|null|-?\d[\d.eE+-]*/g;
 
 function element(tag, className, text = '') {
@@ -98,6 +101,65 @@ async function follow(tail) {
   }
 }
 
+/** Adds the next part of a search. Its totals and its position move together with its records. */
+function addResults(main) {
+  if (!main.querySelector('#status')) {
+    throw new Error(main.querySelector(':scope > p')?.textContent ?? 'the search failed.');
+  }
+  for (const part of ['#status', '#rest', '#warnings', 'footer']) {
+    patch(document.querySelector(part), main.querySelector(part));
+  }
+  document.querySelector('.records').append(...main.querySelector('.records').children);
+  foldOpenRecords();
+}
+
+/** Continues a search, one request at a time, for as long as the server names a next one. */
+async function search(controls) {
+  const status = document.querySelector('#status');
+  const [button, progress] = controls.children;
+  let isStopped = false;
+  button.addEventListener('click', () => {
+    isStopped = !isStopped;
+    button.textContent = isStopped ? 'Resume' : 'Stop';
+  });
+  controls.hidden = false;
+
+  while (status.dataset.next) {
+    const { read, left, next } = status.dataset;
+    progress.value = Number(read) / (Number(read) + Number(left));
+    while (isStopped) await sleep(0.1);
+    try {
+      const main = await load(next);
+      if (!isStopped) addResults(main);
+      reportStale('');
+    } catch (error) {
+      reportStale(error.message);
+      await sleep(RETRY_SECONDS);
+    }
+  }
+  controls.remove();
+}
+
+/** Times are typed in the zone in which they are shown. To the server, one without a zone is UTC. */
+function typeLocally(input) {
+  const addZone = (zoneOf) => {
+    const text = input.value.trim();
+    const parts = /\D/.test(text) && text.match(WITHOUT_ZONE);
+    if (!parts) return;
+
+    const [year, month, day] = parts[1] ? parts.slice(1, 4) : parts.slice(4, 7).reverse();
+    const zone = zoneOf(new Date(year, month - 1, day, parts[7] ?? 0));
+    input.value = `${text}${parts[7] ? '' : ' 00:00'} ${zone}`;
+  };
+  if (input.value === input.defaultValue) addZone(() => 'UTC');
+  input.form.addEventListener('submit', () => addZone(zoneAt));
+
+  const label = input.previousSibling;
+  label.data = label.data.replace('UTC', Intl.DateTimeFormat().resolvedOptions().timeZone);
+}
+
 document.addEventListener('toggle', foldOpenRecords, true);
 foldOpenRecords();
 document.querySelectorAll('#tail').forEach(follow);
+document.querySelectorAll('#searching').forEach(search);
+document.querySelectorAll('input[name=time], input[name=until]').forEach(typeLocally);

@@ -2,35 +2,63 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use super::{
-    decoder::Decoder,
-    text::{Form, Wanted},
+use vltava_search::{
+    Search,
+    number::parse_grouped,
+    text::Wanted,
+    time::{TIME_RULE, parse_time},
 };
-use crate::{base::civil::Civil, query::Query};
+
+use super::tally::{self, Tally};
+use crate::query::Query;
 
 /// How many partitions one view reads. Their positions have to fit into a URL.
 pub(super) const PARTITIONS_MAX: i32 = 256;
 const FIND_BYTES_MAX: usize = 1_000;
+const COLUMNS_MAX: usize = 8;
+const INVALID_LINK: &str = "The position in this link is invalid: start the search again.";
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Request {
     pub(super) partitions: RangeInclusive<i32>,
     pub(super) offset: Option<i64>,
     /// In milliseconds since the Unix epoch.
     pub(super) time: Option<i64>,
-    pub(super) wanted: Wanted,
+    /// The first time that no longer matches.
+    pub(super) until: Option<i64>,
+    pub(super) search: Search,
+    /// Only the dead letters of this exception match.
+    pub(super) exception: Option<String>,
+    /// Whether the matches are only counted, by their exceptions.
+    pub(super) is_grouped: bool,
+    /// Whether a download or a replay leaves out what the search cannot decode.
+    pub(super) skips: bool,
+    /// The fields that are shown in place of the value.
+    pub(super) columns: Vec<String>,
     pub(super) is_backward: bool,
     pub(super) is_tail: bool,
     /// Whether only the record at `offset` is shown, at length.
     pub(super) is_single: bool,
     /// Where the previous page stopped, or the previous load of a tail ended.
     pub(super) cursor: BTreeMap<i32, i64>,
-    pub(super) form: Form,
-    /// For keys and for values.
-    pub(super) decoders: [Decoder; 2],
+    /// Of the earlier requests of this search.
+    pub(super) so_far: Option<Tally>,
 }
 
 impl Request {
+    /// Whether it may have to read many more records than it shows.
+    pub(super) fn is_search(&self) -> bool {
+        self.search.wanted != Wanted::All
+            || self.until.is_some()
+            || self.exception.is_some()
+            || self.is_grouped
+    }
+
+    /// Timestamps can be out of order, so offsets are not enough.
+    pub(super) fn covers(&self, timestamp: i64) -> bool {
+        self.time.is_none_or(|from| from <= timestamp) && self.until.is_none_or(|to| timestamp < to)
+    }
+
     /// `count` is the number of the topic's partitions.
     ///
     /// # Errors
@@ -38,18 +66,21 @@ impl Request {
     pub(super) fn parse(query: &Query, count: i32, now_ms: i64) -> Result<Self, String> {
         let given = |name| Some(query.get(name).trim()).filter(|text| !text.is_empty());
         let offset = given("offset").map(|text| {
-            let offset = text.parse().ok().filter(|offset| *offset >= 0);
+            let offset = parse_grouped(text).filter(|offset: &i64| *offset >= 0);
             offset.ok_or_else(|| format!("Offset {text} is invalid: use a whole number from 0."))
         });
-        let time = given("time").map(|text| {
-            parse_time(text, now_ms).ok_or_else(|| {
-                format!(
-                    "Time {text} is invalid: use UTC as in 2026-01-31 14:30, an age as in 15m, 2h \
-                     or 7d, or milliseconds since 1970."
-                )
-            })
-        });
-        let (offset, time, find) = (offset.transpose()?, time.transpose()?, query.get("find"));
+        let offset = offset.transpose()?;
+
+        let parse = |text| {
+            parse_time(text, now_ms).ok_or_else(|| format!("Time {text} is invalid: {TIME_RULE}."))
+        };
+        let time = given("time").map(parse).transpose()?;
+        let until = given("until").map(parse).transpose()?;
+        if time.zip(until).is_some_and(|(from, to)| from >= to) {
+            return Err("The times are invalid: From time must be before To time.".to_owned());
+        }
+
+        let find = query.get("find");
         if find.len() > FIND_BYTES_MAX {
             return Err(format!(
                 "The search text is too long: use {FIND_BYTES_MAX} bytes at most."
@@ -64,21 +95,35 @@ impl Request {
             Some(other) => return Err(format!("Order {other} is invalid: use newest or oldest.")),
         };
 
-        let form = Form::named(query.get("as"));
-        let decoder = |field| Decoder::parse(field, query.get(field));
+        let [topic, form, key_as, value_as] =
+            ["topic", "as", "key-as", "value-as"].map(|name| query.get(name));
+        let so_far = given(tally::FIELD).map(serde_json::from_str).transpose();
         Ok(Self {
-            partitions: parse_partitions(given("partition"), count, query.get("topic"))?,
+            partitions: parse_partitions(given("partition"), count, topic)?,
             offset,
             time,
-            wanted: Wanted::parse(form, find)?,
+            until,
+            search: Search::new(topic, find, form, key_as, value_as)?,
+            exception: given("exception").map(str::to_owned),
+            is_grouped: given("grouped").is_some(),
+            skips: given("undecodable") == Some("skip"),
+            columns: parse_columns(query.get("columns"))?,
             is_backward: is_backward || is_tail,
             is_tail,
             is_single: given("single").is_some() && offset.is_some(),
             cursor: parse_positions(query.get("at"))?.into_iter().collect(),
-            form,
-            decoders: [decoder("key-as")?, decoder("value-as")?],
+            so_far: so_far.map_err(|_| INVALID_LINK)?,
         })
     }
+}
+
+fn parse_columns(text: &str) -> Result<Vec<String>, String> {
+    let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
+    let names: Vec<_> = names.map(str::to_owned).collect();
+    if names.len() > COLUMNS_MAX || text.len() > FIND_BYTES_MAX {
+        return Err(format!("There are too many columns: name {COLUMNS_MAX} fields at most."));
+    }
+    Ok(names)
 }
 
 /// One partition or a range; without either, all as far as they fit.
@@ -115,68 +160,12 @@ pub(crate) fn parse_positions(text: &str) -> Result<Vec<(i32, i64)>, String> {
         Some((partition.parse().ok()?, offset.parse().ok().filter(|offset| *offset >= 0)?))
     };
     let pairs: Option<_> = text.split_terminator('.').map(pair).collect();
-    pairs.ok_or_else(|| "The position in this link is invalid: start the search again.".to_owned())
-}
-
-/// An age, epoch milliseconds, or a date with an optional time and zone, as this console, ISO 8601 and
-/// logs write it.
-pub fn parse_time(text: &str, now_ms: i64) -> Option<i64> {
-    let digits =
-        |text: &str| text.parse::<u32>().ok().filter(|_| !text.starts_with('+')).map(i64::from);
-    for (unit, ms) in [('s', 1_000), ('m', 60_000), ('h', 3_600_000), ('d', 86_400_000)] {
-        if let Some(age) = text.strip_suffix(unit).and_then(|count| digits(count.trim_end())) {
-            return Some(now_ms.saturating_sub(age * ms).max(0));
-        }
-    }
-    if let Ok(ms) = text.parse::<u64>() {
-        return ms.try_into().ok();
-    }
-    let (date, time) = text.split_once(['T', ' ']).unwrap_or((text, "0:0"));
-    let date: Vec<_> = date.split('-').map(digits).collect::<Option<_>>()?;
-    let [year, month, day] = date[..] else { return None };
-    let clock = |text: &str| {
-        let parts: Vec<_> = text.trim().split(':').map(digits).collect::<Option<_>>()?;
-        match parts[..] {
-            [hour @ ..24, minute @ ..60] => Some((hour * 60 + minute) * 60_000),
-            [hour @ ..24, minute @ ..60, second @ ..60] => {
-                Some(((hour * 60 + minute) * 60 + second) * 1000)
-            }
-            _ => None,
-        }
-    };
-    let (time, zone) = match (time.split_once('+'), time.split_once('-')) {
-        (Some((time, zone)), _) => (time, clock(zone)?),
-        (_, Some((time, zone))) => (time, -clock(zone)?),
-        _ => (time.trim_end_matches("UTC").trim_end_matches('Z'), 0),
-    };
-    let (time, fraction) = time.trim().split_once(['.', ',']).unwrap_or((time, "0"));
-    let fraction = digits(fraction).and_then(|_| digits(&format!("{fraction:0<3.3}")))?;
-    Some((Civil::midnight_ms(year, month, day)? + clock(time)? + fraction - zone).max(0))
+    pairs.ok_or_else(|| INVALID_LINK.to_owned())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn times_are_read_as_people_and_logs_write_them() {
-        for (text, ms) in [
-            ("1970-01-02", 86_400_000),
-            ("1970-01-01 00:01", 60_000),
-            ("1970-01-01 00:00:01,250", 1_250),
-            ("1970-01-01T00:00:01.5Z", 1_500),
-            ("1970-01-01T02:00:00+01:00", 3_600_000),
-            ("1970-01-01 00:00 -00:30", 1_800_000),
-            ("15m", 100_000),
-            ("4000000000d", 0),
-            ("1234", 1_234),
-        ] {
-            assert_eq!(parse_time(text, 1_000_000), Some(ms), "{text}");
-        }
-        for text in ["soon", "-5", "2026-02-30", "2026-01-01 24:00", "2026-01-01 1:1.é", "1.5h"] {
-            assert_eq!(parse_time(text, 0), None, "{text}");
-        }
-    }
 
     #[test]
     fn a_wide_topic_is_read_in_parts_and_bad_values_are_named() {

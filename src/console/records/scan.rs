@@ -1,27 +1,32 @@
 //! Merges the records of partitions by time, decodes them and keeps those that are searched for.
 //! Synchronous: [`Scan::advance`] says what it needs next.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use tokio::time::Instant;
+use vltava_client::range::Fetched;
+use vltava_search::{
+    Decoded, HEADERS_SHOWN, Lookup, Missing, Needed, Search,
+    dead_letters::{self, Origin},
+    decode_header,
+    export::{Format, Row},
+    readable,
+    text::Form,
+};
 
 use super::{
-    dead_letters::{self, Origin},
-    decoder::Decoder,
-    export::{Format, Row},
-    lane::{Entry, Fetched, Lane, Outcome},
-    reading::{Decoded, HEADERS_SHOWN, Reading, Schemas, readable},
-    text::{Form, Wanted},
+    lane::{Entry, Lane, Outcome},
+    request::Request,
+    tally::{Tally, increment},
 };
-use crate::{
-    record::Record,
-    schemas::registry::{Lookup, Missing},
-};
+use crate::record::Record;
 
 /// How many partitions are fetched at a time.
 const PARALLEL_FETCHES: usize = 8;
 /// How many records all lanes of a search queue together.
 const QUEUED_MAX: usize = 100_000;
+/// And how many bytes, besides the response that exceeds this.
+const HELD_BYTES_MAX: usize = 64 << 20;
 const HEADER_BYTES_SHOWN: usize = 512;
 /// After so many ids that the registry lacks, a scan takes the keys, or the values, for plain bytes.
 const MISSES_MAX: usize = 4;
@@ -48,34 +53,16 @@ pub(crate) struct Matches {
     pub(crate) entries: Vec<(i32, Entry)>,
 }
 
-/// What to look for, and the limits of one request.
+/// The output and the limits of one request.
 #[derive(Debug, Clone)]
 pub(super) struct Terms {
-    pub(super) wanted: Wanted,
-    /// Older records do not match. Timestamps can be out of order, so the first offset is not enough.
-    pub(super) from_ms: Option<i64>,
-    pub(super) form: Form,
-    /// For keys and for values.
-    pub(super) decoders: [Decoder; 2],
     pub(super) output: Output,
-    pub(super) is_backward: bool,
-    /// Whether there is a schema registry.
-    pub(super) decodes: bool,
-    /// See [`super::binary::internal_table`].
-    pub(super) internal: Option<&'static str>,
     pub(super) records_max: usize,
     /// Of a key or a value.
     pub(super) shown_bytes: usize,
     /// Fetched and decompressed bytes.
     pub(super) work_max: usize,
     pub(super) time_max: Duration,
-}
-
-impl Terms {
-    fn reading<'a>(&'a self, schemas: &'a Schemas) -> Reading<'a> {
-        let Self { ref wanted, form, decoders, decodes, internal, .. } = *self;
-        Reading { wanted, form, decoders, decodes, internal, schemas }
-    }
 }
 
 /// A key or a value as text.
@@ -100,6 +87,9 @@ pub(super) struct Message {
     pub(super) headers: Vec<(String, Option<String>)>,
     pub(super) hidden_headers: usize,
     pub(super) origin: Option<Origin>,
+    pub(super) exception: Option<String>,
+    /// One for each chosen column.
+    pub(super) cells: Vec<Option<String>>,
 }
 
 pub(super) enum Need {
@@ -109,10 +99,13 @@ pub(super) enum Need {
         id: i32,
         may_query: bool,
     },
+    /// The schema ids of this subject.
+    KeyIds(String),
     Nothing,
 }
 
 pub(super) struct Scan {
+    pub(super) request: Request,
     pub(super) terms: Terms,
     pub(super) lanes: Vec<Lane>,
     /// Responses by lane, for the next step.
@@ -120,17 +113,11 @@ pub(super) struct Scan {
     pub(super) deadline: Instant,
     pub(super) found: Vec<Message>,
     pub(super) matches: Matches,
-    pub(super) examined: usize,
-    /// The earliest and the latest timestamp of the examined records.
-    pub(super) times: Option<(i64, i64)>,
-    /// Examined records that look framed and were not decoded, or that a JSON search cannot parse.
-    pub(super) opaque: usize,
-    /// The fields of the query that no examined record has.
-    pub(super) unseen: Vec<String>,
+    /// With the earlier requests or steps. Its evidence is in the search until [`Self::totals`].
+    pub(super) tally: Tally,
+    /// In this request or step.
+    examined: usize,
     pub(super) registry_problem: Option<String>,
-    schemas: Schemas,
-    /// For keys and for values.
-    misses: [usize; 2],
     /// Whether the key (0) or the value (1) needs the schema that was requested.
     requested_for: usize,
     work: usize,
@@ -138,25 +125,20 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    pub(super) fn new(terms: Terms, lanes: Vec<Lane>) -> Self {
+    pub(super) fn new(mut request: Request, terms: Terms, lanes: Vec<Lane>) -> Self {
+        let mut tally = request.so_far.take().unwrap_or_default();
+        request.search.evidence = std::mem::take(&mut tally.evidence);
         Self {
             deadline: Instant::now() + terms.time_max,
-            unseen: if let Wanted::Field(filter) = &terms.wanted {
-                filter.paths()
-            } else {
-                Vec::new()
-            },
+            request,
             terms,
             lanes,
             fetched: Vec::new(),
             found: Vec::new(),
             matches: Matches::default(),
             examined: 0,
-            times: None,
-            opaque: 0,
+            tally,
             registry_problem: None,
-            schemas: BTreeMap::new(),
-            misses: [0; 2],
             requested_for: 0,
             work: 0,
             is_merging: false,
@@ -169,10 +151,31 @@ impl Scan {
         let found = found.unwrap_or_else(|| Err(skipped()));
         match &found {
             Err(Missing::Unavailable(message)) => self.registry_problem = Some(message.clone()),
-            Err(_) if was_queried => self.misses[self.requested_for] += 1,
+            Err(_) if was_queried => increment(&mut self.tally.misses[self.requested_for]),
             _ => {}
         }
-        self.schemas.insert(id, found);
+        self.request.search.schemas.insert(id, found);
+    }
+
+    /// The response to [`Need::KeyIds`], likewise.
+    pub(super) fn add_key_ids(
+        &mut self,
+        subject: String,
+        found: Option<Result<Vec<i32>, Missing>>,
+    ) {
+        if let Some(Err(Missing::Unavailable(message))) = &found {
+            self.registry_problem = Some(message.clone());
+        }
+        self.request.search.key_ids.insert(subject, found.and_then(Result::ok));
+    }
+
+    /// What the next request of this search starts with.
+    pub(super) fn totals(&self) -> Tally {
+        Tally {
+            evidence: self.request.search.evidence.clone(),
+            has_gaps: self.tally.has_gaps || self.lanes.iter().any(|lane| lane.skipped.is_some()),
+            ..self.tally.clone()
+        }
     }
 
     /// Gives the next step of a walk its own limits.
@@ -182,7 +185,12 @@ impl Scan {
         self.examined = 0;
     }
 
-    fn is_full(&self) -> bool {
+    fn has_room(&self) -> bool {
+        self.work < self.terms.work_max
+            && self.lanes.iter().map(Lane::held_bytes).sum::<usize>() < HELD_BYTES_MAX
+    }
+
+    pub(super) fn is_full(&self) -> bool {
         self.found.len() >= self.terms.records_max
             || self.matches.lines.len() >= LINES_BYTES_MAX
             || self.matches.entries.len() >= QUEUED_MAX
@@ -210,7 +218,7 @@ impl Scan {
     }
 
     fn is_long_search(&self) -> bool {
-        self.terms.wanted != Wanted::All && self.examined > 0
+        self.request.is_search() && self.examined > 0
     }
 
     pub(super) fn advance(&mut self) -> Need {
@@ -227,8 +235,7 @@ impl Scan {
             }
             let dry = self.lanes.iter().enumerate().filter(|(_, lane)| lane.needs_fetch());
             let dry: Vec<_> = dry.map(|(index, _)| index).take(PARALLEL_FETCHES).collect();
-            let is_spent = is_late || self.work >= self.terms.work_max;
-            if !dry.is_empty() && !is_spent {
+            if !dry.is_empty() && !is_late && self.has_room() {
                 return Need::Records(dry);
             }
             // The order by time needs the next record of every lane. But if the limit was reached before
@@ -240,7 +247,7 @@ impl Scan {
             let heads = self.lanes.iter().enumerate();
             let heads =
                 heads.filter_map(|(index, lane)| Some((lane.queue.front()?.timestamp, index)));
-            let next = if self.terms.is_backward { heads.max() } else { heads.min() };
+            let next = if self.request.is_backward { heads.max() } else { heads.min() };
             let Some((_, index)) = next else { return Need::Nothing };
             let lane = &self.lanes[index];
             let (partition, Some(entry)) = (lane.partition, lane.queue.front().cloned()) else {
@@ -257,14 +264,15 @@ impl Scan {
     }
 
     fn accept_fetched(&mut self) {
-        let queued_max = match self.terms.wanted {
-            Wanted::All if self.terms.output == Output::Messages => self.terms.records_max,
+        let queued_max = match self.terms.output {
+            Output::Messages if !self.request.is_search() => self.terms.records_max,
             _ => QUEUED_MAX / self.lanes.len().max(1),
         };
         for (index, fetched) in std::mem::take(&mut self.fetched) {
+            let has_room = self.has_room();
             let Some(lane) = self.lanes.get_mut(index) else { continue };
             match fetched {
-                Ok(_) if self.work >= self.terms.work_max => {}
+                Ok(_) if !has_room => {}
                 Ok(fetched) => self.work += lane.accept(&fetched, queued_max),
                 Err(why) => lane.failure = Some(why),
             }
@@ -272,19 +280,24 @@ impl Scan {
     }
 
     fn missing_schema(&mut self, record: &Record<'_>) -> Option<Need> {
-        for (column, bytes) in [record.key, record.value].into_iter().enumerate() {
-            let Some((id, _)) = self.terms.reading(&self.schemas).frame(column, bytes) else {
-                continue;
-            };
-            let known = self.schemas.values().filter(|found| found.is_ok());
-            let may_query = self.misses[column] < MISSES_MAX && self.registry_problem.is_none();
+        let search = &self.request.search;
+        let known = || search.schemas.values().filter(|found| found.is_ok()).count();
+        for column in 0..2 {
             // Even the cache is asked only so often: each question is a step.
-            if !self.schemas.contains_key(&id)
-                && self.schemas.len() < 10 * SCHEMAS_MAX
-                && known.count() < SCHEMAS_MAX
-            {
-                self.requested_for = column;
-                return Some(Need::Schema { id, may_query });
+            match search.needs(column, record) {
+                Some(Needed::Schema(id))
+                    if search.schemas.len() < 10 * SCHEMAS_MAX && known() < SCHEMAS_MAX =>
+                {
+                    self.requested_for = column;
+                    return Some(Need::Schema {
+                        id,
+                        may_query: self.tally.misses[column] < MISSES_MAX,
+                    });
+                }
+                Some(Needed::KeyIds(subject)) if search.key_ids.len() < SCHEMAS_MAX => {
+                    return Some(Need::KeyIds(subject));
+                }
+                _ => {}
             }
         }
         None
@@ -293,25 +306,26 @@ impl Scan {
     fn examine(&mut self, partition: i32, entry: &Entry, record: &Record<'_>) {
         let timestamp = entry.timestamp;
         self.examined += 1;
-        if timestamp >= 0 {
-            let (first, last) = self.times.unwrap_or((timestamp, timestamp));
-            self.times = Some((first.min(timestamp), last.max(timestamp)));
-        }
-        if self.terms.output == Output::Committed && entry.outcome != Outcome::Final {
-            return;
-        }
-        if self.terms.from_ms.is_some_and(|from| timestamp < from) {
+        self.tally.add_record(timestamp);
+
+        let is_hidden = self.terms.output == Output::Committed && entry.outcome != Outcome::Final;
+        let wanted = &self.request.exception;
+        if is_hidden
+            || !self.request.covers(timestamp)
+            || (wanted.is_some() && *wanted != dead_letters::exception(record))
+        {
             return;
         }
 
-        let reading = self.terms.reading(&self.schemas);
-        let decoded = reading.decode(record);
-        let is_match = reading.is_match(record, &decoded, &mut self.unseen);
-        self.opaque += usize::from(is_match.is_err());
-        if is_match != Ok(true) {
-            return;
+        let decoded = self.request.search.decode(record);
+        match self.request.search.matches(record, &decoded) {
+            Ok(true) => self.tally.add_match(dead_letters::exception(record).as_deref()),
+            Ok(false) => return,
+            Err(why) => return self.tally.add_opaque(partition, entry.offset, &why),
         }
+
         match self.terms.output {
+            Output::Messages if self.request.is_grouped => {}
             Output::Messages => self.found.push(self.message(partition, entry, record, &decoded)),
             Output::Lines(format) => {
                 let row = Row {
@@ -322,28 +336,28 @@ impl Scan {
                     record,
                     decoded: &decoded,
                 };
-                self.matches.lines += &format.line(&row, &self.schemas);
+                self.matches.lines += &format.line(&row, &self.request.search.schemas);
             }
             Output::Committed => self.matches.entries.push((partition, entry.clone())),
         }
     }
 
-    fn field(&self, column: usize, raw: Option<&[u8]>, decoded: &Decoded) -> Option<Field> {
-        let bytes = readable(raw, decoded)?;
-        let form = match (self.terms.form, self.terms.decoders[column]) {
+    fn field(&self, column: usize, record: &Record<'_>, decoded: &Decoded) -> Option<Field> {
+        let search = &self.request.search;
+        let bytes = readable([record.key, record.value][column], decoded)?;
+        let form = match (search.form, search.decoders[column].uses_schemas()) {
             (Form::Hex, _) => Form::Hex,
-            (_, Decoder::Auto) => Form::Json,
+            (_, true) => Form::Json,
             _ => Form::Text,
         };
         let (text, is_json) = form.show(bytes, self.terms.shown_bytes);
 
-        let id = self.terms.reading(&self.schemas).frame(column, raw).map(|(id, _)| id);
         Some(Field {
             text,
             is_json,
             preview: form.preview(bytes),
             label: decoded.clone().map(|decoded| decoded.map(|(_, label)| label)),
-            schema_id: id.filter(|id| self.schemas.get(id).is_some_and(Result::is_ok)),
+            schema_id: search.schema_id(column, record),
         })
     }
 
@@ -354,14 +368,11 @@ impl Scan {
         record: &Record<'_>,
         decoded: &[Decoded; 2],
     ) -> Message {
-        let form = self.terms.form;
+        let form = self.request.search.form;
         let limit = HEADER_BYTES_SHOWN.max(self.terms.shown_bytes / 16);
         let headers = record.headers().take(HEADERS_SHOWN).map(|(name, value)| {
             let text = || value.map(|value| form.show(value, limit).0);
-            (
-                Form::Text.show(name, limit).0,
-                Reading::decode_header(form, name, value).or_else(text),
-            )
+            (Form::Text.show(name, limit).0, decode_header(form, name, value).or_else(text))
         });
 
         let count = usize::try_from(record.headers_count).unwrap_or_default();
@@ -370,11 +381,13 @@ impl Scan {
             offset: entry.offset,
             timestamp: entry.timestamp,
             outcome: entry.outcome,
-            key: self.field(0, record.key, &decoded[0]),
-            value: self.field(1, record.value, &decoded[1]),
+            key: self.field(0, record, &decoded[0]),
+            value: self.field(1, record, &decoded[1]),
             headers: headers.collect(),
             hidden_headers: count.saturating_sub(HEADERS_SHOWN),
             origin: dead_letters::origin(record),
+            exception: dead_letters::exception(record),
+            cells: Search::cells(&self.request.columns, record, decoded),
         }
     }
 }

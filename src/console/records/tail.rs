@@ -4,12 +4,12 @@
 //! never falls behind. Every offset in between is either examined or named in a gap.
 
 use maud::{Markup, html};
+use vltava_search::text::Wanted;
 
 use super::{
     Ranges,
     request::{Request, format_positions},
     scan::Scan,
-    text::Wanted,
     view::View,
 };
 use crate::{
@@ -34,9 +34,10 @@ impl View<'_> {
                     @else if last - first + 1 < self.partitions {
                         " of partitions " (first) " – " (last)
                     }
-                    @if request.wanted != Wanted::All {
+                    @if request.search.wanted != Wanted::All {
                         " that match " b { (self.query.get("find")) }
                     }
+                    @if let Some(name) = &request.exception { " that failed with " b { (name) } }
                     "."
                 }
                 button #pause hidden { "Pause" }
@@ -44,7 +45,7 @@ impl View<'_> {
                 a href=(self.link(&[])) { "Browse and search" }
             }
             div #tail data-next=(next) {
-                (self.list(&scan.found, false, &self.gaps(request, ranges, scan)))
+                (self.list(scan, false, &self.gaps(request, ranges, scan)))
             }
             p #trimmed .quiet hidden { "Older lines were removed from this page." }
         })
@@ -85,8 +86,12 @@ impl View<'_> {
                 _ => {}
             }
         }
-        if scan.opaque > 0 {
-            gaps.push(html! { "the search could not decode " (count(scan.opaque, "record")) });
+        if scan.tally.opaque > 0 {
+            let records = count(scan.tally.opaque, "record");
+            gaps.push(html! { "the search could not decode " (records) });
+        }
+        if let Err(why) = request.search.check_comparisons() {
+            gaps.push(html! { (why.trim_end_matches('.')) });
         }
 
         html! { @if !gaps.is_empty() { li.gap {

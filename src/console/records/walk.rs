@@ -2,7 +2,8 @@
 //!
 //! The offsets are fixed at the start, so a walk ends even while records arrive, its own included. It
 //! goes through one partition after the other, in steps of bounded memory that take turns with the
-//! searches. Unlike a page it leaves nothing out: whatever it cannot read or compare is an error.
+//! searches. Unlike a page it leaves nothing out: whatever it cannot read or compare is an error,
+//! unless the user has chosen to skip undecodable records.
 
 use std::{mem::take, ops::Range, sync::Arc, time::Duration};
 
@@ -51,6 +52,7 @@ impl Selection {
         let mut request = Request::parse(query, partitions, now_ms()).map_err(AdminError::Usage)?;
         request.is_backward = false;
         request.cursor.clear();
+        request.so_far = None;
         // No link has to hold the positions, so a wide topic needs no parts.
         if query.get("partition").trim().is_empty() {
             request.partitions = 0..=partitions - 1;
@@ -101,20 +103,22 @@ impl Walk {
         let permit = Arc::clone(&node.walks).try_acquire_owned().map_err(|_| {
             unavailable(format!("{WALKS_MAX} downloads or replays are running. Try again later."))
         })?;
-        let terms = Terms {
-            output,
-            work_max: 8 << 20,
-            time_max: Duration::from_secs(1),
-            ..node.terms(&topic, &request)
-        };
+        let mut scan = node.new_scan(&topic, request, Vec::new());
+        scan.terms =
+            Terms { output, work_max: 8 << 20, time_max: Duration::from_secs(1), ..scan.terms };
         let is_valid = |span: &&Span| !span.offsets.is_empty() && span.offsets.start >= 0;
         Ok(Self {
             topic,
             waiting: spans.iter().rev().filter(is_valid).cloned().collect(),
-            scan: Some(Box::new(Scan::new(terms, Vec::new()))),
+            scan: Some(scan),
             retries: 0,
             _permit: permit,
         })
+    }
+
+    /// How many records the search could not decode so far.
+    pub(crate) fn skipped(&self) -> usize {
+        self.scan.as_ref().map_or(0, |scan| scan.tally.opaque)
     }
 
     /// The next matches, which may be none; `None` after the last. `node` decodes, and `source`
@@ -152,7 +156,7 @@ impl Walk {
                 scan.lanes.push(Lane::new(span.partition, span.offsets, span.stable_end, false));
             }
             let before = scan.lanes[0].remaining();
-            *scan = Box::pin(node.scan(&cluster, viewer, &leaders, name, *scan))
+            scan = Box::pin(node.scan(&cluster, viewer, &leaders, name, scan))
                 .await
                 .map_err(unavailable)?;
             require_compared(&scan)?;
@@ -172,6 +176,9 @@ impl Walk {
             }
         }
 
+        if scan.lanes.is_empty() && self.waiting.is_empty() {
+            scan.request.search.check_comparisons().map_err(AdminError::Usage)?;
+        }
         let matches = take(&mut scan.matches);
         self.scan = Some(scan);
         Ok(Some(matches))
@@ -179,12 +186,16 @@ impl Walk {
 }
 
 fn require_compared(scan: &Scan) -> Result<(), AdminError> {
-    if scan.opaque == 0 {
-        return Ok(());
-    }
+    let Some((partition, offset, why)) = &scan.tally.first_opaque else { return Ok(()) };
+    // An outage is not the fault of the records, so they are not skipped.
+    let fix = match &scan.registry_problem {
+        Some(problem) => problem,
+        None if scan.request.skips => return Ok(()),
+        None => "Choose to skip undecodable records, or search as text with the text decoders.",
+    };
     Err(AdminError::Usage(format!(
-        "The search could not decode {}, which may match. Search as text with the text decoders, \
-         or without a search.",
-        count(scan.opaque, "record")
+        "The search could not decode {}, which may match. Offset {offset} of partition \
+         {partition}: {why}. {fix}",
+        count(scan.tally.opaque, "record")
     )))
 }

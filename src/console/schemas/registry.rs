@@ -4,15 +4,16 @@
 //! too, there is one lookup at a time, and lookups pause after too many of them or after a failure.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use serde::Deserialize;
+use serde::{Deserialize, de::DeserializeOwned};
 use tokio::time::{Instant, timeout};
-use vltava_registry::{Request, User};
+use vltava_registry::{Request, User, document::Document as Version, subject::escape};
+use vltava_search::{Lookup, Missing};
 
 use super::{Format, Schema, Source, WEIGHT_MAX};
 use crate::{
@@ -37,20 +38,6 @@ const MISS_LIFETIME: Duration = Duration::from_secs(60);
 /// How many lookups may yield no schema within [`MISS_LIFETIME`].
 const MISSES_MAX: usize = 60;
 
-/// Why there is no schema.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Missing {
-    /// The registry has no such id: the bytes may only look framed.
-    Unknown,
-    /// The registry has it, but it cannot be used.
-    Invalid(String),
-    /// The registry was not queried, or failed: the cause and the fix, for the whole page.
-    Unavailable(String),
-}
-
-/// The schema of an id.
-pub type Lookup = Result<Arc<Schema>, Missing>;
-
 pub(crate) enum Origin {
     Remote(Box<SchemaRegistry>),
     Own(Arc<vltava_registry::Registry>),
@@ -68,6 +55,8 @@ pub(crate) struct Registry {
 struct Cache {
     /// Id, expiry and result; the oldest first.
     entries: VecDeque<(i32, Instant, Lookup)>,
+    /// The ids of subjects in a remote registry, with their expiry.
+    subjects: BTreeMap<String, (Vec<i32>, Instant)>,
     /// Until when the last failure stands for all ids, and its message.
     outage: Option<(Instant, String)>,
 }
@@ -161,25 +150,67 @@ impl Registry {
         if let Some(found) = self.cached(id) {
             return found;
         }
-        let found = self.load(id).await;
+        let found = self.load(id, false).await;
         self.lock_cache().put(id, &found, Instant::now());
         found
     }
 
-    async fn load(&self, id: i32) -> Lookup {
-        let downloaded = timeout(TIMEOUT, self.download(id)).await;
-        let late = |_| unreachable_registry(&format!("no response within {} s", TIMEOUT.as_secs()));
-        let (format, sources) = downloaded.map_err(late)??;
+    /// The ids of all versions of `subject`. While the registry is down, the last known ones.
+    pub(crate) async fn ids_of(&self, subject: &str) -> Result<Vec<i32>, Missing> {
+        let known = self.lock_cache().subjects.get(subject).cloned();
+        if let Some((ids, _)) = known.as_ref().filter(|(_, expiry)| *expiry > Instant::now()) {
+            return Ok(ids.clone());
+        }
+
+        let ids = in_time(self.download_ids(subject)).await;
+        let ids = ids.or_else(|why| known.map(|(ids, _)| ids).ok_or(why))?;
+        if !self.is_own() {
+            let subjects = &mut self.lock_cache().subjects;
+            if subjects.len() >= CACHED_MAX {
+                subjects.pop_first();
+            }
+            subjects.insert(subject.to_owned(), (ids.clone(), Instant::now() + MISS_LIFETIME));
+        }
+        Ok(ids)
+    }
+
+    async fn download_ids(&self, subject: &str) -> Result<Vec<i32>, Missing> {
+        let path = format!("subjects/{}/versions", escape(subject));
+        let numbers: Vec<i32> = match self.get(&format!("{path}?deleted=true")).await {
+            Err(Missing::Unknown) => Vec::new(),
+            other => other?,
+        };
+
+        let mut ids = Vec::new();
+        for number in numbers {
+            ids.push(self.get::<Version>(&format!("{path}/{number}?deleted=true")).await?.id);
+        }
+        Ok(ids)
+    }
+
+    /// Unlike a cached schema, it validates JSON, and has no rule that a serializer must apply.
+    pub(crate) async fn for_writing(&self, id: i32, user: User) -> Lookup {
+        let load = async {
+            let version: Version = in_time(self.get(&format!("schemas/ids/{id}"))).await?;
+            Version { id, ..version }.check_no_transform().map_err(Missing::Invalid)?;
+            self.load(id, true).await
+        };
+        self.authorized(id, load.await, user).await
+    }
+
+    async fn load(&self, id: i32, validates: bool) -> Lookup {
+        let (format, sources) = in_time(self.download(id, validates)).await?;
         let compiled = worker::run(move || Schema::compile(format, &sources)).await;
         compiled.map_err(Missing::Unavailable)?.map(Arc::new).map_err(Missing::Invalid)
     }
 
     /// The schema after all that it refers to, each once.
-    async fn download(&self, id: i32) -> Result<(Format, Vec<Source>), Missing> {
-        let root = self.get(&format!("schemas/ids/{id}")).await?;
+    async fn download(&self, id: i32, validates: bool) -> Result<(Format, Vec<Source>), Missing> {
+        let root: Document = self.get(&format!("schemas/ids/{id}")).await?;
         let format = match root.schema_type.as_deref() {
             None | Some("AVRO") => Format::Avro,
             Some("PROTOBUF") => Format::Protobuf,
+            Some("JSON") if validates => Format::Json,
             // The payload is readable without the schema.
             Some("JSON") => return Ok((Format::Json, Vec::new())),
             Some(_) => return Err(invalid("its type is not AVRO, PROTOBUF or JSON")),
@@ -235,7 +266,7 @@ impl Registry {
         Ok(session)
     }
 
-    async fn get(&self, path: &str) -> Result<Document, Missing> {
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Missing> {
         let config = match &self.origin {
             Origin::Remote(config) => config,
             Origin::Own(registry) => return get_own(registry, path).await,
@@ -274,11 +305,16 @@ impl Registry {
     }
 }
 
+async fn in_time<T>(work: impl Future<Output = Result<T, Missing>>) -> Result<T, Missing> {
+    let late = |_| unreachable_registry(&format!("no response within {} s", TIMEOUT.as_secs()));
+    timeout(TIMEOUT, work).await.map_err(late)?
+}
+
 /// As the node, for the cache.
-async fn get_own(
+async fn get_own<T: DeserializeOwned>(
     registry: &Arc<vltava_registry::Registry>,
     path: &str,
-) -> Result<Document, Missing> {
+) -> Result<T, Missing> {
     match async { registry.handle(Request::parse("GET", path)?, User::unrestricted()).await }.await
     {
         Ok(body) => serde_json::from_str(&body).map_err(|e| invalid(&e.to_string())),

@@ -16,8 +16,11 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::{Instant, sleep};
-use vltava_client::fetched::{Message, Part, Wanted};
+use tokio::time::Instant;
+use vltava_client::{
+    fetched::Message,
+    range::{self, Cause, Position, Query, ReadError},
+};
 
 use crate::{
     admin::{Admin, AdminError, partitions::TopicPartition},
@@ -29,8 +32,6 @@ use crate::{
 const BUDGET: Duration = Duration::from_secs(2);
 /// About 140 MB of the broker's memory.
 const KEYS_MAX: usize = 7_000_000;
-/// After a fetch without records, as of a segment that is in a bucket.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// What is read of one partition, on both sides.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -145,11 +146,20 @@ impl Auditor {
             if Instant::now() >= deadline {
                 return Ok(Err(Verdict::OutOfTime));
             }
-            let data = reads::fetch_committed(admin, tp, extent.topic_id, next).await?;
-            let bytes = data.records.bytes().cloned().unwrap_or_default();
-            let wanted = Wanted::committed(next, data.aborted_transactions.unwrap_or_default());
-            let part = Part::read((tp.topic.as_str().into(), tp.partition), &bytes, wanted);
-            let part = part.map_err(corrupt)?;
+            let query = Query {
+                positions: [(tp.clone(), Position::new(extent.topic_id, next))].into(),
+                is_committed: true,
+                bytes_max: reads::FETCH_BYTES,
+                may_be_empty: false,
+                timeout: deadline.saturating_duration_since(Instant::now()),
+            };
+            let fetched = match range::read(admin, &query).await {
+                Err(ReadError { cause: Cause::Empty | Cause::Throttled, .. }) => None,
+                other => other?.remove(tp),
+            };
+            let Some(fetched) = fetched else { return Ok(Err(Verdict::OutOfTime)) };
+
+            let part = fetched.into_part(tp, next).map_err(corrupt)?;
             for message in part.messages() {
                 let Message { offset, timestamp, record, .. } = message.map_err(corrupt)?;
                 if offset >= extent.offsets.end {
@@ -169,10 +179,7 @@ impl Auditor {
                     (true, Some(key)) => _ = by_key.insert(key, hash),
                 }
             }
-            if part.next <= next {
-                sleep(RETRY_PAUSE).await;
-            }
-            next = next.max(part.next);
+            next = part.next;
         }
         Ok(Ok(by_key.into_values().fold(all, Digest::with)))
     }

@@ -16,7 +16,7 @@ use clap::{
     builder::{NonEmptyStringValueParser, PossibleValuesParser},
     value_parser,
 };
-use vltava_console::record_lines::{self, DECODERS, Format, Search};
+use vltava_search::{Search, decoder::Decoder, export::Format, number::parse_grouped, time};
 
 use super::{
     Connection, execute,
@@ -42,10 +42,10 @@ pub(crate) struct Arguments {
     #[arg(long, short, value_name = "LIST", value_delimiter = ',')]
     partition: Vec<i32>,
     /// Start at this offset in each partition.
-    #[arg(long, value_parser = value_parser!(i64).range(0..))]
+    #[arg(long, value_parser = parse_offset)]
     offset: Option<i64>,
     /// Only records from this time on: 2026-01-31 14:30 (UTC), ISO 8601, an age such as 15m, 2h or 7d,
-    /// or epoch milliseconds.
+    /// or epoch seconds or milliseconds.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     from: Option<i64>,
     /// Only records before this time.
@@ -67,13 +67,16 @@ pub(crate) struct Arguments {
     #[arg(long = "as", default_value = "text")]
     #[arg(value_parser = ["text", "json", "hex"], requires = "find")]
     form: String,
+    /// Skip and count the records that the search cannot decode or compare, instead of failing.
+    #[arg(long, requires = "find")]
+    skip_undecodable: bool,
     /// The decoder of keys.
     #[arg(long, value_name = "DECODER", default_value = "auto")]
-    #[arg(value_parser = PossibleValuesParser::new(DECODERS))]
+    #[arg(value_parser = PossibleValuesParser::new(Decoder::NAMES))]
     key_as: String,
     /// The decoder of values.
     #[arg(long, value_name = "DECODER", default_value = "auto")]
-    #[arg(value_parser = PossibleValuesParser::new(DECODERS))]
+    #[arg(value_parser = PossibleValuesParser::new(Decoder::NAMES))]
     value_as: String,
     /// Whole records as JSON Lines or CSV, or only their values.
     #[arg(long, value_enum, default_value = "jsonl")]
@@ -103,11 +106,11 @@ impl Layout {
 }
 
 fn parse_time(text: &str) -> Result<i64, &'static str> {
-    // A year or epoch seconds would silently mean 1970.
-    let is_short = text.parse().is_ok_and(|ms: i64| (1..10_000_000_000).contains(&ms));
-    record_lines::parse_time(text, now_ms()).filter(|_| !is_short).ok_or(
-        "use UTC as in 2026-01-31 14:30, an age as in 15m, 2h or 7d, or milliseconds since 1970",
-    )
+    time::parse_time(text, now_ms()).ok_or(time::TIME_RULE)
+}
+
+fn parse_offset(text: &str) -> Result<i64, &'static str> {
+    parse_grouped(text).filter(|offset| *offset >= 0).ok_or("use a whole number from 0")
 }
 
 pub(crate) fn run(words: &[String]) -> ExitCode {
@@ -139,6 +142,8 @@ async fn consume(arguments: &Arguments) -> Result<ExitCode, String> {
         times,
         format: arguments.format.of_records(),
         registry: connection.registry(&properties)?,
+        skips: arguments.skip_undecodable,
+        skipped: 0,
     };
     let source = Source::open(topic, connection, &properties).await?;
     let printer = Printer::new(&selector, arguments.limit);
@@ -146,6 +151,7 @@ async fn consume(arguments: &Arguments) -> Result<ExitCode, String> {
 
     let outcome = reader.read().await;
     let is_complete = outcome.is_ok();
+    reader.selector.report_skipped();
     reader.printer.finish(outcome)?;
 
     for field in reader.selector.search.unseen().iter().filter(|_| is_complete) {
@@ -211,6 +217,7 @@ impl Reader<'_> {
             Some(count) => self.print_last(&spans, count).await?,
             None => self.print_all(&spans).await?,
         }
+        self.selector.search.check_comparisons()?;
         if !self.arguments.follow {
             return Ok(());
         }
@@ -218,6 +225,12 @@ impl Reader<'_> {
         loop {
             self.printer.flush()?;
             self.printer.require_searched()?;
+            self.selector.report_skipped();
+            // The first record that arrives may be one of those to skip.
+            if !self.selector.skips {
+                self.selector.search.check_comparisons()?;
+            }
+
             tokio::time::sleep(FOLLOW_PAUSE).await;
             self.extend(&mut spans).await?;
             self.print_all(&spans).await?;

@@ -5,13 +5,14 @@
 
 use std::{collections::BTreeMap, rc::Rc, str::FromStr};
 
+use serde::de::DeserializeOwned;
 use serde_json::json;
-use vltava_console::record_lines::{Encoding, one_line};
 use vltava_registry::{document::Document, subject::escape};
 use vltava_schema::{
     Schema,
     frame::{Part, join, split_frame},
 };
+use vltava_search::{encoding::Encoding, export::one_line};
 
 use super::{
     NO_REGISTRY,
@@ -42,7 +43,7 @@ impl FromStr for Choice {
 }
 
 /// `None` only if the registry itself says so: the plain 404 of a wrong URL proves nothing.
-fn find(registry: &Remote, path: &str) -> Result<Option<Document>, String> {
+fn find<T: DeserializeOwned>(registry: &Remote, path: &str) -> Result<Option<T>, String> {
     match registry.get(path) {
         Ok(document) => Ok(Some(document)),
         Err(e) if (40_401..=40_403).contains(&e.code) => Ok(None),
@@ -61,6 +62,15 @@ pub(super) fn find_schema(
         found => found,
     };
     Ok(found.map(|document| Document { id, ..document }))
+}
+
+/// The ids of all versions of `subject`, also of the deleted ones.
+pub(super) fn find_ids(registry: &Remote, subject: &str) -> Result<Vec<i32>, String> {
+    let path = format!("/subjects/{}/versions?deleted=true", escape(subject));
+    let numbers = find::<Vec<i32>>(registry, &path)?.into_iter().flatten();
+    numbers
+        .map(|n| Ok(registry.version(subject, &n.to_string()).map_err(|e| e.message)?.id))
+        .collect()
 }
 
 pub(super) struct Encoder<'a> {
@@ -126,9 +136,10 @@ impl<'a> Encoder<'a> {
 
     fn latest(&self) -> Result<Option<i32>, String> {
         let path = format!("/subjects/{}/versions/latest", escape(&self.subject));
-        let found = find(self.registry()?, &path).map_err(|why| {
+        let found = find::<Document>(self.registry()?, &path).map_err(|why| {
             format!(
-                "it is unknown whether {} has a schema: {why}. --{}-schema none writes without one",
+                "it is unknown whether {} has a schema: {why}. --registry-url names the registry, \
+                 and --{}-schema none writes without one",
                 self.subject,
                 self.part.name()
             )
@@ -207,7 +218,12 @@ impl<'a> Encoder<'a> {
         {
             return Ok(Some(bytes));
         }
-        if encoding == Some(Encoding::Text) {
+        if field.is_standard_json {
+            let payload = self.schema(target)?.encode(text.as_bytes(), self.message);
+            return Ok(Some(join(target, &payload.map_err(|why| self.mismatch(target, &why))?)));
+        }
+        // Other tools print serialized bytes as text if they happen to be UTF-8.
+        if encoding == Some(Encoding::Text) && split_frame(&bytes).is_none() {
             let json = field.json.filter(|_| field.label.is_none());
             return match (self.frame(target, json.unwrap_or(text)), json) {
                 // Nobody types the quotes of a key that is a string.
@@ -317,8 +333,13 @@ impl<'a> Encoder<'a> {
                 return Err(format!("--{name}-message needs Protobuf, which schema {id} is not"));
             }
         };
-        let payload =
-            payload.map_err(|why| format!("the {name} does not match schema {id}: {why}"))?;
-        Ok(join(id, &payload))
+        Ok(join(id, &payload.map_err(|why| self.mismatch(id, &why))?))
+    }
+
+    fn mismatch(&self, id: i32, why: &str) -> String {
+        let name = self.part.name();
+        format!(
+            "the {name} does not match schema {id}: {why}. --{name}-schema none writes it as it is"
+        )
     }
 }

@@ -8,7 +8,12 @@ use serde::{
     de::{DeserializeOwned, IgnoredAny},
 };
 use serde_json::Deserializer;
-use vltava_console::record_lines::{Encoding, Format, INCOMPLETE};
+use vltava_search::{
+    encoding::Encoding,
+    export::{Format, INCOMPLETE},
+};
+
+use super::envelope::Envelope;
 
 const FIELDS: [&str; 13] = [
     "key",
@@ -58,10 +63,14 @@ impl Layout {
 
         let members =
             Members::parse(line).map_err(|why| format!("{why}, or pass --format values"))?;
-        if members.0.contains_key("valueEncoding") || members.failure().is_some() {
+        if members.0.contains_key("valueEncoding")
+            || members.failure().is_some()
+            || Envelope::of(&members).is_some()
+        {
             Ok(Self::Jsonl)
-        } else if members.0.contains_key("value")
-            && (members.0.contains_key("key") || members.unknown().is_none())
+        } else if (members.0.contains_key("value")
+            && (members.0.contains_key("key") || members.unknown().is_none()))
+            || ["payload", "partition", "offset"].iter().all(|name| members.0.contains_key(*name))
         {
             Err("it can be a record or a value: pass --format jsonl or --format values".to_owned())
         } else {
@@ -72,7 +81,7 @@ impl Layout {
 
 /// The members of an object as they were written. A parsed value would lose the order of its fields, its
 /// spaces and the digits of its numbers.
-struct Members<'a>(BTreeMap<String, &'a str>);
+pub(super) struct Members<'a>(pub(super) BTreeMap<String, &'a str>);
 
 /// Takes the JSON value that follows the punctuation at the start of `rest`.
 fn take_value<'a>(rest: &mut &'a str) -> Option<&'a str> {
@@ -86,7 +95,7 @@ fn take_value<'a>(rest: &mut &'a str) -> Option<&'a str> {
 }
 
 impl<'a> Members<'a> {
-    fn parse(mut line: &'a str) -> Result<Self, String> {
+    pub(super) fn parse(mut line: &'a str) -> Result<Self, String> {
         serde_json::from_str::<BTreeMap<String, IgnoredAny>>(line).map_err(|e| {
             let why = e.to_string().replace("line 1 ", "");
             format!("it is not a JSON object ({why:.200}): write one on each line, as jq -c does")
@@ -105,7 +114,7 @@ impl<'a> Members<'a> {
     }
 
     /// `None` if it is absent or null.
-    fn get<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, String> {
+    pub(super) fn get<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, String> {
         let Some(json) = self.0.get(name) else { return Ok(None) };
         serde_json::from_str(json).map_err(|e| {
             format!("{name} {json:.60} is invalid: {}", e.to_string().replace("line 1 ", ""))
@@ -120,7 +129,7 @@ impl<'a> Members<'a> {
         self.get::<String>("error").ok()?.filter(|text| text.starts_with(INCOMPLETE))
     }
 
-    fn field(&self, name: &str) -> Result<Field<'a>, String> {
+    pub(super) fn field(&self, name: &str) -> Result<Field<'a>, String> {
         let json = self.0.get(name).copied().unwrap_or("null");
         let is_embedded = !json.starts_with('"') && json != "null";
         let exact_name = format!("{name}Bytes");
@@ -132,6 +141,7 @@ impl<'a> Members<'a> {
             label: self.get(&format!("{name}Encoding"))?.filter(|label: &String| label != "null"),
             message: self.get(&format!("{name}Message"))?,
             exact: exact.map(|text| to_bytes(&exact_name, &text, "base64")).transpose()?,
+            is_standard_json: false,
         })
     }
 }
@@ -160,6 +170,8 @@ pub(super) struct Field<'a> {
     pub(super) message: Option<String>,
     /// The original bytes, where the text does not determine them.
     pub(super) exact: Option<Vec<u8>>,
+    /// Whether it is in the JSON encoding of its schema's format, and not as the console shows it.
+    pub(super) is_standard_json: bool,
 }
 
 impl Field<'_> {
@@ -220,6 +232,8 @@ impl<'a> Line<'a> {
         let members = Members::parse(text)?;
         if let Some(failure) = members.failure() {
             return Err(failure);
+        } else if let Some(envelope) = Envelope::of(&members) {
+            return envelope.read(&members).map(Some);
         } else if let Some(name) = members.unknown() {
             return Err(format!("the field \"{name:.60}\" is unknown: use {}", FIELDS.join(", ")));
         } else if !members.0.contains_key("value") {

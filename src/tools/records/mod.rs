@@ -7,7 +7,9 @@
 //! * [`produce`] sends what [`input`] reads, [`mod@line`] parses and [`encoder`] turns into bytes.
 
 pub(crate) mod consume;
+mod discovery;
 mod encoder;
+mod envelope;
 mod input;
 pub(crate) mod line;
 mod printer;

@@ -6,16 +6,27 @@ use std::{
     sync::Arc,
 };
 
-use vltava_console::record_lines::{Format, Lookup, Missing, Search, Verdict};
 use vltava_schema::frame::Part;
+use vltava_search::{
+    Lookup, Missing, Needed, Search,
+    export::{Format, Row},
+    readable,
+};
 
-use super::{NO_REGISTRY, encoder::find_schema, records};
+use super::{
+    NO_REGISTRY,
+    encoder::{find_ids, find_schema},
+    records,
+};
 use crate::{
-    client::fetched::Message, data::screen::Screen, output::note, schemas::remote::Remote,
+    client::fetched::Message, data::screen::Screen, output::note, record::Record,
+    schemas::remote::Remote,
 };
 
 /// How many records that could not be searched are named.
 const NAMED_MAX: u64 = 10;
+/// Binary data can look framed, with another id in every record.
+const CACHED_MAX: usize = 1_000;
 
 /// Why reading ends early.
 pub(super) enum Stop {
@@ -28,6 +39,16 @@ impl From<String> for Stop {
     fn from(why: String) -> Self {
         Self::Failed(why)
     }
+}
+
+enum Verdict {
+    Match {
+        line: Vec<u8>,
+        /// Why the line has a part that is not decoded.
+        undecoded: Option<String>,
+    },
+    /// It may match, but could not be searched for this reason.
+    Unknown(String),
 }
 
 /// A record that matches, or may match.
@@ -44,21 +65,89 @@ pub(super) struct Selector {
     pub(super) times: Range<i64>,
     pub(super) format: Option<Format>,
     pub(super) registry: Option<Remote>,
+    /// Whether records that cannot be searched are left out.
+    pub(super) skips: bool,
+    /// Since the last report.
+    pub(super) skipped: u64,
 }
 
 impl Selector {
     pub(super) fn select(&mut self, message: &Message<'_>) -> Result<Option<Found>, String> {
-        let Message { partition, offset, timestamp, .. } = *message;
+        let Message { partition, offset, timestamp, ref record, .. } = *message;
         // The greatest timestamp belongs to a range without an end.
         if !self.times.contains(&timestamp.min(i64::MAX - 1)) {
             return Ok(None);
         }
 
-        let look_up = |part, id| look_up(self.registry.as_ref(), &self.topic, part, id);
-        Ok(match self.search.examine(message, self.format, look_up)? {
-            Verdict::Mismatch => None,
-            verdict => Some(Found { partition, offset, timestamp, verdict }),
-        })
+        self.load_schemas(record)?;
+        let decoded = self.search.decode(record);
+        let verdict = match self.search.matches(record, &decoded) {
+            Ok(false) => return Ok(None),
+            Err(_) if self.skips => {
+                self.skipped += 1;
+                return Ok(None);
+            }
+            Err(why) => Verdict::Unknown(why),
+            Ok(true) => {
+                let row =
+                    Row { partition, offset, timestamp, mark: None, record, decoded: &decoded };
+                let line = match self.format {
+                    Some(format) => format.line(&row, &self.search.schemas).into_bytes(),
+                    None => {
+                        [readable(record.value, &decoded[1]).unwrap_or_default(), b"\n"].concat()
+                    }
+                };
+                Verdict::Match {
+                    line,
+                    undecoded: decoded.into_iter().flatten().find_map(Result::err),
+                }
+            }
+        };
+        Ok(Some(Found { partition, offset, timestamp, verdict }))
+    }
+
+    fn load_schemas(&mut self, record: &Record<'_>) -> Result<(), String> {
+        let Self { search, topic, registry, .. } = self;
+        if search.schemas.len() + search.key_ids.len() > CACHED_MAX {
+            search.schemas.clear();
+            search.key_ids.clear();
+        }
+
+        for (column, part) in [(1, Part::Value), (0, Part::Key)] {
+            while let Some(needed) = search.needs(column, record) {
+                match needed {
+                    Needed::Schema(id) => {
+                        search.schemas.insert(id, look_up(registry.as_ref(), topic, part, id)?);
+                    }
+                    Needed::KeyIds(subject) => {
+                        let ids = look_up_ids(registry.as_ref(), topic, &subject)?;
+                        search.key_ids.insert(subject, ids);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn report_skipped(&mut self) {
+        if let count @ 1.. = std::mem::take(&mut self.skipped) {
+            note(&format!("WARN Skipped {} that the search could not decode.", records(count)));
+        }
+    }
+}
+
+fn look_up_ids(
+    registry: Option<&Remote>,
+    topic: &str,
+    subject: &str,
+) -> Result<Option<Vec<i32>>, String> {
+    let Some(registry) = registry else { return Ok(Some(Vec::new())) };
+    match find_ids(registry, subject) {
+        Err(why) if subject.strip_suffix("-key") == Some(topic) => Err(format!(
+            "Failed to get the schemas of {subject}: {why}. --key-as integer needs no registry."
+        )),
+        // The user may have no access to the original topic of a dead letter.
+        other => Ok(other.ok()),
     }
 }
 
@@ -125,7 +214,6 @@ impl Printer {
                     ));
                 }
             }
-            Verdict::Mismatch => {}
         }
         if Some(self.printed) == self.limit { Err(Stop::Enough) } else { Ok(()) }
     }
@@ -142,7 +230,8 @@ impl Printer {
             return Ok(());
         }
         Err(format!(
-            "The search could not decode {}, which may match. {}",
+            "The search could not decode {}, which may match. {} --skip-undecodable leaves such \
+             records out.",
             records(self.unsearched),
             self.hint
         ))

@@ -15,6 +15,7 @@ use vltava_schema::frame::Part;
 
 use super::{
     Connection,
+    discovery::{Discovery, discover},
     encoder::{Choice, Encoder},
     execute,
     input::{self, Lines},
@@ -24,9 +25,13 @@ use super::{
 };
 use crate::{
     args,
-    client::producer::{Delivery, Outgoing, Producer},
+    client::{
+        producer::{Delivery, Outgoing, Producer},
+        settings::Properties,
+    },
     data::process::Signals,
     output::{fail, note, print},
+    schemas::remote::Remote,
 };
 
 /// The topic's limit decides, not the client's default of 1 MiB.
@@ -42,7 +47,8 @@ pub(crate) struct Arguments {
     /// Read this file instead of standard input.
     #[arg(long, short)]
     file: Option<PathBuf>,
-    /// Whether lines are whole records or only values [default: jsonl if they have valueEncoding].
+    /// Whether lines are whole records or only values [default: jsonl for those of vltava consume,
+    /// kcat -J and console-consumer --output json].
     #[arg(long, value_enum)]
     format: Option<Layout>,
     /// The key of every record.
@@ -121,7 +127,7 @@ async fn produce(arguments: &Arguments) -> Result<ExitCode, String> {
         .entry("max.request.size".to_owned())
         .or_insert_with(|| REQUEST_BYTES_MAX.to_string());
 
-    let registry = connection.registry(&properties)?;
+    let registry = Box::pin(find_registry(arguments, &properties)).await?;
     let mut source = Source::open(topic, connection, &properties).await?;
     let configs = source.configs().await?;
     if configs.is_none() && arguments.keep.contains(&Kept::Timestamp) {
@@ -199,6 +205,31 @@ async fn produce(arguments: &Arguments) -> Result<ExitCode, String> {
         return Err(format!("{why}\nThe topic may lack the records that were written."));
     }
     Ok(writer.report(&receipts.borrow(), code))
+}
+
+/// The registry that is named, or else the cluster's own.
+async fn find_registry(
+    arguments: &Arguments,
+    properties: &Properties,
+) -> Result<Option<Remote>, String> {
+    const FIX: &str = "Pass --registry-url, or --value-schema none to write without a schema";
+    let Arguments { topic, connection, key_schema, value_schema, .. } = arguments;
+    let named = connection.registry(properties)?;
+    if named.is_some() || [*key_schema, *value_schema] == [Choice::None; 2] {
+        return Ok(named);
+    }
+
+    match discover(Source::open(topic, connection, properties).await?, properties).await {
+        Discovery::Url(url) => Remote::open(Some(&url), properties).map(Some),
+        Discovery::Unreachable(why) if *value_schema != Choice::None => {
+            Err(format!("{topic} may need a schema, but the registry was not found: {why}. {FIX}."))
+        }
+        Discovery::Unknown(why) if *value_schema != Choice::None => {
+            note(&format!("WARN It is unknown whether the cluster has a registry: {why}. {FIX}."));
+            Ok(None)
+        }
+        _ => Ok(None),
+    }
 }
 
 struct Writer<'a> {

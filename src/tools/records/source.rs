@@ -1,7 +1,4 @@
 //! Offsets and committed records of one topic. A partition that cannot be read is an error.
-//!
-//! The client's consumer does not fit: it has no end offsets, cannot hold back one partition for a merge,
-//! and continues in a new topic of the same name.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,22 +17,19 @@ use crate::{
     },
     base::{ErrorCode, Uuid},
     client::{
-        fetched::{Part, Wanted},
+        fetched::Part,
+        range::{self, Cause, Fetched, Position, Query, RESPONSE_BYTES_MAX},
         settings::Properties,
     },
-    record::batch::batches,
-    wire::api::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic},
 };
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// What is fetched of all partitions together before it is printed.
-const BUFFER_BYTES: i32 = 16 << 20;
 
 /// Offsets by partition.
 pub(super) type Spans = BTreeMap<i32, Range<i64>>;
 
 pub(super) struct Source {
-    admin: Admin,
+    pub(super) admin: Admin,
     topic: String,
     id: Option<Uuid>,
     /// How many the topic had at the last refresh.
@@ -50,8 +44,8 @@ pub(super) struct Source {
 struct Epochs(Vec<(Range<i64>, i32)>);
 
 impl Epochs {
-    fn note(&mut self, response: &[u8]) {
-        let headers = batches(response).map_while(Result::ok).map(|(header, _)| header);
+    fn note(&mut self, fetched: &Fetched) {
+        let headers = fetched.batches().map(|(header, _)| header);
         let spans = headers.map(|h| (h.base_offset..h.next_offset(), h.partition_leader_epoch));
         let new = Self(spans.collect());
         if new.end() >= self.end() {
@@ -178,63 +172,49 @@ impl Source {
 
     /// The next batches of at least one of `spans`, none of which is empty.
     pub(super) async fn fetch(&mut self, spans: &Spans) -> Result<Vec<Part>, String> {
-        let named = self.named(spans.keys());
-        let topic = FetchTopic {
-            topic: self.topic.clone(),
-            topic_id: self.id.unwrap_or(Uuid::ZERO),
-            partitions: Vec::new(),
-        };
-        let bytes_max = (BUFFER_BYTES / self.partitions.max(1)).clamp(32 << 10, 1 << 20);
-        let epochs: BTreeMap<_, _> = spans
-            .iter()
-            .filter_map(|(index, span)| Some((*index, self.epochs.get(index)?.before(span.start)?)))
-            .collect();
-        let request =
-            |led: &BTreeSet<TopicPartition>| request(&topic, led, spans, &epochs, bytes_max);
-        let results = |response: FetchResponse| {
-            let all = response.responses.into_iter().flat_map(|topic| topic.partitions);
-            all.map(|data| {
-                (TopicPartition::new(&topic.topic, data.partition_index), data.error_code, data)
-            })
-            .collect()
+        let topic_id = self.id.unwrap_or(Uuid::ZERO);
+        let positions = spans.iter().map(|(index, span)| {
+            let last_epoch = self.epochs.get(index).and_then(|epochs| epochs.before(span.start));
+            (
+                TopicPartition::new(&self.topic, *index),
+                Position { topic_id, offset: span.start, last_epoch },
+            )
+        });
+        // All partitions are in memory together, until they are printed.
+        let share = RESPONSE_BYTES_MAX / self.partitions.max(1) as usize;
+        let query = Query {
+            positions: positions.collect(),
+            is_committed: true,
+            bytes_max: share.clamp(32 << 10, 1 << 20),
+            may_be_empty: false,
+            timeout: self.timeout,
         };
 
+        let mut parts = Vec::new();
+        for (tp, fetched) in self.read(&query).await? {
+            self.epochs.entry(tp.partition).or_default().note(&fetched);
+            let part = fetched.into_part(&tp, spans[&tp.partition].start);
+            parts.push(part.map_err(|e| e.to_string())?);
+        }
+        Ok(parts)
+    }
+
+    /// Waits for a partition that is unavailable, as long as its topic exists.
+    async fn read(&mut self, query: &Query) -> Result<BTreeMap<TopicPartition, Fetched>, String> {
         let deadline = Instant::now() + self.timeout;
         loop {
-            let responses = Box::pin(self.admin.ask_leaders(&named, request, results)).await;
+            let error = match range::read(&mut self.admin, query).await {
+                Ok(fetched) => return Ok(fetched),
+                Err(error) => error,
+            };
             let is_late = Instant::now() + 2 * RETRY_PAUSE >= deadline;
-
-            let mut parts = Vec::new();
-            for (tp, response) in responses.map_err(|e| e.to_string())? {
-                let from = spans[&tp.partition].start;
-                let data = match response {
-                    Ok(data) => data,
-                    Err(e) if e.code() == Some(ErrorCode::OffsetOutOfRange) => {
-                        return Err(self.explain_loss(&tp, from).await?);
-                    }
-                    Err(e) if is_retriable(&e) && !is_late => continue,
-                    Err(e) => return Err(format!("Failed to read {tp} at offset {from}: {e}")),
-                };
-                if let end @ 0.. = data.diverging_epoch.end_offset {
-                    return Err(format!(
-                        "{tp} was truncated to offset {end} or below, but was read up to {from}."
-                    ));
+            match &error.cause {
+                Cause::Failed(e) if e.code() == Some(ErrorCode::OffsetOutOfRange) => {
+                    return Err(self.explain_loss(&error.partition, error.offset).await?);
                 }
-
-                let bytes = data.records.bytes().cloned().unwrap_or_default();
-                self.epochs.entry(tp.partition).or_default().note(&bytes);
-                let wanted = Wanted::committed(from, data.aborted_transactions.unwrap_or_default());
-                let part = Part::read((tp.topic.into(), tp.partition), &bytes, wanted);
-                parts
-                    .extend(Some(part.map_err(|e| e.to_string())?).filter(|part| part.next > from));
+                Cause::Failed(e) if is_retriable(e) && !is_late => sleep(RETRY_PAUSE).await,
+                _ => return Err(error.to_string()),
             }
-            if !parts.is_empty() {
-                return Ok(parts);
-            } else if is_late {
-                return Err(format!("The leaders returned no records for {}.", describe(spans)));
-            }
-
-            sleep(RETRY_PAUSE).await;
             self.refresh().await?;
         }
     }
@@ -265,31 +245,6 @@ impl Source {
         } else {
             format!("{tp} was truncated below offset {from} while it was read.")
         })
-    }
-}
-
-fn request(
-    topic: &FetchTopic,
-    led: &BTreeSet<TopicPartition>,
-    spans: &Spans,
-    epochs: &BTreeMap<i32, i32>,
-    partition_max_bytes: i32,
-) -> FetchRequest {
-    let partitions = led.iter().map(|tp| FetchPartition {
-        partition: tp.partition,
-        fetch_offset: spans[&tp.partition].start,
-        last_fetched_epoch: epochs.get(&tp.partition).copied().unwrap_or(-1),
-        partition_max_bytes,
-        ..FetchPartition::default()
-    });
-    FetchRequest {
-        // The records exist, but may have to come from tiered storage.
-        max_wait_ms: 500,
-        min_bytes: 1,
-        max_bytes: BUFFER_BYTES,
-        isolation_level: 1,
-        topics: vec![FetchTopic { partitions: partitions.collect(), ..topic.clone() }],
-        ..FetchRequest::default()
     }
 }
 

@@ -5,8 +5,11 @@
 
 use libfuzzer_sys::fuzz_target;
 use serde_json::Value;
-use vltava::config::policy::Policies;
-use vltava_console::filter::Filter;
+use vltava::{
+    config::policy::Policies,
+    record::{BatchBuilder, Records, batch::BATCH_BODY_AT},
+};
+use vltava_search::Search;
 
 fuzz_target!(|text: &str| {
     assert!(vltava_tools::apply::errors_in(text).iter().all(|error| error.starts_with(':')));
@@ -14,8 +17,13 @@ fuzz_target!(|text: &str| {
         _ = Policies::parse(&[(format!("vltava.policy.topic.{key}"), text.to_owned())].into());
     }
     let (query, json) = text.split_once('\n').unwrap_or((text, "{}"));
-    if let (Ok(filter), Ok(json)) = (Filter::parse(query), serde_json::from_str(json)) {
-        _ = filter.matches(&[json]);
+    let mut batch = BatchBuilder::default();
+    if let Ok(mut search) = Search::new("t", query, "json", "", "")
+        && batch.append(0, None, Some(json.as_bytes()), &[]).is_ok()
+    {
+        let batch = batch.finish();
+        let record = Records::new(&batch[BATCH_BODY_AT..], 1).next().unwrap().unwrap();
+        _ = search.matches(&record, &search.decode(&record));
     }
 
     // From an empty corpus, the fuzzer would rarely get as far as a record.

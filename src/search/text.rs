@@ -4,32 +4,31 @@
 use std::fmt::Write as _;
 
 use memchr::{memchr, memmem};
-use serde_json::Value;
 
 use super::decoder::hex;
-use crate::filter::{Filter, resolve};
+use crate::filter::Filter;
 
-/// The largest JSON that is parsed. As a tree it can take 32 times as much memory.
-const JSON_BYTES_MAX: usize = 2 << 20;
-const PREVIEW_BYTES: usize = 240;
+/// The largest JSON that is parsed.
+pub(crate) const JSON_BYTES_MAX: usize = 2 << 20;
+pub(crate) const PREVIEW_BYTES: usize = 240;
 
 /// How bytes are shown and searched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Form {
+pub enum Form {
     Text,
     Json,
     Hex,
 }
 
 impl Form {
-    pub(super) const ALL: [Self; 3] = [Self::Text, Self::Json, Self::Hex];
+    pub const ALL: [Self; 3] = [Self::Text, Self::Json, Self::Hex];
 
     /// As a form of the page names it; text if it names none.
-    pub(super) fn named(name: &str) -> Self {
+    pub fn named(name: &str) -> Self {
         Self::ALL.into_iter().find(|form| form.name() == name).unwrap_or(Self::Text)
     }
 
-    pub(super) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Text => "text",
             Self::Json => "json",
@@ -38,7 +37,7 @@ impl Form {
     }
 
     /// `bytes` as text, cut after about `limit` bytes, and whether that is indented JSON.
-    pub(super) fn show(self, bytes: &[u8], limit: usize) -> (String, bool) {
+    pub fn show(self, bytes: &[u8], limit: usize) -> (String, bool) {
         let head = bytes.get(..limit).unwrap_or(bytes);
         let json = if self == Self::Json { indented(bytes, limit) } else { None };
         let is_json = json.is_some();
@@ -58,7 +57,7 @@ impl Form {
     }
 
     /// The start of `bytes`, for a record's line.
-    pub(super) fn preview(self, bytes: &[u8]) -> String {
+    pub fn preview(self, bytes: &[u8]) -> String {
         let head = bytes.get(..PREVIEW_BYTES).unwrap_or(bytes);
         let text =
             if self == Self::Hex { hex(head) } else { String::from_utf8_lossy(head).into_owned() };
@@ -67,7 +66,7 @@ impl Form {
 }
 
 /// `json` indented, unless that makes it too large to edit.
-pub(crate) fn pretty(json: &str) -> Option<String> {
+pub fn pretty(json: &str) -> Option<String> {
     indented(json.as_bytes(), 256 << 10).filter(|(_, is_cut)| !is_cut).map(|(text, _)| text)
 }
 
@@ -142,10 +141,10 @@ fn indented(bytes: &[u8], limit: usize) -> Option<(String, bool)> {
 
 /// What is looked for in keys, values and headers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub enum Wanted {
     /// Any bytes.
     All,
-    /// These bytes; letters of ASCII in either case.
+    /// This text, which is in lower case, in any case.
     Text(Vec<u8>),
     /// Exactly these bytes.
     Bytes(Vec<u8>),
@@ -158,57 +157,55 @@ impl Wanted {
     ///
     /// # Errors
     /// One line: it is no hexadecimal, or no query.
-    pub(super) fn parse(form: Form, text: &str) -> Result<Self, String> {
+    pub fn parse(form: Form, text: &str) -> Result<Self, String> {
         if text.is_empty() {
             return Ok(Self::All);
         }
         match form {
-            Form::Text => Ok(Self::Text(text.as_bytes().to_ascii_lowercase())),
+            Form::Text => Ok(Self::Text(fold_case(text.as_bytes()))),
             Form::Hex => parse_hex(text).map(Self::Bytes),
             Form::Json => Filter::parse(text).map(Self::Field),
         }
     }
+}
 
-    /// Whether the `parts` of a record have it. The paths that they have are removed from `unseen`.
-    /// `named` gives the parts under their names.
-    ///
-    /// # Errors
-    /// Why a part that may match could not be searched.
-    pub(super) fn is_in<'a>(
-        &self,
-        mut parts: impl Iterator<Item = &'a [u8]>,
-        named: impl FnOnce() -> Vec<Value>,
-        unseen: &mut Vec<String>,
-    ) -> Result<bool, String> {
-        match self {
-            Self::All => Ok(true),
-            Self::Text(text) => {
-                let has = |bytes: &[u8]| memmem::find(&bytes.to_ascii_lowercase(), text).is_some();
-                Ok(parts.any(|bytes| has(bytes) || unescaped(bytes).is_some_and(|b| has(&b))))
-            }
-            Self::Bytes(wanted) => Ok(parts.any(|bytes| memmem::find(bytes, wanted).is_some())),
-            Self::Field(filter) => {
-                let mut room = 2 * JSON_BYTES_MAX;
-                let mut documents = if filter.names_parts() { named() } else { Vec::new() };
-                let mut failure = None;
-                for bytes in parts {
-                    match parse_json(filter, bytes, &mut room) {
-                        Ok(json) => documents.extend(json),
-                        Err(why) => failure = Some(why),
-                    }
-                }
-
-                unseen.retain(|path| documents.iter().all(|json| resolve(json, path).is_none()));
-                let is_match = filter.matches(&documents);
-                failure.filter(|_| !is_match && filter.needs_json()).map_or(Ok(is_match), Err)
-            }
-        }
+/// With the letters of any alphabet in lower case. What is not UTF-8 stays as it is.
+pub(crate) fn fold_case(bytes: &[u8]) -> Vec<u8> {
+    if bytes.is_ascii() {
+        return bytes.to_ascii_lowercase();
     }
+
+    let mut folded = Vec::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        let mut rest = chunk.valid();
+        while let Some(at) = rest.bytes().position(|byte| !byte.is_ascii()) {
+            let mut chars = rest[at..].chars();
+            // These two share their capital with another small letter.
+            let lower = match chars.next().unwrap_or_default() {
+                'ς' => 'σ',
+                'ı' => 'i',
+                other => other.to_lowercase().next().unwrap_or(other),
+            };
+            folded.extend(&rest.as_bytes()[..at]);
+            folded.extend(lower.encode_utf8(&mut [0; 4]).as_bytes());
+            rest = chars.as_str();
+        }
+        folded.extend(rest.as_bytes());
+        folded.extend(chunk.invalid());
+    }
+    folded.make_ascii_lowercase();
+    folded
+}
+
+/// Whether `bytes` have the text `folded` in any case, also in JSON's escapes.
+pub(crate) fn contains_folded(bytes: &[u8], folded: &[u8]) -> bool {
+    let has = |bytes: &[u8]| memmem::find(&fold_case(bytes), folded).is_some();
+    has(bytes) || unescaped(bytes).is_some_and(|plain| has(&plain))
 }
 
 /// With JSON's escapes decoded; `None` without a backslash. By default Python escapes all but ASCII,
 /// Go the symbols of HTML, and PHP slashes.
-fn unescaped(mut rest: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn unescaped(mut rest: &[u8]) -> Option<Vec<u8>> {
     let mut text = Vec::new();
     while let Some(at) = memchr(b'\\', rest) {
         let (c, length) = escape(&rest[at..]).unwrap_or(('\\', 1));
@@ -233,21 +230,45 @@ fn escape(bytes: &[u8]) -> Option<(char, usize)> {
     Some((c, c.len_utf16() * UNIT_BYTES))
 }
 
-/// `None` for what is not meant as JSON. Other parsers accept more than ours, such as `NaN` and half
-/// of a surrogate pair, so what begins like an object must not count as having no fields.
-fn parse_json(filter: &Filter, bytes: &[u8], room: &mut usize) -> Result<Option<Value>, String> {
-    let left = room.checked_sub(bytes.len()).filter(|_| bytes.len() <= JSON_BYTES_MAX);
-    *room = left.ok_or("Too large for a search in JSON")?;
+/// Any bytes as one line that can be edited: with `\xff` for what is no text, and `\N` for null.
+pub fn to_escaped(bytes: Option<&[u8]>) -> String {
+    let Some(bytes) = bytes else { return r"\N".to_owned() };
+    let spell = |byte: &u8| format!(r"\x{byte:02x}");
 
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-    filter.read(bytes).map(Some).or_else(|error| {
-        let start = bytes.iter().filter(|b| !b.is_ascii_whitespace()).skip_while(|b| **b == b'[');
-        let is_object = start.take(2).eq(b"{\"") && bytes.contains(&b':');
-        if is_object { Err(format!("Not valid JSON: {error}")) } else { Ok(None) }
-    })
+    let mut line = String::new();
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            if c == '\\' || c.is_control() {
+                line.extend(c.encode_utf8(&mut [0; 4]).as_bytes().iter().map(spell));
+            } else {
+                line.push(c);
+            }
+        }
+        line.extend(chunk.invalid().iter().map(spell));
+    }
+    line
 }
 
-pub(crate) fn parse_hex(text: &str) -> Result<Vec<u8>, String> {
+/// The reverse of [`to_escaped`].
+pub fn parse_escaped(line: &str) -> Result<Option<Vec<u8>>, String> {
+    if line == r"\N" {
+        return Ok(None);
+    }
+
+    let mut pieces = line.split('\\');
+    let mut bytes = Vec::from(pieces.next().unwrap_or_default());
+    for piece in pieces {
+        let split = piece.strip_prefix('x').and_then(|rest| rest.split_at_checked(2));
+        let (digits, text) = split.ok_or_else(|| {
+            format!(r"\{piece:.10} is invalid: write a byte as in \xff, and a backslash as \x5c")
+        })?;
+        bytes.extend(parse_hex(digits)?);
+        bytes.extend(text.as_bytes());
+    }
+    Ok(Some(bytes))
+}
+
+pub fn parse_hex(text: &str) -> Result<Vec<u8>, String> {
     let digits: String = text.chars().filter(|c| !c.is_whitespace()).collect();
     let digits = digits.strip_prefix("0x").unwrap_or(&digits);
     let byte = |at: usize| {
@@ -298,36 +319,5 @@ mod tests {
         let shown = "{\n  \"a\": 1.10,\n  \"b\": [],\n  \"c\": {\n    \"d\": \"x, \\\" {\",\n    \"e\": [\n      \
                      123456789012345678901,\n      true\n    ]\n  }\n}";
         assert_eq!(show(Form::Json, text.as_bytes()), shown);
-    }
-
-    #[test]
-    fn what_is_wanted_is_found_in_each_form() {
-        let found = |form, text: &str, bytes: &[u8]| {
-            Wanted::parse(form, text)
-                .unwrap()
-                .is_in([bytes].into_iter(), Vec::new, &mut Vec::new())
-                .unwrap()
-        };
-        assert!(found(Form::Text, "VLTA", b"the Vltava"));
-        assert!(!found(Form::Text, "vltava!", b"vltava"));
-        assert!(found(Form::Text, "plzeň/🍺 \"a", br#""Plze\u0148\/\ud83c\udf7a \"a\"""#));
-        assert!(!found(Form::Text, "ň", br"\\u0148 \ud83c \u014"));
-        assert!(found(Form::Json, "ň = 1", br#"{"\u0148":1}"#));
-        assert!(found(Form::Hex, "0x00 fF", &[1, 0, 255]));
-        assert!(!found(Form::Hex, "00ff01", &[0, 255]));
-        let json = br#"{"order":{"id":42,"items":[{"name":"tea"}]}}"#;
-        assert!(found(Form::Json, "order.id=42", json));
-        assert!(found(Form::Json, "order.items.0.name = \"tea\"", json));
-        assert!(found(Form::Json, "order.items", json));
-        assert!(!found(Form::Json, "order.id=4", json));
-        for number in ["1.50", "2.0", "-12345678901234567890.10", "9007199254740993"] {
-            let json = format!("{{\"n\":{number}}}");
-            assert!(found(Form::Json, &format!("n={number}"), json.as_bytes()), "{number}");
-            assert!(!found(Form::Json, "n=9007199254740992", json.as_bytes()), "{number}");
-        }
-        assert!(!found(Form::Json, "order.id", b"order.id"));
-        for wrong in ["0", "zz", "+1", "é"] {
-            assert!(Wanted::parse(Form::Hex, wrong).is_err(), "{wrong}");
-        }
     }
 }

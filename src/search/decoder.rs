@@ -8,7 +8,7 @@ use vltava_schema::frame::Guid;
 use super::{binary::signed, reading::Decoded};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Decoder {
+pub enum Decoder {
     /// By the schema id, or else a guess.
     Auto,
     Text,
@@ -17,13 +17,19 @@ pub(crate) enum Decoder {
     Integer,
     Float,
     Uuid,
+    /// As `Auto`, but also for a key that could be a Long.
+    Schema,
 }
 
 impl Decoder {
-    pub(crate) const NAMES: &[&str] =
-        &["auto", "text", "hex", "base64", "integer", "float", "uuid"];
+    pub const NAMES: &[&str] =
+        &["auto", "text", "hex", "base64", "integer", "float", "uuid", "schema"];
 
-    pub(super) fn parse(field: &str, name: &str) -> Result<Self, String> {
+    pub fn uses_schemas(self) -> bool {
+        matches!(self, Self::Auto | Self::Schema)
+    }
+
+    pub fn parse(field: &str, name: &str) -> Result<Self, String> {
         Ok(match name {
             "" | "auto" => Self::Auto,
             "text" => Self::Text,
@@ -32,6 +38,7 @@ impl Decoder {
             "integer" => Self::Integer,
             "float" => Self::Float,
             "uuid" => Self::Uuid,
+            "schema" => Self::Schema,
             _ => {
                 let names = Self::NAMES.join(", ");
                 return Err(format!("Decoder {field}={name} is invalid: use one of {names}."));
@@ -40,9 +47,9 @@ impl Decoder {
     }
 
     /// `None` leaves the bytes as they are. Numbers are big-endian, as in Kafka's serializers.
-    pub(super) fn decode(self, bytes: &[u8]) -> Decoded {
+    pub fn decode(self, bytes: &[u8]) -> Decoded {
         let (text, label) = match self {
-            Self::Auto | Self::Text => return None,
+            Self::Auto | Self::Schema | Self::Text => return None,
             Self::Hex => (Some(hex(bytes)), "hex"),
             Self::Base64 => (Some(STANDARD.encode(bytes)), "base64"),
             Self::Integer => (signed(bytes).map(|n| n.to_string()), "integer"),
@@ -58,7 +65,7 @@ impl Decoder {
     }
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
+pub fn hex(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(2 * bytes.len());
     for byte in bytes {
         _ = write!(text, "{byte:02x}");

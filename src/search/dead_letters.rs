@@ -12,25 +12,41 @@ const ORIGINS: [(&str, bool); 6] = [
     ("__streams.errors.", false),
     ("__dlq.errors.", false),
 ];
-const OTHERS: [&str; 6] = [
+const OTHERS: [&str; 7] = [
     "kafka_dlt-",
     "kafka_exception-",
     "kafka_key-exception-",
     "kafka_deliveryAttempt",
     "retry_topic-",
     "x-exception-",
+    "springDeserializerException",
 ];
+/// The first of these names the failure. Spring wraps every exception of a listener in the same one,
+/// so its cause comes first. A share group has only a message.
+const EXCEPTIONS: [&str; 10] = [
+    "kafka_dlt-exception-cause-fqcn",
+    "kafka_dlt-exception-fqcn",
+    "kafka_dlt-key-exception-fqcn",
+    "kafka_exception-cause-fqcn",
+    "kafka_exception-fqcn",
+    "kafka_key-exception-fqcn",
+    "x-exception-fqcn",
+    "__connect.errors.exception.class.name",
+    "__streams.errors.exception",
+    "__dlq.errors.message",
+];
+const EXCEPTION_BYTES_MAX: usize = 200;
 
 /// Where a record was before it failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Origin {
-    pub(crate) topic: String,
-    pub(crate) partition: Option<i32>,
-    pub(super) offset: Option<i64>,
+pub struct Origin {
+    pub topic: String,
+    pub partition: Option<i32>,
+    pub offset: Option<i64>,
 }
 
 /// Spring repeats the headers with each retry topic: the first are those of the original.
-pub(crate) fn origin(record: &Record<'_>) -> Option<Origin> {
+pub fn origin(record: &Record<'_>) -> Option<Origin> {
     ORIGINS.iter().find_map(|(prefix, is_binary)| {
         let header = |rest: &str| {
             record
@@ -57,8 +73,19 @@ pub(crate) fn origin(record: &Record<'_>) -> Option<Origin> {
     })
 }
 
+/// Why a dead letter last failed, on one line; `None` for other records.
+pub fn exception(record: &Record<'_>) -> Option<String> {
+    record.headers().find(|(name, _)| is_diagnostic(name))?;
+    let named = EXCEPTIONS.iter().find_map(|wanted| {
+        let value = record.headers().filter(|(name, _)| *name == wanted.as_bytes()).last()?.1?;
+        let text = String::from_utf8_lossy(value.get(..EXCEPTION_BYTES_MAX).unwrap_or(value));
+        Some(text.replace(char::is_control, " ").trim().to_owned()).filter(|text| !text.is_empty())
+    });
+    named.or_else(|| origin(record).map(|_| "unknown".to_owned()))
+}
+
 /// Whether a header is about the failure. A replay leaves those out, or its retries would be used up.
-pub(crate) fn is_diagnostic(name: &[u8]) -> bool {
+pub fn is_diagnostic(name: &[u8]) -> bool {
     ORIGINS
         .iter()
         .map(|(prefix, _)| prefix)
@@ -67,7 +94,7 @@ pub(crate) fn is_diagnostic(name: &[u8]) -> bool {
 }
 
 /// The value of one of Spring's binary headers.
-pub(super) fn decode(name: &[u8], value: &[u8]) -> Option<String> {
+pub fn decode(name: &[u8], value: &[u8]) -> Option<String> {
     let number = signed(value).filter(|_| is_diagnostic(name) && !name.starts_with(b"__"))?;
     match name.rsplit(|b| *b == b'-').next()? {
         b"timestamp" if (0..1 << 47).contains(&number) => {

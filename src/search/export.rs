@@ -28,14 +28,14 @@ pub enum Format {
 }
 
 /// What a line is made of.
-pub(super) struct Row<'a> {
-    pub(super) partition: i32,
-    pub(super) offset: i64,
-    pub(super) timestamp: i64,
+pub struct Row<'a> {
+    pub partition: i32,
+    pub offset: i64,
+    pub timestamp: i64,
     /// Of a record that is not committed.
-    pub(super) mark: Option<&'static str>,
-    pub(super) record: &'a Record<'a>,
-    pub(super) decoded: &'a [Decoded; 2],
+    pub mark: Option<&'static str>,
+    pub record: &'a Record<'a>,
+    pub decoded: &'a [Decoded; 2],
 }
 
 /// A key, a value or the value of a header.
@@ -143,7 +143,7 @@ fn headers(record: &Record<'_>) -> String {
 }
 
 impl Format {
-    pub(crate) fn parse(name: &str) -> Result<Self, String> {
+    pub fn parse(name: &str) -> Result<Self, String> {
         match name {
             "jsonl" => Ok(Self::JsonLines),
             "csv" => Ok(Self::Csv),
@@ -151,7 +151,7 @@ impl Format {
         }
     }
 
-    pub(crate) fn content_type(self) -> &'static str {
+    pub fn content_type(self) -> &'static str {
         match self {
             Self::JsonLines => "application/jsonl; charset=utf-8",
             Self::Csv => "text/csv; charset=utf-8",
@@ -172,7 +172,7 @@ impl Format {
         }
     }
 
-    pub(super) fn line(self, row: &Row<'_>, schemas: &Schemas) -> String {
+    pub fn line(self, row: &Row<'_>, schemas: &Schemas) -> String {
         let Row { partition, offset, timestamp, mark, record, decoded } = *row;
         let key = Part::new(record.key, &decoded[0]);
         let value = Part::new(record.value, &decoded[1]);

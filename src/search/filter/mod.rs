@@ -1,0 +1,170 @@
+//! The search in JSON: comparisons of fields, joined by `and` and `or`.
+//!
+//! A query that is misread finds nothing, and that looks like an answer. So whatever is not clearly
+//! one of its forms is an error, and so is a comparison that fits no value of its field. JSON has no
+//! declared types, so only the records can show that: [`Evidence`] collects it.
+
+mod compare;
+mod parse;
+
+use serde::{Deserialize, Serialize};
+
+use self::compare::{Kind, Operator, Test};
+use crate::{
+    Decoded,
+    fields::{self, Value, Visitor},
+    record::Record,
+};
+
+/// A parsed query.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Filter {
+    root: Node,
+    clauses: Vec<Clause>,
+    /// The field of each clause.
+    paths: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Node {
+    Any(Vec<Self>),
+    All(Vec<Self>),
+    Clause(usize),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Clause {
+    /// As it was typed.
+    text: String,
+    /// `None` if the field only has to exist.
+    test: Option<Test>,
+}
+
+/// In this order, `and` is the minimum and `or` the maximum.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Truth {
+    No,
+    /// This clause needs the order of a value of this type.
+    Unknown(usize, Kind),
+    Yes,
+}
+
+impl Node {
+    fn evaluate(&self, states: &[State]) -> Truth {
+        let evaluate = |node: &Self| node.evaluate(states);
+        match self {
+            Self::Any(nodes) => nodes.iter().map(evaluate).max().unwrap_or(Truth::No),
+            Self::All(nodes) => nodes.iter().map(evaluate).min().unwrap_or(Truth::Yes),
+            Self::Clause(index) => states[*index].in_record,
+        }
+    }
+}
+
+/// How well a clause fits the values of its field. The best one counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum Fit {
+    Absent,
+    Empty,
+    Wrong(Kind),
+    Right,
+}
+
+/// What the records so far show about each clause of a filter.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Evidence(Vec<Fit>);
+
+#[derive(Clone, Copy)]
+struct State {
+    in_record: Truth,
+    in_part: Truth,
+    fit_in_part: Fit,
+}
+
+impl State {
+    const NEW: Self = Self { in_record: Truth::No, in_part: Truth::No, fit_in_part: Fit::Absent };
+}
+
+/// The clauses against one record.
+struct Trial<'a> {
+    clauses: &'a [Clause],
+    states: Vec<State>,
+    fits: &'a mut [Fit],
+}
+
+impl Visitor for Trial<'_> {
+    fn visit(&mut self, index: usize, value: Value<'_>) {
+        let test = self.clauses[index].test.as_ref();
+        let (truth, fit) = match test.map_or(Ok(Some(true)), |test| test.apply(value)) {
+            Ok(Some(true)) => (Truth::Yes, Fit::Right),
+            Ok(Some(false)) => (Truth::No, Fit::Right),
+            Ok(None) => (Truth::No, Fit::Empty),
+            Err(kind) if test.is_some_and(|test| test.operator.orders()) => {
+                (Truth::Unknown(index, kind), Fit::Wrong(kind))
+            }
+            // Values of different types have no order, but are certainly not equal.
+            Err(kind) => (Truth::No, Fit::Wrong(kind)),
+        };
+
+        let state = &mut self.states[index];
+        state.in_part = state.in_part.max(truth);
+        state.fit_in_part = state.fit_in_part.max(fit);
+    }
+
+    fn end_part(&mut self, is_valid: bool) {
+        for (index, state) in self.states.iter_mut().enumerate() {
+            if is_valid && state.fit_in_part != Fit::Absent {
+                let operator = self.clauses[index].test.as_ref().map(|test| test.operator);
+                let truth = match (operator, state.in_part) {
+                    (Some(Operator::Unequal), Truth::Yes) => Truth::No,
+                    (Some(Operator::Unequal), _) => Truth::Yes,
+                    (_, truth) => truth,
+                };
+                state.in_record = state.in_record.max(truth);
+                self.fits[index] = self.fits[index].max(state.fit_in_part);
+            }
+            *state = State { in_record: state.in_record, ..State::NEW };
+        }
+    }
+}
+
+impl Filter {
+    /// # Errors
+    /// Why it is unknown whether the record matches.
+    pub(crate) fn matches(
+        &self,
+        record: &Record<'_>,
+        decoded: &[Decoded; 2],
+        Evidence(fits): &mut Evidence,
+    ) -> Result<bool, String> {
+        fits.resize(self.clauses.len(), Fit::Absent);
+        let states = vec![State::NEW; self.clauses.len()];
+        let mut trial = Trial { clauses: &self.clauses, states, fits };
+        let read = fields::visit(&self.paths, record, decoded, &mut trial);
+
+        match self.root.evaluate(&trial.states) {
+            Truth::Yes => Ok(true),
+            Truth::No => read.map(|()| false),
+            Truth::Unknown(index, kind) => Err(self.explain(index, kind)),
+        }
+    }
+
+    /// The fields that no record had.
+    pub(crate) fn unseen(&self, Evidence(fits): &Evidence) -> Vec<&str> {
+        let is_absent = |index| fits.get(index).is_none_or(|fit: &Fit| *fit == Fit::Absent);
+        let paths = self.paths.iter().enumerate().filter(|(index, _)| is_absent(*index));
+        paths.map(|(_, path)| path.as_str()).collect()
+    }
+
+    /// The first comparison that fitted no value of its field.
+    pub(crate) fn mistake(&self, Evidence(fits): &Evidence) -> Option<String> {
+        fits.iter().take(self.clauses.len()).enumerate().find_map(|(index, fit)| match fit {
+            Fit::Wrong(kind) => Some(self.explain(index, *kind)),
+            _ => None,
+        })
+    }
+
+    fn explain(&self, index: usize, kind: Kind) -> String {
+        let clause = &self.clauses[index].text;
+        format!("Cannot compare {clause}: {} is {}", self.paths[index], kind.describe())
+    }
+}
