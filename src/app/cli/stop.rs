@@ -78,7 +78,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     };
     let all = match process::processes() {
         Ok(all) => all,
-        Err(e) => return fail(&format!("/proc: {e}")),
+        Err(e) => return fail(&format!("/proc: {e}. Send SIGTERM to the node's process instead")),
     };
     let mut found = false;
     for p in all.iter().filter(|p| chosen(p, &args)) {

@@ -1,12 +1,11 @@
 //! Which resource is short, and the bounds of memory and threads. A scrape needs no authentication,
 //! so nothing here names a principal or a client id.
 
-use std::{fmt, path::Path};
+use std::fmt;
 
 use super::{page::Page, subject::Subject, table as t};
 use crate::{
-    base::ports::Fs as _,
-    os::OsFs,
+    os::process,
     sched::{
         memory::{Plan, REQUESTS, RESPONSES},
         overload::Resource,
@@ -25,7 +24,6 @@ pub(super) fn write(subject: &Subject, page: &mut Page<'_>) -> fmt::Result {
     page.each(&t::MEMORY_USED, budgets.map(|(of, budget)| (label(of), budget.used())))?;
     page.each(&t::MEMORY_LIMIT, budgets.map(|(of, budget)| (label(of), budget.capacity())))?;
 
-    let tasks = OsFs.read_dir(Path::new("/proc/self/task")).ok();
-    page.one(&t::THREADS, tasks.map(|tasks| tasks.len()))?;
+    page.one(&t::THREADS, process::thread_count())?;
     page.one(&t::THREADS_MAX, Some(threads::max()))
 }

@@ -9,9 +9,10 @@ use std::{
 
 use rustix::{
     fs::{Access, Mode},
-    process::{self, Gid, Uid},
-    thread,
+    process,
 };
+
+use super::system;
 
 /// The owner of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,15 +41,13 @@ impl Owner {
         }
         let text = |path| fs::read_to_string(path).unwrap_or_default();
         let groups = groups_of(self.uid, &text("/etc/passwd"), &text("/etc/group"));
-        thread::set_thread_groups(&groups.into_iter().map(Gid::from_raw).collect::<Vec<_>>())?;
-        thread::set_thread_gid(Gid::from_raw(self.gid))?;
-        Ok(thread::set_thread_uid(Uid::from_raw(self.uid))?)
+        system::switch_user(self.uid, self.gid, &groups)
     }
 
     /// Has this process create files with the mode of the owner's file, and directories to match.
     pub fn adopt_mode(self) {
         let allowed = self.mode | ((self.mode & 0o444) >> 2) | 0o700;
-        process::umask(Mode::from_raw_mode(!allowed & 0o777));
+        process::umask(Mode::from_raw_mode((!allowed & 0o777) as _));
     }
 
     /// If run as root, gives `path` to the owner.
@@ -120,14 +119,14 @@ pub fn is_own_connection(peer: std::net::SocketAddrV4, local: std::net::SocketAd
     let hex = |at: std::net::SocketAddrV4| {
         format!("{:08X}:{:04X}", u32::from_ne_bytes(at.ip().octets()), at.port())
     };
-    let table = fs::read_to_string("/proc/self/net/tcp").unwrap_or_default();
+    let table = system::read_kernel_file("/proc/self/net/tcp").unwrap_or_default();
     let rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let ends = [hex(peer), hex(local)];
     let sockets: Vec<PathBuf> = rows
         .filter(|row| row.get(1..3).is_some_and(|found| found == ends))
         .filter_map(|row| Some(format!("socket:[{}]", row.get(9)?).into()))
         .collect();
-    let files = fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
+    let files = system::read_kernel_dir("/proc/self/fd").into_iter().flatten().flatten();
     files.filter_map(|file| fs::read_link(file.path()).ok()).any(|link| sockets.contains(&link))
 }
 

@@ -1,13 +1,10 @@
 //! The CPU time of this process, and what the machine has left.
-#![expect(clippy::disallowed_methods, reason = "this reads /proc")]
 
-use std::{
-    fs,
-    io::{BufRead as _, BufReader},
-    time::Duration,
-};
+use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
+
+use super::system;
 
 /// What all threads of this process have used since its start.
 #[must_use]
@@ -24,8 +21,7 @@ pub fn used_by_thread() -> Duration {
 /// How long the machine's cores have been idle, in sum. `None` where the system does not say.
 #[must_use]
 pub fn idle() -> Option<Duration> {
-    let mut line = String::new();
-    BufReader::new(fs::File::open("/proc/stat").ok()?).read_line(&mut line).ok()?;
+    let line = system::read_kernel_line("/proc/stat").ok()?;
 
     let ticks_per_second = u32::try_from(rustix::param::clock_ticks_per_second()).ok()?;
     Duration::from_secs(idle_ticks(&line)?).checked_div(ticks_per_second)

@@ -3,22 +3,19 @@
 
 use std::{
     fs,
-    io::{self, Read as _},
+    io::{self, Read as _, Write as _},
     os::{
         fd::{AsFd, BorrowedFd},
-        unix::fs::FileExt as _,
+        unix::fs::{FileExt as _, MetadataExt as _},
     },
     path::{Path, PathBuf},
     sync::Arc,
     time::UNIX_EPOCH,
 };
 
-use rustix::{
-    fs::{FlockOperation, OFlags},
-    io::Errno,
-};
+use rustix::fs::FlockOperation;
 
-use super::patient::patiently;
+use super::{patient::patiently, system};
 use crate::base::ports::{DirEntry, File, FileLock, Fs, OpenMode, Space, Volume};
 
 /// The file system of the operating system.
@@ -42,6 +39,17 @@ impl OsFs {
     }
 }
 
+/// Lends `content` by a path, to a library that takes nothing else.
+///
+/// # Errors
+/// The temporary file cannot be written, or those of `using`.
+pub fn with_path(content: &[u8], using: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+    system::with_temporary_file(|mut file, path| {
+        file.write_all(content)?;
+        using(path)
+    })
+}
+
 #[derive(Debug)]
 struct OsFile(fs::File);
 
@@ -56,19 +64,11 @@ impl File for OsFile {
     }
 
     fn read_at_nowait(&self, buf: &mut [u8], pos: u64) -> io::Result<usize> {
-        let mut parts = [io::IoSliceMut::new(buf)];
-        let flags = rustix::io::ReadWriteFlags::NOWAIT;
-        match rustix::io::retry_on_intr(|| rustix::io::preadv2(&self.0, &mut parts, pos, flags)) {
-            Ok(n) => Ok(n),
-            // A file system without the probe, or qemu-user: an ordinary read is all there is.
-            Err(Errno::OPNOTSUPP | Errno::INVAL | Errno::NOSYS) => self.read_at(&mut parts[0], pos),
-            Err(e) => Err(e.into()),
-        }
+        system::read_cached(&self.0, buf, pos).unwrap_or_else(|| self.read_at(buf, pos))
     }
 
     fn prefetch(&self, pos: u64, len: usize) -> io::Result<()> {
-        let ahead = std::num::NonZeroU64::new(len as u64 * 2);
-        rustix::fs::fadvise(&self.0, pos, ahead, rustix::fs::Advice::WillNeed)?;
+        system::read_ahead(&self.0, pos, len as u64 * 2)?;
         // The advice only begins to read: the last byte is there when the rest is, or nearly.
         for at in [pos, pos + len.saturating_sub(1) as u64] {
             self.read_at(&mut [0], at)?;
@@ -77,16 +77,11 @@ impl File for OsFile {
     }
 
     fn evict(&self, pos: u64, len: u64) {
-        if let Some(len) = std::num::NonZeroU64::new(len) {
-            // Without the hint the cached copy is read, which is still correct.
-            let _ = rustix::fs::fadvise(&self.0, pos, Some(len), rustix::fs::Advice::DontNeed);
-        }
+        system::evict(&self.0, pos, len);
     }
 
     fn bypass_cache(&self, is_direct: bool) {
-        let flags = if is_direct { OFlags::DIRECT } else { OFlags::empty() };
-        // The page cache only costs more.
-        let _ = rustix::fs::fcntl_setfl(&self.0, flags);
+        system::bypass_cache(&self.0, is_direct);
     }
 
     fn write_all_at(&self, parts: &[&[u8]], mut pos: u64) -> io::Result<()> {
@@ -122,7 +117,7 @@ impl File for OsFile {
     }
 
     fn reserve(&self, pos: u64, len: u64) -> io::Result<()> {
-        Ok(rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::KEEP_SIZE, pos, len)?)
+        system::reserve(&self.0, pos, len)
     }
 
     fn is_sole(&self) -> bool {
@@ -132,7 +127,7 @@ impl File for OsFile {
     fn sync(&self) -> io::Result<()> {
         // Never tried again, not even for want of memory: the system has given up what it could not
         // write.
-        self.0.sync_data()
+        system::sync_data(&self.0)
     }
 
     fn modified_ms(&self) -> io::Result<i64> {
@@ -150,68 +145,6 @@ impl File for OsFile {
 struct OsLock(#[expect(dead_code, reason = "held for its lock")] fs::File);
 
 impl FileLock for OsLock {}
-
-/// `syncfs` tells every failed write since Linux 5.17 only.
-const SYNCFS_SINCE: (u32, u32) = (5, 17);
-/// Their magic numbers.
-const EXT4_AND_XFS: [u64; 2] = [0xef53, 0x5846_5342];
-
-pub(super) fn is_ext4_or_xfs(path: &Path) -> bool {
-    let kind = rustix::fs::statfs(path).ok().and_then(|stat| u64::try_from(stat.f_type).ok());
-    kind.is_some_and(|kind| EXT4_AND_XFS.contains(&kind))
-}
-
-/// Identifies a mounted ext4 or XFS until its last mount ends. A mount's own id would not do: systemd
-/// and container runtimes give each start new mounts of the same page cache. The file system's
-/// directory in sysfs lives as long as that cache, and sysfs does not reuse inode numbers.
-fn superblock_id(major: u32, minor: u32) -> Option<u64> {
-    let device = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
-    let name = device.file_name()?;
-    let stat = |kind| rustix::fs::stat(Path::new(kind).join(name)).ok();
-    ["/sys/fs/ext4", "/sys/fs/xfs"].into_iter().find_map(stat).map(|stat| stat.st_ino)
-}
-
-#[derive(Debug)]
-struct OsVolume {
-    /// Held open: it remembers which failures were told.
-    dir: fs::File,
-    meminfo: fs::File,
-}
-
-impl OsVolume {
-    fn open(path: &Path) -> Option<Self> {
-        let system = rustix::system::uname();
-        let mut release = system.release().to_str().ok()?.split(['.', '-']).map(str::parse);
-        let version = (release.next()?.ok()?, release.next()?.ok()?);
-        // Only these are known to sync all there is.
-        if version < SYNCFS_SINCE || !is_ext4_or_xfs(path) {
-            return None;
-        }
-        let (dir, meminfo) = (fs::File::open(path).ok()?, fs::File::open("/proc/meminfo").ok()?);
-        Some(Self { dir, meminfo })
-    }
-}
-
-impl Volume for OsVolume {
-    fn sync(&self) -> io::Result<()> {
-        rustix::io::retry_on_intr(|| rustix::fs::syncfs(&self.dir))?;
-        // Without a journal ext4 empties the device's cache before it writes the inodes: once more.
-        self.dir.sync_all()
-    }
-
-    fn dirty(&self) -> io::Result<u64> {
-        let mut text = [0; 4096];
-        let len = self.meminfo.read_at(&mut text, 0)?;
-        let text = std::str::from_utf8(text.get(..len).unwrap_or_default());
-        dirty_bytes(text.unwrap_or_default()).ok_or_else(|| io::ErrorKind::InvalidData.into())
-    }
-}
-
-/// What `/proc/meminfo` says of pages that wait to be written.
-fn dirty_bytes(meminfo: &str) -> Option<u64> {
-    let line = meminfo.lines().find_map(|line| line.strip_prefix("Dirty:"))?;
-    Some(line.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.saturating_mul(1024))
-}
 
 fn gone_is_fine(done: io::Result<()>) -> io::Result<()> {
     match done {
@@ -288,7 +221,7 @@ impl Fs for OsFs {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-        fs::File::open(path)?.sync_all()
+        system::sync_all(&fs::File::open(path)?)
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn FileLock>> {
@@ -303,15 +236,8 @@ impl Fs for OsFs {
             Err(fs::TryLockError::WouldBlock) => return Err(io::ErrorKind::WouldBlock.into()),
             Err(fs::TryLockError::Error(e)) => return Err(e),
         }
-        // Java takes a lock of the other kind, which does not see the first. Apache Kafka may run here.
-        match rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Err(Errno::AGAIN | Errno::ACCESS) => Err(io::ErrorKind::WouldBlock.into()),
-            // A file system without them has nobody who holds one.
-            Ok(()) | Err(Errno::NOLCK | Errno::OPNOTSUPP | Errno::INVAL) => {
-                Ok(Box::new(OsLock(file)))
-            }
-            Err(e) => Err(e.into()),
-        }
+        system::exclude_java(&file)?;
+        Ok(Box::new(OsLock(file)))
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
@@ -320,38 +246,19 @@ impl Fs for OsFs {
     }
 
     fn volume(&self, path: &Path) -> Option<Box<dyn Volume>> {
-        OsVolume::open(path).map(|v| Box::new(v) as _)
+        system::volume(path)
     }
 
     fn cache_id(&self, path: &Path) -> Option<String> {
-        use rustix::fs::{AtFlags, CWD, StatxFlags};
-        // STATX_MNT_ID_UNIQUE, since Linux 6.8. Older kernels return an id that a remount may reuse.
-        let wanted = StatxFlags::from_bits_retain(0x4000) | StatxFlags::MNT_ID;
-        let mount = rustix::fs::statx(CWD, path, AtFlags::empty(), wanted).ok()?;
-        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-        if mount.stx_mask & wanted.bits() == 0 {
-            return None;
-        }
-
-        Some(match superblock_id(mount.stx_dev_major, mount.stx_dev_minor) {
-            Some(superblock) => format!("{} sb{superblock}", boot.trim()),
-            None => format!("{} {}", boot.trim(), mount.stx_mnt_id),
-        })
+        system::cache_id(path)
     }
 
     fn file_id(&self, path: &Path) -> Option<String> {
-        use rustix::fs::{AtFlags, CWD, StatxFlags};
-        let wanted = StatxFlags::INO | StatxFlags::BTIME;
-        let file = rustix::fs::statx(CWD, path, AtFlags::empty(), wanted).ok()?;
-        // Inode numbers are reused at once. Some file systems have no birth time.
-        let has_birth = file.stx_mask & StatxFlags::BTIME.bits() != 0;
-        let birth = has_birth.then_some((file.stx_btime.tv_sec, file.stx_btime.tv_nsec));
-        let (seconds, nanos) = birth.unwrap_or_default();
-        Some(format!("{} {seconds}.{nanos:09}", file.stx_ino))
+        system::file_id(path)
     }
 
     fn device(&self, path: &Path) -> Option<u64> {
-        rustix::fs::stat(path).ok().map(|stat| stat.st_dev)
+        fs::metadata(path).ok().map(|found| found.dev())
     }
 
     fn canonical(&self, path: &Path) -> io::Result<PathBuf> {
@@ -371,8 +278,6 @@ fn space_of(block_bytes: u64, blocks: u64, free: u64, available: u64) -> Space {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::MetadataExt as _;
-
     use super::*;
 
     #[test]
@@ -383,23 +288,10 @@ mod tests {
     }
 
     #[test]
-    fn space_that_is_set_aside_shows_in_no_length_and_is_given_back() {
-        let path = std::env::temp_dir().join(format!("vltava-reserve-{}", std::process::id()));
-        let file = OsFs.open(&path, OpenMode::Truncate).unwrap();
-        let kib = || fs::metadata(&path).unwrap().blocks() / 2;
-        file.write_all_at(&[b"some"], 0).unwrap();
-        file.reserve(4, 1 << 20).unwrap();
-        assert!(file.len().unwrap() == 4 && kib() >= 1024);
-        file.set_len(4).unwrap();
-        assert!(file.len().unwrap() == 4 && kib() < 100);
-        fs::remove_file(&path).unwrap();
-    }
-
-    #[test]
-    fn what_waits_to_be_written() {
-        let text = "MemFree:  9 kB\nDirty:              7200 kB\nWriteback:  0 kB\n";
-        assert_eq!(dirty_bytes(text), Some(7200 * 1024));
-        assert_eq!(dirty_bytes("MemFree: 9 kB\n"), None);
+    fn a_lent_path_has_the_content() {
+        let mut read = Vec::new();
+        with_path(b"list", |path| fs::read(path).map(|found| read = found)).unwrap();
+        assert_eq!(read, b"list");
     }
 
     #[test]

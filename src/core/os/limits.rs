@@ -2,12 +2,18 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Raises the soft limit of open files to the hard one, and tells what it is then.
+use super::system;
+
+/// Raises the soft limit of open files as far as it goes, and tells what it is then.
 #[must_use]
 pub fn raise_open_files() -> u64 {
     let now = getrlimit(Resource::Nofile);
-    let wanted = Rlimit { current: now.maximum, maximum: now.maximum };
-    let got = if setrlimit(Resource::Nofile, wanted).is_ok() { now.maximum } else { now.current };
+    let [soft, hard] = [now.current, now.maximum].map(|limit| limit.unwrap_or(u64::MAX));
+    let highest = [hard, soft.max(system::OPEN_FILES_MAX)].into_iter().min();
+
+    let wanted = Rlimit { current: highest.filter(|limit| *limit < u64::MAX), ..now };
+    let got =
+        if setrlimit(Resource::Nofile, wanted).is_ok() { wanted.current } else { now.current };
     got.unwrap_or(1 << 20)
 }
 

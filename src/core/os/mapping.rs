@@ -2,27 +2,16 @@
 
 use std::{io, path::Path, sync::Arc};
 
-use rustix::{
-    fs::{Mode, OFlags},
-    io::Errno,
-};
 use vltava_mapping::MappedFile;
 
-use super::fs::is_ext4_or_xfs;
+use super::system;
 use crate::base::{mapping::Mapping, ports::File};
 
 /// Whether a mapped write to allocated blocks needs no space there. On a file system that copies on
 /// write, a full disk would end the process with SIGBUS. XFS does so for a file that `cp` has cloned.
 #[must_use]
 pub fn is_safe_in(directory: &Path) -> bool {
-    is_ext4_or_xfs(directory) && try_clone(directory) == Err(Errno::OPNOTSUPP)
-}
-
-/// Clones a file without a name. `OPNOTSUPP` only if the file system has no reflinks.
-fn try_clone(directory: &Path) -> Result<(), Errno> {
-    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-    let create = || rustix::fs::open(directory, flags, Mode::RUSR).map_err(|_| Errno::IO);
-    rustix::fs::ioctl_ficlone(create()?, create()?)
+    system::overwrites_in_place(directory)
 }
 
 /// A [`Mapper`](crate::base::mapping::Mapper).

@@ -1,8 +1,8 @@
 //! How much memory this process may use.
 
-#![expect(clippy::disallowed_methods, reason = "this reads /proc and /sys")]
+use std::{path::Path, sync::LazyLock};
 
-use std::{fs, path::Path, sync::LazyLock};
+use super::system;
 
 /// The host's memory, or the lowest limit of the process's cgroups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,7 +16,8 @@ pub struct Limit {
 /// The limit at the first call.
 #[must_use]
 pub fn limit() -> Limit {
-    static LIMIT: LazyLock<Limit> = LazyLock::new(|| find(&|path| fs::read_to_string(path).ok()));
+    static LIMIT: LazyLock<Limit> =
+        LazyLock::new(|| find(&|path| system::read_kernel_file(path).ok()));
     *LIMIT
 }
 

@@ -12,6 +12,7 @@ pub mod overlay;
 pub mod patient;
 pub mod process;
 pub mod service;
+mod system;
 
 pub use clock::{OsClock, OsEntropy};
 pub use fs::OsFs;

@@ -11,9 +11,10 @@ use std::{
 pub use rustix::process::Signal;
 use rustix::{
     fs::{Access, Mode},
-    process::{self, Gid, Pid, Uid},
-    thread,
+    process::{self, Pid, WaitId, WaitIdOptions},
 };
+
+use super::system;
 
 /// A running process.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,15 +64,15 @@ pub struct Usage {
 #[must_use]
 pub fn usage() -> Option<Usage> {
     let pages: u64 =
-        fs::read_to_string("/proc/self/statm").ok()?.split(' ').nth(1)?.parse().ok()?;
-    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+        system::read_kernel_file("/proc/self/statm").ok()?.split(' ').nth(1)?.parse().ok()?;
+    let stat = system::read_kernel_file("/proc/self/stat").ok()?;
     // Behind the name, which may have anything in it: user and system time are the 12th and 13th.
     let ticks = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
     let ticks: u64 = ticks.map_while(|n| n.parse::<u64>().ok()).sum();
     let page_bytes = u64::try_from(rustix::param::page_size()).ok()?;
     Some(Usage {
         resident_bytes: pages * page_bytes,
-        open_files: u64::try_from(fs::read_dir("/proc/self/fd").ok()?.count()).ok()?,
+        open_files: u64::try_from(system::read_kernel_dir("/proc/self/fd").ok()?.count()).ok()?,
         cpu_seconds: ticks as f64 / rustix::param::clock_ticks_per_second() as f64,
     })
 }
@@ -80,7 +81,7 @@ pub fn usage() -> Option<Usage> {
 /// account for I/O.
 #[must_use]
 pub fn disk_bytes() -> Option<(u64, u64)> {
-    let io = fs::read_to_string("/proc/self/io").ok()?;
+    let io = system::read_kernel_file("/proc/self/io").ok()?;
     let field = |name| io.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
     Some((field("read_bytes:")?, field("write_bytes:")?))
 }
@@ -94,12 +95,12 @@ pub fn detach() -> io::Result<()> {
     Ok(())
 }
 
-/// Has the kernel kill this process, even while it is stopped, when the thread that spawned it ends.
+/// Has Linux kill this process, even while it is stopped, when the thread that spawned it ends.
 ///
 /// # Errors
 /// The system does not allow it, or the process `parent` has ended already.
 pub fn die_with_parent(parent: u32) -> io::Result<()> {
-    process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    system::set_parent_death_signal(Signal::KILL)?;
     if std::os::unix::process::parent_id() != parent {
         return Err(io::Error::other(format!("the parent process {parent} has ended")));
     }
@@ -114,7 +115,7 @@ pub fn die_with_parent(parent: u32) -> io::Result<()> {
 pub fn processes() -> io::Result<Vec<Process>> {
     let (user, own) = (process::geteuid().as_raw(), std::process::id());
     let mut out = Vec::new();
-    for entry in fs::read_dir("/proc")? {
+    for entry in system::read_kernel_dir("/proc")? {
         let entry = entry?;
         let Some(pid) = entry.file_name().to_str().and_then(|n| n.parse::<u32>().ok()) else {
             continue;
@@ -153,7 +154,7 @@ fn read_process(pid: u32) -> Option<Process> {
 /// system does not say, as for processes of other users.
 #[must_use]
 pub fn listener_on(port: u16) -> Option<(i32, String)> {
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(fs::read_to_string);
+    let tables = ["/proc/net/tcp", "/proc/net/tcp6"].map(system::read_kernel_file);
     let sockets: Vec<String> = tables
         .iter()
         .flatten()
@@ -162,13 +163,13 @@ pub fn listener_on(port: u16) -> Option<(i32, String)> {
         .map(|inode| format!("socket:[{inode}]"))
         .collect();
     let holds = |pid: i32| {
-        let files = fs::read_dir(format!("/proc/{pid}/fd")).ok()?;
+        let files = system::read_kernel_dir(format!("/proc/{pid}/fd")).ok()?;
         let mut links = files.flatten().filter_map(|file| fs::read_link(file.path()).ok());
         links.any(|link| sockets.iter().any(|s| link.as_os_str() == s.as_str())).then_some(pid)
     };
-    let pids = fs::read_dir("/proc").ok()?.flatten();
+    let pids = system::read_kernel_dir("/proc").ok()?.flatten();
     let pid = pids.filter_map(|p| p.file_name().to_str()?.parse().ok()).find_map(holds)?;
-    let name = fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+    let name = system::read_kernel_file(format!("/proc/{pid}/comm")).unwrap_or_default();
     Some((pid, name.trim_end().to_owned()))
 }
 
@@ -179,6 +180,21 @@ fn listening(line: &str, port: u16) -> Option<&str> {
     let (_, local) = words.get(1)?.rsplit_once(':')?;
     let fits = u16::from_str_radix(local, 16) == Ok(port) && words.get(3) == Some(&LISTEN);
     fits.then(|| words.get(9).copied())?
+}
+
+/// Whether the child `pid` has neither stopped nor ended. It can still be waited for.
+#[must_use]
+pub fn is_child_running(pid: u32) -> bool {
+    let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) else { return false };
+    let changes = WaitIdOptions::STOPPED | WaitIdOptions::EXITED;
+    let options = changes | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    matches!(process::waitid(WaitId::Pid(pid), options), Ok(None))
+}
+
+/// The number of threads of this process; `None` where the system does not say.
+#[must_use]
+pub fn thread_count() -> Option<usize> {
+    Some(system::read_kernel_dir("/proc/self/task").ok()?.count())
 }
 
 /// Sends `signal` to the process.
@@ -199,9 +215,7 @@ pub fn signal(pid: i32, signal: Signal) -> io::Result<()> {
 pub fn become_owner(paths: impl Iterator<Item = PathBuf>) -> io::Result<()> {
     let owner = paths.filter_map(|path| fs::metadata(path).ok()).find(|m| m.uid() != 0);
     let Some(owner) = owner.filter(|_| process::geteuid().is_root()) else { return Ok(()) };
-    thread::set_thread_groups(&[])?;
-    thread::set_thread_gid(Gid::from_raw(owner.gid()))?;
-    Ok(thread::set_thread_uid(Uid::from_raw(owner.uid()))?)
+    system::switch_user(owner.uid(), owner.gid(), &[])
 }
 
 #[cfg(test)]
@@ -216,6 +230,22 @@ mod tests {
             let own = i32::try_from(std::process::id()).unwrap();
             assert_eq!(listener_on(port).map(|(pid, _)| pid), Some(own), "{host}");
         }
+    }
+
+    #[test]
+    fn a_paused_or_ended_child_is_not_running_and_is_not_reaped() {
+        let mut child = std::process::Command::new("sleep").arg("98764").spawn().unwrap();
+        let pid = child.id();
+        for halt in [Signal::STOP, Signal::KILL] {
+            assert!(is_child_running(pid));
+            signal(pid.cast_signed(), halt).unwrap();
+            while is_child_running(pid) {
+                std::thread::yield_now();
+            }
+            assert!(!is_child_running(pid), "asking again gives the same");
+            signal(pid.cast_signed(), Signal::CONT).unwrap();
+        }
+        assert!(!child.wait().unwrap().success());
     }
 
     #[test]

@@ -4,14 +4,13 @@ use std::{
     env,
     ffi::OsStr,
     io,
-    os::{
-        linux::net::SocketAddrExt as _,
-        unix::{
-            ffi::OsStrExt as _,
-            net::{SocketAddr, UnixDatagram},
-        },
+    os::unix::{
+        ffi::OsStrExt as _,
+        net::{SocketAddr, UnixDatagram},
     },
 };
+
+use super::system;
 
 /// Tells the manager of this service `state`, such as `READY=1`, if there is one.
 ///
@@ -27,7 +26,7 @@ pub fn notify(state: &str) -> io::Result<()> {
 fn send(path: &OsStr, state: &str) -> io::Result<()> {
     // With `@` in front it is a name, not a path.
     let address = match path.as_bytes() {
-        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+        [b'@', name @ ..] => system::abstract_address(name)?,
         _ => SocketAddr::from_pathname(path)?,
     };
     UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address).map(|_| ())

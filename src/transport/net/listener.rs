@@ -239,9 +239,9 @@ fn open(config: &ListenerConfig, at: SocketAddr) -> Result<io::Result<TcpListene
         done.map_err(|e| refused("socket.receive.buffer.bytes", &n, e))?;
     }
     if let Some(name) = &config.congestion_control {
-        let done = rustix::net::sockopt::set_tcp_congestion(&socket, name);
+        let done = super::system::set_congestion_control(&socket, name);
         let key = "vltava.listener.tcp.congestion.control";
-        done.map_err(|e| refused(key, name, e.into()))?;
+        done.map_err(|e| refused(key, name, e))?;
     }
     Ok((|| {
         if at.is_ipv6() && is_wildcard(&config.host) {

@@ -50,6 +50,7 @@ pub mod standby {
 }
 pub mod steps;
 pub mod stream;
+mod system;
 mod tls;
 pub mod tokens;
 mod writer;

@@ -281,8 +281,7 @@ fn notice_silence(socket: &TcpSocket) -> io::Result<()> {
     socket.set_keepalive(true)?;
     sockopt::set_tcp_keepidle(socket, PROBE_INTERVAL)?;
     sockopt::set_tcp_keepintvl(socket, PROBE_INTERVAL)?;
-    sockopt::set_tcp_user_timeout(socket, SILENCE_MS)?;
-    Ok(())
+    super::system::set_user_timeout(socket, SILENCE_MS)
 }
 
 async fn flush(writer: &mut Writer, stream: &mut Stream) -> io::Result<()> {

@@ -8,8 +8,9 @@ use std::{
     time::Duration,
 };
 
-use nix::{libc, setsockopt_impl, sockopt_impl, sys::socket::setsockopt};
 use tokio::{net::TcpStream, time::Instant};
+
+use super::system;
 
 /// Answers in a row after which the next request came at once, before a wait on the processor is
 /// tried; after as many failures it is given up.
@@ -20,20 +21,10 @@ const LOOKS: u32 = 4;
 /// More than a small request has.
 const LARGE_BYTES: usize = 32 << 10;
 
-sockopt_impl!(
-    /// How many bytes must be there before who waits for a socket is told.
-    ToldFrom,
-    SetOnly,
-    libc::SOL_SOCKET,
-    libc::SO_RCVLOWAT,
-    usize
-);
-
 /// Whether the reactor is told of small requests on `socket`. While a connection is looked at, the
 /// thread that waits for all of them would only be woken for nothing, with every request.
 pub(super) fn tell_reactor(socket: &TcpStream, of_small: bool) {
-    // Where this cannot be set, waiting costs more and works all the same.
-    let _ = setsockopt(socket, ToldFrom, if of_small { &1 } else { &LARGE_BYTES });
+    system::set_low_watermark(socket, if of_small { 1 } else { LARGE_BYTES });
 }
 
 /// Whether some thread of the process waits this way.

@@ -8,10 +8,9 @@ use std::{
 };
 
 use bytes::{Buf as _, Bytes};
-use rustix::net::{SendAncillaryBuffer, SendFlags};
 use tokio::net::TcpStream;
 
-use super::{stream::write_now, tls::Session};
+use super::{stream::write_now, system, tls::Session};
 use crate::{
     base::{blocking, ports::FileSlice},
     sched::{cold, turn},
@@ -211,12 +210,8 @@ impl Writer {
         let (pieces, count) = self.pieces(WRITE_STEP_BYTES);
         // What a file follows waits for it, so that both leave in full segments.
         let more = self.queue.len() > count;
-        let flags = if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL };
         let pieces = pieces.get(..count).unwrap_or_default();
-        let n = write_now(socket, || {
-            let mut control = SendAncillaryBuffer::default();
-            Ok(rustix::net::sendmsg(socket, pieces, &mut control, flags)?)
-        })?;
+        let n = write_now(socket, || system::send(socket, pieces, more))?;
         self.take_memory(n);
         Ok(n)
     }
@@ -239,10 +234,9 @@ impl Writer {
         let Some(Chunk::File(slice)) = self.queue.front_mut() else { return Ok(0) };
         let Some(fd) = slice.file.fd() else { return Ok(0) };
         let count = slice.len.min(FILE_STEP_BYTES);
-        let mut at = slice.pos;
         // Pages between the two that `is_cold` has probed can be missing.
-        let mut send = || rustix::fs::sendfile(socket, fd, Some(&mut at), count);
-        let n = write_now(socket, || Ok(blocking::call(&mut send)?))?;
+        let send = || system::send_file(socket, fd, slice.pos, count);
+        let n = write_now(socket, || blocking::call(send))?;
         if n == 0 {
             return Err(short_file(slice));
         }

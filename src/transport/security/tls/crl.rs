@@ -11,10 +11,7 @@
 use std::{
     cmp::Ordering,
     collections::BTreeMap,
-    fmt,
-    fs::File,
-    io::{self, Write as _},
-    os::fd::AsRawFd as _,
+    fmt, io,
     sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 
@@ -32,8 +29,9 @@ use openssl::{
         verify::X509VerifyFlags,
     },
 };
-use rustix::fs::{MemfdFlags, memfd_create};
 use x509_cert::ext::{Extensions, pkix::IssuingDistributionPoint};
+
+use crate::os::fs::with_path;
 
 const CRL_NUMBER: Oid = Oid::new_unwrap("2.5.29.20");
 const ISSUING_DISTRIBUTION_POINT: Oid = Oid::new_unwrap("2.5.29.28");
@@ -209,10 +207,10 @@ impl Lists {
         )?;
         for list in self.of(issuer) {
             // The safe API takes a CRL only by a path, and the configured file may have changed.
-            let mut copy = File::from(memfd_create("crl", MemfdFlags::CLOEXEC)?);
-            copy.write_all(&list.crl.to_der()?)?;
-            let path = format!("/proc/self/fd/{}", copy.as_raw_fd());
-            store.add_lookup(X509Lookup::file())?.load_crl_file(path, SslFiletype::ASN1)?;
+            with_path(&list.crl.to_der()?, |path| {
+                store.add_lookup(X509Lookup::file())?.load_crl_file(path, SslFiletype::ASN1)?;
+                Ok(())
+            })?;
         }
 
         // Peers send the intermediate CAs, and a CA can have any number of certificates.

@@ -183,7 +183,9 @@ fn load(file: &CrlFile, tls: &Tls, in_force: &[X509], fs: &dyn Fs) -> Result<Lis
 
     // What would fail every handshake must fail the start.
     lists.store(&signer).map_err(|e| {
-        fail(format!("cannot be passed to OpenSSL, which needs memfd_create and /proc: {e}"))
+        fail(format!(
+            "cannot be passed to OpenSSL, which on Linux needs memfd_create and /proc: {e}"
+        ))
     })?;
     Ok(lists)
 }
