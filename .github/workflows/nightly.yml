@@ -14,6 +14,8 @@ jobs:
     uses: ./.github/workflows/full.yml
     with:
       seed: ${{ inputs.seed }}
+  macos:
+    uses: ./.github/workflows/macos.yml
   # Not a step of scripts/test: it needs RustSec's database, and its result changes without a commit.
   advisories:
     runs-on: ubuntu-24.04

@@ -15,9 +15,14 @@ jobs:
   test:
     needs: version
     uses: ./.github/workflows/full.yml
+  macos:
+    needs: version
+    uses: ./.github/workflows/macos.yml
   # This job runs the build scripts of all dependencies as root, so its token cannot write.
   files:
-    needs: version
+    needs: [version, macos]
+    # A failure on macOS only leaves that binary out. Each later job must say so too, or it would be skipped.
+    if: ${{ !cancelled() && needs.version.result == 'success' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:
@@ -26,9 +31,23 @@ jobs:
       - run: |
           sudo apt-get install -y qemu-user-static libc6-arm64-cross
           rustup target add aarch64-unknown-linux-gnu
-      - run: >-
-          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME"
-          scripts/release --pgo --try --image "ghcr.io/$GITHUB_REPOSITORY" --output "$RUNNER_TEMP/files"
+      - uses: actions/download-artifact@v7
+        with:
+          pattern: macos-*
+          merge-multiple: true
+          path: ${{ runner.temp }}/macos
+      # One call packs all binaries, since the Maven artifact depends on those of its call.
+      - run: |
+          macos=()
+          for arch in amd64 arm64; do
+            if [ -f "$RUNNER_TEMP/macos/$arch" ]; then
+              macos+=("--macos-binary=$arch=$RUNNER_TEMP/macos/$arch")
+            else
+              echo "::warning::The test packages have no binary for macOS on $arch, as its job failed."
+            fi
+          done
+          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" \
+            scripts/release --pgo --try --image "ghcr.io/$GITHUB_REPOSITORY" --output "$RUNNER_TEMP/files" "${macos[@]}"
         env:
           DEBEMAIL: ${{ vars.DEBEMAIL }}
       - uses: actions/upload-artifact@v7
@@ -41,6 +60,7 @@ jobs:
   # The two jobs that write can be run again separately, on the same files.
   draft:
     needs: [test, files]
+    if: ${{ !cancelled() && needs.test.result == 'success' && needs.files.result == 'success' }}
     permissions:
       contents: write
     runs-on: ubuntu-24.04
@@ -57,6 +77,7 @@ jobs:
           GH_TOKEN: ${{ github.token }}
   publish:
     needs: [test, files]
+    if: ${{ !cancelled() && needs.test.result == 'success' && needs.files.result == 'success' }}
     permissions:
       contents: read
       packages: write

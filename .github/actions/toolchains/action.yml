@@ -22,9 +22,12 @@ runs:
       with:
         python-version: "3.11"
     - uses: mamba-org/setup-micromamba@v2
-    # The keyring verifies the Debian base of the images.
-    - run: |
-        npm install --global npm@11
+      if: runner.os == 'Linux'
+    - run: npm install --global npm@11
+      shell: bash
+    # The keyring verifies the Debian base of the images. The macOS runners come with Maven.
+    - if: runner.os == 'Linux'
+      run: |
         sudo apt-get update
         sudo apt-get install -y --no-install-recommends debian-archive-keyring maven
       shell: bash
