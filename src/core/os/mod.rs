@@ -7,6 +7,7 @@ pub mod device;
 pub mod fs;
 pub mod limits;
 pub mod mapping;
+pub mod marker;
 pub mod memory;
 pub mod overlay;
 pub mod patient;

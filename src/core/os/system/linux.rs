@@ -217,6 +217,11 @@ pub(crate) fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)
 }
 
+/// The same address for every process that passes `name`.
+pub(crate) fn marker_address(name: &str) -> io::Result<SocketAddr> {
+    abstract_address(name.as_bytes())
+}
+
 /// Switches this thread, and those that it starts, for good.
 pub(crate) fn switch_user(uid: u32, gid: u32, groups: &[u32]) -> io::Result<()> {
     thread::set_thread_groups(&groups.iter().copied().map(Gid::from_raw).collect::<Vec<_>>())?;

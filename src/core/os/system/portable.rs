@@ -110,6 +110,12 @@ pub(crate) fn abstract_address(_: &[u8]) -> io::Result<SocketAddr> {
     unsupported("an abstract socket")
 }
 
+/// Not in `TMPDIR`, which on macOS leaves too little of an address's 104 bytes. With the user's id,
+/// since only its owner can remove a stale socket.
+pub(crate) fn marker_address(name: &str) -> io::Result<SocketAddr> {
+    SocketAddr::from_pathname(format!("/tmp/{name}.{}", rustix::process::geteuid().as_raw()))
+}
+
 pub(crate) fn switch_user(_uid: u32, _gid: u32, _groups: &[u32]) -> io::Result<()> {
     unsupported("switching from root to the owner of the files")
 }
