@@ -235,6 +235,11 @@ impl Shared {
                 loads -= 1;
             }
             let high_watermark = partition.cleanable_below();
+            if partition.log.config().max_compaction_lag_ms < i64::MAX {
+                // An idle log would exceed its lag until the next retention check, which also
+                // reports a failure.
+                _ = partition.log.roll_if_due(now);
+            }
             let dirt = partition.log.dirt(high_watermark, now);
             drop(partition);
             match dirt {
