@@ -12,6 +12,7 @@ use serde::Serialize;
 use tokio::{sync::mpsc, time::sleep};
 
 use super::{
+    client::{Client, Deadline},
     cluster::Cluster,
     layout::{self, MECHANISM, SUPER_USER},
     node::Node,
@@ -72,7 +73,31 @@ async fn carry_out(cluster: &mut Cluster, request: Request) -> Result<Reply, Str
         Request::Pause { node } => cluster.pause(node).await?,
         Request::Resume { node } => cluster.resume(node).await?,
         Request::CreateTopic(topic) => cluster.create_topic(&topic).await?,
+        Request::AwaitAssigned { group, members, timeout } => {
+            let deadline = Deadline::after(timeout);
+            let wait = async |c: &mut Client| c.await_assigned(&group, members, &deadline).await;
+            cluster.administer(deadline.hard_limit(), wait).await?;
+        }
+        Request::AwaitCaughtUp { group, topics, timeout } => {
+            let deadline = Deadline::after(timeout);
+            let wait = async |c: &mut Client| c.await_caught_up(&group, &topics, &deadline).await;
+            cluster.administer(deadline.hard_limit(), wait).await?;
+        }
+        Request::Compact { topic } => cluster.compact(&topic).await?,
+        Request::Expire { topic } => cluster.expire(&topic).await?,
+        Request::Reset => cluster.reset().await?,
+        Request::AwaitFault { fault, timeout } => {
+            cluster.faults()?.await_spent(fault, timeout).await?
+        }
+        Request::CancelFault { fault } => cluster.faults()?.rules().entry(fault)?.is_active = false,
+        Request::ClearFaults => cluster.clear_faults()?,
         Request::Shutdown => {}
+        Request::AddFault(rule) => {
+            return Ok(Reply::Fault { id: cluster.faults()?.rules().add(rule) });
+        }
+        Request::CountFault { fault } => {
+            return Ok(Reply::Fired { count: cluster.faults()?.rules().entry(fault)?.fired });
+        }
         Request::Restart { node } => {
             return Ok(Reply::Restarted { pid: cluster.restart(node).await? });
         }
@@ -86,7 +111,7 @@ async fn carry_out(cluster: &mut Cluster, request: Request) -> Result<Reply, Str
 
 fn ready(cluster: &Cluster) -> Ready {
     let describe = |node: &Node| ReadyNode {
-        id: node.id(),
+        id: node.number,
         pid: node.pid(),
         bootstrap_server: node.bootstrap_server(),
         log_file: node.log_file().map(|path| path.display().to_string()),
@@ -109,6 +134,10 @@ fn ready(cluster: &Cluster) -> Ready {
         directory: cluster.directory.path().display().to_string(),
         nodes: cluster.nodes.iter().map(describe).collect(),
         client_config: cluster.password.as_deref().map(layout::client_config).unwrap_or_default(),
+        librdkafka_config: layout::librdkafka_config(
+            cluster.bootstrap_servers(),
+            cluster.password.as_deref(),
+        ),
         users,
         warnings: cluster.warnings.clone(),
     }

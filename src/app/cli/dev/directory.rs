@@ -1,26 +1,18 @@
-//! The cluster's directory, and the janitor that removes a temporary one after a SIGKILL.
-//!
-//! The janitor is a process outside our process group that reads a pipe to its end. This process
-//! and every node hold the other end, so nothing can write to the directory when it is removed.
-//! Sweeping old directories at the next start would leave the last one, and have to guess which
-//! are still in use.
+//! The cluster's directory: that of `--dir`, or a temporary one.
 
 use std::{
     fs::{DirBuilder, File, TryLockError},
-    io::{self, PipeWriter},
-    os::unix::{fs::DirBuilderExt as _, process::CommandExt as _},
+    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
-    process::{Child, Command, ExitCode, Stdio},
 };
 
+use super::janitor::Janitor;
 use crate::{
     base::ports::{Entropy as _, Fs as _},
     os::{OsEntropy, OsFs},
-    tools::output::{fail, note},
+    tools::output::note,
 };
 
-/// The argument that makes `vltava dev` the janitor; not for people.
-pub(super) const JANITOR: &str = "--janitor";
 const PREFIX: &str = "vltava-dev-";
 const FALLBACK_PARENT: &str = "/tmp";
 
@@ -28,15 +20,10 @@ const FALLBACK_PARENT: &str = "/tmp";
 pub(super) struct Directory {
     /// Absolute, and fit for `log.dirs`.
     path: PathBuf,
-    /// There is one as long as the directory is to be removed.
-    janitor: Option<Janitor>,
+    is_temporary: bool,
+    pub(super) janitor: Janitor,
     /// Of a `--dir`. The nodes' own locks would come too late for two runs that both create it.
     _lock: Option<File>,
-}
-
-struct Janitor {
-    process: Child,
-    lifeline: PipeWriter,
 }
 
 impl Directory {
@@ -55,7 +42,7 @@ impl Directory {
         if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
             return Err(invalid(&"its cluster is already running: stop it, or use another --dir"));
         }
-        Ok(Self { path, janitor: None, _lock: Some(lock) })
+        Ok(Self { path, is_temporary: false, janitor: Janitor::start(None)?, _lock: Some(lock) })
     }
 
     fn temporary() -> Result<Self, String> {
@@ -69,10 +56,8 @@ impl Directory {
         let path = parent.join(format!("{PREFIX}{}", OsEntropy.uuid()));
 
         // The janitor first: there is no moment in which the directory has none.
-        let janitor = Janitor::spawn(&path).map_err(|e| {
-            format!("cannot start the process that removes {}: {e}", path.display())
-        })?;
-        let directory = Self { path, janitor: Some(janitor), _lock: None };
+        let janitor = Janitor::start(Some(&path))?;
+        let directory = Self { path, is_temporary: true, janitor, _lock: None };
         DirBuilder::new().recursive(true).mode(0o700).create(&directory.path).map_err(|e| {
             format!(
                 "cannot create a directory in {}: {e}. Set TMPDIR to a writable directory, or pass \
@@ -88,24 +73,12 @@ impl Directory {
     }
 
     pub(super) const fn is_temporary(&self) -> bool {
-        self.janitor.is_some()
-    }
-
-    /// The standard input for a node, which never reads it. The janitor waits until it is closed.
-    pub(super) fn lifeline(&self) -> io::Result<Stdio> {
-        match &self.janitor {
-            Some(janitor) => Ok(janitor.lifeline.try_clone()?.into()),
-            None => Ok(Stdio::null()),
-        }
+        self.is_temporary
     }
 
     /// Leaves the directory where it is.
     pub(super) fn keep(&mut self) {
-        if let Some(mut janitor) = self.janitor.take() {
-            // Before its pipe is closed. It may have been killed already.
-            _ = janitor.process.kill();
-            _ = janitor.process.wait();
-        }
+        self.is_temporary = false;
     }
 }
 
@@ -116,35 +89,10 @@ impl Drop for Directory {
         {
             note(&why);
         }
-        self.keep();
     }
 }
 
-impl Janitor {
-    fn spawn(path: &Path) -> io::Result<Self> {
-        let (reader, lifeline) = io::pipe()?;
-        // Whoever reads our output to its end must not wait for the janitor.
-        let process = Command::new(std::env::current_exe()?)
-            .args(["dev", JANITOR])
-            .arg(path)
-            .stdin(reader)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .process_group(0)
-            .spawn()?;
-        Ok(Self { process, lifeline })
-    }
-}
-
-/// Removes `path` when standard input has ended.
-pub(super) fn run_janitor(path: &Path) -> ExitCode {
-    let removed = io::copy(&mut io::stdin(), &mut io::sink())
-        .map_err(|e| format!("cannot read standard input: {e}"))
-        .and_then(|_| remove(path));
-    removed.map_or_else(|why| fail(&why), |()| ExitCode::SUCCESS)
-}
-
-fn remove(path: &Path) -> Result<(), String> {
+pub(super) fn remove(path: &Path) -> Result<(), String> {
     let name = path.file_name().and_then(|name| name.to_str());
     if !name.is_some_and(|name| name.starts_with(PREFIX)) {
         return Err(format!("{} is not a temporary directory of vltava dev", path.display()));

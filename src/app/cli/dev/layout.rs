@@ -13,17 +13,17 @@ pub(super) const SUPER_USER: &str = "vltava-admin";
 pub(super) const MECHANISM: &str = "SCRAM-SHA-512";
 /// The key of [`admin_file`] that has `user:password`.
 pub(super) const USER_INFO: &str = "schema.registry.basic.auth.user.info";
-const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
+pub(super) const SCRAM_MODULE: &str =
+    "org.apache.kafka.common.security.scram.ScramLoginModule required";
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 const QUORUM_SIZE: u16 = 3;
+const GROUP_KINDS: [&str; 3] = ["consumer", "share", "streams"];
+const QUICK_HEARTBEAT_MS: u32 = 100;
 
 /// The keys that `--config` cannot set, each with what to use instead.
 const OWN_KEYS: [(&[&str], &str); 5] = [
-    (
-        &["listeners", "advertised.listeners", "controller.listener.names", "vltava.http.listener"],
-        "--port",
-    ),
+    (&["listeners", "controller.listener.names", "vltava.http.listener"], "--port"),
     (&["listener.security.protocol.map", "inter.broker.listener.name"], "--secure"),
     (&[registry::LISTENER], "--registry-port"),
     (&["log.dirs", "log.dir", "metadata.log.dir", "vltava.log.file"], "--dir"),
@@ -54,6 +54,8 @@ pub(super) struct Layout<'a> {
     /// The super user's, if the cluster is secure. It needs no quoting.
     pub(super) password: Option<&'a str>,
     pub(super) is_for_tests: bool,
+    /// Whether the last node has the broker id 0.
+    pub(super) has_broker_zero: bool,
 }
 
 pub(super) fn server_file(dir: &Path, id: u16) -> PathBuf {
@@ -107,6 +109,24 @@ pub(super) fn client_config(password: &str) -> BTreeMap<&'static str, String> {
     ])
 }
 
+/// All that a client on librdkafka needs, as the super user if there is one.
+pub(super) fn librdkafka_config(
+    servers: String,
+    password: Option<&str>,
+) -> BTreeMap<&'static str, String> {
+    let mut config = BTreeMap::from([("bootstrap.servers", servers)]);
+    if let Some(password) = password {
+        let login = [
+            ("security.protocol", "SASL_PLAINTEXT"),
+            ("sasl.mechanism", MECHANISM),
+            ("sasl.username", SUPER_USER),
+            ("sasl.password", password),
+        ];
+        config.extend(login.map(|(key, value)| (key, value.to_owned())));
+    }
+    config
+}
+
 /// The text of [`admin_file`].
 pub(super) fn admin_properties(password: &str) -> String {
     let mut all = client_config(password);
@@ -132,11 +152,15 @@ impl Layout<'_> {
         u16::try_from(self.ports.len()).unwrap_or(u16::MAX)
     }
 
+    fn broker_id(&self, number: u16) -> u16 {
+        if self.has_broker_zero { number % self.count() } else { number }
+    }
+
     fn identity(&self, id: u16, ports: NodePorts) -> String {
         let controllers = if self.count() >= QUORUM_SIZE { QUORUM_SIZE } else { 1 };
         let voters: Vec<_> = (1..=controllers)
             .zip(self.ports)
-            .map(|(id, ports)| format!("{id}@{HOST}:{}", ports.controller))
+            .map(|(id, ports)| format!("{}@{HOST}:{}", self.broker_id(id), ports.controller))
             .collect();
 
         let protocol = if self.password.is_some() { "SASL_PLAINTEXT" } else { "PLAINTEXT" };
@@ -150,7 +174,7 @@ impl Layout<'_> {
         let file = server_file(self.dir, id);
         let path = |key, name| properties::line(key, &file.with_file_name(name).to_string_lossy());
         format!(
-            "node.id={id}\n\
+            "node.id={broker_id}\n\
              process.roles={roles}\n\
              controller.quorum.voters={voters}\n\
              controller.listener.names=CONTROLLER\n\
@@ -160,6 +184,7 @@ impl Layout<'_> {
              vltava.http.page.writes=true\n\
              {log_dirs}\n\
              {log_file}\n",
+            broker_id = self.broker_id(id),
             voters = voters.join(","),
             http = ports.http,
             log_dirs = path("log.dirs", "data"),
@@ -187,6 +212,8 @@ impl Layout<'_> {
             {
                 out += &format!("{topic}.num.partitions={replicas}\n");
             }
+            // An idle follower learns of deleted records only when its fetch ends, which a reset awaits.
+            out += "replica.fetch.wait.max.ms=50\n";
         }
         out
     }
@@ -214,13 +241,30 @@ fn security(password: &str) -> String {
     )
 }
 
+/// The overrides that keep the heartbeats of [`quick_groups`] within the bounds of `--config`.
+pub(super) fn fit_heartbeats(pairs: &[String]) -> Vec<String> {
+    let given: BTreeMap<_, _> =
+        pairs.iter().filter_map(|pair| pair.split_once('=')).map(|(k, v)| (k.trim(), v)).collect();
+
+    let fit = |kind: &str| {
+        let key = |bound: &str| format!("group.{kind}.{bound}heartbeat.interval.ms");
+        let value = |bound| given.get(key(bound).as_str())?.trim().parse::<u32>().ok();
+        let least = value("min.").filter(|ms| *ms > QUICK_HEARTBEAT_MS);
+        let most = value("max.").filter(|ms| *ms < QUICK_HEARTBEAT_MS);
+
+        let ms = least.or(most).filter(|_| !given.contains_key(key("").as_str()))?;
+        Some(format!("{}={ms}", key("")))
+    };
+    GROUP_KINDS.into_iter().filter_map(fit).collect()
+}
+
 /// In the newer group protocols a member learns its assignment from a heartbeat, by default after 5 s.
 fn quick_groups() -> String {
     let mut out = "group.streams.initial.rebalance.delay.ms=0\n".to_owned();
-    for kind in ["consumer", "share", "streams"] {
+    for kind in GROUP_KINDS {
         out += &format!(
             "group.{kind}.min.heartbeat.interval.ms=1\n\
-             group.{kind}.heartbeat.interval.ms=100\n\
+             group.{kind}.heartbeat.interval.ms={QUICK_HEARTBEAT_MS}\n\
              group.{kind}.assignment.interval.ms=0\n"
         );
     }

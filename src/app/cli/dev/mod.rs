@@ -3,9 +3,9 @@
 //! be killed and started by hand, or by the requests of `--control`.
 //!
 //! Invariants:
-//! - No node outlives this process: the kernel kills it (`node`). With `--control` this process
+//! - No node outlives this process: the `janitor` kills it. With `--control` this process
 //!   does not outlive its parent (`control`).
-//! - The temporary directory goes after the last node, however this process ends (`directory`).
+//! - The temporary directory goes after the last node, however this process ends (`janitor`).
 //!   `--dir` is never removed.
 //! - A port belongs to the cluster from its choice to the end, also while its node is down (`ports`).
 //! - With `--control`, standard output has only the lines of `protocol`.
@@ -16,11 +16,15 @@ mod client;
 mod cluster;
 mod control;
 mod directory;
+mod faults;
+mod janitor;
 mod layout;
+mod listeners;
 mod node;
 mod ports;
 mod prepare;
 mod protocol;
+mod relay;
 mod welcome;
 
 use std::{io, path::PathBuf, process::ExitCode};
@@ -30,9 +34,12 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use self::{cluster::Cluster, control::Parent, directory::Directory};
 use super::{args, fail, print};
+use crate::{os::limits, tools::output::note};
 
 const HOST: &str = "127.0.0.1";
 const NODES_MAX: u16 = 30;
+/// The exit code if a fault has never fired, so that the test did not test what it meant to.
+const UNFIRED_FAULT: u8 = 3;
 
 /// Start a cluster on this machine, with the web console and the schema registry. Ctrl-C stops it.
 #[derive(Debug, Parser)]
@@ -49,6 +56,9 @@ struct Arguments {
     /// By default the one that --dir has, or 9092, or with --control free ports.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_000))]
     port: Option<u16>,
+    /// The client port of each node, or 0 for a free one. The nodes' other ports are free ones.
+    #[arg(long, value_name = "PORT,...", value_delimiter = ',', conflicts_with = "port")]
+    ports: Vec<u16>,
     /// The port of the schema registry. By default a free one, which for a cluster on port 9092
     /// without --control is 8081 if possible.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
@@ -73,23 +83,32 @@ struct Arguments {
     /// when that ends or the parent process does.
     #[arg(long)]
     control: bool,
+    /// With --control, put a proxy in front of each node, which can fail or delay single requests, or
+    /// lose their responses.
+    #[arg(long, requires = "control")]
+    faults: bool,
+    /// With --control, give the last node the broker id 0, so that the ids are those of Spring's
+    /// embedded broker.
+    #[arg(long, requires = "control")]
+    broker_zero: bool,
 }
 
 /// Runs the command; returns when the cluster has stopped.
 pub(super) fn run(words: &[String]) -> ExitCode {
     // First, as the parent may die at any time, and another process then takes its place.
     let parent = Parent::current();
-    if let [flag, path] = words
-        && flag == directory::JANITOR
-    {
-        return directory::run_janitor(path.as_ref());
+    if words.first().is_some_and(|flag| flag == janitor::FLAG) {
+        return janitor::run(words.get(1).map(AsRef::as_ref));
     }
     let arguments: Arguments = match args::parse(words) {
         Ok(arguments) => arguments,
         Err(code) => return code,
     };
 
-    // All runs on the main thread: the kernel kills a node when the thread that spawned it ends.
+    // Each port and each proxied connection takes two, and macOS begins with 256.
+    _ = limits::raise_open_files();
+
+    // All runs on the main thread: Linux kills a node when the thread that spawned it ends.
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(e) => return fail(&format!("cannot start the async runtime: {e}")),
@@ -98,10 +117,10 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     // A thread may be blocked on standard output.
     runtime.shutdown_background();
 
-    done.map_or_else(|why| fail(&why), |()| ExitCode::SUCCESS)
+    done.unwrap_or_else(|why| fail(&why))
 }
 
-async fn run_cluster(arguments: &Arguments, parent: Parent) -> Result<(), String> {
+async fn run_cluster(arguments: &Arguments, parent: Parent) -> Result<ExitCode, String> {
     let signalled = stop_signal().map_err(|e| format!("cannot handle signals: {e}"))?;
     let directory = Directory::open(arguments.dir.as_deref())?;
     let mut cluster = prepare::cluster(arguments, directory)?;
@@ -113,8 +132,9 @@ async fn run_cluster(arguments: &Arguments, parent: Parent) -> Result<(), String
         served = Box::pin(serve(&mut cluster, arguments)) => served,
     };
 
+    let all_fired = cluster.clear_faults().inspect_err(|report| note(report)).is_ok();
     cluster.shut_down().await;
-    served
+    served.map(|()| if all_fired { ExitCode::SUCCESS } else { UNFIRED_FAULT.into() })
 }
 
 async fn serve(cluster: &mut Cluster, arguments: &Arguments) -> Result<(), String> {

@@ -4,12 +4,13 @@ use std::{
     io,
     os::unix::process::ExitStatusExt as _,
     path::{Path, PathBuf},
-    process::{Child, Command, ExitStatus, Stdio},
+    process::{Command, ExitStatus, Stdio},
     time::Duration,
 };
 
 use tokio::time::{Instant, sleep};
 
+use super::{janitor::Watched, listeners::Address};
 use crate::{
     base::ports::{Fs as _, OpenMode},
     cli::{server, start_check::quoted},
@@ -24,9 +25,13 @@ const POLL: Duration = Duration::from_millis(2);
 /// After so long a node that does not stop is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 const LOG_TAIL_BYTES: u64 = 64 << 10;
-const STAT_BYTES_MAX: u64 = 4096;
 
 pub(super) struct Node {
+    /// From 1, as in its directory's name and in the control protocol. Only with `--broker-zero` is
+    /// the broker id another.
+    pub(super) number: i32,
+    /// Where clients connect first, whether a proxy listens there or the node.
+    pub(super) address: Option<Address>,
     pub(super) file: PathBuf,
     pub(super) config: ServerConfig,
     /// `key=value`, on top of the file.
@@ -37,8 +42,8 @@ pub(super) struct Node {
 
 enum State {
     Stopped,
-    Running(Child),
-    Paused(Child),
+    Running(Watched),
+    Paused(Watched),
 }
 
 /// Whether this variable could change a node. A test suite sets such variables for its clients.
@@ -47,8 +52,15 @@ pub(super) fn is_setting(name: &str) -> bool {
 }
 
 impl Node {
-    pub(super) const fn new(file: PathBuf, config: ServerConfig, overrides: Vec<String>) -> Self {
-        Self { file, config, overrides, state: State::Stopped }
+    pub(super) fn new(
+        number: i32,
+        file: PathBuf,
+        config: ServerConfig,
+        overrides: Vec<String>,
+    ) -> Self {
+        let advertised = config.advertised_listeners.first();
+        let address = advertised.map(|at| Address { host: at.host.clone(), port: at.port });
+        Self { number, address, file, config, overrides, state: State::Stopped }
     }
 
     pub(super) const fn id(&self) -> i32 {
@@ -61,13 +73,13 @@ impl Node {
 
     pub(super) fn pid(&self) -> Option<u32> {
         match &self.state {
-            State::Running(child) | State::Paused(child) => Some(child.id()),
+            State::Running(process) | State::Paused(process) => Some(process.child.id()),
             State::Stopped => None,
         }
     }
 
     pub(super) fn bootstrap_server(&self) -> Option<String> {
-        self.config.advertised_listeners.first().map(|at| format!("{}:{}", at.host, at.port))
+        self.address.as_ref().map(|at| format!("{}:{}", at.host, at.port))
     }
 
     /// The ports in its file.
@@ -80,17 +92,14 @@ impl Node {
         self.config.logging.file.as_ref().map(Path::new)
     }
 
-    /// Must be called on the main thread, with which the node dies.
-    pub(super) fn start(&mut self, stdin: Stdio, is_controlled: bool) -> io::Result<()> {
-        assert!(self.pid().is_none(), "node {} has a process already", self.id());
-
+    /// It must be spawned on the main thread, with which the node dies on Linux.
+    pub(super) fn command(&self, is_controlled: bool) -> io::Result<Command> {
         let mut command = Command::new(std::env::current_exe()?);
         // In a session of its own it does not get the terminal's Ctrl-C besides ours, which would
         // hurry it.
         command.args(["server", "start", server::DETACHED]);
         command.arg(format!("{}{}", server::PARENT, std::process::id())).arg(&self.file);
         command.args(self.overrides.iter().map(|pair| format!("--override={pair}")));
-        command.stdin(stdin);
 
         if is_controlled {
             command.stdout(Stdio::null()).env_remove("NOTIFY_SOCKET");
@@ -100,8 +109,12 @@ impl Node {
                 }
             }
         }
-        self.state = State::Running(command.spawn()?);
-        Ok(())
+        Ok(command)
+    }
+
+    pub(super) fn adopt(&mut self, process: Watched) {
+        assert!(self.pid().is_none(), "node {} has a process already", self.number);
+        self.state = State::Running(process);
     }
 
     fn signal(&self, signal: Signal) {
@@ -119,7 +132,7 @@ impl Node {
             other => other,
         };
 
-        while self.pid().is_some_and(is_scheduled) {
+        while self.pid().is_some_and(process::is_child_running) {
             sleep(POLL).await;
         }
     }
@@ -160,8 +173,10 @@ impl Node {
     }
 
     fn reap(&mut self) -> Option<ExitStatus> {
-        let (State::Running(child) | State::Paused(child)) = &mut self.state else { return None };
-        let waited = child.try_wait();
+        let (State::Running(process) | State::Paused(process)) = &mut self.state else {
+            return None;
+        };
+        let waited = process.child.try_wait();
         // It fails if SIGCHLD is ignored, as a parent can have left it, and the child has ended.
         let status = waited.unwrap_or_else(|_| Some(ExitStatus::default()))?;
         self.state = State::Stopped;
@@ -189,7 +204,7 @@ impl Node {
             None => String::new(),
         };
 
-        Some(format!("node {} exited ({status}). To restart it: {command}{error}", self.id()))
+        Some(format!("node {} exited ({status}). To restart it: {command}{error}", self.number))
     }
 
     /// At most the last `count` lines of the log.
@@ -207,13 +222,4 @@ impl Node {
         let skipped = lines.len().saturating_sub(count);
         Ok(lines.iter().skip(skipped).map(|line| format!("{line}\n")).collect())
     }
-}
-
-/// Whether the process has neither stopped nor ended. Once its first thread has stopped, no other
-/// returns from the kernel.
-fn is_scheduled(pid: u32) -> bool {
-    let path = PathBuf::from(format!("/proc/{pid}/stat"));
-    let Ok(stat) = OsFs.read_named(&path, STAT_BYTES_MAX) else { return false };
-    let stat = String::from_utf8_lossy(&stat);
-    stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(['R', 'S', 'D']))
 }

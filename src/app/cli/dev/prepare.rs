@@ -1,10 +1,11 @@
 //! Finds the cluster in a directory or creates one: ports, files, checks and formatting.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io,
     panic::resume_unwind,
     path::{Path, PathBuf},
+    sync::Arc,
     thread,
 };
 
@@ -12,9 +13,12 @@ use super::{
     Arguments, HOST, NODES_MAX,
     cluster::Cluster,
     directory::Directory,
+    faults::{Faults, proxy},
     layout::{self, Layout, MECHANISM, SUPER_USER, USER_INFO},
+    listeners::{self, Address, Split},
     node::{self, Node},
     ports::{DEFAULT_PORT, Ports},
+    relay::{self, RegistryRelay},
 };
 use crate::{
     base::ports::{Entropy as _, Fs as _},
@@ -44,15 +48,21 @@ pub(super) fn cluster(arguments: &Arguments, directory: Directory) -> Result<Clu
         None => plan_files(arguments, dir, &mut ports)?,
     };
 
-    let overrides = match files.password {
+    let mut overrides = match files.password {
         Some(_) => layout::secure_overrides(&arguments.config)?,
         None => arguments.config.clone(),
     };
+    let advertised = listeners::take_advertised(&mut overrides, files.texts.len())?;
+    if arguments.control {
+        overrides.extend(layout::fit_heartbeats(&arguments.config));
+    }
+
     let mut nodes = Vec::new();
     let mut warnings = BTreeSet::new();
     for (id, text) in (1..).zip(&files.texts) {
         let file = layout::server_file(dir, id);
-        nodes.push(load(arguments, &overrides, file, text, &mut warnings)?);
+        let config = load(arguments, &overrides, &file, text, &mut warnings)?;
+        nodes.push(Node::new(id.into(), file, config, overrides.clone()));
     }
     // Otherwise only the log would say that a key is ignored.
     warnings.iter().for_each(|warning| note(&format!("note: {warning}")));
@@ -63,7 +73,17 @@ pub(super) fn cluster(arguments: &Arguments, directory: Directory) -> Result<Clu
         // The preflight names the process that has taken one.
         nodes.iter().flat_map(Node::ports).for_each(|port| _ = ports.reserve(port));
     }
-    let registry_url = add_registry(arguments, &mut nodes, &mut ports)?;
+    let (registry_url, registry_relay) = add_registry(arguments, &mut nodes, &mut ports)?;
+
+    let faults = arguments.faults.then(Arc::default);
+    if faults.is_some() || advertised.is_some() {
+        let mut advertised = advertised.into_iter().flatten();
+        for (node, text) in nodes.iter_mut().zip(&files.texts) {
+            let split = split_listener(node, advertised.next(), faults.clone(), &mut ports)?;
+            node.overrides.extend(split.overrides(&node.config, files.password.is_some())?);
+            node.config = load(arguments, &node.overrides, &node.file, text, &mut BTreeSet::new())?;
+        }
+    }
 
     if files.is_new {
         write_files(dir, &files)?;
@@ -81,6 +101,8 @@ pub(super) fn cluster(arguments: &Arguments, directory: Directory) -> Result<Clu
         id,
         nodes,
         registry_url,
+        registry_relay,
+        faults,
         password: files.password,
         users: Vec::new(),
         warnings: warnings.into_iter().collect(),
@@ -142,7 +164,16 @@ fn plan_files(arguments: &Arguments, dir: &Path, ports: &mut Ports) -> Result<Fi
         None if !arguments.control => Some(DEFAULT_PORT),
         given => given,
     };
-    let ports = ports.for_nodes(arguments.nodes.unwrap_or(1), first_port)?;
+    let count = arguments.nodes.unwrap_or(1);
+    let ports = match arguments.ports.len() {
+        0 => ports.for_nodes(count, first_port)?,
+        given if given == usize::from(count) => ports.for_clients(&arguments.ports)?,
+        given => {
+            return Err(format!(
+                "--ports has {given} port(s) for {count} node(s): give one for each"
+            ));
+        }
+    };
     let password = arguments.secure.then(|| OsEntropy.uuid().to_string());
 
     let layout = Layout {
@@ -150,6 +181,7 @@ fn plan_files(arguments: &Arguments, dir: &Path, ports: &mut Ports) -> Result<Fi
         ports: &ports,
         password: password.as_deref(),
         is_for_tests: arguments.control,
+        has_broker_zero: arguments.broker_zero,
     };
     Ok(Files { is_new: true, texts: layout.server_properties(), password })
 }
@@ -181,10 +213,10 @@ fn write_files(dir: &Path, files: &Files) -> Result<(), String> {
 fn load(
     arguments: &Arguments,
     overrides: &[String],
-    file: PathBuf,
+    file: &Path,
     text: &str,
     ignored: &mut BTreeSet<String>,
-) -> Result<Node, String> {
+) -> Result<ServerConfig, String> {
     let mut environment = args::environment();
     environment.retain(|(name, _)| !(arguments.control && node::is_setting(name)));
     let sources = Sources {
@@ -201,7 +233,31 @@ fn load(
         ServerConfig::load(&sources).map_err(|problems| by_option(&problems.to_string()))?;
     let own = warnings.iter().filter(|warning| warning.contains("--override"));
     ignored.extend(own.map(|warning| by_option(warning)));
-    Ok(Node::new(file, config, overrides.to_vec()))
+    Ok(config)
+}
+
+/// Chooses the ports of a node behind a proxy, and starts ours if there are `faults`.
+fn split_listener(
+    node: &Node,
+    advertised: Option<Address>,
+    faults: Option<Arc<Faults>>,
+    ports: &mut Ports,
+) -> Result<Split, String> {
+    let own = node.address.clone().ok_or("a proxy needs all nodes to be brokers")?;
+    let mut client_port = own.port;
+    if let Some(faults) = faults {
+        client_port = ports.any()?;
+        let bytes_max = node.config.net.request_max_bytes;
+        relay::listen(own.port, move |client| {
+            proxy::serve(client, client_port, bytes_max, Arc::clone(&faults))
+        })?;
+    }
+
+    let advertised = match advertised {
+        Some(Address { host, port: 0 }) => Address { host, ..own },
+        given => given.unwrap_or(own),
+    };
+    Ok(Split { internal_port: ports.any()?, client_port, advertised })
 }
 
 /// A coordinator whose topic cannot be created only lets its clients time out.
@@ -248,6 +304,17 @@ fn check_existing(
             dir.display()
         ));
     }
+    let has_port = |(node, port): (&Node, &u16)| *port == 0 || node.ports().next() == Some(*port);
+    let has_ports =
+        arguments.ports.len() == count && nodes.iter().zip(&arguments.ports).all(has_port);
+    let has_zero = nodes.iter().any(|node| node.id() == 0);
+    if !(arguments.ports.is_empty() || has_ports) || (arguments.broker_zero && !has_zero) {
+        return Err(format!(
+            "{} has a cluster with other ports or ids: omit --ports and --broker-zero, or use \
+             another --dir",
+            dir.display()
+        ));
+    }
     if arguments.secure && files.password.is_none() {
         return Err(format!(
             "{} has a cluster that was created without --secure: omit it, or use another --dir",
@@ -260,7 +327,7 @@ fn check_existing(
 /// The file holds absolute paths: in a copied or moved directory they name the original.
 fn check_location(node: &Node) -> Result<(), String> {
     let home = node.file.parent();
-    let suffix = Path::new(&format!("node-{}", node.id())).join("data");
+    let suffix = Path::new(&format!("node-{}", node.number)).join("data");
     let real = |path: Option<&Path>| path.and_then(|path| path.canonicalize().ok());
 
     let mut dirs = node.config.log_dirs.iter();
@@ -276,27 +343,34 @@ fn check_location(node: &Node) -> Result<(), String> {
     }
 }
 
-/// Has the first node serve the registry, unless a file says otherwise, and returns its URL. The port
+/// Has every broker serve the registry, unless a file says otherwise, and returns its URL. The port
 /// is not stored, so that a later run does not fail for it.
 fn add_registry(
     arguments: &Arguments,
     nodes: &mut [Node],
     ports: &mut Ports,
-) -> Result<String, String> {
+) -> Result<(String, RegistryRelay), String> {
     let own = nodes.iter().find_map(|node| registry::address(&node.config));
     if let Some((host, port)) = own.filter(|_| arguments.registry_port.is_none()) {
-        return Ok(format!("http://{host}:{port}"));
+        return Ok((format!("http://{host}:{port}"), RegistryRelay::default()));
     }
 
     let prefers_default = !arguments.control && first_port(nodes) == Some(DEFAULT_PORT);
     let port = ports.for_registry(arguments.registry_port, prefers_default)?;
-    if nodes.iter().flat_map(Node::ports).any(|used| used == port) {
-        return Err(format!("--registry-port {port}: a node listens there. Choose another"));
+    let url = format!("http://{HOST}:{port}");
+    let listener = |port| format!("{}={HOST}:{port}", registry::LISTENER);
+    if let [only] = nodes {
+        only.overrides.push(listener(port));
+        return Ok((url, RegistryRelay::default()));
     }
-    if let Some(first) = nodes.first_mut() {
-        first.overrides.push(format!("{}={HOST}:{port}", registry::LISTENER));
+
+    let mut behind = BTreeMap::new();
+    for node in nodes.iter_mut().filter(|node| node.config.roles.broker) {
+        let own = ports.any()?;
+        node.overrides.push(listener(own));
+        behind.insert(node.number, own);
     }
-    Ok(format!("http://{HOST}:{port}"))
+    Ok((url, RegistryRelay::start(port, behind)?))
 }
 
 fn check_can_start(node: &Node, dir: &Path) -> Result<(), String> {

@@ -2,10 +2,19 @@
 //!
 //! Both sides ignore unknown fields, so a new field or request needs no new version.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::NonZeroU32,
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+
+use super::{
+    cluster::REQUEST_TIMEOUT,
+    faults::rules::{Action, Filter, Names, Rule},
+};
 
 pub(super) const VERSION: u32 = 1;
 
@@ -20,6 +29,7 @@ pub(super) struct Ready {
     pub(super) directory: String,
     pub(super) nodes: Vec<ReadyNode>,
     pub(super) client_config: BTreeMap<&'static str, String>,
+    pub(super) librdkafka_config: BTreeMap<&'static str, String>,
     pub(super) users: BTreeMap<String, Credentials>,
     pub(super) warnings: Vec<String>,
 }
@@ -48,6 +58,16 @@ pub(super) enum Request {
     Restart { node: i32 },
     CreateTopic(NewTopic),
     Leader { topic: String, partition: i32 },
+    AwaitAssigned { group: String, members: Option<usize>, timeout: Duration },
+    AwaitCaughtUp { group: String, topics: BTreeSet<String>, timeout: Duration },
+    Compact { topic: String },
+    Expire { topic: String },
+    Reset,
+    AddFault(Rule),
+    CountFault { fault: usize },
+    AwaitFault { fault: usize, timeout: Duration },
+    CancelFault { fault: usize },
+    ClearFaults,
     Logs,
     Shutdown,
 }
@@ -67,6 +87,8 @@ pub(super) enum Reply {
     Done,
     Restarted { pid: Option<u32> },
     Leader { node: i32 },
+    Fault { id: usize },
+    Fired { count: u32 },
     Logs(String),
 }
 
@@ -81,6 +103,32 @@ impl Fields {
 
     fn required<'a, T: Deserialize<'a>>(&'a self, name: &str) -> Result<T, String> {
         self.optional(name)?.ok_or_else(|| format!("field {name} is missing"))
+    }
+
+    fn milliseconds(&self, name: &str) -> Result<Option<Duration>, String> {
+        Ok(self.optional(name)?.map(Duration::from_millis))
+    }
+
+    fn timeout(&self) -> Result<Duration, String> {
+        Ok(self.milliseconds("timeoutMs")?.unwrap_or(REQUEST_TIMEOUT))
+    }
+
+    fn rule(&self) -> Result<Rule, String> {
+        let loses_response = self.optional("loseResponse")?.unwrap_or(false);
+        let action = match (self.optional("error")?, self.milliseconds("delayMs")?, loses_response)
+        {
+            (Some(error), None, false) => Action::fail_with(error)?,
+            (None, Some(delay), false) => Action::Delay(delay),
+            (None, None, true) => Action::LoseResponse,
+            _ => return Err("a fault needs one of error, delayMs and loseResponse".to_owned()),
+        };
+
+        let mut names = Names::new();
+        for filter in Filter::ALL {
+            names.extend(self.optional(filter.name())?.map(|name| (filter, name)));
+        }
+        let count = self.optional("count")?.unwrap_or(NonZeroU32::MIN);
+        Rule::new(self.required("api")?, names, action, count)
     }
 
     /// Numbers and booleans stand for their text.
@@ -117,12 +165,33 @@ impl Request {
                 topic: fields.required("topic")?,
                 partition: fields.optional("partition")?.unwrap_or(0),
             },
+            "awaitAssigned" => Self::AwaitAssigned {
+                group: fields.required("group")?,
+                members: fields.optional("members")?,
+                timeout: fields.timeout()?,
+            },
+            "awaitCaughtUp" => Self::AwaitCaughtUp {
+                group: fields.required("group")?,
+                topics: fields.optional("topics")?.unwrap_or_default(),
+                timeout: fields.timeout()?,
+            },
+            "compact" => Self::Compact { topic: fields.required("topic")? },
+            "expire" => Self::Expire { topic: fields.required("topic")? },
+            "reset" => Self::Reset,
+            "addFault" => Self::AddFault(fields.rule()?),
+            "countFault" => Self::CountFault { fault: fields.required("fault")? },
+            "awaitFault" => {
+                Self::AwaitFault { fault: fields.required("fault")?, timeout: fields.timeout()? }
+            }
+            "cancelFault" => Self::CancelFault { fault: fields.required("fault")? },
+            "clearFaults" => Self::ClearFaults,
             "logs" => Self::Logs,
             "shutdown" => Self::Shutdown,
             other => {
                 return Err(format!(
                     "request {other} is unknown: use stop, kill, pause, resume, restart, \
-                     createTopic, leader, logs or shutdown"
+                     createTopic, leader, awaitAssigned, awaitCaughtUp, compact, expire, reset, \
+                     addFault, countFault, awaitFault, cancelFault, clearFaults, logs or shutdown"
                 ));
             }
         })
@@ -134,6 +203,8 @@ pub(super) fn response(outcome: Result<Reply, String>) -> Value {
         Ok(Reply::Done) => json!({"ok": true}),
         Ok(Reply::Restarted { pid }) => json!({"ok": true, "pid": pid}),
         Ok(Reply::Leader { node }) => json!({"ok": true, "node": node}),
+        Ok(Reply::Fault { id }) => json!({"ok": true, "fault": id}),
+        Ok(Reply::Fired { count }) => json!({"ok": true, "fired": count}),
         Ok(Reply::Logs(logs)) => json!({"ok": true, "logs": logs}),
         Err(error) => json!({"ok": false, "error": error}),
     }

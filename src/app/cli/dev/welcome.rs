@@ -20,7 +20,7 @@ pub(super) fn text(cluster: &Cluster) -> String {
     }
 
     let first = cluster.nodes.iter().find_map(Node::bootstrap_server).unwrap_or_default();
-    let mut at = format!("--topic demo --bootstrap-server {first}");
+    let mut at = format!("demo -b {first}");
     if let Some(password) = &cluster.password {
         row("security.protocol", "SASL_PLAINTEXT");
         row("super user", &format!("{} {} {password}", layout::SUPER_USER, layout::MECHANISM));
@@ -37,8 +37,8 @@ pub(super) fn text(cluster: &Cluster) -> String {
     let program = std::env::args_os().next().unwrap_or_else(|| "vltava".into());
     let program = program.to_string_lossy();
     out + &format!(
-        "\nTry, in another terminal:\n  {program} topics --create {at}\n  \
-         echo hello | {program} console-producer {at}\n  \
-         {program} console-consumer --from-beginning {at}\n\nCtrl-C stops the cluster.\n"
+        "\nTry, in another terminal:\n  {program} topic create {at}\n  \
+         echo hello | {program} produce {at}\n  \
+         {program} consume {at}\n\nCtrl-C stops the cluster.\n"
     )
 }

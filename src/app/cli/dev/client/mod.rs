@@ -1,6 +1,10 @@
 //! What `dev` asks its running brokers. A test's client may turn to any of them, so a change counts
 //! only when each of them reports it.
 
+mod configs;
+mod groups;
+mod records;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -9,6 +13,7 @@ use std::{
 use tokio::time::{Instant, sleep};
 use vltava_client::admin::{Admin, AdminError, KeyType, configs::Kind};
 
+pub(super) use self::{configs::Configs, groups::Deadline};
 use super::{node::Node, protocol::NewTopic};
 use crate::{
     base::ErrorCode,
@@ -33,6 +38,8 @@ const CREATE_TIMEOUT_MS: i32 = 20_000;
 pub(super) struct Client {
     /// By id; never empty.
     brokers: BTreeMap<i32, Admin>,
+    /// For the requests to leaders and coordinators, which turn a client to other brokers.
+    admin: Admin,
     /// The nodes that are paused or stopped.
     down: BTreeSet<i32>,
     /// What it waits for now, for the error after a timeout.
@@ -47,11 +54,10 @@ impl Client {
         for node in nodes.iter().filter(|node| node.is_running() && node.config.roles.broker) {
             brokers.insert(node.id(), health_check::node_client(&node.config, POLL)?);
         }
-        if brokers.is_empty() {
-            return Err("no node is running: restart or resume one".to_owned());
-        }
+        let first = brokers.values().next().ok_or("no node is running: restart or resume one")?;
+        let admin = first.with_properties(first.properties().clone()).silent();
         let down = nodes.iter().filter(|node| !node.is_running()).map(Node::id).collect();
-        Ok(Self { brokers, down, awaited: String::new(), asked: None })
+        Ok(Self { brokers, admin, down, awaited: String::new(), asked: None })
     }
 
     /// What it was waiting for when its time ran out.
@@ -125,7 +131,10 @@ impl Client {
     }
 
     /// Waits until the brokers that do not run are fenced, and so get no new leaders.
-    async fn await_fenced(&mut self) -> Result<(), String> {
+    pub(super) async fn await_fenced(&mut self) -> Result<(), String> {
+        if self.down.is_empty() {
+            return Ok(());
+        }
         loop {
             let views = self.views(Some(&BTreeSet::new())).await?;
             let mut listed = views.iter().flat_map(|view| &view.brokers).map(|b| b.node_id);

@@ -1,6 +1,8 @@
 //! The running cluster: its start, what can be done to it, and its end.
 
-use std::{convert::Infallible, path::Path, time::Duration};
+mod data;
+
+use std::{convert::Infallible, path::Path, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
@@ -9,10 +11,12 @@ use vltava_tools::apply::dev::{self, User};
 use super::{
     client::{Client, NO_QUORUM, SILENCE},
     directory::Directory,
+    faults::Faults,
     layout::SUPER_USER,
     node::Node,
     ports::Ports,
     protocol::NewTopic,
+    relay::RegistryRelay,
 };
 use crate::{
     preflight::Use,
@@ -24,7 +28,7 @@ use crate::{
 };
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_BACKOFF: Duration = Duration::from_millis(5);
 const EXIT_POLL: Duration = Duration::from_millis(50);
 /// How long a node that stops alone may wait for the others.
@@ -33,10 +37,16 @@ const STOP_WAIT: Duration = Duration::from_secs(2);
 const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
 const LOG_LINES: usize = 100;
 
+/// Says what was awaited.
+struct TimedOut(String);
+
 pub(super) struct Cluster {
     pub(super) id: String,
     pub(super) nodes: Vec<Node>,
     pub(super) registry_url: String,
+    pub(super) registry_relay: RegistryRelay,
+    /// With `--faults`.
+    pub(super) faults: Option<Arc<Faults>>,
     /// The super user's, if the cluster is secure.
     pub(super) password: Option<String>,
     /// Those of `--apply`, if the cluster is secure.
@@ -128,23 +138,50 @@ impl Cluster {
     }
 
     pub(super) async fn stop(&mut self, id: i32) -> Result<(), String> {
-        self.node(id)?.stop(STOP_WAIT).await;
+        self.withdraw(id)?.stop(STOP_WAIT).await;
         Ok(())
     }
 
     pub(super) async fn kill(&mut self, id: i32) -> Result<(), String> {
-        self.node(id)?.kill().await;
+        self.withdraw(id)?.kill().await;
         Ok(())
     }
 
     pub(super) async fn pause(&mut self, id: i32) -> Result<(), String> {
-        self.started_node(id)?.pause().await;
+        self.started_node(id)?;
+        self.withdraw(id)?.pause().await;
         Ok(())
     }
 
     pub(super) async fn resume(&mut self, id: i32) -> Result<(), String> {
-        self.started_node(id)?.resume();
+        self.started_node(id)?;
+        self.offer(id)?.resume();
         self.await_recovery().await
+    }
+
+    /// Resumes or restarts each node that is down.
+    async fn recover_all(&mut self) -> Result<(), String> {
+        let down: Vec<_> = self.nodes.iter().filter(|n| !n.is_running()).map(Node::id).collect();
+        if down.is_empty() {
+            return Ok(());
+        }
+
+        for id in down {
+            match self.node(id)?.pid() {
+                Some(_) => self.offer(id)?.resume(),
+                None => self.spawn(id)?,
+            }
+        }
+        self.await_recovery().await
+    }
+
+    pub(super) fn faults(&self) -> Result<&Faults, &'static str> {
+        self.faults.as_deref().ok_or("faults are off: start the cluster with the option faults")
+    }
+
+    /// Fails if one has never fired.
+    pub(super) fn clear_faults(&self) -> Result<(), String> {
+        self.faults.as_deref().map_or(Ok(()), Faults::clear)
     }
 
     /// Returns the new process id.
@@ -162,9 +199,10 @@ impl Cluster {
         self.ask(REQUEST_TIMEOUT, async |client| client.create_topic(topic).await).await
     }
 
+    /// Returns the number of the node.
     pub(super) async fn leader(&mut self, topic: &str, partition: i32) -> Result<i32, String> {
         let can_elect = self.has_quorum();
-        self.ask(REQUEST_TIMEOUT, async |client| {
+        let asked = self.ask(REQUEST_TIMEOUT, async |client| {
             let leader = client.leader(topic, partition, can_elect);
             if can_elect {
                 return leader.await;
@@ -173,15 +211,16 @@ impl Cluster {
             let unknown =
                 || Err(format!("the leader of {topic}-{partition} is unknown: {NO_QUORUM}"));
             timeout(SILENCE, leader).await.unwrap_or_else(|_| unknown())
-        })
-        .await
+        });
+        let id = asked.await?;
+        Ok(self.node(id)?.number)
     }
 
     pub(super) fn logs(&self) -> String {
         let of_node = |node: &Node| {
             let tail = node.log_tail(LOG_LINES);
             let tail = tail.unwrap_or_else(|e| format!("cannot read the log: {e}\n"));
-            format!("--- node {} ---\n{tail}", node.id())
+            format!("--- node {} ---\n{tail}", node.number)
         };
         self.nodes.iter().map(of_node).collect()
     }
@@ -219,9 +258,10 @@ impl Cluster {
         }
     }
 
+    /// By its number or its broker id.
     fn node(&mut self, id: i32) -> Result<&mut Node, String> {
         let count = self.nodes.len();
-        let found = self.nodes.iter_mut().find(|node| node.id() == id);
+        let found = self.nodes.iter_mut().find(|node| node.number == id || node.id() == id);
         found.ok_or_else(|| format!("there is no node {id}: the ids are 1 to {count}"))
     }
 
@@ -233,11 +273,28 @@ impl Cluster {
         Ok(node)
     }
 
+    /// The node, which is about to be up.
+    fn offer(&mut self, id: i32) -> Result<&mut Node, String> {
+        let number = self.node(id)?.number;
+        self.registry_relay.offer(number);
+        self.node(id)
+    }
+
+    /// The node, which is about to be down.
+    fn withdraw(&mut self, id: i32) -> Result<&mut Node, String> {
+        let number = self.node(id)?.number;
+        self.registry_relay.withdraw(number);
+        self.node(id)
+    }
+
     fn spawn(&mut self, id: i32) -> Result<(), String> {
         let failed = |e: std::io::Error| format!("cannot start node {id}: {e}");
-        let stdin = self.directory.lifeline().map_err(failed)?;
         let is_controlled = self.is_controlled;
-        self.node(id)?.start(stdin, is_controlled).map_err(failed)
+        let mut command = self.node(id)?.command(is_controlled).map_err(failed)?;
+
+        let process = self.directory.janitor.spawn(&mut command).map_err(failed)?;
+        self.offer(id)?.adopt(process);
+        Ok(())
     }
 
     fn has_quorum(&self) -> bool {
@@ -259,13 +316,26 @@ impl Cluster {
         .await
     }
 
-    /// Runs `question` with a client of the running nodes, until `limit` or until one of them exits.
+    /// For what only a failure of the cluster keeps waiting, so a timeout comes with the logs.
     async fn ask<T>(
         &mut self,
         limit: Duration,
         question: impl AsyncFnOnce(&mut Client) -> Result<T, String>,
     ) -> Result<T, String> {
-        let mut client = Client::new(&self.nodes)?;
+        let outcome = self.within(limit, question).await;
+        outcome.unwrap_or_else(|TimedOut(why)| Err(format!("{why}\n{}", self.logs())))
+    }
+
+    /// Runs `question` with a client of the running nodes, until `limit` or until one of them exits.
+    async fn within<T>(
+        &mut self,
+        limit: Duration,
+        question: impl AsyncFnOnce(&mut Client) -> Result<T, String>,
+    ) -> Result<Result<T, String>, TimedOut> {
+        let mut client = match Client::new(&self.nodes) {
+            Ok(client) => client,
+            Err(why) => return Ok(Err(why)),
+        };
         let first_exit = async {
             loop {
                 if let Some(why) = self.nodes.iter_mut().find_map(Node::exited) {
@@ -277,18 +347,15 @@ impl Cluster {
 
         let answer = tokio::select! {
             answer = timeout(limit, Box::pin(question(&mut client))) => answer,
-            why = first_exit => return Err(why),
+            why = first_exit => return Ok(Err(why)),
         };
-        answer.unwrap_or_else(|_| {
-            let seconds = limit.as_secs();
+        answer.map_err(|_| {
+            let seconds = limit.as_secs_f64();
             let awaited = client.describe_wait();
             let down = self.nodes.iter().filter(|node| !node.is_running());
-            let down = down.map(|node| format!(". Node {} is paused or stopped", node.id()));
+            let down = down.map(|node| format!(". Node {} is paused or stopped", node.number));
             let down = down.collect::<Vec<_>>().concat();
-            Err(format!(
-                "timed out after {seconds} s, waiting for {awaited}{down}\n{}",
-                self.logs()
-            ))
+            TimedOut(format!("timed out after {seconds} s, waiting for {awaited}{down}"))
         })
     }
 }
