@@ -157,7 +157,7 @@ fn avro_reads_what_it_shows() {
         (
             &*bytes,
             &["12.34", "-1.28", "1.28", "0.00", "-9999.99"][..],
-            &["1.234", "10000", "1e2", r#""a""#][..],
+            &["1.234", "10000", "1e-3", "1e999999999", r#""a""#][..],
         ),
         (&fixed, &["-0.01", "2.55"], &["10000"]),
         (r#""bytes""#, &[r#""aGk=""#], &[r#""hi!""#]),
@@ -183,7 +183,8 @@ fn avro_reads_what_it_shows() {
             {{"name":"d","type":"bytes","default":"hi"}}]}}"#
         );
         let schema = try_compile(Format::Avro, &[&text]).unwrap();
-        let encode = |value: &str| schema.encode_shown(format!(r#"{{"v":{value}}}"#).as_bytes());
+        let encode =
+            |value: &str| schema.encode_shown(format!(r#"{{"v":{value}}}"#).as_bytes(), None);
         for value in good {
             assert_eq!(
                 schema.decode(&encode(value).unwrap()).unwrap(),
@@ -192,6 +193,79 @@ fn avro_reads_what_it_shows() {
         }
         for value in bad {
             assert!(encode(value).unwrap_err().contains("is no valid"), "{value}");
+        }
+    }
+}
+
+#[test]
+fn avro_reads_other_spellings_or_names_the_ambiguity() {
+    let instant = r#"{"type":"long","logicalType":"timestamp-millis"}"#;
+    let local = r#"{"type":"long","logicalType":"local-timestamp-millis"}"#;
+    let date = r#"{"type":"int","logicalType":"date"}"#;
+    let decimal = r#"{"type":"bytes","logicalType":"decimal","precision":6,"scale":2}"#;
+    let again = |kind: &str, json: &str| {
+        let schema = try_compile(Format::Avro, &[kind]).unwrap();
+        schema.decode(&schema.encode_shown(json.as_bytes(), None)?)
+    };
+
+    for (kind, typed, shown) in [
+        (instant, "2026-01-31T14:30:00+00:00", "2026-01-31T14:30:00.000Z"),
+        (instant, "2026-01-31 16:30 +02:00", "2026-01-31T14:30:00.000Z"),
+        (instant, "292278994-08-17T07:12:55.807Z", "292278994-08-17T07:12:55.807Z"),
+        (local, "2026-01-31 14:30", "2026-01-31T14:30:00.000"),
+        (date, "31.1.2026", "2026-01-31"),
+        (date, "0003-02-26", "0003-02-26"),
+        (date, "-005-02-26", "-005-02-26"),
+        (&format!(r#"[{instant},"string"]"#), "2026-01-31 14:30Z", "2026-01-31 14:30Z"),
+        (&format!(r#"[{date},"string"]"#), "31.1.2026", "31.1.2026"),
+    ] {
+        assert_eq!(again(kind, &format!("{typed:?}")), Ok(format!("{shown:?}")));
+    }
+    for (typed, shown) in [("1e2", "100.00"), ("-1.25E+1", "-12.50"), (r#""0E-8""#, "0.00")] {
+        assert_eq!(again(decimal, typed).as_deref(), Ok(shown));
+    }
+
+    for (kind, typed, why) in [
+        (date, "03-02-26", "year, month and day is ambiguous"),
+        (date, "03/02/2026", "year, month and day is ambiguous"),
+        (date, "2026-01-31T23:00:00-05:00", "time of day"),
+        (instant, "03-02-26T14:30:00Z", "year, month and day is ambiguous"),
+        (instant, "2026-01-31 14:30", "without a zone"),
+        (local, "2026-01-31T14:30:00Z", "has no zone"),
+    ] {
+        let error = again(kind, &format!("{typed:?}")).unwrap_err();
+        assert!(error.contains(why), "{error}");
+    }
+}
+
+#[test]
+fn protobuf_reads_both_notations_of_well_known_types() {
+    let nested = r#"{"fields":{"fields":{"struct_value":{"fields":{}}}}}"#;
+    let not_a_number = r#"{"fields":{"a":{"number_value":"NaN"}}}"#;
+    for (file, name, by_fields, short) in [
+        ("wrappers", "StringValue", r#"{"value":"DHL"}"#, r#""DHL""#),
+        ("wrappers", "Int64Value", r#"{"value":0}"#, "0"),
+        ("duration", "Duration", r#"{"seconds":1,"nanos":500000000}"#, r#""1.500s""#),
+        ("field_mask", "FieldMask", r#"{"paths":["a_b","c"]}"#, r#""aB,c""#),
+        ("field_mask", "FieldMask", r#"{"paths":["aB"]}"#, r#"{"paths":["aB"]}"#),
+        ("struct", "Struct", r#"{"fields":{"floor":{"number_value":3.0}}}"#, r#"{"floor":3}"#),
+        ("struct", "Struct", r#"{"fields":{"fields":{"bool_value":true}}}"#, r#"{"fields":true}"#),
+        ("struct", "Struct", nested, nested),
+        ("struct", "Struct", not_a_number, not_a_number),
+        ("struct", "Value", r#"{"null_value":"NULL_VALUE"}"#, "null"),
+        ("struct", "ListValue", r#"{"values":[{"string_value":"a"}]}"#, r#"["a"]"#),
+    ] {
+        let text = format!(
+            "syntax = 'proto3'; import 'google/protobuf/{file}.proto'; \
+             message M {{ google.protobuf.{name} v = 1; }}"
+        );
+        let schema = try_compile(Format::Protobuf, &[&text]).unwrap();
+        let [by_fields, short] = [by_fields, short].map(|json| format!(r#"{{"v":{json}}}"#));
+
+        for json in [&by_fields, &short] {
+            let payload = schema.encode_shown(json.as_bytes(), None).unwrap();
+            assert_eq!(schema.decode(&payload).unwrap(), by_fields);
+            assert_eq!(schema.decode_short(&payload).unwrap(), short);
         }
     }
 }

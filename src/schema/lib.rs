@@ -22,6 +22,7 @@
 mod avro;
 #[cfg(test)]
 mod compare_test;
+pub mod decimal;
 #[cfg(test)]
 mod decode_test;
 pub mod diff;
@@ -35,6 +36,7 @@ mod print_test;
 mod protobuf;
 #[cfg(test)]
 mod protobuf_test;
+pub mod time;
 
 pub use limits::{Budget, SOURCE_BYTES_MAX, SOURCES_MAX, STACK_BYTES, WEIGHT_MAX};
 use limits::{PAYLOAD_BYTES_MAX, SHOWN_BYTES_MAX, Weight, check_size, shorten};
@@ -211,12 +213,25 @@ impl Schema {
         check_size(payload.len(), SHOWN_BYTES_MAX)?;
         let decoded = match &self.parsed {
             Parsed::Avro(schema) => schema.decode(payload, Json::default(), true),
-            Parsed::Protobuf(schema) => schema.decode(payload),
+            Parsed::Protobuf(schema) => schema.decode(payload, false),
             Parsed::Json(_) => {
                 Node::from_bytes(payload).map(|_| String::from_utf8_lossy(payload).into_owned())
             }
         };
         decoded.map_err(shorten)
+    }
+
+    /// As [`Schema::decode`], with well-known types as Protobuf's JSON mapping has them: `"a"` for
+    /// `{"value":"a"}`. `None` if the schema has none, or if `payload` is not decoded.
+    #[must_use]
+    pub fn decode_short(&self, payload: &[u8]) -> Option<String> {
+        match &self.parsed {
+            Parsed::Protobuf(schema) if schema.has_well_known_types() => {
+                check_size(payload.len(), SHOWN_BYTES_MAX).ok()?;
+                schema.decode(payload, true).ok()
+            }
+            _ => None,
+        }
     }
 
     /// `payload` in the standard JSON encoding of its format, which [`Schema::encode`] reads.
@@ -247,16 +262,17 @@ impl Schema {
         checked.map_err(shorten)
     }
 
-    /// As [`Schema::encode`], for JSON as [`Schema::decode`] writes it.
+    /// As [`Schema::encode`], for JSON as [`Schema::decode`] or [`Schema::decode_short`] writes it.
     ///
     /// # Errors
     /// Why it does not match the schema.
-    pub fn encode_shown(&self, json: &[u8]) -> Result<Vec<u8>, String> {
+    pub fn encode_shown(&self, json: &[u8], message: Option<&str>) -> Result<Vec<u8>, String> {
         match &self.parsed {
             Parsed::Avro(schema) => {
                 schema.encode(&Node::with_unique_keys(json)?, true).map_err(shorten)
             }
-            Parsed::Protobuf(_) | Parsed::Json(_) => self.encode(json, None),
+            Parsed::Protobuf(schema) => schema.encode(json, message, true).map_err(shorten),
+            Parsed::Json(_) => self.encode(json, None),
         }
     }
 
@@ -267,7 +283,7 @@ impl Schema {
     pub fn encode(&self, json: &[u8], message: Option<&str>) -> Result<Vec<u8>, String> {
         let encoded = match &self.parsed {
             Parsed::Avro(schema) => schema.encode(&Node::with_unique_keys(json)?, false),
-            Parsed::Protobuf(schema) => schema.encode(json, message),
+            Parsed::Protobuf(schema) => schema.encode(json, message, false),
             Parsed::Json(schema) => schema.check(json).map(|()| json.trim_ascii().to_vec()),
         };
         encoded.map_err(shorten)

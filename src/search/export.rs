@@ -67,10 +67,14 @@ impl<'a> Part<'a> {
             Some(Encoding::Schema { id, .. }) => {
                 let json = one_line(text);
                 let schema = schemas.get(&id).and_then(|found| found.as_ref().ok());
-                let payload = schema.and_then(|schema| schema.encode_shown(json.as_bytes()).ok());
                 // Its index means another message in a schema that has them in another order.
                 let protobuf = schema.filter(|schema| schema.format_name() == "Protobuf");
                 message = protobuf.and_then(|schema| schema.record_name(split_frame(raw)?.1));
+                // Released versions of `produce` read only Protobuf's JSON mapping.
+                let payload = match protobuf {
+                    Some(schema) => schema.encode(json.as_bytes(), None).ok(),
+                    None => schema.and_then(|of| of.encode_shown(json.as_bytes(), None).ok()),
+                };
                 // Alone, null stands for a tombstone.
                 let is_exact =
                     json != "null" && payload.is_some_and(|bytes| join(id, &bytes) == raw);

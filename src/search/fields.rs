@@ -50,9 +50,46 @@ pub(crate) trait Visitor {
     fn end_part(&mut self, _is_valid: bool) {}
 }
 
+/// Passes values on, and clears the paths that had one.
+struct Remaining<'a, V> {
+    paths: Vec<String>,
+    visitor: &'a mut V,
+}
+
+impl<V: Visitor> Visitor for Remaining<'_, V> {
+    fn visit(&mut self, index: usize, value: Value<'_>) {
+        self.paths[index].clear();
+        self.visitor.visit(index, value);
+    }
+
+    fn end_part(&mut self, is_valid: bool) {
+        self.visitor.end_part(is_valid);
+    }
+}
+
+/// A path may follow either notation of Protobuf's well-known types. The `short` one comes first.
+///
 /// # Errors
 /// Why a part that may have these fields could not be read. The others were visited.
 pub(crate) fn visit(
+    paths: &[String],
+    record: &Record<'_>,
+    decoded: &[Decoded; 2],
+    short: Option<&[Decoded; 2]>,
+    visitor: &mut impl Visitor,
+) -> Result<(), String> {
+    let Some(short) = short else { return visit_parts(paths, record, decoded, visitor) };
+    let mut remaining = Remaining { paths: paths.to_vec(), visitor };
+    let outcome = visit_parts(paths, record, short, &mut remaining);
+
+    let Remaining { paths, visitor } = remaining;
+    if paths.iter().all(String::is_empty) {
+        return outcome;
+    }
+    outcome.and(visit_parts(&paths, record, decoded, visitor))
+}
+
+fn visit_parts(
     paths: &[String],
     record: &Record<'_>,
     decoded: &[Decoded; 2],

@@ -193,16 +193,39 @@ impl Search {
         })
     }
 
+    /// `decoded` with Protobuf's well-known types as people write them; `None` if it has none. Pages
+    /// show this, while exported lines keep the notation that scripts parse.
+    pub fn shorten(&self, record: &Record<'_>, decoded: &[Decoded; 2]) -> Option<[Decoded; 2]> {
+        let short = [0, 1].map(|column| {
+            let (_, label) = decoded[column].as_ref()?.as_ref().ok()?;
+            let (id, payload) = self.frame(column, record).ok()??;
+            let json = self.schemas.get(&id)?.as_ref().ok()?.decode_short(payload)?;
+            Some(Ok((json, label.clone())))
+        });
+
+        let [key, value] = short;
+        (key.is_some() || value.is_some())
+            .then(|| [key.or_else(|| decoded[0].clone()), value.or_else(|| decoded[1].clone())])
+    }
+
     /// # Errors
     /// Why a part that may match could not be searched.
     pub fn matches(&mut self, record: &Record<'_>, decoded: &[Decoded; 2]) -> Result<bool, String> {
         let is_match = match &self.wanted {
             Wanted::All => true,
-            Wanted::Text(text) => self.any_part(record, decoded, |b| contains_folded(b, text)),
+            Wanted::Text(text) => {
+                let has = |parts: &[Decoded; 2]| {
+                    self.any_part(record, parts, |b| contains_folded(b, text))
+                };
+                has(decoded) || self.shorten(record, decoded).is_some_and(|short| has(&short))
+            }
             Wanted::Bytes(bytes) => {
                 self.any_part(record, decoded, |b| memmem::find(b, bytes).is_some())
             }
-            Wanted::Field(filter) => filter.matches(record, decoded, &mut self.evidence)?,
+            Wanted::Field(filter) => {
+                let short = self.shorten(record, decoded);
+                filter.matches(record, decoded, short.as_ref(), &mut self.evidence)?
+            }
         };
         if is_match {
             return Ok(true);
@@ -250,10 +273,11 @@ impl Search {
         paths: &[String],
         record: &Record<'_>,
         decoded: &[Decoded; 2],
+        short: Option<&[Decoded; 2]>,
     ) -> Vec<Option<String>> {
         let mut cells = Cells(vec![None; paths.len()]);
         // Malformed JSON shows the fields before its error.
-        _ = fields::visit(paths, record, decoded, &mut cells);
+        _ = fields::visit(paths, record, decoded, short, &mut cells);
         cells.0
     }
 }

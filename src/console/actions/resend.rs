@@ -87,11 +87,12 @@ impl Editable {
     fn new(schema: &Schema, id: i32, payload: &[u8], is_key: bool) -> Option<Self> {
         // Such a value is often a dead letter because it is invalid.
         if schema.format_name() == "JSON Schema" && !is_key {
-            let json = as_text(payload, "\t\r\n")?.to_owned();
+            let json = as_text(payload, "\t\r\n\x7f")?.to_owned();
             return Some(Self { json, schema: id.to_string(), is_exact: true });
         }
 
-        let json = schema.decode(payload).ok().filter(|json| !json.contains(['\r', '\n']))?;
+        let json = schema.decode_short(payload).or_else(|| schema.decode(payload).ok());
+        let json = json.filter(|json| !json.contains(['\r', '\n']))?;
         let message = schema.record_name(payload).filter(|_| schema.format_name() == "Protobuf");
         let mut again = encode_shown(schema, &json, message.as_deref()).ok();
         let mut original = payload.to_vec();

@@ -150,7 +150,7 @@ impl Call<'_> {
         let id = root.id;
         let schema = self.page.compile(self.viewer, root).await?;
         let encoded =
-            worker::run(move || Ok(frame::join(id, &schema.encode_shown(json.as_bytes())?)));
+            worker::run(move || Ok(frame::join(id, &schema.encode_shown(json.as_bytes(), None)?)));
         encoded.await.flatten().map_err(|why| {
             AdminError::Usage(format!("The record does not match {subject}: {why}."))
         })
@@ -186,9 +186,10 @@ pub(super) fn encode_shown(
     message: Option<&str>,
 ) -> Result<Vec<u8>, String> {
     match message {
-        None => schema.encode_shown(json.as_bytes()),
-        Some(_) if schema.format_name() == "Protobuf" => schema.encode(json.as_bytes(), message),
-        Some(name) => Err(format!("only Protobuf has messages, so remove {name} after the id")),
+        Some(name) if schema.format_name() != "Protobuf" => {
+            Err(format!("only Protobuf has messages, so remove {name} after the id"))
+        }
+        _ => schema.encode_shown(json.as_bytes(), message),
     }
 }
 

@@ -375,19 +375,21 @@ impl Scan {
             (Form::Text.show(name, limit).0, decode_header(form, name, value).or_else(text))
         });
 
+        let short = self.request.search.shorten(record, decoded);
+        let [key, value] = short.as_ref().unwrap_or(decoded);
         let count = usize::try_from(record.headers_count).unwrap_or_default();
         Message {
             partition,
             offset: entry.offset,
             timestamp: entry.timestamp,
             outcome: entry.outcome,
-            key: self.field(0, record, &decoded[0]),
-            value: self.field(1, record, &decoded[1]),
+            key: self.field(0, record, key),
+            value: self.field(1, record, value),
             headers: headers.collect(),
             hidden_headers: count.saturating_sub(HEADERS_SHOWN),
             origin: dead_letters::origin(record),
             exception: dead_letters::exception(record),
-            cells: Search::cells(&self.request.columns, record, decoded),
+            cells: Search::cells(&self.request.columns, record, decoded, short.as_ref()),
         }
     }
 }

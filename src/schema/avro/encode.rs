@@ -134,14 +134,16 @@ impl Encoder<'_> {
         let named = |(index, id): (usize, &Id)| Some((index, only?.get(types[*id].name())?));
         let named = branches.iter().enumerate().find_map(named);
         let mut reason = None;
+        let is_for_people = self.is_for_people;
         // A number goes to the branch that rounds it least.
         let rounding = |at: &usize| match types[branches[*at]].kind {
+            _ if is_for_people && shown::is_unusual(&types[branches[*at]], value) => 3,
             Kind::Float => 2,
             Kind::Double => 1,
             _ => 0,
         };
         let order =
-            (0..3).flat_map(|rank| (0..branches.len()).filter(move |at| rounding(at) == rank));
+            (0..4).flat_map(|rank| (0..branches.len()).filter(move |at| rounding(at) == rank));
         for (index, value) in named.into_iter().chain(order.map(|at| (at, value))) {
             self.budget.spend(1)?;
             self.size(index);

@@ -11,7 +11,7 @@ use prost_reflect::{
     prost::Message as _,
 };
 
-use super::{Schema, check::fit, text::NESTING_MAX};
+use super::{Schema, check::fit, shown, text::NESTING_MAX, well_known};
 use crate::{
     frame::{read_zigzag, write_zigzag},
     node::Node,
@@ -52,6 +52,12 @@ fn keep_exact(value: &mut Node, kind: &Kind) -> Written {
         (Node::Number(text), Kind::Double) if text.parse().is_ok_and(f64::is_finite) => {
             *value = Node::String(std::mem::take(text));
         }
+        // As an `f64`, the shortest text of the greatest `float` is out of its range.
+        (Node::Number(text), Kind::Float)
+            if text.parse().is_ok_and(|n: f32| n.abs() == f32::MAX) =>
+        {
+            *value = Node::String(std::mem::take(text));
+        }
         (
             Node::Number(text),
             Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 | Kind::Uint64 | Kind::Fixed64,
@@ -68,15 +74,32 @@ fn keep_exact(value: &mut Node, kind: &Kind) -> Written {
     Ok(())
 }
 
+/// Reads Protobuf's JSON mapping.
+pub(super) fn read_mapping(
+    mut value: Node,
+    of: &MessageDescriptor,
+) -> Result<DynamicMessage, String> {
+    keep_exact(&mut value, &Kind::Message(of.clone()))?;
+    let text = value.to_string();
+    let mut input = serde_json::Deserializer::from_str(&text);
+    let message = DynamicMessage::deserialize(of.clone(), &mut input);
+    message.and_then(|message| input.end().map(|()| message)).map_err(|e| e.to_string())
+}
+
 impl Schema {
     fn read(&self, mut payload: &[u8]) -> Result<DynamicMessage, String> {
         let of = self.select(&mut payload)?;
         DynamicMessage::decode(of, payload).map_err(|e| e.to_string())
     }
 
-    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, String> {
+    pub(crate) fn has_well_known_types(&self) -> bool {
+        well_known::is_imported(self.file.parent_pool())
+    }
+
+    /// If it `is_short`, well-known types follow Protobuf's JSON mapping.
+    pub(crate) fn decode(&self, payload: &[u8], is_short: bool) -> Result<String, String> {
         let mut out = Json::default();
-        write_message(&mut out, &self.read(payload)?)?;
+        write_message(&mut out, &self.read(payload)?, is_short)?;
         Ok(out.text)
     }
 
@@ -89,7 +112,12 @@ impl Schema {
         String::from_utf8(out.into_inner()).map_err(|e| e.to_string())
     }
 
-    pub(crate) fn encode(&self, json: &[u8], name: Option<&str>) -> Result<Vec<u8>, String> {
+    pub(crate) fn encode(
+        &self,
+        json: &[u8],
+        name: Option<&str>,
+        is_for_people: bool,
+    ) -> Result<Vec<u8>, String> {
         let of = match name {
             Some(name) => self.file.parent_pool().get_message_by_name(name),
             None => self.file.messages().next(),
@@ -105,14 +133,13 @@ impl Schema {
         if path != [0] {
             path.push(path.len());
         }
-        let mut value = Node::with_unique_keys(json)?;
-        keep_exact(&mut value, &Kind::Message(of.clone()))?;
-        let text = value.to_string();
-        let (mut out, mut input) = (Vec::new(), serde_json::Deserializer::from_str(&text));
+
+        let value = Node::with_unique_keys(json)?;
+        let message =
+            if is_for_people { shown::read(value, &of) } else { read_mapping(value, &of) };
+        let mut out = Vec::new();
         path.iter().rev().for_each(|n| write_zigzag(&mut out, *n as i64));
-        let message = DynamicMessage::deserialize(of, &mut input);
-        let message = message.and_then(|message| input.end().map(|()| message));
-        out.extend(message.map_err(|e| e.to_string())?.encode_to_vec());
+        out.extend(message?.encode_to_vec());
         self.check(&out).map(|()| out)
     }
 
@@ -135,7 +162,7 @@ impl Schema {
 }
 
 /// Fields have their names in the schema. A scalar that proto3 omits is shown with its default.
-fn write_message(out: &mut Json, message: &DynamicMessage) -> Written {
+fn write_message(out: &mut Json, message: &DynamicMessage, is_short: bool) -> Written {
     let descriptor = message.descriptor();
     let field = |name| message.get_field_by_name(name);
     match descriptor.full_name() {
@@ -151,19 +178,31 @@ fn write_message(out: &mut Json, message: &DynamicMessage) -> Written {
                 return out.decimal(bytes, scale);
             }
         }
+        _ if is_short && message.unknown_fields().next().is_none() => {
+            if let Some(node) = well_known::to_mapping(message) {
+                return out.raw(node);
+            }
+            let is_wrapper = well_known::name_of(&descriptor).is_some_and(|name| name != "Any");
+            if let Some(inner) = descriptor.get_field_by_name("value").filter(|_| is_wrapper) {
+                return write(out, &message.get_field(&inner), &inner.kind(), false);
+            }
+        }
         _ => {}
     }
+
+    // The two notations are not mixed within a `Struct`.
+    let is_short = is_short && well_known::name_of(&descriptor).is_none();
     let shown = descriptor.fields().filter(|f| !f.supports_presence() || message.has_field(f));
     let known = shown.map(|field| (field.name().to_owned(), Some(field)));
     let unknown: Vec<_> = message.unknown_fields().map(|field| field.number()).collect();
     let rest = (!unknown.is_empty()).then(|| ("(unknown fields)".to_owned(), None));
     out.object(known.chain(rest), |out, field| match field {
-        Some(field) => write(out, &message.get_field(&field), &field.kind()),
+        Some(field) => write(out, &message.get_field(&field), &field.kind(), is_short),
         None => out.array(&unknown, |out, number| out.raw(number)),
     })
 }
 
-fn write(out: &mut Json, value: &Value, kind: &Kind) -> Written {
+fn write(out: &mut Json, value: &Value, kind: &Kind, is_short: bool) -> Written {
     match value {
         Value::Bool(value) => out.raw(value),
         Value::I32(value) => out.raw(value),
@@ -178,14 +217,14 @@ fn write(out: &mut Json, value: &Value, kind: &Kind) -> Written {
             Some(value) => out.string(value.name()),
             None => out.raw(number),
         },
-        Value::Message(message) => write_message(out, message),
-        Value::List(items) => out.array(items, |out, item| write(out, item, kind)),
+        Value::Message(message) => write_message(out, message, is_short),
+        Value::List(items) => out.array(items, |out, item| write(out, item, kind, is_short)),
         Value::Map(entries) => {
             let of_values = kind.as_message().and_then(|entry| entry.get_field(2));
             let kind = of_values.map_or_else(|| kind.clone(), |field| field.kind());
             let sorted: BTreeMap<_, _> = entries.iter().collect();
             let named = sorted.into_iter().map(|(key, value)| (key_text(key), value));
-            out.object(named, |out, value| write(out, value, &kind))
+            out.object(named, |out, value| write(out, value, &kind, is_short))
         }
     }
 }

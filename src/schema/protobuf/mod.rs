@@ -13,7 +13,9 @@ mod grammar;
 mod language;
 mod options;
 mod print;
+mod shown;
 mod text;
+mod well_known;
 
 use std::collections::BTreeSet;
 

@@ -3,12 +3,14 @@
 use std::cmp::Ordering;
 
 use serde::{Deserialize, Serialize};
+use vltava_schema::{
+    decimal::Decimal,
+    time::{NS_PER_DAY, Time},
+};
 
 use crate::{
     fields::Value,
-    number::Decimal,
     text::{contains_folded, fold_case},
-    time::{NS_PER_DAY, Time},
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

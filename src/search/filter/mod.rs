@@ -134,12 +134,13 @@ impl Filter {
         &self,
         record: &Record<'_>,
         decoded: &[Decoded; 2],
+        short: Option<&[Decoded; 2]>,
         Evidence(fits): &mut Evidence,
     ) -> Result<bool, String> {
         fits.resize(self.clauses.len(), Fit::Absent);
         let states = vec![State::NEW; self.clauses.len()];
         let mut trial = Trial { clauses: &self.clauses, states, fits };
-        let read = fields::visit(&self.paths, record, decoded, &mut trial);
+        let read = fields::visit(&self.paths, record, decoded, short, &mut trial);
 
         match self.root.evaluate(&trial.states) {
             Truth::Yes => Ok(true),

@@ -1,10 +1,11 @@
 //! The syntax of a filter.
 
+use vltava_schema::decimal::Decimal;
+
 use super::{
     Clause, Filter, Node,
     compare::{Operator, Test, Typed},
 };
-use crate::number::Decimal;
 
 const DEPTH_MAX: usize = 20;
 /// Those that are the beginning of another come after it.

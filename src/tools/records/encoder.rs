@@ -293,7 +293,10 @@ impl<'a> Encoder<'a> {
                 schema.format_name()
             ));
         }
-        let Some(exact) = &field.exact else { return self.frame(id, json) };
+        let Some(exact) = &field.exact else {
+            let payload = schema.encode_shown(json.as_bytes(), field.message.as_deref());
+            return Ok(join(id, &payload.map_err(|why| self.mismatch(id, &why))?));
+        };
 
         let framed = split_frame(exact).filter(|(own, _)| *own == id);
         match framed.map(|(_, payload)| schema.decode(payload)) {
@@ -324,15 +327,10 @@ impl<'a> Encoder<'a> {
     fn frame(&mut self, id: i32, json: &str) -> Result<Vec<u8>, String> {
         let name = self.part.name();
         let schema = self.schema(id)?;
-        let payload = match self.message {
-            None => schema.encode_shown(json.as_bytes()),
-            Some(_) if schema.format_name() == "Protobuf" => {
-                schema.encode(json.as_bytes(), self.message)
-            }
-            Some(_) => {
-                return Err(format!("--{name}-message needs Protobuf, which schema {id} is not"));
-            }
-        };
+        if self.message.is_some() && schema.format_name() != "Protobuf" {
+            return Err(format!("--{name}-message needs Protobuf, which schema {id} is not"));
+        }
+        let payload = schema.encode_shown(json.as_bytes(), self.message);
         Ok(join(id, &payload.map_err(|why| self.mismatch(id, &why))?))
     }
 

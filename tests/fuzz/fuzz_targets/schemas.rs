@@ -25,8 +25,11 @@ fuzz_target!(|input: &[u8]| {
                 Err(why) => assert!(schema.check_strictly().is_err(), "{printed}: {why}"),
             }
         }
-        _ = (schema.check(record), schema.encode(record, None), schema.encode_shown(record));
-        for json in [schema.decode(record), schema.to_json(record)].into_iter().flatten() {
+        _ = (schema.check(record), schema.encode(record, None), schema.encode_shown(record, None));
+        let texts =
+            [schema.decode(record).ok(), schema.decode_short(record), schema.to_json(record).ok()];
+        for json in texts.into_iter().flatten() {
+            _ = schema.encode_shown(json.as_bytes(), None);
             let again = compile(Format::Json, "true").unwrap().check(json.as_bytes());
             assert!(!again.is_err_and(|why| why.contains("expected")), "{json}");
         }
