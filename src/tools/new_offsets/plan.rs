@@ -1,7 +1,10 @@
 //! Offsets as CSV, which `--export` writes and `--from-file` reads: `topic,partition,offset` for one
-//! group, `group,topic,partition,offset` for several (`CsvUtils`, over Jackson's CSV).
+//! group, `group,topic,partition,offset` for several (`CsvUtils`, over Jackson's CSV). It is also
+//! read as spreadsheets save it: with another separator, a header, and empty cells around the table.
 
 use std::{collections::BTreeMap, fmt::Write as _};
+
+use vltava_search::number::parse_grouped;
 
 use crate::admin::partitions::TopicPartition;
 
@@ -10,6 +13,10 @@ pub(crate) type Plan = BTreeMap<String, BTreeMap<TopicPartition, i64>>;
 
 /// Text that is longer is quoted without a look at it.
 const LOOKED_AT_MAX: usize = 24;
+
+/// Kafka's comes first, because a group's name may have the others.
+const SEPARATORS: [char; 3] = [',', ';', '\t'];
+const COLUMNS: [&str; 4] = ["group", "topic", "partition", "offset"];
 
 /// The lines of `plan`.
 pub(crate) fn text(plan: &Plan, with_group: bool) -> String {
@@ -31,29 +38,49 @@ pub(crate) fn text(plan: &Plan, with_group: bool) -> String {
 /// One line with the number of the line that is none.
 pub(super) fn parse(text: &str, group: Option<&str>) -> Result<Plan, String> {
     let mut plan = Plan::new();
-    for (at, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
-        let fields = fields(line);
-        let (group, rest) = match (fields.as_slice(), group) {
-            ([group, rest @ ..], _) if rest.len() == 3 => (group.as_str(), rest),
-            (rest, Some(group)) if rest.len() == 3 => (group, rest),
-            _ => ("", fields.as_slice()),
-        };
-        let parsed = match rest {
-            [topic, partition, offset] if !group.is_empty() => {
-                let partition = partition.trim().parse().ok();
-                partition.and_then(|p| {
-                    Some((TopicPartition::new(topic.as_str(), p), offset.trim().parse().ok()?))
-                })
-            }
-            _ => None,
-        };
-        let (tp, offset) = parsed.ok_or_else(|| {
+    for (at, line) in text.lines().enumerate() {
+        let readings = SEPARATORS.map(|separator| cells(line, separator));
+        if line.trim() == "sep=;"
+            || readings.iter().any(|cells| cells.is_empty() || is_header(cells))
+        {
+            continue;
+        }
+
+        let row = readings.iter().find_map(|cells| parse_row(cells, group));
+        let (group, tp, offset) = row.ok_or_else(|| {
             let form = "topic,partition,offset (preceded by the group if there are several)";
-            format!("Line {} is not {form}: {line}", at + 1)
+            let ambiguity = readings.iter().find_map(|cells| ambiguous_offset(cells));
+            format!("Line {} is not {form}: {line}{}", at + 1, ambiguity.unwrap_or_default())
         })?;
         plan.entry(group.to_owned()).or_default().insert(tp, offset);
     }
     Ok(plan)
+}
+
+/// Only that of these columns in this order: any other would be misread.
+fn is_header(cells: &[String]) -> bool {
+    let names: Vec<_> = cells.iter().map(|cell| cell.trim().to_lowercase()).collect();
+    names == COLUMNS || names == COLUMNS[1..]
+}
+
+fn parse_row<'a>(
+    cells: &'a [String],
+    group: Option<&'a str>,
+) -> Option<(&'a str, TopicPartition, i64)> {
+    let (group, topic, partition, offset) = match cells {
+        [group, topic, partition, offset] => (group.as_str(), topic, partition, offset),
+        [topic, partition, offset] => (group?, topic, partition, offset),
+        _ => return None,
+    };
+    let tp = TopicPartition::new(topic.trim(), parse_grouped(partition)?);
+    Some((group, tp, parse_grouped(offset)?)).filter(|_| !group.is_empty())
+}
+
+fn ambiguous_offset(cells: &[String]) -> Option<String> {
+    let offset = cells.get(2..)?.last()?.trim();
+    let is_numeric = offset.chars().all(|c| c.is_ascii_digit() || ".,E+".contains(c));
+    (is_numeric && offset.contains(['.', ',']))
+        .then(|| format!(". The offset {offset} is ambiguous: write only its digits"))
 }
 
 fn quoted(text: &str) -> String {
@@ -62,7 +89,8 @@ fn quoted(text: &str) -> String {
     if plain { text.to_owned() } else { format!("\"{}\"", text.replace('"', "\"\"")) }
 }
 
-fn fields(line: &str) -> Vec<String> {
+/// Without the empty ones at the end.
+fn cells(line: &str, separator: char) -> Vec<String> {
     let (mut out, mut quoted) = (vec![String::new()], false);
     let mut rest = line.chars().peekable();
     while let Some(c) = rest.next() {
@@ -73,10 +101,12 @@ fn fields(line: &str) -> Vec<String> {
                 field.into_iter().for_each(|f| f.push('"'));
             }
             '"' => quoted = !quoted,
-            ',' if !quoted => out.push(String::new()),
+            c if c == separator && !quoted => out.push(String::new()),
             c => field.into_iter().for_each(|f| f.push(c)),
         }
     }
+
+    while out.pop_if(|cell| cell.trim().is_empty()).is_some() {}
     out
 }
 
@@ -95,6 +125,24 @@ mod tests {
             Plan::from([("a \"b\", c".to_owned(), offsets.clone()), ("g".to_owned(), offsets)]);
         assert!(text(&odd, true).starts_with("\"a \"\"b\"\", c\",t,0,5\n"));
         assert_eq!(parse(&text(&odd, true), None).unwrap(), odd);
+    }
+
+    #[test]
+    fn what_spreadsheets_save_is_read() {
+        let plan = parse("t,0,1243", Some("g")).unwrap();
+        for text in [
+            "t;0;1243",
+            "t\t0\t1243",
+            "t,0,1243,\n,,,",
+            "sep=;\nGroup;Topic;Partition;Offset\n\"g\";\"t\";0;1\u{a0}243;;",
+            "topic,partition,offset\n t , 0 , 1243",
+        ] {
+            assert_eq!(parse(text, Some("g")).unwrap(), plan, "{text}");
+        }
+        for text in ["t;0;1,243", "t,0,1.243", "t,0,\"1,243\"", "t;0;1,2E+11"] {
+            assert!(parse(text, Some("g")).unwrap_err().contains("is ambiguous"), "{text}");
+        }
+        assert!(parse("topic,offset,partition\nt,5,0", Some("g")).is_err());
     }
 
     #[test]
