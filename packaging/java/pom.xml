@@ -7,7 +7,7 @@
   <name>vltava-testing</name>
   <description>A real Kafka-compatible cluster with a schema registry for your tests, without Docker</description>
   <licenses>
-    <license><name>Apache-2.0</name></license>
+    <license><name>Apache-2.0</name><url>https://www.apache.org/licenses/LICENSE-2.0.txt</url></license>
   </licenses>
 
   <properties>

@@ -10,6 +10,7 @@ const { VltavaError } = require('./errors.js');
 
 const PROTOCOL_VERSION = 1;
 const EXIT_TIMEOUT_MS = 60_000;
+const UNFIRED_FAULT_STATUS = 3;
 const NOTES_KEPT = 32_768;
 
 class Control {
@@ -20,6 +21,7 @@ class Control {
   #waiting = [];
   /** Why no request can succeed any more. */
   #failure;
+  #isClosed = false;
 
   constructor(options) {
     const binary = findBinary();
@@ -75,12 +77,18 @@ class Control {
   }
 
   async close() {
+    const isFirst = !this.#isClosed;
+    this.#isClosed = true;
     this.#failure ??= 'The cluster is closed';
     this.#child.kill('SIGTERM');
 
     const timer = setTimeout(() => this.#child.kill('SIGKILL'), EXIT_TIMEOUT_MS);
     await this.#exited;
     clearTimeout(timer);
+
+    if (isFirst && this.#child.exitCode === UNFIRED_FAULT_STATUS) {
+      throw new VltavaError(this.notes.trimEnd());
+    }
   }
 
   async #read() {

@@ -15,8 +15,43 @@ export interface ClusterOptions {
   secure?: boolean;
   /** Keep data and logs here, instead of in a temporary directory. */
   directory?: string | URL;
-  /** The first node's port, instead of a free one. */
+  /** The first node's port, instead of a free one. Each node takes three in a row. */
   port?: number;
+  /** The client port of each node, and no others. */
+  ports?: readonly number[];
+  /** Allow `fail`, `delay` and `loseResponse`. */
+  faults?: boolean;
+}
+
+export type Api =
+  | 'Produce' | 'Fetch' | 'OffsetCommit'
+  | 'JoinGroup' | 'SyncGroup' | 'Heartbeat' | 'ConsumerGroupHeartbeat' | 'ShareGroupHeartbeat'
+  | 'InitProducerId' | 'TxnOffsetCommit' | 'EndTxn';
+
+/** Selects the requests of a fault. */
+export interface Requests {
+  topic?: string;
+  group?: string;
+  /** A client id. */
+  client?: string;
+  transactionalId?: string;
+  /** The number of requests; by default 1. */
+  count?: number;
+}
+
+export interface WaitOptions {
+  /** In milliseconds; by default 30,000. */
+  timeout?: number;
+}
+
+/** A rule for the next requests of one kind. If it never fires, the cluster's `reset` or `close` rejects. */
+export interface Fault {
+  /** The number of requests that it has hit so far. */
+  fired(): Promise<number>;
+  /** Resolves when it has fired `count` times. */
+  wait(options?: WaitOptions): Promise<void>;
+  /** Ends it, whether or not it has fired. */
+  cancel(): Promise<void>;
 }
 
 export interface TopicOptions {
@@ -48,6 +83,10 @@ export interface Cluster extends AsyncDisposable {
   readonly nodes: readonly ClusterNode[];
   /** The Java client properties of the super user; empty unless `secure`. */
   readonly clientConfig: Readonly<Record<string, string>>;
+  /** The argument of KafkaJS's `new Kafka`: the brokers and, if `secure`, the super user's credentials. */
+  readonly kafkaJsConfig: { brokers: string[]; sasl?: { mechanism: 'scram-sha-512'; username: string; password: string } };
+  /** The same for the clients on librdkafka. */
+  readonly librdkafkaConfig: Readonly<Record<string, string>>;
   /** The credentials of each user, by name. */
   readonly users: Readonly<Record<string, User>>;
 
@@ -68,9 +107,27 @@ export interface Cluster extends AsyncDisposable {
    * of the controllers.
    */
   restart(node: number): Promise<void>;
+  /** The next requests take no effect, and get this error of Kafka's protocol, such as `NOT_ENOUGH_REPLICAS`. */
+  fail(api: Api, error: string, requests?: Requests): Promise<Fault>;
+  /** The next requests reach the broker so much later. */
+  delay(api: Api, milliseconds: number, requests?: Requests): Promise<Fault>;
+  /** The next requests take effect, and the connection closes in place of the response. */
+  loseResponse(api: Api, requests?: Requests): Promise<Fault>;
+  /** Ends all faults, and rejects if one has never fired. */
+  clearFaults(): Promise<void>;
+  /** Resolves when the group is stable and has partitions. */
+  waitUntilAssigned(group: string, options?: WaitOptions & { members?: number }): Promise<void>;
+  /** Resolves when the group has committed all present records of these topics, or else of its own. */
+  waitUntilCaughtUp(group: string, options?: WaitOptions & { topics?: readonly string[] }): Promise<void>;
+  /** Resolves when only the last record of each key is left. */
+  compact(topic: string): Promise<void>;
+  /** Deletes the topic's records, as if their retention time had passed. */
+  expire(topic: string): Promise<void>;
+  /** Removes all records, empty groups and faults, and brings all nodes back. Topics and schemas stay. */
+  reset(): Promise<void>;
   /** The last lines of each node's log, or the reason why there are none. */
   logs(): Promise<string>;
-  /** Ends all nodes, and removes the temporary directory. */
+  /** Ends all nodes, and removes the temporary directory. Then rejects if a fault has never fired. */
   close(): Promise<void>;
 }
 
@@ -85,7 +142,7 @@ export function startCluster(options?: ClusterOptions): Promise<Cluster>;
 /** Starts a cluster that ends with the test, and prints its log if the test fails. */
 export function clusterForTest(context: TestContext, options?: ClusterOptions): Promise<Cluster>;
 
-/** The cluster failed to start, has exited, or rejected a request. */
+/** The cluster failed to start, has exited, or rejected a request; a wait timed out; or a fault never fired. */
 export class VltavaError extends Error {}
 
 /** This installation has no binary for the platform. */

@@ -11,6 +11,30 @@ const FINISH_TIMEOUT_MS = 120_000;
 /** Clusters of finished tests, whose ports or directory the next may need. */
 const closing = new Set();
 
+class Fault {
+  #control;
+  #id;
+
+  constructor(control, id) {
+    this.#control = control;
+    this.#id = id;
+  }
+
+  async fired() {
+    return (await this.#control.request('countFault', { fault: this.#id })).fired;
+  }
+
+  async wait(options = {}) {
+    const { timeout, ...unknown } = options;
+    rejectUnknown(unknown, 'timeout');
+    await this.#control.request('awaitFault', { fault: this.#id, timeoutMs: timeout });
+  }
+
+  async cancel() {
+    await this.#control.request('cancelFault', { fault: this.#id });
+  }
+}
+
 class Cluster {
   #control;
 
@@ -24,6 +48,11 @@ class Cluster {
     this.nodes = ready.nodes.map(({ id, bootstrapServer, logFile }) => ({ id, bootstrapServer, logFile }));
     this.clientConfig = ready.clientConfig;
     this.users = ready.users;
+    this.librdkafkaConfig = ready.librdkafkaConfig;
+
+    const { 'sasl.mechanism': mechanism, 'sasl.username': username, 'sasl.password': password } = ready.librdkafkaConfig;
+    const login = mechanism ? { sasl: { mechanism: mechanism.toLowerCase(), username, password } } : {};
+    this.kafkaJsConfig = { brokers: this.brokers, ...login };
   }
 
   async createTopic(name, options = {}) {
@@ -58,6 +87,54 @@ class Cluster {
     await this.#control.request('restart', { node });
   }
 
+  fail(api, error, requests) {
+    return this.#addFault({ api, error }, requests);
+  }
+
+  delay(api, milliseconds, requests) {
+    return this.#addFault({ api, delayMs: milliseconds }, requests);
+  }
+
+  loseResponse(api, requests) {
+    return this.#addFault({ api, loseResponse: true }, requests);
+  }
+
+  async #addFault(rule, requests = {}) {
+    const { topic, group, client, transactionalId, count, ...unknown } = requests;
+    rejectUnknown(unknown, 'topic, group, client, transactionalId and count');
+
+    const { fault } = await this.#control.request('addFault', { ...rule, topic, group, client, transactionalId, count });
+    return new Fault(this.#control, fault);
+  }
+
+  async clearFaults() {
+    await this.#control.request('clearFaults');
+  }
+
+  async waitUntilAssigned(group, options = {}) {
+    const { members, timeout, ...unknown } = options;
+    rejectUnknown(unknown, 'members and timeout');
+    await this.#control.request('awaitAssigned', { group, members, timeoutMs: timeout });
+  }
+
+  async waitUntilCaughtUp(group, options = {}) {
+    const { topics, timeout, ...unknown } = options;
+    rejectUnknown(unknown, 'topics and timeout');
+    await this.#control.request('awaitCaughtUp', { group, topics, timeoutMs: timeout });
+  }
+
+  async compact(topic) {
+    await this.#control.request('compact', { topic });
+  }
+
+  async expire(topic) {
+    await this.#control.request('expire', { topic });
+  }
+
+  async reset() {
+    await this.#control.request('reset');
+  }
+
   async logs() {
     try {
       const { logs } = await this.#control.request('logs');
@@ -84,19 +161,20 @@ function rejectUnknown(unknown, known) {
 }
 
 async function startCluster(options = {}) {
-  const { nodes, topics = [], config = {}, apply, secure, directory, port, ...unknown } = options;
-  rejectUnknown(unknown, 'nodes, topics, config, apply, secure, directory and port');
+  const { nodes, topics = [], config = {}, apply, secure, directory, port, ports, faults, ...unknown } = options;
+  rejectUnknown(unknown, 'nodes, topics, config, apply, secure, directory, port, ports and faults');
   if (!Array.isArray(topics)) {
     throw new TypeError(`topics must be an array of names, not ${JSON.stringify(topics)}`);
   }
 
   await Promise.all(closing);
   const control = new Control([
-    ...Object.entries({ nodes, apply, dir: directory, port })
+    ...Object.entries({ nodes, apply, dir: directory, port, ports })
       .filter(([, value]) => value !== undefined && value !== null)
       .map(([name, value]) => `--${name}=${value?.href ? fileURLToPath(value.href) : value}`),
     ...Object.entries(config).map(([key, value]) => `--config=${key}=${value}`),
     ...topics.map((name) => `--topic=${name}`),
+    ...(faults ? ['--faults'] : []),
     ...(secure ? ['--secure'] : []),
   ]);
   try {
@@ -149,8 +227,13 @@ function finishWithNodeTest(context, started) {
     await printLogsIf(hasFailedSubtest || context.passed === false, await started);
     await (await started)?.close();
   };
+  // The test has ended by then, so a fault that never fired fails its file.
+  const report = (error) => {
+    console.error(`${context.name}: ${error.message}`);
+    process.exitCode = 1;
+  };
   const onEnd = () => {
-    const closed = finish().finally(() => closing.delete(closed));
+    const closed = finish().catch(report).finally(() => closing.delete(closed));
     closing.add(closed);
   };
   if (context.signal.aborted) {

@@ -19,9 +19,13 @@ class VltavaEnvironment extends TestEnvironment {
     this.global.vltava = this.#cluster;
   }
 
-  async handleTestEvent(event) {
+  async handleTestEvent(event, state) {
     if (event.name === 'test_done' && event.test.errors.length > 0) {
       this.global.console.error(await this.#cluster.logs());
+    }
+    // An error in teardown would hide the results of the file's tests.
+    if (event.name === 'run_finish') {
+      await this.#cluster.close().catch((error) => state.unhandledErrors.push(error));
     }
   }
 

@@ -3,21 +3,28 @@ import contextlib
 import os
 import socket
 import subprocess
+import tempfile
+import zipfile
 from collections.abc import Iterator
 from pathlib import Path
+from xml.etree import ElementTree
 
-from harness.node import free_ports
+from harness.node import ROOT, free_ports
 
 from .project import (
     BROKER_LOG,
     IS_ROOT,
+    REPEATS,
+    STUBS,
     CheckFailed,
     Project,
     create_directory,
     expect,
+    repeat_cases,
 )
 
 TESTS = "src/test/java"
+RETRY_CASES = '"false, 2", "true, 1"'
 MAVEN = "mvn --batch-mode --no-transfer-progress"
 #: Without JUnit, Spring or Kafka.
 CLASS_PATH = '"$(find target/test-classes ~/.m2/repository/{vltava,com/grack} -name test-classes -o -name "*.jar" | paste -sd:)"'
@@ -50,15 +57,27 @@ def reserve_adjacent_ports(count: int = 3) -> Iterator[int]:
             return
 
 
-def readme_examples_and_interface(project: Project) -> None:
-    for_junit, for_spring = project.examples("java")
-    project.write(f"{TESTS}/OrdersTest.java", for_junit)
-    project.write(f"{TESTS}/InvoicesTest.java", for_spring)
+def expect_passed(output: str, *classes: str, count: str = r"[1-9]\d*") -> None:
+    expect(output, *[rf"Tests run: {count}, Failures: 0, Errors: 0, Skipped: 0.* in {name}" for name in classes])
 
+
+def readme_examples(project: Project) -> None:
+    for_junit, for_spring, retries = project.examples("java")
+    examples = {"OrdersTest": for_junit, "InvoicesTest": for_spring, "RetriesTest": repeat_cases(retries, RETRY_CASES)}
+    for name, text in examples.items():
+        project.write(f"{TESTS}/{name}.java", text)
+
+    output = project.run(f"{MAVEN} test -Dtest={','.join(examples)}")
+    expect_passed(output, "OrdersTest", "InvoicesTest")
+    expect_passed(output, "RetriesTest", count=str(2 * REPEATS))
+
+
+def interface(project: Project) -> None:
+    classes = ["ClusterTest", "SpringBrokerTest", "WithoutContextTest", "FailureLogTest", "RenamedTest"]
     with reserve_adjacent_ports() as port:
-        output = project.run(f"{MAVEN} test", RESERVED_PORT=str(port))
-    names = ["OrdersTest", "InvoicesTest", "ClusterTest", "SpringBrokerTest", "WithoutContextTest", "FailureLogTest"]
-    expect(output, *[rf"Tests run: [1-9]\d*, Failures: 0, Errors: 0, Skipped: 0.* in {name}" for name in names])
+        output = project.run(f"{MAVEN} test -Dtest={','.join(classes)}", RESERVED_PORT=str(port))
+
+    expect_passed(output, *classes)
     for name in ["junit", "factory", "spring"]:
         expect((project.directory / f"target/{name}-failure.log").read_text(), BROKER_LOG)
 
@@ -113,13 +132,50 @@ def an_unusable_cache_falls_back_or_explains(project: Project) -> None:
         expect(output, "Failed to extract the binary.*Set XDG_CACHE_HOME")
 
 
-def macos_gets_an_explanation(project: Project) -> None:
-    expect(project.run(f"{JAVA} '-Dos.name=Mac OS X' Start", status=1), "UnsupportedPlatformException.*Mac OS X.*container image")
+def other_systems_get_their_binary_or_an_explanation(project: Project) -> None:
+    for machine, architecture in [("aarch64", "arm64"), ("x86_64", "amd64")]:
+        cache = create_directory(project.cache / machine)
+        project.run(f"{JAVA} '-Dos.name=Mac OS X' -Dos.arch={machine} Start", status=1, XDG_CACHE_HOME=str(cache))
+        if [file.read_bytes() for file in cache.glob("vltava/*/vltava")] != [STUBS["Darwin", architecture]]:
+            raise CheckFailed(f"the binary for macOS on {machine} was not extracted")
+
+    expect(project.run(f"{JAVA} '-Dos.name=Windows 11' Start", status=1), "UnsupportedPlatformException.*Windows 11.*WSL")
+
+
+def the_bundle_meets_the_rules_of_central(_: Project) -> None:
+    developer = "Test <test@example.org>"
+    with tempfile.TemporaryDirectory() as name:
+        work = Path(name)
+
+        def run(*command: str | Path) -> None:
+            done = subprocess.run(command, env=os.environ | {"GNUPGHOME": name}, capture_output=True, text=True, check=False)
+            if done.returncode:
+                raise CheckFailed(f"{command}: {done.stderr}")
+
+        (work / "stub").write_bytes(STUBS["Linux", "amd64"])
+        try:
+            run("gpg", "--batch", "--passphrase=", "--quick-generate-key", developer, "ed25519")
+            run(ROOT / "packaging/embed", "--only=java", f"--output={work}", f"--binary=amd64={work}/stub", "--maven-group=org.example",
+                "--maven-url=https://example.org/vltava", f"--maven-developer={developer}", f"--maven-key={developer}")
+        finally:
+            run("gpgconf", "--kill", "gpg-agent")
+        with zipfile.ZipFile(next(work.glob("*.zip"))) as bundle:
+            bundle.extractall(work)
+
+        library, binary = work.glob("org/example/*/*/*.pom")
+        for pom in [library, binary]:
+            elements = " ".join(f"{element.tag}={element.text}" for element in ElementTree.parse(pom).getroot())
+            expect(elements, "}groupId=org.example", "}name=", "}description=", "}url=", "}licenses=", "}developers=", "}scm=")
+            for file in [pom.with_name(pom.stem + suffix) for suffix in [".pom", ".jar", "-sources.jar", "-javadoc.jar"]]:
+                run("gpg", "--no-autostart", "--verify", f"{file}.asc", file)
+                run("ls", f"{file}.md5", f"{file}.sha1")
 
 
 def the_cluster_ends_with_its_process(project: Project) -> None:
     project.interrupt(f"{JAVA} Start sleep")
 
 
-CHECKS = [install, readme_examples_and_interface, notices, processes_extract_at_once, a_cached_binary_that_may_be_wrong_is_not_run,
-          an_unusable_cache_falls_back_or_explains, macos_gets_an_explanation, the_cluster_ends_with_its_process]
+CHECKS = [install, readme_examples, interface, notices, processes_extract_at_once,
+          a_cached_binary_that_may_be_wrong_is_not_run,
+          an_unusable_cache_falls_back_or_explains, other_systems_get_their_binary_or_an_explanation,
+          the_bundle_meets_the_rules_of_central, the_cluster_ends_with_its_process]

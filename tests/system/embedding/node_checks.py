@@ -1,5 +1,5 @@
 """The npm packages."""
-from .project import BROKER_LOG, Project, expect
+from .project import BROKER_LOG, REPEATS, Project, expect, repeat_cases
 
 TOOLS = "jest@30.5.2 vitest@3.2.4 vite@6.4.1 typescript@5.9.3 @types/node@20.19.25"
 #: A timeout is the commonest failure of a test that waits for a record.
@@ -31,6 +31,20 @@ test('the next', (context) => clusterForTest(context, { directory: 'shared' }));
 HANGING_IN_JEST = """/** @jest-environment vltava-testing/jest */
 test('hangs', () => new Promise(() => {}), 100);
 """
+UNFIRED = """
+import { test } from '%s';
+import { clusterForTest } from 'vltava-testing';
+test('passes', { timeout: 60_000 }, async (context) => {
+  await (await clusterForTest(context, { faults: true })).loseResponse('EndTxn');
+});
+"""
+UNFIRED_IN_JEST = """/**
+ * @jest-environment vltava-testing/jest
+ * @jest-environment-options {"vltava": {"faults": true}}
+ */
+test('passes', () => vltava.loseResponse('EndTxn'), 60_000);
+"""
+RETRY_CASES = "[false, 2], [true, 1]"
 START = "require('vltava-testing').startCluster()"
 
 
@@ -42,7 +56,7 @@ def install(project: Project) -> None:
 
 
 def readme_examples(project: Project) -> None:
-    for_node, for_jest = project.examples("js")
+    for_node, for_jest, retries = project.examples("js")
     project.write("orders.test.mjs", for_node)
     expect(project.run("node --test orders.test.mjs"), "pass 1")
 
@@ -51,6 +65,26 @@ def readme_examples(project: Project) -> None:
 
     project.write("topics.test.js", for_jest)
     expect(project.run("npx jest topics.test.js"), "1 passed")
+
+    project.write("retries.test.mjs", repeat_cases(retries, RETRY_CASES))
+    expect(project.run("node --test retries.test.mjs"), f"pass {2 * REPEATS}\n")
+
+
+def no_registry_is_asked_and_production_gets_nothing(project: Project) -> None:
+    install = project.examples("sh")[0].replace(" kafkajs", "").replace(" ./", " ../")
+    output = project.run(f"mkdir bare; cd bare; npm init --yes\n{install}"
+                         "npm ci --omit=dev; test -z \"$(find . -name vltava)\"; cat package-lock.json",
+                         npm_config_offline="true", npm_config_audit="false", npm_config_loglevel="silly")
+    # Offline, npm would skip an optional dependency in silence.
+    expect(output, "fetch manifest", r"(?s)\A(?!.*(optionalDependencies|fetch manifest vltava[\w-]*@\d))")
+
+
+def a_fault_that_never_fired_fails_the_run(project: Project) -> None:
+    for command, name, text in [("node --test", "node-unfired.test.mjs", UNFIRED % "node:test"),
+                                ("npx vitest run", "vitest-unfired.test.mjs", UNFIRED % "vitest"),
+                                ("npx jest", "jest-unfired.test.js", UNFIRED_IN_JEST)]:
+        project.write(name, text)
+        expect(project.run(f"{command} {name}", status=1), "never fired")
 
 
 def interface(project: Project) -> None:
@@ -86,9 +120,12 @@ def command_and_notices(project: Project) -> None:
     expect(project.run("ls node_modules/vltava-testing-linux-*/"), "LICENSE", "THIRD-PARTY-NOTICES")
 
 
-def macos_gets_an_explanation(project: Project) -> None:
-    project.write("mac.js", f"Object.defineProperty(process, 'platform', {{ value: 'darwin' }}); {START};")
-    expect(project.run("node mac.js", status=1), "UnsupportedPlatformError", "darwin.*container image")
+def other_systems_get_their_binary_or_an_explanation(project: Project) -> None:
+    project.write("find.js", "Object.defineProperties(process, { platform: { value: process.argv[2] }, arch: { value: process.argv[3] } });"
+                             "console.log(require('./node_modules/vltava-testing/lib/binary.js').findBinary());")
+    for cpu in ["arm64", "x64"]:
+        expect(project.run(f"node find.js darwin {cpu}"), f"darwin-{cpu}/bin/vltava")
+    expect(project.run("node find.js win32 x64", status=1), "UnsupportedPlatformError.*win32.*WSL")
 
 
 def the_cluster_ends_with_its_process(project: Project) -> None:
@@ -101,4 +138,5 @@ def the_cluster_ends_with_its_process(project: Project) -> None:
 
 
 CHECKS = [install, readme_examples, interface, types, a_failure_shows_the_log, command_and_notices,
-          macos_gets_an_explanation, the_cluster_ends_with_its_process]
+          no_registry_is_asked_and_production_gets_nothing, a_fault_that_never_fired_fails_the_run,
+          other_systems_get_their_binary_or_an_explanation, the_cluster_ends_with_its_process]

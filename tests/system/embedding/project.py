@@ -25,6 +25,15 @@ TIMEOUT_SECONDS = 900
 PROGRAMS = {"python": [], "node": ["node", "npm"], "java": ["mvn", "javac", "unzip"]}
 #: In every node's log, and in no test runner's output.
 BROKER_LOG = r"\d INFO |Z +INFO |\] INFO "
+#: The headers by which `packaging/embed` knows a binary, by system and architecture.
+STUBS = {
+    ("Linux", "amd64"): b"\x7fELF".ljust(18, b"\0") + b"\x3e\0",
+    ("Linux", "arm64"): b"\x7fELF".ljust(18, b"\0") + b"\xb7\0",
+    ("Darwin", "amd64"): bytes.fromhex("cffaedfe 07000001"),
+    ("Darwin", "arm64"): bytes.fromhex("cffaedfe 0c000001"),
+}
+#: How often the examples of a lost response run.
+REPEATS = int(os.environ.get("REPEATS", "2"))
 
 
 class CheckFailed(Exception):
@@ -35,7 +44,8 @@ class CheckFailed(Exception):
 def create_projects(languages: list[str]) -> Iterator[list["Project"]]:
     # A shell's background job ignores SIGINT, and the programs that get a Ctrl-C would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    with tempfile.TemporaryDirectory(prefix="vltava-embedding-") as work:
+    # Two runs would replace each other's artifacts in the Maven repository of HOME.
+    with packages.lock("embedding"), tempfile.TemporaryDirectory(prefix="vltava-embedding-") as work:
         files = build_packages(Path(work), languages)
         try:
             yield [Project(language, Path(work), files) for language in languages]
@@ -52,18 +62,21 @@ def remove_cached_binaries() -> None:
 
 
 def build_packages(work: Path, languages: list[str]) -> Path:
-    """The files of a release. The other architecture gets only an ELF header, so that choosing it fails."""
+    """The files of a release. The other platforms get only a header, so that choosing one fails."""
     for language in languages:
         packages.need(*PROGRAMS[language])
 
-    is_arm = platform.machine() == "aarch64"
-    stub = work / "stub"
-    stub.write_bytes(b"\x7fELF".ljust(18, b"\0") + (62 if is_arm else 183).to_bytes(2, "little"))
-    amd64, arm64 = (stub, binary()) if is_arm else (binary(), stub)
+    own = (platform.system(), "arm64" if platform.machine() in ("aarch64", "arm64") else "amd64")
+    binaries = [f"--binary={own[1]}={binary()}"]
+    for (system, architecture), header in STUBS.items():
+        if (system, architecture) != own:
+            stub = work / f"{system}-{architecture}"
+            stub.write_bytes(header)
+            binaries.append(f"--binary={architecture}={stub}")
 
     files = work / "files"
     subprocess.run([ROOT / "packaging/embed", "--fast", "--output", files, "--only", ",".join(languages),
-                    "--binary", f"amd64={amd64}", "--binary", f"arm64={arm64}"], check=True, stdout=subprocess.DEVNULL)
+                    *binaries], check=True, stdout=subprocess.DEVNULL)
     work.chmod(0o755)
     return files
 
@@ -73,6 +86,18 @@ def create_directory(path: Path) -> Path:
     if IS_ROOT:
         os.chown(path, NOBODY, NOBODY)
     return path
+
+
+def read_examples(package: str, kind: str) -> list[str]:
+    """The README's code blocks in this language."""
+    readme = (ROOT / "packaging" / package / "README.md").read_text()
+    return [block.replace("VERSION", VERSION) for block in re.findall(rf"```{kind}\n(.*?)```", readme, re.DOTALL)]
+
+
+def repeat_cases(example: str, cases: str) -> str:
+    """The example with its list of cases `REPEATS` times, so that one process runs them all."""
+    expect(example, re.escape(cases))
+    return example.replace(cases, ", ".join([cases] * REPEATS))
 
 
 def expect(output: str, *patterns: str) -> None:
@@ -105,9 +130,7 @@ class Project:
         }
 
     def examples(self, kind: str) -> list[str]:
-        """The README's code blocks in this language."""
-        readme = (ROOT / "packaging" / self.language / "README.md").read_text()
-        return [block.replace("VERSION", VERSION) for block in re.findall(rf"```{kind}\n(.*?)```", readme, re.DOTALL)]
+        return read_examples(self.language, kind)
 
     def write(self, name: str, text: str) -> None:
         path = self.directory / name

@@ -1,7 +1,8 @@
 """The wheel."""
-from .project import BROKER_LOG, Project, expect
+from .project import BROKER_LOG, REPEATS, Project, expect, repeat_cases
 
 PINS = "pytest==9.2.0\npytest-xdist==3.8.0\nconfluent-kafka==2.16.1\nmypy==2.5.0\n"
+RETRY_CASES = "(False, 2), (True, 1)"
 FAILING = """
 def test_fails(vltava):
     assert not vltava.nodes
@@ -34,12 +35,15 @@ def install(project: Project) -> None:
 
 
 def readme_examples(project: Project) -> None:
-    test, block = project.examples("python")
+    test, block, retries = project.examples("python")
     project.write("test_orders.py", test)
     expect(project.run("pytest"), "1 passed")
 
     project.write("block.py", block)
     project.run("python block.py")
+
+    project.write("test_retries.py", repeat_cases(retries, RETRY_CASES))
+    expect(project.run("pytest test_retries.py"), f" {2 * REPEATS} passed")
 
 
 def interface_under_xdist(project: Project) -> None:
@@ -49,7 +53,9 @@ def interface_under_xdist(project: Project) -> None:
 
 
 def types(project: Project) -> None:
-    project.run("mypy --strict block.py test_cluster.py")
+    project.run("mypy --strict --python-version 3.10 block.py test_cluster.py")
+    project.run("mypy --strict --python-version 3.10 --package vltava_testing")
+    project.run("pip install --no-index --find-links . --python-version 3.10 --no-deps --dry-run --target old vltava-testing")
 
 
 def a_failure_shows_the_log(project: Project) -> None:
@@ -70,9 +76,13 @@ def command_and_notices(project: Project) -> None:
     expect(project.run("pip show --files vltava-testing"), "licenses/LICENSE", "licenses/THIRD-PARTY-NOTICES")
 
 
-def macos_gets_an_explanation(project: Project) -> None:
-    project.run("pip install --no-index --find-links . --platform macosx_14_0_arm64 --no-deps --target mac vltava-testing")
-    expect(project.run("python block.py", status=1, PYTHONPATH="mac"), "UnsupportedPlatformError", "container image")
+def other_systems_get_their_binary_or_an_explanation(project: Project) -> None:
+    install = "pip install --no-index --find-links . --no-deps vltava-testing"
+    for machine in ["arm64", "x86_64"]:
+        project.run(f"{install} --platform macosx_14_0_{machine} --target {machine}; test -x {machine}/vltava_testing/bin/vltava")
+
+    project.run(f"{install} --platform win_amd64 --target windows")
+    expect(project.run("python block.py", status=1, PYTHONPATH="windows"), "UnsupportedPlatformError", "WSL")
 
 
 def the_cluster_ends_with_its_process(project: Project) -> None:
@@ -81,4 +91,4 @@ def the_cluster_ends_with_its_process(project: Project) -> None:
 
 
 CHECKS = [install, readme_examples, interface_under_xdist, types, a_failure_shows_the_log, a_marker_without_effect_is_an_error,
-          command_and_notices, macos_gets_an_explanation, the_cluster_ends_with_its_process]
+          command_and_notices, other_systems_get_their_binary_or_an_explanation, the_cluster_ends_with_its_process]

@@ -17,8 +17,8 @@ def find_binary() -> str:
 
     raise UnsupportedPlatformError(
         f"This wheel of vltava-testing has no binary for {platform.system()} on {platform.machine()}. Those for "
-        "Linux on x86_64 and aarch64, with glibc 2.28 or later, have one. Elsewhere, run the container image "
-        "`vltava` (docs/container.md), or set VLTAVA_BINARY to your own build.")
+        "Linux with glibc 2.28 or later and for macOS, on x86_64 and arm64, have one. On Windows, run the tests in WSL 2. "
+        "Elsewhere, run the container image `vltava` (docs/container.md), or set VLTAVA_BINARY to your own build.")
 
 
 def main() -> None:

@@ -6,10 +6,15 @@ import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Self
+from typing import TYPE_CHECKING
 
-from ._control import Control
+from ._control import Control, milliseconds
 from ._errors import VltavaError
+from ._fault import Fault
+
+if TYPE_CHECKING:
+    # Python 3.10 has no `typing.Self`, and type checkers bring this module themselves.
+    from typing_extensions import Self  # noqa: UP035
 
 #: The clusters of this process, whose logs the pytest plugin adds to a failure.
 running: list[Cluster] = []
@@ -42,6 +47,8 @@ class Cluster:
     nodes: list[Node]
     #: The Java client properties of the super user; empty unless `secure`.
     client_config: dict[str, str]
+    #: All that confluent-kafka needs: `bootstrap.servers` and, if `secure`, the super user's credentials.
+    librdkafka_config: dict[str, str]
     #: The credentials of each user, by name.
     users: dict[str, User]
 
@@ -55,6 +62,8 @@ class Cluster:
         secure: bool = False,
         directory: str | os.PathLike[str] | None = None,
         port: int | None = None,
+        ports: Iterable[int] = (),
+        faults: bool = False,
     ) -> None:
         """
         :param nodes: The number of nodes; by default 1.
@@ -63,7 +72,9 @@ class Cluster:
         :param apply: A YAML file or directory with topics, users and schemas, as for `vltava apply`.
         :param secure: Require authentication, and enforce ACLs.
         :param directory: Keep data and logs here, instead of in a temporary directory.
-        :param port: The first node's port, instead of a free one.
+        :param port: The first node's port, instead of a free one. Each node takes three in a row.
+        :param ports: The client port of each node, and no others.
+        :param faults: Allow `fail`, `delay` and `lose_response`.
         """
         if isinstance(topics, str):
             raise TypeError(f"topics must be a list of names, such as [{topics!r}], not a string")
@@ -73,10 +84,9 @@ class Cluster:
         options += [f"--{name}={value}" for name, value in {"nodes": nodes, "port": port}.items() if value is not None]
         options += [f"--config={key}={value}" for key, value in _format_configs(config).items()]
         options += [f"--topic={name}" for name in topics]
-        if secure:
-            options.append("--secure")
+        options += [f"--ports={each}" for each in ports]
+        options += [f"--{name}" for name, is_set in {"secure": secure, "faults": faults}.items() if is_set]
 
-        self._is_closed = False
         self._control = Control(options)
         try:
             self._await_ready()
@@ -94,48 +104,89 @@ class Cluster:
         configs: Mapping[str, str | int | float | bool] | None = None,
     ) -> None:
         """Returns when every partition has a leader."""
-        self._open().request("createTopic", name=name, partitions=partitions, replicationFactor=replication_factor,
-                             configs=_format_configs(configs))
+        self._control.request("createTopic", name=name, partitions=partitions, replicationFactor=replication_factor,
+                              configs=_format_configs(configs))
 
     def leader(self, topic: str, partition: int = 0) -> int:
         """The id of the node that leads the partition."""
-        return int(self._open().request("leader", topic=topic, partition=partition)["node"])
+        return int(self._control.request("leader", topic=topic, partition=partition)["node"])
 
     def stop(self, node: int) -> None:
         """Shuts the node down cleanly."""
-        self._open().request("stop", node=node)
+        self._control.request("stop", node=node)
 
     def kill(self, node: int) -> None:
         """Ends the node with SIGKILL."""
-        self._open().request("kill", node=node)
+        self._control.request("kill", node=node)
 
     def pause(self, node: int) -> None:
         """Freezes the node: its connections stay open, and it does not respond."""
-        self._open().request("pause", node=node)
+        self._control.request("pause", node=node)
 
     def resume(self, node: int) -> None:
         """Lets a paused node continue."""
-        self._open().request("resume", node=node)
+        self._control.request("resume", node=node)
 
     def restart(self, node: int) -> None:
         """Starts a running, stopped or killed node again.
 
         Returns when it is ready, or at once if it must wait for a majority of the controllers.
         """
-        self._open().request("restart", node=node)
+        self._control.request("restart", node=node)
+
+    def fail(self, api: str, error: str, *, topic: str | None = None, group: str | None = None,
+             client: str | None = None, transactional_id: str | None = None, count: int = 1) -> Fault:
+        """The next requests of an API, such as "Produce", take no effect and get an error, such as "NOT_ENOUGH_REPLICAS"."""
+        return Fault(self._control, api=api, error=error, topic=topic, group=group, client=client,
+                     transactionalId=transactional_id, count=count)
+
+    def delay(self, api: str, seconds: float, *, topic: str | None = None, group: str | None = None,
+              client: str | None = None, transactional_id: str | None = None, count: int = 1) -> Fault:
+        """The next requests of an API reach the broker so much later."""
+        return Fault(self._control, api=api, delayMs=milliseconds(seconds), topic=topic, group=group, client=client,
+                     transactionalId=transactional_id, count=count)
+
+    def lose_response(self, api: str, *, topic: str | None = None, group: str | None = None,
+                      client: str | None = None, transactional_id: str | None = None, count: int = 1) -> Fault:
+        """The next requests of an API take effect, and the connection closes in place of the response."""
+        return Fault(self._control, api=api, loseResponse=True, topic=topic, group=group, client=client,
+                     transactionalId=transactional_id, count=count)
+
+    def clear_faults(self) -> None:
+        """Ends all faults, and raises if one has never fired."""
+        self._control.request("clearFaults")
+
+    def wait_until_assigned(self, group: str, *, members: int | None = None, timeout: float | None = None) -> None:
+        """Returns when the group is stable and has partitions. The timeout is in seconds; by default 30."""
+        self._control.request("awaitAssigned", group=group, members=members, timeoutMs=milliseconds(timeout))
+
+    def wait_until_caught_up(self, group: str, *topics: str, timeout: float | None = None) -> None:
+        """Returns when the group has committed all present records of these topics, or else of its own."""
+        self._control.request("awaitCaughtUp", group=group, topics=topics, timeoutMs=milliseconds(timeout))
+
+    def compact(self, topic: str) -> None:
+        """Returns when only the last record of each key is left."""
+        self._control.request("compact", topic=topic)
+
+    def expire(self, topic: str) -> None:
+        """Deletes the topic's records, as if their retention time had passed."""
+        self._control.request("expire", topic=topic)
+
+    def reset(self) -> None:
+        """Removes all records, empty groups and faults, and brings all nodes back. Topics and schemas stay."""
+        self._control.request("reset")
 
     def logs(self) -> str:
         """The last lines of each node's log, or the reason why there are none."""
         try:
-            logs: str = self._open().request("logs")["logs"]
+            logs: str = self._control.request("logs")["logs"]
         except VltavaError as error:
             return str(error)
         return self._control.notes() + logs
 
     def close(self) -> None:
-        """Ends all nodes, and removes the temporary directory."""
-        if not self._is_closed:
-            self._is_closed = True
+        """Ends all nodes, and removes the temporary directory. Then raises if a fault has never fired."""
+        if not self._control.is_closed:
             running.remove(self)
             self._control.close()
 
@@ -148,12 +199,13 @@ class Cluster:
             if kind is not None and not issubclass(kind, KeyboardInterrupt | SystemExit | GeneratorExit):
                 print(self.logs(), file=sys.stderr)
         finally:
-            self.close()
-
-    def _open(self) -> Control:
-        if self._is_closed:
-            raise VltavaError("The cluster is closed")
-        return self._control
+            try:
+                self.close()
+            except VltavaError as unfired:
+                if kind is None:
+                    raise
+                # It must not replace the test's own failure.
+                print(unfired, file=sys.stderr)
 
     def _await_ready(self) -> None:
         ready = self._control.await_ready()
@@ -163,6 +215,7 @@ class Cluster:
         self.directory = Path(ready["directory"])
         self.nodes = [Node(node["id"], node["bootstrapServer"], Path(node["logFile"])) for node in ready["nodes"]]
         self.client_config = ready["clientConfig"]
+        self.librdkafka_config = ready["librdkafkaConfig"]
         self.users = {name: User(user["mechanism"], user["password"]) for name, user in ready["users"].items()}
         for warning in ready["warnings"]:
             warnings.warn(warning, stacklevel=3)

@@ -13,6 +13,11 @@ from ._errors import VltavaError
 PROTOCOL_VERSION = 1
 EXIT_TIMEOUT_SECONDS = 60
 NOTES_KEPT = 200
+UNFIRED_FAULT_STATUS = 3
+
+
+def milliseconds(seconds: float | None) -> int | None:
+    return None if seconds is None else round(seconds * 1000)
 
 
 class Control:
@@ -33,6 +38,7 @@ class Control:
         self._requests = self._process.stdin
         self._responses = self._process.stdout
         self._errors = self._process.stderr
+        self.is_closed = False
         self._owner_pid = os.getpid()
         self._notes: collections.deque[str] = collections.deque(maxlen=NOTES_KEPT)
         self._note_reader = threading.Thread(target=self._read_notes, name="vltava-stderr", daemon=True)
@@ -51,6 +57,9 @@ class Control:
         return ready
 
     def request(self, request: str, **fields: object) -> dict[str, Any]:
+        if self.is_closed:
+            raise VltavaError("The cluster is closed")
+
         present = {key: value for key, value in fields.items() if value is not None}
         line = json.dumps({"request": request, **present}) + "\n"
 
@@ -72,6 +81,7 @@ class Control:
         return "".join(self._notes.copy())
 
     def close(self) -> None:
+        self.is_closed = True
         # A forked child unwinds through the same `with` block, but the cluster is its parent's.
         if os.getpid() != self._owner_pid:
             return
@@ -82,6 +92,9 @@ class Control:
         with self._lock, contextlib.suppress(BrokenPipeError):
             self._responses.close()
             self._requests.close()
+
+        if self._process.returncode == UNFIRED_FAULT_STATUS:
+            raise VltavaError(self.notes().rstrip())
 
     def _read(self) -> dict[str, Any]:
         if line := self._responses.readline():

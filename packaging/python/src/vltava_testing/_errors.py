@@ -1,5 +1,5 @@
 class VltavaError(Exception):
-    """The cluster failed to start, has exited, or rejected a request."""
+    """The cluster failed to start, has exited, or rejected a request; a wait timed out; or a fault never fired."""
 
 
 class UnsupportedPlatformError(VltavaError):

@@ -4,9 +4,11 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.util.List;
 import java.util.Map;
 import java.util.Properties;
 import java.util.Set;
+import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -51,6 +53,10 @@ class SpringBrokerTest {
         assertEquals(Set.of("orders", "prices"), broker.getTopics());
         assertEquals(1, broker.getCluster().leader("prices", 2));
         assertThrows(KafkaException.class, () -> broker.addTopics("prices"));
+        assertThrows(IllegalArgumentException.class, () -> broker.addTopics(new NewTopic("prices", 1, (short) 1)));
+        assertThrows(IllegalArgumentException.class, () -> broker.addTopics(new NewTopic("wide", 1, (short) 2)));
+        assertThrows(IllegalArgumentException.class, () -> new EmbeddedVltavaBroker(1, 1).addTopics("early"));
+        broker.addTopics(new NewTopic("assigned", Map.of(0, List.of(0), 1, List.of(1))));
     }
 
     @Test
@@ -67,18 +73,28 @@ class SpringBrokerTest {
     }
 
     @Test
-    void theListenersPropertyFixesThePort() {
+    void fixedPortsMayBeAdjacent() {
         // The harness has reserved it, with the ports after it.
         String port = System.getenv("RESERVED_PORT");
         var fixed = new EmbeddedVltavaBroker(1, 1)
-            .brokerProperties(Map.of("listeners", "PLAINTEXT://localhost:" + port, "port", port));
+            .brokerProperties(Map.of("listeners", "PLAINTEXT://localhost:" + port, "port", port))
+            .brokerProperty("advertised.listeners", "PLAINTEXT://localhost:" + port);
+        int next = Integer.parseInt(port) + 1;
+        var adjacent = new EmbeddedVltavaBroker(2, 1).kafkaPorts(next, next + 1).brokerZero(true);
 
         // The test above reads the properties of the context's broker.
         var saved = (Properties) System.getProperties().clone();
         fixed.afterPropertiesSet();
         try {
             assertEquals("127.0.0.1:" + port, System.getProperty("spring.kafka.bootstrap-servers"));
+            fixed.addTopics("advertised");
+
+            adjacent.afterPropertiesSet();
+            assertEquals("127.0.0.1:" + next + ",127.0.0.1:" + (next + 1), adjacent.getBrokersAsString());
+            adjacent.addTopics(new NewTopic("assigned", Map.of(0, List.of(0, 1))));
+            assertThrows(IllegalStateException.class, new EmbeddedVltavaBroker(1, 1).kafkaPorts(next)::afterPropertiesSet);
         } finally {
+            adjacent.destroy();
             fixed.destroy();
             System.setProperties(saved);
         }
@@ -89,7 +105,7 @@ class SpringBrokerTest {
         var encrypted = new EmbeddedVltavaBroker(1, 1).brokerProperty("listeners", "SSL://localhost:0");
         assertTrue(assertThrows(IllegalArgumentException.class, encrypted::afterPropertiesSet).getMessage().contains("SSL://"));
 
-        var adjacent = new EmbeddedVltavaBroker(2, 1).kafkaPorts(20_000, 20_001);
-        assertTrue(assertThrows(IllegalArgumentException.class, adjacent::afterPropertiesSet).getMessage().contains("20003"));
+        var tooFew = new EmbeddedVltavaBroker(2, 1).kafkaPorts(20_000);
+        assertTrue(assertThrows(IllegalArgumentException.class, tooFew::afterPropertiesSet).getMessage().contains("for each instance"));
     }
 }

@@ -46,6 +46,40 @@ test('a user of a secure cluster sees only its topics', async (t) => {
   await admin.disconnect();
 });
 
+test('faults, waits and a reset work in a secure cluster, while a consumer runs', async (t) => {
+  const cluster = await clusterForTest(t, { secure: true, faults: true, ports: [0] });
+  await cluster.createTopic('prices', { configs: { 'cleanup.policy': 'compact,delete' } });
+  assert.equal(cluster.librdkafkaConfig['sasl.username'], 'vltava-admin');
+  const kafka = new Kafka({ ...cluster.kafkaJsConfig, clientId: 'shop' });
+  const [producer, consumer, admin] = [kafka.producer(), kafka.consumer({ groupId: 'billing', maxWaitTimeInMs: 20 }), kafka.admin()];
+  t.after(() => Promise.all([producer, consumer, admin].map((client) => client.disconnect())));
+  const send = () => producer.send({ topic: 'prices', messages: [{ key: 'tea', value: '1' }, { key: 'tea', value: '2' }] });
+
+  await producer.connect();
+  const fault = await cluster.fail('Produce', 'INVALID_RECORD', { client: 'shop' });
+  await assert.rejects(send(), { type: 'INVALID_RECORD' });
+  assert.equal(await fault.fired(), 1);
+  await send();
+  await cluster.compact('prices');
+
+  let received = 0;
+  await consumer.subscribe({ topic: 'prices', fromBeginning: true });
+  await consumer.run({ eachMessage: async () => { received += 1; } });
+  await cluster.waitUntilAssigned('billing', { members: 1 });
+  await (await cluster.delay('Fetch', 10, { topic: 'prices', count: 2 })).wait({ timeout: 60_000 });
+  await (await cluster.loseResponse('EndTxn', { transactionalId: 'none' })).cancel();
+  await cluster.clearFaults();
+
+  for (const empty of [() => cluster.reset(), () => cluster.expire('prices')]) {
+    await send();
+    await cluster.waitUntilCaughtUp('billing', { topics: ['prices'] });
+    await empty();
+    const [{ low, high }] = await admin.fetchTopicOffsets('prices');
+    assert.equal(low, high);
+  }
+  assert.equal(received, 5);
+});
+
 test('disposal removes the directory, and later requests fail', async () => {
   const cluster = await startCluster();
   assert.ok(existsSync(cluster.nodes[0].logFile));

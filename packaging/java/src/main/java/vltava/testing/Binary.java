@@ -44,20 +44,23 @@ final class Binary {
             case "aarch64", "arm64" -> "arm64";
             default -> null;
         };
-        if (!system.equals("Linux") || architecture == null) {
+        boolean isLinux = system.equals("Linux");
+        if (!(isLinux || system.startsWith("Mac")) || architecture == null) {
             throw new UnsupportedPlatformException("vltava-testing has no binary for " + system + " on " + machine
-                + ", only for Linux on amd64 and arm64.");
+                + ", only for Linux and macOS on amd64 and arm64. On Windows, run the tests in WSL 2.");
         }
 
         String loader = architecture.equals("amd64") ? "/lib64/ld-linux-x86-64.so.2" : "/lib/ld-linux-aarch64.so.1";
-        if (!Files.exists(Path.of(loader))) {
+        if (isLinux && !Files.exists(Path.of(loader))) {
             throw new UnsupportedPlatformException("The binary needs glibc 2.28 or later, and " + loader + " is missing.");
         }
 
-        String resource = "/vltava/linux-" + architecture + "/" + NAME;
+        String platform = (isLinux ? "linux-" : "darwin-") + architecture;
+        String resource = "/vltava/" + platform + "/" + NAME;
         if (Binary.class.getResource(resource) == null) {
-            throw new VltavaException("The class path has no binary: add the artifact vltava:vltava-testing-linux-"
-                + architecture + ", or set VLTAVA_BINARY.");
+            String reason = "The class path has no binary: add the artifact vltava-testing-" + platform;
+            // A release may have none for macOS, and suites skip their tests by this exception.
+            throw isLinux ? new VltavaException(reason + ", or set VLTAVA_BINARY.") : new UnsupportedPlatformException(reason + ".");
         }
         return resource;
     }
@@ -78,7 +81,8 @@ final class Binary {
 
     private static Path extractToCache(String resource) throws IOException {
         Path cache = Files.createDirectories(cacheDirectory(), PosixFilePermissions.asFileAttribute(PRIVATE)).toRealPath();
-        checkPrivate(cache);
+        Object user = currentUser();
+        checkPrivate(cache, user);
 
         Path directory;
         try (InputStream hash = Binary.class.getResourceAsStream(resource + ".sha256")) {
@@ -89,16 +93,30 @@ final class Binary {
             addToCache(resource, binary);
         }
 
-        checkPrivate(binary);
+        checkPrivate(binary, user);
         if (Files.size(binary) != Binary.class.getResource(resource).openConnection().getContentLengthLong()) {
             throw new IOException(binary + " is incomplete");
         }
         return binary;
     }
 
+    /** Not by name, which a container's user may lack. macOS has no /proc, so there a new file tells. */
+    private static Object currentUser() throws IOException {
+        Path process = Path.of("/proc/self");
+        if (Files.exists(process)) {
+            return Files.getAttribute(process, "unix:uid");
+        }
+
+        Path probe = Files.createTempFile("vltava-user-", null);
+        try {
+            return Files.getAttribute(probe, "unix:uid");
+        } finally {
+            Files.delete(probe);
+        }
+    }
+
     /** Fails if anybody but this user and root could have written or could replace the file or directory. */
-    private static void checkPrivate(Path path) throws IOException {
-        Object user = Files.getAttribute(Path.of("/proc/self"), "unix:uid");
+    private static void checkPrivate(Path path, Object user) throws IOException {
         for (Path part = path; part != null; part = part.getParent()) {
             Object owner = Files.getAttribute(part, "unix:uid", LinkOption.NOFOLLOW_LINKS);
             int mode = (Integer) Files.getAttribute(part, "unix:mode", LinkOption.NOFOLLOW_LINKS);

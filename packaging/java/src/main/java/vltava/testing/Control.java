@@ -24,6 +24,7 @@ import java.util.regex.Pattern;
 final class Control {
     private static final int PROTOCOL_VERSION = 1;
     private static final int EXIT_TIMEOUT_SECONDS = 60;
+    private static final int UNFIRED_FAULT_STATUS = 3;
     private static final int NOTES_KEPT = 200;
     private static final int SPAWN_ATTEMPTS = 50;
     private static final Pattern TEXT_FILE_BUSY = Pattern.compile("error[=:] ?26\\b");
@@ -81,6 +82,10 @@ final class Control {
         return response;
     }
 
+    boolean isClosed() {
+        return isClosed;
+    }
+
     String notes() {
         synchronized (notes) {
             return String.join("", notes);
@@ -88,11 +93,15 @@ final class Control {
     }
 
     void close() {
+        boolean isFirst = !isClosed;
         isClosed = true;
         // Process.destroy() would also close the pipes, to which the process may still write.
         process.toHandle().destroy();
         try {
             awaitExit();
+            if (isFirst && process.exitValue() == UNFIRED_FAULT_STATUS) {
+                throw new VltavaException(notes().strip());
+            }
         } catch (InterruptedException interrupted) {
             Thread.currentThread().interrupt();
         }

@@ -5,6 +5,6 @@ public final class UnsupportedPlatformException extends VltavaException {
     private static final long serialVersionUID = 1L;
 
     UnsupportedPlatformException(String reason) {
-        super(reason + " Run the container image `vltava` (docs/container.md), or set VLTAVA_BINARY to your own build.");
+        super(reason + " Otherwise run the container image `vltava` (docs/container.md), or set VLTAVA_BINARY to your own build.");
     }
 }

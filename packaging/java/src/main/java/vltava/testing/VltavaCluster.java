@@ -2,7 +2,9 @@ package vltava.testing;
 
 import com.grack.nanojson.JsonObject;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
@@ -117,6 +119,52 @@ public final class VltavaCluster implements AutoCloseable {
         control.request("restart", Map.of("node", node));
     }
 
+    /** The next requests of an API, such as {@code Produce}, to give them a fault. It needs {@link Builder#faults}. */
+    public Requests next(String api) {
+        return new Requests(control, api);
+    }
+
+    /** Ends all faults, and throws if one has never fired. */
+    public void clearFaults() {
+        if (!control.isClosed()) {
+            control.request("clearFaults", Map.of());
+        }
+    }
+
+    /** Waits up to 30 s until the group is stable and has partitions. */
+    public void awaitAssigned(String group) {
+        control.request("awaitAssigned", Map.of("group", group));
+    }
+
+    /** Waits until the group is stable, with partitions and with exactly so many members. */
+    public void awaitAssigned(String group, int members, Duration timeout) {
+        control.request("awaitAssigned", Map.of("group", group, "members", members, "timeoutMs", timeout.toMillis()));
+    }
+
+    /** Waits up to 30 s until the group has committed all present records of these topics, or else of its own. */
+    public void awaitCaughtUp(String group, String... topics) {
+        control.request("awaitCaughtUp", Map.of("group", group, "topics", List.of(topics)));
+    }
+
+    public void awaitCaughtUp(String group, Duration timeout, String... topics) {
+        control.request("awaitCaughtUp", Map.of("group", group, "topics", List.of(topics), "timeoutMs", timeout.toMillis()));
+    }
+
+    /** Returns when only the last record of each key is left. */
+    public void compact(String topic) {
+        control.request("compact", Map.of("topic", topic));
+    }
+
+    /** Deletes the topic's records, as if their retention time had passed. */
+    public void expire(String topic) {
+        control.request("expire", Map.of("topic", topic));
+    }
+
+    /** Removes all records, empty groups and faults, and brings all nodes back. Topics and schemas stay. */
+    public void reset() {
+        control.request("reset", Map.of());
+    }
+
     /** The last lines of each node's log, or the reason why there are none. */
     public String logs() {
         // A test that has timed out may have left its thread interrupted.
@@ -133,7 +181,7 @@ public final class VltavaCluster implements AutoCloseable {
         }
     }
 
-    /** Ends all nodes, and removes the temporary directory. */
+    /** Ends all nodes, and removes the temporary directory. Then throws if a fault has never fired. */
     @Override
     public void close() {
         control.close();
@@ -143,7 +191,8 @@ public final class VltavaCluster implements AutoCloseable {
         private final Map<String, Object> options = new LinkedHashMap<>();
         private final Map<String, String> configs = new LinkedHashMap<>();
         private final List<String> topics = new ArrayList<>();
-        private boolean isSecure;
+        private final Map<String, Boolean> switches = new LinkedHashMap<>();
+        private int[] ports = {};
 
         private Builder() {
         }
@@ -174,7 +223,7 @@ public final class VltavaCluster implements AutoCloseable {
 
         /** Requires authentication, and enforces ACLs. */
         public Builder secure(boolean secure) {
-            isSecure = secure;
+            switches.put("secure", secure);
             return this;
         }
 
@@ -184,9 +233,27 @@ public final class VltavaCluster implements AutoCloseable {
             return this;
         }
 
-        /** The first node's port, instead of a free one. */
+        /** The first node's port, instead of a free one. Each node takes three in a row. */
         public Builder port(int port) {
             options.put("port", port);
+            return this;
+        }
+
+        /** The client port of each node, and no others; 0 for a free one. */
+        public Builder ports(int... ports) {
+            this.ports = ports.clone();
+            return this;
+        }
+
+        /** Allows {@link VltavaCluster#next}. */
+        public Builder faults(boolean faults) {
+            switches.put("faults", faults);
+            return this;
+        }
+
+        /** Gives the last node the broker id 0, for Spring's ids. This class still numbers the nodes from 1. */
+        public Builder brokerZero(boolean brokerZero) {
+            switches.put("broker-zero", brokerZero);
             return this;
         }
 
@@ -196,9 +263,8 @@ public final class VltavaCluster implements AutoCloseable {
             options.forEach((name, value) -> arguments.add("--" + name + "=" + value));
             configs.forEach((key, value) -> arguments.add("--config=" + key + "=" + value));
             topics.forEach(name -> arguments.add("--topic=" + name));
-            if (isSecure) {
-                arguments.add("--secure");
-            }
+            Arrays.stream(ports).forEach(port -> arguments.add("--ports=" + port));
+            switches.keySet().stream().filter(switches::get).forEach(name -> arguments.add("--" + name));
 
             Control control = new Control(arguments);
             try {

@@ -31,4 +31,7 @@ public @interface Vltava {
 
     /** Requires authentication, and enforces ACLs. */
     boolean secure() default false;
+
+    /** Allows {@link vltava.testing.VltavaCluster#next}, which fails single requests. */
+    boolean faults() default false;
 }

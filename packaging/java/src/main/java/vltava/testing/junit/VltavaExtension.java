@@ -83,6 +83,7 @@ final class VltavaExtension
         VltavaCluster.Builder builder = VltavaCluster.builder()
             .nodes(options.nodes())
             .topics(options.topics())
+            .faults(options.faults())
             .secure(options.secure());
         if (!options.apply().isEmpty()) {
             builder.apply(Path.of(options.apply()));

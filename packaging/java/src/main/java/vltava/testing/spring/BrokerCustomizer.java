@@ -1,14 +1,16 @@
 package vltava.testing.spring;
 
 import java.io.IOException;
+import java.io.InputStream;
 import java.io.StringReader;
-import java.io.UncheckedIOException;
 import java.util.Arrays;
 import java.util.Properties;
 import org.springframework.beans.factory.support.DefaultListableBeanFactory;
 import org.springframework.beans.factory.support.RootBeanDefinition;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.core.env.Environment;
+import org.springframework.core.io.DefaultResourceLoader;
+import org.springframework.core.io.Resource;
 import org.springframework.test.context.ContextCustomizer;
 import org.springframework.test.context.MergedContextConfiguration;
 
@@ -32,15 +34,36 @@ record BrokerCustomizer(EmbeddedVltava options) implements ContextCustomizer {
         EmbeddedVltavaBroker broker = new EmbeddedVltavaBroker(options.count(), options.partitions(), topics)
             .kafkaPorts(options.ports())
             .brokerListProperty(options.bootstrapServersProperty())
+            .faults(options.faults())
+            .brokerZero(options.brokerZero())
             .adminTimeout(options.adminTimeout());
 
-        Properties properties = new Properties();
-        try {
-            properties.load(new StringReader(environment.resolvePlaceholders(String.join("\n", options.brokerProperties()))));
-        } catch (IOException error) {
-            throw new UncheckedIOException(error);
+        if (!options.brokerPropertiesLocation().isBlank()) {
+            load(environment.resolvePlaceholders(options.brokerPropertiesLocation()))
+                .forEach((key, value) -> broker.brokerProperty((String) key, environment.resolvePlaceholders((String) value)));
         }
-        properties.stringPropertyNames().forEach(key -> broker.brokerProperty(key, properties.getProperty(key)));
+
+        Properties properties = new Properties();
+        for (String pair : options.brokerProperties()) {
+            try {
+                properties.load(new StringReader(environment.resolvePlaceholders(pair)));
+            } catch (IOException | IllegalArgumentException error) {
+                throw new IllegalStateException("Failed to load broker property from [" + pair + "]", error);
+            }
+        }
+        properties.forEach((key, value) -> broker.brokerProperty((String) key, value));
         return broker;
+    }
+
+    private static Properties load(String location) {
+        Resource resource = new DefaultResourceLoader().getResource(location);
+        try (InputStream input = resource.getInputStream()) {
+            Properties properties = new Properties();
+            properties.load(input);
+            return properties;
+        } catch (IOException error) {
+            String cause = resource.exists() ? "" : ": resource does not exist.";
+            throw new IllegalStateException("Failed to load broker properties from [" + resource + "]" + cause, error);
+        }
     }
 }

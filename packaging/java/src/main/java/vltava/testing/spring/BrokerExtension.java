@@ -12,9 +12,13 @@ import org.junit.jupiter.api.extension.ParameterResolver;
 import org.junit.jupiter.api.extension.TestInstanceFactoryContext;
 import org.junit.jupiter.api.extension.TestInstancePreConstructCallback;
 import org.junit.platform.commons.support.AnnotationSupport;
+import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.core.env.StandardEnvironment;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
+import org.springframework.kafka.test.condition.EmbeddedKafkaCondition;
 import org.springframework.test.context.junit.jupiter.SpringExtension;
+import org.springframework.test.util.ReflectionTestUtils;
+import org.springframework.util.ReflectionUtils;
 
 /** Implements {@link EmbeddedVltava} for a JUnit test without a Spring context. */
 final class BrokerExtension
@@ -22,6 +26,7 @@ final class BrokerExtension
 
     private static final ExtensionContext.Namespace NAMESPACE = ExtensionContext.Namespace.create(BrokerExtension.class);
     private static final String KEY = "broker";
+    private static final String CONDITION_FIELD = "BROKERS";
 
     private record Started(String contextId, EmbeddedVltavaBroker broker) {
     }
@@ -50,8 +55,9 @@ final class BrokerExtension
         // Unlike get, remove does not look at the parent.
         Started own = context.getStore(NAMESPACE).remove(KEY, Started.class);
         if (own != null) {
-            own.broker().destroy();
             Optional.ofNullable(find(context)).ifPresent(EmbeddedVltavaBroker::setSystemProperties);
+            shareWithCondition(find(context));
+            own.broker().destroy();
         }
     }
 
@@ -76,11 +82,20 @@ final class BrokerExtension
             return;
         }
 
-        AnnotationSupport.findAnnotation(context.getElement(), EmbeddedVltava.class).ifPresent(options -> {
+        context.getElement().map(element -> AnnotatedElementUtils.findMergedAnnotation(element, EmbeddedVltava.class)).ifPresent(options -> {
             EmbeddedVltavaBroker broker = new BrokerCustomizer(options).configure(new StandardEnvironment());
             broker.afterPropertiesSet();
             context.getStore(NAMESPACE).put(KEY, new Started(context.getUniqueId(), broker));
+            shareWithCondition(broker);
         });
+    }
+
+    /** Tests call {@code EmbeddedKafkaCondition.getBroker()}, which has no setter. Only that fails if Spring drops the field. */
+    @SuppressWarnings("unchecked")
+    private static void shareWithCondition(EmbeddedKafkaBroker broker) {
+        if (ReflectionUtils.findField(EmbeddedKafkaCondition.class, CONDITION_FIELD, ThreadLocal.class) != null) {
+            ((ThreadLocal<EmbeddedKafkaBroker>) ReflectionTestUtils.getField(EmbeddedKafkaCondition.class, CONDITION_FIELD)).set(broker);
+        }
     }
 
     private static boolean hasSpringContext(ExtensionContext context) {

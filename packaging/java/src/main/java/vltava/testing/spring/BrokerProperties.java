@@ -6,13 +6,18 @@ import java.util.List;
 import java.util.Map;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
+import java.util.stream.IntStream;
+import org.springframework.util.Assert;
 import vltava.testing.VltavaCluster;
 
 /** Translates the ports and properties that tests give to Spring's embedded broker. */
 final class BrokerProperties {
-    private static final Pattern LOCAL_LISTENER = Pattern.compile("PLAINTEXT://(?:localhost|127\\.0\\.0\\.1|0\\.0\\.0\\.0|):(\\d{1,5})");
-    /** {@code vltava dev} gives each node three adjacent ports. */
-    private static final int PORTS_PER_NODE = 3;
+    /** Spring's KRaft broker calls its listener EXTERNAL. */
+    private static final Pattern LOCAL_LISTENER =
+        Pattern.compile("(?:PLAINTEXT|EXTERNAL)://(?:localhost|127\\.0\\.0\\.1|0\\.0\\.0\\.0|):(\\d{1,5})");
+    private static final String PROTOCOLS = "listener.security.protocol.map";
+    /** Between the brokers, if only the first has a given port, as with {@code vltava dev --port}. */
+    private static final int PORT_DISTANCE = 3;
 
     private BrokerProperties() {
     }
@@ -22,35 +27,28 @@ final class BrokerProperties {
         // Each node has a directory of its own, as in Spring's broker.
         configs.remove("log.dir");
         configs.remove("log.dirs");
+        if (Arrays.stream(configs.getOrDefault(PROTOCOLS, "").split(",")).allMatch(pair -> pair.strip().endsWith(":PLAINTEXT"))) {
+            configs.remove(PROTOCOLS);
+        }
 
         String listeners = configs.remove("listeners");
         String legacyPort = configs.remove("port");
-        int port = firstPort(count, ports);
-        if (port == 0 && listeners == null && legacyPort != null) {
+        boolean hasPorts = Arrays.stream(ports).anyMatch(port -> port != 0);
+        if (!hasPorts && listeners == null && legacyPort != null) {
             listeners = "PLAINTEXT://:" + legacyPort.strip();
         }
-        if (listeners != null) {
-            int listenerPort = listenerPort(listeners);
-            port = port == 0 ? listenerPort : port;
-        }
+        int first = listeners == null ? 0 : listenerPort(listeners);
 
         VltavaCluster.Builder builder = VltavaCluster.builder().nodes(count);
         configs.forEach(builder::config);
-        return port == 0 ? builder : builder.port(port);
-    }
-
-    private static int firstPort(int count, int[] ports) {
-        if (Arrays.stream(ports).allMatch(port -> port == 0)) {
-            return 0;
+        if (hasPorts) {
+            Assert.isTrue(ports.length == count, "A port must be provided for each instance [" + count + "], provided: "
+                + Arrays.toString(ports) + ", use 0 for a random port");
+            builder.ports(ports);
+        } else if (first != 0) {
+            builder.ports(IntStream.range(0, count).map(index -> first + PORT_DISTANCE * index).toArray());
         }
-
-        int[] possible = new int[count];
-        Arrays.setAll(possible, index -> ports[0] + PORTS_PER_NODE * index);
-        if (!Arrays.equals(ports, possible)) {
-            throw new IllegalArgumentException("Invalid ports " + Arrays.toString(ports) + ": give 0 for free ports, or "
-                + "one for each broker, " + PORTS_PER_NODE + " apart, such as " + Arrays.toString(possible));
-        }
-        return ports[0];
+        return builder;
     }
 
     private static int listenerPort(String listeners) {

@@ -20,7 +20,9 @@ import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.KafkaFuture;
 import org.apache.kafka.common.TopicPartition;
 import org.springframework.kafka.test.EmbeddedKafkaBroker;
+import org.springframework.util.Assert;
 import vltava.testing.VltavaCluster;
+import vltava.testing.VltavaException;
 
 /** Spring's {@link EmbeddedKafkaBroker} on a Vltava cluster. Declare it as a bean, or use {@link EmbeddedVltava}. */
 public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
@@ -36,6 +38,8 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
     private int[] ports = {};
     private String brokerListProperty = "spring.kafka.bootstrap-servers";
     private int adminTimeoutSeconds = DEFAULT_ADMIN_TIMEOUT;
+    private boolean hasFaults;
+    private boolean hasBrokerZero;
     private volatile VltavaCluster cluster;
 
     /** Takes the arguments of {@code EmbeddedKafkaKraftBroker}. */
@@ -48,7 +52,7 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
         properties.put("num.partitions", Integer.toString(partitions));
     }
 
-    /** Either 0 for free ports, or one port for each broker, 3 apart. */
+    /** One port for each broker; 0 for a free one. */
     @Override
     public EmbeddedVltavaBroker kafkaPorts(int... ports) {
         this.ports = ports.clone();
@@ -79,6 +83,18 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
         return this;
     }
 
+    /** Allows {@link VltavaCluster#next}, which fails single requests. */
+    public EmbeddedVltavaBroker faults(boolean faults) {
+        hasFaults = faults;
+        return this;
+    }
+
+    /** Broker ids begin at 0, as in Spring's broker, instead of at 1. */
+    public EmbeddedVltavaBroker brokerZero(boolean brokerZero) {
+        hasBrokerZero = brokerZero;
+        return this;
+    }
+
     /** Starts the cluster, unless it runs. */
     @Override
     public synchronized void afterPropertiesSet() {
@@ -86,12 +102,17 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
             return;
         }
 
-        cluster = BrokerProperties.translate(count, ports, properties).start();
+        try {
+            cluster = BrokerProperties.translate(count, ports, properties).faults(hasFaults).brokerZero(hasBrokerZero).start();
+        } catch (VltavaException error) {
+            throw new IllegalStateException("Failed to start test Kafka cluster: " + error.getMessage(), error);
+        }
+
         try {
             topics.forEach(topic -> cluster.createTopic(topic, partitions, count, Map.of()));
         } catch (RuntimeException error) {
             destroy();
-            throw error;
+            throw new KafkaException(error);
         }
         setSystemProperties();
     }
@@ -104,15 +125,22 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
         }
     }
 
-    @Override
-    public synchronized void destroy() {
-        if (cluster != null) {
-            cluster.close();
-            cluster = null;
+    synchronized void clearFaults() {
+        if (hasFaults && cluster != null) {
+            cluster.clearFaults();
         }
     }
 
-    /** The running cluster, with its registry, logs and broker failures. */
+    @Override
+    public synchronized void destroy() {
+        VltavaCluster running = cluster;
+        cluster = null;
+        if (running != null) {
+            running.close();
+        }
+    }
+
+    /** The running cluster, with its registry, logs, failures, waits and reset. */
     public VltavaCluster getCluster() {
         VltavaCluster running = cluster;
         if (running == null) {
@@ -138,36 +166,62 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
 
     @Override
     public void addTopics(String... names) {
-        addTopics(describe(names));
+        throwFirst(addTopicsWithResults(names));
     }
 
     @Override
     public void addTopics(NewTopic... newTopics) {
-        addTopicsWithResults(newTopics).forEach((topic, error) -> {
-            if (error != null) {
-                throw new KafkaException("Failed to create topic " + topic + ": " + error.getMessage(), error);
-            }
-        });
+        throwFirst(addTopicsWithResults(newTopics));
     }
 
     @Override
     public Map<String, Exception> addTopicsWithResults(String... names) {
-        return addTopicsWithResults(describe(names));
+        Assert.notNull(cluster, BROKER_NEEDED);
+        return create(describe(names));
+    }
+
+    @Override
+    public Map<String, Exception> addTopicsWithResults(NewTopic... newTopics) {
+        Assert.notNull(cluster, BROKER_NEEDED);
+        for (NewTopic topic : newTopics) {
+            Assert.isTrue(!topics.contains(topic.name()), "topic already exists: " + topic);
+            Assert.isTrue(topic.replicationFactor() <= count, "Embedded kafka does not support the requested replication factor: " + topic);
+        }
+        return create(newTopics);
+    }
+
+    private static void throwFirst(Map<String, Exception> results) {
+        for (Exception error : results.values()) {
+            if (error != null) {
+                throw new KafkaException(error);
+            }
+        }
     }
 
     /** Uses Kafka's client, because callers inspect its exceptions, and a topic may have a replica assignment. */
-    @Override
-    public Map<String, Exception> addTopicsWithResults(NewTopic... newTopics) {
+    private Map<String, Exception> create(NewTopic... newTopics) {
         Map<String, Exception> results = new HashMap<>();
         try (Admin admin = Admin.create(getCluster().clientConfig())) {
             CreateTopicsOptions options = new CreateTopicsOptions().timeoutMs(adminTimeoutSeconds * 1000);
-            admin.createTopics(List.of(newTopics), options).values()
+            admin.createTopics(Arrays.stream(newTopics).map(this::withOwnIds).toList(), options).values()
                 .forEach((topic, created) -> results.put(topic, awaitFailure(created).orElse(null)));
         }
 
         // As in Spring's broker, also those that failed: the application may have created them first.
         topics.addAll(results.keySet());
         return results;
+    }
+
+    /** In a replica assignment that was written for Spring's broker, 0 stands for the last broker. */
+    private NewTopic withOwnIds(NewTopic topic) {
+        if (hasBrokerZero || topic.replicasAssignments() == null) {
+            return topic;
+        }
+
+        Map<Integer, List<Integer>> assignments = new HashMap<>();
+        topic.replicasAssignments().forEach((partition, replicas) ->
+            assignments.put(partition, replicas.stream().map(id -> id == 0 ? count : id).toList()));
+        return new NewTopic(topic.name(), assignments).configs(topic.configs());
     }
 
     @Override
@@ -197,12 +251,8 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
 
     @Override
     public void consumeFromEmbeddedTopics(Consumer<?, ?> consumer, boolean seekToEnd, String... names) {
-        for (String name : names) {
-            if (!topics.contains(name)) {
-                throw new IllegalStateException("Topic " + name + " is not in the embedded topic list " + topics
-                    + ": create it with addTopics");
-            }
-        }
+        List<String> unknown = Arrays.stream(names).filter(name -> !topics.contains(name)).toList();
+        Assert.state(unknown.isEmpty(), "topic(s):'" + unknown + "' are not in embedded topic list");
 
         // A consumer keeps its partitions during an incremental rebalance, so they do not show that it has ended.
         AssignmentListener listener = new AssignmentListener();
@@ -213,8 +263,8 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
         // The first poll also gives up the partitions of an earlier subscription.
         do {
             if (System.nanoTime() - deadline > 0) {
-                throw new IllegalStateException("The consumer got no partition of " + List.of(names) + " within "
-                    + ASSIGNMENT_TIMEOUT.toSeconds() + " s: another member of its group may have them all");
+                throw new IllegalStateException("Failed to be assigned partitions from the embedded topics " + List.of(names)
+                    + " within " + ASSIGNMENT_TIMEOUT.toSeconds() + " s: another member of its group may have them all");
             }
             consumer.poll(Duration.ofMillis(10));
         } while (!listener.isCurrent
