@@ -221,19 +221,6 @@ impl Schema {
         decoded.map_err(shorten)
     }
 
-    /// As [`Schema::decode`], with well-known types as Protobuf's JSON mapping has them: `"a"` for
-    /// `{"value":"a"}`. `None` if the schema has none, or if `payload` is not decoded.
-    #[must_use]
-    pub fn decode_short(&self, payload: &[u8]) -> Option<String> {
-        match &self.parsed {
-            Parsed::Protobuf(schema) if schema.has_well_known_types() => {
-                check_size(payload.len(), SHOWN_BYTES_MAX).ok()?;
-                schema.decode(payload, true).ok()
-            }
-            _ => None,
-        }
-    }
-
     /// `payload` in the standard JSON encoding of its format, which [`Schema::encode`] reads.
     ///
     /// # Errors
@@ -262,18 +249,12 @@ impl Schema {
         checked.map_err(shorten)
     }
 
-    /// As [`Schema::encode`], for JSON as [`Schema::decode`] or [`Schema::decode_short`] writes it.
+    /// As [`Schema::encode`], for JSON as [`Schema::decode`] or [`decode_short`] writes it.
     ///
     /// # Errors
     /// Why it does not match the schema.
-    pub fn encode_shown(&self, json: &[u8], message: Option<&str>) -> Result<Vec<u8>, String> {
-        match &self.parsed {
-            Parsed::Avro(schema) => {
-                schema.encode(&Node::with_unique_keys(json)?, true).map_err(shorten)
-            }
-            Parsed::Protobuf(schema) => schema.encode(json, message, true).map_err(shorten),
-            Parsed::Json(_) => self.encode(json, None),
-        }
+    pub fn encode_shown(&self, json: &[u8]) -> Result<Vec<u8>, String> {
+        encode_shown_as(self, json, None)
     }
 
     /// The payload for `json`. A Protobuf `message` is the first one unless it is named.
@@ -287,6 +268,35 @@ impl Schema {
             Parsed::Json(schema) => schema.check(json).map(|()| json.trim_ascii().to_vec()),
         };
         encoded.map_err(shorten)
+    }
+}
+
+/// As [`Schema::decode`], with well-known types as Protobuf's JSON mapping has them: `"a"` for
+/// `{"value":"a"}`. `None` if the schema has none, or if `payload` is not decoded.
+#[must_use]
+pub fn decode_short(schema: &Schema, payload: &[u8]) -> Option<String> {
+    match &schema.parsed {
+        Parsed::Protobuf(schema) if schema.has_well_known_types() => {
+            check_size(payload.len(), SHOWN_BYTES_MAX).ok()?;
+            schema.decode(payload, true).ok()
+        }
+        _ => None,
+    }
+}
+
+/// As [`Schema::encode_shown`]. A Protobuf `message` is the first one unless it is named.
+///
+/// # Errors
+/// Why it does not match the schema.
+pub fn encode_shown_as(
+    schema: &Schema,
+    json: &[u8],
+    message: Option<&str>,
+) -> Result<Vec<u8>, String> {
+    match &schema.parsed {
+        Parsed::Avro(avro) => avro.encode(&Node::with_unique_keys(json)?, true).map_err(shorten),
+        Parsed::Protobuf(protobuf) => protobuf.encode(json, message, true).map_err(shorten),
+        Parsed::Json(_) => schema.encode(json, None),
     }
 }
 

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use memchr::memmem;
 use serde::de::IgnoredAny;
-use vltava_schema::{Schema, frame::split_frame};
+use vltava_schema::{Schema, decode_short, frame::split_frame};
 
 use crate::{
     binary, dead_letters,
@@ -199,7 +199,7 @@ impl Search {
         let short = [0, 1].map(|column| {
             let (_, label) = decoded[column].as_ref()?.as_ref().ok()?;
             let (id, payload) = self.frame(column, record).ok()??;
-            let json = self.schemas.get(&id)?.as_ref().ok()?.decode_short(payload)?;
+            let json = decode_short(self.schemas.get(&id)?.as_ref().ok()?, payload)?;
             Some(Ok((json, label.clone())))
         });
 

@@ -2,7 +2,7 @@
 //! original topic and partition, and without the headers about the failure.
 
 use maud::{Markup, html};
-use vltava_schema::Schema;
+use vltava_schema::{Schema, decode_short};
 use vltava_search::{
     dead_letters::{self, Origin},
     decoder::hex,
@@ -74,6 +74,23 @@ fn fill_without_schema(input: &mut Query, part: &str, bytes: &[u8]) {
     }
 }
 
+/// A decoded Protobuf message ends with the numbers of its unknown fields, which cannot be encoded.
+fn without_unknown_fields(json: &str) -> String {
+    const MEMBER: &str = "\"(unknown fields)\":[";
+    let mut pieces = json.split(MEMBER);
+    let mut kept = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let rest = piece.trim_start_matches(|c: char| c.is_ascii_digit() || c == ',');
+        if rest.starts_with("]}") {
+            kept.truncate(kept.trim_end_matches(',').len());
+            kept.push_str(&rest[1..]);
+        } else {
+            kept.extend([MEMBER, piece]);
+        }
+    }
+    kept
+}
+
 /// A key or a value under its own schema.
 struct Editable {
     json: String,
@@ -91,10 +108,13 @@ impl Editable {
             return Some(Self { json, schema: id.to_string(), is_exact: true });
         }
 
-        let json = schema.decode_short(payload).or_else(|| schema.decode(payload).ok());
+        let json = decode_short(schema, payload).or_else(|| schema.decode(payload).ok());
         let json = json.filter(|json| !json.contains(['\r', '\n']))?;
         let message = schema.record_name(payload).filter(|_| schema.format_name() == "Protobuf");
         let mut again = encode_shown(schema, &json, message.as_deref()).ok();
+        let has_unknown_fields = message.is_some() && again.is_none();
+        let json = if has_unknown_fields { without_unknown_fields(&json) } else { json };
+
         let mut original = payload.to_vec();
         // Protobuf's fields and maps have no order. But a key with other bytes is another key.
         if message.is_some() && !is_key {

@@ -51,8 +51,8 @@ impl Kind {
             Self::Number => "a number. Compare it with one, as in 1200.5",
             Self::Duration => "a duration. Compare it with seconds, as in 1.5s",
             Self::Time => {
-                "a time. Compare it with one that has the year first, as in 2026-01-31 14:30 (UTC), \
-                 or with seconds or milliseconds since 1970"
+                "a time. Compare it with one that has the year first, as in 2026-01-31 14:30 \
+                 (UTC), or with seconds or milliseconds since 1970"
             }
         }
     }
