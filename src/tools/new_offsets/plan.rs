@@ -1,6 +1,6 @@
 //! Offsets as CSV, which `--export` writes and `--from-file` reads: `topic,partition,offset` for one
 //! group, `group,topic,partition,offset` for several (`CsvUtils`, over Jackson's CSV). It is also
-//! read as spreadsheets save it: with another separator, a header, and empty cells around the table.
+//! read as spreadsheets save it: with another separator, a header, and empty cells after the table.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
@@ -38,9 +38,9 @@ pub(crate) fn text(plan: &Plan, with_group: bool) -> String {
 /// One line with the number of the line that is none.
 pub(super) fn parse(text: &str, group: Option<&str>) -> Result<Plan, String> {
     let mut plan = Plan::new();
-    for (at, line) in text.lines().enumerate() {
+    for (at, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
         let readings = SEPARATORS.map(|separator| cells(line, separator));
-        if line.trim() == "sep=;"
+        if line.strip_prefix("sep=").is_some_and(|rest| rest.len() == 1)
             || readings.iter().any(|cells| cells.is_empty() || is_header(cells))
         {
             continue;
@@ -72,8 +72,12 @@ fn parse_row<'a>(
         [topic, partition, offset] => (group?, topic, partition, offset),
         _ => return None,
     };
+
+    // Data frames write whole numbers so.
+    let [partition, offset] = [partition, offset].map(|n| n.strip_suffix(".0").unwrap_or(n));
     let tp = TopicPartition::new(topic.trim(), parse_grouped(partition)?);
-    Some((group, tp, parse_grouped(offset)?)).filter(|_| !group.is_empty())
+    let is_named = !group.is_empty() && !topic.trim().is_empty();
+    is_named.then_some((group, tp, parse_grouped(offset)?))
 }
 
 fn ambiguous_offset(cells: &[String]) -> Option<String> {
@@ -132,6 +136,7 @@ mod tests {
         let plan = parse("t,0,1243", Some("g")).unwrap();
         for text in [
             "t;0;1243",
+            "sep=,\rt,0.0,1243.0\r",
             "t\t0\t1243",
             "t,0,1243,\n,,,",
             "sep=;\nGroup;Topic;Partition;Offset\n\"g\";\"t\";0;1\u{a0}243;;",
