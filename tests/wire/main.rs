@@ -6,3 +6,4 @@ mod connections;
 mod encrypted;
 mod messages;
 mod records;
+mod search;

@@ -1,0 +1,19 @@
+"""Confluent's Python client with its serializers."""
+import os
+import sys
+from pathlib import Path
+
+from harness.packages import complete, fetch, place
+
+PROGRAMS = Path(__file__).resolve().parent / "client_programs"
+
+
+def enter_python() -> None:
+    """Restarts this program under a Python that has the pinned packages."""
+    folder, ready = place("registry-python", PROGRAMS / "requirements.txt")
+    if not ready:
+        fetch("venv", sys.executable, "-m", "venv", "--clear", folder)
+        fetch("pip", folder / "bin/pip", "install", "-q", "--only-binary", ":all:", "-r", PROGRAMS / "requirements.txt")
+        complete(folder)
+    if Path(sys.prefix).resolve() != folder.resolve():
+        os.execv(folder / "bin/python", [folder / "bin/python", *sys.argv])
