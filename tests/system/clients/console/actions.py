@@ -8,7 +8,7 @@ from typing import Any
 
 from harness.node import Vltava, free_ports, until
 
-from . import pages, viewer
+from . import pages, tasks, viewer
 from .records import SCRIPT, open_records
 from .session import Session
 
@@ -143,7 +143,7 @@ def check(visit: Any, folder: Path, console: dict[str, str]) -> None:
         session.tool("acls --add --allow-principal User:tenant --operation Read --topic dead")
         for user in ["tenant", "admin"]:
             session.become(user)
-        for part in [records, topics, access, refusals, *pages.PARTS, *viewer.PARTS]:
+        for part in [records, topics, access, refusals, *pages.PARTS, *viewer.PARTS, *tasks.PARTS]:
             part(session)
     finally:
         node.kill()

@@ -73,6 +73,34 @@ def read_pages(visit: Any, selector: str) -> tuple[list[str], int]:
     return found, pages
 
 
+def await_search(visit: Any) -> None:
+    until(lambda: not cells(visit, "#searching"), 120, "the end of the search", pause=0.05)
+
+
+def check_long_search(visit: Any) -> None:
+    """The page's requests are held back until the test has stopped the search."""
+    browser = visit.browser
+    hold = """const send = fetch, released = new Promise(resolve => window.release = resolve);
+              window.fetch = address => released.then(() => send(address)).finally(() => window.isAnswered = true);"""
+    script = browser.devtools("Page.addScriptToEvaluateOnNewDocument", source=hold)
+    browser.open(f"{visit.home}messages?topic=bulky&find=needle&order=oldest")
+    browser.devtools("Page.removeScriptToEvaluateOnNewDocument", **script)
+    browser.press("#stop")
+    browser.run("release()")
+    until(lambda: browser.run("return window.isAnswered"), 60, "the request that was under way", pause=0.05)
+    visit.sees("search-stopped", "Resume", "offsets are not searched yet")
+    visit.check("a search shows its progress", 0 < browser.run("return document.querySelector('progress').value") < 1)
+    browser.press("#stop")
+
+    for order in ["oldest", "newest"]:
+        if order == "newest":
+            browser.open(f"{visit.home}messages?topic=bulky&find=needle")
+        await_search(visit)
+        visit.sees(f"search-finished-{order}", "4 found in 160 records", "The search is complete")
+        equal(visit, f"a search of 80 MB finishes by itself and misses nothing, {order} first",
+              sorted(int(re.split("[- ]", text)[1]) for text in cells(visit, ".value pre")), [0, 53, 106, 159])
+
+
 def check_search(visit: Any, first: int) -> None:
     browser = visit.browser
     browser.open(f"{visit.home}topic?name=events")
@@ -90,12 +118,7 @@ def check_search(visit: Any, first: int) -> None:
     browser.fill("input[name='time']", "yesterday")
     browser.follow("button")
     visit.sees("search-wrong-time", "Time yesterday is invalid")
-    for order in ["oldest", "newest"]:
-        browser.open(f"{visit.home}messages?topic=bulky&find=needle&order={order}")
-        found, pages = read_pages(visit, ".value pre")
-        equal(visit, f"a search of 80 MB takes several requests and misses nothing, {order} first",
-              (sorted(int(re.split("[- ]", text)[1]) for text in found), pages > 1), ([0, 53, 106, 159], True))
-    # Which matches the last page has depends on how far each request got.
+    check_long_search(visit)
     browser.open(f"{visit.home}messages?topic=bulky&partition=0&offset=0&order=oldest")
     browser.click(".record summary")
     browser.follow(".record a[href*='single']")

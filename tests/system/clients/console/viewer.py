@@ -160,6 +160,7 @@ def replays(s: Session) -> None:
     s.visit.sees("replay-stopped", written)
     log = (s.node.folder / "audit.log").read_text()
     s.visit.check("replays are audited", all(part in log for part in ["Replayed 2", "Started to replay 300", written]))
+    s.tool("configs --alter --user admin --delete-config producer_byte_rate")
 
 
 PARTS = [lines, downloads, drafts, tail, replays]
