@@ -96,7 +96,8 @@ class SpringBrokerTest {
         } finally {
             adjacent.destroy();
             fixed.destroy();
-            System.setProperties(saved);
+            // In place, as the context keeps this object.
+            System.getProperties().putAll(saved);
         }
     }
 
