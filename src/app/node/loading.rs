@@ -52,7 +52,14 @@ pub fn load_all(
         .zip(states)
         .map(|(dir, state)| Manifest::read(&dir.log_dir, state).unwrap_or_default())
         .collect();
-    for dir in table.dirs() {
+    for (dir, state) in table.dirs().iter().zip(states) {
+        if !state.clean && !state.partitions.is_empty() {
+            tracing::info!(
+                "Recovering {} logs in {}: no clean shutdown file was found, as after a crash",
+                state.partitions.len(),
+                dir.log_dir.path().display()
+            );
+        }
         // A failure takes the directory offline, and is told of then.
         _ = dir.log_dir.take_marker();
     }

@@ -42,6 +42,11 @@ pub(crate) async fn begin(
         let bound = threads::spawning_on(control.clone(), http::bind(host, *port)).await?;
         let scheme = config.http_listener_name().to_ascii_lowercase();
         tracing::info!("metrics: {scheme}://{}/metrics", bound.address());
+        if config.http.page && config.roles.broker {
+            let public: Option<String> = config.layers.get("vltava.http.page.public.url");
+            let url = public.unwrap_or_else(|| format!("{scheme}://{}/", bound.address()));
+            tracing::info!("web console: {url}");
+        }
         let _entered = control.enter();
         listeners.push(bound.serve(subject));
     }

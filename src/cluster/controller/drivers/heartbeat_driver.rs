@@ -18,7 +18,7 @@ use crate::{
     base::{ErrorCode, NodeId},
     net::resolver,
     pb::controller as pb,
-    quorum::Leadership,
+    quorum::{Leadership, said},
     sched::threads,
 };
 
@@ -152,7 +152,7 @@ impl Life {
         };
         let replies = match opened {
             Ok(Ok(opened)) => opened.into_inner(),
-            Ok(Err(status)) => return Ended::Silent(status.to_string()),
+            Ok(Err(status)) => return Ended::Silent(said(&status)),
             Err(_) => return silent(),
         };
         let mut stream = Stream { controller, beats, replies, leadership };
@@ -339,7 +339,7 @@ impl Stream {
             answer = self.replies.message() => match answer {
                 Ok(Some(reply)) => Ok(reply),
                 Ok(None) => Err(Ended::Silent("the controller closed the stream".to_owned())),
-                Err(status) => Err(Ended::Silent(status.to_string())),
+                Err(status) => Err(Ended::Silent(said(&status))),
             },
             leader = client_driver::moved_from(asked, &mut self.leadership) => {
                 Err(Ended::Moved(Some(leader.0)))
