@@ -4,6 +4,7 @@
 //! It parses no arguments and prints nothing.
 //!
 //! * [`admin`]: the admin client; [`partial`]: a result with what it lacks.
+//! * [`diagnosis`]: the findings of `doctor`.
 //! * [`cluster`]: who leads what, and connections to them; [`connection`]: one of them.
 //! * [`producer`]: takes records; `batches` gathers them, `sender` sends them, `transactions`.
 //! * [`consumer`]: gives records; `fetcher` gets them, `positions` knows where to begin,
@@ -28,6 +29,7 @@ pub mod cluster;
 mod connection;
 pub mod consumer;
 pub mod coordinator_records;
+pub mod diagnosis;
 pub mod fetched;
 mod fetcher;
 pub mod files;

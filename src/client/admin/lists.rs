@@ -204,7 +204,10 @@ impl Admin {
         named: Option<&str>,
     ) -> Result<Partial<Vec<MetadataResponseTopic>>, AdminError> {
         let topics = self.metadata(None).await?.topics;
-        let is_listed = |name: &str| topics.iter().any(|t| t.name.as_deref() == Some(name.trim()));
+        let is_listed = |pattern: &str| {
+            let name = pattern.trim().replace("\\.", ".");
+            topics.iter().any(|t| t.name.as_ref() == Some(&name))
+        };
         let is_found = named.is_some_and(|names| names.split(',').all(is_listed));
         let gap = if is_found { None } else { self.find_hidden_topics().await };
         Ok(Partial::new(topics, gap))

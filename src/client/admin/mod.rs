@@ -32,6 +32,7 @@ pub mod scrubbers;
 pub mod share_groups;
 mod tier;
 pub mod topics;
+pub mod units;
 
 use std::time::Duration;
 

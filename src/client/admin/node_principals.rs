@@ -276,6 +276,26 @@ impl NodePrincipals {
         }
     }
 
+    /// Why a single command must not make `changes`, if they could take something from a node.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn find_objection(
+        admin: &mut Admin,
+        changes: &[Change],
+    ) -> Result<Option<String>, AdminError> {
+        if !changes.iter().any(Self::could_concern) {
+            return Ok(None);
+        }
+
+        let mut nodes = Self::find(admin, None).await?;
+        nodes.note_planned(changes);
+        let objection = changes.iter().find_map(|change| nodes.objection(change));
+        Ok(objection.map(|objection| match objection {
+            Objection::Spared(why) | Objection::Suspected(why) | Objection::Unknown(why) => why,
+        }))
+    }
+
     /// Why `change` must not be made, if that is so.
     #[must_use]
     pub fn objection(&self, change: &Change) -> Option<Objection> {

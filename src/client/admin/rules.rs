@@ -79,6 +79,25 @@ impl Resource {
     pub fn kind_name(&self) -> &'static str {
         ResourceKind::from_code(self.kind.into()).map_or(UNKNOWN, ResourceKind::name)
     }
+
+    /// Why a new ACL would not do what its `*` suggests. The name of a topic cannot have one.
+    pub fn wildcard_warning(&self) -> Option<String> {
+        let (prefix, _) = self.name.split_once('*')?;
+        if self.name == "*" && pattern_name(self.pattern) == "LITERAL" {
+            return None;
+        }
+
+        let (name, kind) = (&self.name, self.kind_name().to_lowercase().replace('_', " "));
+        let effect = match self.kind == ResourceKind::Topic.code() {
+            true => "matches no topic".to_owned(),
+            false => format!("matches only a {kind} with a * in its name"),
+        };
+        let advice = match prefix {
+            "" => "For all names, use a literal ACL on *".to_owned(),
+            _ => format!("For all names that begin with \"{prefix}\", use a prefixed ACL on that"),
+        };
+        Some(format!("An ACL on \"{name}\" {effect}: * is a wildcard only by itself. {advice}"))
+    }
 }
 
 impl fmt::Display for Resource {

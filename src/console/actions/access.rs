@@ -13,7 +13,7 @@ use crate::{
     admin::{
         AdminError, acls,
         changes::{Change, Entity},
-        node_principals::{NodePrincipals, Objection},
+        node_principals::NodePrincipals,
         rules::{self, Entry, Resource},
         scram,
     },
@@ -163,15 +163,12 @@ async fn spare_nodes(call: &Call<'_>, needs: Operation, change: &Change) -> Resu
         return Ok(());
     }
     call.viewer.require(needs, ResourceKind::Cluster, CLUSTER)?;
-    let mut nodes = NodePrincipals::find(&mut call.node.admin()?, None).await?;
-    nodes.note_planned([change]);
-    match nodes.objection(change) {
+    let changes = std::slice::from_ref(change);
+    match NodePrincipals::find_objection(&mut call.node.admin()?, changes).await? {
         None => Ok(()),
-        Some(Objection::Spared(why) | Objection::Suspected(why) | Objection::Unknown(why)) => {
-            Err(AdminError::Usage(format!(
-                "Nothing was changed. {why}. To do it on purpose, use the command below."
-            )))
-        }
+        Some(why) => Err(AdminError::Usage(format!(
+            "Nothing was changed. {why}. To do it on purpose, use the command below."
+        ))),
     }
 }
 
@@ -281,11 +278,19 @@ async fn add_acl(call: &mut Call<'_>) -> Result<Outcome, AdminError> {
     (resource.name, entry.principal) =
         (resource.name.trim().to_owned(), entry.principal.trim().to_owned());
     rules::check_host(&entry.host).map_err(|why| AdminError::Usage(format!("Host {why}.")))?;
+    let done = match resource.wildcard_warning() {
+        None => "Added the ACL.".to_owned(),
+        Some(why) if resource.kind == ResourceKind::Topic.code() => {
+            return Err(AdminError::Usage(format!("{why}.")));
+        }
+        Some(why) => format!("Added the ACL. {why}."),
+    };
+
     let next = link("/acls", &[("find", &entry.principal)]);
     let change = Change::AddAcl(resource, entry);
     spare_nodes(call, Operation::Alter, &change).await?;
     call.admin.change(&change).await?;
-    Ok(Outcome::Done("Added the ACL.".to_owned(), next))
+    Ok(Outcome::Done(done, next))
 }
 
 async fn delete_acl(call: &mut Call<'_>) -> Result<Outcome, AdminError> {

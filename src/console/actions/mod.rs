@@ -21,7 +21,6 @@ mod resend;
 mod schemas;
 mod seen;
 mod topics;
-mod units;
 mod writer;
 
 use std::{collections::BTreeMap, str::FromStr, time::Duration};
@@ -37,7 +36,9 @@ use self::{
     once::{Claim, Receipt, Runner},
     seen::Binding,
 };
-pub(crate) use self::{once::Tickets, seen::TOPIC_ID, units::abbreviate};
+pub(crate) use self::{once::Tickets, seen::TOPIC_ID};
+use crate::admin::units;
+pub(crate) use crate::admin::units::abbreviate;
 use crate::{
     Answer, PAGE_TIMEOUT, Page, Viewer,
     admin::{Admin, AdminError},

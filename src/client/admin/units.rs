@@ -24,7 +24,7 @@ fn units_of(key: &str) -> Option<Units> {
 }
 
 /// The value of the config or quota `key` as a broker takes it.
-pub(super) fn expand(key: &str, value: &str) -> Result<String, String> {
+pub fn expand(key: &str, value: &str) -> Result<String, String> {
     let Some(units) = units_of(key) else { return Ok(value.to_owned()) };
     let invalid = |rule: &str| {
         let names: Vec<_> = units.iter().map(|(name, _)| *name).collect();
@@ -49,7 +49,7 @@ pub(super) fn expand(key: &str, value: &str) -> Result<String, String> {
 }
 
 /// `value` in a larger unit, if one divides it.
-pub(crate) fn abbreviate(key: &str, value: &str) -> Option<String> {
+pub fn abbreviate(key: &str, value: &str) -> Option<String> {
     let value = value.parse::<i64>().ok().filter(|value| *value > 0)?;
     let divides = |(_, factor): &&(&str, i64)| *factor > 1 && value % factor == 0;
     units_of(key)?.iter().find(divides).map(|(name, factor)| format!("{}{name}", value / factor))
