@@ -29,5 +29,5 @@ pub mod tools {
         COMMANDS, args, command, contents, health_check, mirror, output, progress, releases,
         schema, server_file,
     };
-    pub(crate) use vltava_tools::{doctor, scrub};
+    pub(crate) use vltava_tools::{complete, doctor, scrub};
 }

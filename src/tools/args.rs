@@ -181,6 +181,16 @@ pub(super) fn one_of(flags: &[(bool, &'static str)]) -> Option<&'static str> {
     set.next().filter(|_| set.next().is_none()).map(|(_, name)| *name)
 }
 
+/// The one of `known` that `typed` is most likely a typo of.
+pub fn closest<'a>(typed: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let typed = typed.to_lowercase();
+    let edits_max = (typed.chars().count() / 3).clamp(1, 3);
+
+    let edits = |word: &str| strsim::osa_distance(&typed, &word.to_lowercase());
+    let scored = known.into_iter().map(|word| (edits(word), word));
+    scored.filter(|(edits, _)| *edits <= edits_max).min().map(|(_, word)| word)
+}
+
 /// `1,2,3`.
 pub(super) fn joined(all: impl IntoIterator<Item = impl ToString>) -> String {
     all.into_iter().map(|one| one.to_string()).collect::<Vec<_>>().join(",")

@@ -59,11 +59,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
             output::exit_code()
         }
         Err(AdminError::Usage(text)) => fail(&text),
-        Err(e) => {
-            // On standard output, as Kafka's tool does.
-            print(&format!("Error while executing groups command : {e}\n"));
-            ExitCode::FAILURE
-        }
+        Err(e) => output::print_failure("Error while executing groups command : ", &e.to_string()),
     }
 }
 

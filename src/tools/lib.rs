@@ -6,6 +6,7 @@
 pub mod apply;
 pub mod args;
 pub mod command;
+pub mod complete;
 pub mod health_check;
 pub mod output;
 pub mod progress;
@@ -42,6 +43,7 @@ mod reassign;
 mod records;
 mod safe_to_stop;
 mod share_groups;
+mod short;
 mod streams_groups;
 mod table;
 mod topics;
@@ -58,6 +60,27 @@ use vltava_client::{
 
 /// The tools that ask a cluster.
 pub const COMMANDS: &[Command] = &[
+    Command {
+        words: "topic",
+        script: None,
+        arguments: "list|describe|create|alter|delete NAME …",
+        run: short::topic::run,
+    },
+    Command {
+        words: "group",
+        script: None,
+        arguments: "list|describe|reset|delete NAME …",
+        run: short::group::run,
+    },
+    Command {
+        words: "user",
+        script: None,
+        arguments: "list|describe|create|alter|delete NAME …",
+        run: short::user::run,
+    },
+    Command { words: "acl list", script: None, arguments: "[USER] …", run: short::acl::list },
+    Command { words: "acl add", script: None, arguments: "USER …", run: short::acl::add },
+    Command { words: "acl remove", script: None, arguments: "USER …", run: short::acl::remove },
     Command {
         words: "topics",
         script: Some("kafka-topics.sh"),

@@ -32,6 +32,9 @@ pub(crate) enum JsonOption {
 /// A process runs one command, whose arguments set this.
 static JSON: OnceLock<JsonOption> = OnceLock::new();
 
+/// Whether the command is a short form, which has no scripts of Kafka's to stay compatible with.
+static IS_SHORT_FORM: AtomicBool = AtomicBool::new(false);
+
 /// Whether the last line on standard error is one of `progress`, which goes when another comes.
 static PASSING: AtomicBool = AtomicBool::new(false);
 
@@ -65,7 +68,25 @@ pub fn is_json() -> bool {
 
 /// Whether a missing group or a partial result is a failure. In Kafka's tools it is not.
 pub(crate) fn is_strict() -> bool {
-    JSON.get() == Some(&JsonOption::Output)
+    JSON.get() == Some(&JsonOption::Output) || is_short_form()
+}
+
+/// From now on the tools are [`is_strict`], and report errors on standard error.
+pub(crate) fn leave_kafkas_conventions() {
+    IS_SHORT_FORM.store(true, Relaxed);
+}
+
+pub(crate) fn is_short_form() -> bool {
+    IS_SHORT_FORM.load(Relaxed)
+}
+
+/// Reports why a tool has failed, which Kafka's do on standard output after a `preamble`.
+pub(crate) fn print_failure(preamble: &str, why: &str) -> ExitCode {
+    if is_short_form() {
+        return fail(why);
+    }
+    print(&format!("{preamble}{why}\n"));
+    ExitCode::FAILURE
 }
 
 fn reported_gaps() -> MutexGuard<'static, Gaps> {
@@ -181,7 +202,7 @@ pub fn fail(text: &str) -> ExitCode {
 /// Reports a failure on standard output, as Kafka's group tools do. It sets [`exit_code`].
 pub(crate) fn error(text: &str) {
     record_failure();
-    print(&format!("\nError: {text}\n"));
+    print_failure("\nError: ", text);
 }
 
 /// Reports a group that an older broker describes as `Dead`.
@@ -189,7 +210,7 @@ pub(crate) fn missing_group(kind: &str, id: &str) {
     if is_strict() {
         record_failure();
     }
-    print(&format!("\nError: {kind} group '{id}' does not exist.\n"));
+    print_failure("\nError: ", &format!("{kind} group '{id}' does not exist."));
 }
 
 /// Sets [`exit_code`] for a failure that is reported in a table or a list.

@@ -216,15 +216,20 @@ pub(crate) fn run(words: &[String]) -> ExitCode {
     })
 }
 
+pub(crate) fn names() -> Result<Vec<String>, String> {
+    let dir = directory()?;
+    if !dir.exists() {
+        return Ok(Vec::new());
+    }
+
+    let entries = OsFs.read_dir(&dir).map_err(|e| format!("{}: {e}", dir.display()))?;
+    let names = entries.iter().filter_map(|entry| entry.name.strip_suffix(EXTENSION));
+    Ok(names.map(str::to_owned).collect())
+}
+
 fn list(as_json: bool) -> Result<String, String> {
-    let (dir, current, mut rows, mut objects) =
-        (directory()?, Profile::current(), Vec::new(), Vec::new());
-    let entries = if dir.exists() {
-        OsFs.read_dir(&dir).map_err(|e| format!("{}: {e}", dir.display()))?
-    } else {
-        Vec::new()
-    };
-    for name in entries.iter().filter_map(|entry| entry.name.strip_suffix(EXTENSION)) {
+    let (current, mut rows, mut objects) = (Profile::current(), Vec::new(), Vec::new());
+    for name in names()?.iter().map(String::as_str) {
         let (Profile { servers, registry, .. }, is_default) =
             (Profile::load(name)?, current.as_deref() == Some(name));
         objects.push(json!({

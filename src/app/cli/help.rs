@@ -5,6 +5,20 @@ use std::fmt::Write as _;
 /// All commands by group, each with what it does.
 const GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
+        "Daily use, as in: vltava topic create orders -b localhost:9092",
+        &[
+            ("topic", "List, describe, create, alter and delete topics"),
+            ("produce", "Write values or JSON Lines to a topic"),
+            ("consume", "Print, search or follow a topic as JSON Lines"),
+            ("group", "List, describe, reset and delete groups"),
+            ("user", "List, describe, create, alter and delete SCRAM users"),
+            ("acl list", "List ACLs"),
+            ("acl add", "Allow or deny a user access"),
+            ("acl remove", "Remove such ACLs"),
+            ("profile", "Store the addresses and credentials of clusters"),
+        ],
+    ),
+    (
         "Run a node",
         &[
             ("dev", "Start a local cluster, with no configuration"),
@@ -37,13 +51,11 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
         "Topics and records",
         &[
-            ("topics", "Create, describe, alter and delete topics"),
+            ("topics", "Manage topics with the options of kafka-topics.sh"),
             ("undelete", "Restore a deleted topic"),
             ("apply", "Make topics, users, ACLs and schemas match YAML files"),
             ("export", "Write a cluster as such files"),
             ("configs", "Describe and alter configs, quotas and SCRAM users"),
-            ("produce", "Write values or JSON Lines to a topic"),
-            ("consume", "Print, search or follow a topic as JSON Lines"),
             ("console-producer", "Produce lines from standard input"),
             ("console-consumer", "Print the records of a topic"),
             ("console-share-consumer", "Print records as a member of a share group"),
@@ -78,7 +90,6 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
         "Cluster",
         &[
-            ("profile", "Store the addresses and credentials of clusters"),
             ("cluster", "Show the cluster id and brokers, or unregister one"),
             ("metadata-quorum", "Describe the quorum, and add or remove controllers"),
             ("balance", "Even out replicas, bytes and leaders"),
@@ -96,7 +107,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
         "Security",
         &[
-            ("acls", "List, add and remove ACLs"),
+            ("acls", "Manage ACLs with the options of kafka-acls.sh"),
             ("acl explain", "Show which ACL allows or denies an operation"),
             ("acl learn", "Propose ACLs from the denials in a log"),
             ("delegation-tokens", "Create, renew and expire delegation tokens"),

@@ -4,8 +4,7 @@
 
 use std::{path::PathBuf, process::ExitCode};
 
-use clap::{Command, Parser, ValueEnum};
-use clap_complete::Shell;
+use clap::{Command, Parser};
 
 use super::{commands, fail, help, print};
 use crate::{
@@ -19,23 +18,8 @@ use crate::{
 const GROUPS: [(&str, &str); 3] = [
     ("server", "Start and stop nodes"),
     ("config", "Validate, compare and document a node's configuration"),
-    ("acl", "Explain and propose ACLs"),
+    ("acl", "List, add, remove, explain and propose ACLs"),
 ];
-
-/// Print shell completions, for example: source <(vltava completions bash)
-#[derive(Debug, Parser)]
-#[command(name = "vltava completions")]
-struct Completions {
-    /// The shell.
-    shell: ShellName,
-}
-
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum ShellName {
-    Bash,
-    Zsh,
-    Fish,
-}
 
 /// Write a man page for each command and each script name.
 #[derive(Debug, Parser)]
@@ -101,30 +85,6 @@ pub(super) fn help(path: &[String]) -> ExitCode {
     print(&command.render_long_help().to_string())
 }
 
-/// Prints what a shell needs to complete the options of all tools, for `source`.
-pub(super) fn completions(words: &[String]) -> ExitCode {
-    let shell = match args::parse(words).map(|Completions { shell }| shell) {
-        Ok(ShellName::Bash) => Shell::Bash,
-        Ok(ShellName::Zsh) => Shell::Zsh,
-        Ok(ShellName::Fish) => Shell::Fish,
-        Err(code) => return code,
-    };
-
-    let commands = named_tools().chain([("vltava".to_owned(), whole())]);
-    print(&commands.map(|(name, command)| completion(shell, &name, command)).collect::<String>())
-}
-
-fn completion(shell: Shell, name: &str, mut command: Command) -> String {
-    // For bash, clap_complete encodes a hyphen of the program's name in two different ways, so that
-    // no subcommand ever matches. Only the line that registers the function needs the real name.
-    let plain = if shell == Shell::Bash { name.replace('-', "_") } else { name.to_owned() };
-    let mut out = Vec::new();
-    clap_complete::generate(shell, &mut command, &plain, &mut out);
-
-    String::from_utf8_lossy(&out)
-        .replace(&format!("default {plain}\n"), &format!("default {name}\n"))
-}
-
 /// Writes a man page for the binary, for each of its commands, and for each name of a script.
 pub(super) fn man(words: &[String]) -> ExitCode {
     let Man { dir } = match args::parse(words) {
@@ -172,7 +132,7 @@ fn page(command: Command) -> std::io::Result<Vec<u8>> {
 }
 
 /// The tools under the names of their scripts.
-fn named_tools() -> impl Iterator<Item = (String, Command)> {
+pub(super) fn named_tools() -> impl Iterator<Item = (String, Command)> {
     commands().filter_map(|row| {
         let name = row.script?;
         Some((name.to_owned(), args::options(row.run)?.name(name)))
@@ -180,7 +140,7 @@ fn named_tools() -> impl Iterator<Item = (String, Command)> {
 }
 
 /// The binary with all its commands; those of several words are one in the other.
-fn whole() -> Command {
+pub(super) fn whole() -> Command {
     let mut all = Command::new("vltava").about("A Kafka-compatible log cluster, and its tools");
     for (name, summary) in GROUPS {
         all = all.subcommand(Command::new(name).about(summary).disable_help_subcommand(true));

@@ -5,6 +5,7 @@ mod accept_copy;
 mod backup;
 mod bucket;
 mod check;
+mod completions;
 mod container;
 mod container_controller;
 mod container_node;
@@ -29,6 +30,7 @@ mod stop;
 mod storage;
 mod strimzi;
 mod takeover;
+mod typo;
 
 use std::{ffi::OsString, path::Path, process::ExitCode};
 
@@ -125,7 +127,7 @@ const COMMANDS: &[Command] = &[
         words: "completions",
         script: None,
         arguments: "bash|zsh|fish",
-        run: manual::completions,
+        run: completions::run,
     },
     Command { words: "man", script: None, arguments: "DIR", run: manual::man },
     Command { words: "tools", script: None, arguments: "", run: manual::tools },
@@ -148,16 +150,13 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
             Err(raw) => return fail(&format!("argument {} is not UTF-8", raw.display())),
         }
     }
-    let name = words.first().map(String::as_str).unwrap_or_default();
-    let name = Path::new(name).file_name().and_then(|n| n.to_str()).unwrap_or_default();
+    if let Some((command, rest)) = find(&words) {
+        return (command.run)(&rest);
+    }
+
     let rest = words.get(1..).unwrap_or_default();
-    if let Some(command) = script(name) {
-        return (command.run)(rest);
-    }
-    if let Some((command, rest)) = commands().find_map(|c| Some((c, c.called_by(rest)?))) {
-        return (command.run)(rest);
-    }
     match rest.first().map(String::as_str) {
+        Some(completions::HOOK) => completions::names(&rest[1..]),
         Some("--version" | "-V" | "version") => print(&version()),
         Some("--help" | "-h" | "help") => manual::help(rest.get(1..).unwrap_or_default()),
         Some(word)
@@ -166,9 +165,22 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
         {
             manual::help(&[word.to_owned()])
         }
-        Some(word) => fail(&format!("{}\nunknown or incomplete command: {word}", help::text())),
+        Some(_) => fail(&typo::explain(rest)),
         None => fail(help::text().trim_end()),
     }
+}
+
+/// The command that a line calls, and its arguments. The line begins with the program.
+fn find(line: &[String]) -> Option<(&'static Command, Vec<String>)> {
+    let (program, words) = line.split_first()?;
+    let name = Path::new(program).file_name().and_then(|n| n.to_str()).unwrap_or_default();
+    if let Some(command) = script(name) {
+        return Some((command, words.to_vec()));
+    }
+
+    let singular = typo::singular(words);
+    let words = singular.as_deref().unwrap_or(words);
+    commands().find_map(|command| Some((command, command.called_by(words)?.to_vec())))
 }
 
 /// The command that is called by this name of a script.

@@ -1,7 +1,7 @@
 //! `kafka-acls`: who may do what (`AclCommand`).
 //!
 //! * [`rules`]: what rules look like. [`wanted`]: which ones the options name.
-//! * [`explain`] and [`learn`] are `vltava acl`, which Kafka does not have.
+//! * [`explain`] and [`learn`] belong to `vltava acl`, which Kafka does not have.
 
 pub(super) mod explain;
 pub(super) mod learn;
@@ -141,6 +141,15 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     }
 }
 
+/// The ACLs that these arguments of the tool name.
+pub(crate) fn named_by(words: &[String]) -> Result<Rules, String> {
+    let line = std::iter::once("kafka-acls").chain(words.iter().map(String::as_str));
+    let arguments = Arguments::try_parse_from(line).map_err(|e| e.to_string())?;
+
+    check(&arguments)?;
+    wanted::rules(&arguments).map_err(|(Failure::Usage(why) | Failure::Other(why))| why)
+}
+
 /// What the arguments must and must not have together.
 fn check(a: &Arguments) -> Result<(), String> {
     if args::one_of(&[(a.list, "list"), (a.add, "add"), (a.remove, "remove")]).is_none() {
@@ -199,6 +208,9 @@ fn carry_out(a: &Arguments, out: &mut String) -> Result<Rules, Failure> {
     }
     let mut wanted = wanted::rules(a)?;
     if a.add {
+        for why in wanted.keys().filter_map(Resource::wildcard_warning) {
+            note(&format!("Warning: {why}."));
+        }
         return Ok(admin::run(add(&mut admin, wanted, out, a.json))?);
     }
     if !a.force {

@@ -49,7 +49,17 @@ pub(super) fn extend(mut command: Command) -> Command {
         command = command
             .arg(Arg::new("profile").long("profile").value_name("NAME").global(true).help(help));
     }
-    format::extend(command)
+    format::extend(add_short_server(command))
+}
+
+/// `-b`, as in kcat and `kafka-cluster`.
+fn add_short_server(command: Command) -> Command {
+    let is_taken = command.get_arguments().any(|arg| arg.get_short() == Some('b'));
+    let shorten = |arg: Arg| match arg.get_long() {
+        Some(SERVER) if !is_taken => arg.short('b'),
+        _ => arg,
+    };
+    command.mut_args(shorten).mut_subcommands(add_short_server)
 }
 
 /// The command and the subcommands that were chosen.
@@ -177,6 +187,7 @@ impl Line<'_> {
             .map(String::as_str)
             .filter(|word| word.starts_with("--"))
             .chain(action)
+            .chain(tool.rsplit(' ').next())
             .any(|word| READ_ONLY.contains(&word));
         if self.add(long, Some(&address)) && !only_reads {
             let source = name.map_or_else(

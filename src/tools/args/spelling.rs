@@ -104,7 +104,9 @@ fn option<'c, 'w>(
         return Some((exact, name, value));
     }
     let starts_short = |arg: &Arg| arg.get_short().is_some_and(|short| name.starts_with(short));
-    if name.is_empty() || !word.starts_with("--") && command.get_arguments().any(starts_short) {
+    let is_short = !word.starts_with("--") && command.get_arguments().any(starts_short);
+    // Kafka's tools have no `-b`, and take `-bootstrap` for an abbreviation.
+    if name.is_empty() || is_short && !(name.starts_with('b') && name.len() > 1) {
         return None;
     }
     // clap decides whether this tool accepts abbreviations.

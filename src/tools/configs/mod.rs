@@ -153,6 +153,19 @@ fn carry_out(a: &Arguments) -> Result<String, AdminError> {
     Ok(done)
 }
 
+/// The quotas and credentials of `user` in the requested format, and whether there are none.
+pub(crate) async fn describe_user(
+    admin: &mut admin::Admin,
+    user: &str,
+) -> Result<(String, bool), AdminError> {
+    let users = clients::Clients::of(vec!["users"], vec![user.to_owned()], false);
+    let users = users.map_err(AdminError::Usage)?;
+
+    let text = clients::describe(admin, &users, crate::output::is_json()).await?;
+    let is_empty = ["", "[]"].contains(&text.trim());
+    Ok((text, is_empty))
+}
+
 /// The arguments as they were given, without what may hold a password.
 fn told(words: &[String]) -> String {
     let hidden = |word: &String| {

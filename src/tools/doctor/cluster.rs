@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, path::Path};
 
-use super::{Check, Finding, listeners::Door};
+use super::{Check, Depth, Finding, listeners::Door};
 use crate::{
     admin::{self, Admin, AdminError, ClientProperties, overload},
     args::joined,
@@ -59,7 +59,7 @@ pub(super) fn examine(
                 if let Some(bundle) = bundle {
                     Box::pin(bundle.add_cluster(&session.client)).await;
                 }
-                Box::pin(ask(&mut session.client, out)).await
+                Box::pin(ask(&mut session.client, Depth::Full, out)).await
             }
             None if !doors.iter().any(Door::is_for_clients) => {
                 let why = "this node is no broker; add --bootstrap-server";
@@ -82,7 +82,11 @@ pub(super) fn examine(
 ///
 /// # Errors
 /// The brokers cannot be listed.
-async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminError> {
+pub(super) async fn ask(
+    client: &mut Admin,
+    depth: Depth,
+    out: &mut Vec<Finding>,
+) -> Result<(), AdminError> {
     let all = client.describe_cluster(true).await?.brokers;
     let running: Vec<_> = all.iter().filter(|b| !b.is_fenced).map(|b| b.broker_id).collect();
     let responding = examine_brokers(client, &all, out).await;
@@ -90,7 +94,7 @@ async fn ask(client: &mut Admin, out: &mut Vec<Finding>) -> Result<(), AdminErro
     out.extend(super::reports::examine(client, &responding).await);
 
     Box::pin(examine_controllers(client, &all, responding.len() == all.len(), out)).await;
-    out.extend(Box::pin(super::tier::examine(client, &responding)).await);
+    out.extend(Box::pin(super::tier::examine(client, &responding, depth)).await);
 
     let needs = "DescribeConfigs on the cluster";
     let hold = client.holds_deletion().await;

@@ -4,6 +4,7 @@
 mod balance;
 mod bundle;
 mod cluster;
+mod embedded;
 mod listeners;
 mod log_ends;
 mod mirror;
@@ -19,6 +20,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::Parser;
 
+pub use self::embedded::diagnose;
 use self::outcome::{Check, Finding};
 use super::{
     args,
@@ -26,6 +28,15 @@ use super::{
     server_file,
 };
 use crate::config::ServerConfig;
+
+/// How much a run may cost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Depth {
+    /// Writes probes to the bucket, and has its objects listed.
+    Full,
+    /// For a run that is repeated: takes what the brokers know of the bucket.
+    Routine,
+}
 
 /// Diagnose problems of a node and its cluster, and suggest fixes. Exits with 0 if there are none.
 #[derive(Debug, Parser)]

@@ -9,11 +9,21 @@
 //! monitoring scripts run with few permissions, on clusters that are well. Both kinds are warned of
 //! on standard error, and neither is `healthy` in JSON, whose `ok` follows the exit code.
 
-use std::fmt::{Display, Write as _};
+use std::{
+    collections::BTreeMap,
+    fmt::{Display, Write as _},
+};
 
 use serde_json::{Value, json};
 
-use crate::{admin::AdminError, base::ErrorCode, client::partial::Gap};
+use crate::{
+    admin::AdminError,
+    base::ErrorCode,
+    client::{
+        diagnosis::{Diagnosis, Problem},
+        partial::Gap,
+    },
+};
 
 const ALL_CLEAR: &str = "nothing is wrong";
 
@@ -119,19 +129,41 @@ pub(super) struct Verdict {
     pub(super) is_success: bool,
 }
 
-pub(super) fn verdict(findings: &[Finding], is_strict: bool) -> Verdict {
-    let mut notes = String::new();
-    let mut problems = String::new();
-    let mut gaps = String::new();
+/// Sorts `findings` by kind. One dead broker affects every topic, so problems are grouped by fix.
+pub(super) fn summarize(findings: &[Finding]) -> Diagnosis {
+    let mut diagnosis = Diagnosis::default();
+    let mut positions = BTreeMap::new();
     for Finding { what, kind } in findings {
-        _ = match kind {
-            Kind::Note => writeln!(notes, "note: {what}"),
-            Kind::Problem(fix) => writeln!(problems, "{what}\n  fix: {fix}"),
-            Kind::Failed | Kind::OutOfReach => writeln!(gaps, "{what}"),
+        let lines = match kind {
+            Kind::Note => &mut diagnosis.notes,
+            Kind::Failed | Kind::OutOfReach => &mut diagnosis.unchecked,
+            Kind::Problem(fix) => {
+                let at = *positions.entry(fix).or_insert_with(|| {
+                    diagnosis.problems.push(Problem { findings: Vec::new(), fix: fix.clone() });
+                    diagnosis.problems.len() - 1
+                });
+                &mut diagnosis.problems[at].findings
+            }
         };
+        lines.push(what.clone());
+    }
+    diagnosis
+}
+
+pub(super) fn verdict(findings: &[Finding], is_strict: bool) -> Verdict {
+    let Diagnosis { problems, unchecked, notes, .. } = summarize(findings);
+    let mut text = String::new();
+    for note in notes {
+        _ = writeln!(text, "note: {note}");
+    }
+    for Problem { findings, fix } in &problems {
+        _ = writeln!(text, "{}\n  fix: {fix}", findings.join("\n"));
+    }
+    for gap in &unchecked {
+        _ = writeln!(text, "{gap}");
     }
 
-    let summary = match (problems.is_empty(), gaps.is_empty()) {
+    let summary = match (problems.is_empty(), unchecked.is_empty()) {
         (true, true) => format!("{ALL_CLEAR}\n"),
         (true, false) => "incomplete: the checks that ran found no problem\n".to_owned(),
         (false, _) => String::new(),
@@ -141,7 +173,7 @@ pub(super) fn verdict(findings: &[Finding], is_strict: bool) -> Verdict {
         Kind::OutOfReach => !is_strict,
         Kind::Problem(_) | Kind::Failed => false,
     });
-    Verdict { text: [notes, problems, gaps, summary].concat(), is_success }
+    Verdict { text: text + &summary, is_success }
 }
 
 pub(super) fn to_json(findings: &[Finding], verdict: &Verdict) -> Value {
@@ -191,6 +223,12 @@ mod tests {
             assert!(out[0].to_gap().is_some());
             assert_eq!(to_json(&out, &lenient)["result"], "incomplete");
         }
+    }
+
+    #[test]
+    fn a_fix_is_printed_once() {
+        let all = [Finding::new("a", "f"), Finding::new("b", "g"), Finding::new("c", "f")];
+        assert_eq!(verdict(&all, false).text, "a\nc\n  fix: f\nb\n  fix: g\n");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use vltava_client::{
     partial::{Gap, Gaps},
 };
 
-use super::{Check, Finding};
+use super::{Check, Depth, Finding};
 use crate::{
     base::ports::Entropy as _,
     config::tier::{BACKUP_AGE, READ_ONLY},
@@ -143,18 +143,34 @@ async fn examine_points(
     out
 }
 
-/// `brokers` are those that respond.
-pub(super) async fn examine(client: &Admin, brokers: &[DescribeClusterBroker]) -> Vec<Finding> {
-    let mut out = Vec::new();
-
-    // One broker writes, and all read.
+/// Has one broker write to the bucket. Returns its response, and the request by which all read that.
+async fn write_probe(client: &Admin, out: &mut Vec<Finding>) -> (TierResponse, TierRequest) {
     let nonce = OsEntropy.uuid().to_string();
     let write = TierRequest { action: action::PROBE, nonce, execute: true, ..Default::default() };
     let written = client.manager().tier(&write).await;
-    let writer = Check::of("writes to the bucket").conclude(written, &mut out).unwrap_or_default();
+    let writer = Check::of("writes to the bucket").conclude(written, out).unwrap_or_default();
+
     let nonce = if writer.has_written { write.nonce } else { String::new() };
-    let read = TierRequest { action: action::PROBE, nonce, ..Default::default() };
+    (writer, TierRequest { action: action::PROBE, nonce, ..Default::default() })
+}
+
+/// `brokers` are those that respond.
+pub(super) async fn examine(
+    client: &Admin,
+    brokers: &[DescribeClusterBroker],
+    depth: Depth,
+) -> Vec<Finding> {
+    let mut out = Vec::new();
+    let (writer, read) = match depth {
+        Depth::Full => write_probe(client, &mut out).await,
+        Depth::Routine => {
+            (TierResponse::default(), TierRequest { action: action::STATUS, ..Default::default() })
+        }
+    };
     let states = ask_all(client, brokers, &read, &mut out).await;
+    if depth == Depth::Routine && states.iter().any(|(_, state)| !state.url.is_empty()) {
+        out.push(Finding::note("only `vltava doctor` probes the bucket and checks its objects"));
+    }
 
     for (id, state) in &states {
         if !state.problem.is_empty() {

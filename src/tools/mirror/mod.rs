@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, path::PathBuf, process::ExitCode, time::Duratio
 
 use clap::{Args, Parser, Subcommand};
 
-pub(crate) use status::{stale_topics, stalled};
+pub(crate) use status::{stale_topics, stalled, total_lag};
 pub(super) use vltava_mirror::access::quotas;
 pub use vltava_mirror::{Copier, Ending, Leaders, Source, Watch};
 use vltava_mirror::{

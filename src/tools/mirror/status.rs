@@ -18,7 +18,10 @@ use vltava_mirror::{
     state::{NOT_COPIED, STOPPED, UNSEEN, answered, change, settings},
 };
 
-use crate::client::partial::{Gap, Gaps, Partial};
+use crate::client::{
+    diagnosis::MirrorLag,
+    partial::{Gap, Gaps, Partial},
+};
 use crate::{
     admin::{
         Admin, AdminError,
@@ -109,6 +112,29 @@ pub(crate) async fn stale_topics(
 ) -> Result<BTreeSet<String>, AdminError> {
     let stored = topic_values(here, known, CAUGHT_UP).await?.into_iter();
     Ok(stored.filter(|(_, value)| is_marked_stale(value)).map(|(topic, _)| topic).collect())
+}
+
+/// The lag of the whole mirror; `None` if this cluster is none.
+pub(crate) async fn total_lag(here: &mut Admin) -> Result<Option<MirrorLag>, AdminError> {
+    let set = settings(here).await?;
+    if Mirror::of(&set).is_none() {
+        return Ok(None);
+    }
+
+    let known = here.metadata(None).await?;
+    let lags = behind(here, &known).await?.accept(&mut Gaps::new());
+    // Topics that are left out, and what a stale one has missed, are in no offset.
+    let is_whole = !set.contains_key(LATE) && stale_topics(here, &known).await?.is_empty();
+    Ok(Some(sum_lags(&lags, is_whole)))
+}
+
+fn sum_lags(lags: &Behind, is_whole: bool) -> MirrorLag {
+    let sum = lags.values().flatten().fold(0_i64, |sum, lag| sum.saturating_add(*lag));
+    match is_whole && !lags.is_empty() && lags.values().all(Option::is_some) {
+        true => MirrorLag::Exact(sum),
+        false if sum > 0 => MirrorLag::AtLeast(sum),
+        false => MirrorLag::Unknown,
+    }
 }
 
 /// What `status` prints.
@@ -404,6 +430,18 @@ async fn reason(here: &mut Admin, ends: &mut Offsets) -> Result<Option<String>, 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lag_with_unknown_parts_is_never_zero() {
+        let lags = |all: &[Option<i64>]| -> Behind {
+            (0..).zip(all).map(|(index, lag)| (TopicPartition::new("a", index), *lag)).collect()
+        };
+        assert_eq!(sum_lags(&lags(&[Some(0), Some(0)]), true), MirrorLag::Exact(0));
+        assert_eq!(sum_lags(&lags(&[Some(3), None]), true), MirrorLag::AtLeast(3));
+        assert_eq!(sum_lags(&lags(&[Some(0), None]), true), MirrorLag::Unknown);
+        assert_eq!(sum_lags(&lags(&[Some(0)]), false), MirrorLag::Unknown);
+        assert_eq!(sum_lags(&lags(&[]), true), MirrorLag::Unknown);
+    }
 
     #[test]
     fn a_topic_is_behind_by_the_sum_of_its_partitions() {

@@ -35,7 +35,7 @@ use crate::{
 #[command(name = "vltava schemas", arg = args::json_flag())]
 struct Arguments {
     /// The registry's URL [default: schema.registry.url, or http://localhost:8081].
-    #[arg(long, global = true)]
+    #[arg(long, visible_alias = "registry-url", global = true)]
     url: Option<String>,
     /// A properties file with basic.auth.user.info, bearer.auth.token or schema.registry.ssl.* keys.
     #[arg(long, global = true, value_name = "FILE")]

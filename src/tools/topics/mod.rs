@@ -11,7 +11,7 @@ use clap::{Args, Parser};
 use super::{
     admin::{self, Admin, AdminError, Bootstrap, ClientProperties, repeats},
     args,
-    output::{accept, fail, note, print},
+    output::{accept, fail, is_short_form, note, print, print_failure},
     table, topics_describe,
 };
 pub(crate) use crate::admin::topics::filter;
@@ -172,11 +172,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     print(&out);
     match done {
         Ok(()) => ExitCode::SUCCESS,
-        Err(e) => {
-            // On standard output, as Kafka's tool does.
-            print(&format!("Error while executing topic command : {e}\n"));
-            ExitCode::FAILURE
-        }
+        Err(e) => print_failure("Error while executing topic command : ", &e.to_string()),
     }
 }
 
@@ -275,7 +271,7 @@ async fn create(admin: &mut Admin, a: &Arguments, out: &mut String) -> Result<()
     let name = a.topic.clone().unwrap_or_default();
     let assignments = assignments(a.replica_assignment.as_deref())?;
     let configs = a.config.iter().map(|text| config(text)).collect::<Result<Vec<_>, _>>()?;
-    if name.contains(['.', '_']) {
+    if name.contains(['.', '_']) && !is_short_form() {
         out.push_str(
             "WARNING: Due to limitations in metric names, topics with a period ('.') or \
              underscore ('_') could collide. To avoid issues it is best to use either, but not \

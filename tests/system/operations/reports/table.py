@@ -34,6 +34,13 @@ class Report:
 
 
 REPORTS = [
+    Report("topic list"),
+    Report(f"topic describe {SPREAD}"),
+    Report("group list"),
+    Report("group describe seen-group-0", OFFSETS, overlooks="hidden"),
+    Report(f"group reset seen-group-0 --topic {SPREAD} --to latest", OFFSETS),
+    Report("user list", ""),
+    Report("acl list", needs="acls"),
     Report("topics --list"),
     Report("topics --describe"),
     Report(f"topics --describe --topic {BOTH}"),
@@ -116,6 +123,7 @@ NO_REPORTS = {
     *(f"profile {action}" for action in ["set", "use", "delete", "list", "show"]),
     *(f"storage {action}" for action in ["format", "init", "accept-copy", "info", "random-uuid", "version-mapping", "feature-dependencies"]),
     # These change something.
+    "topic create", "topic alter", "topic delete", "group delete", "user create", "user alter", "user delete", "acl add", "acl remove",
     "takeover run", "takeover rollback", "recover run", "restore run", "decommission",
     "backup enable", "bucket claim", "delete-records", "leader-election", "connect-internal-topics create",
     "mirror create", "mirror promote", "mirror failover", "mirror delete", "schemas register", "schemas import", "schemas delete",
@@ -127,8 +135,8 @@ NO_REPORTS = {
       for kind in ["console", "avro-console", "protobuf-console", "json-schema-console", "verifiable"]),
     "producer-perf-test", "consumer-perf-test",
 }
-#: Reports that cannot succeed here. They need a secret key for tokens, and the surveys of a recovery.
-NOT_RUN = {"delegation-tokens", "recover verify"}
+#: Reports that cannot succeed here. They need a secret key for tokens, the surveys of a recovery, and a SCRAM user.
+NOT_RUN = {"delegation-tokens", "recover verify", "user describe"}
 
 
 def list_commands() -> set[str]:
