@@ -5,7 +5,7 @@ use maud::html;
 use super::{
     Page, Shown, Viewer,
     cluster::Cluster,
-    layout::{bytes, document, finder},
+    layout::{bytes, document, finder, may_open},
     query::{Query, link},
     table::{
         Cell,
@@ -103,7 +103,9 @@ pub(super) async fn users(cluster: &Cluster<'_>, viewer: &Viewer, query: &Query)
         }
         let links = html! {
             a href=(link("/acls", &[("find", &format!("User:{}", user.user))])) { "ACLs" }
-            a href=(link("/quotas", &[("find", &user.user)])) { "Quotas" }
+            @if may_open(viewer, "/quotas") {
+                a href=(link("/quotas", &[("find", &user.user)])) { "Quotas" }
+            }
             (cluster.page.offer(viewer, &actions, &[("user", &user.user)]))
         };
         [Cell::text(&user.user), Cell::text(credentials.join("; ")), Cell::EMPTY.shown(links)]

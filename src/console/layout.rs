@@ -5,6 +5,7 @@ use maud::{DOCTYPE, Markup, html};
 use super::{Account, Viewer};
 use crate::{
     base::civil::{Civil, rfc3339},
+    metadata::acls::{CLUSTER, Operation, ResourceKind},
     now_ms,
     query::href,
 };
@@ -29,6 +30,20 @@ const VIEWS: [(&str, &str); 11] = [
     ("/quotas", "Quotas"),
 ];
 
+/// What the view at `path` needs on the cluster. The others filter their rows.
+fn permission(path: &str) -> Option<Operation> {
+    match path {
+        "/maintenance" | "/acls" | "/users" => Some(Operation::Describe),
+        "/connect" | "/quotas" => Some(Operation::DescribeConfigs),
+        _ => None,
+    }
+}
+
+/// Whether to offer a link to the view at `path`.
+pub(super) fn may_open(viewer: &Viewer, path: &str) -> bool {
+    permission(path).is_none_or(|operation| viewer.may(operation, ResourceKind::Cluster, CLUSTER))
+}
+
 /// A view without its frame.
 pub(super) struct Document {
     of: &'static str,
@@ -38,8 +53,10 @@ pub(super) struct Document {
     pub(super) content: Markup,
     /// Shown beside the content.
     pub(super) aside: Option<Markup>,
-    /// The name of the cluster, which is not shown before the sign-in.
+    /// The cluster's id and address, which are not shown before the sign-in.
     pub(super) cluster: Option<String>,
+    /// Likewise its name, if it has one.
+    pub(super) cluster_name: Option<String>,
     pub(super) status: u16,
     /// Why the content is stale or incomplete.
     pub(super) warnings: Vec<String>,
@@ -60,6 +77,7 @@ pub(super) fn document(
         content: content.clone(),
         aside: None,
         cluster: None,
+        cluster_name: None,
         status: 200,
         warnings: Vec::new(),
     }
@@ -72,7 +90,7 @@ impl Document {
 
     /// Adds the frame, which has no navigation before the sign-in.
     pub(super) fn render(self, viewer: Option<&Viewer>) -> Markup {
-        let Self { of, title, refresh, content, aside, cluster, warnings, .. } = self;
+        let Self { of, title, refresh, content, aside, cluster, cluster_name, warnings, .. } = self;
         let over = VIEWS.iter().find(|(path, name)| *path == of && *name != title);
         html! {
             (DOCTYPE)
@@ -84,7 +102,9 @@ impl Document {
                     @if let Some(s) = refresh {
                         noscript { meta http-equiv="refresh" content=(s); }
                     }
-                    title { (title) " · Vltava" }
+                    title {
+                        (title) @if let Some(name) = &cluster_name { " · " (name) } " · Vltava"
+                    }
                     link rel="stylesheet" href=(href("/style.css"));
                     link rel="icon" type="image/svg+xml" href=(href("/icon.svg"));
                     script type="module" src=(href("/console.js")) {}
@@ -100,6 +120,7 @@ impl Document {
                     }
                     main #main data-refresh=[refresh] {
                         div.context {
+                            @if let Some(name) = &cluster_name { strong #cluster-name { (name) } }
                             @if let Some((path, name)) = over { a href=(href(path)) { (name) } }
                             @if let Some(name) = cluster { span.cluster { "Cluster " (name) } }
                         }
@@ -122,7 +143,7 @@ impl Document {
 
 fn navigation(current: &str, viewer: &Viewer) -> Markup {
     html! {
-        @for (path, name) in VIEWS {
+        @for (path, name) in VIEWS.into_iter().filter(|(path, _)| may_open(viewer, path)) {
             a href=(href(path)) aria-current=[(path == current).then_some("page")] { (name) }
         }
         @match viewer.account {

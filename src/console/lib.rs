@@ -6,6 +6,7 @@
 //! * [`cluster`]: requests to brokers that may be down; [`lag`]: how far groups are behind.
 //! * [`records`]: browsing, search and tail; [`schemas`]: decoding; [`worker`]: their thread.
 //! * [`history`]: what the plots are made of, [`sampler_driver`] fills it, [`plot`] draws.
+//! * [`health`]: `doctor`'s findings for the overview.
 //! * One file a view; [`actions`]: the forms that write; [`connect`]: Kafka Connect.
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
@@ -19,6 +20,8 @@ mod cluster;
 pub mod connect;
 pub mod download;
 mod groups;
+#[doc(hidden)]
+pub mod health;
 mod history;
 mod lag;
 mod layout;
@@ -91,6 +94,8 @@ pub struct Page {
     credentials: Credentials,
     /// Known from the first response of this node.
     cluster_id: OnceLock<String>,
+    name: Option<String>,
+    doctor: Option<health::Doctor>,
     history: Mutex<History>,
     reasons: Box<dyn Fn(&str) -> Reasons + Send + Sync>,
     quorum_problem: Box<dyn Fn() -> Option<String> + Send + Sync>,
@@ -143,6 +148,8 @@ impl Page {
             bootstrap,
             credentials: Credentials::default(),
             cluster_id: OnceLock::new(),
+            name: None,
+            doctor: None,
             history: Mutex::default(),
             reasons: Box::new(reasons),
             quorum_problem: Box::new(|| None),
@@ -165,6 +172,13 @@ impl Page {
         problem: impl Fn() -> Option<String> + Send + Sync + 'static,
     ) -> Self {
         Self { quorum_problem: Box::new(problem), ..self }
+    }
+
+    /// The same, calling the cluster by `name` instead of its id.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_name(self, name: Option<String>) -> Self {
+        Self { name: name.filter(|name| !name.trim().is_empty()), ..self }
     }
 
     /// The same, decoding records with the schemas of `registry`.
@@ -224,6 +238,7 @@ impl Page {
     fn render(&self, viewer: &Viewer, mut document: Document) -> Answer {
         let id = self.cluster_id.get().map_or("with an unknown id", String::as_str);
         document.cluster = Some(format!("{id} at {}", self.bootstrap));
+        document.cluster_name.clone_from(&self.name);
         html(document.status, document.render(Some(viewer)))
     }
 

@@ -1,4 +1,4 @@
-//! The balancer, decommissions, deleted topics that can be restored, and tiered storage.
+//! The balancer, decommissions, deleted topics that can be restored, the backup and tiered storage.
 
 use futures::future::join_all;
 use maud::{Markup, html};
@@ -7,8 +7,8 @@ use vltava_client::partial::Gap;
 
 use super::{
     Shown, Viewer,
-    cluster::{Cluster, REQUEST_TIMEOUT, unavailable},
-    layout::{REFRESH_S, ago, bytes, document, figures, ids, number, seconds},
+    cluster::{Cluster, REQUEST_TIMEOUT, topic_name, unavailable},
+    layout::{REFRESH_S, ago, bytes, document, figures, ids, needs, number, seconds},
     table::{
         Cell,
         Column::{Links, Number, Text},
@@ -18,7 +18,10 @@ use super::{
 };
 use crate::{
     admin::AdminError,
-    metadata::acls::{CLUSTER, Operation, ResourceKind},
+    metadata::{
+        acls::{CLUSTER, Operation, ResourceKind},
+        backup::Status,
+    },
     now_ms,
     wire::{
         manage::{ManageRequest, ManageResponse},
@@ -31,6 +34,8 @@ pub(super) async fn maintenance(cluster: &Cluster<'_>, viewer: &Viewer) -> Shown
     let status = cluster.local()?.manager().manage(&ManageRequest::default()).await?;
     let states = tier_states(cluster).await;
     cluster.add_fenced_gaps();
+    let sees_all = viewer.is_unrestricted()
+        || cluster.topics(None).await?.iter().all(|topic| viewer.sees_topic(topic_name(topic)));
 
     let mode = match (status.is_running, status.is_auto) {
         (true, _) => "running",
@@ -45,6 +50,7 @@ pub(super) async fn maintenance(cluster: &Cluster<'_>, viewer: &Viewer) -> Shown
             ("Time remaining", html! { (seconds(status.seconds_left)) }),
         ]))
         @for why in &status.blockers { p.notice { "Blocked: " (why) } }
+        (backup(&states, sees_all))
         h2 { "Brokers" } (brokers(&status))
         h2 { "Disk space" } (directories(&status))
         h2 { "Moves" } (moves(&status, viewer))
@@ -177,6 +183,30 @@ fn deleted(page: &super::Page, status: &ManageResponse, viewer: &Viewer) -> Mark
     })
 }
 
+/// Nothing if no broker has a bucket. The lines about restore points name topics in free text.
+fn backup(states: &[(i32, TierResponse)], sees_all_topics: bool) -> Markup {
+    let known = || states.iter().map(|(_, state)| state).filter(|state| !state.url.is_empty());
+    let points = Status::most_telling(known().map(|state| Status::read(&state.backup)));
+
+    html! {
+        @if known().next().is_some() {
+            h2 { "Bucket and backup" }
+            @for (id, state) in states {
+                @let why = &state.problem;
+                @if !why.is_empty() { p.notice { "Broker " (id) ": " (why) } }
+            }
+            @if known().all(|state| state.backup_age_ms < 0) { p { "The backup is off." } }
+            @if sees_all_topics {
+                @for why in &points.problems { p.notice { "Backup: " (why) } }
+                @for note in &points.notes { p { "Backup: " (note) } }
+            } @else {
+                @if !points.problems.is_empty() { p.notice { "The backup needs attention." } }
+                (needs("Describe on all topics for the restore points"))
+            }
+        }
+    }
+}
+
 /// Nothing if no broker has a bucket.
 fn tiered(states: &[(i32, TierResponse)], viewer: &Viewer) -> Markup {
     let known = || states.iter().map(|(_, state)| state);
@@ -185,7 +215,7 @@ fn tiered(states: &[(i32, TierResponse)], viewer: &Viewer) -> Markup {
     all.sort_by_key(|topic| &topic.name);
 
     let [local, remote, segments, lag, waiting] =
-        ["Local", "Remote", "Remote segments", "Upload lag", "Waiting for"].map(Number);
+        ["Local", "Tiered", "Tiered segments", "Upload lag", "Waiting for"].map(Number);
     let columns = [Text("Topic"), local, remote, segments, lag, waiting];
     let rows = table(columns, all.chunk_by(|a, b| a.name == b.name), |parts| {
         let sum = |of: fn(&TieredTopic) -> i64| parts.iter().map(|part| of(part)).sum::<i64>();
@@ -206,11 +236,8 @@ fn tiered(states: &[(i32, TierResponse)], viewer: &Viewer) -> Markup {
     html! {
         @if known().any(|state| !state.url.is_empty()) {
             h2 { "Tiered storage" }
-            @for (id, state) in states {
-                @let why = &state.problem;
-                @if !why.is_empty() { p.notice { "Broker " (id) ": " (why) } }
-            }
             (rows)
+            p.quiet { "Tiered sizes do not include what restore points hold." }
         }
     }
 }

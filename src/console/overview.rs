@@ -8,7 +8,8 @@ use vltava_client::partial::Gap;
 
 use super::{
     Page, Shown, Viewer,
-    cluster::{Cluster, REQUEST_TIMEOUT, unavailable},
+    cluster::{Cluster, REQUEST_TIMEOUT, topic_name, unavailable},
+    health::Health,
     lag::{add_lags, add_time_lags, group_table, visible_groups},
     layout::{REFRESH_S, ago, bad_if_any, document, figures, ids, needs, number},
     plot::plot,
@@ -34,13 +35,21 @@ use crate::{
     wire::scrub::{METADATA_TOPIC, ScrubResponse},
 };
 
+/// How soon the page is loaded again while the first checks run, in seconds.
+const PENDING_REFRESH_S: u32 = 3;
 /// How many groups that are behind are listed.
 const BEHIND_MAX: usize = 5;
 
 impl Page {
     pub(super) async fn overview(&self, cluster: &Cluster<'_>, viewer: &Viewer) -> Shown {
-        cluster.probe(|_| true).await;
-        let topics = viewer.list_topics(cluster).await?;
+        let health = async { if viewer.sees_cluster() { self.health().await } else { None } };
+        let (health, ()) = tokio::join!(health, cluster.probe(|_| true));
+
+        let mut topics = cluster.topics(None).await?;
+        let names = topics.iter().map(topic_name);
+        let has_findings = health.as_ref().is_some_and(|health| health.is_open_to(viewer, names));
+        topics.retain(|topic| viewer.sees_topic(topic_name(topic)));
+
         let mut groups = visible_groups(cluster, viewer).await?;
         groups.iter_mut().for_each(|group| group.hide_lag_unless_visible(viewer));
         let mut leaders = add_lags(cluster, &mut groups).await?;
@@ -70,11 +79,18 @@ impl Page {
         let problems = topics.iter().map(|topic| cluster.count_problems(topic));
         let (offline, lacking) = problems.fold((0, 0), |sum, n| (sum.0 + n.0, sum.1 + n.1));
         let down = cluster.brokers.iter().filter(|b| b.is_fenced || cluster.is_down(b.broker_id));
+        let down = down.count();
         let partitions: usize = topics.iter().map(|t| t.partitions.len()).sum();
+
+        let is_calm = down + offline + lacking == 0
+            && cluster.warnings().is_empty()
+            && quorum.as_ref().is_none_or(Result::is_ok)
+            && storage.iter().all(|(id, state)| state.as_ref().is_ok_and(|s| is_well(*id, s)));
         let content = html! {
+            @if let Some(health) = &health { (health.render(has_findings, is_calm)) }
             (figures([
                 ("Brokers", html! { (cluster.brokers.len()) }),
-                ("Fenced or down", bad_if_any(down.count())),
+                ("Fenced or down", bad_if_any(down)),
                 ("Topics", html! { (topics.len()) }),
                 ("Partitions", html! { (partitions) }),
                 ("Offline", bad_if_any(offline)),
@@ -99,7 +115,10 @@ impl Page {
             }
             p.quiet { "Cluster id: " (cluster.id) }
         };
-        Ok(document("/", "Overview", Some(REFRESH_S), &content))
+
+        let is_pending = health.as_ref().is_some_and(Health::is_pending);
+        let refresh = if is_pending { PENDING_REFRESH_S } else { REFRESH_S };
+        Ok(document("/", "Overview", Some(refresh), &content))
     }
 
     /// The broker forwards this request, and would wait for an active controller.
@@ -115,6 +134,13 @@ impl Page {
             Ok(result) => result,
         }
     }
+}
+
+fn is_well(id: i32, state: &ScrubResponse) -> bool {
+    state.corrupt.is_empty()
+        && state.stalled_dirs.is_empty()
+        && state.full_dirs.is_empty()
+        && find_shortages(id, &state.resources).is_none_or(|found| found.is_empty())
 }
 
 /// The resources that brokers are short of; nothing if all unfenced brokers report none.

@@ -2,7 +2,7 @@
 //! its answers. Off unless `vltava.http.page` is set.
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -18,6 +18,7 @@ use vltava_console::{
     actions::{Attempt, Reply, Writers, progress},
     asset,
     download::Download,
+    health::Backup,
     href, under_prefix,
 };
 
@@ -27,12 +28,16 @@ use super::{
     listener::{Peer, REQUEST_BYTES_MAX},
     oidc, origin, sign_in,
 };
-use crate::{base::ErrorCode, metrics::Subject, security::audit::sanitize, telemetry};
+use crate::{
+    backup::Service, base::ErrorCode, metrics::Subject, security::audit::sanitize, telemetry,
+    tools::doctor,
+};
 
 /// A record or a schema of 1 MiB, with every byte escaped.
 const FORM_BYTES_MAX: usize = 4 << 20;
 /// How long until a node that starts is looked at again.
 const START_PAUSE: Duration = Duration::from_secs(1);
+const POINT_AGE_MAX_MS: u64 = 10 * 365 * 86_400_000;
 const OTHER_SITE: &str = "the form was submitted from another site; behind a proxy, set \
     vltava.http.page.public.url to the address that browsers use\n";
 const NEEDS_CHUNKS: &str = "a download needs HTTP/1.1, because HTTP/1.0 cannot report that it is \
@@ -62,6 +67,8 @@ impl Window {
         let subject = Arc::clone(&self.subject);
         let reasons = move |group: &str| reasons(&subject, group);
         let subject = Arc::clone(&self.subject);
+        let backup = move || backup_state(&subject);
+        let subject = Arc::clone(&self.subject);
         Some(self.page.get_or_init(|| {
             let writers = match settings.layers.get("vltava.http.page.writes") {
                 false => Writers::Nobody,
@@ -71,6 +78,8 @@ impl Window {
                 true => Writers::Anybody,
             };
             let page = Page::new(bootstrap, reasons)
+                .with_name(settings.layers.get("vltava.http.page.cluster.name"))
+                .with_doctor(doctor::diagnose, backup)
                 .with_writers(writers)
                 .coming_in(broker.credentials.clone())
                 .with_quorum_check(move || quorum_problem(&subject))
@@ -278,6 +287,21 @@ fn quorum_problem(subject: &Subject) -> Option<String> {
         let (node, seconds) = (subject.settings.node_id, silence.as_secs());
         format!("node {node} last heard from an active controller {seconds} s ago")
     })
+}
+
+/// By what this broker has last read of the bucket.
+fn backup_state(subject: &Subject) -> Backup {
+    let Some(broker) = subject.broker.get() else { return Backup::Off };
+    let tier = broker.replicas.tiered.tier.get().filter(|tier| !tier.is_read_only());
+    let limit_ms = tier.and_then(|tier| u64::try_from(tier.backup_age_ms.load(Relaxed)).ok());
+    let Some(limit_ms) = limit_ms else { return Backup::Off };
+
+    // A point in which a partition has never been saved counts as years old.
+    let gauges = Service::of(&broker.replicas).and_then(|service| service.gauges());
+    match gauges.filter(|point| point.number > 0 && point.age_ms < POINT_AGE_MAX_MS) {
+        Some(point) => Backup::Point { age_ms: point.age_ms, limit_ms: limit_ms.max(1_000) },
+        None => Backup::NoPoint,
+    }
 }
 
 /// Why `group` rebalanced, if this node coordinates it.

@@ -14,6 +14,8 @@ keys! {
     /// Serve the web console at `/`: brokers, topics, messages, groups, transactions,
     /// ACLs, users and quotas. On a secured cluster users sign in, and their ACLs apply.
     "vltava.http.page": boolean(false) => page: bool;
+    /// Name of the cluster in the web console, such as `production`. When not set, its id is shown.
+    "vltava.http.page.cluster.name": string().literal();
     /// Let the users of the web console produce records, and change topics, offsets, users, ACLs,
     /// quotas and schemas, as far as their ACLs allow.
     "vltava.http.page.writes": boolean(false);

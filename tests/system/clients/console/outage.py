@@ -90,7 +90,8 @@ class Outage:
             visit.sees(f"outage-{name}", WARNING, "Brokers 2, 3 do not respond", *parts)
 
         sees("overview", "", "now unknown", "ago;", "there is no active controller", "not responding")
-        equal(visit, "brokers that are down are counted", cells(visit, ".figures dd")[:2], ["3", "2"])
+        equal(visit, "brokers that are down are counted", cells(visit, "main > .figures dd")[:2], ["3", "2"])
+        visit.check("an earlier all-clear is not shown", not cells(visit, "#health .good"), visit.browser.text("#health"))
         sees("brokers", "brokers")
         equal(visit, "no broker is shown as active", cells(visit, "tbody td:nth-child(4)"),
               ["responding", *["not responding"] * 2])
