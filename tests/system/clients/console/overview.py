@@ -32,7 +32,7 @@ def secured(folder: Path, console: dict[str, str]) -> Vltava:
         "sasl.enabled.mechanisms": "SCRAM-SHA-256", "vltava.http.page.sign.in.listeners": "SAFE",
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS;User:admin",
         "vltava.remote.storage.url": f"file://{folder}/bucket", "vltava.remote.storage.backup.age.ms": "10000",
-        "vltava.http.page.cluster.name": NAME}
+        "vltava.http.page.cluster.name": NAME, "vltava.http.page.writes": "true"}
     return node
 
 
@@ -65,6 +65,12 @@ def check_backup(visit: Any, url: str, folder: Path) -> None:
     (folder / "bucket").write_text("")
     await_health(visit, url, "over the limit.*cannot use its bucket")
     visit.sees("overview-broken-bucket", "problem")
+
+
+def check_wildcard(visit: Any, url: str) -> None:
+    visit.browser.open(url + "do/add-acl?principal=User:tenant&resource=shop.*")
+    visit.browser.follow("button[value=run]")
+    visit.sees("acl-wildcard", "matches no topic", "use a prefixed ACL")
 
 
 def check_users(visit: Any, url: str, node: Vltava) -> None:
@@ -116,6 +122,7 @@ def check(visit: Any, folder: Path, console: dict[str, str], mirror_console: dic
 
         url = home(console)
         sign_in(visit, url, "admin")
+        check_wildcard(visit, url)
         check_backup(visit, url, folder)
         check_users(visit, url, node)
         check_mirror(visit, mirror, node)
