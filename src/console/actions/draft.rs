@@ -1,10 +1,12 @@
-//! What the produce form starts with: a record to edit and resend, or a sample of the topic's schema.
+//! What forms start with: a record to edit and resend, a sample of the topic's schema, or a subject's
+//! latest version.
 
 use std::time::Duration;
 
 use maud::{Markup, html};
 use tokio::time::timeout;
 use vltava_registry::{document::Document, subject::escape};
+use vltava_schema::diff;
 use vltava_search::text::pretty;
 
 use super::{Action, schemas::registry_error};
@@ -49,9 +51,8 @@ impl Page {
             if input.given(&format!("{part}-format")).is_some() {
                 continue;
             }
-            let Some(version) = self.latest(viewer, input.get("topic"), part).await? else {
-                continue;
-            };
+            let subject = format!("{}-{part}", input.get("topic"));
+            let Some(version) = self.latest(viewer, &subject).await? else { continue };
             input.set(&format!("{part}-format"), "schema");
             if input.given(part).is_none() {
                 let format = version.format().map_err(AdminError::Usage)?;
@@ -63,17 +64,30 @@ impl Page {
         Ok(Markup::default())
     }
 
-    /// The latest schema of a topic's keys or values in the built-in registry.
-    async fn latest(
-        &self,
-        viewer: &Viewer,
-        topic: &str,
-        part: &str,
-    ) -> Result<Option<Document>, AdminError> {
+    /// A new version starts as the latest. Registering needs no permission to read that, so the form
+    /// may stay empty.
+    pub(super) async fn draft_version(&self, viewer: &Viewer, input: &mut Query) {
+        let Some(subject) = input.given("subject").filter(|_| input.given("schema").is_none())
+        else {
+            return;
+        };
+        let Ok(Some(version)) = self.latest(viewer, subject).await else { return };
+        let Ok(format) = version.format() else { return };
+        let Ok(text) = worker::run(move || diff::pretty(&version.schema)).await else { return };
+
+        let lines =
+            version.references.iter().map(|r| format!("{}={}@{}", r.name, r.subject, r.version));
+        input.set("references", &lines.collect::<Vec<_>>().join("\n"));
+        input.set("type", format.name());
+        input.set("schema", &text);
+    }
+
+    /// The latest version of a subject in the built-in registry.
+    async fn latest(&self, viewer: &Viewer, subject: &str) -> Result<Option<Document>, AdminError> {
         if self.own_registry.is_none() {
             return Ok(None);
         }
-        let path = format!("/subjects/{}/versions/latest", escape(&format!("{topic}-{part}")));
+        let path = format!("/subjects/{}/versions/latest", escape(subject));
         let call = self.call_registry(viewer, "GET", &path, String::new());
         let late = |_| unavailable("The schema is unknown: the registry did not respond.".into());
         match timeout(REGISTRY_WITHIN, call).await.map_err(late)? {
@@ -89,8 +103,8 @@ impl Page {
     ) -> Result<Markup, AdminError> {
         let mut shown = Vec::new();
         for part in PARTS {
-            let Some(version) = self.latest(viewer, topic, part).await? else { continue };
             let subject = format!("{topic}-{part}");
+            let Some(version) = self.latest(viewer, &subject).await? else { continue };
             let section = worker::run(move || {
                 html! {
                     h2 {

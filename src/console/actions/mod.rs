@@ -298,6 +298,8 @@ impl Page {
                 Ok(drafted) => notes = drafted,
                 Err(e) => return self.unbound(viewer, action, &input, &e),
             }
+        } else if name == "register-schema" {
+            Box::pin(self.draft_version(viewer, &mut input)).await;
         }
 
         let mut form = self.render_form(action, &input, None);
