@@ -174,13 +174,6 @@ impl Page {
         Self { quorum_problem: Box::new(problem), ..self }
     }
 
-    /// The same, calling the cluster by `name` instead of its id.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_name(self, name: Option<String>) -> Self {
-        Self { name: name.filter(|name| !name.trim().is_empty()), ..self }
-    }
-
     /// The same, decoding records with the schemas of `registry`.
     #[must_use]
     pub fn with_schema_registry(self, registry: Option<SchemaRegistry>) -> Self {

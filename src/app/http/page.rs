@@ -18,7 +18,7 @@ use vltava_console::{
     actions::{Attempt, Reply, Writers, progress},
     asset,
     download::Download,
-    health::Backup,
+    health::{self, Backup},
     href, under_prefix,
 };
 
@@ -78,8 +78,6 @@ impl Window {
                 true => Writers::Anybody,
             };
             let page = Page::new(bootstrap, reasons)
-                .with_name(settings.layers.get("vltava.http.page.cluster.name"))
-                .with_doctor(doctor::diagnose, backup)
                 .with_writers(writers)
                 .coming_in(broker.credentials.clone())
                 .with_quorum_check(move || quorum_problem(&subject))
@@ -88,6 +86,8 @@ impl Window {
                     crate::config::registry::address(settings)
                         .and_then(|_| self.subject.registry.get().cloned()),
                 );
+            let name = settings.layers.get("vltava.http.page.cluster.name");
+            let page = health::attach(page, name, doctor::diagnose, backup);
             // Invalid keys have stopped the start.
             let connect = crate::config::connect::Connect::of(&settings.layers).ok().flatten();
             Arc::new(vltava_console::connect::attach(page, connect))

@@ -75,20 +75,22 @@ impl Runs {
     }
 }
 
-impl Page {
-    /// The same, with the cluster's health on the overview. `diagnose` blocks for a bounded time.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_doctor(
-        self,
-        diagnose: fn(Admin) -> Diagnosis,
-        backup: impl Fn() -> Backup + Send + Sync + 'static,
-    ) -> Self {
-        let ended = watch::Sender::new(());
-        let runs = Arc::new(Runs { epoch: Instant::now(), schedule: Mutex::default(), ended });
-        Self { doctor: Some(Doctor { diagnose, backup: Box::new(backup), runs }), ..self }
-    }
+/// `page` under the cluster's `name`, with its health on the overview. `diagnose` blocks for a
+/// bounded time.
+#[must_use]
+pub fn attach(
+    page: Page,
+    name: Option<String>,
+    diagnose: fn(Admin) -> Diagnosis,
+    backup: impl Fn() -> Backup + Send + Sync + 'static,
+) -> Page {
+    let ended = watch::Sender::new(());
+    let runs = Arc::new(Runs { epoch: Instant::now(), schedule: Mutex::default(), ended });
+    let doctor = Some(Doctor { diagnose, backup: Box::new(backup), runs });
+    Page { name: name.filter(|name| !name.trim().is_empty()), doctor, ..page }
+}
 
+impl Page {
     /// What a user with Describe on the cluster is shown a part of.
     pub(crate) async fn health(&self) -> Option<Health> {
         let doctor = self.doctor.as_ref()?;
