@@ -115,7 +115,7 @@ export interface Cluster extends AsyncDisposable {
   loseResponse(api: Api, requests?: Requests): Promise<Fault>;
   /** Ends all faults, and rejects if one has never fired. */
   clearFaults(): Promise<void>;
-  /** Resolves when the group is stable and has partitions. */
+  /** Resolves when the group is stable and has all partitions of its topics. */
   waitUntilAssigned(group: string, options?: WaitOptions & { members?: number }): Promise<void>;
   /** Resolves when the group has committed all present records of these topics, or else of its own. */
   waitUntilCaughtUp(group: string, options?: WaitOptions & { topics?: readonly string[] }): Promise<void>;

@@ -48,9 +48,10 @@ class Cluster {
     this.nodes = ready.nodes.map(({ id, bootstrapServer, logFile }) => ({ id, bootstrapServer, logFile }));
     this.clientConfig = ready.clientConfig;
     this.users = ready.users;
-    this.librdkafkaConfig = ready.librdkafkaConfig;
+    // VLTAVA_BINARY may name a release that does not send it.
+    this.librdkafkaConfig = ready.librdkafkaConfig ?? { 'bootstrap.servers': ready.bootstrapServers };
 
-    const { 'sasl.mechanism': mechanism, 'sasl.username': username, 'sasl.password': password } = ready.librdkafkaConfig;
+    const { 'sasl.mechanism': mechanism, 'sasl.username': username, 'sasl.password': password } = this.librdkafkaConfig;
     const login = mechanism ? { sasl: { mechanism: mechanism.toLowerCase(), username, password } } : {};
     this.kafkaJsConfig = { brokers: this.brokers, ...login };
   }

@@ -157,7 +157,7 @@ class Cluster:
         self._control.request("clearFaults")
 
     def wait_until_assigned(self, group: str, *, members: int | None = None, timeout: float | None = None) -> None:
-        """Returns when the group is stable and has partitions. The timeout is in seconds; by default 30."""
+        """Returns when the group is stable and has all partitions of its topics. The timeout is in seconds; by default 30."""
         self._control.request("awaitAssigned", group=group, members=members, timeoutMs=milliseconds(timeout))
 
     def wait_until_caught_up(self, group: str, *topics: str, timeout: float | None = None) -> None:
@@ -215,7 +215,8 @@ class Cluster:
         self.directory = Path(ready["directory"])
         self.nodes = [Node(node["id"], node["bootstrapServer"], Path(node["logFile"])) for node in ready["nodes"]]
         self.client_config = ready["clientConfig"]
-        self.librdkafka_config = ready["librdkafkaConfig"]
+        # VLTAVA_BINARY may name a release that does not send it.
+        self.librdkafka_config = ready.get("librdkafkaConfig", {"bootstrap.servers": self.bootstrap_servers})
         self.users = {name: User(user["mechanism"], user["password"]) for name, user in ready["users"].items()}
         for warning in ready["warnings"]:
             warnings.warn(warning, stacklevel=3)

@@ -1,4 +1,5 @@
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
@@ -19,6 +20,7 @@ import org.springframework.context.annotation.Configuration;
 import org.springframework.kafka.test.condition.EmbeddedKafkaCondition;
 import org.springframework.kafka.test.context.EmbeddedKafka;
 import org.springframework.kafka.test.utils.KafkaTestUtils;
+import org.springframework.test.annotation.DirtiesContext;
 import org.springframework.test.context.ContextConfiguration;
 import org.springframework.test.context.TestContextManager;
 import vltava.testing.VltavaCluster;
@@ -34,6 +36,13 @@ class RenamedTest {
     @ContextConfiguration(classes = Cached.class)
     @EmbeddedVltava(faults = true)
     static class Cached {
+    }
+
+    @Configuration
+    @ContextConfiguration(classes = Dirtied.class)
+    @DirtiesContext(classMode = DirtiesContext.ClassMode.AFTER_EACH_TEST_METHOD)
+    @EmbeddedVltava(faults = true)
+    static class Dirtied {
     }
 
     @Test
@@ -81,6 +90,17 @@ class RenamedTest {
             cluster.expire("prices");
             assertEquals(consumer.endOffsets(consumer.assignment()), consumer.beginningOffsets(consumer.assignment()));
         }
+    }
+
+    @Test
+    void aFaultThatNeverFiredFailsItsClassAfterItsContextHasClosed() throws Exception {
+        var manager = new TestContextManager(Dirtied.class);
+        var test = manager.getTestContext();
+        test.getApplicationContext().getBean(EmbeddedVltavaBroker.class).getCluster().next("EndTxn").loseResponse();
+
+        manager.afterTestMethod(new Dirtied(), Object.class.getMethod("toString"), null);
+        assertFalse(test.hasApplicationContext());
+        assertTrue(assertThrows(VltavaException.class, manager::afterTestClass).getMessage().contains("never fired"));
     }
 
     @Test

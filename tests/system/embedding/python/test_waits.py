@@ -7,7 +7,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 import pytest
 from confluent_kafka.admin import AdminClient
-from kafka_clients import configure, listener, producer, read, send
+from kafka_clients import configure, consumer, listener, producer, read, send
 from vltava_testing import Cluster, VltavaError
 from vltava_testing._binary import find_binary
 
@@ -67,6 +67,19 @@ def test_a_wait_that_times_out_says_what_it_saw(vltava: Cluster) -> None:
         vltava.wait_until_caught_up("billing", "odrers")
 
 
+def test_a_stable_group_has_not_caught_up_while_it_has_missed_a_new_topic(vltava: Cluster) -> None:
+    with consumer(vltava) as client:
+        client.subscribe(["orders", "prices"])
+        while not client.assignment():
+            client.poll(0.02)
+        vltava.wait_until_assigned("billing")
+
+        vltava.create_topic("prices")
+        send(producer(vltava), "prices", "a")
+        with pytest.raises(VltavaError, match="timed out"):
+            vltava.wait_until_caught_up("billing", timeout=0)
+
+
 def test_a_share_group_catches_up(vltava: Cluster) -> None:
     tool(vltava, "configs --alter --group queue --add-config share.auto.offset.reset=earliest")
     send(producer(vltava), "orders", "a")
@@ -93,6 +106,8 @@ def test_all_replicas_are_compacted_also_in_a_topic_that_was_created_again(vltav
     vltava.compact("prices")
     vltava.stop(vltava.leader("prices"))
     assert read(vltava, "prices") == ["a2"]
+    with pytest.raises(VltavaError, match="is paused or stopped, so its replica of topic prices"):
+        vltava.compact("prices")
 
 
 def test_policies_do_not_get_in_the_way_and_all_configs_are_restored(tmp_path: Path) -> None:

@@ -2,19 +2,27 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use vltava_client::admin::{
     Admin, AdminError, KeyType,
-    partitions::{EARLIEST, Offsets, found},
+    partitions::{EARLIEST, Offsets, TopicPartition, found},
     share_groups,
 };
 
 use super::{Client, POLL};
 use crate::{
     base::ErrorCode,
-    wire::api::{
-        cluster::InitProducerIdRequest, groups::DeleteGroupsRequest,
-        streams_groups::StreamsGroupDescribeRequest, txn::ListTransactionsRequest,
+    wire::{
+        Reader, Ver,
+        api::{
+            cluster::InitProducerIdRequest,
+            consumer_groups::ConsumerGroupDescribeRequest,
+            groups::{DeleteGroupsRequest, DescribeGroupsRequest},
+            streams_groups::StreamsGroupDescribeRequest,
+            txn::ListTransactionsRequest,
+        },
+        fields::Field as _,
     },
 };
 
@@ -51,15 +59,25 @@ impl Deadline {
     }
 }
 
+#[derive(Default)]
 struct Group {
     state: String,
     members: usize,
     /// Those that a member has partitions of.
     topics: BTreeSet<String>,
+    /// Empty for a streams group, which has tasks.
+    assigned: BTreeSet<TopicPartition>,
+    /// The topics that members have subscribed to by name. They need not exist.
+    subscribed: BTreeSet<String>,
     is_share: bool,
 }
 
 impl Group {
+    fn new(state: String, members: usize, assigned: BTreeSet<TopicPartition>) -> Self {
+        let topics = assigned.iter().map(|partition| partition.topic.clone()).collect();
+        Self { state, members, topics, assigned, ..Self::default() }
+    }
+
     fn describe(group: Option<&Self>) -> String {
         match group {
             None => "it does not exist".to_owned(),
@@ -74,7 +92,8 @@ impl Group {
 }
 
 impl Client {
-    /// Waits until the group is stable and has partitions, with exactly so many members if given.
+    /// Waits until the group is stable and has all partitions of its topics, with exactly so many
+    /// members if given.
     pub(in crate::cli::dev) async fn await_assigned(
         &mut self,
         id: &str,
@@ -90,17 +109,36 @@ impl Client {
         self.awaited = format!("the coordinator of group {id}");
         loop {
             let group = find_group(&mut self.admin, id).await?;
-            if group.as_ref().is_some_and(is_assigned) {
-                return Ok(());
+            let mut seen = Group::describe(group.as_ref());
+            if let Some(group) = group.filter(is_assigned) {
+                match self.unassigned(&group).await?.first() {
+                    Some(partition) => seen += &format!(", but no member has {partition}"),
+                    None => return Ok(()),
+                }
             }
-            let seen = Group::describe(group.as_ref());
             self.awaited = format!("group {id} to be assigned{to}: {seen}");
             deadline.pause(&self.awaited).await?;
         }
     }
 
+    /// The partitions of the group's topics that no member has. A group is stable without them between
+    /// the two rounds of a cooperative rebalance, and until it learns of a new topic or partition.
+    async fn unassigned(&mut self, group: &Group) -> Result<BTreeSet<TopicPartition>, AdminError> {
+        let assigned = group.assigned.iter().map(|partition| &partition.topic);
+        let names: BTreeSet<&str> = assigned.chain(&group.subscribed).map(String::as_str).collect();
+        let views = self.views(Some(&names)).await.map_err(AdminError::usage)?;
+
+        let mut all = BTreeSet::new();
+        for topic in views.into_iter().flat_map(|view| view.topics) {
+            let name = topic.name.unwrap_or_default();
+            let indexes = topic.partitions.iter().map(|p| p.partition_index);
+            all.extend(indexes.map(|index| TopicPartition::new(&name, index)));
+        }
+        Ok(all.difference(&group.assigned).cloned().collect())
+    }
+
     /// Waits until the group has committed the records that `topics` have now. Without any, those are
-    /// the topics that it is assigned or has offsets for.
+    /// the topics that it has subscribed to, is assigned or has offsets for.
     pub(in crate::cli::dev) async fn await_caught_up(
         &mut self,
         id: &str,
@@ -154,7 +192,8 @@ impl Client {
 
             if let Some(mut group) = group.filter(|g| g.state == STABLE || g.members == 0) {
                 let committed = positions(&mut self.admin, id, Some(&group)).await?;
-                group.topics.extend(committed.into_keys().map(|partition| partition.topic));
+                let others = committed.into_keys().chain(self.unassigned(&group).await?);
+                group.topics.extend(others.map(|partition| partition.topic));
                 if !group.topics.is_empty() {
                     return Ok(group.topics);
                 }
@@ -232,20 +271,61 @@ async fn positions(
 /// Each protocol has a request of its own, to which a group of another does not exist.
 async fn find_group(admin: &mut Admin, id: &str) -> Result<Option<Group>, AdminError> {
     if let Some(group) = if_exists(admin.describe_group(id).await)? {
+        let subscribed = subscribed_topics(admin, id, group.epochs.is_none()).await?;
         let members = group.members.len();
-        let partitions = group.members.into_iter().flat_map(|member| member.assignment);
-        let topics = partitions.map(|partition| partition.topic).collect();
-        return Ok(Some(Group { state: group.state, members, topics, is_share: false }));
+        let assigned = group.members.into_iter().flat_map(|member| member.assignment).collect();
+        return Ok(Some(Group { subscribed, ..Group::new(group.state, members, assigned) }));
     }
 
     if let Some(group) = if_exists(share_groups::described(admin, id).await)? {
         let members = group.members.len();
-        let assigned = group.members.into_iter().flat_map(|m| m.assignment.topic_partitions);
-        let topics = assigned.map(|topic| topic.topic_name).collect();
-        return Ok(Some(Group { state: group.group_state, members, topics, is_share: true }));
+        let (mut assigned, mut subscribed) = (BTreeSet::new(), BTreeSet::new());
+        for member in group.members {
+            subscribed.extend(member.subscribed_topic_names);
+            for topic in member.assignment.topic_partitions {
+                let indexes = topic.partitions.iter().copied();
+                assigned.extend(indexes.map(|index| TopicPartition::new(&topic.topic_name, index)));
+            }
+        }
+        let group = Group::new(group.group_state, members, assigned);
+        return Ok(Some(Group { subscribed, is_share: true, ..group }));
     }
 
     if_exists(describe_streams_group(admin, id).await)
+}
+
+/// Of a group of consumers. One that has just ended has no members, and so no topics.
+async fn subscribed_topics(
+    admin: &mut Admin,
+    id: &str,
+    is_classic: bool,
+) -> Result<BTreeSet<String>, AdminError> {
+    let ids = vec![id.to_owned()];
+    if is_classic {
+        let request = DescribeGroupsRequest { groups: ids, ..Default::default() };
+        let response = admin.ask_coordinator(KeyType::Group, id, &request, |response| {
+            response.groups.first().map_or(ErrorCode::None, |group| group.error_code)
+        });
+        let members = response.await?.groups.into_iter().flat_map(|group| group.members);
+        return Ok(members.flat_map(|member| classic_topics(&member.member_metadata)).collect());
+    }
+
+    let request = ConsumerGroupDescribeRequest { group_ids: ids, ..Default::default() };
+    let response = admin.ask_coordinator(KeyType::Group, id, &request, |response| {
+        response.groups.first().map_or(ErrorCode::None, |group| group.error_code)
+    });
+    let members = response.await?.groups.into_iter().flat_map(|group| group.members);
+    Ok(members.flat_map(|member| member.subscribed_topic_names).collect())
+}
+
+/// Every `ConsumerProtocolSubscription` begins with its version and its topics. During a rebalance
+/// a member is described without one.
+fn classic_topics(subscription: &Bytes) -> Vec<String> {
+    let plain = Ver { v: 0, flexible: false };
+    let mut reader = Reader::new(subscription);
+    let topics =
+        i16::read(&mut reader, plain).and_then(|_| Vec::<String>::read(&mut reader, plain));
+    topics.unwrap_or_default()
 }
 
 async fn describe_streams_group(admin: &mut Admin, id: &str) -> Result<Group, AdminError> {
@@ -265,7 +345,7 @@ async fn describe_streams_group(admin: &mut Admin, id: &str) -> Result<Group, Ad
         topics.extend(part.source_topics);
         topics.extend(part.repartition_source_topics.into_iter().map(|topic| topic.name));
     }
-    Ok(Group { state: group.group_state, members: group.members.len(), topics, is_share: false })
+    Ok(Group { state: group.group_state, members: group.members.len(), topics, ..Group::default() })
 }
 
 /// The protocol may also be turned off.

@@ -42,9 +42,20 @@ impl Client {
     pub(in crate::cli::dev) async fn topic_names(
         &mut self,
     ) -> Result<BTreeSet<String>, AdminError> {
-        let views = self.views(None).await.map_err(AdminError::usage)?;
-        let topics = views.into_iter().flat_map(|view| view.topics);
-        Ok(topics.filter(|topic| !topic.is_internal).filter_map(|topic| topic.name).collect())
+        self.awaited = "all nodes to know the same topics".to_owned();
+        loop {
+            let mut seen = BTreeSet::new();
+            for view in self.views(None).await.map_err(AdminError::usage)? {
+                let topics = view.topics.into_iter().filter(|topic| !topic.is_internal);
+                seen.insert(topics.filter_map(|topic| topic.name).collect::<BTreeSet<String>>());
+            }
+
+            // A broker may still list a topic that a test has just deleted.
+            if let Some(agreed) = seen.pop_first().filter(|_| seen.is_empty()) {
+                return Ok(agreed);
+            }
+            sleep(POLL).await;
+        }
     }
 
     pub(super) async fn partitions_of(
@@ -177,7 +188,23 @@ impl Client {
         }
     }
 
-    /// Waits until each running replica is compacted up to `ends`. `log_dirs` are by broker.
+    /// Fails if a replica is down. It would come back with its old records, and could then lead.
+    pub(in crate::cli::dev) async fn check_replicas_run(
+        &mut self,
+        topic: &str,
+    ) -> Result<(), AdminError> {
+        let metadata = self.admin.metadata(Some(&[topic].into())).await?;
+        let mut replicas = super::partitions(&metadata).flat_map(|p| &p.replica_nodes);
+        match replicas.find(|id| self.down.contains(*id)) {
+            Some(id) => Err(AdminError::usage(format!(
+                "broker {id} is paused or stopped, so its replica of topic {topic} cannot be \
+                 compacted: resume or restart it first"
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Waits until each replica is compacted up to `ends`. `log_dirs` are by broker.
     pub(in crate::cli::dev) async fn await_compacted(
         &mut self,
         topic: &str,

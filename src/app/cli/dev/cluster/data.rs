@@ -39,6 +39,9 @@ impl Cluster {
     /// Compacts all records that the topic has now, with the nodes' own log cleaner.
     pub(in crate::cli::dev) async fn compact(&mut self, topic: &str) -> Result<(), String> {
         let ends = self.ends_under_policy(topic, "compact").await?;
+        self.administer(REQUEST_TIMEOUT, async |client| client.check_replicas_run(topic).await)
+            .await?;
+
         let running = self.nodes.iter().filter(|node| node.is_running());
         let log_dirs: BTreeMap<_, _> =
             running.map(|node| (node.id(), node.config.log_dirs.clone())).collect();

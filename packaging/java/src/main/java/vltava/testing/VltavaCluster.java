@@ -131,12 +131,12 @@ public final class VltavaCluster implements AutoCloseable {
         }
     }
 
-    /** Waits up to 30 s until the group is stable and has partitions. */
+    /** Waits up to 30 s until the group is stable and has all partitions of its topics. */
     public void awaitAssigned(String group) {
         control.request("awaitAssigned", Map.of("group", group));
     }
 
-    /** Waits until the group is stable, with partitions and with exactly so many members. */
+    /** Waits until the group is stable, with all partitions and with exactly so many members. */
     public void awaitAssigned(String group, int members, Duration timeout) {
         control.request("awaitAssigned", Map.of("group", group, "members", members, "timeoutMs", timeout.toMillis()));
     }

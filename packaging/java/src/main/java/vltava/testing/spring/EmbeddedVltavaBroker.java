@@ -41,6 +41,8 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
     private boolean hasFaults;
     private boolean hasBrokerZero;
     private volatile VltavaCluster cluster;
+    /** From {@link #destroy}, whose exceptions Spring only logs. */
+    private VltavaException unfiredFaults;
 
     /** Takes the arguments of {@code EmbeddedKafkaKraftBroker}. */
     public EmbeddedVltavaBroker(int count, int partitions, String... topics) {
@@ -102,12 +104,7 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
             return;
         }
 
-        try {
-            cluster = BrokerProperties.translate(count, ports, properties).faults(hasFaults).brokerZero(hasBrokerZero).start();
-        } catch (VltavaException error) {
-            throw new IllegalStateException("Failed to start test Kafka cluster: " + error.getMessage(), error);
-        }
-
+        cluster = BrokerProperties.translate(count, ports, properties).faults(hasFaults).brokerZero(hasBrokerZero).start();
         try {
             topics.forEach(topic -> cluster.createTopic(topic, partitions, count, Map.of()));
         } catch (RuntimeException error) {
@@ -126,6 +123,11 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
     }
 
     synchronized void clearFaults() {
+        VltavaException unreported = unfiredFaults;
+        unfiredFaults = null;
+        if (unreported != null) {
+            throw unreported;
+        }
         if (hasFaults && cluster != null) {
             cluster.clearFaults();
         }
@@ -135,8 +137,13 @@ public final class EmbeddedVltavaBroker implements EmbeddedKafkaBroker {
     public synchronized void destroy() {
         VltavaCluster running = cluster;
         cluster = null;
-        if (running != null) {
-            running.close();
+        try {
+            if (running != null) {
+                running.close();
+            }
+        } catch (VltavaException error) {
+            unfiredFaults = error;
+            throw error;
         }
     }
 

@@ -1,7 +1,9 @@
 package vltava.testing.spring;
 
 import java.util.Collection;
+import java.util.HashSet;
 import java.util.List;
+import java.util.Set;
 import org.springframework.test.context.TestContext;
 import org.springframework.test.context.TestExecutionListener;
 import org.springframework.util.ClassUtils;
@@ -9,9 +11,11 @@ import org.springframework.util.ClassUtils;
 /** Prints the log of the context's brokers after a failed test, and reports the faults that never fired. */
 final class FailureLogListener implements TestExecutionListener {
     private static final String BROKER_INTERFACE = "org.springframework.kafka.test.EmbeddedKafkaBroker";
+    private static final String USED_BROKERS = FailureLogListener.class.getName() + ".brokers";
 
     @Override
     public void afterTestMethod(TestContext test) {
+        usedBrokers(test).addAll(brokers(test));
         if (test.getTestException() != null) {
             for (EmbeddedVltavaBroker broker : brokers(test)) {
                 System.err.println(broker.getCluster().logs());
@@ -22,9 +26,17 @@ final class FailureLogListener implements TestExecutionListener {
     /** A cached context closes only with the JVM, when no test can fail any more. */
     @Override
     public void afterTestClass(TestContext test) {
-        for (EmbeddedVltavaBroker broker : brokers(test)) {
+        Set<EmbeddedVltavaBroker> used = usedBrokers(test);
+        test.removeAttribute(USED_BROKERS);
+        used.addAll(brokers(test));
+        for (EmbeddedVltavaBroker broker : used) {
             broker.clearFaults();
         }
+    }
+
+    /** Those of the class so far. With {@code @DirtiesContext}, each test may have had its own. */
+    private static Set<EmbeddedVltavaBroker> usedBrokers(TestContext test) {
+        return test.computeAttribute(USED_BROKERS, name -> new HashSet<EmbeddedVltavaBroker>());
     }
 
     private static Collection<EmbeddedVltavaBroker> brokers(TestContext test) {
