@@ -2,12 +2,15 @@
 //!
 //! `vltava consume` does not: scripts rely on the Base64 that it prints without a registry.
 
-use std::{net::IpAddr, time::Duration};
+use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 use tokio::{task::JoinSet, time::timeout};
 use vltava_schema::frame::split_frame;
 
-use super::source::{Source, Spans};
+use super::{
+    Connection,
+    source::{Source, Spans},
+};
 use crate::{
     admin::{Admin, AdminError, Bootstrap, ClientProperties, configs::Kind, partitions::EARLIEST},
     base::ErrorCode,
@@ -21,12 +24,19 @@ use crate::{
 
 /// A broker that does not respond must not hold up the partitions of the others for long.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
+const TOPIC_CONFIG: &str = "vltava.registry.topic";
 const DEFAULT_TOPIC: &str = "_schemas";
 /// How many offsets at the end of a partition are sampled. The last can be transaction markers.
 const SAMPLED: i64 = 10;
 
+/// Where the built-in registry is served, and where it stores its schemas.
+pub(super) struct Location {
+    pub(super) url: String,
+    pub(super) topic: String,
+}
+
 pub(super) enum Discovery {
-    Url(String),
+    Found(Location),
     Absent,
     /// There is a registry, but for this reason no address.
     Unreachable(String),
@@ -37,7 +47,7 @@ pub(super) enum Discovery {
 /// `source` is consumed, because a request may be abandoned on its connection.
 pub(super) async fn discover(mut source: Source, properties: &Properties) -> Discovery {
     let why = match ask_brokers(&mut source.admin, properties).await {
-        Ok(url) => return url.map_or(Discovery::Absent, Discovery::Url),
+        Ok(found) => return found.map_or(Discovery::Absent, Discovery::Found),
         Err(e) if e.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
             "finding it needs DescribeConfigs on the cluster".to_owned()
         }
@@ -54,7 +64,7 @@ pub(super) async fn discover(mut source: Source, properties: &Properties) -> Dis
 async fn ask_brokers(
     admin: &mut Admin,
     properties: &Properties,
-) -> Result<Option<String>, AdminError> {
+) -> Result<Option<Location>, AdminError> {
     // Older brokers cannot list the fenced ones.
     let cluster = match Box::pin(admin.describe_cluster(true)).await {
         Ok(cluster) => cluster,
@@ -76,7 +86,7 @@ async fn ask_brokers(
 async fn ask_broker(
     broker: DescribeClusterBroker,
     properties: Properties,
-) -> Result<Option<String>, AdminError> {
+) -> Result<Option<Location>, AdminError> {
     let id = broker.broker_id.to_string();
     let down = || AdminError::usage(format!("broker {id}, which may serve it, does not respond"));
     if broker.is_fenced {
@@ -87,9 +97,56 @@ async fn ask_broker(
     let properties = ClientProperties::of(properties).map_err(AdminError::Usage)?;
     let mut admin = Admin::new(&address, properties)?.silent();
     let configs = timeout(BROKER_TIMEOUT, Box::pin(admin.configs(Kind::Broker, &id, false))).await;
+    let configs = configs.map_err(|_| down())??;
 
-    let listener = configs.map_err(|_| down())??.into_iter().find(|entry| entry.name == LISTENER);
-    Ok(listener.and_then(|entry| url_of(entry.value?.trim(), &broker.host)))
+    let value = |name: &str| {
+        let entry = configs.iter().find(|entry| entry.name == name)?;
+        entry.value.as_ref().map(|value| value.trim().to_owned())
+    };
+    let topic = value(TOPIC_CONFIG).unwrap_or_else(|| DEFAULT_TOPIC.to_owned());
+    let url = value(LISTENER).and_then(|listener| url_of(&listener, &broker.host));
+    Ok(url.map(|url| Location { url, topic }))
+}
+
+/// Whether the registry's own topic, `store`, proves that `topic` has no subject. That needs neither
+/// the registry's port nor credentials for it, which a user of plain topics may not have.
+pub(super) async fn lacks_subjects(
+    topic: &str,
+    store: &str,
+    connection: &Connection,
+    properties: &Properties,
+) -> Result<bool, String> {
+    // The first schema creates it.
+    let mut admin = Source::open(topic, connection, properties).await?.admin;
+    let names = BTreeSet::from([store]);
+    let known = Box::pin(admin.metadata(Some(&names))).await.map_err(|e| e.to_string())?;
+    if known.topics.iter().any(|found| found.error_code == ErrorCode::UnknownTopicOrPartition) {
+        return Ok(true);
+    }
+
+    let mut source = Source::open(store, connection, properties).await?;
+    let partitions: Vec<_> = (0..source.partitions).collect();
+    let starts = source.offsets(&partitions, Some(EARLIEST)).await?;
+    let ends = source.offsets(&partitions, None).await?;
+
+    // The keys are JSON, in which the name of a topic has no escapes.
+    let subjects = ["key", "value"].map(|part| format!("\"{topic}-{part}\""));
+    for (index, end) in ends {
+        let mut next = starts[&index];
+        while next < end {
+            for part in source.fetch(&Spans::from([(index, next..end)])).await? {
+                for message in part.messages() {
+                    let key = message.map_err(|e| e.to_string())?.record.key;
+                    let key = String::from_utf8_lossy(key.unwrap_or_default());
+                    if subjects.iter().any(|subject| key.contains(subject.as_str())) {
+                        return Ok(false);
+                    }
+                }
+                next = part.next;
+            }
+        }
+    }
+    Ok(true)
 }
 
 fn in_brackets(host: &str) -> String {

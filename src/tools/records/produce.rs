@@ -15,7 +15,7 @@ use vltava_schema::frame::Part;
 
 use super::{
     Connection,
-    discovery::{Discovery, discover},
+    discovery::{Discovery, discover, lacks_subjects},
     encoder::{Choice, Encoder},
     execute,
     input::{self, Lines},
@@ -220,7 +220,17 @@ async fn find_registry(
     }
 
     match discover(Source::open(topic, connection, properties).await?, properties).await {
-        Discovery::Url(url) => Remote::open(Some(&url), properties).map(Some),
+        Discovery::Found(location) => {
+            let registry = Remote::open(Some(&location.url), properties)?;
+            if registry.get::<serde_json::Value>("/schemas/types").is_ok() {
+                return Ok(Some(registry));
+            }
+
+            // Otherwise the first line that may need a schema reports why the registry has failed.
+            let proof = lacks_subjects(topic, &location.topic, connection, properties);
+            let is_plain = Box::pin(proof).await == Ok(true);
+            Ok((!is_plain).then_some(registry))
+        }
         Discovery::Unreachable(why) if *value_schema != Choice::None => {
             Err(format!("{topic} may need a schema, but the registry was not found: {why}. {FIX}."))
         }
