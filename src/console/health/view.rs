@@ -85,6 +85,7 @@ impl Health {
             Some(d) if !d.problems.is_empty() => ("bad", count(d.problems.len(), "problem")),
             Some(_) if !is_calm || !is_backed_up => ("bad", "needs attention".to_owned()),
             Some(d) if !d.unchecked.is_empty() => ("unknown", "not fully checked".to_owned()),
+            Some(_) if self.backup == Backup::NoPoint => ("unknown", "not backed up".to_owned()),
             Some(_) => ("good", "no problem found".to_owned()),
         };
         html! { span class=(class) { (text) } }
@@ -167,6 +168,7 @@ mod tests {
         assert!(!render(Some(timed_out), Backup::Off, true).contains(WELL));
         assert!(!render(passed(), Backup::Off, false).contains(WELL));
         assert!(!render(passed(), late, true).contains(WELL));
+        assert!(!render(passed(), Backup::NoPoint, true).contains(WELL));
     }
 
     #[test]
