@@ -31,7 +31,8 @@ pub(super) fn as_encoded(of: &Type, value: &Node) -> Result<Option<Node>, String
             let precision = property("precision").unwrap_or(38);
             let scale = property("scale").unwrap_or(0);
             let bytes = read_decimal(text, precision, scale).and_then(|n| pad(n, &of.kind));
-            bytes.map(latin1).ok_or(format!("decimal with precision {precision} and scale {scale}"))
+            let expected = || format!("decimal with precision {precision} and scale {scale}");
+            bytes.map(latin1).ok_or_else(expected)
         }
         (Kind::Bytes | Kind::Fixed(_), Node::String(text)) => {
             STANDARD.decode(text).map(latin1).map_err(|_| "Base64".to_owned())
