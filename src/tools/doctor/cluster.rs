@@ -88,7 +88,7 @@ pub(super) async fn ask(
     out: &mut Vec<Finding>,
 ) -> Result<(), AdminError> {
     let all = client.describe_cluster(true).await?.brokers;
-    let running: Vec<_> = all.iter().filter(|b| !b.is_fenced).map(|b| b.broker_id).collect();
+    let mut running: Vec<_> = all.iter().filter(|b| !b.is_fenced).map(|b| b.broker_id).collect();
     let responding = examine_brokers(client, &all, out).await;
     let ids: Vec<_> = responding.iter().map(|broker| broker.broker_id).collect();
     out.extend(super::reports::examine(client, &responding).await);
@@ -110,6 +110,12 @@ pub(super) async fn ask(
     let check = Check { subject: "the topics", needs: "Describe on them" };
     let Some(found) = check.conclude(found, out) else { return Ok(()) };
     let names: Vec<String> = found.keys().cloned().collect();
+
+    // A frozen broker is fenced while the checks wait for it, and must not pass for a lost disk.
+    let has_offline = found.values().flat_map(|topic| &topic.partitions).any(|p| p.leader_id < 0);
+    if has_offline && let Ok(now) = Box::pin(client.describe_cluster(true)).await {
+        running.retain(|id| now.brokers.iter().any(|b| b.broker_id == *id && !b.is_fenced));
+    }
 
     // Apache Kafka's brokers have these keys too.
     if let Some(broker) = responding.first().or_else(|| all.iter().find(|b| !b.is_fenced)) {
