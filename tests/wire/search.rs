@@ -132,6 +132,11 @@ fn a_comparison_without_sense_is_an_error() {
         assert!(finds("json", query, ORDER).unwrap_err().contains("Cannot compare"), "{query}");
     }
 
+    let mut search = Search::new("t", "total > 2026-01-31", "json", "", "").unwrap();
+    assert_eq!(examine(&mut search, br#"{"total":0}"#), Ok(false));
+    assert!(examine(&mut search, ORDER.as_bytes()).is_err());
+    assert!(search.check_comparisons().is_err(), "a zero does not make it a time");
+
     // One odd record is not the query's fault.
     let mut search = Search::new("t", "total > 800", "json", "", "").unwrap();
     assert!(examine(&mut search, br#"{"total":"many"}"#).is_err());

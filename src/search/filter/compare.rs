@@ -157,6 +157,11 @@ impl Test {
         }))
     }
 
+    /// Zero can be a time, but does not show that its field holds times.
+    pub(super) fn proves_nothing(&self, value: Value<'_>) -> bool {
+        matches!(self.typed, Typed::Time(_)) && matches!(value, Value::Json(b"0" | b"0.0"))
+    }
+
     fn compare_string(&self, text: &str) -> Result<Ordering, Kind> {
         let found = Typed::of(text);
         let as_text = text.cmp(&self.text);

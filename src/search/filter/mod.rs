@@ -94,9 +94,11 @@ struct Trial<'a> {
 impl Visitor for Trial<'_> {
     fn visit(&mut self, index: usize, value: Value<'_>) {
         let test = self.clauses[index].test.as_ref();
+        let is_vague = test.is_some_and(|test| test.proves_nothing(value));
+        let fitting = if is_vague { Fit::Empty } else { Fit::Right };
         let (truth, fit) = match test.map_or(Ok(Some(true)), |test| test.apply(value)) {
-            Ok(Some(true)) => (Truth::Yes, Fit::Right),
-            Ok(Some(false)) => (Truth::No, Fit::Right),
+            Ok(Some(true)) => (Truth::Yes, fitting),
+            Ok(Some(false)) => (Truth::No, fitting),
             Ok(None) => (Truth::No, Fit::Empty),
             Err(kind) if test.is_some_and(|test| test.operator.orders()) => {
                 (Truth::Unknown(index, kind), Fit::Wrong(kind))
