@@ -175,9 +175,16 @@ async fn read_record(
         }
     };
 
-    let copy = copy.map_err(|why: String| invalid(&why))?;
+    let mut copy = copy.map_err(|why: String| invalid(&why))?;
     if copy.size() > RECORD_BYTES_MAX {
         return Err(invalid("only records up to 1 MiB can be edited"));
+    }
+
+    // The form reports a topic that is hidden or missing.
+    if viewer.sees_topic(&copy.topic)
+        && let Ok(target) = Box::pin(cluster.topic(&copy.topic)).await
+    {
+        copy.fit(target.partitions.len());
     }
     Ok((copy, note))
 }
