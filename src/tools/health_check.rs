@@ -1,14 +1,7 @@
 //! Asks a node on this machine whether it is well, as its own configuration says where it listens,
 //! and creates its initial topics the same way.
 
-use std::{
-    io,
-    os::{
-        linux::net::SocketAddrExt as _,
-        unix::net::{SocketAddr, UnixDatagram},
-    },
-    time::Duration,
-};
+use std::{io, time::Duration};
 
 use super::{
     admin::{self, Admin, AdminError, Bootstrap, ClientProperties},
@@ -18,6 +11,7 @@ use crate::{
     base::ErrorCode,
     config::{SecurityProtocol, ServerConfig, load::container::InitialTopic},
     net::steps,
+    os::marker::Marker,
     wire::api::topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest},
 };
 
@@ -34,23 +28,22 @@ pub fn ask(config: &ServerConfig) -> Result<(), String> {
     if Unapplied::exists(config) { Err(Unapplied::NOTICE.to_owned()) } else { Ok(()) }
 }
 
-/// Held by a broker until its `vltava.apply.dir` is applied. It is an abstract socket, which the health
-/// check's process can see, needs no writable directory, and does not outlive a killed node.
+/// Held by a broker until its `vltava.apply.dir` is applied. The health check's process can see it.
 #[derive(Debug)]
 pub struct Unapplied {
-    _socket: UnixDatagram,
+    _marker: Marker,
 }
 
 impl Unapplied {
     /// What the probes say meanwhile.
     pub const NOTICE: &str = "vltava.apply.dir is not applied yet; the node's log has any error";
 
-    fn address(config: &ServerConfig) -> io::Result<SocketAddr> {
+    fn name(config: &ServerConfig) -> String {
         let first = config
             .listeners
             .first()
             .map(|l| format!("{}-{:.60}", l.endpoint.port, l.endpoint.host));
-        SocketAddr::from_abstract_name(format!("vltava-apply-{}", first.unwrap_or_default()))
+        format!("vltava-apply-{}", first.unwrap_or_default())
     }
 
     /// The directory that this node applies.
@@ -63,15 +56,13 @@ impl Unapplied {
     /// # Errors
     /// Another node has the same listener.
     pub fn hold(config: &ServerConfig) -> io::Result<Self> {
-        Ok(Self { _socket: UnixDatagram::bind_addr(&Self::address(config)?)? })
+        Ok(Self { _marker: Marker::hold(&Self::name(config))? })
     }
 
     /// Whether the node of `config` holds it.
     #[must_use]
     pub fn exists(config: &ServerConfig) -> bool {
-        let connect = || UnixDatagram::unbound()?.connect_addr(&Self::address(config)?);
-        Self::dir(config).is_some()
-            && !connect().is_err_and(|e| e.kind() == io::ErrorKind::ConnectionRefused)
+        Self::dir(config).is_some() && Marker::is_held(&Self::name(config))
     }
 }
 
