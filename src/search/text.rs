@@ -180,14 +180,16 @@ pub(crate) fn fold_case(bytes: &[u8]) -> Vec<u8> {
         let mut rest = chunk.valid();
         while let Some(at) = rest.bytes().position(|byte| !byte.is_ascii()) {
             let mut chars = rest[at..].chars();
-            // These two share their capital with another small letter.
-            let lower = match chars.next().unwrap_or_default() {
-                'ς' => 'σ',
-                'ı' => 'i',
-                other => other.to_lowercase().next().unwrap_or(other),
+            let mut buffer = [0; 4];
+            // These share their capitals with other small letters.
+            let lower: &str = match chars.next().unwrap_or_default() {
+                'ς' => "σ",
+                'ı' => "i",
+                'ß' | 'ẞ' => "ss",
+                other => other.to_lowercase().next().unwrap_or(other).encode_utf8(&mut buffer),
             };
             folded.extend(&rest.as_bytes()[..at]);
-            folded.extend(lower.encode_utf8(&mut [0; 4]).as_bytes());
+            folded.extend(lower.as_bytes());
             rest = chars.as_str();
         }
         folded.extend(rest.as_bytes());

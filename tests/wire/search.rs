@@ -185,6 +185,7 @@ fn text_is_found_in_any_case_and_through_escapes() {
         ("vltava!", "vltava", false),
         ("šárka", "ŠÁRKA", true),
         ("ΟΔΟΣ", "οδος", true),
+        ("STRASSE", "Straße", true),
         ("PLZEŇ/🍺 \"a", r#""Plze\u0148\/\ud83c\udf7a \"a\"""#, true),
         ("ň", r"\\u0148 \ud83c \u014", false),
     ] {
