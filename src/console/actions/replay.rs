@@ -175,6 +175,13 @@ async fn preview(call: &mut Call<'_>, selection: Selection) -> Result<Outcome, A
         return Err(AdminError::Usage(none + &skipped.unwrap_or_default()));
     }
 
+    let mut offline = Vec::new();
+    for name in plan.targets.keys() {
+        let topic = call.topic(name).await?;
+        let leaderless = topic.partitions.iter().filter(|p| p.leader_id < 0);
+        offline.extend(leaderless.map(|p| format!("{name}-{}", p.partition_index)));
+    }
+
     let targets = table([Text("To the topic"), Number("Records")], &plan.targets, |(name, to)| {
         [Cell::text(name), Cell::integer(to.records)]
     });
@@ -184,6 +191,10 @@ async fn preview(call: &mut Call<'_>, selection: Selection) -> Result<Outcome, A
             ", and none that arrive from now on."
         }
         @if let Some(text) = skipped { p.notice { (text) } }
+        @if let Some(first) = offline.first() { p.notice {
+            "The target has " (count(offline.len(), "offline partition")) ", such as " (first)
+            ". A record for one stops the replay midway, and a second replay duplicates the others."
+        } }
         @if unstable > 0 { p.notice {
             "A transaction is open: the last " (number(unstable)) " offsets are left out."
         } }
