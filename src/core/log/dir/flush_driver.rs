@@ -305,7 +305,7 @@ fn is_volume_quiet(taken: &[Asked]) -> bool {
 fn run_all(taken: Vec<Asked>, whole: bool) {
     let synced = whole && ticket(&taken).is_some_and(|t| t.dir().sync_volume());
     for (_, jobs) in taken {
-        if synced {
+        if synced && jobs.iter().all(|job| job.ticket.is_on_volume()) {
             for job in jobs {
                 let outcome = job.ticket.offline();
                 (job.done)(outcome);

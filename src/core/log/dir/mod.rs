@@ -20,6 +20,7 @@ pub(super) mod shelf;
 pub(super) mod space;
 mod stall;
 pub(super) mod state;
+mod sync_driver;
 mod tail;
 mod volume;
 
@@ -29,7 +30,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -108,6 +109,8 @@ pub struct LogDir {
     volume_failed: AtomicBool,
     /// Of two syncs at once, only one would be told.
     volume_syncing: blocking::Mutex<()>,
+    /// The threads that help a flush now.
+    sync_helpers: AtomicUsize,
     offline: OnceLock<String>,
     is_copy: AtomicBool,
     room: Room,
@@ -171,6 +174,7 @@ impl LogDir {
             next_log_id: AtomicU64::new(0),
             stored: blocking::Mutex::default(),
             volume_syncing: blocking::Mutex::default(),
+            sync_helpers: AtomicUsize::new(0),
             journal: Journal::default(),
             holds: Holds::default(),
             manifest_turn: blocking::Mutex::default(),

@@ -1,6 +1,6 @@
 //! When one sync of the whole file system replaces those of many logs.
 
-use std::sync::atomic::Ordering;
+use std::{collections::BTreeSet, path::PathBuf, sync::atomic::Ordering};
 
 use super::{LogDir, MANY_LOGS, stall::Kind};
 use crate::base::{Mutant, mutant};
@@ -24,6 +24,18 @@ impl LogDir {
     pub fn prefers_volume_sync(&self, logs: usize) -> bool {
         let is_usable = self.volume.is_some() && !self.volume_failed.load(Ordering::Acquire);
         (logs >= MANY_LOGS && is_usable) || (logs >= WHOLE_FROM && self.is_volume_quiet())
+    }
+
+    /// Whether [`LogDir::sync_volume`] covers these files and directories. Operators link partitions
+    /// to other disks.
+    pub(in crate::log) fn is_on_volume<'a>(
+        &self,
+        paths: impl Iterator<Item = &'a PathBuf>,
+    ) -> bool {
+        let below = paths.filter_map(|path| path.strip_prefix(&self.path).ok()?.iter().next());
+        let own = self.fs.device(&self.path);
+        let is_own = |name| self.fs.device(&self.path.join(name)) == own;
+        below.collect::<BTreeSet<_>>().into_iter().all(is_own)
     }
 
     /// Makes all durable that was written in the directory. False if a write failed, perhaps one of

@@ -5,25 +5,12 @@
 //! point on. So the recovery point never passes a closed segment whose indexes are not durable,
 //! nor a leader epoch that the epoch file does not tell.
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{path::PathBuf, sync::Arc};
 
 use super::{Home, Log, Presence};
 use crate::{
-    base::{
-        Mutant, Now, Offset, mutant,
-        ports::{File, OpenMode},
-    },
-    log::{
-        dir::LogDir,
-        error::{LogError, is_missing},
-        files::FileRef,
-        names,
-        segment::Segment,
-    },
+    base::{Now, Offset},
+    log::{dir::LogDir, error::LogError, files::FileRef, names, segment::Segment},
 };
 
 /// What a flush covers.
@@ -90,6 +77,11 @@ impl FlushTicket {
         self.files.is_empty() && self.folders.is_empty()
     }
 
+    /// Whether a sync of the directory's file system covers it.
+    pub(in crate::log) fn is_on_volume(&self) -> bool {
+        self.dir.is_on_volume(self.files.iter().map(|file| &file.path).chain(&self.folders))
+    }
+
     pub(in crate::log) fn files(&self) -> &[Unsynced] {
         &self.files
     }
@@ -105,61 +97,6 @@ impl FlushTicket {
     /// The mark, unless the directory is offline.
     pub(in crate::log) fn offline(&self) -> Result<FlushMark, LogError> {
         self.dir.check().map(|()| self.mark)
-    }
-}
-
-impl LogDir {
-    /// Syncs these. A failure takes the directory offline.
-    pub(in crate::log) fn sync_files(
-        &self,
-        files: &[Unsynced],
-        folders: &[PathBuf],
-    ) -> Result<(), LogError> {
-        self.check()?;
-        let mut folders: Vec<&Path> = folders.iter().map(PathBuf::as_path).collect();
-        for Unsynced { path, file } in files {
-            if !mutant(Mutant::HeldUnsynced) {
-                self.holds.write_out(path).map_err(|e| self.fault("writing", path, e))?;
-            }
-            let cached =
-                self.files().get(&mut file.clone(), || Err(io::ErrorKind::NotFound.into()));
-            let file = match cached.or_else(|_| self.fs().open(path, OpenMode::ReadWrite)) {
-                // It was deleted meanwhile, and a crash must not bring it back unsynced.
-                Err(e) if is_missing(&e) => {
-                    let folder = path.parent().filter(|folder| !folders.contains(folder));
-                    folders.extend(folder);
-                    continue;
-                }
-                opened => opened.map_err(|e| self.fatal("opening a file in", e))?,
-            };
-            self.sync_file(&*file)?;
-        }
-        for folder in folders {
-            match self.fs().sync_dir(folder) {
-                // The partition was deleted or moved meanwhile: nobody rests on its entries
-                // (KAFKA-15391).
-                Err(e)
-                    if is_missing(&e)
-                        && folder != self.path()
-                        && !mutant(Mutant::FlushAfterDeletion) => {}
-                done => done.map_err(|e| self.fatal("syncing", e))?,
-            }
-        }
-        Ok(())
-    }
-
-    pub(in crate::log) fn sync_file(&self, file: &dyn File) -> Result<(), LogError> {
-        match file.sync() {
-            Err(_) if mutant(Mutant::RetryFailedSync) && file.sync().is_ok() => Ok(()),
-            done => done.map_err(|e| self.fatal("syncing a file in", e)),
-        }
-    }
-
-    /// Even a full disk is final here: what was written before can be lost.
-    pub(in crate::log) fn fatal(&self, doing: &str, e: io::Error) -> LogError {
-        let context = format!("{doing} {}", self.path().display());
-        self.fail(format!("{context}: {e}"));
-        LogError::Io { context, source: e }
     }
 }
 
@@ -231,6 +168,14 @@ impl Log {
     pub fn flush_ticket_closed(&mut self) -> Result<Option<FlushTicket>, LogError> {
         let active = self.segments.last().map_or(self.end, |s| s.base);
         self.ticket(active)
+    }
+
+    /// What to sync so that the batches below `upto` are durable; `None` if they are.
+    pub(in crate::log) fn flush_ticket_below(
+        &mut self,
+        upto: Offset,
+    ) -> Result<Option<FlushTicket>, LogError> {
+        if upto <= self.flushed { Ok(None) } else { self.ticket_of(upto, Scope::Batches) }
     }
 
     /// Takes note of a ticket that was synced.
@@ -387,7 +332,7 @@ impl Log {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
+    use std::{io, path::Path};
 
     use super::*;
     use crate::base::ports::Fs;

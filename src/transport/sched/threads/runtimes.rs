@@ -31,7 +31,7 @@ const CONTROL_BLOCKING_THREADS: usize = 16;
 const BLOCKED_ELSEWHERE: usize = 16;
 /// Threads with a fixed job, such as syncing, monitoring and scrubbing.
 const FIXED_PER_NODE: usize = 12;
-const FIXED_PER_DIRECTORY: usize = 16;
+const FIXED_PER_DIRECTORY: usize = 31;
 /// A very short session must not make a pause look like a hang.
 const STUCK_AFTER_MIN: Duration = Duration::from_secs(3);
 

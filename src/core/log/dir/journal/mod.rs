@@ -223,12 +223,12 @@ impl LogDir {
     fn sync_segments(&self, segments: &[Unsynced]) -> Result<(), LogError> {
         let is_whole = segments.len() >= MANY_LOGS && self.prefers_volume_sync(segments.len());
         if !(is_whole && self.sync_volume()) {
-            return self.sync_files(segments, &[]);
+            return self.sync_files_in_turn(segments);
         }
         // Operators link partitions to other disks.
         let own = self.fs.device(&self.path);
         let linked = segments.iter().filter(|segment| self.fs.device(&segment.path) != own);
-        self.sync_files(&linked.cloned().collect::<Vec<_>>(), &[])
+        self.sync_files_in_turn(&linked.cloned().collect::<Vec<_>>())
     }
 
     fn create_journal(&self, file_bytes: u64) -> Result<(), LogError> {

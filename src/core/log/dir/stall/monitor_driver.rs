@@ -80,6 +80,11 @@ impl Monitor {
         self.transitions.load(Ordering::Acquire) % 2 == 1
     }
 
+    /// False in the simulation and in tools, where everything happens on the caller's thread.
+    pub(in crate::log::dir) fn has_threads(&self) -> bool {
+        self.enabled.load(Ordering::Relaxed)
+    }
+
     /// Runs a file operation on this thread.
     pub(in crate::log::dir) fn track<T>(&self, kind: Kind, mut operation: impl FnMut() -> T) -> T {
         if !self.enabled.load(Ordering::Relaxed) {
