@@ -238,7 +238,7 @@ impl Shared {
             if partition.log.config().max_compaction_lag_ms < i64::MAX {
                 // An idle log would exceed its lag until the next retention check, which also
                 // reports a failure.
-                _ = partition.log.roll_if_due(now);
+                _ = partition.roll_if_due(now);
             }
             let dirt = partition.log.dirt(high_watermark, now);
             drop(partition);

@@ -222,8 +222,8 @@ fn write_manifest(table: &ReplicaTable, dir: usize, durable: bool) {
 pub fn retention_of(table: &ReplicaTable, slot: &Slot) {
     let now = table.clock.now();
     let Ok(mut partition) = slot.lock_for_io() else { return };
-    let rolled = partition.log.rest_if_idle(now).and_then(|()| partition.log.roll_if_due(now));
-    let expired = rolled.and_then(|_| match partition.log.is_cleaning() {
+    let rolled = partition.log.rest_if_idle(now).and_then(|()| partition.roll_if_due(now));
+    let expired = rolled.and_then(|()| match partition.log.is_cleaning() {
         true => Ok(None),
         false => partition.delete_expired(now),
     });

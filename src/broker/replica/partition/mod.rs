@@ -255,6 +255,12 @@ impl Partition {
         self.rolled || self.log.flush_due(now)
     }
 
+    /// Rolls by time. As after any roll, a flush of the closed segment is then due.
+    pub(super) fn roll_if_due(&mut self, now: Now) -> Result<(), LogError> {
+        self.rolled |= self.log.roll_if_due(now)?;
+        Ok(())
+    }
+
     /// Begins a flush; `None` if there is nothing to flush or one is under way, which is then
     /// followed by another.
     pub fn begin_flush(&mut self) -> Option<FlushTicket> {

@@ -75,20 +75,20 @@ fn headers(log: &mut Log) -> Vec<BatchHeader> {
 }
 
 /// Appends what `batch` holds; gives its base offset.
-fn put(log: &mut Log, batch: BatchBuilder, ms: i64) -> Offset {
+pub(super) fn put(log: &mut Log, batch: BatchBuilder, ms: i64) -> Offset {
     let bytes = batch.leader_epoch(1).finish();
     let header = BatchHeader::read(&bytes).unwrap();
     log.append_leader(&bytes, &header, 1, Origin::Client(None), at(ms)).unwrap().base_offset
 }
 
-fn one(key: &str, value: Option<&[u8]>, ms: i64) -> BatchBuilder {
+pub(super) fn one(key: &str, value: Option<&[u8]>, ms: i64) -> BatchBuilder {
     let mut batch = BatchBuilder::default();
     batch.append(ms, Some(key.as_bytes()), value, &[]).unwrap();
     batch
 }
 
 /// Ends the segment, so that everything so far may be cleaned.
-fn roll(log: &mut Log, ms: i64) {
+pub(super) fn roll(log: &mut Log, ms: i64) {
     let end = log.log_end_offset();
     log.roll(end, at(ms)).unwrap();
 }

@@ -21,5 +21,7 @@ mod empty_test;
 pub(super) mod map;
 pub(super) mod pass;
 pub(super) mod plan;
+#[cfg(test)]
+mod power_cut_test;
 mod txns;
 pub(super) mod write;

@@ -157,7 +157,20 @@ impl<'a, W: Ward> Cleaning<'a, W> {
         self.unless_aborted(done)
     }
 
+    /// A record is removed because a newer one exists, and recovery takes offsets that are missing
+    /// in the cleaned part for compacted. Both are wrong if a power cut can still take that part.
+    fn sync_sources(&self) -> Result<(), CleanError> {
+        let ticket = self.ward.with(|log| match self.work.is_aborted() {
+            true => Ok(None),
+            false => log.flush_ticket_below(self.work.dirt.upto),
+        });
+        ticket?.map(|ticket| ticket.sync()).transpose()?;
+        Ok(())
+    }
+
     fn index_all(&mut self) -> Result<(), CleanError> {
+        self.sync_sources()?;
+
         let (from, upto) = (self.work.dirt.first_dirty, self.work.dirt.upto);
         // Twice as many slots as there can be keys keep searches short.
         let keys = usize::try_from(upto - from).unwrap_or(0);

@@ -1,0 +1,38 @@
+//! A power cut after a cleaning of segments that nobody had synced.
+
+use std::sync::Arc;
+
+use super::clean_test::{clean, compacting, newest, one, put, roll, rows, terms};
+use crate::{
+    base::TopicPartition,
+    log::{
+        Log, LogInit, Recovery,
+        fixture::{at, dir, new_log, sim},
+    },
+};
+
+#[test]
+fn every_key_of_the_cleaned_part_survives() {
+    for seed in 0..20 {
+        let fs = sim(seed);
+        let mut log = new_log(&fs, &compacting());
+        put(&mut log, one("updated", Some(&[1; 3000]), 1), 1);
+        log.flush(at(1)).unwrap();
+        // This segment loses no record, so the cleaner does not write it again.
+        put(&mut log, one("updated", Some(&[2; 3000]), 2), 2);
+        put(&mut log, one("other", Some(&[3; 1000]), 3), 3);
+        roll(&mut log, 3);
+        let (mut log, _) = clean(log, terms(4));
+
+        let init = LogInit {
+            tp: TopicPartition::new("t", 0),
+            topic_id: None,
+            config: Arc::new(compacting()),
+            log_start: 0,
+            first_dirty: log.first_dirty(),
+            recovery: Recovery::Unclean { recovery_point: 0 },
+        };
+        let mut recovered = Log::open(dir(&fs.crash()), init, at(5)).unwrap();
+        assert_eq!(newest(&rows(&mut recovered)), newest(&rows(&mut log)), "seed {seed}");
+    }
+}
