@@ -97,6 +97,26 @@ fn a_flipped_epoch_is_found_without_a_neighbour_of_the_same_epoch() {
 }
 
 #[test]
+fn a_flip_in_the_last_batch_is_truncated_where_a_power_cut_has_left_no_evidence() {
+    let last =
+        |offset, epoch| [segment(&[0, 0]), Batch::of(1, 10, 0).at(offset, epoch).bytes()].concat();
+    let end = |bytes: &[u8]| {
+        recover(&[(SEGMENT, bytes)], Expected::default()).into_inner().log_end_offset()
+    };
+    assert_eq!(end(&last(2, 1 << 15)), 2);
+    assert_eq!(end(&last(2, 4)), 3, "four elections");
+    assert_eq!(end(&last(2 + (1 << 16), 0)), 2);
+}
+
+#[test]
+fn metadata_that_is_older_than_the_log_refutes_no_epoch() {
+    let written = [0, 0, 2];
+    let expected = Expected { epoch_max: Some(1), writes_survived: true, ..manifest(&written) };
+    let log = recover(&[(SEGMENT, &segment(&written))], expected);
+    assert!(corrupt_offsets(&log).is_empty());
+}
+
+#[test]
 fn a_flipped_epoch_file_makes_no_batch_corrupt() {
     let written = [0, 2, 3, 3, 7];
     let text = *b"0\n4\n0 0\n2 1\n3 2\n7 4\n";

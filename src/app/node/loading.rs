@@ -349,13 +349,11 @@ fn made_durable(
     mut log: Log,
     settings: &PartitionSettings,
 ) -> Result<Log, LogError> {
-    if settings.durable()
-        && let Some(ticket) = log.flush_ticket()?
-    {
-        let mark = ticket.sync()?;
-        log.flushed(mark, table.clock.now());
+    match settings.durable().then(|| log.flush(table.clock.now())) {
+        // The flush stays due, and is repeated every second.
+        None | Some(Ok(()) | Err(LogError::Full(_))) => Ok(log),
+        Some(Err(e)) => Err(e),
     }
-    Ok(log)
 }
 
 impl Home<'_> {

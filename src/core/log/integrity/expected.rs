@@ -222,6 +222,25 @@ impl Manifest {
     ) -> Result<(), LogError> {
         dir.check()?;
         let _turn = blocking::lock(&dir.manifest_turn);
+        let (path, text) = (dir.path().join(MANIFEST), Self::text(dir, logs));
+        if durable {
+            return dir.write_atomic(&path, &text);
+        }
+        // Comparing with the file keeps an idle directory idle, and replaces a corrupt manifest.
+        if dir.read_text(&path, CHECKPOINT_BYTES_MAX)?.is_some_and(|old| old == text) {
+            return Ok(());
+        }
+        let tmp = path.with_extension("tmp");
+        let written = dir
+            .fs()
+            .open(&tmp, OpenMode::Truncate)
+            .and_then(|f| f.write_all_at(&[text.as_bytes()], 0));
+        written
+            .and_then(|()| dir.fs().rename(&tmp, &path))
+            .map_err(|e| dir.fault("writing", &path, e))
+    }
+
+    fn text(dir: &LogDir, logs: &[(TopicPartition, ManifestEntry)]) -> String {
         let cache_id = dir.fs().cache_id(dir.path()).unwrap_or_default();
         let mut body = format!("{cache_id}{}\n", label(dir));
         for (TopicPartition { topic, partition }, entry) in logs {
@@ -245,22 +264,21 @@ impl Manifest {
                  {compact} {preallocate}{epoch}{summarized}"
             );
         }
-        let (path, text) = (dir.path().join(MANIFEST), checksummed(&body));
-        if durable {
-            return dir.write_atomic(&path, &text);
-        }
-        // Comparing with the file keeps an idle directory idle, and replaces a corrupt manifest.
-        if dir.read_text(&path, CHECKPOINT_BYTES_MAX)?.is_some_and(|old| old == text) {
-            return Ok(());
-        }
-        let tmp = path.with_extension("tmp");
-        let written = dir
-            .fs()
-            .open(&tmp, OpenMode::Truncate)
-            .and_then(|f| f.write_all_at(&[text.as_bytes()], 0));
-        written
-            .and_then(|()| dir.fs().rename(&tmp, &path))
-            .map_err(|e| dir.fault("writing", &path, e))
+        checksummed(&body)
+    }
+
+    /// Replaces the manifest by a shorter one, which needs no free space. A crash can leave a mix of
+    /// both, which fails its checksum and so expects nothing.
+    fn overwrite(dir: &LogDir, logs: &[(TopicPartition, ManifestEntry)]) -> Result<(), LogError> {
+        let _turn = blocking::lock(&dir.manifest_turn);
+        let (path, text) = (dir.path().join(MANIFEST), Self::text(dir, logs));
+        let fault = |e| dir.fault("writing", &path, e);
+
+        let file = dir.fs().open(&path, OpenMode::ReadWrite).map_err(fault)?;
+        file.set_len(text.len() as u64).map_err(fault)?;
+        file.write_all_at(&[text.as_bytes()], 0).map_err(fault)?;
+        dir.sync_file(&*file)?;
+        dir.sync_dir(dir.path())
     }
 
     /// The first line of the manifest of `dir`, and the others.
@@ -307,7 +325,11 @@ impl Manifest {
         let text = dir.read_text(&dir.path().join(MANIFEST), CHECKPOINT_BYTES_MAX)?;
         let Some(manifest) = text.and_then(|text| Self::parse(&text, None)) else { return Ok(()) };
         let kept: Vec<_> = manifest.logs.into_iter().filter(|(tp, _)| !logs.contains(tp)).collect();
-        Self::write(dir, &kept, true)
+        match Self::write(dir, &kept, true) {
+            // Replicas are moved away because their disk is full.
+            Err(LogError::Full(_)) => Self::overwrite(dir, &kept),
+            done => done,
+        }
     }
 
     /// Whether the file was read. If not, only a clean shutdown tells what the logs must hold.

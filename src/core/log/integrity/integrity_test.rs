@@ -52,14 +52,14 @@ fn history(log: &mut Log, rounds: Range<i32>) {
     }
 }
 
-fn replica() -> (SimFs, RefCell<Log>) {
+pub(super) fn replica() -> (SimFs, RefCell<Log>) {
     let fs = sim(1);
     let mut log = new_log(&fs, &small());
     history(&mut log, 0..37);
     (fs, RefCell::new(log))
 }
 
-fn stop(mut log: Log, cleanly: bool) {
+pub(super) fn stop(mut log: Log, cleanly: bool) {
     let tp = log.tp.clone();
     let entry = if cleanly { log.close_clean(at(400)).unwrap() } else { None };
     let points = BTreeMap::from([(tp.clone(), log.recovery_point())]);
@@ -72,7 +72,7 @@ fn stop(mut log: Log, cleanly: bool) {
 }
 
 /// Starts without a reboot in between.
-fn start(fs: &SimFs, config: &LogConfig) -> RefCell<Log> {
+pub(super) fn start(fs: &SimFs, config: &LogConfig) -> RefCell<Log> {
     let (dir, state) =
         LogDir::open(Arc::new(fs.clone()), Path::new("/data"), Arc::new(FileCache::new(4)))
             .unwrap();
@@ -94,11 +94,11 @@ fn start(fs: &SimFs, config: &LogConfig) -> RefCell<Log> {
     RefCell::new(Log::open_expecting(dir, init, expected, at(LATER)).unwrap())
 }
 
-fn file(log: &RefCell<Log>, segment: usize) -> PathBuf {
+pub(super) fn file(log: &RefCell<Log>, segment: usize) -> PathBuf {
     Path::new("/data/t-0").join(names::file(log.borrow().segments[segment].base, names::LOG))
 }
 
-fn edit(fs: &SimFs, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
+pub(super) fn edit(fs: &SimFs, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     let mut bytes = fs.read(path, u64::MAX).unwrap();
     change(&mut bytes);
     let file = fs.open(path, OpenMode::ReadWrite).unwrap();
@@ -147,12 +147,12 @@ fn compare(log: &RefCell<Log>, good: &RefCell<Log>, case: &str) -> usize {
     errors
 }
 
-fn heal(log: &RefCell<Log>, peers: &[&RefCell<Log>]) -> Repaired {
+pub(super) fn heal(log: &RefCell<Log>, peers: &[&RefCell<Log>]) -> Repaired {
     scrub(log, ScrubScope::All, at(LATER), &mut |_| true).unwrap();
     repair(log, &mut Local(peers.to_vec()), &[], at(LATER)).unwrap()
 }
 
-fn assert_whole(log: &RefCell<Log>, good: &RefCell<Log>, case: &str) {
+pub(super) fn assert_whole(log: &RefCell<Log>, good: &RefCell<Log>, case: &str) {
     assert_eq!(log.borrow().corruption(), [], "{case}");
     assert_eq!(compare(log, good, case), 0, "{case}");
     let offsets = good.borrow().log_start..good.borrow().end;

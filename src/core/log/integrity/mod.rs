@@ -25,6 +25,8 @@ mod copy;
 pub(super) mod corrupt;
 pub(super) mod expected;
 mod fetch;
+#[cfg(test)]
+mod full_disk_test;
 mod indexes;
 #[cfg(test)]
 mod integrity_test;

@@ -6,7 +6,7 @@ use super::{corrupt::CorruptRange, expected::Expected};
 use crate::{
     base::{Now, Offset, Uuid, ports::OpenMode},
     log::{
-        Log, LogError,
+        Log, LogError, Recovery,
         error::is_missing,
         log::{Home, shared::Shared},
         names,
@@ -20,6 +20,8 @@ use crate::{
 #[derive(Debug, Default)]
 pub(in crate::log) struct Integrity {
     pub(in crate::log) expected: Expected,
+    /// How the log is still to be loaded, after a full disk has prevented that.
+    pub(in crate::log) postponed: Option<Recovery>,
     /// The first segment's base and the log start offset, as the start marker's name has them.
     pub(in crate::log) start_marker: Option<(Offset, Offset)>,
     /// Loading found an index below the first segment. A deletion would have removed it too.

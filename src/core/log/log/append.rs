@@ -270,7 +270,7 @@ impl Log {
     /// so that it needs no sync; a full disk only costs the next recovery time.
     pub(in crate::log) fn take_snapshot(&mut self, offset: Offset) -> Result<(), LogError> {
         self.producers.map_end = self.producers.map_end.max(offset);
-        if self.producers.map_end <= self.producers.snapshot_end {
+        if self.producers.map_end <= self.producers.snapshot_end || !self.store_taints()? {
             return Ok(());
         }
         let path = self.folder().join(names::file(offset, names::SNAPSHOT));

@@ -35,6 +35,9 @@ impl Log {
             return Ok(None);
         }
         self.abort_cleaning();
+        if self.integrity.postponed.is_some() {
+            self.load(now)?;
+        }
         if self.presence == Presence::Loaded {
             self.dir.check()?;
             self.seal_all()?;
@@ -48,13 +51,14 @@ impl Log {
     }
 
     /// The first step of [`Log::close_clean`]: writes everything and syncs nothing. `None` if the log
-    /// has nothing to write. After a [`LogDir::sync_volume`](crate::log::LogDir::sync_volume),
-    /// [`Log::continue_close`] follows. The steps may be abandoned for `close_clean` at any point.
+    /// has nothing to write, or is linked to another disk. After a
+    /// [`LogDir::sync_volume`](crate::log::LogDir::sync_volume), [`Log::continue_close`] follows.
+    /// The steps may be abandoned for `close_clean` at any point.
     ///
     /// # Errors
     /// `Full`, `Io`, `Offline`.
     pub fn begin_close(&mut self) -> Result<Option<Closing>, LogError> {
-        if self.presence != Presence::Loaded {
+        if self.presence != Presence::Loaded || !self.dir.is_on_volume([self.folder()].iter()) {
             return Ok(None);
         }
         self.abort_cleaning();

@@ -81,7 +81,7 @@ pub struct LogInit {
 pub(super) enum Presence {
     /// No directory: nothing was ever appended.
     Absent,
-    /// On disk, not yet looked at.
+    /// On disk, not yet looked at; or a full disk has stopped the first attempt.
     Deferred,
     /// In `segments`, `epochs` and `producers`.
     Loaded,
@@ -212,21 +212,17 @@ impl Log {
             (log.recovery_point, log.checkpointed) = (entry.end, entry.end);
             return Ok(log);
         }
-        let folder = log.folder();
-        let found = log.dir.fs().stat(&folder).map_err(|e| log.fault("opening", &folder, e))?;
-        if found.is_none() && expected.end > log.log_start {
-            log.make_folder()?;
-        } else if found.is_none() {
-            (log.flushed, log.recovery_point) = (log.end, log.end);
-            log.checkpointed = log.end;
-            return Ok(log);
+        match log.open_files(init.recovery, now) {
+            Err(LogError::Full(cause)) => {
+                let partition = &log.tp;
+                tracing::error!(
+                    %partition,
+                    "The log cannot be used until its disk has free space: it is full while {cause}"
+                );
+                Ok(log)
+            }
+            done => done.map(|()| log),
         }
-        log.verify_topic_id(now)?;
-        match init.recovery {
-            Recovery::Unclean { recovery_point } => log.recover(recovery_point, now)?,
-            Recovery::Clean | Recovery::Known(_) => log.load_clean(now)?,
-        }
-        Ok(log)
     }
 
     /// Which partition.
@@ -473,16 +469,16 @@ impl Log {
 
     /// Makes sure that the content is in memory.
     pub(super) fn load(&mut self, now: Now) -> Result<(), LogError> {
-        if self.presence == Presence::Deferred {
-            self.dir.check()?;
-            self.verify_topic_id(now)?;
-            let end = self.end;
-            // A full disk can stop it halfway. The next use starts again.
-            self.load_clean(now)
-                .inspect_err(|_| (self.presence, self.end) = (Presence::Deferred, end))?;
-            if let Some(epoch) = self.begun_epoch.take() {
-                self.epochs.assign(epoch, self.end);
-            }
+        if self.presence != Presence::Deferred {
+            return Ok(());
+        }
+        self.dir.check()?;
+        match self.integrity.postponed {
+            Some(recovery) => self.open_files(recovery, now)?,
+            None => self.load_known(now)?,
+        }
+        if let Some(epoch) = self.begun_epoch.take() {
+            self.epochs.assign(epoch, self.end);
         }
         Ok(())
     }
@@ -497,7 +493,7 @@ impl Log {
 
     /// Makes sure that the directory is this topic's. Another topic's directory in the place of a log that
     /// is known to have been here is set aside, and the log's records count as lost.
-    fn verify_topic_id(&mut self, now: Now) -> Result<(), LogError> {
+    pub(super) fn verify_topic_id(&mut self, now: Now) -> Result<(), LogError> {
         let on_disk = self.dir.topic_id(&self.tp)?.filter(|id| !self.is_corrupt_topic_id(*id));
         let written = match (self.adopt_topic_id(on_disk), on_disk) {
             (Ok(()), Some(_)) => Ok(()),

@@ -64,7 +64,22 @@ impl Log {
             self.producers = Producers::default();
             return Ok(());
         }
-        self.replay(from, at_most)
+        self.replay(from, at_most)?;
+        self.store_taints().map(drop)
+    }
+
+    /// Returns whether a snapshot may be written. While a full disk keeps a tainted hole from being
+    /// recorded, no snapshot lies above it: the next start then replays across it, and taints it again.
+    pub(in crate::log) fn store_taints(&mut self) -> Result<bool, LogError> {
+        for at in 0..self.segments.len() {
+            let base = self.segments[at].base;
+            if !self.segments[at].store_taint(Home::of(&self.dir, &self.tp))? {
+                self.drop_snapshots(|offset| offset > base)?;
+                self.producers.snapshot_end = self.producers.snapshot_end.min(base);
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Removes the snapshots that a crash has left empty or torn. They are not synced, so that is no

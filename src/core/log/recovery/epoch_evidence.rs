@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// From this size on, a rise by one bit is not taken for elections that the epoch file has missed.
-const SUSPECT_RISE: LeaderEpoch = 1024;
+pub(super) const SUSPECT_RISE: LeaderEpoch = 1024;
 
 pub(super) struct EpochEvidence {
     expected: Expected,
@@ -68,7 +68,9 @@ impl EpochEvidence {
         found: LeaderEpoch,
         following: Option<LeaderEpoch>,
     ) -> Option<LeaderEpoch> {
-        let filed = self.file.epoch_at(offset).filter(|filed| differ_in_one_bit(*filed, found))?;
+        // Without a file, an epoch is taken to last as long as that is plausible.
+        let filed = self.file.epoch_at(offset).or(self.previous);
+        let filed = filed.filter(|filed| differ_in_one_bit(*filed, found))?;
         if self.previous == Some(found) {
             return None;
         }

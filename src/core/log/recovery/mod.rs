@@ -3,12 +3,13 @@
 //! from the recovery point on are verified, and indexes, epochs and producers are rebuilt.
 //!
 //! The log is truncated only where a crash explains the damage. Anything else becomes a corrupt
-//! range, and the records behind it stay. Works with no byte free on the disk: what cannot be written
-//! stays in memory.
+//! range, and the records behind it stay. With no byte free on the disk, what cannot be written stays
+//! in memory; only a log that must replace lost files waits for space (`opening`).
 
 mod epoch_evidence;
 mod epochs;
 mod leftovers;
+mod opening;
 mod rescan;
 mod segments;
 
@@ -69,6 +70,10 @@ impl Log {
     pub(super) fn recover(&mut self, recovery_point: Offset, now: Now) -> Result<(), LogError> {
         let files = self.survey(now)?;
         let bad_epochs = self.read_epochs()?;
+        // The broker's metadata may be older than its log.
+        let expected = &mut self.integrity.expected;
+        let known = self.epochs.latest().max(expected.last_epoch.map(|(epoch, _)| epoch));
+        expected.epoch_max = expected.epoch_max.map(|max| max.max(known.unwrap_or(max)));
         // Names from before a killed process are not durable, either.
         self.entries_changed = self.entries_changed.wrapping_add(1);
         self.open_segments(&files, recovery_point, now)?;

@@ -23,11 +23,17 @@ use crate::{
 const SUSPECT_GAP: Offset = 256;
 
 /// Whether the last batch of a log belongs at `from`, although compaction could explain its gap.
-fn is_displaced(h: &BatchHeader, from: Offset, has_gaps: bool, expected: &Expected) -> bool {
+fn is_displaced(
+    h: &BatchHeader,
+    from: Offset,
+    has_gaps: bool,
+    expected: &Expected,
+    recovery_point: Offset,
+) -> bool {
     let fits_manifest = from + i64::from(h.last_offset_delta) + 1 == expected.acknowledged;
-    // After a power cut the batch would be truncated, so the suspicion alone is not enough there.
+    // Only a follower appends behind a gap, so the batch can be fetched again if this is wrong.
     let is_unconfirmed =
-        expected.writes_survived && !expected.foreign && expected.acknowledged <= from;
+        expected.acknowledged.max(recovery_point) <= from + i64::from(h.last_offset_delta);
     let is_suspect = is_unconfirmed && !has_gaps && h.base_offset - from >= SUSPECT_GAP;
     (h.base_offset ^ from).count_ones() == 1 && (fits_manifest || is_suspect)
 }
@@ -65,7 +71,13 @@ impl Log {
                 Item::Batch(pos, h)
                     if segment.next.is_none()
                         && pos + h.size as u64 == size
-                        && is_displaced(&h, from, segment.contents.compacted, &expected) =>
+                        && is_displaced(
+                            &h,
+                            from,
+                            segment.contents.compacted,
+                            &expected,
+                            recovery_point,
+                        ) =>
                 {
                     let cause = format!("wrong base offset at position {pos}");
                     Hole::new(from..from + i64::from(h.last_offset_delta) + 1, pos..size, cause)

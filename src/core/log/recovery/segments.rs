@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use super::{epoch_evidence::runs_in, leftovers::Files};
+use super::{
+    epoch_evidence::{SUSPECT_RISE, runs_in},
+    leftovers::Files,
+};
 use crate::{
     base::{Now, Offset},
     log::{
@@ -115,15 +118,26 @@ impl Log {
             }
             Some(_) if self.integrity.expected.foreign => home.remove(base, names::SUMMARY)?,
             // The file is not the one that was closed, so it must prove that it is complete.
-            Some(_) => (segment.contents.end, indexed) = (next, false),
+            Some(summary) => {
+                (segment.contents.end, indexed) = (next, false);
+                // An older version of the file may have records that were truncated since.
+                if trusted && next.is_some() && summary.next == next {
+                    segment.contents.epochs = summary.contents.epochs;
+                }
+            }
             None => {}
         }
         // Whatever removed the summary may have removed the transaction index too.
         let lost_summary = trusted && had_summary && segment.txn_sum.is_none();
         indexed &= !(lost_summary && next.is_none());
         segment.txns_stale = lost_summary || (trusted && !indexed && segment.txn_sum.is_none());
+        // Without a summary, no neighbour bounds the epoch of a closed segment's last batch.
+        if next.is_some() {
+            segment.epoch_max = self.epochs.latest().unwrap_or(0).saturating_add(SUSPECT_RISE - 1);
+        }
         if files.corrupt {
-            segment.epoch_max = next.and(self.integrity.expected.epoch_max).unwrap_or(i32::MAX);
+            let by_metadata = next.and(self.integrity.expected.epoch_max);
+            segment.epoch_max = by_metadata.unwrap_or(segment.epoch_max);
             let text =
                 self.dir.read_text(&home.path(base, names::CORRUPT), CHECKPOINT_BYTES_MAX)?;
             let known = text.as_deref().and_then(holes::parse);
@@ -210,7 +224,10 @@ impl Log {
         let (start, end) =
             (self.expected_start().unwrap_or(self.log_start), self.integrity.expected.end);
         if self.segments.is_empty() && start < end {
-            self.make_folder()?;
+            // On a full disk, writing the topic id again would empty its file.
+            if self.topic_id.is_none() || self.dir.topic_id(&self.tp)? != self.topic_id {
+                self.make_folder()?;
+            }
             self.end = self.lost_base(start);
             self.begin(self.end, now)?;
         }

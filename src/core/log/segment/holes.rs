@@ -1,5 +1,5 @@
 //! The corrupt ranges of one segment, and the `.corrupt` file that keeps them across restarts. The
-//! file only saves the time until the next read or scrub, which would find them again.
+//! next read or scrub would find the ranges again, but not what was derived while they were unreadable.
 
 use std::{fmt::Write as _, ops::Range, sync::Arc};
 
@@ -100,6 +100,8 @@ pub(in crate::log) fn parse(text: &str) -> Option<Vec<Hole>> {
 #[derive(Debug)]
 pub(super) struct Holes {
     list: Vec<Hole>,
+    /// The `.corrupt` file has them. A full disk can prevent that.
+    is_stored: bool,
     /// Keeps the entry in the directory's registry alive.
     _registered: Arc<[CorruptRange]>,
 }
@@ -172,7 +174,7 @@ impl Segment {
             return home.remove(self.base, names::CORRUPT);
         }
         home.dir.corrupt_logs().register(home.tp, self.base, &ranges);
-        self.holes = Some(Box::new(Holes { list: holes, _registered: ranges }));
+        self.holes = Some(Box::new(Holes { list: holes, is_stored: false, _registered: ranges }));
         self.suspect = true;
         self.write_holes(home)
     }
@@ -192,9 +194,26 @@ impl Segment {
         Ok(())
     }
 
-    fn write_holes(&self, home: Home<'_>) -> Result<(), LogError> {
-        home.restore_folder()?;
-        match home.dir.write_atomic(&home.path(self.base, names::CORRUPT), &text(self.holes())) {
+    /// Whether the next start will know that the producer state was derived across a hole here, if
+    /// it was. Tries again to record that.
+    pub(in crate::log) fn store_taint(&mut self, home: Home<'_>) -> Result<bool, LogError> {
+        let is_pending = |segment: &Self| {
+            let unstored = segment.holes.as_ref().filter(|holes| !holes.is_stored);
+            unstored.is_some_and(|holes| holes.list.iter().any(|h| h.taint == Taint::Producers))
+        };
+        if is_pending(self) {
+            self.write_holes(home)?;
+        }
+        Ok(!is_pending(self))
+    }
+
+    fn write_holes(&mut self, home: Home<'_>) -> Result<(), LogError> {
+        let Some(holes) = &mut self.holes else { return Ok(()) };
+        let path = home.path(self.base, names::CORRUPT);
+        let written =
+            home.restore_folder().and_then(|()| home.dir.write_atomic(&path, &text(&holes.list)));
+        holes.is_stored = written.is_ok();
+        match written {
             Err(LogError::Full(_)) => Ok(()),
             done => done,
         }

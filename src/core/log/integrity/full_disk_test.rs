@@ -1,0 +1,77 @@
+//! A full disk may delay the record of a loss or of a deletion, but must not change the outcome.
+
+use std::{collections::BTreeSet, io, path::Path};
+
+use super::{
+    Manifest,
+    integrity_test::{assert_whole, edit, file, heal, replica, start, stop},
+};
+use crate::{
+    base::{TopicPartition, ports::Fs},
+    log::{
+        DirState, LogError,
+        fixture::{TOPIC_ID, at, small},
+    },
+    testing::fs::Op,
+};
+
+#[test]
+fn a_log_that_has_lost_files_is_loaded_once_the_disk_has_space() {
+    let (_, good) = replica();
+    for is_whole_directory in [true, false] {
+        let (fs, log) = replica();
+        let first = file(&log, 0);
+        stop(log.into_inner(), false);
+        match is_whole_directory {
+            true => fs.remove_dir_all(Path::new("/data/t-0")).unwrap(),
+            false => fs.remove_file(&first).unwrap(),
+        }
+        fs.fail_always(Op::Create, "t-0", io::ErrorKind::StorageFull);
+
+        let log = start(&fs, &small());
+        assert!(log.borrow().is_deferred());
+        assert_eq!(log.borrow().log_end_offset(), good.borrow().log_end_offset());
+        assert!(matches!(log.borrow_mut().latest_epoch(at(0)), Err(LogError::Full(_))));
+        assert!(log.borrow_mut().close_clean(at(0)).is_err(), "the next start must recover it");
+
+        fs.heal();
+        heal(&log, &[&good]);
+        assert_whole(&log, &good, "loaded late");
+    }
+}
+
+#[test]
+fn aborts_behind_a_hole_are_indexed_again_although_the_hole_was_never_recorded() {
+    let (_, good) = replica();
+    let closed_segments = good.borrow().segments.len() - 1;
+    for segment in 0..closed_segments {
+        let (fs, log) = replica();
+        let path = file(&log, segment);
+        stop(log.into_inner(), false);
+        edit(&fs, &path, |bytes| bytes.fill(0));
+
+        fs.fail_always(Op::Create, ".corrupt", io::ErrorKind::StorageFull);
+        stop(start(&fs, &small()).into_inner(), true);
+        fs.heal();
+
+        let log = start(&fs, &small());
+        heal(&log, &[&good]);
+        assert_whole(&log, &good, &format!("segment {segment}"));
+    }
+}
+
+#[test]
+fn a_replica_leaves_the_manifest_of_a_full_disk() {
+    let (fs, log) = replica();
+    let mut log = log.into_inner();
+    let (moved, kept) = (TopicPartition::new("t", 0), TopicPartition::new("t", 1));
+    let entry = log.manifest_entry(log.end).unwrap();
+    Manifest::write(&log.dir, &[(moved.clone(), entry), (kept.clone(), entry)], true).unwrap();
+
+    fs.fill_disk();
+    Manifest::forget(&log.dir, &BTreeSet::from([moved.clone()])).unwrap();
+
+    let dir = crate::log::fixture::dir(&fs.crash());
+    let manifest = Manifest::read(&dir, &DirState::default()).unwrap();
+    assert!(manifest.has(&kept, TOPIC_ID) && !manifest.has(&moved, TOPIC_ID));
+}

@@ -1,0 +1,71 @@
+//! When a log's files are loaded: at the start, at its first use, or once its disk has space.
+//!
+//! A log that has lost files needs new ones to record that. If a full disk prevents it, the log stays
+//! unloaded, and each use tries again. Giving up would leave the replica offline until a restart,
+//! and an election might wait for it for ever.
+
+use crate::{
+    base::Now,
+    log::{
+        LogError, Recovery,
+        log::{Log, Presence},
+    },
+};
+
+impl Log {
+    /// Loads a log of which nothing is known yet. After `Full` it is deferred.
+    pub(in crate::log) fn open_files(
+        &mut self,
+        recovery: Recovery,
+        now: Now,
+    ) -> Result<(), LogError> {
+        let (start, expected) = (self.log_start, self.integrity.expected);
+        self.integrity.postponed = None;
+        (self.presence, self.end) = (Presence::Absent, start);
+
+        let loaded = self.load_files(recovery, now);
+        if matches!(loaded, Err(LogError::Full(_))) {
+            self.close_files();
+            self.segments.clear();
+            self.integrity.postponed = Some(recovery);
+            self.integrity.expected = expected;
+            (self.presence, self.log_start) = (Presence::Deferred, start);
+
+            // The manifest and the checkpoint keep saying what they said.
+            self.end = expected.end.max(start);
+            self.flushed = self.end;
+            self.recovery_point = match recovery {
+                Recovery::Unclean { recovery_point } => recovery_point.min(self.end),
+                Recovery::Clean | Recovery::Known(_) => self.end,
+            };
+            self.checkpointed = self.recovery_point;
+        }
+        loaded
+    }
+
+    fn load_files(&mut self, recovery: Recovery, now: Now) -> Result<(), LogError> {
+        let folder = self.folder();
+        let found = self.dir.fs().stat(&folder).map_err(|e| self.fault("opening", &folder, e))?;
+        if found.is_none() && self.integrity.expected.end <= self.log_start {
+            (self.flushed, self.recovery_point, self.checkpointed) = (self.end, self.end, self.end);
+            return Ok(());
+        }
+
+        if found.is_none() {
+            self.make_folder()?;
+        }
+        self.verify_topic_id(now)?;
+        match recovery {
+            Recovery::Unclean { recovery_point } => self.recover(recovery_point, now),
+            Recovery::Clean | Recovery::Known(_) => self.load_clean(now),
+        }
+    }
+
+    /// Loads a log whose start and end a clean shutdown has recorded.
+    pub(in crate::log) fn load_known(&mut self, now: Now) -> Result<(), LogError> {
+        self.verify_topic_id(now)?;
+        let end = self.end;
+        // A full disk can stop it halfway. The next use starts again.
+        self.load_clean(now).inspect_err(|_| (self.presence, self.end) = (Presence::Deferred, end))
+    }
+}
