@@ -288,7 +288,13 @@ fn open(
     // After a power cut a suspicious batch is truncated, and an epoch is too little evidence for that.
     expected.epoch_max = job.leader_epoch.filter(|_| expected.writes_survived);
     let log_dir = Arc::clone(&table.dirs()[dir].log_dir);
-    let opened = Log::open_expecting(log_dir, init, expected, table.clock.now());
+    let opened = Log::open_or_defer(log_dir, init, expected, table.clock.now());
+    let opened = opened.map(|(log, full)| {
+        if let Some(e) = full {
+            tracing::error!(partition = %job.tp, "The log is offline until there is space: {e}");
+        }
+        log
+    });
     let opened =
         opened.map(|log| without_gaps(table, log, elsewhere(image, job.topic_id, &job.tp)));
     let opened = opened.and_then(|log| made_durable(table, log, &job.settings));

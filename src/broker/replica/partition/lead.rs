@@ -102,6 +102,11 @@ impl Partition {
                 self.role = Role::Leader(Box::new(leader));
             }
         }
+        if let Role::Leader(leader) = &mut self.role
+            && self.log.is_postponed()
+        {
+            leader.await_log_end();
+        }
         if begins {
             self.expect_kept_markers();
         }
@@ -341,6 +346,9 @@ impl Partition {
         leader.required_start = required_start;
         leader.is_leaving = self.brokers.handovers.is_leaving();
         let end = self.log.log_end_offset();
+        if leader.awaits_log_end() && !self.log.is_postponed() {
+            leader.learn_log_end(end);
+        }
         let durable = self.settings.durable() && !mutant(Mutant::AckBeforeSync);
         let standing = Standing {
             end,

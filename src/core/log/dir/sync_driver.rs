@@ -15,7 +15,7 @@ use std::{
     thread,
 };
 
-use super::LogDir;
+use super::{LogDir, volume::WHOLE_FROM};
 use crate::{
     base::{
         Mutant, mutant,
@@ -42,7 +42,9 @@ impl LogDir {
         self.check()?;
         let segments = files.len().div_ceil(FILES_PER_SEGMENT);
         let paths = files.iter().map(|file| &file.path).chain(folders);
-        if self.prefers_volume_sync(segments) && self.is_on_volume(paths) && self.sync_volume() {
+        // Behind much else to write, that one sync would show no progress, and look like a stall.
+        let is_cheaper = segments >= WHOLE_FROM && self.is_volume_quiet();
+        if is_cheaper && self.is_on_volume(paths) && self.sync_volume() {
             return self.check();
         }
 

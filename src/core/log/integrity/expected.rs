@@ -99,7 +99,15 @@ impl Log {
     pub fn manifest_entry(&mut self, high_watermark: Offset) -> Option<ManifestEntry> {
         // After a truncation into a gap that compaction left, the batches end below the log end.
         let batches_end = self.segments.last().and_then(|s| s.contents.end).unwrap_or(self.end);
-        let acknowledged = high_watermark.min(batches_end);
+        let mut acknowledged = high_watermark.min(batches_end);
+        let mut last_epoch =
+            self.epochs.starts().into_iter().rfind(|(_, start)| *start < acknowledged);
+        // Nothing was learned since the last manifest, which the next attempt to load it needs.
+        if self.is_postponed() {
+            let expected = &self.integrity.expected;
+            (acknowledged, last_epoch) = (expected.acknowledged, expected.last_epoch);
+        }
+
         self.integrity.recorded_end = acknowledged;
         Some(ManifestEntry {
             topic_id: self.topic_id.filter(|_| self.is_on_disk())?,
@@ -107,7 +115,7 @@ impl Log {
             durable: acknowledged.min(self.flushed),
             acknowledged,
             first_dirty: self.first_dirty.unwrap_or(-1),
-            last_epoch: self.epochs.starts().into_iter().rfind(|(_, start)| *start < acknowledged),
+            last_epoch,
             summarized: match self.presence {
                 Presence::Deferred => self.integrity.expected.summarized,
                 Presence::Absent | Presence::Loaded => {

@@ -91,7 +91,7 @@ pub(super) fn start(fs: &SimFs, config: &LogConfig) -> RefCell<Log> {
         epoch_max: Some(5),
         ..expected
     };
-    RefCell::new(Log::open_expecting(dir, init, expected, at(LATER)).unwrap())
+    RefCell::new(Log::open_or_defer(dir, init, expected, at(LATER)).unwrap().0)
 }
 
 pub(super) fn file(log: &RefCell<Log>, segment: usize) -> PathBuf {

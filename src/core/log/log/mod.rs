@@ -191,6 +191,22 @@ impl Log {
         expected: Expected,
         now: Now,
     ) -> Result<Self, LogError> {
+        let (log, full) = Self::open_or_defer(dir, init, expected, now)?;
+        full.map_or(Ok(log), Err)
+    }
+
+    /// As [`Log::open_expecting`], but `Full` comes with a log that each use tries to load again.
+    /// Until then its end is only the expected one, which is no basis for a vote or an offline tool.
+    ///
+    /// # Errors
+    /// As [`Log::open`].
+    #[doc(hidden)]
+    pub fn open_or_defer(
+        dir: Arc<LogDir>,
+        init: LogInit,
+        expected: Expected,
+        now: Now,
+    ) -> Result<(Self, Option<LogError>), LogError> {
         dir.check()?;
         let mut log = Self::create(dir, init.tp, init.topic_id, init.config, now);
         log.dir.add_stored(log.id, &log.tp);
@@ -210,18 +226,11 @@ impl Log {
             log.integrity.expected.end = entry.end;
             (log.end, log.flushed) = (entry.end, entry.end);
             (log.recovery_point, log.checkpointed) = (entry.end, entry.end);
-            return Ok(log);
+            return Ok((log, None));
         }
         match log.open_files(init.recovery, now) {
-            Err(LogError::Full(cause)) => {
-                let partition = &log.tp;
-                tracing::error!(
-                    %partition,
-                    "The log cannot be used until its disk has free space: it is full while {cause}"
-                );
-                Ok(log)
-            }
-            done => done.map(|()| log),
+            Err(full @ LogError::Full(_)) => Ok((log, Some(full))),
+            done => done.map(|()| (log, None)),
         }
     }
 

@@ -71,7 +71,9 @@ impl EpochEvidence {
         // Without a file, an epoch is taken to last as long as that is plausible.
         let filed = self.file.epoch_at(offset).or(self.previous);
         let filed = filed.filter(|filed| differ_in_one_bit(*filed, found))?;
-        if self.previous == Some(found) {
+        let is_recorded =
+            self.expected.last_epoch.is_some_and(|(last, start)| last == found && start <= offset);
+        if self.previous == Some(found) || is_recorded {
             return None;
         }
 

@@ -13,7 +13,14 @@ use crate::{
 };
 
 impl Log {
-    /// Loads a log of which nothing is known yet. After `Full` it is deferred.
+    /// Whether a full disk has kept it from being loaded, so that it may end later than it says.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_postponed(&self) -> bool {
+        self.integrity.postponed.is_some()
+    }
+
+    /// Loads a log of which nothing is known yet. After an error it is deferred.
     pub(in crate::log) fn open_files(
         &mut self,
         recovery: Recovery,
@@ -24,21 +31,19 @@ impl Log {
         (self.presence, self.end) = (Presence::Absent, start);
 
         let loaded = self.load_files(recovery, now);
-        if matches!(loaded, Err(LogError::Full(_))) {
+        if loaded.is_err() {
             self.close_files();
             self.segments.clear();
             self.integrity.postponed = Some(recovery);
             self.integrity.expected = expected;
             (self.presence, self.log_start) = (Presence::Deferred, start);
 
-            // The manifest and the checkpoint keep saying what they said.
             self.end = expected.end.max(start);
-            self.flushed = self.end;
             self.recovery_point = match recovery {
                 Recovery::Unclean { recovery_point } => recovery_point.min(self.end),
                 Recovery::Clean | Recovery::Known(_) => self.end,
             };
-            self.checkpointed = self.recovery_point;
+            (self.flushed, self.checkpointed) = (self.recovery_point, self.recovery_point);
         }
         loaded
     }

@@ -31,7 +31,6 @@ fn is_displaced(
     recovery_point: Offset,
 ) -> bool {
     let fits_manifest = from + i64::from(h.last_offset_delta) + 1 == expected.acknowledged;
-    // Only a follower appends behind a gap, so the batch can be fetched again if this is wrong.
     let is_unconfirmed =
         expected.acknowledged.max(recovery_point) <= from + i64::from(h.last_offset_delta);
     let is_suspect = is_unconfirmed && !has_gaps && h.base_offset - from >= SUSPECT_GAP;
@@ -66,7 +65,7 @@ impl Log {
         let (mut holes, mut torn, mut overruled) = (Vec::<Hole>::new(), None, None);
         while let Some(item) = walk.next_item().map_err(fault)? {
             let from = segment.contents.end.unwrap_or(base);
-            let mut written_as = None;
+            let (mut written_as, has_valid_crc) = (None, matches!(item, Item::Batch(..)));
             let hole = match item {
                 Item::Batch(pos, h)
                     if segment.next.is_none()
@@ -118,7 +117,7 @@ impl Log {
                     || walk.is_partial_write(hole.bytes.start).map_err(fault)?);
             let is_copied = self.dir.is_copy() && segment.next.is_some();
             if !was_on_disk && !is_copied && (interrupted || !expected.writes_survived) {
-                torn = Some(hole);
+                torn = Some((hole, has_valid_crc));
                 break;
             }
             // A later scrub has only these epochs to tell that the batches are still wrong.
@@ -158,7 +157,7 @@ impl Log {
         segment.tail_dirty = true;
         self.end = segment.contents.end.unwrap_or(base);
         self.closed_unsynced = true;
-        let Some(torn) = torn else {
+        let Some((torn, has_valid_crc)) = torn else {
             return if segment.next.is_some() { segment.seal(home) } else { Ok(()) };
         };
         tracing::warn!(
@@ -166,7 +165,8 @@ impl Log {
             "Truncating to offset {} after an unclean shutdown: {}",
             self.end, torn.cause,
         );
-        if self.end < expected.acknowledged {
+        // A batch with a valid CRC was only suspected, so its bytes are kept.
+        if self.end < expected.acknowledged || has_valid_crc {
             match self.quarantine_tail(at, torn.bytes.start, now) {
                 Err(LogError::Full(_)) => {}
                 done => done?,

@@ -6,6 +6,7 @@
 //! and whoever the proposal adds (KIP-497), so that it holds whichever way the controller decides.
 
 mod rivals;
+mod unloaded;
 
 use std::time::Duration;
 
