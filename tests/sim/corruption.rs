@@ -196,6 +196,12 @@ impl World {
         self.is_readable(b).then_some(content)
     }
 
+    /// Whether a read has just failed to load a log, which must replace lost files on a full disk.
+    /// `progress` checks that it is loaded later.
+    pub fn awaits_space(&self, b: usize, slot: &Slot) -> bool {
+        self.has_bad_disk(b) && self.healing_since.is_none() && slot.lock().log.is_deferred()
+    }
+
     /// What is still to be scrubbed or repaired.
     pub fn corruption_left(&self) -> Option<String> {
         let table = &self.brokers[self.plan.bad_disk?].life.as_ref()?.table;

@@ -37,6 +37,7 @@ use std::{
 
 use plan::{BAD_DISK_SEEDS, HOLDING_SEEDS, MANAGED_SEEDS, Plan};
 use trace::Detail;
+use vltava_app::{config::keys::logging::LoggingConfig, telemetry};
 use world::{Summary, Violation, World};
 
 #[global_allocator]
@@ -247,6 +248,11 @@ fn a_controller_that_hears_no_broker_may_postpone_fencing() {
 fn one_seed() {
     let seed = number("SEED").unwrap_or(1);
     println!("{:#?}", Plan::of(seed));
+    // The subscriber is global, and other tests may run in this process.
+    if env::args().any(|word| word == "one_seed") {
+        let config = LoggingConfig { level: "info".into(), format: "plain".into(), file: None };
+        telemetry::init(&config).unwrap();
+    }
     match run(seed, Detail::Printed) {
         Ok(summary) => println!("{summary:?}"),
         Err(v) => panic!("seed {seed}: {}: {}", v.id, v.text),

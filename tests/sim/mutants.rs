@@ -14,7 +14,7 @@ use crate::{
 /// Every bug that the simulation must find, and the first seed that met it when it was last looked for:
 /// the search begins there. That seed must hold without the bug: most lie beyond those that CI runs,
 /// so the same bug in the product would pass otherwise.
-const ALL: [(Mutant, u64); 42] = [
+const ALL: [(Mutant, u64); 41] = [
     (Mutant::AckBeforeIsr, 1),
     (Mutant::HighWatermarkIsLogEnd, 1),
     (Mutant::SkipEpochTruncation, 3),
@@ -31,7 +31,7 @@ const ALL: [(Mutant, u64); 42] = [
     (Mutant::DoubtDespiteHeartbeats, MANAGED_SEEDS + 27),
     (Mutant::RecoveryTrustsTail, 22),
     (Mutant::AckBeforeSync, 21),
-    (Mutant::UncleanStaysEligible, 427),
+    (Mutant::UncleanStaysEligible, 486),
     (Mutant::CoordinatorAnswersEarly, 1),
     (Mutant::ServePastLastStable, 1),
     (Mutant::SkipVerification, 2),
@@ -48,7 +48,6 @@ const ALL: [(Mutant, u64); 42] = [
     (Mutant::RetentionTooEarly, 32),
     (Mutant::ServeDeleted, 1),
     (Mutant::TopicIdReused, 26),
-    (Mutant::FlushAfterDeletion, 289),
     (Mutant::VolumeSyncSkipped, 18),
     (Mutant::JournalUnsynced, 5),
     (Mutant::JournalEmptiedEarly, 2),
@@ -60,7 +59,8 @@ const ALL: [(Mutant, u64); 42] = [
 ];
 
 /// Bugs that seeds rarely meet. `tests/planted-bugs` names the test that finds each.
-const RARE: [Mutant; 9] = [
+const RARE: [Mutant; 10] = [
+    Mutant::FlushAfterDeletion,
     Mutant::JournalOutlivesSegment,
     Mutant::HeldOutlivesSegment,
     Mutant::HeldUnsynced,

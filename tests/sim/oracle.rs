@@ -182,7 +182,7 @@ impl World {
                 if let Some(content) = self.content_around_corruption(b, slot, from..to) {
                     return content;
                 }
-                if self.is_readable(b) {
+                if self.is_readable(b) && !self.awaits_space(b, slot) {
                     let text = format!("broker {b} {} {from}..{to}: {e}", slot.id());
                     self.violate("readable", text);
                 }

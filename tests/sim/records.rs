@@ -10,6 +10,8 @@ use vltava_app::{
     testing::batches::Batch,
 };
 
+use crate::broker::share_serve::GROUP as SHARE_GROUP;
+
 /// From here on values are of what brokers write themselves.
 pub const OWN: u64 = 1 << 63;
 /// The header that holds the number of a record that has a key.
@@ -171,12 +173,17 @@ fn read(
     if let Some(number) = number {
         return Some(Read { value: number, ..keyed });
     }
+    // With some topic ids, a key of `__share_group_state` is also a valid key of an offset.
     let kind = match Record::decode(key, value) {
-        Ok(Some(Record::Offset { group, topic, partition, value: Some(value) })) => Kind::Commit {
-            of: offset_of(&group, &topic, partition),
-            offset: value.offset,
-            txn: h.is_transactional().then(|| value.metadata.parse().unwrap_or(0)),
-        },
+        Ok(Some(Record::Offset { group, topic, partition, value: Some(value) }))
+            if *group != *SHARE_GROUP =>
+        {
+            Kind::Commit {
+                of: offset_of(&group, &topic, partition),
+                offset: value.offset,
+                txn: h.is_transactional().then(|| value.metadata.parse().unwrap_or(0)),
+            }
+        }
         _ => Kind::Other,
     };
     Some(Read { value: content, kind, ..keyed })

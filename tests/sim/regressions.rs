@@ -59,3 +59,44 @@ fn a_bad_disk_that_also_takes_the_evidence() {
 fn deleted_records_of_the_last_epoch_do_not_end_a_recovered_log() {
     assert_holds(HOLDING_SEEDS + 880_210);
 }
+
+#[test]
+fn a_cleaned_segment_that_was_rolled_by_time_survives_a_power_cut() {
+    assert_holds(HOLDING_SEEDS + 880_166);
+}
+
+#[test]
+fn a_replica_that_leaves_a_full_disk_and_returns_is_not_lost() {
+    assert_holds(MANAGED_SEEDS + 882_690);
+    assert_holds(MANAGED_SEEDS + 900_089);
+}
+
+#[test]
+fn a_bad_disk_that_is_also_full() {
+    #[rustfmt::skip]
+    let seeds = [
+        // A log that has lost files is loaded once there is space.
+        862_051, 862_377, 863_642,
+        // The last batch has a wrong base offset or epoch, and no manifest or summary was written.
+        862_790, 863_942,
+        // A hole that hides the start of an aborted transaction cannot be recorded.
+        900_224,
+    ];
+    seeds.into_iter().for_each(|seed| assert_holds(BAD_DISK_SEEDS + seed));
+}
+
+#[test]
+fn an_older_version_of_a_closed_segment_has_records_that_were_truncated() {
+    assert_holds(BAD_DISK_SEEDS + 910_024);
+}
+
+#[test]
+fn a_broker_starts_with_older_metadata_than_its_log() {
+    assert_holds(BAD_DISK_SEEDS + 864_117);
+}
+
+#[test]
+fn the_oracle_knows_share_state_from_offsets_and_the_name_of_a_deleted_topic() {
+    assert_holds(HOLDING_SEEDS + 882_312);
+    assert_holds(MANAGED_SEEDS + 882_419);
+}

@@ -14,6 +14,9 @@ impl World {
             return;
         }
         let content = self.content(b, &sight.slot, from, to);
+        if self.awaits_space(b, &sight.slot) {
+            return;
+        }
         let (mut next, compacted) = (from, self.is_compacted(key.0));
         if compacted && sight.before.is_none() {
             self.note_lost_tombstones(b, key, sight.now.end);

@@ -16,7 +16,8 @@ impl World {
             return;
         }
         let keep = u64::try_from(self.plan.retention_bytes).ok();
-        let named = self.quorum.image().topics().by_name(TOPIC).is_some_and(|t| t.id == key.0);
+        // By the broker's name for it: one that is cut off applies retention to a deleted topic too.
+        let named = *sight.slot.topic == *TOPIC;
         let left = sight.slot.lock().log.size();
         if named && keep.is_some_and(|keep| left >= keep) && now.start <= now.high_watermark {
             self.oracle.deleted.insert(key, now.start);
