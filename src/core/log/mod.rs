@@ -93,6 +93,7 @@ pub use producers::{
     AbortedTxn, OpenTxn, ProducerEntry,
     verification::{Origin, VerificationGuard},
 };
+pub use recovery::opening::{is_postponed, open_or_defer};
 #[allow(deprecated)]
 pub use released::*;
 pub use segment::scan::Scanner;

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, Mutant, NodeId, Now, Offset, mutant},
-    log::{Cursor, Origin, VerificationGuard},
+    log::{Cursor, Origin, VerificationGuard, is_postponed},
     metadata::PartitionRegistration,
     record::{BatchHeader, ProduceContext, Scratch, TimestampType, Validated, validate},
     replica::{settings::Writers, table::Acks},
@@ -103,7 +103,7 @@ impl Partition {
             }
         }
         if let Role::Leader(leader) = &mut self.role
-            && self.log.is_postponed()
+            && is_postponed(&self.log)
         {
             leader.await_log_end();
         }
@@ -346,7 +346,7 @@ impl Partition {
         leader.required_start = required_start;
         leader.is_leaving = self.brokers.handovers.is_leaving();
         let end = self.log.log_end_offset();
-        if leader.awaits_log_end() && !self.log.is_postponed() {
+        if leader.awaits_log_end() && !is_postponed(&self.log) {
             leader.learn_log_end(end);
         }
         let durable = self.settings.durable() && !mutant(Mutant::AckBeforeSync);

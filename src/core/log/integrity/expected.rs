@@ -103,7 +103,7 @@ impl Log {
         let mut last_epoch =
             self.epochs.starts().into_iter().rfind(|(_, start)| *start < acknowledged);
         // Nothing was learned since the last manifest, which the next attempt to load it needs.
-        if self.is_postponed() {
+        if self.integrity.postponed.is_some() {
             let expected = &self.integrity.expected;
             (acknowledged, last_epoch) = (expected.acknowledged, expected.last_epoch);
         }

@@ -35,7 +35,7 @@ impl Log {
             return Ok(None);
         }
         self.abort_cleaning();
-        if self.is_postponed() {
+        if self.integrity.postponed.is_some() {
             self.load(now)?;
         }
         if self.presence == Presence::Loaded {

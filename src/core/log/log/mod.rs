@@ -195,13 +195,8 @@ impl Log {
         full.map_or(Ok(log), Err)
     }
 
-    /// As [`Log::open_expecting`], but `Full` comes with a log that each use tries to load again.
-    /// Until then its end is only the expected one, which is no basis for a vote or an offline tool.
-    ///
-    /// # Errors
-    /// As [`Log::open`].
-    #[doc(hidden)]
-    pub fn open_or_defer(
+    /// See [`crate::log::open_or_defer`].
+    pub(super) fn open_or_defer(
         dir: Arc<LogDir>,
         init: LogInit,
         expected: Expected,

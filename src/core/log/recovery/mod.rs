@@ -9,7 +9,7 @@
 mod epoch_evidence;
 mod epochs;
 mod leftovers;
-mod opening;
+pub(super) mod opening;
 mod rescan;
 mod segments;
 

@@ -4,22 +4,38 @@
 //! unloaded, and each use tries again. Giving up would leave the replica offline until a restart,
 //! and an election might wait for it for ever.
 
+use std::sync::Arc;
+
 use crate::{
     base::Now,
     log::{
-        LogError, Recovery,
+        LogDir, LogError, LogInit, Recovery,
+        integrity::Expected,
         log::{Log, Presence},
     },
 };
 
-impl Log {
-    /// Whether a full disk has kept it from being loaded, so that it may end later than it says.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_postponed(&self) -> bool {
-        self.integrity.postponed.is_some()
-    }
+/// As [`Log::open_expecting`], but `Full` comes with a log that each use tries to load again.
+/// Until then its end is only the expected one, which is no basis for a vote or an offline tool.
+///
+/// # Errors
+/// As [`Log::open`].
+pub fn open_or_defer(
+    dir: Arc<LogDir>,
+    init: LogInit,
+    expected: Expected,
+    now: Now,
+) -> Result<(Log, Option<LogError>), LogError> {
+    Log::open_or_defer(dir, init, expected, now)
+}
 
+/// Whether a full disk has kept `log` from being loaded, so that it may end later than it says.
+#[must_use]
+pub fn is_postponed(log: &Log) -> bool {
+    log.integrity.postponed.is_some()
+}
+
+impl Log {
     /// Loads a log of which nothing is known yet. After an error it is deferred.
     pub(in crate::log) fn open_files(
         &mut self,
