@@ -125,6 +125,12 @@ impl Query {
     }
 }
 
+impl Reply {
+    fn has_records(&self) -> bool {
+        self.data.records.bytes().is_some_and(|bytes| !bytes.is_empty())
+    }
+}
+
 /// The way to the leaders. [`Admin`] follows them until its timeout; a page cannot wait that long.
 pub trait Route {
     /// Sends [`Query::request`] to each leader, and returns the [`Query::replies`].
@@ -143,7 +149,16 @@ pub trait Route {
 impl Route for Admin {
     async fn fetch(&mut self, query: &Query) -> Result<Answers<Reply>, AdminError> {
         let all = query.partitions();
-        Box::pin(self.ask_leaders(&all, |led| query.request(led), |r| query.replies(r))).await
+        let asked = self.ask_leaders(&all, |led| query.request(led), |r| query.replies(r));
+        let replies = Box::pin(asked).await?;
+
+        // A throttling broker holds the next request back, which would be reported as its silence.
+        // `read` itself waits after a response without records.
+        let served = replies.values().flatten().filter(|reply| reply.has_records());
+        if let Some(throttle) = served.map(|reply| reply.throttle).max().filter(|t| !t.is_zero()) {
+            sleep(throttle).await;
+        }
+        Ok(replies)
     }
 
     async fn local_starts(&mut self, query: &Query) -> Result<Answers<Offset>, AdminError> {
