@@ -68,7 +68,8 @@ def test_a_wait_that_times_out_says_what_it_saw(vltava: Cluster) -> None:
 
 
 def test_a_stable_group_has_not_caught_up_while_it_has_missed_a_new_topic(vltava: Cluster) -> None:
-    with consumer(vltava) as client:
+    # With the classic protocol librdkafka does not tell the broker of a topic that does not exist.
+    with consumer(vltava, group_protocol="consumer") as client:
         client.subscribe(["orders", "prices"])
         while not client.assignment():
             client.poll(0.02)
