@@ -86,7 +86,8 @@ pub(crate) fn visit(
     if paths.iter().all(String::is_empty) {
         return outcome;
     }
-    outcome.and(visit_parts(&paths, record, decoded, visitor))
+    let of_rest = visit_parts(&paths, record, decoded, visitor);
+    outcome.and(of_rest)
 }
 
 fn visit_parts(
@@ -129,7 +130,8 @@ fn visit_parts(
     let mut outcome = Ok(());
     let mut room = 2 * JSON_BYTES_MAX;
     for bytes in [key, value].into_iter().chain(headers().map(|(_, raw)| raw)).flatten() {
-        outcome = outcome.and(visit_json(paths, bytes, &mut room, visitor));
+        let visited = visit_json(paths, bytes, &mut room, visitor);
+        outcome = outcome.and(visited);
     }
     outcome
 }

@@ -9,9 +9,9 @@ use super::system;
 pub fn raise_open_files() -> u64 {
     let now = getrlimit(Resource::Nofile);
     let [soft, hard] = [now.current, now.maximum].map(|limit| limit.unwrap_or(u64::MAX));
-    let highest = [hard, soft.max(system::OPEN_FILES_MAX)].into_iter().min();
+    let highest = hard.min(std::cmp::max(soft, system::OPEN_FILES_MAX));
 
-    let wanted = Rlimit { current: highest.filter(|limit| *limit < u64::MAX), ..now };
+    let wanted = Rlimit { current: (highest < u64::MAX).then_some(highest), ..now };
     let got =
         if setrlimit(Resource::Nofile, wanted).is_ok() { wanted.current } else { now.current };
     got.unwrap_or(1 << 20)
