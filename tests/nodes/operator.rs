@@ -160,11 +160,12 @@ fn ask(servers: &str, words: &str) -> String {
     text
 }
 
-/// What `takeover verify` lists, and not what it says besides: nobody is told of delegation tokens who has not
-/// logged in.
-fn without_note(told: &str) -> String {
-    let told = told.lines().filter(|line| !line.starts_with("delegation tokens are omitted"));
-    told.map(|line| format!("{line}\n")).collect()
+/// What `takeover verify > FILE` saves. Notes, such as that a response takes long, go to standard error.
+fn listing(servers: &str) -> String {
+    let words = ["takeover", "verify", "--bootstrap-server", servers];
+    let ran = Command::new(env!("CARGO_BIN_EXE_vltava")).args(words).output().unwrap();
+    assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+    String::from_utf8(ran.stdout).unwrap()
 }
 
 #[test]
@@ -194,7 +195,7 @@ fn what_a_cluster_has_is_the_same_running_and_stopped() {
     ] {
         ask(change);
     }
-    let running = without_note(&ask("takeover verify"));
+    let running = listing(&servers);
     for line in [
         "log t-1 from 1 to 4, 3 batches, ",
         ", 2 partitions",
@@ -235,7 +236,7 @@ fn a_quota_keeps_nothing_out_of_what_a_cluster_has() {
     ask("configs --alter --entity-type clients --entity-default --add-config \
          consumer_byte_rate=500000");
     let earlier = node.dir.join("running.txt");
-    fs::write(&earlier, without_note(&ask("takeover verify"))).unwrap();
+    fs::write(&earlier, listing(&servers)).unwrap();
     node.stop();
     let (code, text) =
         vltava(&["takeover", "verify", "--against", earlier.to_str().unwrap(), "-c", &file]);
