@@ -115,35 +115,57 @@ def idempotent(boot, topic):
     equal([m.value for m in read_all(boot, topic)], values, "records")
 
 
+class Member:
+    """Polls a subscribed consumer in a thread of its own. kafka-python 3.0 discards a join that completes
+    between two polls and joins again, so members that one thread polls in turns can rebalance forever."""
+
+    def __init__(self, consumer):
+        self.consumer, self.values, self.ending = consumer, [], threading.Event()
+        self.thread = threading.Thread(target=self.poll, daemon=True)
+        self.thread.start()
+
+    def poll(self):
+        while not self.ending.is_set():
+            for records in self.consumer.poll(timeout_ms=3000).values():
+                self.values.extend(r.value.decode() for r in records)
+
+    def close(self):
+        self.ending.set()
+        self.thread.join()
+        self.consumer.close()
+
+
+def subscriber(boot, topic, **conf):
+    c = reader(boot, **conf)
+    c.subscribe([topic])
+    return c
+
+
+def have_partitions(members, counts):
+    time.sleep(0.05)
+    return [len(m.consumer.assignment()) for m in members] == counts
+
+
 def group(boot, topic):
     create(boot, topic, partitions=4)
     produce(boot, topic, [{"value": str(i).encode(), "partition": i % 4} for i in range(40)])
     conf = {"group_id": topic, "auto_offset_reset": "earliest", "session_timeout_ms": 6000,
             "heartbeat_interval_ms": 500}
-    first, second, seen = reader(boot, **conf), reader(boot, **conf), []
-
-    def poll(*members):
-        for c in members:
-            for records in c.poll(timeout_ms=200).values():
-                seen.extend(r.value.decode() for r in records)
-    first.subscribe([topic])
-    seen.extend(r.value.decode() for r in take(first, 40))
-    equal(sorted(seen, key=int), [str(i) for i in range(40)], "records")
-    first.commit()
-    second.subscribe([topic])
-    sizes = lambda: sorted([len(first.assignment()), len(second.assignment())])
-    until(lambda: poll(first, second) or sizes() == [2, 2], "two partitions for each member")
-    owned = {p.partition for c in (first, second) for p in c.assignment()}
+    alone = subscriber(boot, topic, **conf)
+    equal(sorted(int(r.value) for r in take(alone, 40)), list(range(40)), "records")
+    alone.commit()
+    first, second = Member(alone), Member(subscriber(boot, topic, **conf))
+    until(lambda: have_partitions([first, second], [2, 2]), "two partitions for each member")
+    owned = {p.partition for m in (first, second) for p in m.consumer.assignment()}
     equal(owned, {0, 1, 2, 3}, "partitions owned")
     described = admin(boot).describe_groups([topic])[topic]
     equal((described["group_state"], len(described["members"])), ("Stable", 2), "state, members")
     second.close()
-    until(lambda: poll(first) or len(first.assignment()) == 4, "all four back to the first")
+    until(lambda: have_partitions([first], [4]), "all four back to the first")
     first.close()
-    equal(len(seen), 40, "records seen after the rebalances")
+    equal(first.values + second.values, [], "records seen again after the rebalances")
     produce(boot, topic, [{"value": str(40 + i).encode(), "partition": i % 4} for i in range(8)])
-    third = reader(boot, **conf)
-    third.subscribe([topic])
+    third = subscriber(boot, topic, **conf)
     got = sorted(int(m.value) for m in take(third, 8))
     equal(got, list(range(40, 48)), "records after the committed offsets")
     third.commit()
@@ -281,34 +303,14 @@ def too_large(boot, topic):
     equal([m.value for m in read_all(boot, topic)], [b"fits"], "records")
 
 
-class Member:
-    """A consumer that is polled by a thread of its own. (kafka-python 3 sends no more heartbeats after a
-    rebalance that its poll did not wait for: two members must not be polled in turns.)"""
-
-    def __init__(self, boot, topic, **conf):
-        self.consumer, self.ending = reader(boot, **conf), threading.Event()
-        self.consumer.subscribe([topic])
-        self.thread = threading.Thread(target=self.poll, daemon=True)
-        self.thread.start()
-
-    def poll(self):
-        while not self.ending.is_set():
-            self.consumer.poll(timeout_ms=3000)
-
-    def close(self):
-        self.ending.set()
-        self.thread.join()
-        self.consumer.close()
-
-
 def static(boot, topic):
     """A member with an instance id is back under the same id without a rebalance."""
     create(boot, topic, partitions=2)
     conf = {"group_id": topic, "auto_offset_reset": "earliest", "session_timeout_ms": 10000,
             "heartbeat_interval_ms": 500}
-    join = lambda name: Member(boot, topic, **conf, group_instance_id=name)
+    join = lambda name: Member(subscriber(boot, topic, **conf, group_instance_id=name))
     first, second = join("one"), join("two")
-    settled = lambda: time.sleep(0.05) or [len(m.consumer.assignment()) for m in (first, second)] == [1, 1]
+    settled = lambda: have_partitions([first, second], [1, 1])
     until(settled, "a partition for each member")
     had = set(second.consumer.assignment())
     second.close()
