@@ -74,7 +74,7 @@ use crate::{
         TopicAuthorizationFailed, UnknownTopicOrPartition,
     },
     config::http::SchemaRegistry,
-    net::Credentials,
+    net::{Credentials, Identity},
 };
 use admin::{Admin, AdminError, Bootstrap, ClientProperties};
 
@@ -91,7 +91,7 @@ pub type Reasons = Vec<(String, u64)>;
 /// The page of one cluster.
 pub struct Page {
     bootstrap: String,
-    credentials: Credentials,
+    identity: Identity,
     /// Known from the first response of this node.
     cluster_id: OnceLock<String>,
     name: Option<String>,
@@ -146,7 +146,7 @@ impl Page {
     ) -> Self {
         Self {
             bootstrap,
-            credentials: Credentials::default(),
+            identity: Identity::default(),
             cluster_id: OnceLock::new(),
             name: None,
             doctor: None,
@@ -195,7 +195,7 @@ impl Page {
     /// The same, logging in where it asks.
     #[must_use]
     pub fn coming_in(self, credentials: Credentials) -> Self {
-        Self { credentials, ..self }
+        Self { identity: credentials.into(), ..self }
     }
 
     /// The answer to GET `path`, with what follows the question mark.
@@ -275,7 +275,7 @@ impl Page {
 
     fn admin_at(&self, address: String, retry_ms: u64) -> Result<Admin, AdminError> {
         let properties = ClientProperties::read(None).map_err(AdminError::Usage)?;
-        let properties = properties.within(retry_ms).coming_in(self.credentials.clone());
+        let properties = properties.within(retry_ms).coming_in(self.identity.clone());
         Ok(Admin::new(&Bootstrap::Servers(address), properties)?.silent())
     }
 

@@ -11,6 +11,7 @@ use crate::{
     base::{ErrorCode, Principal},
     cluster::Cluster,
     metadata::acls::{Acls, CLUSTER, Operation, ResourceKind},
+    net::ConsoleUser,
     security::{
         audit,
         authorizer::{Asker, Authorizer, groups_of},
@@ -66,10 +67,10 @@ impl Viewer {
         groups_of(&self.acls.as_ref()?.0, &self.principal)
     }
 
-    /// For `Credentials::acts_as`.
-    pub(super) fn identity(&self) -> Arc<(Principal, IpAddr)> {
-        let member = self.groups().map(|groups| groups.pack(&self.principal));
-        Arc::new((member.unwrap_or_else(|| self.principal.clone()), self.host))
+    /// The same user, for the brokers.
+    pub(super) fn console_user(&self) -> ConsoleUser {
+        let groups = self.groups().cloned().unwrap_or_default();
+        ConsoleUser { principal: self.principal.clone(), groups, host: self.host }
     }
 
     fn asker(&self) -> Asker<'_> {

@@ -422,12 +422,9 @@ impl Admin {
         if self.next.take().is_none() {
             self.tried += 1;
         }
-        let config = PeerConfig {
-            request_timeout: self.properties.request_timeout,
-            credentials: self.properties.credentials.clone(),
-            ..PeerConfig::default()
-        };
-        let peer = PeerClient::connect(&host, port, &config).await.map_err(Failure::of)?;
+        let ClientProperties { identity, request_timeout, .. } = &self.properties;
+        let config = PeerConfig { request_timeout: *request_timeout, ..PeerConfig::default() };
+        let peer = identity.connect(&host, port, config).await.map_err(Failure::of)?;
         let address = (host, port);
         let mut connection = Connection { address, peer, versions: ApiVersionsResponse::default() };
         let request = ApiVersionsRequest {

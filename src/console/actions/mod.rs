@@ -45,7 +45,6 @@ use crate::{
     base::{ErrorCode, Principal},
     cluster::unavailable,
     layout::{Document, document, failure},
-    net::Credentials,
     query::{Query, href, link},
 };
 
@@ -492,10 +491,8 @@ impl Page {
         runner: Option<&Runner>,
         partial: &mut Option<String>,
     ) -> Result<Outcome, AdminError> {
-        let credentials =
-            Credentials { acts_as: Some(viewer.identity()), ..self.credentials.clone() };
-        let page = Self::new(self.bootstrap.clone(), |_| Vec::new())
-            .coming_in(credentials)
+        let identity = self.identity.acting_for(viewer.console_user());
+        let page = Self { identity, ..Self::new(self.bootstrap.clone(), |_| Vec::new()) }
             .with_own_registry(self.own_registry.clone());
         let admin = page.admin_at(self.bootstrap.clone(), RETRY_MS)?.manager();
         let plan = runner.map(|_| input.get("plan"));

@@ -21,6 +21,7 @@ pub struct Credentials {
     /// Whose certificates count, and what this side shows; `None` where TLS is not spoken.
     pub tls: Option<Arc<Client>>,
     /// The user of the web console whose identity each connection takes, and their address.
+    /// Only for users of the library: the console needs groups too, and uses [`super::Identity`].
     #[doc(hidden)]
     pub acts_as: Option<Arc<(Principal, IpAddr)>>,
 }

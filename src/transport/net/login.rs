@@ -4,16 +4,15 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
-use super::{NetError, PeerClient, Tokens};
+use super::{ConsoleUser, NetError, PeerClient, Tokens};
 use crate::{
     base::ErrorCode,
     config::sasl::Login,
-    security::{groups, login::Client},
+    security::login::Client,
     wire::{
         Request,
         api::sasl::{SaslAuthenticateRequest, SaslHandshakeRequest},
         frame::{decode_response, encode_request},
-        users::ActAsRequest,
     },
 };
 
@@ -89,14 +88,10 @@ impl PeerClient {
         Ok(())
     }
 
-    /// Takes the identity in [`super::Credentials::acts_as`], if there is one.
-    pub(super) async fn act_as(&mut self) -> Result<(), NetError> {
-        let Some((principal, host)) = self.credentials.acts_as.as_deref() else { return Ok(()) };
-        let (principal, groups) = groups::unpack(principal);
-        // A broker that does not know groups closes the connection, and so cannot ignore them.
-        let version = i16::from(!groups.is_empty());
-        let request = ActAsRequest { principal, host: host.to_string(), groups };
-        if self.ask(&request, version).await?.error_code == ErrorCode::None {
+    /// Gives the connection the permissions of `user`.
+    pub(super) async fn act_as(&mut self, user: &ConsoleUser) -> Result<(), NetError> {
+        let request = user.request();
+        if self.ask(&request, user.request_version()).await?.error_code == ErrorCode::None {
             return Ok(());
         }
         let why = "the console can act for users only if its broker is in super.users".to_owned();

@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::{
-    Credentials, NetError,
+    ConsoleUser, Credentials, NetError,
     dial::{self, MoveWatch},
     handshake::{self, Failure},
     memory::Memory,
@@ -93,6 +93,7 @@ struct Origin {
     host: String,
     port: u16,
     config: PeerConfig,
+    user: Option<Arc<ConsoleUser>>,
     watch: MoveWatch,
 }
 
@@ -102,6 +103,17 @@ impl PeerClient {
     /// # Errors
     /// `Connect` or `Tls`; with a login those of [`PeerClient::call`], too, and `Login`.
     pub async fn connect(host: &str, port: u16, config: &PeerConfig) -> Result<Self, NetError> {
+        let user = ConsoleUser::of_credentials(&config.credentials);
+        Self::connect_for(host, port, config, user).await
+    }
+
+    /// As [`Self::connect`]. The connection then acts for `user`, if there is one.
+    pub(super) async fn connect_for(
+        host: &str,
+        port: u16,
+        config: &PeerConfig,
+        user: Option<Arc<ConsoleUser>>,
+    ) -> Result<Self, NetError> {
         let address = format!("{host}:{port}");
         let host = resolver::unbracketed(host);
         let stream = match Box::pin(open(host, port, config)).await {
@@ -110,10 +122,16 @@ impl PeerClient {
             Err(Failure::Io(source)) => return Err(NetError::Connect { address, source }),
         };
 
-        let watch = MoveWatch::default();
+        let origin = Box::new(Origin {
+            host: host.to_owned(),
+            port,
+            config: config.clone(),
+            user: user.clone(),
+            watch: MoveWatch::default(),
+        });
         let mut peer = Self {
             address,
-            origin: Box::new(Origin { host: host.to_owned(), port, config: config.clone(), watch }),
+            origin,
             stream,
             reader: FrameReader::new(Arc::clone(&config.memory), config.frame_bytes_max),
             writer: Writer::default(),
@@ -123,7 +141,9 @@ impl PeerClient {
             login_due: None,
         };
         peer.log_in().await?;
-        Box::pin(peer.act_as()).await?;
+        if let Some(user) = &user {
+            Box::pin(peer.act_as(user)).await?;
+        }
 
         // Only now: an authentication cannot continue on another connection.
         peer.origin.watch = MoveWatch::start(host, &peer.stream.socket);
@@ -211,9 +231,10 @@ impl PeerClient {
     /// Boxed, because connecting sends requests.
     fn follow_move(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let Origin { host, port, config, watch } = &mut *self.origin;
+            let Origin { host, port, config, user, watch } = &mut *self.origin;
             *watch = MoveWatch::start(host, &self.stream.socket);
-            let replaced = timeout(dial::MOVE_TIMEOUT, Self::connect(host, *port, config)).await;
+            let connecting = Self::connect_for(host, *port, config, user.clone());
+            let replaced = timeout(dial::MOVE_TIMEOUT, connecting).await;
             if let Ok(Ok(peer)) = replaced {
                 *self = peer;
             }

@@ -8,6 +8,7 @@
 //!
 //! The groups travel in the authorizer of a session ([`super::authorizer::for_member`]), so that no
 //! decision can be made without them. A field beside each principal could be forgotten.
+//! On the console's way to a broker, they are a field of `net::ConsoleUser`.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -18,8 +19,6 @@ use crate::{base::Principal, config::oauth::claim::Claim};
 /// The principal type.
 pub const GROUP: &str = "Group";
 const GROUPS_MAX: usize = 1000;
-/// No principal that is read from text has a colon in its type.
-const PACKED: &str = ":member";
 
 /// Names, without the principal type.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
@@ -128,20 +127,6 @@ impl Groups {
         let is_part = || self.possible_lists().any(|text| has_part(text, &principal.name));
         self.include(principal) || (&*principal.kind == GROUP && is_part())
     }
-
-    /// `user` and these groups for `net::Credentials::acts_as`, a released field that has room for
-    /// only a principal. The result never leaves the process.
-    #[must_use]
-    pub fn pack(&self, user: &Principal) -> Principal {
-        let packed = serde_json::json!([user.to_string(), self.names().collect::<Vec<_>>()]);
-        Principal { kind: PACKED.into(), name: packed.to_string().into() }
-    }
-}
-
-/// The user and the groups of a principal, which may be a result of [`Groups::pack`].
-pub(crate) fn unpack(principal: &Principal) -> (String, Vec<String>) {
-    let packed = (&*principal.kind == PACKED).then(|| serde_json::from_str(&principal.name).ok());
-    packed.flatten().unwrap_or_else(|| (principal.to_string(), Vec::new()))
 }
 
 impl<'a> FromIterator<&'a str> for Groups {
@@ -218,13 +203,5 @@ mod tests {
 
         let dotted = Claim(vec!["realm.roles".to_owned()]);
         assert!(Groups::of_claims(&json!({"realm": {"roles": ["a"]}}), &dotted).is_err());
-    }
-
-    #[test]
-    fn a_name_cannot_pass_for_packed_groups() {
-        let user = Principal::user(r#"["User:root",["admins"]]"#);
-        assert_eq!(unpack(&user), (user.to_string(), vec![]));
-        let packed = Groups::from_iter(["a\"b"]).pack(&user);
-        assert_eq!(unpack(&packed), (user.to_string(), vec!["a\"b".to_owned()]));
     }
 }
