@@ -70,6 +70,8 @@ fn a_view_is_built_from_the_literal_of_0_3_0() {
         now_ms: 0,
     };
 
+    // As a program for 0.4.0 reads it.
+    assert!(!view.is_held);
     assert!(view.next_upload().is_none());
     assert!(view.next_start().is_none());
 }

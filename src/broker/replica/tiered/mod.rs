@@ -6,6 +6,7 @@ mod copy_driver;
 pub mod driver;
 pub(crate) mod order_driver;
 pub mod plan;
+mod released;
 mod reupload_driver;
 mod status;
 mod survey_driver;

@@ -167,43 +167,9 @@ impl View {
         let (first, expiry) = (head.first?, self.expiry(head)?);
         (head.listed_start < head.start || { expiry }.takes(first)).then_some(expiry)
     }
-
-    /// The closed segment to upload now. All its transactions are decided.
-    #[must_use]
-    #[deprecated = "ignores the part of the active segment that is overdue"]
-    pub fn next_upload(&self) -> Option<Span> {
-        LeaderView::plain(self).next_upload()
-    }
-
-    /// The next head, if it needs nothing from the bucket.
-    #[must_use]
-    #[deprecated = "ignores backups and the deletion hold"]
-    pub fn next_start(&self) -> Option<Head> {
-        LeaderView::plain(self).next_start()
-    }
 }
 
 impl LeaderView {
-    /// A tiered partition without a backup, a deletion hold or a cut.
-    fn plain(base: &View) -> Self {
-        Self {
-            base: base.clone(),
-            is_held: false,
-            is_backup: false,
-            is_superseded: false,
-            becomes_tiered: false,
-            tombstone_ms: None,
-            high_watermark: base.stable,
-            local_bytes: 0,
-            cut: None,
-        }
-    }
-
-    /// The released part, unless it alone would choose another head, and so delete what must stay.
-    pub(in crate::replica) fn into_released(self) -> Option<View> {
-        (Self::plain(&self.base).next_start() == self.next_start()).then_some(self.base)
-    }
-
     /// The part of `span`, which begins at `from`, that ends at the cut.
     pub(super) fn up_to_cut(&self, from: Offset, span: &Span) -> Option<Span> {
         let end = self.cut.as_ref()?.end;
