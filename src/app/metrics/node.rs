@@ -17,7 +17,7 @@ use crate::{
     base::counters,
     config::registry,
     metadata::acls::ResourceKind,
-    os::process,
+    os::{fs::disk_bytes, process},
     replica::table::ReplicaTable,
     security::{audit, tls::crl_health},
     server::{Broker, issuers::introspection_failures},
@@ -161,7 +161,13 @@ fn write_disks(
         .filter_map(|(at, dir)| Some((at, dir.log_dir.fs().space(dir.log_dir.path()).ok()?)))
         .collect();
     page.each(&t::DIR_FREE, spaces.iter().map(|(at, space)| (labels(*at), space.usable)))?;
-    page.each(&t::DIR_TOTAL, spaces.iter().map(|(at, space)| (labels(*at), space.total)))
+    page.each(&t::DIR_TOTAL, spaces.iter().map(|(at, space)| (labels(*at), space.total)))?;
+
+    // The stall monitor does not see this call, so it goes only to disks that have just responded.
+    let disks = dirs()
+        .filter(|(at, _)| spaces.iter().any(|(responded, _)| responded == at))
+        .filter_map(|(at, dir)| Some((labels(at), disk_bytes(dir.log_dir.path()).ok()?)));
+    page.each(&t::DIR_DISK, disks)
 }
 
 fn write_integrity(subject: &Subject, page: &mut Page<'_>) -> fmt::Result {

@@ -379,6 +379,8 @@ metrics! {
         DIR_FREE: Gauge "vltava_log_directory_free_bytes" ["logDirectory"];
         /// Size of the directory's disk, in bytes, without the blocks reserved for root.
         DIR_TOTAL: Gauge "vltava_log_directory_total_bytes" ["logDirectory"];
+        /// Size of the directory's disk, in bytes, with the blocks reserved for root.
+        DIR_DISK: Gauge "vltava_log_directory_disk_bytes" ["logDirectory"];
         /// 1 while I/O in the directory does not complete, else 0. Includes the metadata directory.
         DIR_STALLED: Gauge "vltava_log_directory_stalled" ["logDirectory"];
         /// I/O stalls of the directory.

@@ -266,6 +266,16 @@ impl Fs for OsFs {
     }
 }
 
+/// The size of the file system that holds `path`. Unlike [`Space::total`], it includes the blocks
+/// that are reserved for root.
+///
+/// # Errors
+/// Those of `statvfs`.
+pub fn disk_bytes(path: &Path) -> io::Result<u64> {
+    let status = rustix::fs::statvfs(path)?;
+    Ok(status.f_blocks.saturating_mul(status.f_frsize))
+}
+
 /// Blocks that are free but reserved for root do not count towards the size, as in the `Use%` of `df`.
 /// Otherwise a large reserve makes an empty disk look full, and deleted topics are purged for it.
 fn space_of(block_bytes: u64, blocks: u64, free: u64, available: u64) -> Space {

@@ -249,3 +249,17 @@ fn a_directory_that_fails_at_startup_fails_the_health_check() {
     eventually("it serves", || node.metadata().is_some());
     http(node, "/healthz?disk", 503, &["/b failed at startup"]);
 }
+
+#[test]
+fn one_metric_has_the_disk_size_with_the_reserved_blocks() {
+    let node = Node::alone(HTTP);
+    let disk = rustix::fs::statvfs(&node.dir).unwrap();
+    let size = format!("}} {}", disk.f_blocks * disk.f_frsize);
+
+    eventually("the disk's size is exported", || {
+        let (_, page) = node.get("/metrics", "*/*").unwrap_or_default();
+        page.lines().any(|line| {
+            line.starts_with("vltava_log_directory_disk_bytes{") && line.ends_with(&size)
+        })
+    });
+}
