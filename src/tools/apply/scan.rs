@@ -20,9 +20,14 @@ pub(super) const KUSTOMIZE: &str =
 const HELM: &str = "a Helm chart must be rendered: use helm template DIR | vltava apply -f -";
 
 /// Endings of documentation, pictures, schemas, scripts and clients' settings.
-const INERT_EXTENSIONS: &str =
-    "md rst adoc pdf png jpg jpeg gif svg avsc avdl proto sh bat ps1 properties";
-const INERT_NAMES: &str = "readme license notice changelog owners codeowners makefile dockerfile";
+const INERT_EXTENSIONS: &str = "md markdown rst adoc pdf png jpg jpeg gif svg avsc avdl proto \
+    sh bash bat cmd ps1 groovy gradle mk properties";
+/// A repository's own files without an ending.
+const INERT_NAMES: &str = "readme license licence copying notice changelog authors contributors \
+    contributing maintainers owners codeowners version gradlew mvnw";
+/// Files of build tools. Their variants are named as `Jenkinsfile.prod` or `prod.Jenkinsfile`.
+const BUILD_FILES: &str = "makefile gnumakefile justfile rakefile jenkinsfile dockerfile \
+    containerfile earthfile vagrantfile procfile brewfile gemfile pipfile";
 /// By convention they say that a directory is empty on purpose.
 const PLACEHOLDERS: [&str; 2] = [".gitkeep", ".keep"];
 
@@ -59,12 +64,16 @@ pub(super) fn canonical(path: &Path) -> PathBuf {
 
 fn format_of_name(name: &str) -> Format {
     let is_in = |list: &str, word: &str| list.split(' ').any(|known| known == word);
-    match name.to_lowercase().rsplit_once('.') {
+    let name = name.to_lowercase();
+    match name.rsplit_once('.') {
         Some((_, "yaml" | "yml")) => Format::Resources,
         Some((_, "json")) => Format::Json,
         Some((_, "txt")) => Format::Text,
         Some((_, extension)) if is_in(INERT_EXTENSIONS, extension) => Format::Inert,
-        None if is_in(INERT_NAMES, &name.to_lowercase()) => Format::Inert,
+        Some((stem, ending)) if is_in(BUILD_FILES, stem) || is_in(BUILD_FILES, ending) => {
+            Format::Inert
+        }
+        None if is_in(INERT_NAMES, &name) || is_in(BUILD_FILES, &name) => Format::Inert,
         _ => Format::Unknown,
     }
 }

@@ -49,6 +49,8 @@ fn input_that_is_not_understood_prunes_nothing() {
         ("t.yaml", "\n", "the file is empty"),
         ("t.json", "{\"apiVer", "not valid JSON"),
         ("t.yaml.j2", "{% for topic in topics %}", "may be a template"),
+        ("jenkinsfile.yaml.j2", "{% for topic in topics %}", "may be a template"),
+        ("changelog.j2", "{% for topic in topics %}", "may be a template"),
         ("submodule/", "", "the directory is empty"),
     ] {
         with(name, text);
@@ -62,12 +64,16 @@ fn input_that_is_not_understood_prunes_nothing() {
     with("submodule/.gitkeep", "");
     for (name, text) in [
         ("README.md", "Topics"),
+        ("Jenkinsfile", "pipeline { agent { kubernetes { yaml 'apiVersion: v1' } } }"),
+        ("Jenkinsfile.prod", "pipeline {}"),
+        ("ci.Dockerfile", "FROM scratch"),
         ("order.json", r#"{"type": "string"}"#),
         ("none.yaml", "# none yet"),
         ("app.yaml", "{apiVersion: apps/v1, kind: Deployment}"),
     ] {
         fs::write(dir.join(name), text).unwrap();
     }
+    run("--check").unwrap();
     assert_says(run("--prune topics=.*"), "- topic old");
 }
 
