@@ -44,6 +44,17 @@ pub(crate) fn local(why: impl Into<String>) -> Error {
     Error::new(LOCAL, why)
 }
 
+fn describe_unreachable(url: &str, why: &str) -> String {
+    let text = format!("cannot reach the schema registry at {url}: {why}");
+    if url.replace("127.0.0.1", "localhost") != DEFAULT_URL {
+        return text;
+    }
+    format!(
+        "{text}. With --port, vltava dev chooses another port for its registry: use the URL that \
+         it printed, or start it with --registry-port 8081"
+    )
+}
+
 impl Remote {
     /// For a node: its requests are not authorized.
     pub(crate) fn own(registry: Arc<Registry>, runtime: Handle) -> Self {
@@ -155,7 +166,7 @@ impl Remote {
                         message,
                     ));
                 }
-                Err(e) => failure = format!("cannot reach the schema registry at {url}: {e}"),
+                Err(e) => failure = describe_unreachable(url, &e.to_string()),
             }
         }
         Err(local(failure))
@@ -186,4 +197,21 @@ impl Remote {
 
 pub(super) fn is_url(text: &str) -> bool {
     ["http://", "https://"].iter().any(|scheme| text.to_lowercase().starts_with(scheme))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_default_address_gets_the_hint_about_dev() {
+        for url in [DEFAULT_URL, "http://127.0.0.1:8081"] {
+            let text = describe_unreachable(url, "refused");
+            assert!(text.starts_with(&format!("cannot reach the schema registry at {url}: ")));
+            assert!(text.ends_with("--registry-port 8081"), "{text}");
+        }
+
+        let text = describe_unreachable("http://registry:8081", "refused");
+        assert_eq!(text, "cannot reach the schema registry at http://registry:8081: refused");
+    }
 }
