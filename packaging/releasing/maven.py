@@ -5,6 +5,7 @@ import hashlib
 import re
 import shutil
 import subprocess
+import sys
 from dataclasses import asdict, dataclass
 from xml.sax.saxutils import escape
 
@@ -42,6 +43,17 @@ class Publisher:
                 raise OSError(f"gpg cannot sign with {self.key}: {signed.stderr.decode(errors='replace').strip()}")
             proofs["asc"] = signed.stdout
         return proofs
+
+
+def choose_languages(publisher: Publisher) -> list[str]:
+    """The test packages that this host can build. Only a release that names a publisher or a group needs Maven."""
+    if shutil.which("mvn") and shutil.which("javac"):
+        return ["python", "node", "java"]
+    if publisher.key or publisher.group != DEFAULT_GROUP:
+        raise RuntimeError("the Maven artifacts need mvn and javac: install them, or leave out the --maven options")
+
+    print("warning: the release will lack the Maven artifacts, which need mvn and javac", file=sys.stderr)
+    return ["python", "node"]
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
