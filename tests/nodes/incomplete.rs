@@ -224,3 +224,15 @@ fn a_prune_warns_if_it_cannot_count_the_hidden_topics() {
     let ran = run(&node, &format!("apply -f {} --check --prune topics=shop-.*", file.display()));
     assert!(ran.is_success && ran.warns("any topics"), "{ran:?}");
 }
+
+#[test]
+fn a_missing_group_fails_only_with_output_json() {
+    let node = Node::alone("");
+    node.make(&requests::place("__consumer_offsets", &[&[1]]));
+
+    for (options, is_success) in [("", true), (" --json", true), (" --output json", false)] {
+        let ran = run(&node, &format!("consumer-groups --describe --group none{options}"));
+        assert_eq!(ran.is_success, is_success, "{options}: {ran:?}");
+        assert!(format!("{}{}", ran.out, ran.err).contains("Group none not found"), "{ran:?}");
+    }
+}
