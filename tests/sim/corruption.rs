@@ -15,6 +15,7 @@ use vltava_app::{
         integrity::{
             Interrupted, LogAccess, PeerRead, Peers, ScrubScope, read_for_peer, repair, scrub,
         },
+        is_postponed,
     },
     replica::table::Slot,
     testing::{corruption::Corruption, fs::SimFs},
@@ -199,7 +200,7 @@ impl World {
     /// Whether a read has just failed to load a log, which must replace lost files on a full disk.
     /// `progress` checks that it is loaded later.
     pub fn awaits_space(&self, b: usize, slot: &Slot) -> bool {
-        self.has_bad_disk(b) && self.healing_since.is_none() && slot.lock().log.is_deferred()
+        self.has_bad_disk(b) && self.healing_since.is_none() && is_postponed(&slot.lock().log)
     }
 
     /// What is still to be scrubbed or repaired.

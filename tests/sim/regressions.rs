@@ -100,3 +100,21 @@ fn the_oracle_knows_share_state_from_offsets_and_the_name_of_a_deleted_topic() {
     assert_holds(HOLDING_SEEDS + 882_312);
     assert_holds(MANAGED_SEEDS + 882_419);
 }
+
+#[test]
+fn the_manifest_stands_in_for_lost_evidence() {
+    #[rustfmt::skip]
+    let seeds = [
+        // A compacted segment is truncated in the power cut that tears its summary.
+        910_057,
+        // A segment is replaced by an older version: in the power cut that tears the manifest, with a
+        // higher epoch than the records that replaced it, and right after it was closed.
+        930_293, 931_222, 940_723,
+    ];
+    seeds.into_iter().for_each(|seed| assert_holds(BAD_DISK_SEEDS + seed));
+}
+
+#[test]
+fn a_deleted_directory_on_a_full_disk_is_reported_as_corrupt() {
+    assert_holds(BAD_DISK_SEEDS + 930_622);
+}

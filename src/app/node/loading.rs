@@ -15,7 +15,7 @@ use crate::{
         CleanEntry, DirState, FoundPartition, Log, LogError,
         dir::created,
         gate::Reason,
-        integrity::{Elsewhere, Manifest, skip_gaps},
+        integrity::{Elsewhere, Manifest, outline, skip_gaps},
         names::Fate,
         open_or_defer,
     },
@@ -289,7 +289,8 @@ fn open(
     // After a power cut a suspicious batch is truncated, and an epoch is too little evidence for that.
     expected.epoch_max = job.leader_epoch.filter(|_| expected.writes_survived);
     let log_dir = Arc::clone(&table.dirs()[dir].log_dir);
-    let opened = open_or_defer(log_dir, init, expected, table.clock.now());
+    let outline = outline(manifest, &job.tp, job.topic_id);
+    let opened = open_or_defer(log_dir, init, expected, outline, table.clock.now());
     let opened = opened.map(|(log, full)| {
         if let Some(e) = full {
             tracing::error!(partition = %job.tp, "The log is offline until there is space: {e}");

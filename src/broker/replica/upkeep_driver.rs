@@ -262,7 +262,7 @@ fn write(
     let _turn = table.checkpointing(dir);
     let offsets = collect(table, dir, value);
     // A start prefers the manifest, so it must not be older than the checkpoint.
-    write_manifest(table, dir, file != OffsetFile::HighWatermark);
+    write_manifest(table, dir, true);
     let dir = &table.dirs()[dir];
     match dir.log_dir.write_offsets(file, &offsets) {
         Ok(()) | Err(LogError::Offline { .. }) => {}

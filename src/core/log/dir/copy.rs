@@ -22,7 +22,7 @@ use crate::{
     log::{
         LogError,
         checkpoint::{checksummed, verified},
-        integrity::MANIFEST,
+        integrity::{MANIFEST, manifest_file::SYNCED},
     },
 };
 
@@ -92,7 +92,7 @@ impl LogDir {
             // The next start would believe them.
             let checkpoints =
                 [OffsetFile::RecoveryPoint, OffsetFile::Cleaner].map(OffsetFile::name);
-            [MANIFEST, CLEAN_MARKER, CLEAN_LOGS]
+            [MANIFEST, SYNCED, CLEAN_MARKER, CLEAN_LOGS]
                 .into_iter()
                 .chain(checkpoints)
                 .try_for_each(remove)?;

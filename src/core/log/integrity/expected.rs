@@ -8,14 +8,14 @@
 //! warning. After a kill, a `vltava-start-*` file that was renamed to a higher offset cannot be
 //! told from a `DeleteRecords` request.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt::Write as _,
-    sync::Arc,
-};
+use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
 
+use super::{
+    manifest_file::{SYNCED, Stored, remove},
+    outline::Outline,
+};
 use crate::{
-    base::{LeaderEpoch, Offset, TopicPartition, Uuid, blocking, ports::OpenMode},
+    base::{LeaderEpoch, Offset, TopicPartition, Uuid},
     log::{
         CleanEntry, DirState, Log, LogConfig, LogDir, LogError, LogInit, Recovery, ShelfMarks,
         checkpoint::{CHECKPOINT_BYTES_MAX, checksummed, field, verified},
@@ -33,9 +33,9 @@ const SUMMARIZED: &str = " summarized";
 
 /// Follows the id of the page cache while appends may be held back (`dir/held`). The id then matches
 /// no cache, as after a power cut, until a replay has completed the segments.
-const HELD: &str = " held";
+pub(super) const HELD: &str = " held";
 
-fn label(dir: &LogDir) -> &'static str {
+pub(super) fn label(dir: &LogDir) -> &'static str {
     if dir.holds.has_ring() { HELD } else { "" }
 }
 
@@ -75,6 +75,7 @@ pub struct ManifestEntry {
     /// -1 if the log was never cleaned.
     first_dirty: Offset,
     last_epoch: Option<(LeaderEpoch, Offset)>,
+    outline: Outline,
     summarized: bool,
     /// Whether the topic is compacted, for tools that run without the metadata.
     pub compact: bool,
@@ -116,6 +117,10 @@ impl Log {
             acknowledged,
             first_dirty: self.first_dirty.unwrap_or(-1),
             last_epoch,
+            outline: match self.presence {
+                Presence::Deferred => self.integrity.outline,
+                Presence::Absent | Presence::Loaded => Outline::of(&self.segments, acknowledged),
+            },
             summarized: match self.presence {
                 Presence::Deferred => self.integrity.expected.summarized,
                 Presence::Absent | Presence::Loaded => {
@@ -136,16 +141,28 @@ impl Manifest {
     /// `Io`.
     pub fn read(dir: &LogDir, state: &DirState) -> Result<Self, LogError> {
         let path = dir.path().join(MANIFEST);
-        let Some(text) = dir.read_text(&path, CHECKPOINT_BYTES_MAX)? else {
-            return Self::of_clean_shutdown(dir, state);
-        };
-        let Some(manifest) = Self::parse(&text, dir.fs().cache_id(dir.path()).as_deref()) else {
-            tracing::warn!(
-                "Ignoring the corrupt file {}, as a power failure can leave it. It will be \
-                 rebuilt, but this start cannot detect missing log files",
-                path.display()
-            );
-            return Ok(Self::default());
+        let manifest = match Self::stored(dir)? {
+            Stored::Latest(manifest) => manifest,
+            Stored::Synced(manifest) => {
+                tracing::warn!(
+                    "Ignoring the corrupt file {}, as a power failure can leave it. This start \
+                     uses the copy of the last checkpoint",
+                    path.display()
+                );
+                manifest
+            }
+            Stored::Corrupt => {
+                tracing::warn!(
+                    "Ignoring the corrupt file {}, as a power failure can leave it. It will be \
+                     rebuilt, but this start cannot detect missing log files",
+                    path.display()
+                );
+                return Ok(Self::default());
+            }
+            Stored::Missing => {
+                remove(dir, SYNCED)?;
+                return Self::of_clean_shutdown(dir, state);
+            }
         };
         if dir.is_copy() {
             return Ok(Self { logs: manifest.logs, is_copy: true, ..Self::default() });
@@ -164,7 +181,7 @@ impl Manifest {
                 return Ok(manifest);
             }
             tracing::info!("Deleting {}: another broker has written here since", path.display());
-            dir.fs().remove_file(&path).map_err(|e| dir.fault("removing", &path, e))?;
+            [MANIFEST, SYNCED].into_iter().try_for_each(|name| remove(dir, name))?;
             return Ok(Self::default());
         }
         Ok(manifest)
@@ -185,6 +202,7 @@ impl Manifest {
                 compact: first_dirty >= 0 || tp.topic.starts_with("__"),
                 preallocate: true,
                 last_epoch: None,
+                outline: Outline::default(),
                 summarized: false,
             };
             (tp, entry)
@@ -192,7 +210,7 @@ impl Manifest {
         Ok(Self { logs: known.into_iter().map(entry).collect(), ..Self::default() })
     }
 
-    fn parse(text: &str, cache_id: Option<&str>) -> Option<Self> {
+    pub(super) fn parse(text: &str, cache_id: Option<&str>) -> Option<Self> {
         let mut lines = verified(text)?.lines();
         let writes_survived = Some(lines.next()?) == cache_id;
         let entry = |line: &str| {
@@ -207,6 +225,7 @@ impl Manifest {
                 compact: field(w)?,
                 preallocate: field(w)?,
                 last_epoch: field(w).zip(field(w)),
+                outline: Outline::parse(line),
                 summarized: line.ends_with(SUMMARIZED),
             };
             let in_range = [entry.start, entry.durable, entry.acknowledged]
@@ -218,37 +237,7 @@ impl Manifest {
         Some(Self { logs, valid: true, writes_survived, is_copy: false })
     }
 
-    /// Replaces the manifest of `dir`. It need not be `durable` unless it takes back a promise: an
-    /// older one only expects less.
-    ///
-    /// # Errors
-    /// `Full`, `Io`, `Offline`.
-    pub fn write(
-        dir: &LogDir,
-        logs: &[(TopicPartition, ManifestEntry)],
-        durable: bool,
-    ) -> Result<(), LogError> {
-        dir.check()?;
-        let _turn = blocking::lock(&dir.manifest_turn);
-        let (path, text) = (dir.path().join(MANIFEST), Self::text(dir, logs));
-        if durable {
-            return dir.write_atomic(&path, &text);
-        }
-        // Comparing with the file keeps an idle directory idle, and replaces a corrupt manifest.
-        if dir.read_text(&path, CHECKPOINT_BYTES_MAX)?.is_some_and(|old| old == text) {
-            return Ok(());
-        }
-        let tmp = path.with_extension("tmp");
-        let written = dir
-            .fs()
-            .open(&tmp, OpenMode::Truncate)
-            .and_then(|f| f.write_all_at(&[text.as_bytes()], 0));
-        written
-            .and_then(|()| dir.fs().rename(&tmp, &path))
-            .map_err(|e| dir.fault("writing", &path, e))
-    }
-
-    fn text(dir: &LogDir, logs: &[(TopicPartition, ManifestEntry)]) -> String {
+    pub(super) fn text(dir: &LogDir, logs: &[(TopicPartition, ManifestEntry)]) -> String {
         let cache_id = dir.fs().cache_id(dir.path()).unwrap_or_default();
         let mut body = format!("{cache_id}{}\n", label(dir));
         for (TopicPartition { topic, partition }, entry) in logs {
@@ -261,6 +250,7 @@ impl Manifest {
                 compact,
                 preallocate,
                 last_epoch,
+                outline,
                 summarized,
             } = entry;
             let summarized = if *summarized { SUMMARIZED } else { "" };
@@ -269,75 +259,10 @@ impl Manifest {
             _ = writeln!(
                 body,
                 "{topic} {partition} {topic_id} {start} {durable} {acknowledged} {first_dirty} \
-                 {compact} {preallocate}{epoch}{summarized}"
+                 {compact} {preallocate}{epoch}{outline}{summarized}"
             );
         }
         checksummed(&body)
-    }
-
-    /// Replaces the manifest by a shorter one, which needs no free space. A crash can leave a mix of
-    /// both, which fails its checksum and so expects nothing.
-    fn overwrite(dir: &LogDir, logs: &[(TopicPartition, ManifestEntry)]) -> Result<(), LogError> {
-        let _turn = blocking::lock(&dir.manifest_turn);
-        let (path, text) = (dir.path().join(MANIFEST), Self::text(dir, logs));
-        let fault = |e| dir.fault("writing", &path, e);
-
-        let file = dir.fs().open(&path, OpenMode::ReadWrite).map_err(fault)?;
-        file.set_len(text.len() as u64).map_err(fault)?;
-        file.write_all_at(&[text.as_bytes()], 0).map_err(fault)?;
-        dir.sync_file(&*file)?;
-        dir.sync_dir(dir.path())
-    }
-
-    /// The first line of the manifest of `dir`, and the others.
-    fn split(dir: &LogDir) -> Result<Option<(String, String)>, LogError> {
-        let text = dir.read_text(&dir.path().join(MANIFEST), CHECKPOINT_BYTES_MAX)?;
-        let parts = text.as_deref().and_then(verified).and_then(|body| body.split_once('\n'));
-        Ok(parts.map(|(first, logs)| (first.to_owned(), logs.to_owned())))
-    }
-
-    /// Records whether `dir` may hold appends back now.
-    pub(in crate::log) fn relabel(dir: &LogDir) -> Result<(), LogError> {
-        Self::replace_first_line(dir, |first| {
-            format!("{}{}", first.strip_suffix(HELD).unwrap_or(first), label(dir))
-        })
-    }
-
-    /// Has the end of the last run count as a power cut.
-    pub(in crate::log) fn forget_cache(dir: &LogDir) -> Result<(), LogError> {
-        Self::replace_first_line(dir, |_| String::new())
-    }
-
-    fn replace_first_line(dir: &LogDir, new: impl FnOnce(&str) -> String) -> Result<(), LogError> {
-        let _turn = blocking::lock(&dir.manifest_turn);
-        let Some((first, logs)) = Self::split(dir)? else { return Ok(()) };
-
-        let text = checksummed(&format!("{}\n{logs}", new(&first)));
-        dir.write_atomic(&dir.path().join(MANIFEST), &text)
-    }
-
-    /// Whether the last run held appends back in these very files, and only its process has ended.
-    pub(in crate::log) fn was_killed_holding(dir: &LogDir) -> Result<bool, LogError> {
-        let Some(cache_id) = dir.fs().cache_id(dir.path()).filter(|_| !dir.is_copy()) else {
-            return Ok(false);
-        };
-        Ok(Self::split(dir)?.is_some_and(|(first, _)| first == cache_id + HELD))
-    }
-
-    /// Durably removes `logs` from the manifest of `dir`.
-    ///
-    /// # Errors
-    /// `Full`, `Io`, `Offline`.
-    pub fn forget(dir: &LogDir, logs: &BTreeSet<TopicPartition>) -> Result<(), LogError> {
-        dir.check()?;
-        let text = dir.read_text(&dir.path().join(MANIFEST), CHECKPOINT_BYTES_MAX)?;
-        let Some(manifest) = text.and_then(|text| Self::parse(&text, None)) else { return Ok(()) };
-        let kept: Vec<_> = manifest.logs.into_iter().filter(|(tp, _)| !logs.contains(tp)).collect();
-        match Self::write(dir, &kept, true) {
-            // Replicas are moved away because their disk is full.
-            Err(LogError::Full(_)) => Self::overwrite(dir, &kept),
-            done => done,
-        }
     }
 
     /// Whether the file was read. If not, only a clean shutdown tells what the logs must hold.
@@ -434,6 +359,13 @@ impl Manifest {
         };
         (LogInit { tp: tp.clone(), topic_id, config, log_start, first_dirty, recovery }, expected)
     }
+}
+
+/// What `manifest` knows of the segments of `tp` in the topic with this id.
+#[must_use]
+pub fn outline(manifest: &Manifest, tp: &TopicPartition, topic_id: Uuid) -> Outline {
+    let entry = manifest.logs.get(tp).filter(|entry| entry.topic_id == topic_id);
+    entry.filter(|_| !manifest.is_copy).map(|entry| entry.outline).unwrap_or_default()
 }
 
 /// Whether the logs grew to these recovery points. One log that still is as we closed it, and ends below its

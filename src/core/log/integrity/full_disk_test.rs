@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, io, path::Path};
 
 use super::{
     Manifest,
-    integrity_test::{assert_whole, edit, file, heal, replica, start, stop},
+    integrity_test::{assert_whole, edit, fetch, file, heal, replica, start, stop},
 };
 use crate::{
     base::{TopicPartition, ports::Fs},
@@ -74,4 +74,26 @@ fn a_replica_leaves_the_manifest_of_a_full_disk() {
     let dir = crate::log::fixture::dir(&fs.crash());
     let manifest = Manifest::read(&dir, &DirState::default()).unwrap();
     assert!(manifest.has(&kept, TOPIC_ID) && !manifest.has(&moved, TOPIC_ID));
+}
+
+#[test]
+fn a_read_finds_a_deleted_segment_although_its_file_cannot_be_created() {
+    let (_, good) = replica();
+    for is_whole_directory in [true, false] {
+        let (fs, log) = replica();
+        log.borrow_mut().close_files();
+        match is_whole_directory {
+            true => fs.remove_dir_all(Path::new("/data/t-0")).unwrap(),
+            false => fs.remove_file(&file(&log, 0)).unwrap(),
+        }
+        fs.fill_disk();
+
+        assert_eq!(fetch(&log, 0), None);
+        assert_eq!(log.borrow().corruption()[0].from, 0);
+        assert_eq!(log.borrow().dir.offline_reason(), None);
+
+        fs.free_disk();
+        heal(&log, &[&good]);
+        assert_whole(&log, &good, "after the disk had space again");
+    }
 }

@@ -77,13 +77,10 @@ pub(super) fn start(fs: &SimFs, config: &LogConfig) -> RefCell<Log> {
         LogDir::open(Arc::new(fs.clone()), Path::new("/data"), Arc::new(FileCache::new(4)))
             .unwrap();
     let (tp, known) = (TopicPartition::new("t", 0), state.partitions.first().and_then(|p| p.known));
-    let (init, expected) = Manifest::read(&dir, &state).unwrap().plan(
-        &state,
-        &tp,
-        Some(TOPIC_ID),
-        known,
-        Arc::new(config.clone()),
-    );
+    let manifest = Manifest::read(&dir, &state).unwrap();
+    let (init, expected) =
+        manifest.plan(&state, &tp, Some(TOPIC_ID), known, Arc::new(config.clone()));
+    let outline = outline(&manifest, &tp, TOPIC_ID);
     dir.take_marker().unwrap();
     let expected = Expected {
         end: expected.acknowledged,
@@ -91,7 +88,7 @@ pub(super) fn start(fs: &SimFs, config: &LogConfig) -> RefCell<Log> {
         epoch_max: Some(5),
         ..expected
     };
-    RefCell::new(Log::open_or_defer(dir, init, expected, at(LATER)).unwrap().0)
+    RefCell::new(Log::open_or_defer(dir, init, expected, outline, at(LATER)).unwrap().0)
 }
 
 pub(super) fn file(log: &RefCell<Log>, segment: usize) -> PathBuf {
@@ -107,7 +104,7 @@ pub(super) fn edit(fs: &SimFs, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 /// The batch at `offset` and whether `read_committed` drops it; `None` for CORRUPT_MESSAGE.
-fn fetch(log: &RefCell<Log>, offset: Offset) -> Option<(Vec<u8>, bool)> {
+pub(super) fn fetch(log: &RefCell<Log>, offset: Offset) -> Option<(Vec<u8>, bool)> {
     let mut log = log.borrow_mut();
     let done = log.read(offset, Offset::MAX, 1, true, at(LATER)).and_then(|read| {
         let mut bytes = vec![0; read.bytes];
@@ -449,7 +446,7 @@ fn skipping_gives_up_only_the_named_range_and_keeps_aborts() {
 }
 
 /// A key that is written in the first segment and deleted in a later one.
-fn with_deleted_key() -> (SimFs, Log) {
+pub(super) fn with_deleted_key() -> (SimFs, Log) {
     let fs = sim(1);
     let mut log = new_log(&fs, &compacting());
     for n in 0..40 {
@@ -463,7 +460,7 @@ fn with_deleted_key() -> (SimFs, Log) {
     (fs, log)
 }
 
-fn purge(log: Log) -> Log {
+pub(super) fn purge(log: Log) -> Log {
     let mut log = clean(log, terms(100)).0;
     log.first_dirty = None;
     clean(log, terms(2 * DAY)).0

@@ -30,7 +30,11 @@ mod full_disk_test;
 mod indexes;
 #[cfg(test)]
 mod integrity_test;
+pub(super) mod manifest_file;
 mod offline;
+mod outline;
+#[cfg(test)]
+mod outline_test;
 mod peer;
 pub mod read_back;
 mod repair;
@@ -40,8 +44,9 @@ pub(super) mod state;
 
 #[doc(hidden)]
 pub use copy::{Accepted, Elsewhere, accept_offline, skip_gaps};
-pub use expected::{Expected, MANIFEST, Manifest, ManifestEntry};
+pub use expected::{Expected, MANIFEST, Manifest, ManifestEntry, outline};
 pub use offline::scrub_offline;
+pub use outline::Outline;
 pub use peer::{PeerRead, Peers, digest, read_for_peer};
 pub use repair::{Repaired, repair};
 pub use scrub::{Interrupted, LogAccess, ScrubScope, scrub};

@@ -2,7 +2,7 @@
 
 use std::{ops::Range, path::PathBuf};
 
-use super::{corrupt::CorruptRange, expected::Expected};
+use super::{corrupt::CorruptRange, expected::Expected, outline::Outline};
 use crate::{
     base::{Now, Offset, Uuid, ports::OpenMode},
     log::{
@@ -20,6 +20,8 @@ use crate::{
 #[derive(Debug, Default)]
 pub(in crate::log) struct Integrity {
     pub(in crate::log) expected: Expected,
+    /// From the manifest, for loading the log.
+    pub(in crate::log) outline: Outline,
     /// How the log is still to be loaded, after a full disk has prevented that.
     pub(in crate::log) postponed: Option<Recovery>,
     /// The first segment's base and the log start offset, as the start marker's name has them.

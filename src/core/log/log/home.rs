@@ -9,8 +9,10 @@ use crate::{
     },
     log::{
         dir::LogDir,
-        error::{LogError, is_missing},
+        error::{LogError, is_full, is_missing},
+        files::FileRef,
         names,
+        segment::absent::Absent,
     },
 };
 
@@ -67,10 +69,26 @@ impl<'a> Home<'a> {
         let path = self.path(base, suffix);
         match self.dir.fs().open(&path, mode) {
             Err(e) if is_missing(&e) => {
-                self.restore_folder().map_err(io::Error::other)?;
+                self.create_folder()?;
                 self.dir.fs().open(&path, OpenMode::Create)
             }
             opened => opened,
+        }
+    }
+
+    /// As [`Home::open`], through the cache of descriptors.
+    pub(in crate::log) fn open_cached(
+        &self,
+        file: &mut FileRef,
+        base: Offset,
+        suffix: &str,
+        mode: OpenMode,
+    ) -> Result<Arc<dyn File>, LogError> {
+        let is_gone = || matches!(self.dir.fs().stat(&self.path(base, suffix)), Ok(None));
+        match self.dir.files().get(file, || self.open(base, suffix, mode)) {
+            // Not cached, so that the next use tries again.
+            Err(e) if is_full(&e) && is_gone() => Ok(Arc::new(Absent)),
+            opened => opened.map_err(|e| self.fault("opening", base, suffix, e)),
         }
     }
 
@@ -84,16 +102,19 @@ impl<'a> Home<'a> {
     /// Creates the partition's directory again if somebody deleted it. If the log directory itself is
     /// gone or was unmounted, that fails instead.
     pub(in crate::log) fn restore_folder(&self) -> Result<(), LogError> {
+        self.create_folder().map_err(|e| self.dir.fault("opening", &self.dir.folder(self.tp), e))
+    }
+
+    fn create_folder(&self) -> io::Result<()> {
         let (fs, folder) = (self.dir.fs(), self.dir.folder(self.tp));
         let has = |name| fs.stat(&self.dir.path().join(name)).map(|found| found.is_some());
-        let restore = || match fs.stat(&folder)? {
+        match fs.stat(&folder)? {
             Some(_) => Ok(()),
             None if has(".lock")? || has("meta.properties")? => {
                 self.dir.corrupt_logs().suspect(self.tp);
                 fs.create_dir_all(&folder)
             }
             None => Err(io::ErrorKind::NotFound.into()),
-        };
-        restore().map_err(|e| self.dir.fault("opening", &folder, e))
+        }
     }
 }

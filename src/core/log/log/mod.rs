@@ -30,7 +30,7 @@ use super::{
     dir::{LogDir, state::CleanEntry},
     epochs::{EpochEnd, Epochs},
     error::LogError,
-    integrity::{expected::Expected, state::Integrity},
+    integrity::{Outline, expected::Expected, state::Integrity},
     names,
     producers::{
         OpenTxn, ProducerEntry, Producers, TxnSegments,
@@ -191,7 +191,7 @@ impl Log {
         expected: Expected,
         now: Now,
     ) -> Result<Self, LogError> {
-        let (log, full) = Self::open_or_defer(dir, init, expected, now)?;
+        let (log, full) = Self::open_or_defer(dir, init, expected, Outline::default(), now)?;
         full.map_or(Ok(log), Err)
     }
 
@@ -200,6 +200,7 @@ impl Log {
         dir: Arc<LogDir>,
         init: LogInit,
         expected: Expected,
+        outline: Outline,
         now: Now,
     ) -> Result<(Self, Option<LogError>), LogError> {
         dir.check()?;
@@ -209,6 +210,7 @@ impl Log {
         log.first_dirty = init.first_dirty;
         log.end = init.log_start;
         log.integrity.expected = expected;
+        log.integrity.outline = outline;
         log.integrity.recorded_end = expected.acknowledged;
         // Startup must not read such a log: loading it on first use keeps a start with many
         // partitions fast.

@@ -16,7 +16,7 @@ mod segments;
 use super::{
     error::LogError,
     gate::Reason,
-    integrity::Expected,
+    integrity::{Expected, Outline},
     log::{Home, Log, Presence},
     names,
     segment::walk::Item,
@@ -139,6 +139,7 @@ impl Log {
         let (active, epoch) = (self.active_base(now)?, self.epochs.latest());
         self.integrity.expected =
             Expected { start: Some(self.log_start), end: self.end, ..Expected::default() };
+        self.integrity.outline = Outline::default();
         let checkpointed = self.checkpointed;
         // Half a log must not be served.
         self.recover(active, now)

@@ -10,7 +10,7 @@ use crate::{
     base::Now,
     log::{
         LogDir, LogError, LogInit, Recovery,
-        integrity::Expected,
+        integrity::{Expected, Outline},
         log::{Log, Presence},
     },
 };
@@ -24,9 +24,10 @@ pub fn open_or_defer(
     dir: Arc<LogDir>,
     init: LogInit,
     expected: Expected,
+    outline: Outline,
     now: Now,
 ) -> Result<(Log, Option<LogError>), LogError> {
-    Log::open_or_defer(dir, init, expected, now)
+    Log::open_or_defer(dir, init, expected, outline, now)
 }
 
 /// Whether a full disk has kept `log` from being loaded, so that it may end later than it says.

@@ -132,10 +132,17 @@ impl Log {
                 }
                 None => segment.contents.copy_epochs(&summarized, &hole.offsets),
             }
+            // A repair accepts only records of these epochs.
+            let runs = &segment.contents.epochs;
+            for run in &runs[runs.partition_point(|run| run.last < from)..] {
+                if self.epochs.latest() < Some(run.epoch) {
+                    self.epochs.assign(run.epoch, run.first);
+                }
+            }
             segment.note_hole(&hole);
             // An outdated file can have millions of such batches in a row.
             match holes.last_mut().filter(|last| last.bytes.end == hole.bytes.start) {
-                Some(last) if written_as.is_some() => {
+                Some(last) if hole.cause.starts_with(WRONG_EPOCH) => {
                     last.offsets.end = hole.offsets.end;
                     last.bytes.end = hole.bytes.end;
                 }

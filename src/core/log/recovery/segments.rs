@@ -121,11 +121,15 @@ impl Log {
             Some(summary) => {
                 (segment.contents.end, indexed) = (next, false);
                 // An older version of the file may have records that were truncated since.
-                if trusted && next.is_some() && summary.next == next {
+                let is_current = trusted || self.integrity.expected.writes_survived;
+                if is_current && next.is_some() && summary.next == next {
                     segment.contents.epochs = summary.contents.epochs;
                 }
             }
             None => {}
+        }
+        if !segment.contents.complete {
+            self.integrity.outline.complete(&mut segment, self.integrity.expected.end);
         }
         // Whatever removed the summary may have removed the transaction index too.
         let lost_summary = trusted && had_summary && segment.txn_sum.is_none();

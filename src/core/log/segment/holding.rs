@@ -77,7 +77,10 @@ impl Segment {
 
     fn begin_holding(&mut self, home: Home<'_>) -> Result<(), LogError> {
         let file = self.log_file(home)?;
-        if let Some(file) = home.dir.holds.admit(home, self.base, self.size, file) {
+        // The stand-in for a deleted file is not cached, and could never take what is held.
+        if self.file.is_open()
+            && let Some(file) = home.dir.holds.admit(home, self.base, self.size, file)
+        {
             self.holder.get_or_insert_default().file = Arc::downgrade(&file);
             // The directory preallocates for it now.
             self.tail_dirty = true;

@@ -277,11 +277,7 @@ impl<const N: usize> EntryFile<N> {
         base: Offset,
         mode: OpenMode,
     ) -> Result<Arc<dyn File>, LogError> {
-        let open = || home.open(base, Self::SUFFIX, mode);
-        home.dir
-            .files()
-            .get(&mut self.file, open)
-            .map_err(|e| home.fault("opening", base, Self::SUFFIX, e))
+        home.open_cached(&mut self.file, base, Self::SUFFIX, mode)
     }
 }
 

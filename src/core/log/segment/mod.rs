@@ -1,6 +1,7 @@
 //! One segment: a file of batches with its indexes (`LogSegment.java`). Owns positions within the
 //! file; which segment an offset belongs to is for `log`.
 
+pub(super) mod absent;
 mod derived;
 mod holding;
 pub(super) mod holes;
@@ -196,10 +197,7 @@ impl Segment {
         if let Some(file) = self.held_file() {
             return Ok(file);
         }
-        let base = self.base;
-        let open = || home.open(base, names::LOG, OpenMode::ReadWrite);
-        let file = home.dir.files().get(&mut self.file, open);
-        file.map_err(|e| home.fault("opening", base, names::LOG, e))
+        home.open_cached(&mut self.file, self.base, names::LOG, OpenMode::ReadWrite)
     }
 
     /// Whether `next` must go into a new segment (`LogSegment.shouldRoll`).

@@ -1,0 +1,161 @@
+//! The two files of a directory's manifest.
+//!
+//! [`MANIFEST`] is replaced every second without a sync, so a power cut can leave it empty or torn,
+//! just when it is needed. Each checkpoint therefore also writes [`SYNCED`] durably, which a start
+//! reads if the first is corrupt. An older manifest only expects less.
+//!
+//! Invariants:
+//! - A write that takes back a promise is durable, and replaces both files.
+//! - Who removes [`MANIFEST`] means both: the copy is never read alone.
+
+use std::collections::BTreeSet;
+
+use super::expected::{HELD, MANIFEST, Manifest, ManifestEntry, label};
+use crate::{
+    base::{TopicPartition, blocking, ports::OpenMode},
+    log::{
+        LogDir, LogError,
+        checkpoint::{CHECKPOINT_BYTES_MAX, checksummed, verified},
+    },
+};
+
+/// The manifest as of the last checkpoint.
+pub(in crate::log) const SYNCED: &str = ".vltava_manifest_synced";
+
+/// What a directory has of its manifest.
+pub(super) enum Stored {
+    Missing,
+    Corrupt,
+    Latest(Manifest),
+    /// The latest is corrupt, and this is the last checkpoint's.
+    Synced(Manifest),
+}
+
+fn read_text(dir: &LogDir, name: &str) -> Result<Option<String>, LogError> {
+    dir.read_text(&dir.path().join(name), CHECKPOINT_BYTES_MAX)
+}
+
+pub(super) fn remove(dir: &LogDir, name: &str) -> Result<(), LogError> {
+    let path = dir.path().join(name);
+    dir.fs().remove_file(&path).map_err(|e| dir.fault("removing", &path, e))
+}
+
+impl Manifest {
+    pub(super) fn stored(dir: &LogDir) -> Result<Stored, LogError> {
+        let cache_id = dir.fs().cache_id(dir.path());
+        let latest = read_text(dir, MANIFEST)?;
+        if let Some(manifest) = latest.and_then(|text| Self::parse(&text, cache_id.as_deref())) {
+            return Ok(Stored::Latest(manifest));
+        }
+
+        let path = dir.path().join(MANIFEST);
+        if dir.fs().stat(&path).map_err(|e| dir.fault("reading", &path, e))?.is_none() {
+            return Ok(Stored::Missing);
+        }
+
+        let synced = read_text(dir, SYNCED)?.and_then(|text| Self::parse(&text, None));
+        Ok(synced.map_or(Stored::Corrupt, Stored::Synced))
+    }
+
+    /// Replaces the manifest of `dir`. It must be `durable` if it takes back a promise.
+    ///
+    /// # Errors
+    /// `Full`, `Io`, `Offline`.
+    pub fn write(
+        dir: &LogDir,
+        logs: &[(TopicPartition, ManifestEntry)],
+        durable: bool,
+    ) -> Result<(), LogError> {
+        dir.check()?;
+        let _turn = blocking::lock(&dir.manifest_turn);
+        let text = Self::text(dir, logs);
+
+        // Comparing with the files keeps an idle directory idle, and replaces corrupt ones.
+        let is_current = |name| read_text(dir, name).map(|old| old.as_ref() == Some(&text));
+        if !is_current(MANIFEST)? {
+            let path = dir.path().join(MANIFEST);
+            let tmp = path.with_extension("tmp");
+            let file = dir.fs().open(&tmp, OpenMode::Truncate);
+            file.and_then(|file| file.write_all_at(&[text.as_bytes()], 0))
+                .and_then(|()| dir.fs().rename(&tmp, &path))
+                .map_err(|e| dir.fault("writing", &path, e))?;
+        }
+        if !durable {
+            return Ok(());
+        }
+
+        // Both sync the directory, so that the older manifest cannot come back.
+        match is_current(SYNCED)? {
+            true => dir.sync_dir(dir.path()),
+            false => dir.write_atomic(&dir.path().join(SYNCED), &text),
+        }
+    }
+
+    /// Replaces the manifest by a shorter one, which needs no free space. A crash can leave a mix of
+    /// both, which fails its checksum and so expects nothing.
+    fn overwrite(dir: &LogDir, logs: &[(TopicPartition, ManifestEntry)]) -> Result<(), LogError> {
+        let _turn = blocking::lock(&dir.manifest_turn);
+        let text = Self::text(dir, logs);
+        remove(dir, SYNCED)?;
+        dir.sync_dir(dir.path())?;
+
+        let path = dir.path().join(MANIFEST);
+        let fault = |e| dir.fault("writing", &path, e);
+        let file = dir.fs().open(&path, OpenMode::ReadWrite).map_err(fault)?;
+        file.set_len(text.len() as u64).map_err(fault)?;
+        file.write_all_at(&[text.as_bytes()], 0).map_err(fault)?;
+        dir.sync_file(&*file)
+    }
+
+    /// The first line of the manifest of `dir`, and the others.
+    fn split(dir: &LogDir) -> Result<Option<(String, String)>, LogError> {
+        let text = read_text(dir, MANIFEST)?;
+        let parts = text.as_deref().and_then(verified).and_then(|body| body.split_once('\n'));
+        Ok(parts.map(|(first, logs)| (first.to_owned(), logs.to_owned())))
+    }
+
+    /// Records whether `dir` may hold appends back now.
+    pub(in crate::log) fn relabel(dir: &LogDir) -> Result<(), LogError> {
+        Self::replace_first_line(dir, |first| {
+            format!("{}{}", first.strip_suffix(HELD).unwrap_or(first), label(dir))
+        })
+    }
+
+    /// Has the end of the last run count as a power cut.
+    pub(in crate::log) fn forget_cache(dir: &LogDir) -> Result<(), LogError> {
+        Self::replace_first_line(dir, |_| String::new())
+    }
+
+    fn replace_first_line(dir: &LogDir, new: impl FnOnce(&str) -> String) -> Result<(), LogError> {
+        let _turn = blocking::lock(&dir.manifest_turn);
+        let Some((first, logs)) = Self::split(dir)? else { return Ok(()) };
+
+        let text = checksummed(&format!("{}\n{logs}", new(&first)));
+        dir.write_atomic(&dir.path().join(MANIFEST), &text)
+    }
+
+    /// Whether the last run held appends back in these very files, and only its process has ended.
+    pub(in crate::log) fn was_killed_holding(dir: &LogDir) -> Result<bool, LogError> {
+        let Some(cache_id) = dir.fs().cache_id(dir.path()).filter(|_| !dir.is_copy()) else {
+            return Ok(false);
+        };
+        Ok(Self::split(dir)?.is_some_and(|(first, _)| first == cache_id + HELD))
+    }
+
+    /// Durably removes `logs` from the manifest of `dir`.
+    ///
+    /// # Errors
+    /// `Full`, `Io`, `Offline`.
+    pub fn forget(dir: &LogDir, logs: &BTreeSet<TopicPartition>) -> Result<(), LogError> {
+        dir.check()?;
+        let (Stored::Latest(manifest) | Stored::Synced(manifest)) = Self::stored(dir)? else {
+            return Ok(());
+        };
+        let kept: Vec<_> = manifest.logs.into_iter().filter(|(tp, _)| !logs.contains(tp)).collect();
+        match Self::write(dir, &kept, true) {
+            // Replicas are moved away because their disk is full.
+            Err(LogError::Full(_)) => Self::overwrite(dir, &kept),
+            done => done,
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! The manifest as the last evidence: after a power cut has taken a summary, or the manifest itself.
+
+use std::{cell::RefCell, path::Path};
+
+use super::{
+    MANIFEST, Manifest,
+    integrity_test::{
+        assert_whole, edit, file, heal, purge, replica, start, stop, with_deleted_key,
+    },
+    manifest_file::SYNCED,
+};
+use crate::{
+    base::{Offset, ports::Fs},
+    log::{
+        DirState, Log,
+        clean::clean_test::compacting,
+        fixture::{TOPIC_ID, at, dir, new_log, sim, small},
+        names,
+    },
+    testing::{batches::Batch, fs::SimFs},
+};
+
+/// The manifest of a log with one batch for each of the epochs 0, 0, 0 and 2.
+const SAMPLE: &str = include_str!("../../../../tests/golden/format-14.manifest");
+
+fn with_epochs(epochs: &[i32]) -> (SimFs, RefCell<Log>) {
+    let fs = sim(1);
+    let mut log = new_log(&fs, &small());
+    for (offset, epoch) in (0..).zip(epochs) {
+        let batch = Batch::of(1, 10, 0).at(offset, *epoch).bytes();
+        log.append_follower(&batch, *epoch, at(0)).unwrap();
+    }
+    (fs, RefCell::new(log))
+}
+
+fn corrupt(log: &RefCell<Log>) -> Vec<Offset> {
+    heal(log, &[]);
+    log.borrow().corruption().iter().flat_map(|range| range.from..range.to).collect()
+}
+
+#[test]
+fn the_lost_end_of_a_compacted_segment_is_found_without_its_summary() {
+    for is_clean in [true, false] {
+        let (fs, log) = with_deleted_key();
+        let log = RefCell::new(purge(log));
+        let (path, end) = (file(&log, 0), log.borrow().segments[1].base);
+        log.borrow_mut().flush(at(0)).unwrap();
+        stop(log.into_inner(), is_clean);
+
+        fs.remove_file(&path.with_extension(names::SUMMARY)).unwrap();
+        edit(&fs, &path, Vec::clear);
+        assert_eq!(corrupt(&start(&fs, &compacting())), Vec::from_iter(0..end));
+    }
+}
+
+#[test]
+fn a_gap_that_the_log_had_at_the_end_of_a_segment_is_no_loss() {
+    let fs = sim(1);
+    let mut log = new_log(&fs, &compacting());
+    for offset in [5, 3 << 30] {
+        log.append_follower(&Batch::of(1, 9, 0).at(offset, 0).bytes(), 0, at(0)).unwrap();
+    }
+    let log = RefCell::new(log);
+    let summary = file(&log, 0).with_extension(names::SUMMARY);
+    stop(log.into_inner(), true);
+
+    fs.remove_file(&summary).unwrap();
+    assert!(corrupt(&start(&fs, &compacting())).is_empty());
+}
+
+#[test]
+fn an_older_version_of_the_active_segment_is_found_from_where_it_diverges() {
+    let committed = [0, 0, 0, 2];
+    let (_, good) = with_epochs(&committed);
+    for older in [&[0, 0, 1, 1][..], &[0, 0, 1]] {
+        let ((fs, log), (older_fs, _)) = (with_epochs(&committed), with_epochs(older));
+        let path = file(&log, 0);
+        stop(log.into_inner(), false);
+        edit(&fs, &path, |bytes| *bytes = older_fs.read(&path, u64::MAX).unwrap());
+
+        let log = start(&fs, &small());
+        assert_eq!(corrupt(&log), [2, 3], "{older:?}");
+        heal(&log, &[&good]);
+        assert_whole(&log, &good, &format!("{older:?}"));
+    }
+}
+
+#[test]
+fn an_older_version_of_a_segment_that_was_closed_after_the_manifest_is_found() {
+    let ((fs, log), (older_fs, _)) = (with_epochs(&[0, 1, 1]), with_epochs(&[0, 0]));
+    let path = file(&log, 0);
+    let mut log = log.into_inner();
+    log.roll(3, at(0)).unwrap();
+    log.append_follower(&Batch::of(1, 10, 0).at(3, 1).bytes(), 1, at(0)).unwrap();
+    let entry = log.manifest_entry(1).unwrap();
+    Manifest::write(&log.dir, &[(log.tp.clone(), entry)], false).unwrap();
+    drop(log);
+
+    edit(&fs, &path, |bytes| *bytes = older_fs.read(&path, u64::MAX).unwrap());
+    assert_eq!(corrupt(&start(&fs, &small())), [1, 2]);
+}
+
+#[test]
+fn a_power_cut_leaves_a_manifest() {
+    let (fs, log) = replica();
+    let mut log = log.into_inner();
+    for (high_watermark, durable) in [(10, true), (20, false)] {
+        let entry = log.manifest_entry(high_watermark).unwrap();
+        Manifest::write(&log.dir, &[(log.tp.clone(), entry)], durable).unwrap();
+    }
+
+    for _ in 0..50 {
+        let manifest = Manifest::read(&dir(&fs.crash()), &DirState::default()).unwrap();
+        assert!(manifest.has(&log.tp, TOPIC_ID));
+    }
+}
+
+#[test]
+fn the_synced_copy_is_not_read_alone() {
+    let (fs, log) = replica();
+    stop(log.into_inner(), false);
+    fs.remove_file(&Path::new("/data").join(MANIFEST)).unwrap();
+
+    assert!(!Manifest::read(&dir(&fs), &DirState::default()).unwrap().is_valid());
+    assert_eq!(fs.stat(&Path::new("/data").join(SYNCED)).unwrap(), None);
+}
+
+#[test]
+fn the_sample_of_format_14_is_read_and_written() {
+    let (_, log) = with_epochs(&[0, 0, 0, 2]);
+    let mut log = log.into_inner();
+    let entry = log.manifest_entry(log.end).unwrap();
+
+    assert_eq!(Manifest::parse(SAMPLE, None).unwrap().logs[&log.tp], entry);
+    let written = Manifest::text(&log.dir, &[(log.tp.clone(), entry)]);
+    assert_eq!(written.lines().last(), SAMPLE.lines().last());
+}
