@@ -2,6 +2,8 @@
 //! respond makes its data unknown, and adds a warning to the page.
 //!
 //! The admin client's own helpers retry until their timeout, which would add up over a page.
+//!
+//! The first page waits 2 s for a frozen broker, and later ones 0.4 s. A distant one gets longer.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

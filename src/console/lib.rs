@@ -8,6 +8,11 @@
 //! * [`history`]: what the plots are made of, [`sampler_driver`] fills it, [`plot`] draws.
 //! * [`health`]: `doctor`'s findings for the overview.
 //! * One file a view; [`actions`]: the forms that write; [`connect`]: Kafka Connect.
+//!
+//! A page loads only the console's own two scripts, under a strict content security policy, and
+//! shows the contents of records only as text. Status pages refresh every 10 s, and keep the focus
+//! and the open sections. While text is selected or the node does not respond, they say that they
+//! are out of date.
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 

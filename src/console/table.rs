@@ -3,6 +3,8 @@
 //! `sort` numbers the columns over the whole view, so the tables of a request share a counter. It is
 //! task-local, which spares every view from passing it on. Without it, as in the preview of a form, a
 //! table has no links and shows every row.
+//!
+//! A page has 100 rows. Unknown values sort last, and filters ignore letter case.
 
 use std::{cell, cmp::Reverse, fmt::Display, mem::replace};
 

@@ -1,4 +1,7 @@
 //! The console's sessions, in this node's memory. No clock or I/O.
+//!
+//! A session's cookie is `Secure` if the browser uses HTTPS, even if only to a proxy, and has the
+//! path of `vltava.http.page.public.url`.
 
 use std::{collections::HashMap, time::Duration};
 

@@ -1,4 +1,8 @@
 //! Produces one record.
+//!
+//! Java's clients and librdkafka put most keys into different partitions, and a tombstone deletes
+//! its key only in its own. Where they differ, the form asks for a partitioner before it writes a
+//! tombstone, and can write it to both.
 
 use serde_json::json;
 use vltava_client::partitioner::{of_key, of_key_in_librdkafka};

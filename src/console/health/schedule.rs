@@ -1,4 +1,6 @@
 //! When the checks run, and for how long a result is shown. Synchronous.
+//!
+//! A run is followed by a pause of 8 s, or of the run's own length if that is longer.
 
 use std::time::Duration;
 

@@ -2,6 +2,7 @@
 //!
 //! Every pass reads between offsets that are fixed at its start, so it ends even if its own output is
 //! produced to the topic. `--follow` adds further passes.
+//! It checks for new records and partitions every 200 ms.
 
 use std::{
     cmp::Reverse,
