@@ -1,5 +1,7 @@
 //! `promote --fence`: topic configs that make the source reject every record. Unlike an ACL they need no
 //! authorizer, and hold for super users too. Uses `admin`.
+//!
+//! The command lifts the fence itself only if the promotion is known to have failed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,6 +2,10 @@
 //!
 //! Epochs, the metadata offset and producer ids are raised far above all that the surveys show,
 //! because the lost controllers may have issued more of them.
+//!
+//! The new voters are those of `controller.quorum.voters`, or in a dynamic quorum the controllers
+//! that have a survey. No partition is deleted: replicas that the outcome does not assign become
+//! strays. Topics with a log in the bucket are tiered again.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -6,6 +6,9 @@
 //!
 //! Rejected: an ordinary reassignment to the original replicas. It waits for those that are down,
 //! and a repeated cancellation would undo it.
+//!
+//! A cancellation is rejected while the partition needs a new replica for `min.insync.replicas`,
+//! unless the topic allows unclean elections.
 
 use super::PartitionRegistration;
 use crate::base::NodeId;

@@ -3,6 +3,14 @@
 //! Unknown is never equal. A request that is denied is a difference, and so is a hidden value that
 //! decides over access. So is what a failure hides on either side (`view`). What the source filters,
 //! or this comparison skips, is reported as not compared.
+//!
+//! It compares:
+//! - topics: existence, id, partitions, replication factor, offsets and effective configs;
+//! - records, as a `read_committed` consumer gets them;
+//! - groups: members, offsets and configs;
+//! - ACLs, quotas, SCRAM users and delegation tokens;
+//! - the brokers' `allow.everyone.if.no.acl.found`, `super.users`, `offsets.retention.minutes`,
+//!   policies, `vltava.topic.undelete.ms` and `vltava.deletion.hold`.
 
 mod configs;
 mod records;

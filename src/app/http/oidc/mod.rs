@@ -2,6 +2,8 @@
 //!
 //! - A session counts only while its ID token is valid. It is then renewed with the refresh token,
 //!   so a user whom the provider has disabled or moved loses access within one token lifetime.
+//! - UserInfo supplies the claims that an ID token lacks. If a groups claim is configured, a
+//!   renewal without an ID token ends the session unless UserInfo returns that claim.
 //! - A sign-in that is under way is stored in the browser. In the node, anonymous requests could
 //!   evict it. The cookie needs no signature: the provider binds its code to the verifier.
 //! - The provider is first called for a sign-in, so its outage does not delay the node's start.

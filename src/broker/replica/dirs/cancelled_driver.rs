@@ -2,6 +2,9 @@
 //! aside at once, so that another move can begin, and deleted once the current replica is scrubbed.
 //!
 //! Nothing of this is stored: after a restart, one that still waited is a stray.
+//!
+//! It also stays as a stray if the current replica is corrupt or offline, or if its topic is
+//! deleted but can still be undeleted. A move whose future replica is corrupt is cancelled.
 
 use std::{
     sync::{Arc, PoisonError},

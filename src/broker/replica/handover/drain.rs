@@ -7,6 +7,11 @@
 //!
 //! In a healthy cluster that takes one fetch and no request, so it also works under older
 //! controllers and Apache Kafka's.
+//!
+//! The partition waits for the `acks=1` records that this broker has itself acknowledged since its
+//! start. It waits for an earlier leader's uncommitted records only if this broker was elected
+//! below `min.insync.replicas`, with at least three replicas in sync or eligible. Only in that case
+//! can a topic with nothing but `acks=all` writes wait too.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -21,6 +21,10 @@
 //!
 //! `machine` decides for one partition, `schedule` steps the machines of a broker, `drain` prepares
 //! a stop, and `driver` makes the requests.
+//!
+//! A move that lowers the replication factor checks the remaining replicas in place of new ones. A
+//! move to fewer replicas than `min.insync.replicas` needs only those. If no successor catches up
+//! for a move, the leader logs a warning after 5 s and tries again.
 
 pub mod drain;
 pub mod driver;

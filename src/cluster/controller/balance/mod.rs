@@ -15,6 +15,20 @@
 //!    stops copying at 90 % (`replica/dirs/balanced`).
 //! 4. The tools and the console use VltavaManage (`wire/manage`), which only they see in
 //!    ApiVersions.
+//!
+//! # Goals
+//! | goal, in order | moves start when |
+//! |---|---|
+//! | `evacuate` | a replica is on a dead or decommissioned broker, or in a failed log directory |
+//! | `racks` | a partition spans fewer racks than it could, and all brokers have `broker.rack` |
+//! | `full-disk` | a disk is over 90 % full; it is emptied to 85 % |
+//! | `replicas`, `bytes`, `leaders` | a broker differs from the mean by 8 % |
+//! | `traffic` | the bytes produced to a broker differ from the mean by 20 % and 1 MiB/s |
+//! | `directories` | a log directory differs by 10 % from its share, by its disk's size |
+//!
+//! The `auto` mode ignores an imbalance that retention or compaction may undo. The balancer skips a
+//! partition that an operator is reassigning, and does not touch Kafka's throttle configs. A move
+//! that copies nothing for two minutes, as when a broker is down, is planned again.
 
 mod blockers;
 mod capacity;

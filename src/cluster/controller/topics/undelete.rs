@@ -11,6 +11,9 @@
 //! restored partition's leader writes it before any other batch (`metadata/kept_markers`). After a
 //! quorum recovery, coordinators repeat the last decisions that name a deleted topic
 //! (`coordinator/transaction/recheck`).
+//!
+//! Each partition is restored from a running broker that was in sync at the deletion. One that has
+//! crashed since then does not qualify while another such broker is registered.
 
 use std::sync::Arc;
 

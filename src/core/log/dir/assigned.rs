@@ -5,6 +5,8 @@
 //! restored metadata may just have forgotten the assignment, and then the log may be the last copy.
 //! The stored image cannot tell: it is up to 30 s behind, and a start replaces it before the logs are
 //! read. A note that is missing or corrupt only means that such logs are kept as strays.
+//!
+//! During a deletion hold, a returning broker does not delete its reassigned replicas.
 
 use super::{LogDir, SMALL_FILE_BYTES_MAX};
 use crate::{

@@ -20,6 +20,25 @@
 //!    files, and lost entries are recorded as owed in `quorum-state`.
 //! 6. `log/dir/copy` recognizes a file copy of a running node; `log/integrity/copy` and
 //!    `quorum/integrity/copy` then take its files as they are.
+//!
+//! # Files
+//! Kafka ignores these files, and losing one only weakens detection until it is written again.
+//!
+//! | file | content |
+//! |---|---|
+//! | `.vltava_manifest` | the topic id, start, committed end and latest epochs of every log |
+//! | `.vltava_manifest_synced` | the manifest as of the last checkpoint |
+//! | `.vltava_clean_logs` | the topic id, offsets and size of every log after a clean shutdown |
+//! | `.vltava_running` | its own inode number and birth time, which reveal a copy |
+//! | `.vltava_assigned` | the metadata position of the last run |
+//! | `.vltava_created` | the logs that the last run created |
+//! | `.vltava_scrub_position` | the progress of the background scrub |
+//! | `PARTITION/BASE.summary` | the size, offsets, epochs and checksums of a closed segment |
+//! | `PARTITION/BASE.corrupt` | the segment's corrupt ranges |
+//! | `PARTITION/vltava-start-BASE-OFFSET` | empty: it names the first segment and log start |
+//! | `__cluster_metadata-0/flushed-position` | how far the metadata log was synced |
+//!
+//! A segment from Kafka or an older version gets its summary at the first scrub.
 
 mod copy;
 pub(super) mod corrupt;

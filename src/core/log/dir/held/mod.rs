@@ -25,6 +25,8 @@
 //!
 //! Appends are not held on XFS with reflinks: `cp` would share the ring's blocks, and a mapped
 //! write could then end the process on a full disk.
+//!
+//! Only appends of up to 8 KiB are held, for at most 1,024 segments. The ring has at most 8 MiB.
 
 mod driver;
 mod file;

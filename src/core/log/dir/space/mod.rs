@@ -21,6 +21,10 @@
 //!
 //! A periodic `du` would need no bookkeeping, but takes minutes with many partitions, and cannot
 //! tell preallocated blocks from written ones on every file system.
+//!
+//! Preallocation takes at most 2 % of the file system. Quarantine files and deleted topics are
+//! purged until 15 % of the disk is free. They are kept if purging them all would neither free 1 %
+//! of the disk nor double its free space.
 
 mod preallocation;
 mod quarantine;
