@@ -54,7 +54,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("src/core/log/segment/index.rs:", "indexes"),
     ("src/core/log/segment/txn_index.rs:", "an index"),
     ("src/core/log/segment/derived.rs:write_summary", "a summary"),
-    ("src/core/log/integrity/expected.rs:", "the manifest"),
+    ("src/core/log/integrity/manifest_file.rs:", "the manifest"),
     ("src/core/log/dir/assigned.rs:note_assigned", "its note"),
     ("src/core/log/dir/barrier.rs:lift_barrier", "an empty directory"),
     ("src/core/log/dir/created.rs:begin_run", "its list"),

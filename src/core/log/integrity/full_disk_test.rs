@@ -11,6 +11,7 @@ use crate::{
     log::{
         DirState, LogError,
         fixture::{TOPIC_ID, at, small},
+        gate::Reason,
     },
     testing::fs::Op,
 };
@@ -96,4 +97,18 @@ fn a_read_finds_a_deleted_segment_although_its_file_cannot_be_created() {
         heal(&log, &[&good]);
         assert_whole(&log, &good, "after the disk had space again");
     }
+}
+
+#[test]
+fn a_truncation_into_a_deleted_segment_goes_back_to_its_base() {
+    let (fs, log) = replica();
+    log.borrow_mut().close_files();
+    let base = log.borrow().segments[1].base;
+    fs.remove_dir_all(Path::new("/data/t-0")).unwrap();
+    fs.fill_disk();
+
+    let mut log = log.into_inner();
+    log.set_aside_from(base + 4, at(0)).unwrap();
+    log.truncate(base + 4, Reason::NoLeaderEpoch, at(0)).unwrap();
+    assert_eq!((log.log_end_offset(), log.dir.offline_reason()), (base, None));
 }

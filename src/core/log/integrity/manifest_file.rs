@@ -7,6 +7,8 @@
 //! Invariants:
 //! - A write that takes back a promise is durable, and replaces both files.
 //! - Who removes [`MANIFEST`] means both: the copy is never read alone.
+//! - The copy does not outlive a run of an older version, which would not keep it up to date. It has
+//!   the name of their temporary file, so their first write consumes it.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +22,8 @@ use crate::{
 };
 
 /// The manifest as of the last checkpoint.
-pub(in crate::log) const SYNCED: &str = ".vltava_manifest_synced";
+pub(in crate::log) const SYNCED: &str = ".vltava_manifest.tmp";
+const UNFINISHED: &str = ".vltava_manifest.new.tmp";
 
 /// What a directory has of its manifest.
 pub(super) enum Stored {
@@ -38,6 +41,19 @@ fn read_text(dir: &LogDir, name: &str) -> Result<Option<String>, LogError> {
 pub(super) fn remove(dir: &LogDir, name: &str) -> Result<(), LogError> {
     let path = dir.path().join(name);
     dir.fs().remove_file(&path).map_err(|e| dir.fault("removing", &path, e))
+}
+
+/// Replaces [`MANIFEST`]. Only with `sync` can a power cut not tear it.
+fn replace(dir: &LogDir, text: &str, sync: bool) -> Result<(), LogError> {
+    let (unfinished, path) = (dir.path().join(UNFINISHED), dir.path().join(MANIFEST));
+    let fault = |e| dir.fault("writing", &path, e);
+
+    let file = dir.fs().open(&unfinished, OpenMode::Truncate).map_err(fault)?;
+    file.write_all_at(&[text.as_bytes()], 0).map_err(fault)?;
+    if sync {
+        file.sync().map_err(fault)?;
+    }
+    dir.fs().rename(&unfinished, &path).map_err(fault)
 }
 
 impl Manifest {
@@ -73,12 +89,7 @@ impl Manifest {
         // Comparing with the files keeps an idle directory idle, and replaces corrupt ones.
         let is_current = |name| read_text(dir, name).map(|old| old.as_ref() == Some(&text));
         if !is_current(MANIFEST)? {
-            let path = dir.path().join(MANIFEST);
-            let tmp = path.with_extension("tmp");
-            let file = dir.fs().open(&tmp, OpenMode::Truncate);
-            file.and_then(|file| file.write_all_at(&[text.as_bytes()], 0))
-                .and_then(|()| dir.fs().rename(&tmp, &path))
-                .map_err(|e| dir.fault("writing", &path, e))?;
+            replace(dir, &text, false)?;
         }
         if !durable {
             return Ok(());
@@ -131,7 +142,8 @@ impl Manifest {
         let Some((first, logs)) = Self::split(dir)? else { return Ok(()) };
 
         let text = checksummed(&format!("{}\n{logs}", new(&first)));
-        dir.write_atomic(&dir.path().join(MANIFEST), &text)
+        replace(dir, &text, true)?;
+        dir.sync_dir(dir.path())
     }
 
     /// Whether the last run held appends back in these very files, and only its process has ended.

@@ -27,7 +27,7 @@
 //! | file | content |
 //! |---|---|
 //! | `.vltava_manifest` | the topic id, start, committed end and latest epochs of every log |
-//! | `.vltava_manifest_synced` | the manifest as of the last checkpoint |
+//! | `.vltava_manifest.tmp` | a synced copy of it, as of the last checkpoint |
 //! | `.vltava_clean_logs` | the topic id, offsets and size of every log after a clean shutdown |
 //! | `.vltava_running` | its own inode number and birth time, which reveal a copy |
 //! | `.vltava_assigned` | the metadata position of the last run |

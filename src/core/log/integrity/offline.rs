@@ -3,7 +3,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
-use super::{Interrupted, Manifest, ScrubScope, scrub};
+use super::{Interrupted, Manifest, ScrubScope, outline, scrub};
 use crate::{
     base::{Now, TopicPartition},
     log::{CorruptRange, DirState, Log, LogDir, OffsetFile},
@@ -33,7 +33,9 @@ pub fn scrub_offline(
         let recorded = manifest.logs.get(tp).map(|e| e.topic_id);
         let topic_id = if state.clean { recorded } else { dir.topic_id(tp)?.or(recorded) };
         let (init, expected) = manifest.plan(state, tp, topic_id, *known, manifest.config(tp));
-        let log = RefCell::new(Log::open_expecting(Arc::clone(dir), init, expected, now)?);
+        let outline = topic_id.map(|id| outline(&manifest, tp, id)).unwrap_or_default();
+        let (log, full) = Log::open_or_defer(Arc::clone(dir), init, expected, outline, now)?;
+        let log = RefCell::new(full.map_or(Ok(log), Err)?);
         scrub(&log, ScrubScope::All, now, &mut |bytes| {
             progress(tp, bytes);
             true

@@ -1,6 +1,6 @@
 //! The manifest as the last evidence: after a power cut has taken a summary, or the manifest itself.
 
-use std::{cell::RefCell, path::Path};
+use std::{cell::RefCell, path::Path, sync::Arc};
 
 use super::{
     MANIFEST, Manifest,
@@ -8,11 +8,12 @@ use super::{
         assert_whole, edit, file, heal, purge, replica, start, stop, with_deleted_key,
     },
     manifest_file::SYNCED,
+    scrub_offline,
 };
 use crate::{
     base::{Offset, ports::Fs},
     log::{
-        DirState, Log,
+        DirState, FileCache, Log, LogDir,
         clean::clean_test::compacting,
         fixture::{TOPIC_ID, at, dir, new_log, sim, small},
         names,
@@ -113,6 +114,21 @@ fn a_power_cut_leaves_a_manifest() {
         let manifest = Manifest::read(&dir(&fs.crash()), &DirState::default()).unwrap();
         assert!(manifest.has(&log.tp, TOPIC_ID));
     }
+}
+
+#[test]
+fn an_offline_scrub_finds_the_lost_end_of_a_compacted_segment() {
+    let (fs, log) = with_deleted_key();
+    let log = RefCell::new(purge(log));
+    let path = file(&log, 0);
+    stop(log.into_inner(), true);
+    fs.remove_file(&path.with_extension(names::SUMMARY)).unwrap();
+    edit(&fs, &path, Vec::clear);
+
+    let files = Arc::new(FileCache::new(4));
+    let (dir, state) = LogDir::open(Arc::new(fs), Path::new("/data"), files).unwrap();
+    let found = scrub_offline(&dir, &state, &|_| true, at(0), &mut |_, _| {}).unwrap();
+    assert_eq!(found.into_values().flatten().map(|range| range.from).collect::<Vec<_>>(), [0]);
 }
 
 #[test]

@@ -298,6 +298,11 @@ impl Log {
         let (home, segment) = (Home::of(&self.dir, &self.tp), &mut self.segments[at]);
         // An open descriptor would hide that the file was deleted or replaced.
         segment.close_files(dir.files());
+        let is_hot = match segment.appended_ms(home) {
+            // It is gone, and the disk has no space for an empty one.
+            Err(LogError::Full(_)) => false,
+            appended_ms => now.wall_ms.saturating_sub(appended_ms?) < HOT_MS,
+        };
         Ok(Some(Target {
             dir,
             folder,
@@ -307,7 +312,7 @@ impl Log {
             index_bytes: segment.stored_index_bytes(),
             index_interval: self.config.index_interval_bytes,
             unverified_txns: segment.txn_sum.is_none().then_some(txns),
-            is_hot: now.wall_ms.saturating_sub(segment.appended_ms(home)?) < HOT_MS,
+            is_hot,
         }))
     }
 

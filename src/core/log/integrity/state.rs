@@ -166,7 +166,7 @@ impl Log {
             );
         }
         self.dir.count_quarantined(&self.tp);
-        self.dir.sync_dir(&self.folder())
+        Home::of(&self.dir, &self.tp).sync_folder()
     }
 
     /// An unused name for quarantined records of the segment at `base`.
@@ -197,7 +197,10 @@ impl Log {
         if old == Some(new) {
             return Ok(());
         }
-        Home::of(&self.dir, &self.tp).restore_folder()?;
+        match Home::of(&self.dir, &self.tp).restore_folder() {
+            Err(LogError::Full(_)) => return Ok(()),
+            restored => restored?,
+        }
         let path =
             |(base, start)| self.folder().join(format!("{}{base}-{start}", names::START_MARKER));
         let (fs, to) = (self.dir.fs(), path(new));
@@ -213,7 +216,7 @@ impl Log {
         }
         // On a synced topic, an acknowledged DeleteRecords survives a power failure too.
         if self.config.flush_messages == 1 && old.is_some_and(|(_, before)| before < new.1) {
-            self.dir.sync_dir(&self.folder())?;
+            Home::of(&self.dir, &self.tp).sync_folder()?;
         }
         Ok(())
     }

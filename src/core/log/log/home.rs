@@ -99,6 +99,15 @@ impl<'a> Home<'a> {
         removed.map_err(|e| self.fault("removing", base, suffix, e))
     }
 
+    /// Syncs the partition's directory. If somebody has deleted it, that is a fault of this log alone.
+    pub(in crate::log) fn sync_folder(&self) -> Result<(), LogError> {
+        let folder = self.dir.folder(self.tp);
+        match self.dir.fs().sync_dir(&folder) {
+            Err(e) if is_missing(&e) => self.dir.sync_dir(self.dir.path()),
+            synced => synced.map_err(|e| self.dir.fault("syncing", &folder, e)),
+        }
+    }
+
     /// Creates the partition's directory again if somebody deleted it. If the log directory itself is
     /// gone or was unmounted, that fails instead.
     pub(in crate::log) fn restore_folder(&self) -> Result<(), LogError> {

@@ -49,7 +49,7 @@ impl Log {
         if !gone.is_empty() {
             gone.into_iter().rev().try_for_each(|s| self.unlink(s, &permit))?;
             // Or a crash could bring them back behind what is appended next.
-            self.dir.sync_dir(&self.folder())?;
+            Home::of(&self.dir, &self.tp).sync_folder()?;
         }
         let home = Home::of(&self.dir, &self.tp);
         let active = self.segments.last_mut();
@@ -91,7 +91,7 @@ impl Log {
             // Whoever counts this replica as being here must find it here after a power cut: the
             // name of an empty segment tells. Without space for it the log stays where it was.
             self.begin(offset, now)?;
-            self.dir.sync_dir(&self.folder())?;
+            Home::of(&self.dir, &self.tp).sync_folder()?;
             self.dir.sync_dir(self.dir.path())?;
         }
         self.forget_cleaning(offset);
@@ -115,7 +115,7 @@ impl Log {
             self.drop_snapshots(|_| true)?;
             // The name of the empty segment keeps the position over a restart.
             self.begin(offset, now)?;
-            self.dir.sync_dir(&self.folder())?;
+            Home::of(&self.dir, &self.tp).sync_folder()?;
         }
         self.producers.clear_at(offset);
         Ok(self.checkpoint_due())

@@ -128,9 +128,6 @@ impl Log {
             }
             None => {}
         }
-        if !segment.contents.complete {
-            self.integrity.outline.complete(&mut segment, self.integrity.expected.end);
-        }
         // Whatever removed the summary may have removed the transaction index too.
         let lost_summary = trusted && had_summary && segment.txn_sum.is_none();
         indexed &= !(lost_summary && next.is_none());
@@ -175,6 +172,9 @@ impl Log {
             if segment.holes().is_empty() {
                 home.remove(base, names::CORRUPT)?;
             }
+        }
+        if !segment.contents.complete {
+            self.integrity.outline.complete(&mut segment, self.integrity.expected.end);
         }
         Ok((segment, indexed))
     }

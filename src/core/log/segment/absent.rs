@@ -22,8 +22,9 @@ impl File for Absent {
         Ok(0)
     }
 
+    /// Truncation and retention must work on a full disk.
     fn set_len(&self, _len: u64) -> io::Result<()> {
-        Err(io::ErrorKind::StorageFull.into())
+        Ok(())
     }
 
     fn sync(&self) -> io::Result<()> {
