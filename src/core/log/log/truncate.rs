@@ -226,7 +226,11 @@ impl Log {
 
     /// The offsets of the snapshots on disk, rising.
     pub(in crate::log) fn snapshots(&self) -> Result<Vec<Offset>, LogError> {
-        Home::of(&self.dir, &self.tp).restore_folder()?;
+        match Home::of(&self.dir, &self.tp).restore_folder() {
+            // A truncation must go on to rebuild the producers.
+            Err(LogError::Full(_)) => return Ok(Vec::new()),
+            restored => restored?,
+        }
         let folder = self.folder();
         let entries = self.dir.fs().read_dir(&folder);
         let entries = entries.map_err(|e| self.fault("listing", &folder, e))?;
