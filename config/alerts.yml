@@ -264,7 +264,7 @@ groups:
         annotations:
           summary: 'Requests wait for {{ $labels.resource }} on {{ $labels.instance }}'
           description: '`vltava doctor` names the principals and client ids that use it.'
-          runbook: 'docs/sizing.md#overload'
+          runbook: 'docs/runbook.md#an-overloaded-broker'
       - alert: SlowFlushes
         expr: histogram_quantile(0.99, sum without (logDirectory) (rate(vltava_log_flush_duration_seconds_bucket[5m]))) > 1
         for: 10m
