@@ -11,7 +11,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 
-use super::{handover::schedule, isolation::Isolation};
+use super::{handover::schedule, isolation::Isolation, succession::Succession};
 use crate::{
     base::{Mono, NodeId, TopicPartition},
     metadata::{self, kept_markers::KeptMarkers},
@@ -39,6 +39,7 @@ pub struct Brokers {
     has_points: AtomicBool,
     pub(super) handovers: schedule::Shared,
     pub(super) isolation: Isolation,
+    pub(super) succession: Succession,
 }
 
 impl Brokers {
@@ -58,6 +59,7 @@ impl Brokers {
             has_points: AtomicBool::default(),
             handovers: schedule::Shared::default(),
             isolation: Isolation::default(),
+            succession: Succession::default(),
         })
     }
 

@@ -59,6 +59,11 @@ impl Lease {
         }
         self.until
     }
+
+    /// Whether the controller had metadata at the last heartbeat that is not applied yet.
+    pub(super) const fn awaits_metadata(&self) -> bool {
+        self.pending.is_some()
+    }
 }
 
 #[cfg(test)]

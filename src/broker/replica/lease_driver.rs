@@ -1,7 +1,10 @@
 //! Feeds the leader lease from the heartbeats and the metadata, and sends the responses that were
 //! held while it had lapsed.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::SeqCst},
+    time::Duration,
+};
 
 use tokio::{
     sync::{Notify, watch},
@@ -43,6 +46,7 @@ pub async fn run(
         };
         let (until, now) = (lease.step(input), table.clock.now().mono);
         table.brokers.set_lease(until);
+        table.brokers.succession.awaits_metadata.store(lease.awaits_metadata(), SeqCst);
         if now < until {
             renewed.notify_one();
         }

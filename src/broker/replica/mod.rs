@@ -64,6 +64,8 @@ mod released;
 pub mod safe_copy_driver;
 pub mod settings;
 pub mod slot;
+pub(crate) mod succession;
+mod succession_driver;
 pub mod table;
 pub mod tiered;
 pub mod traffic;

@@ -355,6 +355,7 @@ impl Slot {
     pub fn first_unread(&self, offset: Offset, now: Now) -> Result<TimedOffset, Refusal> {
         Unread::run(offset, |from| {
             let mut partition = self.lock_led(-1)?;
+            partition.check_leader(-1)?;
             // What it did not read may be deleted by now.
             let from = from.max(partition.log_start());
             let found = partition.read(from, 1, true, Isolation::ReadCommitted, now)?;

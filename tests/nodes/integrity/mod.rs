@@ -1,5 +1,6 @@
 //! Bad disks: corruption, lost files, full and stalled directories.
 
+mod behind;
 mod copies;
 pub(crate) mod disks;
 mod elections;

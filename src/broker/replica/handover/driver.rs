@@ -23,7 +23,10 @@ use crate::{
     },
     net::{Credentials, PeerClient, PeerConfig},
     pb::controller as pb,
-    replica::{integrity::Scrubber, safe_copy_driver, table::ReplicaTable},
+    replica::{
+        integrity::Scrubber, safe_copy_driver, succession::Cause, succession_driver,
+        table::ReplicaTable,
+    },
     wire::{
         frame::{decode_response, encode_request},
         safe_copy::{REPLICAS_MAX, SyncRequest, SyncResponse, SyncResult},
@@ -73,9 +76,10 @@ fn take_some<K: Ord, V>(queue: &mut BTreeMap<K, V>, most: usize) -> Vec<V> {
 }
 
 impl HandoverDriver {
-    /// Runs until the heartbeats end, which bring `wanted`.
+    /// Runs until the heartbeats end, which bring `wanted`. So does `replica/succession_driver`.
     pub async fn run(self, mut wanted: watch::Receiver<Vec<pb::WantedLeader>>) {
         let driver = Arc::new(self);
+        let _succession = succession_driver::start(&driver);
         let table = &driver.table;
         let mut schedule = Schedule::default();
         let mut queues = Queues::default();
@@ -186,7 +190,13 @@ impl HandoverDriver {
     async fn propose(self: Arc<Self>, partitions: Vec<pb::HandOverItem>) -> Peer {
         let broker_epoch = *self.epoch.borrow();
         let command = pb::HandOver { broker_id: self.table.node_id.0, broker_epoch, partitions };
-        match self.client.submit(SubmitCommand::HandOver(command), PROPOSAL_TIMEOUT).await {
+
+        let doubt = &self.table.brokers.succession.doubt;
+        doubt.set(Cause::Handover, true, self.table.clock.now().mono);
+        let reply = self.client.submit(SubmitCommand::HandOver(command), PROPOSAL_TIMEOUT).await;
+        doubt.set(Cause::Handover, false, self.table.clock.now().mono);
+
+        match reply {
             Ok(pb::SubmitReply { reply: Some(SubmitBody::Results(body)), .. }) => {
                 // The others have no message: their partition changed first.
                 if let Some(why) = body.results.into_iter().find_map(|r| r.error_message) {

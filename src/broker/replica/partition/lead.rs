@@ -129,7 +129,12 @@ impl Partition {
     /// `NotLeaderOrFollower`, `FencedLeaderEpoch`, `UnknownLeaderEpoch`.
     pub fn check_leader(&self, client_epoch: LeaderEpoch) -> Result<(), ErrorCode> {
         self.check_epoch(client_epoch)?;
-        if self.leads() { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
+        self.serving_leader().map(|_| ())
+    }
+
+    /// The leader's state, unless a successor is known.
+    fn serving_leader(&self) -> Result<&Leader, ErrorCode> {
+        self.leader().filter(|leader| !leader.is_replaced).ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
     /// As [`Partition::check_leader`], but a follower will do, too (KIP-392).
@@ -139,8 +144,8 @@ impl Partition {
     pub fn check_replica(&self, client_epoch: LeaderEpoch) -> Result<(), ErrorCode> {
         self.check_epoch(client_epoch)?;
         match self.role {
-            Role::None => Err(ErrorCode::NotLeaderOrFollower),
-            Role::Leader(_) | Role::Follower(_) => Ok(()),
+            Role::None | Role::Leader(_) => self.serving_leader().map(|_| ()),
+            Role::Follower(_) => Ok(()),
         }
     }
 
@@ -256,7 +261,7 @@ impl Partition {
     }
 
     fn check_append(&self, acks_all: bool) -> Result<(), ErrorCode> {
-        let leader = self.leader().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let leader = self.serving_leader()?;
         let needed = leader.min_isr(self.settings.min_insync_replicas);
         if acks_all && leader.isr().len() < needed {
             return Err(ErrorCode::NotEnoughReplicas);

@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use super::{Partition, leader::IsrAnswer};
 use crate::{
-    base::{LeaderEpoch, Mono, NodeId, Now, TopicPartition, Uuid, ports::Fs as _},
+    base::{ErrorCode, LeaderEpoch, Mono, NodeId, Now, TopicPartition, Uuid, ports::Fs as _},
     log::{FileCache, Log, LogConfig, LogDir},
     metadata::{PartitionRegistration, topics::Exceptional},
     record::Rules,
@@ -12,6 +12,7 @@ use crate::{
         brokers::Brokers,
         quota::ThrottledReplicas,
         settings::{PartitionSettings, Writers},
+        succession::Successor,
     },
     testing::{batches::Batch, fs::SimFs},
 };
@@ -88,6 +89,29 @@ fn a_successor_leaves_nobody_behind_if_only_its_predecessor_is_eligible() {
     partition.follow(&registered(&[1, 2, 3], &[2, 1], &[], 1));
     partition.lead(&registered(&[1, 2, 3], &[1], &[2], 2), Now::default());
     assert_eq!(partition.left_behind(), None);
+}
+
+#[test]
+fn a_leader_gives_way_only_to_another_in_a_later_epoch_and_until_its_next_one() {
+    let (mut partition, now) = (replica(2), Now::default());
+    let led = registered(&[1, 2], &[1, 2], &[], 2);
+    partition.lead(&led, now);
+    let reports = [(Some(2), 1), (Some(2), 2), (Some(1), 3), (Some(2), 3), (None, 3)];
+    let proofs = reports.map(|(leader, epoch)| {
+        partition.is_succeeded_by(Successor { leader: leader.map(NodeId), epoch })
+    });
+    assert_eq!(proofs, [false, false, false, true, true]);
+
+    let rejected = Err(ErrorCode::NotLeaderOrFollower);
+    let mut producer = partition.await_committed(0).unwrap();
+    assert!(partition.give_way());
+    assert_eq!(producer.try_recv(), Ok(Some(Err(ErrorCode::NotLeaderOrFollower))));
+    assert_eq!([partition.check_leader(-1), partition.check_replica(2)], [rejected; 2]);
+
+    partition.lead(&PartitionRegistration { partition_epoch: 3, ..led }, now);
+    assert_eq!(partition.check_leader(-1), rejected, "that metadata precedes the election");
+    partition.lead(&registered(&[1, 2], &[1, 2], &[], 4), now);
+    assert_eq!(partition.check_leader(-1), Ok(()));
 }
 
 /// A partition of broker 1 whose expansion to broker 2 is cancelled.

@@ -10,7 +10,10 @@ use crate::{
     base::{Now, Offset, Uuid},
     log::{LogDir, LogError},
     pb::controller as pb,
-    replica::table::{ReplicaTable, Slot},
+    replica::{
+        succession::Cause,
+        table::{ReplicaTable, Slot},
+    },
 };
 
 /// Leader epochs reported for one log. Replicas that compete differ in the last few only.
@@ -110,11 +113,17 @@ impl ReplicaTable {
             topic_id: id_bytes(slot.topic_id),
             partition: slot.partition,
         });
-        pb::ReplicaReport {
+        let report = pb::ReplicaReport {
             full_dirs: dirs_where(LogDir::is_full),
             stalled_dirs: dirs_where(LogDir::is_stalled),
             corrupt: corrupt.take(ENTRIES_MAX).collect(),
             logs: logs.take(ENTRIES_MAX).collect(),
-        }
+        };
+
+        let is_fit = report.full_dirs.is_empty()
+            && report.stalled_dirs.is_empty()
+            && report.corrupt.is_empty();
+        self.brokers.succession.doubt.set(Cause::Unfit, !is_fit, self.clock.now().mono);
+        report
     }
 }

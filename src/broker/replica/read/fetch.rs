@@ -176,9 +176,12 @@ impl Fetch {
         forgotten: Vec<PartitionFetch>,
     ) -> Result<Self, ErrorCode> {
         let (now, entropy) = (table.clock.now(), table.entropy.u64());
+        // A query of `replica/succession` does not show that its sender follows this broker.
+        let is_query = ask.session.epoch == FINAL_EPOCH && ask.wait.is_zero();
         if let Reader::Follower { replica, .. } = ask.reader
             && !table.brokers.has_lease(now.mono)
             && ask.allowed.is_none()
+            && !is_query
         {
             isolation::note_fetch(table, replica, now.mono);
         }

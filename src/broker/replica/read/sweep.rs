@@ -396,6 +396,7 @@ impl ReplicaTable {
     ) -> Result<Found, Refusal> {
         let slot = self.by_id(topic, partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
         let mut partition = slot.lock_led(leader_epoch)?;
+        partition.check_leader(-1)?;
         let found = match partition.read_on(reading, &mut Cursor::with_allowance(SHARE_BYTES), now)
         {
             Err(refusal) if refusal.code == OffsetOutOfRange => {

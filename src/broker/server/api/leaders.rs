@@ -5,8 +5,12 @@ use std::{collections::BTreeSet, sync::Arc};
 use crate::{
     base::{ErrorCode, NodeId, PartitionId, Uuid},
     metadata::Image,
+    replica::succession::{self, Successor},
     server::context::{Broker, Caller},
-    wire::api::produce::{LeaderIdAndEpoch, NodeEndpoint},
+    wire::api::{
+        metadata::MetadataResponse,
+        produce::{LeaderIdAndEpoch, NodeEndpoint},
+    },
 };
 
 /// The leaders that one response names.
@@ -54,6 +58,9 @@ impl<'a> Leaders<'a> {
         let Some((leader, leader_epoch)) = told.or(known) else {
             return LeaderIdAndEpoch::default();
         };
+        let successor = succession::successor(&self.broker.replicas, (id, partition), leader_epoch);
+        let (leader, leader_epoch) =
+            successor.map_or((leader, leader_epoch), |s| (s.leader, s.epoch));
         // This broker has just said that it does not lead.
         let is_wrong = |leader: &NodeId| {
             *leader == self.broker.node_id && code == ErrorCode::NotLeaderOrFollower
@@ -68,6 +75,44 @@ impl<'a> Leaders<'a> {
             self.endpoints.extend(endpoint(&self.image, leader, self.listener));
         }
         LeaderIdAndEpoch { leader_id: leader.map_or(-1, |l| l.0), leader_epoch }
+    }
+}
+
+/// Who has replaced this broker as the leader of a partition, although `image` does not show it.
+pub(super) fn successor(
+    broker: &Broker,
+    image: &Image,
+    topic: &str,
+    partition: PartitionId,
+) -> Option<Successor> {
+    if !succession::has_successors(&broker.replicas) {
+        return None;
+    }
+
+    let topic = image.topics().by_name(topic)?;
+    let known = topic.partition(partition)?.leader_epoch;
+    succession::successor(&broker.replicas, (topic.id, partition), known)
+}
+
+/// Takes this broker's successors into `response`, so that clients go to them.
+pub(super) fn name_successors(broker: &Broker, response: &mut MetadataResponse) {
+    if !succession::has_successors(&broker.replicas) {
+        return;
+    }
+
+    for topic in &mut response.topics {
+        for p in &mut topic.partitions {
+            let key = (topic.topic_id, p.partition_index);
+            let Some(next) = succession::successor(&broker.replicas, key, p.leader_epoch) else {
+                continue;
+            };
+            let is_listed = |id: &NodeId| response.brokers.iter().any(|b| b.node_id == id.0);
+            p.leader_epoch = next.epoch;
+            match next.leader.filter(is_listed) {
+                Some(leader) => p.leader_id = leader.0,
+                None => (p.leader_id, p.error_code) = (-1, ErrorCode::LeaderNotAvailable),
+            }
+        }
     }
 }
 

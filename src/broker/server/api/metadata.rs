@@ -181,6 +181,7 @@ fn answer(broker: &Broker, caller: &Caller, request: &MetadataRequest) -> Metada
         },
         error_code: ErrorCode::None,
     };
+    super::leaders::name_successors(broker, &mut response);
     isolated::disown(broker, caller, &mut response);
     response
 }

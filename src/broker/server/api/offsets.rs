@@ -1,20 +1,25 @@
 //! ListOffsets, OffsetForLeaderEpoch, DeleteRecords, DescribeProducers: about the ends of logs.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
-use futures::channel::oneshot;
+use futures::{channel::oneshot, future::join_all};
 
 use crate::{
-    base::{ErrorCode, Offset, PartitionId},
+    base::{ErrorCode, NodeId, Offset, PartitionId},
     config::policy::Policies,
     log::ProducerEntry,
     metadata::ConfigResource,
     metadata::acls::{Operation, ResourceKind},
     replica::{
         partition::{AWAITS_BUCKET, Committed, Isolation, Refusal, TimedOffset},
+        succession::{self, Epochs},
         table::{Slot, TopicRef},
     },
-    sched::pool::SEARCHES,
+    sched::{Mute, OnClose, pool::SEARCHES},
     server::{
         api::metadata::valid_topic_name,
         budget::{EXCEEDED, Tally},
@@ -34,6 +39,8 @@ use crate::{
 
 /// With this replica id, ListOffsets asks about the log of any replica, also a follower.
 const DEBUGGING_REPLICA_ID: i32 = -2;
+/// A request waits no longer for the query of `replica/succession`: the one before, and its own.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The replica of a partition, or why there is none.
 fn find(broker: &Broker, topic: &str, partition: PartitionId) -> Result<Arc<Slot>, ErrorCode> {
@@ -46,6 +53,54 @@ pub(crate) fn list_offsets(
     caller: Caller,
     request: ListOffsetsRequest,
 ) -> Outcome {
+    let checks = check_leadership(broker, &caller, &request);
+    if checks.is_empty() {
+        return look_up_in_turn(broker, caller, request);
+    }
+
+    let (broker, mute) = (Arc::clone(broker), Mute::new(OnClose::Cancel));
+    Outcome::InTurn(Box::pin(async move {
+        let _mute = mute;
+        // Without proof of a successor, this broker is the leader.
+        _ = tokio::time::timeout(CHECK_TIMEOUT, join_all(checks)).await;
+        look_up_in_turn(&broker, caller, request)
+    }))
+}
+
+/// If this broker may have been replaced, asks the other replicas of the partitions whose result
+/// depends on the log end. Takes no partition lock.
+fn check_leadership(
+    broker: &Broker,
+    caller: &Caller,
+    request: &ListOffsetsRequest,
+) -> Vec<oneshot::Receiver<()>> {
+    // Followers name their leader's epoch, and the debugging id asks for no leader.
+    if request.replica_id != -1 || !succession::is_in_doubt(&broker.replicas) {
+        return Vec::new();
+    }
+
+    let image = broker.image();
+    let mut questions: BTreeMap<NodeId, Epochs> = BTreeMap::new();
+    for asked in &request.topics {
+        let Some(topic) = image.topics().by_name(&asked.name) else { continue };
+        if !caller.may(Operation::Describe, ResourceKind::Topic, &asked.name) {
+            continue;
+        }
+        for p in asked.partitions.iter().filter(|p| matches!(p.timestamp, -3 | -1..)) {
+            let known = topic.partition(p.partition_index);
+            let Some(led) = known.filter(|p| p.leader == Some(broker.node_id)) else { continue };
+            let key = (topic.id, p.partition_index);
+            for peer in led.replicas.iter().filter(|id| **id != broker.node_id) {
+                questions.entry(*peer).or_default().insert(key, led.leader_epoch);
+            }
+        }
+    }
+
+    let check = |(peer, epochs)| succession::check(&broker.replicas, peer, epochs, true);
+    questions.into_iter().map(check).collect()
+}
+
+fn look_up_in_turn(broker: &Arc<Broker>, caller: Caller, request: ListOffsetsRequest) -> Outcome {
     let is_congested = |broker: &Broker, request: &ListOffsetsRequest| {
         request.topics.iter().any(|t| {
             let mut slots =

@@ -202,6 +202,8 @@ pub struct Leader {
     pub(super) predecessor: Option<NodeId>,
     /// The broker is stopping, so a follower that joins the ISR may be elected at once.
     pub(super) is_leaving: bool,
+    /// Another replica knows a later epoch with another leader (`replica/succession`).
+    pub(in crate::replica) is_replaced: bool,
 }
 
 impl Leader {
@@ -224,6 +226,7 @@ impl Leader {
             acked_end: end,
             predecessor: None,
             is_leaving: false,
+            is_replaced: false,
         };
         leader.assign(registration);
         for remote in &mut leader.remotes {
@@ -245,6 +248,7 @@ impl Leader {
         if registration.leader_epoch != self.epoch {
             self.epoch = registration.leader_epoch;
             self.epoch_start = end;
+            self.is_replaced = false;
             for remote in &mut self.remotes {
                 remote.reset(self.isr.contains(&remote.id), end, now);
             }

@@ -7,7 +7,7 @@ use crate::{
     metadata::Image,
     replica::isolation,
     server::{
-        api::{creation, groups::OFFSETS_TOPIC, leaders::endpoint, share_state},
+        api::{creation, groups::OFFSETS_TOPIC, leaders, share_state},
         context::{Broker, Caller},
     },
     wire::api::groups::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse},
@@ -87,10 +87,12 @@ fn coordinator_of(
         },
         _ => broker.groups.partition_of(&key),
     };
+    let successor = leaders::successor(broker, image, topic, partition);
     let topic = image.topics().by_name(topic);
     let topic = topic.filter(|t| !isolation::disowns(&broker.replicas, t.id, partition));
     let leader = topic.and_then(|t| t.partition(partition)).and_then(|p| p.leader);
-    match leader.and_then(|l| endpoint(image, l, &caller.listener)) {
+    let leader = successor.map_or(leader, |successor| successor.leader);
+    match leader.and_then(|l| leaders::endpoint(image, l, &caller.listener)) {
         Some(at) => Coordinator {
             key,
             node_id: at.node_id,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Names, TopicNames, text};
+use super::{Names, OFFSETS_TOPIC, TopicNames, text};
 use crate::{
     base::{ErrorCode, PartitionId, Uuid},
     coordinator::{
@@ -19,6 +19,7 @@ use crate::{
     },
     metadata::acls::Operation,
     server::{
+        api::leaders,
         budget::{EXCEEDED, Tally},
         context::{Broker, Caller},
     },
@@ -52,7 +53,13 @@ pub(crate) async fn offset_fetch(
     let names = Names { image: broker.image(), caller, operation: Operation::Describe };
     let (mut tally, mut groups) = (Tally::new(&broker.settings, caller), Vec::new());
     for fetch in Fetch::all(request, caller.version, &names) {
-        groups.push(if tally.admit().is_ok() {
+        let partition = broker.groups.partition_of(&fetch.call.group);
+        // The shard stays loaded until the metadata arrives, and lacks the later commits.
+        let has_moved =
+            leaders::successor(broker, &names.image, OFFSETS_TOPIC, partition).is_some();
+        groups.push(if has_moved {
+            fetch.response(FetchReply::error(ErrorCode::NotCoordinator), &names)
+        } else if tally.admit().is_ok() {
             tally.count(broker.groups.fetch_group(fetch, &names).await)
         } else {
             let group_id = fetch.call.group.to_string();
