@@ -319,3 +319,19 @@ pub fn has_record_name(schema: &Schema, name: &str) -> bool {
         Parsed::Avro(_) | Parsed::Json(_) => schema.record_name(&[]).is_some_and(|own| own == name),
     }
 }
+
+/// The symbols of the enum that the record `payload` has at a path into the JSON of
+/// [`Schema::decode`]. `None` if something else can be there, other than null.
+#[must_use]
+pub fn enum_symbols(schema: &Schema, payload: &[u8], steps: &[&str]) -> Option<Vec<String>> {
+    match &schema.parsed {
+        Parsed::Avro(schema) => schema.symbols_at(steps),
+        Parsed::Protobuf(schema) => schema.symbols_at(payload, steps),
+        Parsed::Json(_) => None,
+    }
+}
+
+/// Whether a step of a path selects elements of an array. Any other continues in all of them.
+fn is_index(step: &str) -> bool {
+    step == "*" || step.parse::<usize>().is_ok()
+}

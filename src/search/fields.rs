@@ -41,8 +41,16 @@ impl<'a> Value<'a> {
     }
 }
 
+/// The steps of `path` within its part.
+pub(crate) fn steps(path: &str) -> Vec<&str> {
+    if matches!(path, "@key" | "@value") { Vec::new() } else { path.split('.').collect() }
+}
+
 /// Takes the values of a record, one part after the other.
 pub(crate) trait Visitor {
+    /// `column` is 0 for the key, 1 for the value, and `None` for a header.
+    fn begin_part(&mut self, _column: Option<usize>) {}
+
     /// `index` is that of the path.
     fn visit(&mut self, index: usize, value: Value<'_>);
 
@@ -57,6 +65,10 @@ struct Remaining<'a, V> {
 }
 
 impl<V: Visitor> Visitor for Remaining<'_, V> {
+    fn begin_part(&mut self, column: Option<usize>) {
+        self.visitor.begin_part(column);
+    }
+
     fn visit(&mut self, index: usize, value: Value<'_>) {
         self.paths[index].clear();
         self.visitor.visit(index, value);
@@ -102,22 +114,23 @@ fn visit_parts(
 
     let mut needs_json = false;
     for (index, path) in paths.iter().enumerate() {
-        let mut visit_part = |bytes: Option<&[u8]>| {
+        let mut visit_part = |column: Option<usize>, bytes: Option<&[u8]>| {
+            visitor.begin_part(column);
             visitor.visit(index, Value::of_part(bytes));
             visitor.end_part(true);
         };
         match (path.as_str(), path.strip_prefix("@header.")) {
-            ("@key", _) => visit_part(key),
-            ("@value", _) => visit_part(value),
+            ("@key", _) => visit_part(Some(0), key),
+            ("@value", _) => visit_part(Some(1), value),
             (_, Some(wanted)) => {
                 for (name, raw) in headers().filter(|(name, _)| *name == wanted.as_bytes()) {
                     let text = decode_header(Form::Json, name, raw);
-                    visit_part(text.as_deref().map(str::as_bytes).or(raw));
+                    visit_part(None, text.as_deref().map(str::as_bytes).or(raw));
                 }
             }
             ("@exception", _) => {
                 if let Some(name) = dead_letters::exception(record) {
-                    visit_part(Some(name.as_bytes()));
+                    visit_part(None, Some(name.as_bytes()));
                 }
             }
             _ => needs_json = true,
@@ -129,7 +142,10 @@ fn visit_parts(
 
     let mut outcome = Ok(());
     let mut room = 2 * JSON_BYTES_MAX;
-    for bytes in [key, value].into_iter().chain(headers().map(|(_, raw)| raw)).flatten() {
+    let parts = [(Some(0), key), (Some(1), value)].into_iter();
+    for (column, bytes) in parts.chain(headers().map(|(_, raw)| (None, raw))) {
+        let Some(bytes) = bytes else { continue };
+        visitor.begin_part(column);
         let visited = visit_json(paths, bytes, &mut room, visitor);
         outcome = outcome.and(visited);
     }

@@ -21,6 +21,8 @@ pub mod filter;
 mod json;
 pub mod number;
 mod reading;
+#[cfg(test)]
+mod symbols_test;
 pub mod text;
 pub mod time;
 

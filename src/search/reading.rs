@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use memchr::memmem;
 use serde::de::IgnoredAny;
-use vltava_schema::{Schema, decode_short, frame::split_frame};
+use vltava_schema::{Schema, decode_short, enum_symbols, frame::split_frame};
 
 use crate::{
     binary, dead_letters,
@@ -98,8 +98,21 @@ impl Search {
     /// # Errors
     /// A comparison made sense for no record so far.
     pub fn check_comparisons(&self) -> Result<(), String> {
+        self.check(true)
+    }
+
+    /// As [`Self::check_comparisons`], before the end of a range: a schema further on may have a
+    /// symbol that those so far lack.
+    ///
+    /// # Errors
+    /// A comparison fitted the type of no record so far.
+    pub fn check_types(&self) -> Result<(), String> {
+        self.check(false)
+    }
+
+    fn check(&self, checks_symbols: bool) -> Result<(), String> {
         let Wanted::Field(filter) = &self.wanted else { return Ok(()) };
-        let mistake = filter.mistake(&self.evidence);
+        let mistake = filter.mistake(&self.evidence, checks_symbols);
         mistake.map_or(Ok(()), |why| Err(format!("The search is invalid. {why}.")))
     }
 
@@ -224,7 +237,12 @@ impl Search {
             }
             Wanted::Field(filter) => {
                 let short = self.shorten(record, decoded);
-                filter.matches(record, decoded, short.as_ref(), &mut self.evidence)?
+                let mut evidence = std::mem::take(&mut self.evidence);
+                let symbols = |column: usize, path: &str| self.symbols(column, record, path);
+                let outcome =
+                    filter.matches(record, decoded, short.as_ref(), &symbols, &mut evidence);
+                self.evidence = evidence;
+                outcome?
             }
         };
         if is_match {
@@ -236,6 +254,12 @@ impl Search {
         }
         let failure = decoded.iter().flatten().find_map(|part| part.as_ref().err().cloned());
         failure.map_or(Ok(false), Err)
+    }
+
+    /// Those of the enum that the schema of a part has at `path`.
+    fn symbols(&self, column: usize, record: &Record<'_>, path: &str) -> Option<Vec<String>> {
+        let (id, payload) = self.frame(column, record).ok()??;
+        enum_symbols(self.schemas.get(&id)?.as_ref().ok()?, payload, &fields::steps(path))
     }
 
     fn any_part(

@@ -132,15 +132,26 @@ fn a_comparison_without_sense_is_an_error() {
         assert!(finds("json", query, ORDER).unwrap_err().contains("Cannot compare"), "{query}");
     }
 
-    let mut search = Search::new("t", "total > 2026-01-31", "json", "", "").unwrap();
-    assert_eq!(examine(&mut search, br#"{"total":0}"#), Ok(false));
-    assert!(examine(&mut search, ORDER.as_bytes()).is_err());
-    assert!(search.check_comparisons().is_err(), "a zero does not make it a time");
-
     // One odd record is not the query's fault.
     let mut search = Search::new("t", "total > 800", "json", "", "").unwrap();
     assert!(examine(&mut search, br#"{"total":"many"}"#).is_err());
     assert_eq!(examine(&mut search, ORDER.as_bytes()), Ok(true));
+    assert_eq!(search.check_comparisons(), Ok(()));
+}
+
+#[test]
+fn a_small_number_is_no_time() {
+    for number in ["0", "0.00", "-0", "0.5", "\"0\"", "5", "-1"] {
+        let why = finds("json", "n < 2026-01-01", format!(r#"{{"n":{number}}}"#)).unwrap_err();
+        assert!(why.contains("Cannot compare n < 2026-01-01: n is a number"), "{number}: {why}");
+    }
+    assert!(finds("json", "n = 1970-01-01", r#"{"n":0}"#).is_err());
+    assert_eq!(finds("json", "at > 0", ORDER), Ok(true));
+
+    // Among times, it is one odd record.
+    let mut search = Search::new("t", "n > 2026-01-01", "json", "", "").unwrap();
+    assert!(examine(&mut search, br#"{"n":0}"#).is_err());
+    assert_eq!(examine(&mut search, br#"{"n":1769893200}"#), Ok(true));
     assert_eq!(search.check_comparisons(), Ok(()));
 }
 

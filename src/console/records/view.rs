@@ -170,7 +170,9 @@ impl View<'_> {
 
     fn summary(&self, ranges: &Ranges, scan: &Scan, unread: i64) -> Markup {
         let request = &scan.request;
-        if let Err(why) = request.search.check_comparisons() {
+        let search = &request.search;
+        let checked = if unread == 0 { search.check_comparisons() } else { search.check_types() };
+        if let Err(why) = checked {
             return html! { span.bad role="alert" { (why) } };
         }
 
@@ -194,8 +196,7 @@ impl View<'_> {
     }
 
     fn undecodable(&self, Scan { request, tally, registry_problem, .. }: &Scan) -> Markup {
-        let is_explained =
-            registry_problem.is_some() || request.search.check_comparisons().is_err();
+        let is_explained = registry_problem.is_some() || request.search.check_types().is_err();
         let Some((partition, offset, why)) = tally.first_opaque.as_ref().filter(|_| !is_explained)
         else {
             return html! {};
@@ -255,7 +256,7 @@ impl View<'_> {
         let has_advanced =
             left.iter().any(|(index, rest)| ranges.get(index) != Some(&Ok(rest.clone())));
         let is_wanted =
-            request.is_search() && !scan.is_full() && request.search.check_comparisons().is_ok();
+            request.is_search() && !scan.is_full() && request.search.check_types().is_ok();
 
         (is_wanted && has_advanced && unread(left) > 0).then(|| {
             let totals = serde_json::json!(scan.totals()).to_string();

@@ -7,6 +7,7 @@ mod decode;
 mod encode;
 mod print;
 mod shown;
+mod symbols;
 
 use std::collections::BTreeMap;
 

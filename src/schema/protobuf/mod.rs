@@ -14,6 +14,7 @@ mod language;
 mod options;
 mod print;
 mod shown;
+mod symbols;
 mod text;
 mod well_known;
 

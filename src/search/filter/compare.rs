@@ -39,6 +39,7 @@ pub(super) enum Kind {
     Number,
     Duration,
     Time,
+    Enum,
 }
 
 impl Kind {
@@ -53,6 +54,10 @@ impl Kind {
             Self::Time => {
                 "a time. Compare it with one that has the year first, as in 2026-01-31 14:30 \
                  (UTC), or with seconds or milliseconds since 1970"
+            }
+            Self::Enum => {
+                "an enum, and has no such symbol in the schemas of the records that were \
+                 searched. Use one of its symbols"
             }
         }
     }
@@ -101,6 +106,11 @@ impl Typed {
         {
             return Some(a.compare(b));
         }
+        // In a field, zero is far more often an amount, or no time at all, than one in 1970.
+        if matches!(self, Self::Number(number) if number.shifted(0) == Some(0)) {
+            return None;
+        }
+
         let wanted = wanted.time()?;
         let unit = if wanted.is_day { NS_PER_DAY } else { 1 };
         Some(self.time()?.ns.div_euclid(unit).cmp(&wanted.ns.div_euclid(unit)))
@@ -157,9 +167,11 @@ impl Test {
         }))
     }
 
-    /// Zero can be a time, but does not show that its field holds times.
-    pub(super) fn proves_nothing(&self, value: Value<'_>) -> bool {
-        matches!(self.typed, Typed::Time(_)) && matches!(value, Value::Json(b"0" | b"0.0"))
+    /// The symbol that an enum must have for this test to make sense.
+    pub(super) fn symbol(&self) -> Option<&str> {
+        let equates = matches!(self.operator, Operator::Equal | Operator::Unequal);
+        let is_json = self.text == "null" || self.text.starts_with(['[', '{']);
+        (equates && !is_json).then_some(&*self.text)
     }
 
     fn compare_string(&self, text: &str) -> Result<Ordering, Kind> {

@@ -1,0 +1,28 @@
+//! Finds the enum at a path into the JSON that `decode` writes.
+
+use super::{Schema, well_known};
+use crate::is_index;
+
+impl Schema {
+    pub(crate) fn symbols_at(&self, mut payload: &[u8], steps: &[&str]) -> Option<Vec<String>> {
+        let mut kind = prost_reflect::Kind::Message(self.select(&mut payload).ok()?);
+        let mut steps = steps.iter().peekable();
+        while let Some(step) = steps.next() {
+            // In the short notation, the members of a well-known type are not its fields.
+            let message = kind.as_message().filter(|of| well_known::name_of(of).is_none())?;
+            let field = message.get_field_by_name(step)?;
+            kind = field.kind();
+
+            if field.is_map() {
+                steps.next()?;
+                let of_values = kind.as_message()?.get_field(2)?;
+                kind = of_values.kind();
+            } else if field.is_list() {
+                steps.next_if(|step| is_index(step));
+            }
+        }
+
+        let symbols = kind.as_enum()?.values().map(|value| value.name().to_owned()).collect();
+        Some(symbols)
+    }
+}

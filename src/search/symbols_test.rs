@@ -1,0 +1,74 @@
+//! Field searches against the enums of schemas.
+
+use std::sync::Arc;
+
+use vltava_schema::{Format, Schema, Source};
+
+use crate::{
+    Search,
+    record::{BatchBuilder, Records, batch::BATCH_BODY_AT},
+};
+
+/// How many of `records`, each a schema and JSON, `query` finds.
+fn count_found(format: Format, query: &str, records: &[(&str, &str)]) -> Result<usize, String> {
+    let mut search = Search::new("t", query, "json", "", "")?;
+    let mut found = 0;
+    for (id, (text, json)) in (1_i32..).zip(records) {
+        let source = Source { name: "s".to_owned(), text: (*text).to_owned() };
+        let schema = Schema::compile(format, &[source]).unwrap();
+        let payload = schema.encode_shown(json.as_bytes()).unwrap();
+        search.schemas.insert(id, Ok(Arc::new(schema)));
+
+        let value = [&[0][..], &id.to_be_bytes(), &payload].concat();
+        let mut batch = BatchBuilder::default();
+        batch.append(0, None, Some(&value), &[]).unwrap();
+        let batch = batch.finish();
+        let record = Records::new(&batch[BATCH_BODY_AT..], 1).next().unwrap().unwrap();
+
+        found += usize::from(search.matches(&record, &search.decode(&record))?);
+        assert_eq!(search.check_types(), Ok(()), "a later schema may have the symbol");
+    }
+    search.check_comparisons().map(|()| found)
+}
+
+#[test]
+fn a_symbol_that_no_version_of_an_enum_has_is_an_error() {
+    const AVRO: &str = r#"{"type":"record","name":"O","fields":[
+        {"name":"st","type":{"type":"enum","name":"S","symbols":["NEW","PAID"]}},
+        {"name":"note","type":"string"},
+        {"name":"all","type":{"type":"array","items":"S"}},
+        {"name":"by","type":{"type":"map","values":"S"}},
+        {"name":"next","type":["null","O"]}]}"#;
+    const PROTOBUF: &str = r#"syntax = "proto3"; enum S { NEW = 0; PAID = 1; }
+        message O { S st = 1; string note = 2; repeated S all = 3; map<string, S> by = 4;
+        O next = 5; }"#;
+    const JSON: &str = r#"{"st":"NEW","note":"a","all":["NEW"],"by":{"a":"NEW"},
+        "next":{"st":"NEW","note":"a","all":[],"by":{},"next":null}}"#;
+
+    for (format, old) in [(Format::Avro, AVRO), (Format::Protobuf, PROTOBUF)] {
+        let count = |query: &str| count_found(format, query, &[(old, JSON)]);
+        for path in ["st", "all", "all.0", "all.*", "by.a", "next.st"] {
+            assert_eq!(count(&format!("{path} = NEW")), Ok(1), "{path}");
+            assert_eq!(count(&format!("{path} = PAID")), Ok(0), "{path}");
+            for test in ["= PAYED", "!= PAYED", "= paid", "= 1"] {
+                let why = count(&format!("{path} {test}")).unwrap_err();
+                assert!(why.contains(&format!("{path} {test}: {path} is an enum")), "{why}");
+                assert!(why.ends_with("its symbols: NEW, PAID."), "{why}");
+            }
+        }
+        for query in ["note = PAYED", "st = null", "st ~ pay", r#"all = '["PAID"]'"#] {
+            assert_eq!(count(query), Ok(0), "{query}");
+        }
+
+        // No record has the symbol, but one version does.
+        let new = old.replace("PAID", "SENT");
+        for query in ["st = PAID", "st = SENT"] {
+            assert_eq!(count_found(format, query, &[(old, JSON), (&new, JSON)]), Ok(0), "{query}");
+        }
+    }
+
+    let alone = r#"{"type":"enum","name":"S","symbols":["NEW"]}"#;
+    assert!(count_found(Format::Avro, "@value = OLD", &[(alone, r#""NEW""#)]).is_err());
+    let or_text = format!(r#"[{alone},"string"]"#);
+    assert_eq!(count_found(Format::Avro, "@value = OLD", &[(&or_text, r#""NEW""#)]), Ok(0));
+}
