@@ -207,10 +207,16 @@ async fn preview(call: &mut Call<'_>, selection: Selection) -> Result<Outcome, A
 struct Replay<'a> {
     plan: &'a Plan,
     writer: Writer,
-    /// The partition and offset up to which all matches are written.
+    position: Position,
+}
+
+/// How far a replay is, in partitions and offsets of the topic that it reads.
+#[derive(Default)]
+struct Position {
+    /// Up to here, all matches are written.
     settled: Option<(i32, i64)>,
-    /// How many matches after that were sent in a round that has failed.
-    in_doubt: usize,
+    /// The matches after that which were sent in a round that has failed.
+    in_doubt: Vec<(i32, i64)>,
 }
 
 async fn run(
@@ -220,7 +226,8 @@ async fn run(
 ) -> Result<Outcome, AdminError> {
     require_targets(call, plan).await?;
     let walk = Walk::new(call.node, selection, &plan.spans, Output::Committed)?;
-    let mut replay = Replay { plan, writer: Writer::new(&call.page)?, settled: None, in_doubt: 0 };
+    let mut replay =
+        Replay { plan, writer: Writer::new(&call.page)?, position: Position::default() };
     let names: Vec<_> = plan.targets.keys().map(String::as_str).collect();
 
     if let Err(e) = Box::pin(replay.write_all(call, walk)).await {
@@ -263,8 +270,8 @@ impl Replay<'_> {
 
                 let is_last = index + 1 == matches.entries.len();
                 if is_last || round.len() == ROUND_RECORDS || bytes >= ROUND_BYTES {
-                    self.write(call, &round).await?;
-                    self.settled = Some((*partition, entry.offset));
+                    let sources = &matches.entries[index + 1 - round.len()..=index];
+                    self.write(call, &round, sources).await?;
                     self.report(call)?;
                     round.clear();
                     bytes = 0;
@@ -274,11 +281,16 @@ impl Replay<'_> {
         if self.writer.acknowledged == self.plan.records { Ok(()) } else { Err(changed()) }
     }
 
-    async fn write(&mut self, call: &mut Call<'_>, round: &[NewRecord]) -> Result<(), AdminError> {
+    async fn write(
+        &mut self,
+        call: &mut Call<'_>,
+        round: &[NewRecord],
+        sources: &[(i32, Entry)],
+    ) -> Result<(), AdminError> {
         require_targets(call, self.plan).await?;
-        self.in_doubt = round.len();
+        self.position.in_doubt = sources.iter().map(|(p, entry)| (*p, entry.offset)).collect();
         self.writer.write(round).await?;
-        self.in_doubt = 0;
+        self.position = Position { settled: self.position.in_doubt.pop(), in_doubt: Vec::new() };
         Ok(())
     }
 
@@ -293,23 +305,61 @@ impl Replay<'_> {
     }
 
     fn describe(&self, targets: &str) -> String {
-        let mut text = format!(
-            "The replay is incomplete: {} of {} records were written to {targets}.",
-            self.writer.acknowledged, self.plan.records
-        );
+        format!(
+            "The replay is incomplete: {} of {} records were written to {targets}.{}",
+            self.writer.acknowledged,
+            self.plan.records,
+            self.position.describe(&self.plan.spans)
+        )
+    }
+}
+
+impl Position {
+    fn describe(&self, spans: &[Span]) -> String {
+        let mut text = String::new();
         if let Some((partition, offset)) = self.settled {
             text += &format!(
                 " It has finished partition {partition} up to offset {offset}, and all lower \
                  partitions."
             );
         }
-        if self.in_doubt > 0 {
+
+        let first_span = spans.iter().find(|span| !span.offsets.is_empty());
+        let start = first_span.map(|span| (span.partition, span.offsets.start));
+        let unfinished = start.filter(|_| self.settled.is_none());
+        if let Some((partition, offset)) = self.in_doubt.first().copied().or(unfinished) {
+            text += &format!(" It stopped at offset {offset} of partition {partition}.");
+        }
+
+        if let Some((partition, offset)) = self.in_doubt.last() {
             text += &format!(
-                " It is unknown which of the next {} matches were written; the count includes \
-                 those that were acknowledged.",
-                self.in_doubt
+                " From there to offset {offset} of partition {partition}, it is unknown which \
+                 matches were written; the count includes those that were acknowledged."
             );
         }
         text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_incomplete_replay_names_where_it_stopped() {
+        let span = |partition, offsets| Span { partition, offsets, stable_end: 900 };
+        let spans = [span(0, 4..4), span(1, 7..900), span(2, 0..900)];
+        let describe = |settled, in_doubt| Position { settled, in_doubt }.describe(&spans);
+
+        assert_eq!(describe(None, vec![]), " It stopped at offset 7 of partition 1.");
+        let in_first_round = describe(None, vec![(1, 9), (1, 10), (2, 30)]);
+        let range =
+            " It stopped at offset 9 of partition 1. From there to offset 30 of partition 2";
+        assert!(in_first_round.starts_with(range), "{in_first_round}");
+
+        let finished = " It has finished partition 1 up to offset 506, and all lower partitions.";
+        assert_eq!(describe(Some((1, 506)), vec![]), finished);
+        let later = describe(Some((1, 506)), vec![(1, 510), (1, 800)]);
+        assert!(later.starts_with(&format!("{finished} It stopped at offset 510 ")), "{later}");
     }
 }
