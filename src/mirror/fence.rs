@@ -113,9 +113,9 @@ impl Fence {
     /// How to lift the fence by hand.
     pub fn instructions(&self) -> String {
         let mut out = format!(
-            "{} topics are fenced at the source. To lift a fence: kafka-configs.sh --alter --topic \
+            "The source has a fence on {}. To lift a fence: kafka-configs.sh --alter --topic \
              NAME --delete-config max.message.bytes,compression.type",
-            self.undo.len()
+            super::topic_count(self.undo.len())
         );
         for (topic, undo) in &self.undo {
             for (key, value) in undo.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)))

@@ -80,3 +80,16 @@ pub fn named(topics: &[String]) -> String {
         more => format!("{first} and {more} more"),
     }
 }
+
+/// A number of topics, for a message.
+pub fn topic_count(count: usize) -> String {
+    format!("{count} topic{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn one_topic_is_singular() {
+        assert_eq!([0, 1, 2].map(super::topic_count), ["0 topics", "1 topic", "2 topics"]);
+    }
+}

@@ -28,6 +28,8 @@ pub const WAITING: &str = "waiting: ";
 pub const DIFFERS: &str = "differs: ";
 const NOT_COMPARED: &str = "not compared: ";
 const NOTE: &str = "note: ";
+/// How the reason for a wait ends if only time has to pass.
+pub const QUIET_SO_FAR: &str = "none has arrived so far";
 
 /// How long the source must be quiet, unless the operator says otherwise.
 const QUIET: Duration = Duration::from_secs(10);
@@ -192,7 +194,7 @@ impl Promotion {
         if is_new || since.elapsed() < quiet {
             let advice = match self.has_grown {
                 true => "stop all producers, or use --fence",
-                false => "none has arrived so far, and a slow source needs a longer --timeout",
+                false => QUIET_SO_FAR,
             };
             return Ok(Some(format!(
                 "the source must receive no records for {} s: {advice}",

@@ -16,6 +16,7 @@ use vltava_mirror::{
     fence::Fence,
     named, plan, promotion, schemas, source,
     state::{self, SOURCE_ID, change, mirror},
+    topic_count,
 };
 
 use self::{
@@ -211,8 +212,8 @@ async fn create(here: &mut Admin, a: &Create) -> Result<String, AdminError> {
     let pin = (SOURCE_ID, there.cluster_id.clone());
     change(here, [source, pin, client, topics, stage, (REPORT, None), (LATE, None)]).await?;
     Ok(format!(
-        "Started mirroring {} topics of {}: see vltava mirror status\n",
-        plan.create.len(),
+        "Started mirroring {} of {}: see vltava mirror status\n",
+        topic_count(plan.create.len()),
         a.source
     ))
 }
@@ -407,5 +408,5 @@ async fn delete(here: &mut Admin, execute: bool) -> Result<String, AdminError> {
             ))
         })?;
     }
-    Ok(format!("Deleted the mirror and {} topics\n", names.len()))
+    Ok(format!("Deleted the mirror and {}\n", topic_count(names.len())))
 }

@@ -14,7 +14,7 @@ use tokio::{
 use vltava_mirror::{
     copier::{copies, partitions, topic_values},
     freshness::{STALE_NOTICE, is_marked_stale},
-    promotion::{DIFFERS, WAITING},
+    promotion::{DIFFERS, QUIET_SO_FAR, WAITING},
     state::{NOT_COPIED, STOPPED, UNSEEN, answered, change, settings},
 };
 
@@ -368,7 +368,8 @@ pub(super) async fn await_end(
                     done?;
                     print(&lines(report.filter(|_| differs)));
                     let state = if stopped.is_some() { "" } else { ", mirroring continues" };
-                    return Err(AdminError::Usage(format!("not promoted{state}: {why}")));
+                    let advice = timeout_advice(&why);
+                    return Err(AdminError::Usage(format!("not promoted{state}: {why}{advice}")));
                 }
             }
         }
@@ -378,6 +379,11 @@ pub(super) async fn await_end(
         }
         tokio::time::sleep(PAUSE).await;
     }
+}
+
+/// What to add to the reason for a wait that has timed out. Until then, a quiet source is no fault.
+fn timeout_advice(why: &str) -> &'static str {
+    if why.ends_with(QUIET_SO_FAR) { ", so use a longer --timeout" } else { "" }
 }
 
 /// As [`reason`], which asks every broker: a frozen one must not hold up the timeout.
@@ -430,6 +436,13 @@ async fn reason(here: &mut Admin, ends: &mut Offsets) -> Result<Option<String>, 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_quiet_source_needs_a_longer_timeout() {
+        let quiet = format!("the source must receive no records for 10 s: {QUIET_SO_FAR}");
+        assert!(!quiet.contains("--timeout") && timeout_advice(&quiet).contains("--timeout"));
+        assert_eq!(timeout_advice("a transaction is open in t-0"), "");
+    }
 
     #[test]
     fn a_lag_with_unknown_parts_is_never_zero() {
