@@ -118,3 +118,8 @@ fn the_manifest_stands_in_for_lost_evidence() {
 fn a_deleted_directory_on_a_full_disk_is_reported_as_corrupt() {
     assert_holds(BAD_DISK_SEEDS + 930_622);
 }
+
+#[test]
+fn an_empty_log_that_loses_its_directory_does_not_start_again_at_zero() {
+    assert_holds(BAD_DISK_SEEDS + 951_883);
+}

@@ -15,7 +15,8 @@ use crate::{
     log::{
         DirState, FileCache, Log, LogDir,
         clean::clean_test::compacting,
-        fixture::{TOPIC_ID, at, dir, new_log, sim, small},
+        fixture::{TOPIC_ID, append, at, dir, new_log, sim, small},
+        gate::Reason,
         names,
     },
     testing::{batches::Batch, fs::SimFs},
@@ -99,6 +100,22 @@ fn an_older_version_of_a_segment_that_was_closed_after_the_manifest_is_found() {
 
     edit(&fs, &path, |bytes| *bytes = older_fs.read(&path, u64::MAX).unwrap());
     assert_eq!(corrupt(&start(&fs, &small())), [1, 2]);
+}
+
+#[test]
+fn an_empty_log_that_loses_its_directory_keeps_its_end_offset() {
+    for is_clean in [true, false] {
+        let (fs, log) = with_epochs(&[0, 0, 0]);
+        let mut log = log.into_inner();
+        log.delete_below(3, Reason::LogStart(3), at(0)).unwrap();
+        stop(log, is_clean);
+        fs.remove_dir_all(Path::new("/data/t-0")).unwrap();
+
+        stop(start(&fs, &small()).into_inner(), is_clean);
+        let mut log = start(&fs, &small()).into_inner();
+        let appended = append(&mut log, &Batch::of(1, 10, 0), 0).unwrap();
+        assert_eq!((log.log_start_offset(), appended.base_offset), (3, 3));
+    }
 }
 
 #[test]

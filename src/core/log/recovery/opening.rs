@@ -68,7 +68,9 @@ impl Log {
     fn load_files(&mut self, recovery: Recovery, now: Now) -> Result<(), LogError> {
         let folder = self.folder();
         let found = self.dir.fs().stat(&folder).map_err(|e| self.fault("opening", &folder, e))?;
-        if found.is_none() && self.integrity.expected.end <= self.log_start {
+        // A log whose records were all deleted must still keep its end offset.
+        let Expected { start, end, .. } = self.integrity.expected;
+        if found.is_none() && end <= self.log_start && start.unwrap_or(0) == 0 {
             (self.flushed, self.recovery_point, self.checkpointed) = (self.end, self.end, self.end);
             return Ok(());
         }
