@@ -123,3 +123,8 @@ fn a_deleted_directory_on_a_full_disk_is_reported_as_corrupt() {
 fn an_empty_log_that_loses_its_directory_does_not_start_again_at_zero() {
     assert_holds(BAD_DISK_SEEDS + 951_883);
 }
+
+#[test]
+fn a_retry_is_acknowledged_while_a_follower_has_not_applied_the_undelete() {
+    assert_holds(MANAGED_SEEDS + 950_450);
+}

@@ -15,10 +15,18 @@ impl World {
         let reach: Vec<_> = p.replicas.iter().map(|r| self.reach(self.index_of(*r), key)).collect();
         // What was committed once and a machine has lost since, within the bargain, may be
         // acknowledged again to who asks again.
-        let was_there = !self.plan.durable && last < self.oracle.committed_end(key);
+        let was_committed = last < self.oracle.committed_end(key);
+        let was_there = !self.plan.durable && was_committed;
         let frail = |n: &NodeId| self.brokers[self.index_of(*n)].frail;
+        // A broker that has not yet applied an undelete has its copy under another name.
+        let is_shelved = |n: &NodeId| {
+            let life = self.brokers[self.index_of(*n)].life.as_ref();
+            life.is_some_and(|life| life.table.shelf_of(key).is_some())
+        };
         let has = |(n, r): &(&NodeId, &Option<Offset>)| {
-            r.is_none_or(|end| end > last) || was_there && frail(n)
+            r.is_none_or(|end| end > last)
+                || was_there && frail(n)
+                || was_committed && is_shelved(n)
         };
         let have = p.replicas.iter().zip(&reach).filter(has).count();
         if have < needed {
