@@ -28,8 +28,9 @@ use crate::{
 /// Another controller that is silent for so long has nothing to say. Without an answer this one
 /// takes part all the same, if it remembers: it must not wait for a broken network.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// Pause before all are asked again, at first and at most.
-const AGAIN: Duration = Duration::from_millis(25);
+/// Pause before all are asked again, at first and at most. The nodes of a test cluster start within
+/// milliseconds of each other.
+const AGAIN: Duration = Duration::from_millis(5);
 const AGAIN_MAX: Duration = Duration::from_millis(100);
 /// What it waits for is said after this, and again after each [`SAID_EVERY`].
 const SAID_AFTER: Duration = Duration::from_secs(2);
@@ -89,8 +90,10 @@ impl Recall {
             tokio::time::sleep(STAGGER * u32::try_from(before).unwrap_or(0)).await;
         }
         // A pre-vote changes nothing while the others are still starting.
+        let mut pause = AGAIN;
         while is_new() && self.raft.trigger().elect(true).await.is_ok() {
-            tokio::time::sleep(ASK_AGAIN).await;
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(ASK_AGAIN);
         }
     }
 
