@@ -95,25 +95,34 @@ impl Search {
         filter.unseen(&self.evidence)
     }
 
+    /// For a search that has read its whole range.
+    ///
     /// # Errors
-    /// A comparison made sense for no record so far.
+    /// A comparison made sense for no record.
     pub fn check_comparisons(&self) -> Result<(), String> {
-        self.check(true)
+        self.check_types()?;
+        let invalid = |why| Err(format!("The search is invalid. Cannot compare {why}."));
+        self.unknown_symbol().map_or(Ok(()), invalid)
     }
 
-    /// As [`Self::check_comparisons`], before the end of a range: a schema further on may have a
-    /// symbol that those so far lack.
+    /// For a search that has read a part of its range. The schemas of the rest may have a symbol
+    /// that those so far lack, so that is only a [`Self::symbol_warning`].
     ///
     /// # Errors
     /// A comparison fitted the type of no record so far.
     pub fn check_types(&self) -> Result<(), String> {
-        self.check(false)
+        let Wanted::Field(filter) = &self.wanted else { return Ok(()) };
+        let mistake = filter.mistake(&self.evidence);
+        mistake.map_or(Ok(()), |why| Err(format!("The search is invalid. {why}.")))
     }
 
-    fn check(&self, checks_symbols: bool) -> Result<(), String> {
-        let Wanted::Field(filter) = &self.wanted else { return Ok(()) };
-        let mistake = filter.mistake(&self.evidence, checks_symbols);
-        mistake.map_or(Ok(()), |why| Err(format!("The search is invalid. {why}.")))
+    pub fn symbol_warning(&self) -> Option<String> {
+        self.unknown_symbol().map(|why| format!("Check {why}."))
+    }
+
+    fn unknown_symbol(&self) -> Option<String> {
+        let Wanted::Field(filter) = &self.wanted else { return None };
+        filter.unknown_symbol(&self.evidence)
     }
 
     /// What to look up next, before `record` is decoded.
@@ -238,9 +247,9 @@ impl Search {
             Wanted::Field(filter) => {
                 let short = self.shorten(record, decoded);
                 let mut evidence = std::mem::take(&mut self.evidence);
-                let symbols = |column: usize, path: &str| self.symbols(column, record, path);
+                let enums = |column: usize, path: &str| self.symbols(column, record, path);
                 let outcome =
-                    filter.matches(record, decoded, short.as_ref(), &symbols, &mut evidence);
+                    filter.matches(record, decoded, short.as_ref(), &enums, &mut evidence);
                 self.evidence = evidence;
                 outcome?
             }

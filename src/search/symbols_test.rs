@@ -28,6 +28,7 @@ fn count_found(format: Format, query: &str, records: &[(&str, &str)]) -> Result<
         found += usize::from(search.matches(&record, &search.decode(&record))?);
         assert_eq!(search.check_types(), Ok(()), "a later schema may have the symbol");
     }
+    assert_eq!(search.symbol_warning().is_some(), search.check_comparisons().is_err());
     search.check_comparisons().map(|()| found)
 }
 
@@ -53,7 +54,7 @@ fn a_symbol_that_no_version_of_an_enum_has_is_an_error() {
             for test in ["= PAYED", "!= PAYED", "= paid", "= 1"] {
                 let why = count(&format!("{path} {test}")).unwrap_err();
                 assert!(why.contains(&format!("{path} {test}: {path} is an enum")), "{why}");
-                assert!(why.ends_with("its symbols: NEW, PAID."), "{why}");
+                assert!(why.ends_with("They have NEW, PAID."), "{why}");
             }
         }
         for query in ["note = PAYED", "st = null", "st ~ pay", r#"all = '["PAID"]'"#] {
@@ -65,10 +66,30 @@ fn a_symbol_that_no_version_of_an_enum_has_is_an_error() {
         for query in ["st = PAID", "st = SENT"] {
             assert_eq!(count_found(format, query, &[(old, JSON), (&new, JSON)]), Ok(0), "{query}");
         }
+        let why = count_found(format, "st = OLD", &[(old, JSON), (&new, JSON)]).unwrap_err();
+        assert!(why.ends_with("They have NEW, PAID, SENT."), "{why}");
+
+        // The schema counts, whatever its records hold.
+        const EMPTY: &str = r#"{"st":"NEW","note":"a","all":[],"by":{},"next":null}"#;
+        for path in ["all", "by.a", "next.st"] {
+            let query = format!("{path} = SENT");
+            assert_eq!(count_found(format, &query, &[(old, JSON), (&new, EMPTY)]), Ok(0), "{path}");
+            assert!(count_found(format, &query, &[(old, EMPTY)]).is_err(), "{path}");
+        }
     }
 
     let alone = r#"{"type":"enum","name":"S","symbols":["NEW"]}"#;
     assert!(count_found(Format::Avro, "@value = OLD", &[(alone, r#""NEW""#)]).is_err());
     let or_text = format!(r#"[{alone},"string"]"#);
     assert_eq!(count_found(Format::Avro, "@value = OLD", &[(&or_text, r#""NEW""#)]), Ok(0));
+}
+
+#[test]
+fn an_alias_that_is_never_printed_is_an_error() {
+    const SCHEMA: &str = r#"syntax = "proto3";
+        enum S { option allow_alias = true; NEW = 0; PAID = 1; SETTLED = 1; } message O { S st = 1; }"#;
+    let count = |query| count_found(Format::Protobuf, query, &[(SCHEMA, r#"{"st":"SETTLED"}"#)]);
+    let mut outcomes = ["st = PAID", "st = SETTLED"].map(|query| count(query).ok());
+    outcomes.sort_unstable();
+    assert_eq!(outcomes, [None, Some(1)]);
 }

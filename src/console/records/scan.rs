@@ -126,7 +126,8 @@ pub(super) struct Scan {
 
 impl Scan {
     pub(super) fn new(mut request: Request, terms: Terms, lanes: Vec<Lane>) -> Self {
-        let mut tally = request.so_far.take().unwrap_or_default();
+        let fresh = Tally { is_resumed: !request.cursor.is_empty(), ..Tally::default() };
+        let mut tally = request.so_far.take().unwrap_or(fresh);
         request.search.evidence = std::mem::take(&mut tally.evidence);
         Self {
             deadline: Instant::now() + terms.time_max,

@@ -90,7 +90,7 @@ impl View<'_> {
             let records = count(scan.tally.opaque, "record");
             gaps.push(html! { "the search could not decode " (records) });
         }
-        if let Err(why) = request.search.check_comparisons() {
+        if let Err(why) = request.search.check_types() {
             gaps.push(html! { (why.trim_end_matches('.')) });
         }
 

@@ -25,6 +25,8 @@ pub(super) struct Tally {
     pub(super) first_opaque: Option<(i32, i64, String)>,
     /// The earliest and the latest timestamp of the examined records.
     pub(super) times: Option<(i64, i64)>,
+    /// Whether it began at the position of an earlier page, whose totals it lacks.
+    pub(super) is_resumed: bool,
     /// Whether a batch was skipped.
     pub(super) has_gaps: bool,
     /// The dead letters among the matches.

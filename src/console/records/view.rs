@@ -171,7 +171,8 @@ impl View<'_> {
     fn summary(&self, ranges: &Ranges, scan: &Scan, unread: i64) -> Markup {
         let request = &scan.request;
         let search = &request.search;
-        let checked = if unread == 0 { search.check_comparisons() } else { search.check_types() };
+        let has_read_all = has_read_all(ranges, scan);
+        let checked = if has_read_all { search.check_comparisons() } else { search.check_types() };
         if let Err(why) = checked {
             return html! { span.bad role="alert" { (why) } };
         }
@@ -381,6 +382,14 @@ fn unread(left: &Left) -> i64 {
     left.values().map(|range| range.end - range.start).sum()
 }
 
+/// Whether the search has decoded every record of its range, and so has seen all their schemas.
+fn has_read_all(ranges: &Ranges, scan: &Scan) -> bool {
+    let Tally { is_resumed, has_gaps, opaque, .. } = scan.totals();
+    !(scan.request.is_tail || is_resumed || has_gaps || opaque > 0)
+        && ranges.values().all(Result::is_ok)
+        && scan.lanes.iter().all(|lane| lane.remaining().is_empty())
+}
+
 /// Which offsets this request has read, and which are left.
 fn coverage(request: &Request, ranges: &Ranges, left: &Left) -> Markup {
     let span = |Range { start, end }| match start < end {
@@ -423,5 +432,6 @@ pub(super) fn warnings(ranges: &Ranges, scan: &Scan) -> Vec<String> {
     let unseen = scan.request.search.unseen();
     let unseen = (scan.tally.examined > 0 && !unseen.is_empty())
         .then(|| format!("None of these records has the field {}.", unseen.join(" or ")));
-    failures.chain(scan.registry_problem.clone()).chain(unseen).collect()
+    let symbol = scan.request.search.symbol_warning().filter(|_| !has_read_all(ranges, scan));
+    failures.chain(scan.registry_problem.clone()).chain(unseen).chain(symbol).collect()
 }

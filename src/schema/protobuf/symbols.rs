@@ -22,7 +22,10 @@ impl Schema {
             }
         }
 
-        let symbols = kind.as_enum()?.values().map(|value| value.name().to_owned()).collect();
-        Some(symbols)
+        // Of the aliases of a number, only one is ever printed.
+        let of = kind.as_enum()?;
+        let printed =
+            of.values().filter(|value| of.get_value(value.number()).as_ref() == Some(value));
+        Some(printed.map(|value| value.name().to_owned()).collect())
     }
 }

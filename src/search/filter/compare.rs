@@ -39,7 +39,6 @@ pub(super) enum Kind {
     Number,
     Duration,
     Time,
-    Enum,
 }
 
 impl Kind {
@@ -54,10 +53,6 @@ impl Kind {
             Self::Time => {
                 "a time. Compare it with one that has the year first, as in 2026-01-31 14:30 \
                  (UTC), or with seconds or milliseconds since 1970"
-            }
-            Self::Enum => {
-                "an enum, and has no such symbol in the schemas of the records that were \
-                 searched. Use one of its symbols"
             }
         }
     }

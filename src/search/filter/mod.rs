@@ -7,24 +7,22 @@
 
 mod compare;
 mod parse;
-
-use std::collections::BTreeMap;
+mod symbols;
 
 use serde::{Deserialize, Serialize};
 
-use self::compare::{Kind, Operator, Test};
+use self::{
+    compare::{Kind, Operator, Test},
+    symbols::Symbols,
+};
 use crate::{
     Decoded,
     fields::{self, Value, Visitor},
     record::Record,
 };
 
-/// For how many clauses the evidence lists symbols, and in how many characters. It travels in URLs.
-const LISTS_MAX: usize = 4;
-const LIST_CHARS_MAX: usize = 120;
-
-/// The symbols of the enum that the key (0) or the value (1) of a record has at a path.
-type Symbols<'a> = &'a dyn Fn(usize, &str) -> Option<Vec<String>>;
+/// The symbols of the enum that the schema of a record's key (0) or value (1) has at a path.
+type Enums<'a> = &'a dyn Fn(usize, &str) -> Option<Vec<String>>;
 
 /// A parsed query.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,8 +81,7 @@ enum Fit {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Evidence {
     fits: Vec<Fit>,
-    /// By clause: what its enum has instead of the wanted symbol.
-    lists: BTreeMap<usize, String>,
+    symbols: Symbols,
 }
 
 #[derive(Clone, Copy)]
@@ -101,41 +98,41 @@ impl State {
 /// The clauses against one record.
 struct Trial<'a> {
     filter: &'a Filter,
-    symbols: Symbols<'a>,
+    enums: Enums<'a>,
     /// Of the current part.
     column: Option<usize>,
     states: Vec<State>,
     evidence: &'a mut Evidence,
 }
 
-impl Trial<'_> {
-    /// The symbols of a clause's enum in the current part, if the wanted one is not among them.
-    fn other_symbols(&self, index: usize) -> Option<Vec<String>> {
-        let state = self.states[index];
-        // A valid search asks the schema only once.
-        let is_settled = self.evidence.fits[index] == Fit::Right || state.in_part == Truth::Yes;
-        if is_settled || state.fit_in_part != Fit::Right {
-            return None;
-        }
-
+impl<'a> Trial<'a> {
+    /// The symbol that a clause needs, until the search has seen that it can occur.
+    fn doubted_symbol(&self, index: usize) -> Option<&'a str> {
         let wanted = self.filter.clauses[index].test.as_ref()?.symbol()?;
-        let symbols = (self.symbols)(self.column?, &self.filter.paths[index])?;
-        symbols.iter().all(|symbol| symbol != wanted).then_some(symbols)
+        (!self.evidence.symbols.is_possible(index)).then_some(wanted)
     }
 
     fn add_evidence(&mut self, index: usize) {
-        let mut fit = self.states[index].fit_in_part;
-        if let Some(symbols) = self.other_symbols(index) {
-            fit = Fit::Wrong(Kind::Enum);
-            if self.evidence.lists.len() < LISTS_MAX {
-                self.evidence.lists.entry(index).or_insert_with(|| {
-                    let all = symbols.join(", ");
-                    let more = if all.len() > LIST_CHARS_MAX { "…" } else { "" };
-                    format!("{all:.LIST_CHARS_MAX$}{more}")
-                });
+        let state = self.states[index];
+        self.evidence.fits[index] = self.evidence.fits[index].max(state.fit_in_part);
+
+        if self.doubted_symbol(index).is_some() && state.fit_in_part > Fit::Empty {
+            let path = &self.filter.paths[index];
+            let is_enum = self.column.is_some_and(|column| (self.enums)(column, path).is_some());
+            if !is_enum || state.in_part == Truth::Yes {
+                self.evidence.symbols.allow(index);
             }
         }
-        self.evidence.fits[index] = self.evidence.fits[index].max(fit);
+    }
+
+    /// A schema counts even if its record has no value in the field.
+    fn add_schemas(&mut self) {
+        for (index, path) in self.filter.paths.iter().enumerate() {
+            let Some(wanted) = self.doubted_symbol(index) else { continue };
+            for symbols in [0, 1].into_iter().filter_map(|column| (self.enums)(column, path)) {
+                self.evidence.symbols.add_enum(index, wanted, &symbols);
+            }
+        }
     }
 }
 
@@ -188,13 +185,14 @@ impl Filter {
         record: &Record<'_>,
         decoded: &[Decoded; 2],
         short: Option<&[Decoded; 2]>,
-        symbols: Symbols<'_>,
+        enums: Enums<'_>,
         evidence: &mut Evidence,
     ) -> Result<bool, String> {
         evidence.fits.resize(self.clauses.len(), Fit::Absent);
         let states = vec![State::NEW; self.clauses.len()];
-        let mut trial = Trial { filter: self, symbols, column: None, states, evidence };
+        let mut trial = Trial { filter: self, enums, column: None, states, evidence };
         let read = fields::visit(&self.paths, record, decoded, short, &mut trial);
+        trial.add_schemas();
 
         match self.root.evaluate(&trial.states) {
             Truth::Yes => Ok(true),
@@ -211,19 +209,22 @@ impl Filter {
     }
 
     /// The first comparison that fitted no value of its field.
-    pub(crate) fn mistake(
-        &self,
-        Evidence { fits, lists }: &Evidence,
-        checks_symbols: bool,
-    ) -> Option<String> {
+    pub(crate) fn mistake(&self, Evidence { fits, .. }: &Evidence) -> Option<String> {
         fits.iter().take(self.clauses.len()).enumerate().find_map(|(index, fit)| match fit {
-            Fit::Wrong(Kind::Enum) if !checks_symbols => None,
-            Fit::Wrong(Kind::Enum) if let Some(list) = lists.get(&index) => {
-                Some(format!("{}: {list}", self.explain(index, Kind::Enum)))
-            }
             Fit::Wrong(kind) => Some(self.explain(index, *kind)),
             _ => None,
         })
+    }
+
+    /// The first comparison with a symbol that no schema had.
+    pub(crate) fn unknown_symbol(&self, evidence: &Evidence) -> Option<String> {
+        let (index, list) = evidence.symbols.first_lacking()?;
+        let clause = &self.clauses.get(index)?.text;
+        let path = &self.paths[index];
+        Some(format!(
+            "{clause}: {path} is an enum, and has no such symbol in the schemas of the records \
+             that were searched. They have {list}"
+        ))
     }
 
     fn explain(&self, index: usize, kind: Kind) -> String {

@@ -148,13 +148,14 @@ async fn consume(arguments: &Arguments) -> Result<ExitCode, String> {
     };
     let source = Source::open(topic, connection, &properties).await?;
     let printer = Printer::new(&selector, arguments.limit);
-    let mut reader = Reader { arguments, source, selector, printer };
+    let mut reader = Reader { arguments, source, selector, printer, has_warned: false };
 
     let outcome = reader.read().await;
     let is_complete = outcome.is_ok();
     reader.selector.report_skipped();
     reader.printer.finish(outcome)?;
 
+    reader.warn_of_symbol();
     for field in reader.selector.search.unseen().iter().filter(|_| is_complete) {
         note(&format!("WARN No record that was read has the field {field}."));
     }
@@ -209,6 +210,8 @@ struct Reader<'a> {
     source: Source,
     selector: Selector,
     printer: Printer,
+    /// Of an unknown enum symbol.
+    has_warned: bool,
 }
 
 impl Reader<'_> {
@@ -218,7 +221,12 @@ impl Reader<'_> {
             Some(count) => self.print_last(&spans, count).await?,
             None => self.print_all(&spans).await?,
         }
-        self.selector.search.check_comparisons()?;
+        let is_cut_short =
+            self.arguments.last.is_some_and(|count| self.printer.printed >= count as u64);
+        if !self.arguments.follow && !is_cut_short {
+            return Ok(self.selector.search.check_comparisons()?);
+        }
+        self.selector.search.check_types()?;
         if !self.arguments.follow {
             return Ok(());
         }
@@ -229,12 +237,20 @@ impl Reader<'_> {
             self.selector.report_skipped();
             // The first record that arrives may be one of those to skip.
             if !self.selector.skips {
-                self.selector.search.check_comparisons()?;
+                self.selector.search.check_types()?;
             }
+            self.warn_of_symbol();
 
             tokio::time::sleep(FOLLOW_PAUSE).await;
             self.extend(&mut spans).await?;
             self.print_all(&spans).await?;
+        }
+    }
+
+    fn warn_of_symbol(&mut self) {
+        if let Some(warning) = self.selector.search.symbol_warning().filter(|_| !self.has_warned) {
+            self.has_warned = true;
+            note(&format!("WARN {warning}"));
         }
     }
 

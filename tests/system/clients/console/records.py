@@ -190,6 +190,11 @@ def check_decoding(visit: Any, registry: Registry) -> None:
           [invoice])
     equal(visit, "Avro decimals keep their sign", [v["total"] for v in values("topic=invoices")], [-0.05, 99.95, 199.95])
     visit.sees("avro", '"inv-1"', "Avro, schema")
+    typo = f"{visit.home}messages?order=oldest&topic=invoices&as=json&find=state%3DPAYED"
+    browser.open(typo)
+    visit.sees("unknown-symbol", "The search is invalid", "They have OPEN, PAID")
+    browser.open(f"{typo}&at=0-1")
+    visit.sees("unknown-symbol-on-a-later-page", "0 found in", "Check state=PAYED", "They have OPEN, PAID")
     shipment = {"id": 2**63 + 1, "state": "SENT", "parcels": [{"label": SCRIPT, "kilograms": 1.5}],
                 "postage": {"currency": "CZK", "cents": -8900}, "sent_at": "2026-01-31T14:30:00.000000000Z",
                 "stops": {"Brno": 2}, "locker": "L-7"}
