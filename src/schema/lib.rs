@@ -321,7 +321,8 @@ pub fn has_record_name(schema: &Schema, name: &str) -> bool {
 }
 
 /// The symbols of the enum that the record `payload` has at a path into the JSON of
-/// [`Schema::decode`]. `None` if something else can be there, other than null.
+/// [`Schema::decode`]. Empty if the schema has no such field, and `None` if something other than an
+/// enum or null can be there.
 #[must_use]
 pub fn enum_symbols(schema: &Schema, payload: &[u8], steps: &[&str]) -> Option<Vec<String>> {
     match &schema.parsed {

@@ -95,12 +95,16 @@ impl Search {
         filter.unseen(&self.evidence)
     }
 
-    /// For a search that has read its whole range.
+    /// For a search that has read its whole range. A record that it could not decode may have a
+    /// schema with any symbol.
     ///
     /// # Errors
     /// A comparison made sense for no record.
     pub fn check_comparisons(&self) -> Result<(), String> {
         self.check_types()?;
+        if self.evidence.has_undecoded {
+            return Ok(());
+        }
         let invalid = |why| Err(format!("The search is invalid. Cannot compare {why}."));
         self.unknown_symbol().map_or(Ok(()), invalid)
     }
@@ -233,6 +237,12 @@ impl Search {
     /// # Errors
     /// Why a part that may match could not be searched.
     pub fn matches(&mut self, record: &Record<'_>, decoded: &[Decoded; 2]) -> Result<bool, String> {
+        let outcome = self.compare(record, decoded);
+        self.evidence.has_undecoded |= outcome.is_err();
+        outcome
+    }
+
+    fn compare(&mut self, record: &Record<'_>, decoded: &[Decoded; 2]) -> Result<bool, String> {
         let is_match = match &self.wanted {
             Wanted::All => true,
             Wanted::Text(text) => {
@@ -265,10 +275,14 @@ impl Search {
         failure.map_or(Ok(false), Err)
     }
 
-    /// Those of the enum that the schema of a part has at `path`.
+    /// As [`enum_symbols`]; empty for a part without a schema.
     fn symbols(&self, column: usize, record: &Record<'_>, path: &str) -> Option<Vec<String>> {
-        let (id, payload) = self.frame(column, record).ok()??;
-        enum_symbols(self.schemas.get(&id)?.as_ref().ok()?, payload, &fields::steps(path))
+        let is_in_other_part = path == ["@value", "@key"][column];
+        let frame = self.frame(column, record).ok().flatten().filter(|_| !is_in_other_part);
+        match frame.and_then(|(id, payload)| Some((self.schemas.get(&id)?, payload))) {
+            Some((Ok(schema), payload)) => enum_symbols(schema, payload, &fields::steps(path)),
+            _ => Some(Vec::new()),
+        }
     }
 
     fn any_part(

@@ -12,6 +12,24 @@ use crate::{
 /// How many of `records`, each a schema and JSON, `query` finds.
 fn count_found(format: Format, query: &str, records: &[(&str, &str)]) -> Result<usize, String> {
     let mut search = Search::new("t", query, "json", "", "")?;
+    let found = examine_all(&mut search, format, records)?;
+    assert_eq!(search.symbol_warning().is_some(), search.check_comparisons().is_err());
+    search.check_comparisons().map(|()| found)
+}
+
+fn examine(search: &mut Search, value: &[u8]) -> Result<bool, String> {
+    let mut batch = BatchBuilder::default();
+    batch.append(0, None, Some(value), &[]).unwrap();
+    let batch = batch.finish();
+    let record = Records::new(&batch[BATCH_BODY_AT..], 1).next().unwrap().unwrap();
+    search.matches(&record, &search.decode(&record))
+}
+
+fn examine_all(
+    search: &mut Search,
+    format: Format,
+    records: &[(&str, &str)],
+) -> Result<usize, String> {
     let mut found = 0;
     for (id, (text, json)) in (1_i32..).zip(records) {
         let source = Source { name: "s".to_owned(), text: (*text).to_owned() };
@@ -20,16 +38,10 @@ fn count_found(format: Format, query: &str, records: &[(&str, &str)]) -> Result<
         search.schemas.insert(id, Ok(Arc::new(schema)));
 
         let value = [&[0][..], &id.to_be_bytes(), &payload].concat();
-        let mut batch = BatchBuilder::default();
-        batch.append(0, None, Some(&value), &[]).unwrap();
-        let batch = batch.finish();
-        let record = Records::new(&batch[BATCH_BODY_AT..], 1).next().unwrap().unwrap();
-
-        found += usize::from(search.matches(&record, &search.decode(&record))?);
+        found += usize::from(examine(search, &value)?);
         assert_eq!(search.check_types(), Ok(()), "a later schema may have the symbol");
     }
-    assert_eq!(search.symbol_warning().is_some(), search.check_comparisons().is_err());
-    search.check_comparisons().map(|()| found)
+    Ok(found)
 }
 
 #[test]
@@ -76,6 +88,9 @@ fn a_symbol_that_no_version_of_an_enum_has_is_an_error() {
             assert_eq!(count_found(format, &query, &[(old, JSON), (&new, EMPTY)]), Ok(0), "{path}");
             assert!(count_found(format, &query, &[(old, EMPTY)]).is_err(), "{path}");
         }
+        let texts = old.replace(r#""items":"S""#, r#""items":"string""#);
+        let texts = texts.replace("repeated S", "repeated string");
+        assert_eq!(count_found(format, "all = SENT", &[(old, JSON), (&texts, EMPTY)]), Ok(0));
     }
 
     let alone = r#"{"type":"enum","name":"S","symbols":["NEW"]}"#;
@@ -92,4 +107,16 @@ fn an_alias_that_is_never_printed_is_an_error() {
     let mut outcomes = ["st = PAID", "st = SETTLED"].map(|query| count(query).ok());
     outcomes.sort_unstable();
     assert_eq!(outcomes, [None, Some(1)]);
+}
+
+#[test]
+fn an_undecoded_record_turns_the_error_into_a_warning() {
+    const SCHEMA: &str = r#"syntax = "proto3"; enum S { NEW = 0; } message O { S st = 1; }"#;
+    let mut search = Search::new("t", "st = OLD", "json", "", "").unwrap();
+    assert_eq!(examine_all(&mut search, Format::Protobuf, &[(SCHEMA, "{}")]), Ok(0));
+
+    // The registry was not asked for schema 99.
+    assert!(examine(&mut search, b"\0\0\0\0\x63\x02").is_err());
+    assert_eq!(search.check_comparisons(), Ok(()));
+    assert!(search.symbol_warning().unwrap().ends_with("They have NEW."));
 }

@@ -25,7 +25,7 @@ impl Schema {
                 _ => return None,
             }
         }
-        (!all.is_empty()).then_some(all)
+        Some(all)
     }
 
     /// `types` with the branches of unions in their place, and optionally the elements of arrays.

@@ -8,9 +8,14 @@ impl Schema {
         let mut kind = prost_reflect::Kind::Message(self.select(&mut payload).ok()?);
         let mut steps = steps.iter().peekable();
         while let Some(step) = steps.next() {
+            let message = kind.as_message();
             // In the short notation, the members of a well-known type are not its fields.
-            let message = kind.as_message().filter(|of| well_known::name_of(of).is_none())?;
-            let field = message.get_field_by_name(step)?;
+            if message.is_some_and(|of| well_known::name_of(of).is_some()) {
+                return None;
+            }
+            let Some(field) = message.and_then(|of| of.get_field_by_name(step)) else {
+                return Some(Vec::new());
+            };
             kind = field.kind();
 
             if field.is_map() {

@@ -21,7 +21,8 @@ use crate::{
     record::Record,
 };
 
-/// The symbols of the enum that the schema of a record's key (0) or value (1) has at a path.
+/// The symbols of the enum that the schema of a record's key (0) or value (1) has at a path:
+/// empty if it declares nothing there, and `None` if it declares another type.
 type Enums<'a> = &'a dyn Fn(usize, &str) -> Option<Vec<String>>;
 
 /// A parsed query.
@@ -82,6 +83,7 @@ enum Fit {
 pub struct Evidence {
     fits: Vec<Fit>,
     symbols: Symbols,
+    pub(crate) has_undecoded: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -118,7 +120,8 @@ impl<'a> Trial<'a> {
 
         if self.doubted_symbol(index).is_some() && state.fit_in_part > Fit::Empty {
             let path = &self.filter.paths[index];
-            let is_enum = self.column.is_some_and(|column| (self.enums)(column, path).is_some());
+            let symbols = self.column.and_then(|column| (self.enums)(column, path));
+            let is_enum = symbols.is_some_and(|symbols| !symbols.is_empty());
             if !is_enum || state.in_part == Truth::Yes {
                 self.evidence.symbols.allow(index);
             }
@@ -129,8 +132,12 @@ impl<'a> Trial<'a> {
     fn add_schemas(&mut self) {
         for (index, path) in self.filter.paths.iter().enumerate() {
             let Some(wanted) = self.doubted_symbol(index) else { continue };
-            for symbols in [0, 1].into_iter().filter_map(|column| (self.enums)(column, path)) {
-                self.evidence.symbols.add_enum(index, wanted, &symbols);
+            for column in [0, 1] {
+                match (self.enums)(column, path) {
+                    Some(symbols) if symbols.is_empty() => {}
+                    Some(symbols) => self.evidence.symbols.add_enum(index, wanted, &symbols),
+                    None => self.evidence.symbols.allow(index),
+                }
             }
         }
     }
