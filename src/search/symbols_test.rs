@@ -102,7 +102,8 @@ fn a_symbol_that_no_version_of_an_enum_has_is_an_error() {
 #[test]
 fn an_alias_that_is_never_printed_is_an_error() {
     const SCHEMA: &str = r#"syntax = "proto3";
-        enum S { option allow_alias = true; NEW = 0; PAID = 1; SETTLED = 1; } message O { S st = 1; }"#;
+        enum S { option allow_alias = true; NEW = 0; PAID = 1; SETTLED = 1; }
+        message O { S st = 1; }"#;
     let count = |query| count_found(Format::Protobuf, query, &[(SCHEMA, r#"{"st":"SETTLED"}"#)]);
     let mut outcomes = ["st = PAID", "st = SETTLED"].map(|query| count(query).ok());
     outcomes.sort_unstable();
