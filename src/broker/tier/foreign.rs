@@ -10,14 +10,14 @@ use serde::Deserialize;
 use super::build::{CHUNK_BYTES, open_from};
 use crate::{
     base::{LeaderEpoch, Offset},
-    log::producers::snapshot,
+    log::{checkpoint, producers::snapshot},
     pb::tier::{Abort, Chunk, Extent, Layout},
     record::compress::{Codec, Scratch, inflate},
 };
 
 /// Kafka's limit for a segment, and so for all that describes one.
 const BYTES_MAX: u64 = i32::MAX as u64;
-/// The largest table of compressed chunks.
+/// The largest table of compressed chunks, or of leader epochs.
 const TABLE_BYTES_MAX: usize = 64 << 20;
 const ABORT_BYTES: usize = 34;
 
@@ -131,6 +131,17 @@ fn frame_sizes(text: &str) -> Option<Vec<u64>> {
     Some(sizes)
 }
 
+/// The epochs of a log up to the end of a segment, from its [`Manifest::epochs_range`].
+pub(super) fn parse_epochs(content: &[u8]) -> Option<Vec<(LeaderEpoch, Offset)>> {
+    let entry = |(_, line): (usize, &str)| {
+        let (epoch, start) = line.split_once(' ')?;
+        Some((epoch.parse().ok()?, start.parse().ok()?))
+    };
+    let lines = checkpoint::lines(str::from_utf8(content).ok()?).ok()?;
+    let epochs: Vec<_> = lines.into_iter().map(entry).collect::<Option<_>>()?;
+    epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1).then_some(epochs)
+}
+
 impl Manifest {
     /// # Errors
     /// Why it cannot be used.
@@ -165,6 +176,13 @@ impl Manifest {
         let all = [p.offset, p.timestamp, p.producer_snapshot].into_iter();
         let all = all.chain(p.leader_epoch).chain(p.transaction);
         all.map(|part| u64::from(part.position) + u64::from(part.size)).max().unwrap_or(0)
+    }
+
+    /// The part of the `.indexes` object that has the leader epochs.
+    pub(super) fn epochs_range(&self) -> Option<Range<u64>> {
+        let Part { position, size } = self.segment_indexes.leader_epoch?;
+        let is_valid = (1..=TABLE_BYTES_MAX).contains(&(size as usize));
+        is_valid.then(|| position.into()..u64::from(position) + u64::from(size))
     }
 
     /// `None` if the segment is stored as it is.

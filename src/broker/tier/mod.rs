@@ -68,6 +68,7 @@ pub(crate) mod rebuild;
 pub(crate) mod rebuild_driver;
 mod repair_driver;
 
+pub(crate) use self::read_driver::Aborts;
 pub use self::{
     driver::{Counter, Settings, Tier, limit_transfers},
     edit_driver::Edit,

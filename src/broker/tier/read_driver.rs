@@ -65,6 +65,22 @@ pub struct RemoteRead {
     pub needs_local_aborts: bool,
 }
 
+/// Whether a read lists the aborted transactions.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Aborts {
+    Unwanted,
+    /// The caller can add those whose markers are at `local_start` or later.
+    Wanted {
+        local_start: Offset,
+    },
+}
+
+impl Aborts {
+    pub(crate) const fn new(is_wanted: bool, local_start: Offset) -> Self {
+        if is_wanted { Self::Wanted { local_start } } else { Self::Unwanted }
+    }
+}
+
 /// A chunk as a response's writer wants it.
 #[derive(Debug)]
 struct Memory(Bytes);
@@ -287,7 +303,7 @@ impl Remote<'_> {
         segment: &Segment,
         from: Offset,
         (max_bytes, at_least_one): (usize, bool),
-        wants_aborts: bool,
+        aborts: Aborts,
         out: &mut RemoteRead,
     ) -> Result<bool, Miss> {
         let index = self.index(segment)?;
@@ -330,8 +346,10 @@ impl Remote<'_> {
         }
 
         // The chunks stay held until nothing else is missing, or that download could evict them.
-        if wants_aborts && out.bytes > 0 {
-            self.collect_aborts(segment.clone(), Arc::clone(&index), from, out)?;
+        if let Aborts::Wanted { local_start } = aborts
+            && out.bytes > 0
+        {
+            self.collect_aborts(segment.clone(), Arc::clone(&index), from, local_start, out)?;
         }
         (first..unread).for_each(|number| self.release(segment, number));
 
@@ -348,6 +366,7 @@ impl Remote<'_> {
         mut segment: Segment,
         mut index: Arc<SegmentIndex>,
         from: Offset,
+        local_start: Offset,
         out: &mut RemoteRead,
     ) -> Result<(), Miss> {
         loop {
@@ -364,12 +383,19 @@ impl Remote<'_> {
             if index.decided_below >= out.next || mutant(Mutant::TierAbortMissed) {
                 return Ok(());
             }
-            let Some(next) = self.segment(segment.sum().end, i64::MIN)? else {
-                out.needs_local_aborts = true;
-                return Ok(());
+            let end = segment.sum().end;
+            let next = self.segment(end, i64::MIN)?;
+            (index, segment) = match next.map(|next| (self.index(&next), next)) {
+                Some((Ok(index), next)) => (index, next),
+                Some((Err(miss), _)) if miss == Miss::Pending || end < local_start => {
+                    return Err(miss);
+                }
+                // A bad object must not stop a reader while the local log has its markers.
+                Some((Err(_), _)) | None => {
+                    out.needs_local_aborts = true;
+                    return Ok(());
+                }
             };
-            index = self.index(&next)?;
-            segment = next;
         }
     }
 
@@ -384,12 +410,22 @@ impl Remote<'_> {
         limit: (usize, bool),
         wants_aborts: bool,
     ) -> Result<RemoteRead, Miss> {
+        self.read_with(from, limit, Aborts::new(wants_aborts, Offset::MAX))
+    }
+
+    /// As [`Remote::read`], beside a local log.
+    pub(crate) fn read_with(
+        &self,
+        from: Offset,
+        limit: (usize, bool),
+        aborts: Aborts,
+    ) -> Result<RemoteRead, Miss> {
         let (mut out, mut at) = (RemoteRead { next: from, ..RemoteRead::default() }, from);
         if limit == (0, false) {
             return Ok(out);
         }
         while let Some(segment) = self.segment(at, i64::MIN)? {
-            if self.read_in(&segment, at, limit, wants_aborts, &mut out)? {
+            if self.read_in(&segment, at, limit, aborts, &mut out)? {
                 return Ok(out);
             }
             at = segment.sum().end;

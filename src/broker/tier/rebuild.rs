@@ -2,7 +2,9 @@
 //!
 //! Segments overlap: a leader was replaced during an upload, an unclean election has superseded
 //! records, or a backup was rewritten after compaction. The history with the highest leader
-//! epochs wins, as it does between replicas, and within it the newest upload.
+//! epochs wins, as it does between replicas, and within it the newest upload. Where an epoch began
+//! must not depend on the one segment that has that offset: if it is lost, a superseded upload would
+//! take its place. So the epoch index of the latest segment counts too.
 //!
 //! Offsets without a segment become a *gap*, an entry that fails every read. Leaving them out would
 //! make consumers skip records, which only an operator may decide.
@@ -66,10 +68,24 @@ impl History {
     }
 }
 
-/// `known`, which holds below `known_end`, continued by the epochs of `all`.
-pub(super) fn history(known: &[Epoch], known_end: Offset, all: &[Candidate]) -> Vec<Epoch> {
+/// The segment whose history wins.
+pub(super) fn latest<'a>(all: impl Iterator<Item = &'a Candidate>) -> Option<&'a Candidate> {
+    all.max_by_key(|Candidate { described, .. }| {
+        (described.segment_leader_epochs.keys().next_back().copied(), described.end_offset)
+    })
+}
+
+/// `known`, which holds below `known_end`, continued by the epochs of `all`, and by those that are
+/// `indexed` in the [`latest`].
+pub(super) fn history(
+    known: &[Epoch],
+    known_end: Offset,
+    all: &[Candidate],
+    indexed: &[(LeaderEpoch, Offset)],
+) -> Vec<Epoch> {
     let (last, mut starts) = (known.last().map_or(-1, |e| e.epoch), BTreeMap::<_, Offset>::new());
     let later = all.iter().flat_map(|c| &c.described.segment_leader_epochs);
+    let later = later.chain(indexed.iter().map(|(epoch, start)| (epoch, start)));
     for (epoch, start) in later.filter(|(epoch, _)| **epoch > last) {
         let start = (*start).max(known_end);
         starts.entry(*epoch).and_modify(|at| *at = start.min(*at)).or_insert(start);
@@ -166,7 +182,7 @@ mod tests {
 
     /// Each entry's end and time of upload; 0 for a gap.
     fn rebuilt(all: &[Candidate], offsets: Range<Offset>) -> Vec<(Offset, u64)> {
-        let mut segments = cover(all, &history(&[], 0, all), offsets.clone());
+        let mut segments = cover(all, &history(&[], 0, all, &[]), offsets.clone());
         add_gaps(&mut segments, offsets, 0, || Uuid::ONE);
         segments.iter().map(|s| (s.sum().end, s.sum().bytes)).collect()
     }
@@ -181,6 +197,20 @@ mod tests {
             uploaded(5, 180..260, &[(1, 180)]),
         ];
         assert_eq!(rebuilt(&all, 0..260), [(100, 1), (150, 9), (180, 4), (260, 5)]);
+    }
+
+    #[test]
+    fn a_superseded_upload_does_not_replace_a_lost_segment() {
+        let all = [
+            uploaded(1, 0..100, &[(0, 0)]),
+            uploaded(2, 100..200, &[(0, 100)]),
+            uploaded(4, 150..250, &[(1, 150)]),
+        ];
+        assert_eq!(latest(all.iter()).map(|c| c.bytes), Some(4));
+
+        let epochs = history(&[], 0, &all, &[(0, 0), (1, 100)]);
+
+        assert_eq!(uncovered(&cover(&all, &epochs, 0..250), 0..250).pop(), Some(100..150));
     }
 
     #[test]

@@ -13,13 +13,14 @@ use super::{
     Newest, Tier,
     adopt::Candidate,
     edit_driver::head_of,
+    foreign,
     list::{self, Summarized as _, is_gap, is_skipped},
     names::{self, Folder, INDEXES, LOG, MANIFEST, ROOT},
     objects_driver::CONCURRENCY,
     rebuild::{self, History},
 };
 use crate::{
-    base::{Offset, Uuid},
+    base::{LeaderEpoch, Offset, Uuid},
     metadata::tiers::{Head, Key},
     net::bucket::StoreError,
     pb::tier::{Extent, Layout, List, Segment},
@@ -32,6 +33,10 @@ pub(crate) type SegmentKey = (Offset, Uuid);
 /// The key of an entry.
 pub(crate) fn key_of(segment: &Segment) -> SegmentKey {
     (segment.base, segment.id.parse().unwrap_or_default())
+}
+
+const fn key_of_candidate(candidate: &Candidate) -> SegmentKey {
+    (candidate.described.start_offset, candidate.id)
 }
 
 /// The objects of a partition.
@@ -250,6 +255,29 @@ impl Tier {
         Ok(None)
     }
 
+    /// The epoch index of the latest of `all`, which begins at the log start. Empty if it is corrupt.
+    async fn indexed_epochs(
+        &self,
+        inventory: &Inventory,
+        all: &[Candidate],
+    ) -> Result<Vec<(LeaderEpoch, Offset)>, StoreError> {
+        let indexed = all.iter().filter(|c| inventory.size(key_of_candidate(c), INDEXES).is_some());
+        let Some(key) = rebuild::latest(indexed).map(key_of_candidate) else {
+            return Ok(Vec::new());
+        };
+
+        let manifest = self.load_manifest(&inventory.name(key, MANIFEST)).await;
+        let range = unless_bad(manifest, &mut Vec::new())?.and_then(|m| m.epochs_range());
+        let Some(range) = range.filter(|range| Some(range.end) <= inventory.size(key, INDEXES))
+        else {
+            return Ok(Vec::new());
+        };
+
+        let content = self.store.get(&inventory.name(key, INDEXES), Some(range)).await;
+        let content = unless_bad(content, &mut Vec::new())?;
+        Ok(content.and_then(|content| foreign::parse_epochs(&content)).unwrap_or_default())
+    }
+
     /// Adds the unlisted segments that have `offsets` which `list` lacks, and their epochs.
     async fn complete(
         &self,
@@ -262,15 +290,17 @@ impl Tier {
         let lacking = rebuild::uncovered(&list.segments, offsets);
         let listed: BTreeSet<_> = list.segments.iter().map(key_of).collect();
         let until = lacking.last().map_or(0, |range| range.end);
-        let unlisted =
-            inventory.segments.keys().copied().filter(|key| {
-                key.0 < until && !listed.contains(key) && inventory.is_complete(*key)
-            });
+        // A manifest is written last, so its epochs count although another object is lost.
+        let unlisted = inventory.segments.keys().copied().filter(|key| {
+            key.0 < until && !listed.contains(key) && inventory.size(*key, MANIFEST).is_some()
+        });
         let mut described = self.describe(inventory, unlisted.collect()).await?;
         described.retain(|(candidate, _)| history.has_segment(candidate));
         let positions: BTreeMap<_, _> = described.iter().map(|(c, at)| (c.id, *at)).collect();
-        let all: Vec<_> = described.into_iter().map(|(candidate, _)| candidate).collect();
-        list.epochs = rebuild::history(&list.epochs, listed_end, &all);
+        let mut all: Vec<_> = described.into_iter().map(|(candidate, _)| candidate).collect();
+        let indexed = self.indexed_epochs(inventory, &all).await?;
+        list.epochs = rebuild::history(&list.epochs, listed_end, &all, &indexed);
+        all.retain(|candidate| inventory.is_complete(key_of_candidate(candidate)));
         let chosen: Vec<_> =
             lacking.into_iter().flat_map(|at| rebuild::cover(&all, &list.epochs, at)).collect();
         let added = stream::iter(chosen).map(|segment| {

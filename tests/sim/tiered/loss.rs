@@ -55,6 +55,9 @@ impl World {
                 2 => {
                     _ = objects.entry(log).and_modify(|bytes| *bytes = vec![7; bytes.len()].into())
                 }
+                3 => names::SUFFIXES
+                    .iter()
+                    .for_each(|suffix| _ = objects.remove(&folder.object(segment, suffix))),
                 _ => {}
             }
         }
@@ -94,6 +97,20 @@ impl World {
             from = self.read(from);
             self.step(LATE, false).await;
         }
+    }
+}
+
+#[test]
+fn a_superseded_upload_does_not_replace_a_lost_segment() {
+    for seed in [1_000_083, 1_001_631] {
+        run(seed).unwrap();
+    }
+}
+
+#[test]
+fn a_lost_index_does_not_stop_read_committed_while_its_markers_are_local() {
+    for seed in [1_000_559, 1_001_081, 1_001_269] {
+        run(seed).unwrap();
     }
 }
 

@@ -18,7 +18,7 @@ use crate::{
     },
     net::bucket::StoreError,
     replica::tiered::plan::Lag,
-    tier::{Miss, Remote, Tier},
+    tier::{Aborts, Miss, Remote, Tier},
 };
 
 /// What a search returns while it waits for the bucket. It is not sent to clients.
@@ -140,9 +140,11 @@ impl Partition {
         let Reading { from, max_bytes, at_least_one, isolation, may_wait } = reading;
         let wants_aborts = isolation == Isolation::ReadCommitted;
         let nothing = Found { aborted: wants_aborts.then(Vec::new), ..Found::nothing(marks) };
+        let local_start = self.log.log_start_offset();
+        let aborts = Aborts::new(wants_aborts, local_start);
         let read = self.remote(from).and_then(|remote| {
             Ok((
-                remote.read(from, (max_bytes, at_least_one), wants_aborts).map_err(refusal)?,
+                remote.read_with(from, (max_bytes, at_least_one), aborts).map_err(refusal)?,
                 remote.head.end(),
             ))
         });
@@ -159,10 +161,10 @@ impl Partition {
             };
         }
         if read.needs_local_aborts {
-            if end < self.log.log_start_offset() || marks.last_stable < read.next {
+            if end < local_start || marks.last_stable < read.next {
                 return Ok(nothing);
             }
-            match self.log.aborted_transactions(may_wait, end, read.next, now) {
+            match self.log.aborted_transactions(may_wait, local_start, read.next, now) {
                 Err(LogError::Cold(slice)) => return Ok(Found { cold: Some(slice), ..nothing }),
                 local => read.aborted.extend(local?),
             }
