@@ -11,7 +11,7 @@ use super::build::{CHUNK_BYTES, open_from};
 use crate::{
     base::{LeaderEpoch, Offset},
     log::{checkpoint, producers::snapshot},
-    pb::tier::{Abort, Chunk, Extent, Layout},
+    pb::tier::{Abort, Chunk, Epoch, Extent, Layout},
     record::compress::{Codec, Scratch, inflate},
 };
 
@@ -132,14 +132,14 @@ fn frame_sizes(text: &str) -> Option<Vec<u64>> {
 }
 
 /// The epochs of a log up to the end of a segment, from its [`Manifest::epochs_range`].
-pub(super) fn parse_epochs(content: &[u8]) -> Option<Vec<(LeaderEpoch, Offset)>> {
+pub(super) fn parse_epochs(content: &[u8]) -> Option<Vec<Epoch>> {
     let entry = |(_, line): (usize, &str)| {
         let (epoch, start) = line.split_once(' ')?;
-        Some((epoch.parse().ok()?, start.parse().ok()?))
+        Some(Epoch { epoch: epoch.parse().ok()?, start: start.parse().ok()? })
     };
     let lines = checkpoint::lines(str::from_utf8(content).ok()?).ok()?;
     let epochs: Vec<_> = lines.into_iter().map(entry).collect::<Option<_>>()?;
-    epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1).then_some(epochs)
+    epochs.is_sorted_by(|a, b| a.epoch < b.epoch && a.start <= b.start).then_some(epochs)
 }
 
 impl Manifest {

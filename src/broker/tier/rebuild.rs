@@ -4,7 +4,7 @@
 //! records, or a backup was rewritten after compaction. The history with the highest leader
 //! epochs wins, as it does between replicas, and within it the newest upload. Where an epoch began
 //! must not depend on the one segment that has that offset: if it is lost, a superseded upload would
-//! take its place. So the epoch index of the latest segment counts too.
+//! take its place. So the epoch index of the latest segment decides, as far back as it reaches.
 //!
 //! Offsets without a segment become a *gap*, an entry that fails every read. Leaving them out would
 //! make consumers skip records, which only an operator may decide.
@@ -75,17 +75,22 @@ pub(super) fn latest<'a>(all: impl Iterator<Item = &'a Candidate>) -> Option<&'a
     })
 }
 
-/// `known`, which holds below `known_end`, continued by the epochs of `all`, and by those that are
-/// `indexed` in the [`latest`].
+/// `known`, which holds below `known_end`, continued by the epochs of `all`. From its first offset
+/// on, the epoch index of the [`latest`] segment replaces those that are not newer than it.
 pub(super) fn history(
     known: &[Epoch],
     known_end: Offset,
     all: &[Candidate],
-    indexed: &[(LeaderEpoch, Offset)],
+    index: &[Epoch],
 ) -> Vec<Epoch> {
     let (last, mut starts) = (known.last().map_or(-1, |e| e.epoch), BTreeMap::<_, Offset>::new());
-    let later = all.iter().flat_map(|c| &c.described.segment_leader_epochs);
-    let later = later.chain(indexed.iter().map(|(epoch, start)| (epoch, start)));
+    let is_indexed = |(epoch, start): &(&LeaderEpoch, &Offset)| {
+        let bounds = index.first().zip(index.last());
+        bounds.is_some_and(|(first, last)| first.start <= **start && **epoch <= last.epoch)
+    };
+    let described = all.iter().flat_map(|c| &c.described.segment_leader_epochs);
+    let later = described.filter(|entry| !is_indexed(entry));
+    let later = later.chain(index.iter().map(|e| (&e.epoch, &e.start)));
     for (epoch, start) in later.filter(|(epoch, _)| **epoch > last) {
         let start = (*start).max(known_end);
         starts.entry(*epoch).and_modify(|at| *at = start.min(*at)).or_insert(start);
@@ -180,6 +185,10 @@ mod tests {
         Candidate { id: Uuid([at_ms as u8; 16]), bytes: at_ms.unsigned_abs(), described }
     }
 
+    fn index(epochs: &[(i32, Offset)]) -> Vec<Epoch> {
+        epochs.iter().map(|&(epoch, start)| Epoch { epoch, start }).collect()
+    }
+
     /// Each entry's end and time of upload; 0 for a gap.
     fn rebuilt(all: &[Candidate], offsets: Range<Offset>) -> Vec<(Offset, u64)> {
         let mut segments = cover(all, &history(&[], 0, all, &[]), offsets.clone());
@@ -208,9 +217,24 @@ mod tests {
         ];
         assert_eq!(latest(all.iter()).map(|c| c.bytes), Some(4));
 
-        let epochs = history(&[], 0, &all, &[(0, 0), (1, 100)]);
+        let epochs = history(&[], 0, &all, &index(&[(0, 0), (1, 100)]));
 
         assert_eq!(uncovered(&cover(&all, &epochs, 0..250), 0..250).pop(), Some(100..150));
+    }
+
+    #[test]
+    fn a_superseded_upload_loses_although_its_epoch_is_higher() {
+        let all = [
+            uploaded(1, 0..100, &[(1, 0)]),
+            uploaded(2, 100..200, &[(3, 100)]),
+            uploaded(3, 100..200, &[(1, 100)]),
+            uploaded(4, 200..400, &[(1, 200), (5, 300)]),
+        ];
+
+        let epochs = history(&[], 0, &all, &index(&[(1, 0), (5, 300)]));
+
+        let chosen: Vec<_> = cover(&all, &epochs, 0..400).iter().map(|s| s.sum().bytes).collect();
+        assert_eq!(chosen, [1, 3, 4]);
     }
 
     #[test]

@@ -20,10 +20,10 @@ use super::{
     rebuild::{self, History},
 };
 use crate::{
-    base::{LeaderEpoch, Offset, Uuid},
+    base::{Offset, Uuid},
     metadata::tiers::{Head, Key},
-    net::bucket::StoreError,
-    pb::tier::{Extent, Layout, List, Segment},
+    net::bucket::{StoreError, StoreErrorKind},
+    pb::tier::{Epoch, Extent, Layout, List, Segment},
     record::batch::crc32c,
 };
 
@@ -255,27 +255,32 @@ impl Tier {
         Ok(None)
     }
 
-    /// The epoch index of the latest of `all`, which begins at the log start. Empty if it is corrupt.
-    async fn indexed_epochs(
+    /// The epoch index of the latest of `all`. It is empty if it is archived, corrupt, or contradicts
+    /// its manifest: it has no checksum.
+    async fn epoch_index(
         &self,
         inventory: &Inventory,
         all: &[Candidate],
-    ) -> Result<Vec<(LeaderEpoch, Offset)>, StoreError> {
-        let indexed = all.iter().filter(|c| inventory.size(key_of_candidate(c), INDEXES).is_some());
-        let Some(key) = rebuild::latest(indexed).map(key_of_candidate) else {
+    ) -> Result<Vec<Epoch>, StoreError> {
+        let size = |candidate| inventory.size(key_of_candidate(candidate), INDEXES);
+        let Some(latest) = rebuild::latest(all.iter().filter(|c| size(c).is_some())) else {
+            return Ok(Vec::new());
+        };
+        let name = |suffix| inventory.name(key_of_candidate(latest), suffix);
+
+        let manifest = unless_bad(self.load_manifest(&name(MANIFEST)).await, &mut Vec::new())?;
+        let range = manifest.and_then(|manifest| manifest.epochs_range());
+        let Some(range) = range.filter(|range| Some(range.end) <= size(latest)) else {
             return Ok(Vec::new());
         };
 
-        let manifest = self.load_manifest(&inventory.name(key, MANIFEST)).await;
-        let range = unless_bad(manifest, &mut Vec::new())?.and_then(|m| m.epochs_range());
-        let Some(range) = range.filter(|range| Some(range.end) <= inventory.size(key, INDEXES))
-        else {
-            return Ok(Vec::new());
+        let content = match self.store.get(&name(INDEXES), Some(range)).await {
+            Err(e) if StoreErrorKind::of(&e) == StoreErrorKind::Archived => None,
+            read => unless_bad(read, &mut Vec::new())?,
         };
-
-        let content = self.store.get(&inventory.name(key, INDEXES), Some(range)).await;
-        let content = unless_bad(content, &mut Vec::new())?;
-        Ok(content.and_then(|content| foreign::parse_epochs(&content)).unwrap_or_default())
+        let index = content.and_then(|content| foreign::parse_epochs(&content)).unwrap_or_default();
+        let agrees = latest.agrees_until(&index) > latest.described.end_offset;
+        Ok(if agrees { index } else { Vec::new() })
     }
 
     /// Adds the unlisted segments that have `offsets` which `list` lacks, and their epochs.
@@ -298,8 +303,8 @@ impl Tier {
         described.retain(|(candidate, _)| history.has_segment(candidate));
         let positions: BTreeMap<_, _> = described.iter().map(|(c, at)| (c.id, *at)).collect();
         let mut all: Vec<_> = described.into_iter().map(|(candidate, _)| candidate).collect();
-        let indexed = self.indexed_epochs(inventory, &all).await?;
-        list.epochs = rebuild::history(&list.epochs, listed_end, &all, &indexed);
+        let index = self.epoch_index(inventory, &all).await?;
+        list.epochs = rebuild::history(&list.epochs, listed_end, &all, &index);
         all.retain(|candidate| inventory.is_complete(key_of_candidate(candidate)));
         let chosen: Vec<_> =
             lacking.into_iter().flat_map(|at| rebuild::cover(&all, &list.epochs, at)).collect();

@@ -164,7 +164,7 @@ impl Partition {
             if end < local_start || marks.last_stable < read.next {
                 return Ok(nothing);
             }
-            match self.log.aborted_transactions(may_wait, local_start, read.next, now) {
+            match self.log.aborted_transactions(may_wait, from, read.next, now) {
                 Err(LogError::Cold(slice)) => return Ok(Found { cold: Some(slice), ..nothing }),
                 local => read.aborted.extend(local?),
             }
