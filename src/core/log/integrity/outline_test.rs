@@ -71,6 +71,28 @@ fn a_gap_that_the_log_had_at_the_end_of_a_segment_is_no_loss() {
 }
 
 #[test]
+fn two_batches_that_overlap_between_gaps_are_both_corrupt() {
+    // The second batch moves from offset 6 to 4, or the first from 4 to 6.
+    for (moved, batches) in [(1, &[4, 6][..]), (1, &[4, 6, 9]), (0, &[4, 6, 9])] {
+        let fs = sim(1);
+        let mut log = new_log(&fs, &compacting());
+        let bytes = |offset| Batch::of(1, 9, 0).at(offset, 0).bytes();
+        for offset in [1].iter().chain(batches) {
+            log.append_follower(&bytes(*offset), 0, at(0)).unwrap();
+        }
+        let log = RefCell::new(log);
+        let path = file(&log, 0);
+        stop(log.into_inner(), true);
+
+        edit(&fs, &path, |content| content[(1 + moved) * bytes(0).len() + 7] ^= 2);
+
+        let found = corrupt(&start(&fs, &compacting()));
+        assert!(found.contains(&4) && found.contains(&6), "{moved} of {batches:?}: {found:?}");
+        assert!(!found.contains(&1) && !found.contains(&9), "{moved} of {batches:?}: {found:?}");
+    }
+}
+
+#[test]
 fn an_older_version_of_the_active_segment_is_found_from_where_it_diverges() {
     let committed = [0, 0, 0, 2];
     let (_, good) = with_epochs(&committed);

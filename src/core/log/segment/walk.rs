@@ -129,7 +129,13 @@ impl Walk {
             }
             Err(cause) => cause,
         };
-        (self.pos, self.expected) = match (self.find_next_batch()?, next.or(end)) {
+        let mut resumed = self.find_next_batch(pos)?;
+        if let Some((following, _)) = resumed
+            && self.is_either_displaced(following)?
+        {
+            resumed = self.find_next_batch(following)?;
+        }
+        (self.pos, self.expected) = match (resumed, next.or(end)) {
             (Some(found), _) => found,
             // Bytes behind the last batch, such as preallocated space, hold no record.
             (None, Some(to)) if from >= end.unwrap_or(to) => {
@@ -301,6 +307,27 @@ impl Walk {
         }
     }
 
+    /// Whether the current batch overlaps the one at `pos`, and the gap after that one explains it
+    /// as well as the gap before this one. No CRC tells which has the corrupt base offset.
+    fn is_either_displaced(&mut self, pos: u64) -> io::Result<bool> {
+        let (Ok(h), Ok(f)) = (self.header_at(self.pos)?, self.header_at(pos)?) else {
+            return Ok(false);
+        };
+        let is_adjacent = self.pos + h.size as u64 == pos;
+        if !is_adjacent || !self.has_valid_offsets(&h) {
+            return Ok(false);
+        }
+
+        let end = pos + f.size as u64;
+        let gap_end = match end < self.layout.size {
+            true => self.header_at(end)?.ok().map(|after| after.base_offset),
+            false => self.layout.contents.end.or(self.layout.next),
+        };
+        let gap = gap_end.map_or(0, |gap_end| gap_end.saturating_sub(f.next_offset()));
+        let overlap = h.next_offset() - f.base_offset;
+        Ok((1..=gap).contains(&overlap) && self.has_valid_crc(self.pos, &h)?)
+    }
+
     /// Without a record of the epochs, only a single batch that breaks their order is blamed.
     fn has_wrong_epoch(&self, h: &BatchHeader, following: Option<LeaderEpoch>) -> bool {
         let epoch = h.partition_leader_epoch;
@@ -317,16 +344,16 @@ impl Walk {
         epoch < -1 || (one_bit && low <= high && !(low..=high).contains(&epoch))
     }
 
-    /// Position and base offset of the first valid batch after the corrupt one.
-    fn find_next_batch(&mut self) -> io::Result<Option<(u64, Offset)>> {
+    /// Position and base offset of the first valid batch after the corrupt one at `pos`.
+    fn find_next_batch(&mut self, pos: u64) -> io::Result<Option<(u64, Offset)>> {
         // The length is usually intact, and then no record's value is taken for a batch.
-        if let Some(h) = self.lenient_header(self.pos)?
-            && let Some(found) = self.batch_at(self.pos + h.size as u64)?
+        if let Some(h) = self.lenient_header(pos)?
+            && let Some(found) = self.batch_at(pos + h.size as u64)?
         {
             return Ok(Some(found));
         }
         self.expect_bytes(CHUNK_BYTES);
-        let mut at = self.pos + 1;
+        let mut at = pos + 1;
         while at + BATCH_HEADER_BYTES as u64 <= self.window.eof {
             let magics = self.window.bytes(at, 1024)?.get(MAGIC_AT..).unwrap_or_default();
             // `contains` is vectorized, and zeroed space can be gigabytes.
