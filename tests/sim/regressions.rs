@@ -125,6 +125,16 @@ fn an_empty_log_that_loses_its_directory_does_not_start_again_at_zero() {
 }
 
 #[test]
+fn a_follower_resumes_once_its_log_can_be_loaded() {
+    assert_holds(BAD_DISK_SEEDS + 1_001_653);
+}
+
+#[test]
+fn a_batch_of_a_compacted_segment_moves_into_its_predecessor() {
+    assert_holds(BAD_DISK_SEEDS + 1_001_444);
+}
+
+#[test]
 fn a_retry_is_acknowledged_while_a_follower_has_not_applied_the_undelete() {
     assert_holds(MANAGED_SEEDS + 950_450);
 }

@@ -62,3 +62,20 @@ fn deleted_records_are_gone_everywhere_when_the_answer_comes() {
     });
     assert_eq!(delete(cluster.node(2), 105, 60_000), (ErrorCode::None, 105));
 }
+
+#[test]
+fn a_new_replica_fetches_from_the_log_start_without_waiting_for_a_long_poll() {
+    let settings = "replica.fetch.wait.max.ms=600000\nreplica.lag.time.max.ms=900000\n\
+                    replica.socket.timeout.ms=900000\n";
+    let cluster = Cluster::with_brokers(2, settings);
+    let leader = cluster.node(2);
+    leader.place("idle", &[&[2, 3]]);
+    leader.produce("idle", 1, 10);
+    leader.place("t", &[&[2]]);
+    leader.produce("t", 10, 10);
+    assert_eq!(delete(leader, 5, 30_000), (ErrorCode::None, 5));
+
+    leader.reassign("t", &[2, 3]);
+
+    eventually("it is in sync", || leader.partition("t", 0).unwrap().isr_nodes.len() == 2);
+}

@@ -22,7 +22,7 @@ use tokio::{
 use super::{
     end::End,
     fetch_driver::{Address, Command, FetchTerms},
-    frames::{AskedBounds, Asker, Bound, bounds_request, fetch_request, fetched},
+    frames::{AskedBounds, Asker, Bound, bounds_request, fetch_request, fetched, listed_offsets},
     plan::{Answer, Ask, FetchPlan, Key},
     supervisor_driver::{cancel_bounds, checkpoint, load_logs},
     versions_driver::{self, Versions},
@@ -52,6 +52,8 @@ use crate::{
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// How long a partition on a stalled directory is left out.
 const STALL_PAUSE: Duration = Duration::from_millis(500);
+/// The same for a log that could not be loaded, as on a full disk. An attempt may scan a segment.
+const LOAD_PAUSE: Duration = Duration::from_secs(5);
 /// With so many positions to look at, logs may have to be loaded: not on a thread that serves.
 const MANY: usize = 64;
 /// A request that is on its way.
@@ -289,7 +291,9 @@ impl Fetcher {
             self.settle().await;
             let Some(ask) = ask else { continue };
             let mut request = fetch_request(&ask, self.asker(), self.terms.size);
-            if self.plan.needs_prompt_response() {
+            // Bounds get old during a long poll: retention may pass the new log start each time.
+            let awaits_bounds = self.calls.iter().any(|call| matches!(call, Call::Bounds(..)));
+            if awaits_bounds || self.plan.needs_prompt_response() {
                 request.max_wait_ms = 0;
             }
             self.send(peer, &request, self.versions.fetch).await?;
@@ -328,7 +332,7 @@ impl Fetcher {
     fn ask(&mut self) -> Option<Ask> {
         let (table, now) = (Arc::clone(&self.table), self.table.clock.now());
         let (leader, from_source) = (Some(self.leader), self.terms.from_source);
-        let (mut unflushed, mut delayed) = (Vec::new(), Vec::new());
+        let (mut unflushed, mut delayed, mut unloaded) = (Vec::new(), Vec::new(), Vec::new());
         let ask = self.plan.ask(&mut |key| {
             let slot = table.by_id(key.0, key.1)?;
             let Ok(mut partition) = slot.lock_for_io() else {
@@ -344,15 +348,20 @@ impl Fetcher {
             }
             let position = partition.next_fetch(now);
             self.checkpoint.extend(partition.log.checkpoint_due().then(|| slot.dir()));
-            if position.is_none()
-                && let Some(flushed) = partition.follower_flush()
-            {
-                unflushed.push((key, Arc::clone(&slot), flushed));
+            if position.is_none() && partition.fetches() {
+                match partition.follower_flush() {
+                    Some(flushed) => unflushed.push((key, Arc::clone(&slot), flushed)),
+                    None => unloaded.push(key),
+                }
             }
             position
         });
         for (key, until) in delayed {
             self.plan.delay(key, until);
+        }
+        for key in unloaded {
+            // From the end of all attempts, so that slow ones leave time for the other partitions.
+            self.plan.delay(key, table.clock.now().mono.after(LOAD_PAUSE));
         }
         for (key, slot, flushed) in unflushed {
             self.table.flush(&slot);
@@ -514,17 +523,7 @@ impl Fetcher {
     }
 
     fn hear_bounds(&mut self, bound: Bound, asked: Vec<AskedBounds>, answer: ListOffsetsResponse) {
-        let mut offsets = BTreeMap::new();
-        for topic in answer.topics {
-            for p in topic.partitions {
-                let offset = match p.error_code {
-                    ErrorCode::None if p.offset >= 0 => Ok(p.offset),
-                    ErrorCode::None => Err(ErrorCode::UnknownServerError),
-                    code => Err(code),
-                };
-                offsets.insert((topic.name.clone(), p.partition_index), offset);
-            }
-        }
+        let mut offsets = listed_offsets(answer);
         for a in asked {
             let told = offsets.remove(&(a.topic.to_string(), a.key.1));
             let told = told.unwrap_or(Err(ErrorCode::UnknownServerError));

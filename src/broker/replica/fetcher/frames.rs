@@ -1,20 +1,22 @@
 //! A fetcher's questions and answers as messages: Fetch within a session, and ListOffsets for a
 //! partition that is out of its leader's range (`RemoteLeaderEndPoint.scala`). Synchronous.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 
 use super::plan::{Ask, Key};
 use crate::{
-    base::{LeaderEpoch, NodeId, PartitionId},
+    base::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionId},
     log::EpochEnd,
     replica::partition::follower::{FetchPosition, FetchedPartition},
     wire::api::{
         fetch::{
             FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, PartitionData, ReplicaState,
         },
-        offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic},
+        offsets::{
+            ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
+        },
     },
 };
 
@@ -167,6 +169,24 @@ pub fn fetcher_of(topic: &str, partition: PartitionId, fetchers: usize) -> usize
     // Kafka's `abs` of the lowest number is 0.
     let hash = usize::try_from(hash.checked_abs().unwrap_or(0)).unwrap_or(0);
     hash % fetchers.max(1)
+}
+
+/// The offset or error of each partition in the response to a [`bounds_request`].
+pub(super) fn listed_offsets(
+    response: ListOffsetsResponse,
+) -> BTreeMap<(String, PartitionId), Result<Offset, ErrorCode>> {
+    let mut offsets = BTreeMap::new();
+    for topic in response.topics {
+        for p in topic.partitions {
+            let offset = match p.error_code {
+                ErrorCode::None if p.offset >= 0 => Ok(p.offset),
+                ErrorCode::None => Err(ErrorCode::UnknownServerError),
+                code => Err(code),
+            };
+            offsets.insert((topic.name.clone(), p.partition_index), offset);
+        }
+    }
+    offsets
 }
 
 #[cfg(test)]

@@ -74,13 +74,18 @@ impl Partition {
     }
 
     /// What to ask the leader next; `None` while there is nothing to ask: it has no leader, its
-    /// bounds are being asked for, it failed, or [`Partition::follower_flush`] must end first.
+    /// bounds are being asked for, it failed, its disk is too full to load the log, or
+    /// [`Partition::follower_flush`] must end first.
     pub fn next_fetch(&mut self, now: Now) -> Option<FetchPosition> {
         if !self.fetches() {
             return None;
         }
         match self.position(now) {
             Ok(position) => position,
+            Err(e @ LogError::Full(_)) => {
+                self.stumbled(&e);
+                None
+            }
             Err(e) => {
                 self.failed(&e);
                 None
@@ -91,7 +96,7 @@ impl Partition {
     /// In the durable mode, what must end before the next question: a flush of all that was
     /// appended. The caller sees to the flush. `None` if nothing is missing on disk.
     pub fn follower_flush(&mut self) -> Option<oneshot::Receiver<Committed>> {
-        if !self.fetches() {
+        if !self.fetches() || self.log.is_deferred() {
             return None;
         }
         self.await_flushed(self.log.log_end_offset() - 1)
@@ -166,7 +171,7 @@ impl Partition {
         }
     }
 
-    fn fetches(&self) -> bool {
+    pub(in crate::replica) fn fetches(&self) -> bool {
         self.follower().is_some_and(Follower::fetches)
     }
 
