@@ -227,10 +227,13 @@ impl Turn<'_> {
             })
         })?;
         let name = &kept.topic.name;
+        let namesakes = management.deleted().values().filter(|other| other.topic.name == *name);
+        let unique =
+            if namesakes.count() > 1 { kept.topic.id.to_string() } else { name.to_string() };
         Some(format!(
             "node {node} has the last copy of the deleted topic {name}, unless another broker \
              reports one: wait until it expires, restore it, or run `vltava undelete --purge \
-             {name}`"
+             {unique}`"
         ))
     }
 
