@@ -2,20 +2,16 @@
 //! resignations.
 
 use std::{
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
-use bytes::{Bytes, BytesMut};
-use futures::{FutureExt as _, future::BoxFuture};
-use tokio::sync::watch;
+use bytes::Bytes;
+use futures::FutureExt as _;
 use vltava_app::{
-    base::{ErrorCode, NodeId, Offset, PartitionId, Uuid},
+    base::{ErrorCode, NodeId, PartitionId, Uuid},
     coordinator::{
-        Appended, Bounds, Chunk, Client, Coordinators, Settings, ShardLog,
+        Client, Coordinators, Settings, ShardLog as _,
         group::{
             consumer::calls::ChangedTopics,
             records::{OffsetAndMetadata, Record},
@@ -44,79 +40,7 @@ use vltava_app::{
     },
 };
 
-/// One partition's log in memory.
-#[derive(Debug)]
-struct MemoryLog {
-    batches: Mutex<Vec<(Offset, Bytes)>>,
-    end: watch::Sender<Offset>,
-    high_watermark: watch::Sender<Offset>,
-    held: AtomicBool,
-}
-
-impl MemoryLog {
-    fn new() -> Arc<Self> {
-        Arc::new(Self {
-            batches: Mutex::default(),
-            end: watch::Sender::new(0),
-            high_watermark: watch::Sender::new(0),
-            held: AtomicBool::new(false),
-        })
-    }
-
-    fn hold(&self, held: bool) {
-        self.held.store(held, Ordering::SeqCst);
-        if !held {
-            self.high_watermark.send_replace(*self.end.borrow());
-        }
-    }
-}
-
-impl ShardLog for MemoryLog {
-    fn append(&self, _: i32, epoch: i32, batch: Bytes, _: Origin) -> Result<Appended, ErrorCode> {
-        let base = *self.end.borrow();
-        let mut bytes = BytesMut::from(&*batch);
-        batch::assign(&mut bytes, base, epoch);
-        let next = batch::BatchHeader::read(&bytes).unwrap().next_offset();
-        self.batches.lock().unwrap().push((base, bytes.freeze()));
-        self.end.send_replace(next);
-        if !self.held.load(Ordering::SeqCst) {
-            self.high_watermark.send_replace(next);
-        }
-        let high_watermark = *self.high_watermark.borrow();
-        Ok(Appended { last_offset: next - 1, high_watermark })
-    }
-
-    fn committed(
-        &self,
-        _: i32,
-        _: i32,
-        offset: Offset,
-    ) -> BoxFuture<'static, Result<Offset, ErrorCode>> {
-        let mut seen = self.high_watermark.subscribe();
-        Box::pin(async move {
-            let passed = seen.wait_for(|hw| *hw > offset).await;
-            passed.map(|hw| *hw).map_err(|_| ErrorCode::NotLeaderOrFollower)
-        })
-    }
-
-    fn bounds(&self, _: i32, _: i32) -> Result<Bounds, ErrorCode> {
-        Ok(Bounds { start: 0, end: *self.end.borrow() })
-    }
-
-    fn read(
-        &self,
-        _: i32,
-        _: i32,
-        offset: Offset,
-        _: usize,
-    ) -> BoxFuture<'static, Result<Chunk, ErrorCode>> {
-        let batches = self.batches.lock().unwrap();
-        let found = batches.iter().filter(|(base, _)| *base >= offset).take(2);
-        let bytes: Vec<u8> = found.flat_map(|(_, b)| b.to_vec()).collect();
-        let high_watermark = *self.high_watermark.borrow();
-        Box::pin(async move { Ok(Chunk { bytes: bytes.into(), high_watermark }) })
-    }
-}
+use crate::memory_log::MemoryLog;
 
 /// Topic `t` with one partition.
 struct OneTopic;
@@ -505,6 +429,26 @@ async fn a_shard_serves_nothing_of_a_corrupt_log_and_loads_once_it_is_repaired_o
         assert_eq!(fetch(&coordinators, 8).await, (3, ErrorCode::None));
         coordinators.stop();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_was_cut_off_while_it_loaded_serves_without_another_election() {
+    let log = MemoryLog::new();
+    let coordinators = start(&log);
+    elect(&coordinators, 1).await;
+    commit(&coordinators, 1, 8).await;
+    let partition = coordinators.partition_of("g");
+    coordinators.resigned(partition, Some(2));
+
+    log.is_cut_off.store(true, Ordering::SeqCst);
+    coordinators.elected(partition, 3);
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(fetch(&coordinators, 8).await, (-1, ErrorCode::NotCoordinator));
+
+    log.is_cut_off.store(false, Ordering::SeqCst);
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    assert_eq!(fetch(&coordinators, 8).await, (1, ErrorCode::None));
+    coordinators.stop();
 }
 
 /// Joins (epoch 0) or leaves (-1) as the only member of a consumer or streams group that reads `t`.

@@ -11,6 +11,7 @@ mod group_histories;
 mod group_stories;
 mod group_world;
 mod lost_evidence;
+mod memory_log;
 mod placement;
 mod replication;
 mod share_histories;

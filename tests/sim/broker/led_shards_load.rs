@@ -111,22 +111,14 @@ impl World {
                 life.coordination.loading.insert(key, M::loading(load));
                 self.load_in(b, M::KIND, partition, M::LOAD_US);
             }
-            // As in the driver: a repair brings no new election.
-            Err(code) if code != ErrorCode::NotLeaderOrFollower => {
+            // As in the driver: no error promises another election.
+            Err(code) => {
                 drop(slot);
                 self.note(format_args!(
                     "broker {b} loads {} {partition} again: {code:?}",
                     M::TOPIC
                 ));
                 self.load_in(b, M::KIND, partition, SECOND);
-            }
-            Err(code) => {
-                slot.role = Role::Failed;
-                drop(slot);
-                self.note(format_args!(
-                    "broker {b} cannot load {} {partition}: {code:?}",
-                    M::TOPIC
-                ));
             }
         }
     }

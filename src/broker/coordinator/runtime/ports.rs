@@ -60,7 +60,7 @@ pub trait ShardLog: Send + Sync + fmt::Debug {
     /// of its own.
     ///
     /// # Errors
-    /// `NotLeaderOrFollower` when the partition has another leader.
+    /// `NotLeaderOrFollower` when the partition has another leader, or while this one is cut off.
     fn committed(
         &self,
         partition: PartitionId,

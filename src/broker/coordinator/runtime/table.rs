@@ -22,7 +22,7 @@ pub enum Role<S> {
     Loading,
     /// Takes calls.
     Active(Box<S>),
-    /// The log could not be replayed; the next election tries again.
+    /// This broker may no longer lead. The load resumes after a pause, or at the next election.
     Failed,
     /// Led elsewhere: the slot has left the table.
     Gone,
@@ -100,6 +100,26 @@ impl<W, S> SharedSlot<W, S> {
                 return slot;
             }
         }
+    }
+
+    /// Sends clients elsewhere for now. False if the load of `epoch` is no longer the current one.
+    pub(super) fn suspend_load(&self, epoch: i32) -> bool {
+        let mut slot = self.lock();
+        let is_current = slot.epoch == epoch && matches!(slot.role, Role::Loading);
+        if is_current {
+            slot.role = Role::Failed;
+        }
+        is_current
+    }
+
+    /// False after a resignation, or if an election has begun another load.
+    pub(super) fn resume_load(&self, epoch: i32) -> bool {
+        let mut slot = self.lock();
+        let is_current = slot.epoch == epoch && matches!(slot.role, Role::Failed);
+        if is_current {
+            slot.role = Role::Loading;
+        }
+        is_current
     }
 
     /// Whether a request should wait without a thread, before it locks the slot.

@@ -14,6 +14,8 @@ use crate::{
 
 /// A log with more records than this is replayed on a blocking thread.
 const ASIDE_FROM: i64 = 1000;
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 /// Waits until shards may be loaded. `false` if the broker stops first.
 async fn may_load<H: Host>(shell: &Shell<H>) -> bool {
@@ -30,60 +32,66 @@ pub(super) async fn load<H: Host>(shell: Shell<H>, partition: PartitionId, share
         return;
     }
     let began = shell.inner.clock.now().mono;
-    const BACKOFF_MAX: Duration = Duration::from_secs(5);
-    let mut backoff = Duration::from_millis(100);
-    let (loaded, mut slot) = loop {
-        let Some(epoch) = loading::<H>(&shared) else { return };
-        let loaded = replay(&shell, partition, &shared).await;
-        // A repair brings no new election. Until then clients get COORDINATOR_LOAD_IN_PROGRESS.
-        if let Err(error) = &loaded
-            && !matches!(error, ReplayError::Log(ErrorCode::NotLeaderOrFollower))
-        {
-            tracing::error!(partition, "Failed to load {}, retrying: {error}", H::KEEPS);
-            tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(BACKOFF_MAX);
-            continue;
-        }
-        let slot = shared.lock();
-        // Elected again meanwhile: what failed was asked in the old epoch.
-        if loaded.is_ok() || slot.epoch == epoch {
-            break (loaded, slot);
-        }
-    };
-    if !matches!(slot.role, Role::Loading) {
+    let Some(load) = replay_until_done(&shell, partition, &shared).await else { return };
+    let mut slot = shared.lock();
+    if !matches!(slot.role, Role::Loading) || load.next() != LoadStep::Done {
         return;
     }
-    match loaded {
-        Ok(load) if load.next() == LoadStep::Done => {
-            let (shard, found) = load.done();
-            let took = shell.inner.clock.now().mono.since(began);
-            if let Some(cause) = found.first_damage {
-                let damaged = found.damaged;
-                tracing::error!(partition, damaged, %cause, "Skipping corrupt or unknown records");
-            }
-            let (records, passed_over) = (found.taken, found.passed_over);
-            if records > 0 {
-                tracing::info!(
-                    partition,
-                    records,
-                    passed_over,
-                    ?took,
-                    "Finished loading {}",
-                    shard.size()
-                );
-            }
-            slot.role = Role::Active(shard);
-            shell.step(partition, &shared, &mut slot, |shard, at, out| {
-                shell.host().loaded(shard, at, out);
-            });
+
+    let (shard, found) = load.done();
+    let took = shell.inner.clock.now().mono.since(began);
+    if let Some(cause) = found.first_damage {
+        let damaged = found.damaged;
+        tracing::error!(partition, damaged, %cause, "Skipping corrupt or unknown records");
+    }
+    let (records, passed_over) = (found.taken, found.passed_over);
+    if records > 0 {
+        tracing::info!(partition, records, passed_over, ?took, "Finished loading {}", shard.size());
+    }
+
+    slot.role = Role::Active(shard);
+    shell.step(partition, &shared, &mut slot, |shard, at, out| {
+        shell.host().loaded(shard, at, out);
+    });
+}
+
+/// Only a resignation or a stop ends the attempts. No error promises another election: a log is
+/// repaired without one, and a leader that was cut off may remain the leader.
+async fn replay_until_done<H: Host>(
+    shell: &Shell<H>,
+    partition: PartitionId,
+    shared: &Shared<H>,
+) -> Option<Load<H::Shard>> {
+    let mut backoff = BACKOFF_MIN;
+    while !*shell.inner.stopped.borrow() {
+        let epoch = loading::<H>(shared)?;
+        let error = match replay(shell, partition, shared).await {
+            Ok(load) => return Some(load),
+            Err(error) => error,
+        };
+        // Elected again meanwhile: what failed was asked in the old epoch.
+        if loading::<H>(shared)? != epoch {
+            continue;
         }
-        // The broker stops.
-        Ok(_) => {}
-        Err(error) => {
-            tracing::error!(partition, %error, "Failed to load {}", H::KEEPS);
-            slot.role = Role::Failed;
+
+        // Clients get NOT_COORDINATOR if another broker may lead, and else wait here.
+        let is_in_doubt = matches!(error, ReplayError::Log(ErrorCode::NotLeaderOrFollower));
+        if is_in_doubt {
+            tracing::warn!(partition, "Failed to load {}, retrying: {error}", H::KEEPS);
+            if !shared.suspend_load(epoch) {
+                continue;
+            }
+        } else {
+            tracing::error!(partition, "Failed to load {}, retrying: {error}", H::KEEPS);
+        }
+
+        tokio::time::sleep(backoff).await;
+        backoff = (backoff * 2).min(BACKOFF_MAX);
+        if is_in_doubt && !shared.resume_load(epoch) {
+            break;
         }
     }
+    None
 }
 
 async fn replay<H: Host>(
