@@ -432,9 +432,10 @@ impl Slot {
     /// Where the log of this leader begins and ends.
     ///
     /// # Errors
-    /// `NotLeaderOrFollower`.
+    /// `NotLeaderOrFollower`, also once a successor is known.
     pub fn bounds(&self, leader_epoch: LeaderEpoch) -> Result<(Offset, Offset), ErrorCode> {
         let partition = self.lock_led(leader_epoch)?;
+        partition.check_leader(-1)?;
         Ok((partition.log_start(), partition.log.log_end_offset()))
     }
 
