@@ -75,8 +75,8 @@ pub(super) fn latest<'a>(all: impl Iterator<Item = &'a Candidate>) -> Option<&'a
     })
 }
 
-/// `known`, which holds below `known_end`, continued by the epochs of `all`. From its first offset
-/// on, the epoch index of the [`latest`] segment replaces those that are not newer than it.
+/// `known`, which holds below `known_end`, continued by the epochs of `all` and of `index`, the epoch
+/// index of the [`latest`] segment. An epoch that the index has passed over is superseded.
 pub(super) fn history(
     known: &[Epoch],
     known_end: Offset,
@@ -84,12 +84,13 @@ pub(super) fn history(
     index: &[Epoch],
 ) -> Vec<Epoch> {
     let (last, mut starts) = (known.last().map_or(-1, |e| e.epoch), BTreeMap::<_, Offset>::new());
-    let is_indexed = |(epoch, start): &(&LeaderEpoch, &Offset)| {
+    let is_superseded = |(epoch, start): &(&LeaderEpoch, &Offset)| {
         let bounds = index.first().zip(index.last());
         bounds.is_some_and(|(first, last)| first.start <= **start && **epoch <= last.epoch)
+            && index.binary_search_by_key(*epoch, |e| e.epoch).is_err()
     };
     let described = all.iter().flat_map(|c| &c.described.segment_leader_epochs);
-    let later = described.filter(|entry| !is_indexed(entry));
+    let later = described.filter(|entry| !is_superseded(entry));
     let later = later.chain(index.iter().map(|e| (&e.epoch, &e.start)));
     for (epoch, start) in later.filter(|(epoch, _)| **epoch > last) {
         let start = (*start).max(known_end);
@@ -220,6 +221,15 @@ mod tests {
         let epochs = history(&[], 0, &all, &index(&[(0, 0), (1, 100)]));
 
         assert_eq!(uncovered(&cover(&all, &epochs, 0..250), 0..250).pop(), Some(100..150));
+    }
+
+    #[test]
+    fn an_index_from_a_list_with_a_gap_does_not_cut_the_segment_that_filled_it() {
+        let all = [uploaded(2, 0..200, &[(0, 0), (1, 150)]), uploaded(1, 200..300, &[(1, 200)])];
+
+        let epochs = history(&[], 0, &all, &index(&[(0, 0), (1, 200)]));
+
+        assert_eq!(uncovered(&cover(&all, &epochs, 0..300), 0..300), []);
     }
 
     #[test]
