@@ -76,7 +76,7 @@ pub(super) fn latest<'a>(all: impl Iterator<Item = &'a Candidate>) -> Option<&'a
 }
 
 /// `known`, which holds below `known_end`, continued by the epochs of `all` and of `index`, the epoch
-/// index of the [`latest`] segment. An epoch that the index has passed over is superseded.
+/// index of the [`latest`] segment. An epoch that the index skips is superseded.
 pub(super) fn history(
     known: &[Epoch],
     known_end: Offset,
