@@ -1,11 +1,12 @@
 """One node of ours, or an Apache Kafka, with the topics, groups, transactional ids and rules of the matrix."""
+import itertools
 import re
 import socket
 import struct
 import time
 from typing import NamedTuple
 
-from harness.node import free_ports
+from harness.node import Kafka, free_ports
 from harness.probe import _exact as exact
 
 from .cases import CASES, MEMBERS, SHARED, TOPICS, create, first, topics
@@ -21,6 +22,8 @@ OPERATIONS = ["ALL", "READ", "WRITE", "CREATE", "DELETE", "ALTER", "DESCRIBE", "
 ALLOW, DENY = 3, 2
 LITERAL, PREFIXED = 3, 4
 BROKER, CONTROLLER = "broker", "controller"
+#: CreateTopics, DeleteTopics, CreateAcls, CreateDelegationToken and AlterUserScramCredentials.
+METADATA_WRITES = {19, 20, 30, 38, 51}
 
 
 class Asker(NamedTuple):
@@ -116,6 +119,7 @@ class Side:
         self.node, self.messages, self.ids = kind(folder), messages, {}
         self.versions, self.lines, self.ways = {}, {}, Ways(self, authority)
         self.safe, self.sealed = free_ports(2)
+        self.markers = itertools.count(1)
         named = {asker.user for case in CASES for asker in askers(case, BROKER) if not asker.way} - {None}
         passwords = " ".join(f'user_{user}="{user}"' for user in sorted(named))
         clients = (f"PLAINTEXT://127.0.0.1:{self.node.port},SAFE://127.0.0.1:{self.safe},"
@@ -196,7 +200,25 @@ class Side:
         answer = self.ask(ROOT, key, version, body)[0]
         if key == 19:
             self.ids |= {row["Name"]: row["TopicId"] for row in answer["Topics"] if not row["ErrorCode"]}
+        if key in METADATA_WRITES and isinstance(self.node, Kafka):
+            self.await_metadata()
         return answer
+
+    def await_metadata(self) -> None:
+        """Kafka's broker responds to a write before it has applied it. It applies metadata in order, so the write
+        is visible once a later marker is. Vltava gets no such wait: it must show its own writes at once."""
+        resource = {"ResourceType": KINDS["topic"], "ResourceName": TOPICS[1]}
+        marker = {"Name": "delete.retention.ms", "Value": str(next(self.markers))}
+        self.settle(44, {"Resources": [{**resource, "Configs": [marker]}]})
+
+        until = time.monotonic() + SETUP_TIMEOUT_SECONDS
+        while True:
+            found = self.settle(32, {"Resources": [{**resource, "ConfigurationKeys": [marker["Name"]]}]})
+            if found["Results"][0]["Configs"][0]["Value"] == marker["Value"]:
+                return
+            if time.monotonic() > until:
+                raise RuntimeError(f"{self.node.name} has not applied {marker}: {found}")
+            time.sleep(0.005)
 
     # What there is. -----------------------------------------------------------------------------
 
