@@ -165,3 +165,14 @@ fn truncating_a_corrupt_range_keeps_the_log_start() {
     log.truncate(3, Reason::NoLeaderEpoch, NOW).unwrap();
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (2, 2));
 }
+
+#[test]
+fn the_metadata_refutes_the_epoch_of_a_logs_only_batch() {
+    let killed = Expected { writes_survived: true, epoch_max: Some(3), ..Expected::default() };
+    let files = [(SEGMENT, &segment(&[2 + 256])[..])];
+    assert_eq!(corrupt_offsets(&recover(&files, killed)), [0]);
+
+    let power_cut = Expected { writes_survived: false, ..killed };
+    assert_eq!(recover(&files, power_cut).borrow().log_end_offset(), 0);
+    assert_eq!(recover(&[(SEGMENT, &segment(&[3]))], power_cut).borrow().log_end_offset(), 1);
+}

@@ -15,6 +15,7 @@ mod memory_log;
 mod placement;
 mod replication;
 mod share_histories;
+mod skipped_metadata;
 mod streams_histories;
 mod txn_histories;
 mod txn_stories;

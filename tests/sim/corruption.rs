@@ -3,6 +3,7 @@
 //! every other invariant holds unchanged, and a read may fail only within a known corrupt range.
 
 use std::{
+    collections::BTreeMap,
     ops::Range,
     path::{Path, PathBuf},
     sync::Arc,
@@ -13,9 +14,9 @@ use vltava_app::{
     log::{
         Log, LogError,
         integrity::{
-            Interrupted, LogAccess, PeerRead, Peers, ScrubScope, read_for_peer, repair, scrub,
+            Interrupted, LogAccess, MANIFEST, PeerRead, Peers, ScrubScope, read_for_peer, repair,
+            scrub,
         },
-        is_postponed,
     },
     replica::table::Slot,
     testing::{corruption::Corruption, fs::SimFs},
@@ -24,11 +25,14 @@ use vltava_app::{
 use crate::{
     broker::{DATA, End, txn_serve::read_stable},
     clients::txn_clients::TXN_TOPIC,
-    net::Place,
+    net::{Key, Place},
     plan::{MS, SECOND},
     records::Rec,
     world::World,
 };
+
+const MANIFEST_END_FIELD: usize = 5;
+const MANIFEST_EPOCH_FIELD: usize = 9;
 
 /// The state of the disk that corrupts files.
 #[derive(Default)]
@@ -37,6 +41,9 @@ pub struct BadDisk {
     snapshot: Option<SimFs>,
     /// Whether there may be corruption that no scrub has seen.
     unscrubbed: bool,
+    /// The logs with a segment that was reverted before the manifest had their newest epoch, and
+    /// where the manifest ended. Forgotten once the broker has replicated that far again.
+    pub reverted_unseen: BTreeMap<Key, Offset>,
 }
 
 struct Locked<'a>(&'a Slot);
@@ -112,6 +119,7 @@ impl World {
             if files.is_empty() {
                 continue;
             }
+            let log = directory.clone();
             let file = directory.join(&files[self.rng.below(files.len())].name);
             let (name, path, how) = match (self.rng.below(6), &older) {
                 (0, _) => ("zeroes a page of", file, Corruption::ZeroedPage),
@@ -125,8 +133,28 @@ impl World {
             if fs.corrupt(&path, &how, &mut self.rng).is_ok() {
                 self.note(format_args!("the disk of broker {b} {name} {}", path.display()));
                 self.bad_disk.unscrubbed = true;
+                if matches!(how, Corruption::OlderVersion(_))
+                    && path.extension() == Some("log".as_ref())
+                {
+                    let unseen = self.with_unrecorded_epoch(&fs, &log);
+                    self.bad_disk.reverted_unseen.extend(unseen);
+                }
             }
         }
+    }
+
+    /// The partition in `directory`, unless the manifest has the epoch of its last committed record.
+    fn with_unrecorded_epoch(&self, fs: &SimFs, directory: &Path) -> Option<(Key, Offset)> {
+        let (topic, partition) = directory.file_name()?.to_str()?.rsplit_once('-')?;
+        let key = self.key_in(topic, partition.parse().ok()?)?;
+        let committed = self.oracle.committed.get(&key)?.last()?.epoch;
+
+        let manifest = fs.read(&Path::new(DATA).join(MANIFEST), u64::MAX).ok()?;
+        let manifest = String::from_utf8_lossy(&manifest);
+        let line = manifest.lines().find(|l| l.starts_with(&format!("{topic} {partition} ")))?;
+        let field = |at| line.split(' ').nth(at).and_then(|word| word.parse::<i64>().ok());
+        let end = field(MANIFEST_END_FIELD).filter(|end| *end < self.oracle.committed_end(key))?;
+        (field(MANIFEST_EPOCH_FIELD) < Some(committed.into())).then_some((key, end))
     }
 
     fn scrub_logs(&mut self, b: usize, scope: ScrubScope) {
@@ -200,7 +228,7 @@ impl World {
     /// Whether a read has just failed to load a log, which must replace lost files on a full disk.
     /// `progress` checks that it is loaded later.
     pub fn awaits_space(&self, b: usize, slot: &Slot) -> bool {
-        self.has_bad_disk(b) && self.healing_since.is_none() && is_postponed(&slot.lock().log)
+        self.has_bad_disk(b) && self.healing_since.is_none() && slot.lock().log.is_deferred()
     }
 
     /// What is still to be scrubbed or repaired.

@@ -108,7 +108,15 @@ impl World {
     pub fn may_stop(&mut self, b: usize) -> bool {
         self.recount_frail();
         let frail = (0..self.brokers.len()).filter(|o| *o != b && self.brokers[*o].frail).count();
-        frail < self.plan.unclean_max()
+        frail < self.unclean_max(b)
+    }
+
+    /// A topic that is undeleted after a decommission may have fewer replicas than the minimum.
+    fn unclean_max(&self, b: usize) -> usize {
+        let (max, id) = (self.plan.unclean_max(), self.brokers[b].id);
+        let all = self.quorum.image().topics().iter().flat_map(|topic| topic.iter());
+        let own = all.filter(|(_, p)| p.has_replica(id) && max < self.brokers.len());
+        own.map(|(_, p)| p.replicas.len() - p.adding().len() - 1).fold(max, usize::min)
     }
 
     /// A broker is no longer frail once it is in every ISR that it belongs to, in this life.

@@ -52,6 +52,8 @@ pub struct Oracle {
     /// Ends that producers were told of, and commits of members.
     pub txns_told: usize,
     pub commits: usize,
+    /// When a reader last made progress with a long backlog.
+    pub backlog_read: u64,
 }
 
 impl Oracle {
@@ -148,6 +150,14 @@ impl World {
                 Some(if self.plan.durable { seen.flushed } else { seen.end })
             }
             None => broker.on_disk.get(&key).copied().unwrap_or(Some(0)),
+        }
+    }
+
+    /// Whether a broker has its copy under another name, as it has not yet applied an undelete.
+    pub fn is_shelved(&self, b: usize, key: Key) -> bool {
+        match &self.brokers[b].life {
+            Some(life) => life.table.shelf_of(key).is_some(),
+            None => self.brokers[b].shelved.contains(&key),
         }
     }
 

@@ -138,3 +138,88 @@ fn a_batch_of_a_compacted_segment_moves_into_its_predecessor() {
 fn a_retry_is_acknowledged_while_a_follower_has_not_applied_the_undelete() {
     assert_holds(MANAGED_SEEDS + 950_450);
 }
+
+#[test]
+fn a_replica_that_was_reassigned_while_its_broker_was_down_returns() {
+    for seed in [1_101_868, 1_102_186, 1_102_461, 1_103_848] {
+        assert_holds(MANAGED_SEEDS + seed);
+    }
+}
+
+#[test]
+fn a_cleaning_outlives_its_directory() {
+    assert_holds(MANAGED_SEEDS + 1_103_677);
+    assert_holds(BAD_DISK_SEEDS + 1_004_626);
+}
+
+#[test]
+fn an_outdated_replica_loses_against_those_that_retention_has_emptied() {
+    assert_holds(1_001_863);
+}
+
+#[test]
+fn a_leader_epoch_flips_to_one_that_the_partition_never_had() {
+    for seed in [1_001_024, 1_001_893, 1_300_877, 1_314_567] {
+        assert_holds(BAD_DISK_SEEDS + seed);
+    }
+}
+
+#[test]
+fn a_group_leader_sends_a_second_assignment() {
+    assert_holds(1_003_752);
+    assert_holds(1_301_816);
+}
+
+#[test]
+fn a_late_offset_commit_does_not_enter_the_next_transaction() {
+    assert_holds(BAD_DISK_SEEDS + 1_301_286);
+}
+
+#[test]
+fn a_follower_has_diverged_inside_the_leaders_first_batch() {
+    assert_holds(1_301_869);
+}
+
+#[test]
+fn the_oracle_knows_backlogs_cancelled_moves_and_its_exceptions() {
+    assert_holds(1_002_441);
+    assert_holds(1_310_650);
+    assert_holds(MANAGED_SEEDS + 1_103_838);
+    for seed in [1_003_936, 1_310_577, 1_313_380, 1_313_478, 1_321_953, 1_331_956] {
+        assert_holds(BAD_DISK_SEEDS + seed);
+    }
+    assert_holds(MANAGED_SEEDS + 1_300_534);
+    assert_holds(MANAGED_SEEDS + 1_301_601);
+    assert_holds(MANAGED_SEEDS + 1_314_187);
+    assert_holds(MANAGED_SEEDS + 1_321_288);
+}
+
+#[test]
+fn a_leader_skips_the_metadata_in_which_a_follower_was_removed() {
+    assert_holds(MANAGED_SEEDS + 1_300_850);
+}
+
+#[test]
+fn a_broker_registers_in_the_round_that_completes_its_decommission() {
+    assert_holds(MANAGED_SEEDS + 1_311_187);
+}
+
+#[test]
+fn a_topic_is_undeleted_while_its_leader_has_lost_power() {
+    assert_holds(MANAGED_SEEDS + 1_312_125);
+}
+
+#[test]
+fn a_log_that_a_power_cut_has_emptied_has_no_deleted_epoch() {
+    assert_holds(MANAGED_SEEDS + 1_312_639);
+}
+
+#[test]
+fn the_last_leaders_lost_tail_is_on_a_silent_replica() {
+    assert_holds(BAD_DISK_SEEDS + 1_312_382);
+}
+
+#[test]
+fn a_repair_keeps_an_epoch_whose_records_were_compacted() {
+    assert_holds(BAD_DISK_SEEDS + 1_315_245);
+}

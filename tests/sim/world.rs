@@ -286,10 +286,12 @@ impl World {
             return false;
         }
         // What was piled up for share groups they take at their own pace, writing all the while.
+        // So do readers of a long backlog.
         let drains = self.shares_lack().is_some() && self.now < since + DRAIN_US;
         let balances =
             self.quorum.image().management().run().is_some() && self.now < since + PASSES_US;
-        if drains || balances {
+        let reads = self.now < (self.oracle.backlog_read + SECOND).min(since + DRAIN_US);
+        if drains || balances || reads {
             self.drained = self.now;
             return false;
         }

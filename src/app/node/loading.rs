@@ -64,6 +64,9 @@ pub fn load_all(
         // A failure takes the directory offline, and is told of then.
         _ = dir.log_dir.take_marker();
     }
+    for (dir, manifest) in manifests.iter().enumerate() {
+        drop_reassigned(table, dir, manifest, image);
+    }
     settle_deleted(table, states, image, settings);
     let settled = moved::settle(table, states, image);
     let mut plans: Vec<VecDeque<Job>> = Vec::new();
@@ -161,6 +164,22 @@ fn belonging_here<'a>(
         let assigned = topic.partition(tp.partition)?.directory(table.node_id)?;
         (assigned.is_reserved() || assigned == table.dirs()[dir].id).then_some(tp)
     })
+}
+
+/// Takes the replicas that were reassigned meanwhile out of the manifest, before their logs are renamed.
+/// If one is assigned back, a start after a power cut must not take it for lost.
+fn drop_reassigned(table: &ReplicaTable, dir: usize, manifest: &Manifest, image: &Image) {
+    let reassigned = manifest.logs.iter().filter(|(tp, entry)| {
+        let partition = image.topics().partition(entry.topic_id, tp.partition);
+        partition.is_some_and(|p| !p.has_replica(table.node_id))
+    });
+    let reassigned: BTreeSet<_> = reassigned.map(|(tp, _)| tp.clone()).collect();
+    let dir = &table.dirs()[dir];
+    if !reassigned.is_empty()
+        && let Err(e) = Manifest::forget(&dir.log_dir, &reassigned)
+    {
+        tracing::warn!(dir = dir.name, "Failed to write the manifest: {e}");
+    }
 }
 
 /// Takes over the shelved logs that are still of use, and has the other deleted ones removed.
@@ -286,9 +305,9 @@ fn open(
     let (state, manifest) = (&states[home.unwrap_or(dir)], &manifests[home.unwrap_or(dir)]);
     let (init, mut expected) = manifest.plan(state, &job.tp, Some(job.topic_id), job.known, config);
     expected.is_topic_id_certain = home.is_some();
-    // After a power cut a suspicious batch is truncated, and an epoch is too little evidence for that.
-    expected.epoch_max = job.leader_epoch.filter(|_| expected.writes_survived);
     let log_dir = Arc::clone(&table.dirs()[dir].log_dir);
+    // A copy's metadata and epoch files may be much older than its segments.
+    expected.epoch_max = job.leader_epoch.filter(|_| !log_dir.is_copy());
     let outline = outline(manifest, &job.tp, job.topic_id);
     let opened = open_or_defer(log_dir, init, expected, outline, table.clock.now());
     let opened = opened.map(|(log, full)| {

@@ -1,5 +1,7 @@
 //! Topics that were tiered after the surviving metadata. Without their config, the records that
 //! have left the disks would be hidden, and a backup would take them for expired. The bucket tells.
+//! It also shows restore points that began later: without them in the metadata, no more would be
+//! written, and retention would delete remote segments that they need.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +13,8 @@ use crate::{
     config::{ServerConfig, tier::Location},
     metadata::{
         ConfigResource, Image, Record,
+        backup::{BackupRecord, Backups, first_state},
+        features::{RECORDS_VERSION, RECORDS_VERSION_POINTS},
         tiers::{ENABLE, Head, TierRecord, is_tiered},
     },
     node::tier_driver::with_bucket,
@@ -24,6 +28,9 @@ pub(super) struct Seen {
     tiered: BTreeSet<[u8; 16]>,
     /// Of the owner, if that has this cluster's id.
     lineage: Option<String>,
+    /// That owner has written restore points.
+    #[serde(default)]
+    has_points: bool,
 }
 
 fn has_config(image: &Image, id: Uuid) -> bool {
@@ -48,8 +55,19 @@ pub(super) fn look(config: &ServerConfig, cluster_id: &str, image: &Image) -> Re
             let root = tier.newest_root(key).await.map_err(failed)?;
             tiered.extend((!root.is_backup && !root.folder.is_empty()).then_some(key.0.0));
         }
-        Ok(Seen { tiered, lineage })
+        let points = tier.store.list(names::POINTS, &|_| true).await.map_err(failed)?;
+        let has_points = lineage.is_some() && !points.is_empty();
+        Ok(Seen { tiered, lineage, has_points })
     })
+}
+
+/// What `vltava backup enable` had committed.
+fn resume_points(image: &Image) -> [Record; 2] {
+    let level = image.features().level(RECORDS_VERSION).max(RECORDS_VERSION_POINTS);
+    [
+        Record::FeatureLevel { name: RECORDS_VERSION.into(), level },
+        BackupRecord::State(first_state(image.tiers())).into(),
+    ]
 }
 
 /// The records that give the topics of `image` their remote logs and the cluster its bucket, and
@@ -82,6 +100,10 @@ pub(super) fn recover(image: &Image, surveys: &[Survey]) -> (Vec<Record>, Vec<St
             "found in the bucket: topic {} is tiered. Check its local retention",
             topic.name
         ));
+    }
+    if Backups::of(image.tiers()).state().is_none() && surveys.iter().any(|s| s.bucket.has_points) {
+        records.extend(resume_points(image));
+        lines.push("found in the bucket: restore points. Check `vltava backup status`".to_owned());
     }
     let seen = || surveys.iter().find_map(|survey| survey.bucket.lineage.as_deref());
     let token = image.tiers().owner().map(|token| &**token).or_else(seen).map(Token::parse);

@@ -13,7 +13,7 @@ use arc_swap::ArcSwap;
 
 use super::{handover::schedule, isolation::Isolation, succession::Succession};
 use crate::{
-    base::{Mono, NodeId, TopicPartition},
+    base::{Mono, NodeId, TopicPartition, blocking},
     metadata::{self, kept_markers::KeptMarkers},
 };
 
@@ -37,6 +37,8 @@ pub struct Brokers {
     /// Whether restore points are expected, and whether they have replaced the older backup.
     writes_points: AtomicBool,
     has_points: AtomicBool,
+    /// Brokers of a mirror's source, once for each fetcher that they leave waiting.
+    pub(super) silent_sources: blocking::Mutex<Vec<NodeId>>,
     pub(super) handovers: schedule::Shared,
     pub(super) isolation: Isolation,
     pub(super) succession: Succession,
@@ -57,6 +59,7 @@ impl Brokers {
             lacking_markers: Mutex::default(),
             writes_points: AtomicBool::default(),
             has_points: AtomicBool::default(),
+            silent_sources: blocking::Mutex::default(),
             handovers: schedule::Shared::default(),
             isolation: Isolation::default(),
             succession: Succession::default(),

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     base::{LeaderEpoch, NodeId, Now, PartitionId, TopicPartition, Uuid},
-    log::{Log, gate::Reason},
+    log::{Log, detach, gate::Reason},
     metadata::backup::Backups,
     metadata::{Delta, Image, PartitionDiff, PartitionRegistration, reverts::is_abandoned},
 };
@@ -82,28 +82,25 @@ impl ReplicaTable {
         let metadata_offset = image.position.offset;
         let mut moved = BTreeMap::<usize, Vec<Arc<Slot>>>::new();
         let mut renamed_in = BTreeSet::new();
+        let take_out = |diff: &PartitionDiff<'_>, published: &mut Published| {
+            diff.old.filter(|p| p.has_replica(self.node_id))?;
+            self.take_out((diff.topic_id, diff.partition), !delta.crosses_recovery(), published)
+        };
+
+        // Deleted topics go first: another topic in this delta may need the name, for its directory
+        // and for its coordinators.
+        for diff in delta.changed_partitions().filter(|diff| diff.new.is_none()) {
+            if let Some(slot) = take_out(&diff, &mut published) {
+                renamed_in.insert(slot.dir());
+                self.let_go(slot, decided(Reason::TopicDeleted { metadata_offset }));
+            }
+        }
         for diff in delta.changed_partitions() {
-            let mine =
-                |p: Option<&PartitionRegistration>| p.is_some_and(|p| p.has_replica(self.node_id));
-            match diff.new.filter(|p| p.has_replica(self.node_id)) {
-                Some(new) => self.take_on(&diff, new, settings, &mut published),
-                None if mine(diff.old) => {
-                    let key = (diff.topic_id, diff.partition);
-                    let slot = self.take_out(key, !delta.crosses_recovery(), &mut published);
-                    match slot {
-                        Some(slot) if diff.new.is_some() => {
-                            moved.entry(slot.dir()).or_default().push(slot);
-                        }
-                        // A new topic in this delta may need the name.
-                        Some(slot) => {
-                            let dir = slot.dir();
-                            self.let_go(slot, decided(Reason::TopicDeleted { metadata_offset }));
-                            renamed_in.insert(dir);
-                        }
-                        None => {}
-                    }
-                }
-                None => {}
+            let Some(new) = diff.new else { continue };
+            if new.has_replica(self.node_id) {
+                self.take_on(&diff, new, settings, &mut published);
+            } else if let Some(slot) = take_out(&diff, &mut published) {
+                moved.entry(slot.dir()).or_default().push(slot);
             }
         }
         for (dir, slots) in moved {
@@ -379,7 +376,10 @@ impl ReplicaTable {
         let (now, unique) = (self.clock.now(), self.entropy.uuid());
         Arc::clone(&slot).run(move || {
             let mut partition = slot.lock();
-            partition.log.close_files();
+            detach(&mut partition.log);
+            if slot.has_successor_in(&slot.log_dir()) {
+                return;
+            }
             let due = now.mono.after_ms(partition.log.config().file_delete_delay_ms);
             let done = match reason {
                 Some(reason) => slot.log_dir().delete_log_unsynced(&slot.id(), reason, unique, due),

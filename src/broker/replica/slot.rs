@@ -123,7 +123,10 @@ pub struct Led {
 /// Records that the leader of another cluster's topic has yet to read there, -1 if it does not know.
 fn behind(partition: &Partition) -> Option<Offset> {
     let copies = partition.leads() && partition.settings().writers == Writers::Source;
-    copies.then(|| partition.lag().unwrap_or(-1))
+    let is_silent = |source| partition.brokers.silent_sources.lock().contains(&source);
+    // Any other lag remains a lower bound.
+    let is_known = |lag: &Offset| *lag > 0 || !partition.source().is_some_and(is_silent);
+    copies.then(|| partition.lag().filter(is_known).unwrap_or(-1))
 }
 
 impl Slot {
@@ -201,6 +204,12 @@ impl Slot {
             true => Err(ErrorCode::KafkaStorageError),
             false => Ok(partition),
         }
+    }
+
+    /// Whether another topic has taken this replica's directory name in `dir`, as it may while the
+    /// removal waits for a stalled disk.
+    pub(super) fn has_successor_in(&self, dir: &LogDir) -> bool {
+        dir.topic_id(&self.id()).is_ok_and(|found| found.is_some_and(|id| id != self.topic_id))
     }
 
     /// Whether a client's request should wait without a thread, before it locks the partition.

@@ -25,7 +25,7 @@ pub const LISTS: &str = "vltava/lists";
 /// The folder of the backups of the metadata.
 pub(super) const METADATA: &str = "vltava/metadata";
 /// The folder of the restore points.
-pub(crate) const POINTS: &str = "vltava/backup/points";
+pub const POINTS: &str = "vltava/backup/points";
 
 /// Where the objects of one partition are.
 #[derive(Debug, Clone, PartialEq, Eq)]

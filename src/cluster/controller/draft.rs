@@ -4,13 +4,15 @@
 use std::sync::Arc;
 
 use crate::base::limits::METADATA_BATCH_BYTES_MAX;
-use crate::base::{ErrorCode, Offset};
+use crate::base::{ErrorCode, NodeId, Offset};
 use crate::metadata::{Delta, Image, Record, record};
 
 use super::{command::Refusal, topics::policies::Compiled};
 
 /// Groups are joined up to this size. A larger entry would take long to replicate.
 const JOINED_BYTES_MAX: usize = METADATA_BATCH_BYTES_MAX / 2;
+/// A tag and a varint, and one byte more for each length around them.
+const EPOCH_BYTES_MAX: usize = 16;
 
 /// Records in the making. Later commands of the same round see what earlier ones wrote.
 #[derive(Debug)]
@@ -141,7 +143,30 @@ impl Draft {
         // The controller decided it on this very image: a record that does not fit is a bug, and
         // proposing it would stop every node.
         assert!(result.is_ok(), "record {record:?} does not fit: {result:?}");
+
+        match &record {
+            Record::UnregisterBroker { broker, epoch } if *epoch == offset => {
+                self.pin_epoch(*broker, offset);
+            }
+            Record::BrokerRegistrationChange(c) if c.epoch == offset => {
+                self.pin_epoch(c.id, offset)
+            }
+            _ => {}
+        }
         self.records.push(record);
+    }
+
+    /// A new broker epoch is the offset of its registration, which is later than `epoch` if the draft
+    /// takes several entries. Once a record names that epoch, the registration must state it.
+    fn pin_epoch(&mut self, broker: NodeId, epoch: i64) {
+        for record in &mut self.records {
+            if let Record::RegisterBroker(registration) = record
+                && registration.id == broker
+            {
+                registration.epoch.get_or_insert(epoch);
+            }
+        }
+        self.bytes += EPOCH_BYTES_MAX;
     }
 }
 
@@ -163,6 +188,33 @@ mod tests {
         let one = record::encoded_len(&topic("a", 1));
         let sizes: Vec<_> = draft.into_entries(one * 2).iter().map(Vec::len).collect();
         assert_eq!(sizes, [1, 2, 1]);
+    }
+
+    #[test]
+    fn a_broker_is_registered_and_unregistered_in_later_entries() {
+        let base = Arc::new(Image::default());
+        let (mut draft, id) = (Draft::new(&base), NodeId(1));
+        draft.push(topic("a", 1));
+        draft.push(Record::RegisterBroker(record::RegisterBroker {
+            id,
+            incarnation: Uuid([2; 16]),
+            epoch: None,
+            endpoints: Default::default(),
+            features: Default::default(),
+            rack: None,
+            log_dirs: Default::default(),
+            fenced: true,
+            in_controlled_shutdown: false,
+            cordoned_dirs: None,
+        }));
+        let epoch = draft.image().brokers().get(id).unwrap().epoch;
+        draft.push(Record::UnregisterBroker { broker: id, epoch });
+
+        let mut committed = Delta::new(&base);
+        for (offset, entry) in (epoch..).zip(draft.into_entries(1)) {
+            entry.iter().for_each(|record| committed.replay(record, offset).unwrap());
+        }
+        assert!(committed.image().brokers().get(id).is_none());
     }
 
     #[test]

@@ -83,6 +83,7 @@ pub use log::{
     append::Appended,
     clean::Assignment,
     close::Closing,
+    detach::detach,
     flush::{FlushMark, FlushTicket},
     read::{FoundBatch, Limits as ReadLimits, ReadSlices},
     retention::{DeletionReason, Expired},

@@ -76,6 +76,14 @@ impl From<BackupRecord> for Record {
     }
 }
 
+/// The state in which a cluster begins to write points. An older backup goes on until they cover it.
+#[must_use]
+pub fn first_state(tiers: &Tiers) -> State {
+    let has_old_backup = tiers.heads().values().any(|head| head.is_backup);
+    let stage = if has_old_backup { state::Stage::Starting } else { state::Stage::Active };
+    State { stage: stage.into(), timeline: 0 }
+}
+
 /// See the file's header.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Backups {

@@ -148,6 +148,21 @@ fn records_deleted_out_of_the_middle_of_a_batch_are_no_hindrance() {
 }
 
 #[test]
+fn a_follower_that_diverged_inside_the_leaders_first_batch_starts_again() {
+    let (nodes, slots) = three(false);
+    let ([a, b, _], [sa, sb, _]) = (&nodes, &slots);
+    produce(a, sa, 4, 10, 1);
+    produce(a, sa, 4, 10, 2);
+    learn(&nodes, &slots, &registration(2, 2));
+    produce(b, sb, 10, 10, 3);
+    sb.lock().log.delete_below(4, vltava_app::log::gate::Reason::DeleteRecords, b.now()).unwrap();
+
+    a.catch_up(sa, b, sb);
+    assert_eq!((ends(sa).0, ends(sa).2), (4, 10));
+    assert!(bytes_upto(a, sa, 10) == bytes_upto(b, sb, 10));
+}
+
+#[test]
 fn the_log_start_follows_the_leaders_up_to_the_high_watermark() {
     let ([a, b, c], [sa, sb, sc]) = three(false);
     produce(&a, &sa, 10, 10, 1);

@@ -8,4 +8,4 @@ mod gaps;
 mod mirror;
 mod moves;
 mod transactions;
-mod world;
+pub(crate) mod world;

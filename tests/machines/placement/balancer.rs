@@ -299,6 +299,20 @@ fn an_eligible_leader_replica_does_not_replace_the_in_sync_copy_of_a_deleted_top
 }
 
 #[test]
+fn an_undelete_keeps_the_eligible_leader_replicas() {
+    let mut f = Fleet::new(&[""; 3], &[&[1, 2]], MIB);
+    f.w.set("t", "min.insync.replicas", "2");
+    f.w.isr("t", 0, &[1]);
+    f.w.set("", "vltava.topic.undelete.ms", "3600000");
+    let topic_id = bytes(f.w.topic_id("t"));
+    f.w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids: vec![topic_id.clone()] }));
+
+    let (action, name) = (Action::Undelete.into(), "t".to_owned());
+    f.send(pb::Manage { action, topic_id, name, ..Default::default() }).unwrap();
+    assert_eq!(f.w.led("t", 0), (1, vec![1], vec![2]));
+}
+
+#[test]
 fn a_leader_that_crashed_does_not_replace_the_eligible_copy_of_a_deleted_topic() {
     let mut f = Fleet::new(&[""; 3], &[&[1, 2]], MIB);
     f.w.set("t", "min.insync.replicas", "2");

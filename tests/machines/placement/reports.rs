@@ -103,7 +103,9 @@ fn the_wait_for_missing_replicas_is_bounded() {
 #[test]
 fn time_alone_never_elects_a_log_that_is_known_to_be_short() {
     let lost_tail = pb::LogPosition { intact_end: 2, high_watermark: 9, ..upto(9) };
-    for (last, other) in [(log(&[], 0), None), (lost_tail, None), (upto(5), Some(upto(9)))] {
+    let unconfirmed = pb::LogPosition { high_watermark: 0, ..lost_tail.clone() };
+    let alone = [log(&[], 0), lost_tail, unconfirmed].map(|last| (last, None));
+    for (last, other) in alone.into_iter().chain([(upto(5), Some(upto(9)))]) {
         let mut w = crashed(true, &[1, 2]);
         if let Some(longer) = other {
             w.report_log(2, longer);
@@ -116,6 +118,16 @@ fn time_alone_never_elects_a_log_that_is_known_to_be_short() {
         w.elect(1, None);
         assert_eq!(w.leader(), 1);
     }
+}
+
+#[test]
+fn a_log_that_retention_has_emptied_beats_a_longer_one_of_an_older_epoch() {
+    let mut w = crashed(true, &[1, 2, 3]);
+    let emptied = pb::LogPosition { deleted_epoch: Some(2), high_watermark: 7, ..log(&[], 7) };
+    w.report_log(1, emptied.clone());
+    w.report_log(2, upto(9));
+    w.report_log(3, emptied);
+    assert_eq!(w.leader(), 1);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use vltava_app::{
     base::{ErrorCode, Uuid},
+    config::mirror::{ORIGIN, STAGE},
     controller::{
         Attempt,
         command::{SubmitBody, SubmitCommand},
@@ -10,7 +11,7 @@ use vltava_app::{
     pb::controller as pb,
 };
 
-use super::world::World;
+use super::world::{World, assigned};
 
 fn attempt(request: u8) -> Attempt {
     Attempt { request_id: Uuid([request; 16]), partial: None }
@@ -83,4 +84,21 @@ fn a_retry_continues_a_cancellation_that_waited_for_a_handover() {
     assert_eq!(w.led("t", 0), (1, vec![1], vec![]));
     w.activate_from_snapshot();
     assert_eq!(w.submit_once(attempt(1), cancel).reply, done.reply);
+}
+
+#[test]
+fn a_mirror_topic_is_recreated_only_when_all_brokers_have_deleted_it() {
+    let mut w = World::with(true, &[1, 2]);
+    w.set("", STAGE, "copying");
+    let id = Uuid([5; 16]);
+    let origin = format!("{id}/0/0");
+    let topic = || assigned("t", &[&[1, 2]], &[(ORIGIN, &origin)]);
+    assert_eq!(w.create_with(topic()).0, ErrorCode::None);
+
+    let topic_ids = vec![id.0.to_vec().into()];
+    w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids }));
+    w.beat(1);
+    assert_eq!(w.create_with(topic()).0, ErrorCode::TopicAlreadyExists);
+    w.beat(2);
+    assert_eq!(w.create_with(topic()).0, ErrorCode::None);
 }

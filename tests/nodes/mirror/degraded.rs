@@ -94,6 +94,23 @@ fn records_above_the_high_watermark_of_the_source_are_a_difference() {
 }
 
 #[test]
+fn the_lag_is_unknown_while_a_leader_at_the_source_is_frozen() {
+    // The source keeps the frozen broker as the leader.
+    let clusters = source_with_a_broker("broker.session.timeout.ms=600000", |_, settings| settings);
+    let (source, copy) = (clusters.node(1), clusters.node(3));
+    source.make(&requests::place("t", &[&[2]]));
+    write(clusters.node(2), 50, -1);
+    start_mirror(source, copy, "t");
+    let is_unknown = || run(copy, "mirror status").0.contains("BEHIND is -");
+    eventually("the lag is known", || !is_unknown());
+
+    clusters.node(2).freeze();
+    eventually("the lag is unknown", is_unknown);
+    clusters.node(2).thaw();
+    eventually("the lag is known again", || !is_unknown());
+}
+
+#[test]
 fn a_coordinator_without_a_leader_is_a_difference() {
     let mut clusters = source_with_a_broker("", |_, settings| settings);
     let source = clusters.node(1);

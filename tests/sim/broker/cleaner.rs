@@ -201,7 +201,9 @@ impl World {
             }
             Err(CleanError::Log(_)) => {}
         }
-        self.look_again(b, slot);
+        if table.by_id(slot.topic_id, slot.partition).is_some_and(|s| Arc::ptr_eq(&s, &slot)) {
+            self.look_again(b, slot);
+        }
     }
 
     /// Compares all of a log that was cleaned with what is known to be committed.

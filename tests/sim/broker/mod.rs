@@ -200,6 +200,8 @@ pub struct Broker {
     pub heard_of: [u64; 2],
     /// How much of each log is on its disk, as far as is known.
     pub on_disk: BTreeMap<Key, Option<Offset>>,
+    /// The logs that it kept for undelete when it ended.
+    pub shelved: Vec<Key>,
 }
 
 impl Broker {
@@ -226,12 +228,14 @@ impl Broker {
             published: -1,
             heard_of: [0; 2],
             on_disk: BTreeMap::new(),
+            shelved: Vec::new(),
         }
     }
 
     /// The end of its logs as far as a crash leaves them: all that was written, or what is synced.
     fn remember_logs(&mut self, tail_lost: bool, durable: bool) {
         let Some(life) = &self.life else { return };
+        self.shelved = life.table.dirs()[0].log_dir.shelved().iter().map(|(key, _)| *key).collect();
         for (key, seen) in &life.seen {
             let known = match (tail_lost, durable) {
                 (false, _) => Some(seen.end),

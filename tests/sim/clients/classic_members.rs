@@ -23,7 +23,7 @@ use vltava_app::{
 
 use crate::{
     broker::{led_shards::GROUP_SESSION_MS, machine::Answer, txn_serve::Wanted},
-    clients::{Client, TOPIC, txn_clients::COORDINATOR_PARTITIONS},
+    clients::{Client, TOPIC, members::Term, txn_clients::COORDINATOR_PARTITIONS},
     net::{Message, Place},
     plan::{MS, SECOND},
     world::World,
@@ -67,6 +67,7 @@ pub struct ClassicMember {
     rest_until: u64,
     beat_at: u64,
     sure_since: u64,
+    sure_in: Term,
     fresh: usize,
 }
 
@@ -104,6 +105,7 @@ impl World {
                 rest_until: 0,
                 beat_at: 0,
                 sure_since: 0,
+                sure_in: Term::Any,
                 fresh: FRESH,
             }));
         }
@@ -313,8 +315,10 @@ impl World {
         if !self.coordinates(m.leader, GROUP) {
             return;
         }
-        m.sure_since = since;
-        let sure = |m: &ClassicMember| m.sure_since > 0 && m.sure_since + SURE_US > self.now;
+        (m.sure_since, m.sure_in) = (since, self.term_of(GROUP));
+        let sure = |m: &ClassicMember| {
+            m.sure_since > 0 && m.sure_since + SURE_US > self.now && self.lasts(m.sure_in, GROUP)
+        };
         for (n, other) in self.clients.iter().enumerate() {
             let Client::Classic(other) = other else { continue };
             if n == client || !sure(m) || !sure(other) {

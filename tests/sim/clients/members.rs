@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use vltava_app::{
-    base::{ErrorCode, Offset, PartitionId, Uuid},
+    base::{ErrorCode, LeaderEpoch, Offset, PartitionId, Uuid},
     coordinator::{
         Client as Caller,
         group::{
@@ -26,7 +26,7 @@ use crate::{
         Client, TOPIC,
         txn_clients::{COORDINATOR_PARTITIONS, TXN_TOPIC},
     },
-    net::{Message, Place},
+    net::{Key, Message, Place},
     plan::{MS, SECOND},
     records,
     world::World,
@@ -56,6 +56,17 @@ enum What {
     },
 }
 
+/// The leader epochs in which an answer to a heartbeat holds.
+///
+/// A deposed coordinator expires its members, without committing that. Until its successor has
+/// committed a record, a later election can still choose that log, as in Kafka. No design can rule
+/// that out: `__consumer_offsets` has no record that a new coordinator could write for this.
+#[derive(Debug, Clone, Copy)]
+pub enum Term {
+    Any,
+    Only(LeaderEpoch),
+}
+
 /// One member.
 pub struct Member {
     name: String,
@@ -77,6 +88,7 @@ pub struct Member {
     /// coordinates the group indeed.
     beat_at: u64,
     sure_since: u64,
+    sure_in: Term,
     fresh: usize,
 }
 
@@ -129,6 +141,7 @@ impl World {
                 rest_until: 0,
                 beat_at: 0,
                 sure_since: 0,
+                sure_in: Term::Any,
                 fresh: FRESH,
             };
             self.clients.push(Client::Member(member));
@@ -273,7 +286,7 @@ impl World {
             (What::Heartbeat, ErrorCode::None, Answer::Group(Reply::ConsumerHeartbeat(reply))) => {
                 m.beat_at = since;
                 if self.coordinates(m.leader, GROUP) {
-                    m.sure_since = since;
+                    (m.sure_since, m.sure_in) = (since, self.term_of(GROUP));
                 }
                 self.told_by_group(m, reply);
                 self.check_users(client, m);
@@ -316,6 +329,25 @@ impl World {
         }
     }
 
+    /// For how long the answer of the group's coordinator holds.
+    pub fn term_of(&self, group: &str) -> Term {
+        let Some((key, epoch)) = self.coordinator_epoch(group) else { return Term::Any };
+        let last = self.oracle.committed.get(&key).and_then(|records| records.last());
+        if last.is_some_and(|record| record.epoch == epoch) { Term::Any } else { Term::Only(epoch) }
+    }
+
+    pub fn lasts(&self, term: Term, group: &str) -> bool {
+        match term {
+            Term::Any => true,
+            Term::Only(epoch) => self.coordinator_epoch(group).is_some_and(|(_, now)| now == epoch),
+        }
+    }
+
+    fn coordinator_epoch(&self, group: &str) -> Option<(Key, LeaderEpoch)> {
+        let key = self.key_in(OFFSETS_TOPIC, partition_for(group, COORDINATOR_PARTITIONS))?;
+        Some((key, self.quorum.image().topics().partition(key.0, key.1)?.leader_epoch))
+    }
+
     /// Whether that broker coordinates a group indeed: one that was deposed may not know it.
     pub fn coordinates(&self, broker: Option<usize>, group: &str) -> bool {
         let topic = self.quorum.image().topics().by_name(OFFSETS_TOPIC);
@@ -354,7 +386,9 @@ impl World {
 
     /// Nobody uses what another uses who cannot have been given up.
     fn check_users(&mut self, client: usize, m: &Member) {
-        let sure = |m: &Member| m.joined && m.sure_since + SURE_US > self.now;
+        let sure = |m: &Member| {
+            m.joined && m.sure_since + SURE_US > self.now && self.lasts(m.sure_in, GROUP)
+        };
         if !sure(m) {
             return;
         }

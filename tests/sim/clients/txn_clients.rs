@@ -43,6 +43,8 @@ pub const TXN_TOPIC: &str = "x";
 /// Partitions of each topic of a coordinator.
 pub const COORDINATOR_PARTITIONS: i32 = 2;
 /// A request without an answer is given up after this long.
+/// A reader that is further behind needs seconds to catch up.
+const BACKLOG: Offset = 1000;
 const PATIENCE_US: u64 = SECOND;
 /// Transactions that each producer must commit once all faults are over.
 const FRESH: usize = 2;
@@ -443,7 +445,13 @@ impl World {
         r.waits = None;
         let Some(key) = self.key_in(TXN_TOPIC, r.partition) else { return };
         match result {
-            Ok(given) => r.position = self.check_stable(key, r.position, &given),
+            Ok(given) => {
+                let from = r.position;
+                r.position = self.check_stable(key, from, &given);
+                if from < r.position && r.position + BACKLOG < self.oracle.committed_end(key) {
+                    self.oracle.backlog_read = self.now;
+                }
+            }
             Err(_) => r.leader = None,
         }
     }

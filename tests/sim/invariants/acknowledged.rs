@@ -1,12 +1,18 @@
 //! `acknowledged`: whoever begins to serve as the leader has everything that was committed, and
 //! everything that was acknowledged with acks=all.
 //!
-//! One exception: all replicas have crashed, the last leader's disk has dropped records that are
+//! Two exceptions. In the first, all replicas have crashed, the last leader's disk has dropped records that are
 //! newer than its manifest, and another replica stays silent for a whole session. No report differs
 //! from those of an intact cluster that restarts without one broker, which must get a leader. The
 //! run ends there. An election that does not wait is still found (`ShortReplicaElected`).
+//!
+//! In the second, a disk reverts a segment to before a truncation, and the manifest lacks the epoch
+//! that followed. The log then equals that of a last leader whose rival wrote without committing.
+//! Only a sync in every replica's first append of an epoch could tell them apart, and a disk that
+//! drops completed writes may drop that one too. A follower that keeps such records without a bad
+//! disk is still found (`SkipEpochTruncation`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use vltava_app::{
     base::{LeaderEpoch, NodeId, Uuid},
@@ -24,17 +30,23 @@ const WAIT_US: u64 = SESSION_MS as u64 * MS * 95 / 100;
 /// What the controllers could know in unclean recoveries.
 #[derive(Debug, Default)]
 pub struct Recoveries {
-    /// When a log was first reported, by controller epoch, broker epoch and leader epoch.
-    reported: BTreeMap<(Key, i32, i64, LeaderEpoch), u64>,
-    /// Elections that have waited in vain for a replica.
-    timed_out: BTreeSet<(Key, LeaderEpoch)>,
+    /// When a log was first reported, by controller epoch, broker, broker epoch and leader epoch.
+    reported: BTreeMap<(Key, i32, NodeId, i64, LeaderEpoch), u64>,
+    /// The winners of elections that have waited in vain for a replica, until a leader has served.
+    timed_out: BTreeMap<Key, Option<NodeId>>,
 }
 
 impl Recoveries {
     pub fn hear(&mut self, controller_epoch: i32, heartbeat: &HeartbeatRequest, now: u64) {
         for log in heartbeat.report.iter().flat_map(|report| &report.logs) {
             let key = (Uuid(log.topic_id[..].try_into().unwrap()), log.partition);
-            let report = (key, controller_epoch, heartbeat.broker_epoch, log.leader_epoch);
+            let report = (
+                key,
+                controller_epoch,
+                NodeId(heartbeat.broker_id),
+                heartbeat.broker_epoch,
+                log.leader_epoch,
+            );
             self.reported.entry(report).or_insert(now);
         }
     }
@@ -46,32 +58,54 @@ impl Recoveries {
             // A report that arrives during the commit comes too late.
             let age = |broker: &NodeId| {
                 let epoch = delta.image().brokers().get(*broker)?.epoch;
-                let since = self.reported.get(&(key, controller_epoch, epoch, old.leader_epoch))?;
+                let since = self.reported.get(&(
+                    key,
+                    controller_epoch,
+                    *broker,
+                    epoch,
+                    old.leader_epoch,
+                ))?;
                 Some(now - since).filter(|age| *age > crate::quorum::ONE_ROUND)
             };
 
             let has_waited = old.last_known_elr().first().and_then(age) >= Some(WAIT_US);
             if has_waited && old.replicas.iter().any(|broker| age(broker).is_none()) {
-                self.timed_out.insert((key, new.leader_epoch));
+                self.timed_out.insert(key, new.leader);
             }
         }
     }
 }
 
 impl World {
+    /// Whether a reverted segment has brought back records that a newer epoch had replaced.
+    fn has_reverted_records(&mut self, b: usize, key: Key, slot: &Slot, seen: Seen) -> bool {
+        let from = self.bad_disk.reverted_unseen.get(&key).filter(|_| self.has_bad_disk(b));
+        let Some(from) = from.map(|from| seen.start.max(*from)) else { return false };
+
+        let content = self.content(b, slot, from.min(seen.end), seen.end);
+        let committed = self.oracle.committed.get(&key).map_or(&[][..], Vec::as_slice);
+        content
+            .iter()
+            .any(|(at, rec)| committed.get(*at as usize).is_some_and(|c| c.epoch > rec.epoch))
+    }
+
     pub fn check_new_leader(&mut self, b: usize, key: Key, slot: &Slot, seen: Seen) {
-        let truth = self.quorum.image().topics().partition(key.0, key.1);
+        let image = self.quorum.image().clone();
+        let truth = image.topics().partition(key.0, key.1);
         let id = self.brokers[b].id;
         // One that was deposed and does not know it will hear of it; what it does until then is
         // looked at elsewhere.
         if truth.is_none_or(|p| p.leader != Some(id) || p.leader_epoch != seen.epoch) {
             return;
         }
+        let has_timed_out = self.oracle.recoveries.timed_out.remove(&key) == Some(Some(id));
         let committed = self.oracle.committed_end(key);
         let acked = self.oracle.acked.get(&key);
         let acked_end = acked.and_then(|a| a.last_key_value()).map_or(0, |(o, _)| o + 1);
+        if self.has_reverted_records(b, key, slot, seen) {
+            return self.excuse("a segment was reverted before its epoch was recorded");
+        }
         if seen.end < committed.max(acked_end) {
-            let has_timed_out = self.oracle.recoveries.timed_out.contains(&(key, seen.epoch));
             if has_timed_out
                 && truth.is_some_and(|p| {
                     p.replicas.iter().any(|n| self.has_bad_disk(self.index_of(*n)))

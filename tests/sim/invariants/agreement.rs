@@ -54,6 +54,12 @@ impl World {
             self.check_gap(key, next, to, &format!("broker {b}"));
             next = to;
         }
+        if self.has_bad_disk(b)
+            && self.bad_disk.reverted_unseen.get(&key).is_some_and(|end| *end < next)
+            && next == self.oracle.committed_end(key)
+        {
+            self.bad_disk.reverted_unseen.remove(&key);
+        }
         if let Some(seen) = self.brokers[b].life.as_mut().and_then(|l| l.seen.get_mut(&key)) {
             seen.compared = next;
         }

@@ -11,18 +11,15 @@ impl World {
     pub fn check_enough(&mut self, b: usize, key: Key, last: Offset) {
         let image = self.quorum.image().clone();
         let Some(p) = image.topics().partition(key.0, key.1) else { return };
-        let needed = self.plan.min_isr.min(p.replicas.len());
+        // A reassignment raises the replication factor only when it ends.
+        let needed = self.plan.min_isr.min(p.replicas.len() - p.adding().len());
         let reach: Vec<_> = p.replicas.iter().map(|r| self.reach(self.index_of(*r), key)).collect();
         // What was committed once and a machine has lost since, within the bargain, may be
         // acknowledged again to who asks again.
         let was_committed = last < self.oracle.committed_end(key);
         let was_there = !self.plan.durable && was_committed;
         let frail = |n: &NodeId| self.brokers[self.index_of(*n)].frail;
-        // A broker that has not yet applied an undelete has its copy under another name.
-        let is_shelved = |n: &NodeId| {
-            let life = self.brokers[self.index_of(*n)].life.as_ref();
-            life.is_some_and(|life| life.table.shelf_of(key).is_some())
-        };
+        let is_shelved = |n: &NodeId| self.is_shelved(self.index_of(*n), key);
         let has = |(n, r): &(&NodeId, &Option<Offset>)| {
             r.is_none_or(|end| end > last)
                 || was_there && frail(n)

@@ -1,6 +1,8 @@
 //! `isr-has-it`: when a leader that is the leader indeed raises its high watermark, every member of
 //! the committed ISR has everything below it; in the durable mode on disk.
 
+use vltava_app::base::Now;
+
 use crate::{oracle::Sight, world::World};
 
 const ID: &str = "isr-has-it";
@@ -21,6 +23,12 @@ impl World {
             // What a power cut took from the page cache is not promised; who lost it is on its way
             // out of the ISR.
             if self.brokers[other].frail && !self.plan.durable {
+                continue;
+            }
+            // Only records from before the undelete can be in that copy.
+            let last_epoch =
+                || sight.slot.lock().log.epoch_at(now.high_watermark - 1, Now::default());
+            if self.is_shelved(other, key) && last_epoch().is_ok_and(|last| last < Some(epoch)) {
                 continue;
             }
             let Some(reach) = self.reach(other, key) else { continue };

@@ -506,8 +506,13 @@ impl ReplicaTable {
         // From here on the old one is but in the way; the next start would remove it, too.
         let unique = self.entropy.uuid();
         let old = &self.dirs()[from].log_dir;
-        if let Err(e) =
-            old.delete_log(&id, Reason::MovedToDirectory(proof), unique, now.mono.after_ms(delay))
+        if !slot.has_successor_in(old)
+            && let Err(e) = old.delete_log(
+                &id,
+                Reason::MovedToDirectory(proof),
+                unique,
+                now.mono.after_ms(delay),
+            )
         {
             tracing::error!(partition = %id, "Failed to delete the replica that was moved: {e}");
         }

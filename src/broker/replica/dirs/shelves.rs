@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     base::{TopicPartition, Uuid},
-    log::{ShelfMarks, gate::Reason},
+    log::{ShelfMarks, detach, gate::Reason},
     metadata::{Delta, Image},
     replica::{
         close_driver::close_logs,
@@ -56,7 +56,7 @@ impl ReplicaTable {
                 let closed = close_logs(&log_dir, &slots, now);
                 let logs = slots.iter().zip(closed).map(|(slot, closed)| {
                     let mut partition = slot.lock();
-                    partition.log.close_files();
+                    detach(&mut partition.log);
                     let marks = ShelfMarks {
                         log_start: partition.log.log_start_offset(),
                         high_watermark: partition.high_watermark(),

@@ -20,10 +20,12 @@ use tokio::{
 };
 
 use super::{
+    backoff,
     end::End,
     fetch_driver::{Address, Command, FetchTerms},
     frames::{AskedBounds, Asker, Bound, bounds_request, fetch_request, fetched, listed_offsets},
     plan::{Answer, Ask, FetchPlan, Key},
+    silence::Silence,
     supervisor_driver::{cancel_bounds, checkpoint, load_logs},
     versions_driver::{self, Versions},
 };
@@ -48,8 +50,6 @@ use crate::{
     },
 };
 
-/// The first pause after a failure; each further one is twice as long.
-const FIRST_PAUSE: Duration = Duration::from_millis(10);
 /// How long a partition on a stalled directory is left out.
 const STALL_PAUSE: Duration = Duration::from_millis(500);
 /// The same for a log that could not be loaded, as on a full disk. An attempt may scan a segment.
@@ -92,6 +92,7 @@ pub(super) struct Fetcher {
     refusals: BTreeMap<Key, u32>,
     /// How often in a row the connection failed.
     failures: u32,
+    silence: Option<Silence>,
 }
 
 impl Fetcher {
@@ -125,6 +126,7 @@ impl Fetcher {
             checkpoint: BTreeSet::new(),
             refusals: BTreeMap::new(),
             failures: 0,
+            silence: None,
         }
     }
 
@@ -164,7 +166,7 @@ impl Fetcher {
                 self.obey().await?;
                 continue;
             };
-            let pause = self.pause();
+            let pause = backoff::before_connecting(self.failures, self.terms.backoff);
             let config = self.terms.peer_config();
             let from_source = self.terms.from_source;
             let mut attempt = pin!(async {
@@ -243,6 +245,7 @@ impl Fetcher {
                 return end;
             }
             let delay = self.plan.next_deadline().map(|at| at.since(self.table.clock.now().mono));
+            let patience = Silence::begins_after(&self.terms).filter(|_| self.silence.is_none());
             tokio::select! {
                 frame = peer.receive(), if peer.in_flight() > 0 => {
                     let heard = frame.map_err(End::from).and_then(|f| self.hear(&f));
@@ -258,6 +261,9 @@ impl Fetcher {
                 // Only a new session tells the leader of partitions that are idle, too.
                 Ok(()) = epoch.changed() => return End::Moved,
                 Some(()) = OptionFuture::from(delay.map(sleep)) => {}
+                Some(()) = OptionFuture::from(patience.map(sleep)), if peer.in_flight() > 0 => {
+                    self.silence = Some(Silence::of(&self.table.brokers, self.leader));
+                }
             }
         }
     }
@@ -404,7 +410,7 @@ impl Fetcher {
                 return Ok(());
             }
             Answer::Refused(code) => return Err(End::Refused(code)),
-            Answer::Taken => {}
+            Answer::Taken => self.silence = None,
         }
         if std::mem::take(&mut self.failures) > 0 {
             tracing::info!(leader = %self.leader, "Replica fetcher resumed");
@@ -508,7 +514,8 @@ impl Fetcher {
                 | ErrorCode::OffsetMovedToTieredStorage
                 | ErrorCode::UnknownTopicOrPartition
         );
-        let pause = if soon { growing(*refusals, self.terms.backoff) } else { self.terms.backoff };
+        let pause =
+            if soon { backoff::after(*refusals, self.terms.backoff) } else { self.terms.backoff };
         *refusals = refusals.saturating_add(1);
         let leader = self.leader;
         if soon {
@@ -581,18 +588,6 @@ impl Fetcher {
             tracing::debug!(%leader, "Error in replica fetcher: {end}");
         }
         self.failures = self.failures.saturating_add(1);
+        self.silence = self.terms.from_source.then(|| Silence::of(&self.table.brokers, leader));
     }
-
-    /// How long to wait before the next attempt to connect.
-    fn pause(&self) -> Duration {
-        match self.failures.checked_sub(1) {
-            None => Duration::ZERO,
-            Some(n) => growing(n, self.terms.backoff),
-        }
-    }
-}
-
-/// The pause after the failure that `n` others came before.
-fn growing(n: u32, max: Duration) -> Duration {
-    FIRST_PAUSE.saturating_mul(1_u32.checked_shl(n.min(16)).unwrap_or(1)).min(max)
 }

@@ -11,10 +11,12 @@
 //!    proposed members (KIP-497). `replica/isr_driver` sends changes as one AlterPartition.
 //! 4. `replica/partition/follow` appends, truncates by epoch, or backs off.
 
+mod backoff;
 mod end;
 pub mod fetch_driver;
 mod fetcher_driver;
 pub mod frames;
 pub mod plan;
+mod silence;
 mod supervisor_driver;
 mod versions_driver;

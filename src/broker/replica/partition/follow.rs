@@ -64,6 +64,11 @@ impl Partition {
         }
     }
 
+    /// The broker that it fetches from, which for a mirror's leader is one of the source.
+    pub(in crate::replica) fn source(&self) -> Option<NodeId> {
+        self.follower()?.leader()
+    }
+
     /// How far the leader's high watermark is ahead of this log, in records; `None` before it said.
     #[must_use]
     pub fn lag(&self) -> Option<i64> {
@@ -214,11 +219,12 @@ impl Partition {
             return Ok(Followed::Moved { bytes: 0 });
         }
         if let Some((header, _)) = first
-            && self.log.is_empty()
             && straddles
+            && (self.log.is_empty() || before <= answer.log_start)
         {
-            // Records were deleted out of the middle of the leader's first batch.
-            let log_start = self.log.log_start_offset();
+            // Records were deleted out of the middle of the leader's first batch. This log's records
+            // at these offsets are deleted too, and may be those of another leader.
+            let log_start = self.fetch_offset();
             self.start_anew(
                 header.base_offset,
                 Some(log_start),

@@ -429,6 +429,7 @@ impl Partition {
             may_wait: read.may_wait,
         };
         if self.is_remote(read.fetch_offset) {
+            self.grant_follower_time(now.mono);
             return Err(ErrorCode::OffsetMovedToTieredStorage.into());
         }
         let mut served = self.serve(reading, read.last_fetched_epoch, cursor, now)?;

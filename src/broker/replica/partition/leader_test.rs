@@ -207,6 +207,19 @@ fn who_fetched_before_it_was_registered_joins_no_isr() {
 }
 
 #[test]
+fn a_replica_that_may_have_been_removed_and_assigned_back_fetches_before_it_joins() {
+    let all = brokers(&[(1, 10), (2, 20), (3, 30)]);
+    let mut leader = Leader::new(ME, &registered(&[1, 2, 3], 5), 100, at(0));
+    fetch(&mut leader, 3, 100, 100, 1);
+
+    leader.update(&registered(&[1, 2], 6), 100, at(2));
+    assert_eq!(leader.propose(2, &when(&all, 100, 100, 2)), None);
+
+    fetch(&mut leader, 3, 100, 100, 3);
+    assert_eq!(isr(leader.propose(2, &when(&all, 100, 100, 3)).as_ref()).len(), 3);
+}
+
+#[test]
 fn the_replicas_of_a_cancelled_reassignment_do_not_raise_min_insync_replicas() {
     let mut p = registered(&[1], 5);
     let adding = ids(&[2, 3]);

@@ -47,6 +47,8 @@ pub(super) struct LocalCopy {
     /// A read-back has failed since the last survey began.
     has_failed: bool,
     move_check: Option<MoveCheck>,
+    /// When a follower was last granted time to start at the local log start offset.
+    follower_sent_at: Option<Mono>,
 }
 
 /// What the driver is to read back.
@@ -91,6 +93,23 @@ impl Partition {
         &mut self.tiered.get_or_insert_default().local_copy
     }
 
+    /// A follower was sent to the local log start offset, and needs several syncs before it fetches
+    /// there. It gets `replica.lag.time.max.ms` for that, but retention runs at least half the time.
+    pub(super) fn grant_follower_time(&mut self, now: Mono) {
+        let period = 2 * self.settings.lag_max;
+        let sent_at = &mut self.local_copy().follower_sent_at;
+        if sent_at.is_none_or(|at| now.since(at) >= period) {
+            *sent_at = Some(now);
+        }
+    }
+
+    fn waits_for_follower(&self, now: Mono) -> bool {
+        let sent_at = self.tiered.as_ref().and_then(|tiered| tiered.local_copy.follower_sent_at);
+        sent_at.is_some_and(|at| now.since(at) < self.settings.lag_max)
+            && self.leader().is_some_and(|leader| leader.isr().len() <= leader.remotes().len())
+            && !self.log.dir().is_full()
+    }
+
     /// The oldest local segment, if it is uploaded and beyond the local retention. The log's own plan
     /// has the last word.
     fn first_expired(&mut self, now: Now) -> Result<Option<Range<Offset>>, LogError> {
@@ -98,6 +117,9 @@ impl Partition {
         let start = self.log.log_start_offset();
         let uploaded = self.head().filter(|head| head.is_settled()).map_or(0, |head| head.end());
         let limit = uploaded.min(self.high_watermark).min(self.pinned_from(now.mono));
+        if self.waits_for_follower(now.mono) {
+            return Ok(None);
+        }
         if limit <= start || config.tier.is_none() || self.awaits_tier() || self.log.is_cleaning() {
             return Ok(None);
         }

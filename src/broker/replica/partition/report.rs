@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::Partition;
 use crate::{
     base::{Now, Offset, Uuid},
-    log::{LogDir, LogError},
+    log::{LogDir, LogError, integrity::deleted_epoch},
     pb::controller as pb,
     replica::{
         succession::Cause,
@@ -53,6 +53,7 @@ impl Partition {
             intact_end,
             log_end: self.log.log_end_offset().max(self.log.log_start_offset()),
             high_watermark: self.high_watermark,
+            deleted_epoch: deleted_epoch(&self.log),
             leader_is_short: self.report_reason == Some(ReportReason::ShortLeader),
         })
     }

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    base::{Mono, Mutant, NodeId, Offset, mutant},
+    base::{Mono, Mutant, NodeId, Offset, Uuid, mutant},
     controller::core::Settings,
     metadata::Image,
 };
@@ -50,11 +50,19 @@ pub(in crate::controller) struct Sessions {
     grace_until: Mono,
     /// All brokers fell silent together, and none has been heard since.
     is_in_doubt: bool,
+    /// Mirror topics that were deleted, and the metadata offset at which that is committed.
+    removed_copies: BTreeMap<Uuid, Offset>,
 }
 
 impl Sessions {
     const fn new(timeout_ms: i64) -> Self {
-        Self { timeout_ms, by_broker: BTreeMap::new(), grace_until: Mono(0), is_in_doubt: false }
+        Self {
+            timeout_ms,
+            by_broker: BTreeMap::new(),
+            grace_until: Mono(0),
+            is_in_doubt: false,
+            removed_copies: BTreeMap::new(),
+        }
     }
 
     /// Every unfenced broker of `image` counts as just heard of. The broker in this very process
@@ -241,10 +249,26 @@ impl Sessions {
         let Some(until) = self.by_broker.get(&broker).and_then(|s| s.shutdown_offset) else {
             return false;
         };
+        until <= self.applied_by_all(image)
+    }
+
+    fn applied_by_all(&self, image: &Image) -> Offset {
         let active = image.brokers().iter().filter(|b| b.is_active());
-        active
-            .map(|b| self.by_broker.get(&b.id).map_or(-1, |s| s.metadata_offset))
-            .all(|offset| until <= offset)
+        let applied = active.map(|b| self.by_broker.get(&b.id).map_or(-1, |s| s.metadata_offset));
+        applied.min().unwrap_or(Offset::MAX)
+    }
+
+    /// The mirror topic `id` is deleted in the entry after `image`.
+    pub(in crate::controller) fn copy_removed(&mut self, id: Uuid, image: &Image) {
+        let applied = self.applied_by_all(image);
+        self.removed_copies.retain(|_, offset| applied < *offset);
+        self.removed_copies.insert(id, image.position.offset + 1);
+    }
+
+    /// Whether an active broker may still have the deleted mirror topic `id`. If it applied the
+    /// deletion together with a new topic of that id, it would see no change and keep the old logs.
+    pub(in crate::controller) fn may_have_copy(&self, id: Uuid, image: &Image) -> bool {
+        self.removed_copies.get(&id).is_some_and(|offset| self.applied_by_all(image) < *offset)
     }
 }
 

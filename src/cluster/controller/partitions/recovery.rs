@@ -6,8 +6,9 @@
 //! one of its brokers would stay down. But time alone never elects a log that is known to lack
 //! records: that takes the missing replicas, or an unclean election.
 //!
-//! A log is known to lack records if it ends below a reported high watermark, or if its broker has
-//! no records at all while no majority of the replicas has reported.
+//! A log is known to lack records if it ends below a reported high watermark or below a tail that the
+//! last leader has lost, or if its broker has no records at all while no majority of the replicas has
+//! reported.
 
 use std::cmp::Reverse;
 
@@ -62,10 +63,15 @@ fn rank_logs(
 ) -> Vec<(NodeId, Rank)> {
     let all = || logs.iter().map(|(_, log)| *log);
     let committed = committed_end(p, logs);
+    // An unclean election may have chosen records of an older epoch.
+    let deleted_epoch =
+        |log: &LogPosition| log.deleted_epoch.filter(|e| Some(*e) >= p.unclean_epoch());
     let rank = |log: &LogPosition| {
-        // A log whose records all expired has no epoch: it is compared by its end alone.
+        // A log whose records all expired knows at most a lower bound of its epoch. All that it had
+        // was committed, so no shorter log is better.
         let shorter = all().filter(|other| other.intact_end <= log.intact_end);
-        let epoch = last_epoch(log).or_else(|| shorter.filter_map(last_epoch).max());
+        let shorter = shorter.filter_map(|other| last_epoch(other).or(deleted_epoch(other)));
+        let epoch = last_epoch(log).or_else(|| shorter.max());
         Rank {
             covers_committed: log.log_end >= committed,
             agrees_with_last_leader: !last_leader.is_some_and(|base| branches_off(log, base)),
@@ -151,7 +157,10 @@ impl Turn<'_> {
         // A broker without any record has probably lost its disk, unless a majority is as empty.
         let has_records = self.report_of(winner).is_some_and(|report| report.has_records);
         let has_lost_disk = !has_records && logs.len() * 2 <= p.replicas.len();
-        let is_short = has_lost_disk || best.intact_end < committed_end(p, &logs);
+        let lost_tail =
+            last_log.map(|log| &log.position).filter(|log| log.intact_end < log.log_end);
+        let known_end = committed_end(p, &logs).max(lost_tail.map_or(0, |log| log.log_end));
+        let is_short = has_lost_disk || best.intact_end < known_end;
 
         let wait = self.recovery_wait_ms();
         let timed_out = last_log.is_some_and(|log| log.since.after_ms(wait) <= self.now.mono);

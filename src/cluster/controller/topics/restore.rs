@@ -17,7 +17,7 @@ use crate::{
     },
     metadata::{
         Record,
-        backup::{BackupRecord, Backups, Restore, Stage, State},
+        backup::{BackupRecord, Backups, Restore, Stage, State, first_state},
         features::RECORDS_VERSION_POINTS,
         tiers::TierRecord,
     },
@@ -72,9 +72,7 @@ impl Turn<'_> {
             return Err(invalid("The cluster has a backup already: run `vltava backup enable`."));
         }
 
-        let stage = if has_old_backup { state::Stage::Starting } else { state::Stage::Active };
-        let state = State { stage: stage.into(), timeline: 0 };
-        let mut records = vec![BackupRecord::State(state).into()];
+        let mut records = vec![BackupRecord::State(first_state(self.image().tiers())).into()];
         if self.image().tiers().owner().is_none() {
             records.push(TierRecord::Owner(self.draw_topic_id().to_string().into()).into());
         }

@@ -38,6 +38,9 @@ impl Turn<'_> {
         super::protected::forbid(&configs, "delete it")?;
         self.check_deletion_policy(&topic.name)?;
         // A mirror creates its topics again, under the same ids.
+        if configs.contains_key(ORIGIN) {
+            self.sessions.copy_removed(id, self.draft.image());
+        }
         if keep_ms == 0 || INTERNAL_TOPICS.contains(&&*topic.name) || configs.contains_key(ORIGIN) {
             self.draft.push(Record::RemoveTopic { id });
             return Ok(());
@@ -106,6 +109,9 @@ impl Turn<'_> {
         }
         let factors: Vec<_> = states.iter().map(|state| state.replicas.len()).collect();
         self.replace_unregistered(id, &mut states)?;
+        for (partition, state) in (0..).zip(&mut states) {
+            self.keep_eligible(&kept, partition, state);
+        }
         let counts = states.iter().map(|state| state.replicas.len()).zip(factors).enumerate();
         let short: Vec<_> = counts.filter(|(_, (count, factor))| count < factor).collect();
         let warning = short.first().map(|(partition, (count, factor))| {
@@ -166,6 +172,34 @@ impl Turn<'_> {
             ..Exceptional::default()
         });
         Some(state)
+    }
+
+    /// Below `min.insync.replicas`, the other complete replicas stay eligible: the leader may have lost
+    /// power, which the controller learns only when it registers again.
+    fn keep_eligible(&self, kept: &Retained, partition: i32, state: &mut PartitionRegistration) {
+        let Some(old) = usize::try_from(partition).ok().and_then(|at| kept.partitions.get(at))
+        else {
+            return;
+        };
+        let configured = kept.topic.configs.get("min.insync.replicas");
+        let configured = configured.and_then(|value| value.trim().parse().ok());
+        // The topic has no configs of its own in the image yet, so this is the cluster's default.
+        let min_isr = configured.unwrap_or_else(|| self.min_isr("", usize::MAX));
+        let is_below = state.isr.len() < min_isr.min(state.replicas.len());
+        if !is_below || state.leader.is_none() || !self.image().elr_enabled() {
+            return;
+        }
+
+        let emptied = self.emptied_replicas((kept.topic.id, partition), old, kept.topic.deleted_ms);
+        let is_eligible = |id: &NodeId| {
+            state.has_replica(*id)
+                && !state.isr.contains(id)
+                && !emptied.contains(id)
+                && self.image().brokers().get(*id).is_some()
+        };
+        let elr = old.isr.iter().chain(old.elr()).copied().filter(is_eligible).collect();
+        let rest = state.exceptional.as_deref().cloned().unwrap_or_default();
+        state.set_exceptional(Exceptional { elr, ..rest });
     }
 
     /// `broker` has restarted uncleanly, perhaps before it had synced the logs of a deleted topic.

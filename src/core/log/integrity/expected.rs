@@ -52,7 +52,8 @@ pub struct Expected {
     pub writes_survived: bool,
     /// No batch can have a higher leader epoch.
     pub epoch_max: Option<LeaderEpoch>,
-    /// The epoch of the last acknowledged record, and where it begins.
+    /// The epoch of the last acknowledged record, and where it begins: at `acknowledged` if that
+    /// record is deleted.
     pub last_epoch: Option<(LeaderEpoch, Offset)>,
     /// Apache Kafka may have used the directory since, and it does not update summaries.
     pub foreign: bool,
@@ -108,6 +109,10 @@ impl Log {
             let expected = &self.integrity.expected;
             (acknowledged, last_epoch) = (expected.acknowledged, expected.last_epoch);
         }
+        // As in Kafka's epoch file, the epoch of deleted records begins at the log start offset.
+        if acknowledged == self.log_start {
+            last_epoch = deleted_epoch(self).map(|epoch| (epoch, acknowledged));
+        }
 
         self.integrity.recorded_end = acknowledged;
         Some(ManifestEntry {
@@ -119,13 +124,11 @@ impl Log {
             last_epoch,
             outline: match self.presence {
                 Presence::Deferred => self.integrity.outline,
-                Presence::Absent | Presence::Loaded => Outline::of(&self.segments, acknowledged),
+                _ => Outline::of(&self.segments, acknowledged),
             },
             summarized: match self.presence {
                 Presence::Deferred => self.integrity.expected.summarized,
-                Presence::Absent | Presence::Loaded => {
-                    self.segments.iter().all(|s| s.txn_sum.is_some())
-                }
+                _ => self.segments.iter().all(|s| s.txn_sum.is_some()),
             },
             compact: self.config.compact,
             preallocate: self.config.preallocate,
@@ -237,9 +240,8 @@ impl Manifest {
         Some(Self { logs, valid: true, writes_survived, is_copy: false })
     }
 
-    pub(super) fn text(dir: &LogDir, logs: &[(TopicPartition, ManifestEntry)]) -> String {
-        let cache_id = dir.fs().cache_id(dir.path()).unwrap_or_default();
-        let mut body = format!("{cache_id}{}\n", label(dir));
+    pub(super) fn text(first_line: &str, logs: &[(TopicPartition, ManifestEntry)]) -> String {
+        let mut body = format!("{first_line}\n");
         for (TopicPartition { topic, partition }, entry) in logs {
             let ManifestEntry {
                 topic_id,
@@ -359,6 +361,13 @@ impl Manifest {
         };
         (LogInit { tp: tp.clone(), topic_id, config, log_start, first_dirty, recovery }, expected)
     }
+}
+
+/// A leader epoch that the committed records had reached at the log start offset.
+#[must_use]
+pub fn deleted_epoch(log: &Log) -> Option<LeaderEpoch> {
+    let (epoch, offset) = log.integrity.committed_epoch?;
+    (offset <= log.log_start).then_some(epoch)
 }
 
 /// What `manifest` knows of the segments of `tp` in the topic with this id.

@@ -78,6 +78,24 @@ fn a_replica_leaves_the_manifest_of_a_full_disk() {
 }
 
 #[test]
+fn a_replica_that_leaves_before_recovery_does_not_hide_a_power_cut() {
+    let (fs, log) = replica();
+    let mut log = log.into_inner();
+    let (moved, kept) = (TopicPartition::new("t", 0), TopicPartition::new("t", 1));
+    let entry = log.manifest_entry(log.end).unwrap();
+    fs.set_cache_id(1);
+    Manifest::write(&log.dir, &[(moved.clone(), entry), (kept.clone(), entry)], true).unwrap();
+
+    fs.set_cache_id(2);
+    Manifest::forget(&log.dir, &BTreeSet::from([moved])).unwrap();
+
+    let state = DirState::default();
+    let manifest = Manifest::read(&log.dir, &state).unwrap();
+    let (_, expected) = manifest.plan(&state, &kept, Some(TOPIC_ID), None, small().into());
+    assert!(!expected.writes_survived && expected.acknowledged == log.end);
+}
+
+#[test]
 fn a_read_finds_a_deleted_segment_although_its_file_cannot_be_created() {
     let (_, good) = replica();
     for is_whole_directory in [true, false] {

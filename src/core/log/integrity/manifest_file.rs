@@ -84,12 +84,15 @@ impl Manifest {
     ) -> Result<(), LogError> {
         dir.check()?;
         let _turn = blocking::lock(&dir.manifest_turn);
-        let text = Self::text(dir, logs);
+        let cache_id = dir.fs().cache_id(dir.path()).unwrap_or_default();
+        Self::store(dir, &Self::text(&(cache_id + label(dir)), logs), durable)
+    }
 
+    fn store(dir: &LogDir, text: &str, durable: bool) -> Result<(), LogError> {
         // Comparing with the files keeps an idle directory idle, and replaces corrupt ones.
-        let is_current = |name| read_text(dir, name).map(|old| old.as_ref() == Some(&text));
+        let is_current = |name| read_text(dir, name).map(|old| old.as_deref() == Some(text));
         if !is_current(MANIFEST)? {
-            replace(dir, &text, false)?;
+            replace(dir, text, false)?;
         }
         if !durable {
             return Ok(());
@@ -98,15 +101,13 @@ impl Manifest {
         // Both sync the directory, so that the older manifest cannot come back.
         match is_current(SYNCED)? {
             true => dir.sync_dir(dir.path()),
-            false => dir.write_atomic(&dir.path().join(SYNCED), &text),
+            false => dir.write_atomic(&dir.path().join(SYNCED), text),
         }
     }
 
     /// Replaces the manifest by a shorter one, which needs no free space. A crash can leave a mix of
     /// both, which fails its checksum and so expects nothing.
-    fn overwrite(dir: &LogDir, logs: &[(TopicPartition, ManifestEntry)]) -> Result<(), LogError> {
-        let _turn = blocking::lock(&dir.manifest_turn);
-        let text = Self::text(dir, logs);
+    fn overwrite(dir: &LogDir, text: &str) -> Result<(), LogError> {
         remove(dir, SYNCED)?;
         dir.sync_dir(dir.path())?;
 
@@ -154,19 +155,24 @@ impl Manifest {
         Ok(Self::split(dir)?.is_some_and(|(first, _)| first == cache_id + HELD))
     }
 
-    /// Durably removes `logs` from the manifest of `dir`.
+    /// Durably removes `logs` from the manifest of `dir`. What it says of the others stays, so this may
+    /// precede their recovery.
     ///
     /// # Errors
     /// `Full`, `Io`, `Offline`.
     pub fn forget(dir: &LogDir, logs: &BTreeSet<TopicPartition>) -> Result<(), LogError> {
         dir.check()?;
+        let _turn = blocking::lock(&dir.manifest_turn);
         let (Stored::Latest(manifest) | Stored::Synced(manifest)) = Self::stored(dir)? else {
             return Ok(());
         };
+
         let kept: Vec<_> = manifest.logs.into_iter().filter(|(tp, _)| !logs.contains(tp)).collect();
-        match Self::write(dir, &kept, true) {
+        let (first_line, _) = Self::split(dir)?.unwrap_or_default();
+        let text = Self::text(&first_line, &kept);
+        match Self::store(dir, &text, true) {
             // Replicas are moved away because their disk is full.
-            Err(LogError::Full(_)) => Self::overwrite(dir, &kept),
+            Err(LogError::Full(_)) => Self::overwrite(dir, &text),
             done => done,
         }
     }

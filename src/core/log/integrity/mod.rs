@@ -63,7 +63,7 @@ pub(super) mod state;
 
 #[doc(hidden)]
 pub use copy::{Accepted, Elsewhere, accept_offline, skip_gaps};
-pub use expected::{Expected, MANIFEST, Manifest, ManifestEntry, outline};
+pub use expected::{Expected, MANIFEST, Manifest, ManifestEntry, deleted_epoch, outline};
 pub use offline::scrub_offline;
 pub use outline::Outline;
 pub use peer::{PeerRead, Peers, digest, read_for_peer};

@@ -187,6 +187,6 @@ fn the_sample_of_format_14_is_read_and_written() {
     let entry = log.manifest_entry(log.end).unwrap();
 
     assert_eq!(Manifest::parse(SAMPLE, None).unwrap().logs[&log.tp], entry);
-    let written = Manifest::text(&log.dir, &[(log.tp.clone(), entry)]);
+    let written = Manifest::text("", &[(log.tp.clone(), entry)]);
     assert_eq!(written.lines().last(), SAMPLE.lines().last());
 }

@@ -4,7 +4,7 @@ use std::{ops::Range, path::PathBuf};
 
 use super::{corrupt::CorruptRange, expected::Expected, outline::Outline};
 use crate::{
-    base::{Now, Offset, Uuid, ports::OpenMode},
+    base::{LeaderEpoch, Now, Offset, Uuid, ports::OpenMode},
     log::{
         Log, LogError, Recovery,
         error::is_missing,
@@ -34,6 +34,8 @@ pub(in crate::log) struct Integrity {
     pub(in crate::log) recorded_end: Offset,
     /// The log was truncated below that.
     pub(in crate::log) checkpoint_due: bool,
+    /// The committed records had reached this epoch at this offset. It outlasts their deletion.
+    pub(in crate::log) committed_epoch: Option<(LeaderEpoch, Offset)>,
     /// Changes when files are replaced, truncated or closed, which voids a scrub's findings.
     pub(in crate::log) generation: u64,
     pub(in crate::log) holds_tombstones: bool,
@@ -44,6 +46,7 @@ impl Integrity {
     pub(in crate::log) fn truncated(&mut self, end: Offset) {
         self.generation += 1;
         self.checkpoint_due |= end < self.recorded_end;
+        self.committed_epoch.take_if(|(_, offset)| end <= *offset);
     }
 }
 

@@ -275,6 +275,7 @@ impl Log {
         if work.is_aborted() {
             return Ok(None);
         }
+        Home::of(&self.dir, &self.tp).restore_folder()?;
         let path = self.path_with(base, suffix, names::CLEANED);
         let file = self.dir.fs().open(&path, OpenMode::Truncate);
         file.map(Some).map_err(|e| self.fault("creating", &path, e))
@@ -282,6 +283,9 @@ impl Log {
 
     /// Removes what a cleaning that did not come to its end left.
     pub(in crate::log) fn discard_cleaned(&mut self, base: Offset) -> Result<(), LogError> {
+        if !self.is_on_disk() {
+            return Ok(());
+        }
         for suffix in SUFFIXES {
             let path = self.path_with(base, suffix, names::CLEANED);
             self.dir.fs().remove_file(&path).map_err(|e| self.fault("removing", &path, e))?;

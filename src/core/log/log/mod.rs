@@ -8,6 +8,7 @@
 pub(super) mod append;
 pub(super) mod clean;
 pub(super) mod close;
+pub(super) mod detach;
 pub(super) mod flush;
 mod home;
 mod journaled;
@@ -85,6 +86,8 @@ pub(super) enum Presence {
     Deferred,
     /// In `segments`, `epochs` and `producers`.
     Loaded,
+    /// The directory was renamed, and its name may belong to another log by now.
+    Detached,
 }
 
 /// One partition's log.
@@ -211,6 +214,9 @@ impl Log {
         log.end = init.log_start;
         log.integrity.expected = expected;
         log.integrity.outline = outline;
+        log.integrity.committed_epoch = expected.last_epoch;
+        // The epoch of deleted records says nothing of later ones after an unclean election.
+        log.integrity.expected.last_epoch.take_if(|(_, start)| *start >= expected.acknowledged);
         log.integrity.recorded_end = expected.acknowledged;
         // Startup must not read such a log: loading it on first use keeps a start with many
         // partitions fast.
@@ -278,7 +284,7 @@ impl Log {
     /// Whether it has a directory: a log gets one with its first append.
     #[must_use]
     pub fn is_on_disk(&self) -> bool {
-        self.presence != Presence::Absent
+        matches!(self.presence, Presence::Deferred | Presence::Loaded)
     }
 
     /// Whether it holds no record that may be read.
@@ -292,7 +298,7 @@ impl Log {
     pub fn size(&self) -> u64 {
         match self.presence {
             Presence::Deferred => self.deferred_size,
-            Presence::Absent | Presence::Loaded => self.segments.iter().map(|s| s.size).sum(),
+            _ => self.segments.iter().map(|s| s.size).sum(),
         }
     }
 
@@ -311,7 +317,7 @@ impl Log {
     pub fn log_start_to_checkpoint(&self) -> Option<Offset> {
         let base = match self.presence {
             Presence::Deferred => 0,
-            Presence::Absent | Presence::Loaded => self.segments.first().map_or(0, |s| s.base),
+            _ => self.segments.first().map_or(0, |s| s.base),
         };
         (self.log_start > base).then_some(self.log_start)
     }
@@ -475,10 +481,11 @@ impl Log {
 
     /// Makes sure that the content is in memory.
     pub(super) fn load(&mut self, now: Now) -> Result<(), LogError> {
-        if self.presence != Presence::Deferred {
-            return Ok(());
+        match self.presence {
+            Presence::Absent | Presence::Loaded => return Ok(()),
+            Presence::Detached => return Err(self.detached()),
+            Presence::Deferred => self.dir.check()?,
         }
-        self.dir.check()?;
         match self.integrity.postponed {
             Some(recovery) => self.open_files(recovery, now)?,
             None => self.load_known(now)?,

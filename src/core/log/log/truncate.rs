@@ -107,6 +107,7 @@ impl Log {
         self.truncations = self.truncations.wrapping_add(1);
         self.end = offset;
         self.integrity.truncated(offset);
+        self.integrity.committed_epoch = None;
         self.log_start = log_start.unwrap_or(offset);
         self.flushed = offset;
         self.epochs.clear();
@@ -156,6 +157,9 @@ impl Log {
             self.mark_start(first.base, offset)?;
         }
         self.log_start = offset;
+        if let Some(epoch) = self.epochs.epoch_at(offset - 1) {
+            self.integrity.committed_epoch = Some((epoch, offset - 1));
+        }
         self.epochs.truncate_start(offset);
         let snapshot_end = self.producers.snapshot_end;
         self.producers.on_log_start(offset);

@@ -239,8 +239,9 @@ impl Producers {
         if h.is_control() {
             return Ok(None);
         }
+        let is_open = entry.is_some_and(|e| e.is_open(h.producer_epoch));
         if h.is_transactional()
-            && !entry.is_some_and(|e| e.is_open(h.producer_epoch))
+            && (!is_open || matches!(origin, Origin::Group(Some(_))))
             && asked.is_some_and(|a| !a.admits(producer_id, origin.guard()))
             && !mutant(Mutant::SkipVerification)
         {

@@ -2,6 +2,10 @@
 //! part 1, `VerificationStateEntry.java`, `VerificationGuard.java`). Kept from the question until
 //! the first append of the transaction, or until a marker ends it: a marker that comes between
 //! the coordinator's word and the append makes the word worthless. Pure, in memory only.
+//!
+//! Committed offsets have no sequences that would reveal a late request, so their guard is kept until
+//! the marker. Kafka lets a commit whose verification was slow into the next transaction, where it
+//! overwrites a newer offset.
 
 use std::{collections::BTreeMap, num::NonZeroU64};
 
@@ -51,6 +55,8 @@ pub(super) struct Waiting {
     /// The lowest sequence that waits: none above it may be appended before.
     pub(super) lowest_sequence: i32,
     epoch: i16,
+    /// Offsets have begun the transaction, and nobody needs to ask any more.
+    has_begun: bool,
 }
 
 /// All that wait in one log.
@@ -70,7 +76,7 @@ impl Verifications {
         bumps_epoch: bool,
         now_ms: i64,
     ) -> VerificationGuard {
-        if let Some(waiting) = self.by_producer.get_mut(&producer_id) {
+        if let Some(waiting) = self.by_producer.get_mut(&producer_id).filter(|w| !w.has_begun) {
             if epoch > waiting.epoch {
                 (waiting.epoch, waiting.lowest_sequence) = (epoch, sequence);
             } else if epoch == waiting.epoch {
@@ -87,7 +93,8 @@ impl Verifications {
         self.given = self.given.saturating_add(1);
         let guard = VerificationGuard(NonZeroU64::MIN.saturating_add(self.given));
         let lowest_sequence = sequence;
-        let waiting = Waiting { since_ms: now_ms, guard, bumps_epoch, lowest_sequence, epoch };
+        let (since_ms, has_begun) = (now_ms, false);
+        let waiting = Waiting { since_ms, guard, bumps_epoch, lowest_sequence, epoch, has_begun };
         self.by_producer.insert(producer_id, waiting);
         guard
     }
@@ -107,8 +114,14 @@ impl Verifications {
         if !h.is_transactional() || self.by_producer.is_empty() {
             return;
         }
-        let next = |w: &Waiting| w.bumps_epoch && h.is_control() && h.producer_epoch == w.epoch;
-        if !self.get(h.producer_id).is_some_and(next) {
+        let Some(waiting) = self.by_producer.get_mut(&h.producer_id) else { return };
+        let stays = if h.is_control() {
+            waiting.bumps_epoch && !waiting.has_begun && h.producer_epoch == waiting.epoch
+        } else {
+            waiting.has_begun = true;
+            waiting.lowest_sequence < 0
+        };
+        if !stays {
             self.by_producer.remove(&h.producer_id);
         }
     }
@@ -151,6 +164,31 @@ mod tests {
         assert!(all.admits(7, Some(guard)));
         all.appended(&header(&Batch::marker(7, 2, true, 0)));
         assert!(!all.admits(7, Some(guard)));
+    }
+
+    #[test]
+    fn offsets_keep_their_guard_until_the_marker() {
+        use crate::log::{
+            LogError,
+            fixture::{append, at, new_log, sim, small},
+        };
+
+        let mut log = new_log(&sim(1), &small());
+        let ask = |log: &mut crate::log::Log| log.begin_verification((7, 0), -1, false, at(0));
+        let commit = |log: &mut crate::log::Log, guard| {
+            let batch = Batch::of(1, 1, 0).by(7, 0, 0).in_txn();
+            log.append_leader(&batch.bytes(), &header(&batch), 0, Origin::Group(guard), at(0))
+        };
+
+        let first = ask(&mut log).unwrap();
+        commit(&mut log, first).unwrap();
+        commit(&mut log, first).expect("a concurrent commit of the same transaction");
+        append(&mut log, &Batch::marker(7, 0, true, 0), 0).unwrap();
+
+        let second = ask(&mut log).unwrap();
+        commit(&mut log, second).unwrap();
+        assert!(matches!(commit(&mut log, first), Err(LogError::Unverified { .. })));
+        commit(&mut log, None).expect("the transaction is open");
     }
 
     #[test]

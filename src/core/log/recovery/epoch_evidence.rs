@@ -3,6 +3,7 @@
 //! A batch's CRC does not cover its epoch, and replicas compare epochs to find where their logs
 //! diverge. The manifest has a checksum, but only the last committed epoch. The epoch file has all
 //! epochs, but may itself be corrupt or stale, so it overrules only a batch that breaks the order.
+//! The partition's leader epoch in the metadata is an upper bound.
 
 use std::ops::Range;
 
@@ -38,6 +39,7 @@ impl EpochEvidence {
         let refuted = || {
             self.by_manifest(offset, found, following)
                 .or_else(|| self.by_file(offset, found, following))
+                .or_else(|| self.by_metadata(found, following))
         };
         let epoch = (found >= 0).then(refuted).flatten().unwrap_or(found);
 
@@ -85,6 +87,20 @@ impl EpochEvidence {
         let high = later.map_or(next, |(last, _)| next.min(last));
         let restores_order = (low..=high).contains(&filed) && !(low..=high).contains(&found);
         restores_order.then_some(filed)
+    }
+
+    /// For a segment's only batch, which has no neighbour to compare with.
+    fn by_metadata(
+        &self,
+        found: LeaderEpoch,
+        following: Option<LeaderEpoch>,
+    ) -> Option<LeaderEpoch> {
+        let is_alone = self.previous.is_none() && following.is_none();
+        let max = self.expected.epoch_max.filter(|max| is_alone && found > *max)?;
+
+        let unflipped = (0..LeaderEpoch::BITS - 1).map(|bit| found & !(1 << bit));
+        let mut possible = unflipped.filter(|epoch| *epoch <= max);
+        possible.next().filter(|_| possible.next().is_none())
     }
 }
 

@@ -51,7 +51,8 @@ impl Log {
         }
     }
 
-    /// Reads the epochs below an offset from the batches; those behind it are kept.
+    /// Reads the epochs below an offset from the batches. Those after the last such batch are kept:
+    /// compaction on the replica that served a repair may have removed all their records.
     pub(super) fn rebuild_epochs(&mut self, below: Offset) -> Result<(), LogError> {
         let home = Home::of(&self.dir, &self.tp);
         let known = self.epochs.take();
@@ -60,10 +61,13 @@ impl Log {
                 self.epochs.assign(epoch, start);
             }
         };
+        let mut batches_end = 0;
         for segment in self.segments.iter_mut().take_while(|s| s.base < below) {
             if segment.contents.complete {
-                let runs = segment.contents.epochs.iter().filter(|run| run.first < below);
-                runs.for_each(|run| assign(run.epoch, run.first));
+                for run in segment.contents.epochs.iter().filter(|run| run.first < below) {
+                    assign(run.epoch, run.first);
+                    batches_end = run.last + 1;
+                }
                 continue;
             }
             let mut walk = segment.walk(home, segment.base)?;
@@ -72,9 +76,11 @@ impl Log {
                 && h.base_offset < below
             {
                 assign(h.partition_leader_epoch, h.base_offset);
+                batches_end = h.next_offset();
             }
         }
-        known.iter().filter(|e| e.start >= below).for_each(|e| assign(e.epoch, e.start));
+        let kept_from = below.min(batches_end);
+        known.iter().filter(|e| e.start >= kept_from).for_each(|e| assign(e.epoch, e.start));
         Ok(())
     }
 }

@@ -86,6 +86,7 @@ impl Log {
             at += 1;
         }
         self.restore_end(now)?;
+        self.integrity.committed_epoch.take_if(|(_, offset)| self.end < *offset);
         // The replay below indexes them.
         self.segments.iter_mut().skip(first).for_each(|s| s.txns_stale = false);
         let acknowledged = self.integrity.expected.acknowledged;

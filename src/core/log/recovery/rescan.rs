@@ -65,7 +65,11 @@ impl Log {
         let (mut holes, mut torn, mut overruled) = (Vec::<Hole>::new(), None, None);
         while let Some(item) = walk.next_item().map_err(fault)? {
             let from = segment.contents.end.unwrap_or(base);
-            let (mut written_as, has_valid_crc) = (None, matches!(item, Item::Batch(..)));
+            let mut written_as = None;
+            let has_valid_crc = match &item {
+                Item::Batch(..) => true,
+                Item::Corrupt(hole) => hole.cause.starts_with(WRONG_EPOCH),
+            };
             let hole = match item {
                 Item::Batch(pos, h)
                     if segment.next.is_none()
@@ -123,8 +127,10 @@ impl Log {
             // A later scrub has only these epochs to tell that the batches are still wrong.
             match written_as {
                 Some(run) => segment.contents.add_run(run),
+                // In a compacted segment, the hole may begin with a gap.
                 None if hole.cause.starts_with(WRONG_EPOCH)
-                    && summarized.epoch_at(from).is_none() =>
+                    && summarized.epoch_at(from).is_none()
+                    && summarized.epoch_at(hole.offsets.end - 1).is_none() =>
                 {
                     for run in runs_in(&self.epochs, &hole.offsets) {
                         segment.contents.add_run(run);

@@ -100,7 +100,7 @@ pub(crate) struct ClassicGroup {
     pub(super) sync_at: Option<Mono>,
     /// The leader's assignment of this generation is on its way into the log; a second one is not
     /// taken, or the log could hold another than the members have.
-    pub(super) storing: bool,
+    pub(super) storing: Option<BTreeMap<Arc<str>, Bytes>>,
     /// The earliest deadline set since the shard last woke it.
     pub(crate) earliest: Mono,
     /// When the shard wakes it next; set by the shard alone.
@@ -133,7 +133,7 @@ impl ClassicGroup {
             subscribed: None,
             join_timer: None,
             sync_at: None,
-            storing: false,
+            storing: None,
             earliest: Mono::NEVER,
             wake_at: Mono::NEVER,
             offers: BTreeMap::new(),

@@ -46,6 +46,10 @@ impl ClassicGroup {
         if self.pending_syncs.is_empty() {
             self.sync_at = None;
         }
+        if self.is_second_assignment(call) {
+            turn.reply(token, Reply::Sync(SyncReply::error(ErrorCode::RebalanceInProgress)));
+            return self.rebalance_or_complete("the leader sent a second assignment", turn);
+        }
         if self.state == GroupState::Stable {
             let assignment = self.members.get(&call.member_id).map(|m| m.assignment.clone());
             let reply = self.assigned_reply(assignment.unwrap_or_default());
@@ -57,15 +61,30 @@ impl ClassicGroup {
         if let Some(member) = self.members.get_mut(&call.member_id) {
             member.syncing = Some(token);
         }
-        if self.is_leader(&call.member_id) && !self.storing {
-            self.storing = true;
+        if self.is_leader(&call.member_id) && self.storing.is_none() {
             let given = call.assignments.iter().cloned();
             let assignments: BTreeMap<_, _> =
                 given.filter(|(id, _)| self.members.contains_key(id)).collect();
             let record = self.to_record(Some(&assignments));
+            self.storing = Some(assignments.clone());
             let (group, generation) = (self.id.clone(), self.generation);
             turn.append(vec![record], Then::Assigned { group, generation, assignments });
         }
+    }
+
+    /// A leader that gave up its SyncGroup joins again, and computes another assignment from newer
+    /// metadata. Kafka drops that silently, so nobody would consume a partition that is new in it.
+    fn is_second_assignment(&self, call: &SyncCall) -> bool {
+        let first = |id| {
+            let member = self.members.get(id)?;
+            match self.state {
+                GroupState::Stable => Some(member.assignment.clone()),
+                _ => Some(self.storing.as_ref()?.get(id).cloned().unwrap_or_default()),
+            }
+        };
+        let mut shares = call.assignments.iter();
+        self.is_leader(&call.member_id)
+            && shares.any(|(id, share)| first(id).is_some_and(|first| first != *share))
     }
 
     fn check_sync(&self, call: &SyncCall) -> Result<(), ErrorCode> {
@@ -107,7 +126,7 @@ impl ClassicGroup {
         if self.state != GroupState::CompletingRebalance || self.generation != generation {
             return;
         }
-        self.storing = false;
+        self.storing = None;
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             let share = assignments.get(&id).cloned().unwrap_or_default();
@@ -125,7 +144,7 @@ impl ClassicGroup {
     /// The assignment of `generation` could not be stored: members are told, and join again.
     pub(crate) fn not_assigned(&mut self, generation: i32, error: ErrorCode, turn: &mut Turn<'_>) {
         if self.state == GroupState::CompletingRebalance && self.generation == generation {
-            self.storing = false;
+            self.storing = None;
             self.drop_assignments(error, turn);
             self.rebalance_or_complete("the assignment could not be stored", turn);
         }

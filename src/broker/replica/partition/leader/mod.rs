@@ -87,8 +87,12 @@ impl Remote {
     }
 
     /// A new leader epoch: an in-sync follower counts as caught up by now. One that is not in sync
-    /// must not hold the high watermark back.
+    /// must not hold the high watermark back, and must fetch again before it joins: it may have been
+    /// removed and assigned back, with an empty log, in metadata that this leader has skipped.
     fn reset(&mut self, in_sync: bool, end: Offset, now: Mono) {
+        if !in_sync {
+            *self = Self { admission: self.admission, ..Self::new(self.id) };
+        }
         self.caught_up = in_sync.then_some(now);
         self.fetched = self.caught_up;
         self.end_at_fetch = end;
