@@ -10,7 +10,10 @@ use serde::{Deserialize, Serialize};
 use super::survey::Survey;
 use crate::{
     base::Uuid,
-    config::{ServerConfig, tier::Location},
+    config::{
+        ServerConfig,
+        tier::{BACKUP_AGE, Location},
+    },
     metadata::{
         ConfigResource, Image, Record,
         backup::{BackupRecord, Backups, first_state},
@@ -28,8 +31,9 @@ pub(super) struct Seen {
     tiered: BTreeSet<[u8; 16]>,
     /// Of the owner, if that has this cluster's id.
     lineage: Option<String>,
-    /// That owner has written restore points.
-    #[serde(default)]
+    /// That owner has written restore points. The history's id is a hash of the surveys, so the
+    /// others must serialize as in 0.5.0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_points: bool,
 }
 
@@ -103,7 +107,10 @@ pub(super) fn recover(image: &Image, surveys: &[Survey]) -> (Vec<Record>, Vec<St
     }
     if Backups::of(image.tiers()).state().is_none() && surveys.iter().any(|s| s.bucket.has_points) {
         records.extend(resume_points(image));
-        lines.push("found in the bucket: restore points. Check `vltava backup status`".to_owned());
+        lines.push(format!(
+            "found in the bucket: restore points. New ones are written only while {BACKUP_AGE} is \
+             set: check that, and `vltava backup status`"
+        ));
     }
     let seen = || surveys.iter().find_map(|survey| survey.bucket.lineage.as_deref());
     let token = image.tiers().owner().map(|token| &**token).or_else(seen).map(Token::parse);

@@ -99,6 +99,8 @@ fn a_mirror_topic_is_recreated_only_when_all_brokers_have_deleted_it() {
     w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids }));
     w.beat(1);
     assert_eq!(w.create_with(topic()).0, ErrorCode::TopicAlreadyExists);
+    w.live(20_000, &[1]);
+    assert!(w.create_with(topic()).1.unwrap().contains("Broker 2"), "although it is fenced");
     w.beat(2);
     assert_eq!(w.create_with(topic()).0, ErrorCode::None);
 }

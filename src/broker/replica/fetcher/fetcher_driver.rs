@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, NodeId, Now, Offset, blocking, wake},
-    net::PeerClient,
+    net::{PeerClient, received_bytes},
     replica::{
         lost_driver::LostLeaders,
         partition::{
@@ -246,6 +246,7 @@ impl Fetcher {
             }
             let delay = self.plan.next_deadline().map(|at| at.since(self.table.clock.now().mono));
             let patience = Silence::begins_after(&self.terms).filter(|_| self.silence.is_none());
+            let received = received_bytes(peer);
             tokio::select! {
                 frame = peer.receive(), if peer.in_flight() > 0 => {
                     let heard = frame.map_err(End::from).and_then(|f| self.hear(&f));
@@ -262,7 +263,8 @@ impl Fetcher {
                 Ok(()) = epoch.changed() => return End::Moved,
                 Some(()) = OptionFuture::from(delay.map(sleep)) => {}
                 Some(()) = OptionFuture::from(patience.map(sleep)), if peer.in_flight() > 0 => {
-                    self.silence = Some(Silence::of(&self.table.brokers, self.leader));
+                    let is_silent = received_bytes(peer) == received;
+                    self.silence = is_silent.then(|| Silence::of(&self.table.brokers, self.leader));
                 }
             }
         }

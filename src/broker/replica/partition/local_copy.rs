@@ -117,9 +117,6 @@ impl Partition {
         let start = self.log.log_start_offset();
         let uploaded = self.head().filter(|head| head.is_settled()).map_or(0, |head| head.end());
         let limit = uploaded.min(self.high_watermark).min(self.pinned_from(now.mono));
-        if self.waits_for_follower(now.mono) {
-            return Ok(None);
-        }
         if limit <= start || config.tier.is_none() || self.awaits_tier() || self.log.is_cleaning() {
             return Ok(None);
         }
@@ -193,9 +190,11 @@ impl Partition {
         };
         let expired = if self.local_copy().is_due { self.first_expired(now)? } else { None };
         let is_moving = self.handover.is_some();
+        let is_paused = self.waits_for_follower(now.mono);
 
         let copy = self.local_copy();
         copy.is_due = expired.is_some();
+        let expired = expired.filter(|_| !is_paused);
         let unread = copy.move_check.as_ref().map(|check| check.unread.clone());
         let for_move = unread.filter(|unread| is_moving && !unread.is_empty());
         Ok(Some(ReadBackWork { head, config: Arc::clone(self.log.config()), expired, for_move }))
@@ -207,6 +206,9 @@ impl Partition {
         offsets: &Range<Offset>,
         now: Now,
     ) -> Result<bool, LogError> {
+        if self.waits_for_follower(now.mono) {
+            return Ok(false);
+        }
         let is_covered = self.first_expired(now)?.is_some_and(|due| due.start >= offsets.start);
         let is_deleted = is_covered && self.log.delete_expired(offsets.end, now)?.is_some();
         self.local_copy().is_due = is_deleted;

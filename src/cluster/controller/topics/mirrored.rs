@@ -37,8 +37,11 @@ impl Turn<'_> {
             let text = format!("The deleted topic '{name}' has the id {id}: purge it first.");
             return Err(Refusal::new(ErrorCode::InvalidConfig, text));
         }
-        if self.sessions.may_have_copy(id, self.image()) {
-            let text = "A broker has not yet deleted the previous copy. The mirror tries again.";
+        if let Some(broker) = self.sessions.holder_of_copy(id, self.image()) {
+            let text = format!(
+                "Broker {broker} has not yet deleted the previous copy. If it is down, start it or \
+                 unregister it."
+            );
             return Err(Refusal::new(ErrorCode::TopicAlreadyExists, text));
         }
         Ok(id)

@@ -157,5 +157,6 @@ impl Log {
     /// still under way proves nothing about this.
     pub fn succeed(&mut self, other: &Self) {
         self.truncations = other.truncations.wrapping_add(1);
+        self.integrity.committed_epoch = other.integrity.committed_epoch;
     }
 }
