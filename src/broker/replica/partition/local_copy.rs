@@ -10,7 +10,7 @@
 //! Rejected: a read-back after the upload, which says nothing hours later; a listing, which shows no
 //! corruption; and the leader's word, which needs a new format, and is old when a follower acts.
 
-use std::{ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use super::{Partition, follower::FetchedPartition};
 use crate::{
@@ -20,6 +20,9 @@ use crate::{
     pb::tier::Segment,
     tier::{list::Summarized as _, names},
 };
+
+/// How long local retention waits for a follower that starts at the local log start offset.
+const FOLLOWER_START: Duration = Duration::from_secs(30);
 
 /// A remote segment that has failed a read-back.
 #[derive(Debug, Clone)]
@@ -94,18 +97,17 @@ impl Partition {
     }
 
     /// A follower was sent to the local log start offset, and needs several syncs before it fetches
-    /// there. It gets `replica.lag.time.max.ms` for that, but retention runs at least half the time.
+    /// there. Retention pauses for that, but runs at least half the time.
     pub(super) fn grant_follower_time(&mut self, now: Mono) {
-        let period = 2 * self.settings.lag_max;
         let sent_at = &mut self.local_copy().follower_sent_at;
-        if sent_at.is_none_or(|at| now.since(at) >= period) {
+        if sent_at.is_none_or(|at| now.since(at) >= 2 * FOLLOWER_START) {
             *sent_at = Some(now);
         }
     }
 
     fn waits_for_follower(&self, now: Mono) -> bool {
         let sent_at = self.tiered.as_ref().and_then(|tiered| tiered.local_copy.follower_sent_at);
-        sent_at.is_some_and(|at| now.since(at) < self.settings.lag_max)
+        sent_at.is_some_and(|at| now.since(at) < FOLLOWER_START)
             && self.leader().is_some_and(|leader| leader.isr().len() <= leader.remotes().len())
             && !self.log.dir().is_full()
     }

@@ -102,7 +102,8 @@ REPORTS = [
     Report("schemas check orders-value {schema}", "", is_verdict=True),
     Report("schemas diff orders-value {schema}", r"\bf\d+\b", is_verdict=True),
     Report("schemas export {directory}", ""),
-    Report("mirror status --bootstrap-server {mirror}", "", alarms="broker", needs="mirror", is_verdict=True),
+    # It reports only on the topics that the mirror has found at the source so far.
+    Report("mirror status --bootstrap-server {mirror}", SPREAD, alarms="broker", needs="mirror", is_verdict=True),
     Report("backup status", "", alarms="broker bucket", needs="points", is_verdict=True),
     Report("backup now", "", alarms="broker bucket", needs="points", is_verdict=True),
     Report("backup expire --before {point}", "", alarms="bucket", needs="points", is_verdict=True),

@@ -109,10 +109,11 @@ class Operator:
 
 
 def applicable(world: World) -> list[Report]:
+    mirror = world.part(Copy) if world.has_part(Copy) else None
     has = {"": True, "acls": world.deployment.layout.secured, "bucket": world.has_part(Bucket),
            "lists": any(map(is_tiered, world.model.partitions())),
            "points": world.has_part(Bucket) and world.part(Bucket).has_points,
-           "mirror": world.has_part(Copy) and world.part(Copy).exists and world.part(Copy).node.alive()}
+           "mirror": mirror and mirror.exists and mirror.node.alive() and not mirror.has_forked}
     return [report for report in table.REPORTS if has[report.needs]]
 
 
