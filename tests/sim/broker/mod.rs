@@ -514,6 +514,7 @@ impl World {
         let table = Arc::clone(&life.table);
         let mut settings = |topic: &str| schema::settings_of(topic, &settings);
         let published = table.publish(&update.delta, &update.image, &mut settings);
+        self.check_announced(b, &table, &published.leadership_changes);
         self.change_leadership(b, &update.delta, &update.image, &published.leadership_changes);
         let removed =
             RemovedPartitions::of(&update.delta, &update.image, &published.leadership_changes);

@@ -2,6 +2,7 @@
 
 pub mod acknowledged;
 mod agreement;
+mod announced;
 pub mod compaction;
 mod enough;
 mod equal;
