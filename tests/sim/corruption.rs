@@ -41,9 +41,9 @@ pub struct BadDisk {
     snapshot: Option<SimFs>,
     /// Whether there may be corruption that no scrub has seen.
     unscrubbed: bool,
-    /// The logs with a segment that was reverted before the manifest had their newest epoch, and
+    /// The logs with a segment that was reverted or flipped before the manifest had their newest epoch, and
     /// where the manifest ended. Forgotten once the broker has replicated that far again.
-    pub reverted_unseen: BTreeMap<Key, Offset>,
+    pub struck_unseen: BTreeMap<Key, Offset>,
 }
 
 struct Locked<'a>(&'a Slot);
@@ -133,11 +133,11 @@ impl World {
             if fs.corrupt(&path, &how, &mut self.rng).is_ok() {
                 self.note(format_args!("the disk of broker {b} {name} {}", path.display()));
                 self.bad_disk.unscrubbed = true;
-                if matches!(how, Corruption::OlderVersion(_))
+                if matches!(how, Corruption::OlderVersion(_) | Corruption::BitFlip)
                     && path.extension() == Some("log".as_ref())
                 {
                     let unseen = self.with_unrecorded_epoch(&fs, &log);
-                    self.bad_disk.reverted_unseen.extend(unseen);
+                    self.bad_disk.struck_unseen.extend(unseen);
                 }
             }
         }

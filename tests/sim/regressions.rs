@@ -185,13 +185,14 @@ fn the_oracle_knows_backlogs_cancelled_moves_and_its_exceptions() {
     assert_holds(1_002_441);
     assert_holds(1_310_650);
     assert_holds(MANAGED_SEEDS + 1_103_838);
-    for seed in [1_003_936, 1_310_577, 1_313_380, 1_313_478, 1_321_953, 1_331_956] {
+    for seed in [1_003_936, 1_310_577, 1_313_380, 1_313_478, 1_321_953, 1_331_956, 1_502_072] {
         assert_holds(BAD_DISK_SEEDS + seed);
     }
     assert_holds(MANAGED_SEEDS + 1_300_534);
     assert_holds(MANAGED_SEEDS + 1_301_601);
     assert_holds(MANAGED_SEEDS + 1_314_187);
     assert_holds(MANAGED_SEEDS + 1_321_288);
+    assert_holds(MANAGED_SEEDS + 1_504_182);
 }
 
 #[test]
@@ -222,4 +223,9 @@ fn the_last_leaders_lost_tail_is_on_a_silent_replica() {
 #[test]
 fn a_repair_keeps_an_epoch_whose_records_were_compacted() {
     assert_holds(BAD_DISK_SEEDS + 1_315_245);
+}
+
+#[test]
+fn epochs_that_begin_after_a_lost_range_do_not_move_the_log_start() {
+    assert_holds(BAD_DISK_SEEDS + 1_502_468);
 }

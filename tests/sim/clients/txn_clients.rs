@@ -399,7 +399,10 @@ impl World {
         }
         let of = records::offset_of(&t.group, TOPIC, 0);
         let end = u64::try_from(offset).ok().map(|txn| self.oracle.histories.ends.get(&(txn, of)));
-        if end.is_some_and(|end| end != Some(&true)) {
+        // The oracle cannot read what a broker has committed just before its disk failed.
+        let is_unread =
+            end == Some(None) && asked.is_some_and(|id| self.brokers[self.index_of(id)].frail);
+        if end.is_some_and(|end| end != Some(&true)) && !is_unread {
             let text = format!("{} is given {offset}: committed {end:?}", t.group);
             self.violate("all-or-nothing", text);
         }

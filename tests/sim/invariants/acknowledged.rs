@@ -79,7 +79,7 @@ impl Recoveries {
 impl World {
     /// Whether a reverted segment has brought back records that a newer epoch had replaced.
     fn has_reverted_records(&mut self, b: usize, key: Key, slot: &Slot, seen: Seen) -> bool {
-        let from = self.bad_disk.reverted_unseen.get(&key).filter(|_| self.has_bad_disk(b));
+        let from = self.bad_disk.struck_unseen.get(&key).filter(|_| self.has_bad_disk(b));
         let Some(from) = from.map(|from| seen.start.max(*from)) else { return false };
 
         let content = self.content(b, slot, from.min(seen.end), seen.end);

@@ -1,8 +1,13 @@
 //! `agreement`: what lies below any replica's high watermark is the same on all, for ever.
+//!
+//! One exception: a disk flips a bit of the newest batch's leader epoch, which no CRC covers, before
+//! the manifest has that epoch. If the result is an epoch that the partition has had, only a sync in
+//! each first append of an epoch could refute it. The records themselves must still agree, so
+//! `SkipEpochTruncation` is still found.
 
 use vltava_app::base::Offset;
 
-use crate::{oracle::Sight, world::World};
+use crate::{oracle::Sight, records::Rec, world::World};
 
 const ID: &str = "agreement";
 
@@ -42,6 +47,12 @@ impl World {
                     self.take_in(key, offset, rec);
                 }
                 Some(other) if other != rec => {
+                    let unseen = self.bad_disk.struck_unseen.get(&key);
+                    let is_flipped = (rec.epoch ^ other.epoch).count_ones() == 1
+                        && Rec { epoch: other.epoch, ..rec } == other;
+                    if is_flipped && unseen.is_some_and(|from| *from <= offset) {
+                        return self.excuse("a leader epoch was flipped before it was recorded");
+                    }
                     let text =
                         format!("broker {b} {key:?} at {offset}: {rec:?}, elsewhere {other:?}");
                     self.violate(ID, text);
@@ -55,10 +66,10 @@ impl World {
             next = to;
         }
         if self.has_bad_disk(b)
-            && self.bad_disk.reverted_unseen.get(&key).is_some_and(|end| *end < next)
+            && self.bad_disk.struck_unseen.get(&key).is_some_and(|end| *end < next)
             && next == self.oracle.committed_end(key)
         {
-            self.bad_disk.reverted_unseen.remove(&key);
+            self.bad_disk.struck_unseen.remove(&key);
         }
         if let Some(seen) = self.brokers[b].life.as_mut().and_then(|l| l.seen.get_mut(&key)) {
             seen.compared = next;

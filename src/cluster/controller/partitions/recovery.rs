@@ -70,7 +70,8 @@ fn rank_logs(
         // A log whose records all expired knows at most a lower bound of its epoch. All that it had
         // was committed, so no shorter log is better.
         let shorter = all().filter(|other| other.intact_end <= log.intact_end);
-        let shorter = shorter.filter_map(|other| last_epoch(other).or(deleted_epoch(other)));
+        let shorter =
+            shorter.filter_map(|other| last_epoch(other).or_else(|| deleted_epoch(other)));
         let epoch = last_epoch(log).or_else(|| shorter.max());
         Rank {
             covers_committed: log.log_end >= committed,

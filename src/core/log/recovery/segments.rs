@@ -33,7 +33,8 @@ impl Log {
         now: Now,
     ) -> Result<(), LogError> {
         self.segments.clear();
-        if let Some((from, first)) = self.expected_start().zip(files.keys().next())
+        if let Some((from, first)) =
+            self.expected_start(files.keys().next().copied()).zip(files.keys().next())
             && from < *first
         {
             let base = self.lost_base(from);
@@ -179,8 +180,9 @@ impl Log {
         Ok((segment, indexed))
     }
 
-    /// The offset from which segments should exist; `None` if that is unknown.
-    fn expected_start(&self) -> Option<Offset> {
+    /// The offset from which segments should exist, if they do from `first_base`; `None` if that is
+    /// unknown.
+    fn expected_start(&self, first_base: Option<Offset>) -> Option<Offset> {
         // A power cut may have taken the manifest, and a repaired log may have no epochs.
         let marked = self.integrity.start_marker.map(|(_, start)| start);
         let fallback = self.epochs.first().or(marked).filter(|_| self.integrity.lost_first_segment);
@@ -189,7 +191,10 @@ impl Log {
         let start = self.integrity.expected.start.or(fallback)?.max(self.log_start);
         // The epochs also show deletions by a broker that does not move the marker. They are
         // weak evidence: they begin late as well where the first batches were compacted or corrupt.
-        let by_epochs = self.epochs.first().filter(|_| !self.integrity.lost_first_segment);
+        // So they count only if they explain all that is missing.
+        let explains_all = |start: &Offset| first_base.is_some_and(|base| base <= *start);
+        let by_epochs =
+            self.epochs.first().filter(|_| !self.integrity.lost_first_segment).filter(explains_all);
         Some(
             start
                 .max(self.integrity.start_marker.unwrap_or_default().1)
@@ -225,8 +230,9 @@ impl Log {
     /// back: offsets would be assigned twice, and followers would truncate their copies.
     pub(super) fn restore_end(&mut self, now: Now) -> Result<(), LogError> {
         self.presence = Presence::Loaded;
-        let (start, end) =
-            (self.expected_start().unwrap_or(self.log_start), self.integrity.expected.end);
+        let first_base = self.segments.first().map(|s| s.base);
+        let start = self.expected_start(first_base).unwrap_or(self.log_start);
+        let end = self.integrity.expected.end;
         if self.segments.is_empty() && start < end {
             // On a full disk, writing the topic id again would empty its file.
             if self.topic_id.is_none() || self.dir.topic_id(&self.tp)? != self.topic_id {

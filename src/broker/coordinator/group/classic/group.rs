@@ -101,6 +101,8 @@ pub(crate) struct ClassicGroup {
     /// The leader's assignment of this generation is on its way into the log; a second one is not
     /// taken, or the log could hold another than the members have.
     pub(super) storing: Option<BTreeMap<Arc<str>, Bytes>>,
+    /// The member that has sent this generation's assignment to this coordinator.
+    pub(super) assigned_by: Option<Arc<str>>,
     /// The earliest deadline set since the shard last woke it.
     pub(crate) earliest: Mono,
     /// When the shard wakes it next; set by the shard alone.
@@ -134,6 +136,7 @@ impl ClassicGroup {
             join_timer: None,
             sync_at: None,
             storing: None,
+            assigned_by: None,
             earliest: Mono::NEVER,
             wake_at: Mono::NEVER,
             offers: BTreeMap::new(),

@@ -361,7 +361,7 @@ impl ClassicGroup {
         self.protocol = self.select_protocol();
         self.subscribed = self.read_subscriptions();
         self.pending_syncs.clear();
-        self.storing = None;
+        (self.storing, self.assigned_by) = (None, None);
         let next = match self.members.is_empty() {
             true => GroupState::Empty,
             false => GroupState::CompletingRebalance,

@@ -67,6 +67,7 @@ impl ClassicGroup {
                 given.filter(|(id, _)| self.members.contains_key(id)).collect();
             let record = self.to_record(Some(&assignments));
             self.storing = Some(assignments.clone());
+            self.assigned_by = Some(call.member_id.clone());
             let (group, generation) = (self.id.clone(), self.generation);
             turn.append(vec![record], Then::Assigned { group, generation, assignments });
         }
@@ -83,7 +84,7 @@ impl ClassicGroup {
             }
         };
         let mut shares = call.assignments.iter();
-        self.is_leader(&call.member_id)
+        self.assigned_by.as_ref() == Some(&call.member_id)
             && shares.any(|(id, share)| first(id).is_some_and(|first| first != *share))
     }
 
