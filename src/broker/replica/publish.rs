@@ -377,7 +377,7 @@ impl ReplicaTable {
         Arc::clone(&slot).run(move || {
             let mut partition = slot.lock();
             detach(&mut partition.log);
-            if slot.has_successor_in(&slot.log_dir()) {
+            if slot.has_successor_in(slot.log_dir()) {
                 return;
             }
             let due = now.mono.after_ms(partition.log.config().file_delete_delay_ms);
