@@ -245,7 +245,7 @@ impl Fetcher {
                 return end;
             }
             let delay = self.plan.next_deadline().map(|at| at.since(self.table.clock.now().mono));
-            let patience = Silence::begins_after(&self.terms).filter(|_| self.silence.is_none());
+            let timeout = Silence::begins_after(&self.terms).filter(|_| self.silence.is_none());
             let received = received_bytes(peer);
             tokio::select! {
                 frame = peer.receive(), if peer.in_flight() > 0 => {
@@ -262,7 +262,7 @@ impl Fetcher {
                 // Only a new session tells the leader of partitions that are idle, too.
                 Ok(()) = epoch.changed() => return End::Moved,
                 Some(()) = OptionFuture::from(delay.map(sleep)) => {}
-                Some(()) = OptionFuture::from(patience.map(sleep)), if peer.in_flight() > 0 => {
+                Some(()) = OptionFuture::from(timeout.map(sleep)), if peer.in_flight() > 0 => {
                     let is_silent = received_bytes(peer) == received;
                     self.silence = is_silent.then(|| Silence::of(&self.table.brokers, self.leader));
                 }
