@@ -229,3 +229,18 @@ fn a_repair_keeps_an_epoch_whose_records_were_compacted() {
 fn epochs_that_begin_after_a_lost_range_do_not_move_the_log_start() {
     assert_holds(BAD_DISK_SEEDS + 1_502_468);
 }
+
+#[test]
+fn a_restart_hides_that_a_marker_is_not_replicated() {
+    assert_holds(HOLDING_SEEDS + 1_601_369);
+}
+
+#[test]
+fn a_segment_is_deleted_right_after_an_append() {
+    assert_holds(BAD_DISK_SEEDS + 1_601_158);
+}
+
+#[test]
+fn an_unclean_election_brings_back_an_older_value_of_a_compacted_key() {
+    crate::backup::run(1_601_820).unwrap();
+}

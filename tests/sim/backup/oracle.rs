@@ -111,19 +111,21 @@ fn state<'a>(records: impl Iterator<Item = &'a Rec>) -> BTreeMap<u64, u64> {
     last.into_iter().filter(|(_, r)| !r.tombstone).map(|(key, r)| (key, r.value)).collect()
 }
 
-/// Whether `found` has the state of `branch` at `end`. It may lack a key that a replica has compacted
-/// in favor of a record which an unclean election has then truncated: the log has lost it too.
+/// Whether `found` has the state of `branch` at `end`. It may lack a key's last record if a replica has
+/// compacted it in favor of one which an unclean election has then truncated: the log has lost it
+/// too, and shows an older value or none.
 fn has_state(found: &Records, branch: &Records, end: Offset, branches: &[Records]) -> bool {
-    let actual = state(found.values());
     let is_lost = |key: u64| {
         let last = branch.range(..end).rfind(|(_, record)| record.key == key).unwrap().0;
         let mut later = branches.iter().flat_map(|other| other.range(last + 1..));
-        later.any(|(offset, record)| record.key == key && branch.get(offset) != Some(record))
+        !found.contains_key(last)
+            && later.any(|(offset, record)| record.key == key && branch.get(offset) != Some(record))
     };
 
-    let mut expected = state(branch.range(..end).map(|(_, record)| record));
-    expected.retain(|key, _| actual.contains_key(key) || !is_lost(*key));
-    actual == expected
+    let actual = state(found.values());
+    let expected = state(branch.range(..end).map(|(_, record)| record));
+    let mut keys = actual.keys().chain(expected.keys());
+    keys.all(|key| actual.get(key) == expected.get(key) || is_lost(*key))
 }
 
 /// The values of the committed transactions.

@@ -123,6 +123,10 @@ impl Log {
         if self.segments.len() == 1 || self.segments.iter().any(|s| !s.holes().is_empty()) {
             return Ok(None);
         }
+        // A transaction must not replace records while its marker can still be truncated.
+        if high_watermark < self.producers.markers_unknown_below {
+            return Ok(None);
+        }
         let stable = self.last_stable_offset(high_watermark, now)?;
         let first_dirty = plan::first_dirty(self.first_dirty, self.log_start, self.end);
         let bound = stable.min(active).min(self.first_young(first_dirty, active, now)?);

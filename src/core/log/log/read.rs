@@ -133,18 +133,25 @@ impl Log {
             if skipped.count > 0 && segment.base >= upper {
                 break;
             }
-            if !fresh || may_skip || !segment.holes().is_empty() {
-                match self.read_verified(at, from, limits, &mut skipped, cursor, now.mono) {
-                    Err(LogError::Unreadable(_)) if mutant(Mutant::CorruptionSkipped) => {}
-                    Ok(None) => {}
-                    Ok(Some(read)) => return Ok(read),
-                    Err(e) => return Err(e),
-                }
-            } else if let Some((base_offset, pos, first_end)) = self.place(at, from, may_wait)? {
+            // Only the descriptor that a batch was appended through is known to have it.
+            let trusted_from = segment.opened_at_size;
+            if fresh
+                && !may_skip
+                && segment.holes().is_empty()
+                && segment.is_open()
+                && let Some((base_offset, pos, first_end)) = self.place(at, from, may_wait)?
+                && pos >= trusted_from
+            {
                 if base_offset >= upper {
                     break;
                 }
                 return self.slice(at, base_offset, Limits { pos, first_end, ..limits });
+            }
+            match self.read_verified(at, from, limits, &mut skipped, cursor, now.mono) {
+                Err(LogError::Unreadable(_)) if mutant(Mutant::CorruptionSkipped) => {}
+                Ok(None) => {}
+                Ok(Some(read)) => return Ok(read),
+                Err(e) => return Err(e),
             }
             // The segment ends before `from` since it was cleaned: the next one follows.
             at += 1;

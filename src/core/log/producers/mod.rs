@@ -174,6 +174,8 @@ pub(super) struct Producers {
     ongoing: BTreeMap<Offset, i64>,
     /// Ended transactions whose marker may not be replicated: first offset to marker.
     unreplicated: BTreeMap<Offset, Offset>,
+    /// A snapshot omits `unreplicated`, so such a marker may lie anywhere below this offset.
+    pub(super) markers_unknown_below: Offset,
     /// Everything below this offset is accounted for.
     pub(super) map_end: Offset,
     /// The offset of the newest snapshot, or the log start offset.

@@ -58,6 +58,9 @@ impl Log {
             from = self.log_start;
         }
         (producers.map_end, producers.snapshot_end) = (from, from);
+        if producers.iter().any(|(_, entry)| entry.coordinator_epoch >= 0) {
+            producers.markers_unknown_below = from;
+        }
         producers.expire(now.wall_ms, self.config.producer_id_expiration_ms);
         self.producers = producers;
         if mutant(Mutant::DedupeLostOnRestart) {

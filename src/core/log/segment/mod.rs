@@ -59,6 +59,8 @@ pub(super) struct Segment {
     /// Bytes of whole batches: where the next append goes.
     pub(super) size: u64,
     file: FileRef,
+    /// The size when the file was last opened. It may have been replaced while it was closed.
+    pub(super) opened_at_size: u64,
     holder: Option<Box<Holder>>,
     offsets: OffsetIndex,
     times: TimeIndex,
@@ -130,6 +132,7 @@ impl Segment {
             base,
             size,
             file: FileRef::default(),
+            opened_at_size: 0,
             holder: None,
             offsets: OffsetIndex::default(),
             times: TimeIndex::default(),
@@ -197,7 +200,15 @@ impl Segment {
         if let Some(file) = self.held_file() {
             return Ok(file);
         }
+        if !self.file.is_open() {
+            self.opened_at_size = self.size;
+        }
         home.open_cached(&mut self.file, self.base, names::LOG, OpenMode::ReadWrite)
+    }
+
+    /// Whether [`Segment::log_file`] needs no new descriptor.
+    pub(super) fn is_open(&self) -> bool {
+        self.file.is_open() || self.held_file().is_some()
     }
 
     /// Whether `next` must go into a new segment (`LogSegment.shouldRoll`).
@@ -466,6 +477,7 @@ impl Segment {
             .map_err(|e| home.fault("cutting", self.base, names::LOG, e))?;
         self.stop_holding();
         self.size = pos;
+        self.opened_at_size = self.opened_at_size.min(pos);
         self.tail_dirty = false;
         Ok(())
     }
