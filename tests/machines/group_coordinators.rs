@@ -451,6 +451,22 @@ async fn a_leader_that_was_cut_off_while_it_loaded_serves_without_another_electi
     coordinators.stop();
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_was_cut_off_waits_for_its_writes_again_without_a_request() {
+    let log = MemoryLog::new();
+    let coordinators = start(&log);
+    elect(&coordinators, 1).await;
+    log.hold(true);
+    log.is_cut_off.store(true, Ordering::SeqCst);
+    assert!(commit(&coordinators, 1, 8).await.contains(&ErrorCode::NotCoordinator));
+
+    log.is_cut_off.store(false, Ordering::SeqCst);
+    tokio::time::sleep(Duration::from_millis(500)).await;
+
+    assert!(log.is_watched());
+    coordinators.stop();
+}
+
 /// Joins (epoch 0) or leaves (-1) as the only member of a consumer or streams group that reads `t`.
 async fn heartbeat(coordinators: &Coordinators, streams: bool, member_epoch: i32) -> ErrorCode {
     let (client, joins) = (Client::default(), member_epoch == 0);

@@ -36,6 +36,10 @@ impl MemoryLog {
         })
     }
 
+    pub(crate) fn is_watched(&self) -> bool {
+        self.high_watermark.receiver_count() > 0
+    }
+
     pub(crate) fn hold(&self, held: bool) {
         self.held.store(held, Ordering::SeqCst);
         if !held {
@@ -65,6 +69,9 @@ impl ShardLog for MemoryLog {
         _: i32,
         offset: Offset,
     ) -> BoxFuture<'static, Result<Offset, ErrorCode>> {
+        if self.is_cut_off.load(Ordering::SeqCst) {
+            return Box::pin(async { Err(ErrorCode::NotLeaderOrFollower) });
+        }
         let mut seen = self.high_watermark.subscribe();
         Box::pin(async move {
             let passed = seen.wait_for(|hw| *hw > offset).await;

@@ -110,7 +110,9 @@ fn run_all(first: u64, count: u64, jobs: usize) -> Vec<(u64, Violation)> {
         }
     });
     println!("{count} seeds: {totals:?}");
-    assert!(totals.excused.into_inner() <= 2 + count / 100, "exceptions must be rare");
+    // A pinned seed that ends early proves nothing.
+    let excused_max = if count == 1 { 0 } else { 2 + count / 100 };
+    assert!(totals.excused.into_inner() <= excused_max, "too many exceptions from seed {first} on");
     bad.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::survey::Survey;
 use crate::{
+    backup::Bucket,
     base::Uuid,
     config::{
         ServerConfig,
@@ -21,6 +22,7 @@ use crate::{
         tiers::{ENABLE, Head, TierRecord, is_tiered},
     },
     node::tier_driver::with_bucket,
+    pb::backup::State,
     tier::{names, ownership::Token},
 };
 
@@ -35,6 +37,9 @@ pub(super) struct Seen {
     /// others must serialize as in 0.5.0.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     has_points: bool,
+    /// The timeline of those points, which is 0 unless the cluster was restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    timeline: Option<u64>,
 }
 
 fn has_config(image: &Image, id: Uuid) -> bool {
@@ -59,18 +64,23 @@ pub(super) fn look(config: &ServerConfig, cluster_id: &str, image: &Image) -> Re
             let root = tier.newest_root(key).await.map_err(failed)?;
             tiered.extend((!root.is_backup && !root.folder.is_empty()).then_some(key.0.0));
         }
-        let points = tier.store.list(names::POINTS, &|_| true).await.map_err(failed)?;
-        let has_points = lineage.is_some() && !points.is_empty();
-        Ok(Seen { tiered, lineage, has_points })
+
+        let newest = Bucket(tier).newest().await.map_err(failed)?;
+        let has_points = lineage.is_some() && !newest.numbers.is_empty();
+        let own = newest.point.filter(|point| {
+            point.body.metadata.as_ref().is_some_and(|m| Some(&m.lineage) == lineage.as_ref())
+        });
+        Ok(Seen { tiered, lineage, has_points, timeline: own.map(|point| point.body.timeline) })
     })
 }
 
 /// What `vltava backup enable` had committed.
-fn resume_points(image: &Image) -> [Record; 2] {
+fn resume_points(image: &Image, surveys: &[Survey]) -> [Record; 2] {
+    let timeline = surveys.iter().find_map(|survey| survey.bucket.timeline).unwrap_or(0);
     let level = image.features().level(RECORDS_VERSION).max(RECORDS_VERSION_POINTS);
     [
         Record::FeatureLevel { name: RECORDS_VERSION.into(), level },
-        BackupRecord::State(first_state(image.tiers())).into(),
+        BackupRecord::State(State { timeline, ..first_state(image.tiers()) }).into(),
     ]
 }
 
@@ -106,7 +116,7 @@ pub(super) fn recover(image: &Image, surveys: &[Survey]) -> (Vec<Record>, Vec<St
         ));
     }
     if Backups::of(image.tiers()).state().is_none() && surveys.iter().any(|s| s.bucket.has_points) {
-        records.extend(resume_points(image));
+        records.extend(resume_points(image, surveys));
         lines.push(format!(
             "found in the bucket: restore points. New ones are written only while {BACKUP_AGE} is \
              set: check that, and `vltava backup status`"

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     base::{LeaderEpoch, NodeId, Now, PartitionId, TopicPartition, Uuid},
-    log::{Log, detach, gate::Reason},
+    log::{Log, detach, gate::Reason, is_stray},
     metadata::backup::Backups,
     metadata::{Delta, Image, PartitionDiff, PartitionRegistration, reverts::is_abandoned},
 };
@@ -287,7 +287,7 @@ impl ReplicaTable {
         dir: usize,
         settings: Arc<PartitionSettings>,
     ) -> Option<()> {
-        if !self.make_way(id, topic_id, dir)? {
+        if !self.make_way(id, topic_id, dir, settings.writers)? {
             return Some(());
         }
         if self.dirs()[dir].log_dir.is_shelved((topic_id, id.partition)) {
@@ -302,8 +302,14 @@ impl ReplicaTable {
 
     /// Whether a new log may take its place. What another topic of the same name left there is set
     /// aside; a log of this very topic is there because it could not be opened, and must not give
-    /// way to an empty one.
-    fn make_way(&self, id: &TopicPartition, topic_id: Uuid, dir: usize) -> Option<bool> {
+    /// way to an empty one. Only a mirror creates a deleted topic again with the same id.
+    fn make_way(
+        &self,
+        id: &TopicPartition,
+        topic_id: Uuid,
+        dir: usize,
+        writers: Writers,
+    ) -> Option<bool> {
         let log_dir = &self.dirs()[dir].log_dir;
         if log_dir.is_stalled() {
             return None;
@@ -312,7 +318,8 @@ impl ReplicaTable {
         if !matches!(there, Ok(Some(_))) {
             return Some(true);
         }
-        if log_dir.topic_id(id).is_ok_and(|on_disk| on_disk == Some(topic_id)) {
+        let is_old_copy = writers == Writers::Source && is_stray(log_dir, id);
+        if !is_old_copy && log_dir.topic_id(id).is_ok_and(|on_disk| on_disk == Some(topic_id)) {
             tracing::error!(
                 partition = %id,
                 "Not recreating the replica: its log exists but failed to open"

@@ -73,7 +73,10 @@ pub use dir::{
     state::{CleanEntry, DirState, FoundPartition, Leftover},
 };
 #[doc(hidden)]
-pub use dir::{assigned::AssignedAt, space::Account};
+pub use dir::{
+    assigned::AssignedAt,
+    space::{Account, is_stray},
+};
 pub use epochs::EpochEnd;
 pub use error::LogError;
 pub use files::FileCache;

@@ -65,7 +65,7 @@ pub use limits::{ConnectionLimits, ListenerLimits};
 pub use listener::{Listener, ListenerConfig, ListenerHandle, Shared, serve_accepted};
 pub use login::{begin, nonce};
 pub use memory::Memory;
-pub use peer::{PeerClient, PeerConfig, received_bytes};
+pub use peer::{PeerClient, PeerConfig};
 pub use quota::{AddressRates, ConnectionQuota};
 pub use service::{ConnInfo, ConnLimits, Dispatch, Payer, Response, Service};
 pub use stream::Stream;

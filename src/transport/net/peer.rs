@@ -87,12 +87,6 @@ pub struct PeerClient {
     pub(super) login_due: Option<Instant>,
 }
 
-/// How many bytes of incomplete responses `peer` has received.
-#[must_use]
-pub fn received_bytes(peer: &PeerClient) -> usize {
-    peer.reader.held_len()
-}
-
 /// What is needed to connect again.
 #[derive(Debug)]
 struct Origin {

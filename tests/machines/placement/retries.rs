@@ -104,3 +104,21 @@ fn a_mirror_topic_is_recreated_only_when_all_brokers_have_deleted_it() {
     w.beat(2);
     assert_eq!(w.create_with(topic()).0, ErrorCode::None);
 }
+
+#[test]
+fn a_recreated_mirror_topic_waits_for_the_brokers_that_get_its_replicas() {
+    let mut w = World::with(true, &[1, 2, 3]);
+    w.set("", STAGE, "copying");
+    let id = Uuid([5; 16]);
+    let origin = format!("{id}/0/0");
+    let topic = |replicas: &[i32]| assigned("t", &[replicas], &[(ORIGIN, &origin)]);
+    w.create_with(topic(&[1, 2]));
+
+    let topic_ids = vec![id.0.to_vec().into()];
+    w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids }));
+    w.beat(1);
+
+    let refusal = w.create_with(topic(&[1, 3])).1.unwrap();
+    assert!(refusal.contains("Broker 3"), "it may have had a replica earlier");
+    assert_eq!(w.create_with(topic(&[1])).0, ErrorCode::None);
+}

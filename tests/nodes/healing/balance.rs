@@ -59,6 +59,8 @@ fn a_new_broker_gets_its_share_and_is_decommissioned_across_a_controller_failove
     );
     eventually("it is gone", || cluster.node(1).metadata().unwrap().brokers.len() == 3);
     assert_eq!([1, 2, 3, 4].map(|id| replicas_on(cluster.node(1), id)), [20, 20, 20, 0]);
+    cluster.node(4).await_log("Not registering again");
+    assert!(!cluster.node(4).log().contains("another process has its node.id"));
     cluster.nodes.pop();
     assert_has(&cluster, "t", 20, 8000);
 }

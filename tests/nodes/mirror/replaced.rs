@@ -150,6 +150,27 @@ fn a_source_that_is_recovered_without_its_metadata_deletes_nothing() {
 }
 
 #[test]
+fn an_old_log_with_the_topics_id_gives_way_to_the_new_copy() {
+    let mut clusters = clusters(1, 1, "");
+    let source = clusters.node(1);
+    source.create("t", 1);
+    send(&producer(source), "t", 30);
+
+    // As on a broker that was down while its only topic was deleted.
+    let old = source.data.join("t-0");
+    let copy = clusters.node_mut(2);
+    copy.stop();
+    assert!(Command::new("cp").arg("-r").arg(old).arg(&copy.data).status().unwrap().success());
+    copy.restart();
+    copy.await_log("Leaving all local partitions untouched");
+
+    let [source, copy] = [1, 2].map(|id| clusters.node(id));
+    start_mirror(source, copy, "t");
+    await_same_ends(source, copy);
+    assert_eq!(places(copy.client(), "t", 30).len(), 30);
+}
+
+#[test]
 fn policies_and_the_undelete_time_are_carried_over() {
     let clusters = clusters(1, 1, "");
     let [source, copy] = [1, 2].map(|id| clusters.node(id));

@@ -32,8 +32,9 @@ const WAIT_US: u64 = SESSION_MS as u64 * MS * 95 / 100;
 pub struct Recoveries {
     /// When a log was first reported, by controller epoch, broker, broker epoch and leader epoch.
     reported: BTreeMap<(Key, i32, NodeId, i64, LeaderEpoch), u64>,
-    /// The winners of elections that have waited in vain for a replica, until a leader has served.
-    timed_out: BTreeMap<Key, Option<NodeId>>,
+    /// The winner and the last leader of each election that has waited in vain for a replica, until
+    /// a leader has served.
+    timed_out: BTreeMap<Key, (Option<NodeId>, NodeId)>,
 }
 
 impl Recoveries {
@@ -70,7 +71,7 @@ impl Recoveries {
 
             let has_waited = old.last_known_elr().first().and_then(age) >= Some(WAIT_US);
             if has_waited && old.replicas.iter().any(|broker| age(broker).is_none()) {
-                self.timed_out.insert(key, new.leader);
+                self.timed_out.insert(key, (new.leader, old.last_known_elr()[0]));
             }
         }
     }
@@ -98,7 +99,8 @@ impl World {
         if truth.is_none_or(|p| p.leader != Some(id) || p.leader_epoch != seen.epoch) {
             return;
         }
-        let has_timed_out = self.oracle.recoveries.timed_out.remove(&key) == Some(Some(id));
+        let timed_out = self.oracle.recoveries.timed_out.remove(&key);
+        let last_leader = timed_out.filter(|(winner, _)| *winner == Some(id)).map(|(_, last)| last);
         let committed = self.oracle.committed_end(key);
         let acked = self.oracle.acked.get(&key);
         let acked_end = acked.and_then(|a| a.last_key_value()).map_or(0, |(o, _)| o + 1);
@@ -106,11 +108,7 @@ impl World {
             return self.excuse("a segment was reverted before its epoch was recorded");
         }
         if seen.end < committed.max(acked_end) {
-            if has_timed_out
-                && truth.is_some_and(|p| {
-                    p.replicas.iter().any(|n| self.has_bad_disk(self.index_of(*n)))
-                })
-            {
+            if last_leader.is_some_and(|last| self.has_bad_disk(self.index_of(last))) {
                 return self.excuse("a replica was silent during an unclean recovery");
             }
             let text = format!(

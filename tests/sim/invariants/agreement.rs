@@ -2,8 +2,9 @@
 //!
 //! One exception: a disk flips a bit of the newest batch's leader epoch, which no CRC covers, before
 //! the manifest has that epoch. If the result is an epoch that the partition has had, only a sync in
-//! each first append of an epoch could refute it. The records themselves must still agree, so
-//! `SkipEpochTruncation` is still found.
+//! each first append of an epoch could refute it, which would make every failover wait for the disks
+//! of all replicas. No record is lost or changed: they must still agree, so `SkipEpochTruncation` is
+//! still found.
 
 use vltava_app::base::Offset;
 

@@ -477,6 +477,9 @@ async fn timer<H: Host>(shell: Shell<H>) {
     }
 }
 
+/// Between a failed wait for the high watermark and the next.
+const WATCH_PAUSE: Duration = Duration::from_millis(200);
+
 /// Tells one shard of the high watermark until nothing of it lies above.
 async fn watch_commits<H: Host>(shell: Shell<H>, partition: PartitionId, shared: Shared<H>) {
     let mut stopped = shell.stopped();
@@ -493,21 +496,21 @@ async fn watch_commits<H: Host>(shell: Shell<H>, partition: PartitionId, shared:
             passed = shell.inner.log.committed(partition, epoch, offset) => passed,
             _ = stopped.changed() => return,
         };
-        let mut slot = shared.lock();
-        match passed {
-            Ok(high_watermark) => shell.step(partition, &shared, &mut slot, |shard, at, out| {
-                shard.committed(high_watermark, at, out);
-            }),
+
+        {
+            let mut slot = shared.lock();
             // Elected again meanwhile: the new epoch is asked.
-            Err(_) if slot.epoch != epoch => {}
-            Err(error) => {
-                // What was written stays undecided until the resignation or the next append.
-                shell.step(partition, &shared, &mut slot, |shard, at, out| {
-                    shard.commit_lost(error, at, out);
-                });
-                slot.watching = false;
-                return;
+            if passed.is_err() && slot.epoch != epoch {
+                continue;
             }
+            shell.step(partition, &shared, &mut slot, |shard, at, out| match passed {
+                Ok(high_watermark) => shard.committed(high_watermark, at, out),
+                Err(error) => shard.commit_lost(error, at, out),
+            });
+        }
+        // A leader that was cut off may still commit what it has written, in the same epoch.
+        if passed.is_err() {
+            tokio::time::sleep(WATCH_PAUSE).await;
         }
     }
 }

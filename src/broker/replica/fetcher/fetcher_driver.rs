@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     base::{ErrorCode, LeaderEpoch, NodeId, Now, Offset, blocking, wake},
-    net::{PeerClient, received_bytes},
+    net::PeerClient,
     replica::{
         lost_driver::LostLeaders,
         partition::{
@@ -246,7 +246,6 @@ impl Fetcher {
             }
             let delay = self.plan.next_deadline().map(|at| at.since(self.table.clock.now().mono));
             let timeout = Silence::begins_after(&self.terms).filter(|_| self.silence.is_none());
-            let received = received_bytes(peer);
             tokio::select! {
                 frame = peer.receive(), if peer.in_flight() > 0 => {
                     let heard = frame.map_err(End::from).and_then(|f| self.hear(&f));
@@ -263,8 +262,8 @@ impl Fetcher {
                 Ok(()) = epoch.changed() => return End::Moved,
                 Some(()) = OptionFuture::from(delay.map(sleep)) => {}
                 Some(()) = OptionFuture::from(timeout.map(sleep)), if peer.in_flight() > 0 => {
-                    let is_silent = received_bytes(peer) == received;
-                    self.silence = is_silent.then(|| Silence::of(&self.table.brokers, self.leader));
+                    // Also while a response trickles in: the last known lag is then too low.
+                    self.silence = Some(Silence::of(&self.table.brokers, self.leader));
                 }
             }
         }

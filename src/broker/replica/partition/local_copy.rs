@@ -21,8 +21,8 @@ use crate::{
     tier::{list::Summarized as _, names},
 };
 
-/// How long local retention waits for a follower that starts at the local log start offset.
-const FOLLOWER_START: Duration = Duration::from_secs(30);
+/// Local retention waits at least this long for a follower that starts at the local log start offset.
+const FOLLOWER_START_MIN: Duration = Duration::from_secs(30);
 
 /// A remote segment that has failed a read-back.
 #[derive(Debug, Clone)]
@@ -99,15 +99,20 @@ impl Partition {
     /// A follower was sent to the local log start offset, and needs several syncs before it fetches
     /// there. Retention pauses for that, but runs at least half the time.
     pub(super) fn grant_follower_time(&mut self, now: Mono) {
+        let pause = self.follower_start();
         let sent_at = &mut self.local_copy().follower_sent_at;
-        if sent_at.is_none_or(|at| now.since(at) >= 2 * FOLLOWER_START) {
+        if sent_at.is_none_or(|at| now.since(at) >= pause.saturating_mul(2)) {
             *sent_at = Some(now);
         }
     }
 
+    fn follower_start(&self) -> Duration {
+        self.settings.lag_max.max(FOLLOWER_START_MIN)
+    }
+
     fn waits_for_follower(&self, now: Mono) -> bool {
         let sent_at = self.tiered.as_ref().and_then(|tiered| tiered.local_copy.follower_sent_at);
-        sent_at.is_some_and(|at| now.since(at) < FOLLOWER_START)
+        sent_at.is_some_and(|at| now.since(at) < self.follower_start())
             && self.leader().is_some_and(|leader| leader.isr().len() <= leader.remotes().len())
             && !self.log.dir().is_full()
     }

@@ -393,13 +393,22 @@ impl Partition {
         else {
             return Ok(());
         };
-        if self.log.log_end_offset() == head.end()
-            && let Err(refusal) = self.abort_open(now)
-        {
+        if let Err(refusal) = self.complete_log(&head, now) {
             self.tiered.get_or_insert_default().elected = Some(registration);
             return Err(refusal);
         }
         self.begin_leading(&registration, now);
+        Ok(())
+    }
+
+    fn complete_log(&mut self, head: &Head, now: Now) -> Result<(), Refusal> {
+        if self.log.log_end_offset() == head.end() {
+            self.abort_open(now)?;
+        }
+        // Once the restore has ended, nothing downloads these records again.
+        if head.is_restoring {
+            self.log.flush(now)?;
+        }
         Ok(())
     }
 }
@@ -490,6 +499,23 @@ mod tests {
         assert_eq!(partition.log.log_start_offset(), 0);
         assert!(!partition.awaits_read_back());
         assert!(partition.must_restart(&found(0), now));
+    }
+
+    #[test]
+    fn a_restored_log_is_synced_before_it_is_served() {
+        let now = Now::default();
+        let mut partition = replica();
+        let all = Some(Summary::empty(12));
+        let head = Head { is_backup: true, is_restoring: true, all, ..Head::clone(&found(1)) };
+        partition.set_head(None, Some(head.into()));
+        partition.lead(&recovered_leader(), now);
+        assert!(!partition.leads());
+
+        partition.append_restored(&Batch::of(3, 100, 0).at(9, 1).bytes(), 3..12, now).unwrap();
+        partition.resume_leading(now).unwrap();
+
+        assert!(partition.leads());
+        assert_eq!(partition.log.flushed_offset(), 12);
     }
 
     #[test]

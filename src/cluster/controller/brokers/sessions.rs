@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use crate::{
     base::{Mono, Mutant, NodeId, Offset, Uuid, mutant},
     controller::core::Settings,
-    metadata::{Image, Topic},
+    metadata::Image,
 };
 
 #[derive(Debug, Clone, Copy)]
@@ -50,8 +50,8 @@ pub(in crate::controller) struct Sessions {
     grace_until: Mono,
     /// All brokers fell silent together, and none has been heard since.
     is_in_doubt: bool,
-    /// Deleted mirror topics with the brokers that had them, and the deletion's metadata offset.
-    removed_copies: BTreeMap<(Uuid, NodeId), Offset>,
+    /// Mirror topics that were deleted, and the metadata offset at which that is committed.
+    removed_copies: BTreeMap<Uuid, Offset>,
 }
 
 impl Sessions {
@@ -257,22 +257,17 @@ impl Sessions {
         self.by_broker.get(&broker).map_or(-1, |s| s.metadata_offset)
     }
 
-    /// The mirror topic `topic` is deleted in the entry after `image`.
-    pub(in crate::controller) fn copy_removed(&mut self, topic: &Topic, image: &Image) {
-        let mut removed = std::mem::take(&mut self.removed_copies);
-        removed.retain(|(_, broker), offset| self.applied_by(*broker) < *offset);
-
-        let holders = topic.iter().flat_map(|(_, p)| &p.replicas);
-        removed.extend(holders.map(|broker| ((topic.id, *broker), image.position.offset + 1)));
-        self.removed_copies = removed;
+    /// The mirror topic `id` is deleted in the entry after `image`.
+    pub(in crate::controller) fn copy_removed(&mut self, id: Uuid, image: &Image) {
+        let applied = image.brokers().iter().map(|b| self.applied_by(b.id)).min();
+        self.removed_copies.retain(|_, offset| applied.is_some_and(|applied| applied < *offset));
+        self.removed_copies.insert(id, image.position.offset + 1);
     }
 
-    /// A registered broker that may still have the deleted mirror topic `id`. If it applied the
-    /// deletion together with a new topic of that id, it would see no change and keep the old logs.
-    pub(in crate::controller) fn holder_of_copy(&self, id: Uuid, image: &Image) -> Option<NodeId> {
-        let holders = self.removed_copies.range((id, NodeId(i32::MIN))..=(id, NodeId(i32::MAX)));
-        let behind = holders.filter(|((_, broker), offset)| self.applied_by(*broker) < **offset);
-        behind.map(|((_, broker), _)| *broker).find(|broker| image.brokers().get(*broker).is_some())
+    /// Whether `broker` may still have the deleted mirror topic `id`, also from before a move. If it
+    /// applied the deletion together with a new replica of that id, it would keep the old log.
+    pub(in crate::controller) fn may_have_copy(&self, id: Uuid, broker: NodeId) -> bool {
+        self.removed_copies.get(&id).is_some_and(|offset| self.applied_by(broker) < *offset)
     }
 }
 

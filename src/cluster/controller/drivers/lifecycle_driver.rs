@@ -316,6 +316,7 @@ impl Life {
             (self.caught_up, self.fenced) = (false, false);
             match self.beat().await {
                 Ended::Granted => break,
+                Ended::Stale if self.is_decommissioned() => {}
                 Ended::Stale => tracing::error!(
                     epoch,
                     "Registering again: the controller no longer knows this registration. The \
@@ -327,6 +328,10 @@ impl Life {
             (deadline, self.settings.previous_broker_epoch) = (None, epoch);
         }
         self.state.send_replace(BrokerState::ShuttingDown);
+    }
+
+    fn is_decommissioned(&self) -> bool {
+        self.client.source().image().management().decommission(self.settings.node_id).is_some()
     }
 
     fn registration(&self) -> SubmitCommand {
@@ -371,6 +376,11 @@ impl Life {
                         tracing::warn!("Retrying the registration: {why}");
                     }
                 }
+                // It keeps trying, as the decommission can be cancelled.
+                Err(Unregistered::Decommissioned(why)) if why != self.said => {
+                    tracing::warn!("Not registering again: {why}");
+                    self.said = why;
+                }
                 Err(Unregistered::IdInUse(why) | Unregistered::Other(why)) if why != self.said => {
                     tracing::error!("Failed to register with the controller: {why}");
                     self.said = why;
@@ -406,6 +416,9 @@ impl Life {
         let why = format!("{} {}", named(error).name(), message.unwrap_or_default());
         Some(Err(match named(error) {
             ErrorCode::DuplicateBrokerRegistration => Unregistered::IdInUse(why),
+            ErrorCode::InvalidRegistration if self.is_decommissioned() => {
+                Unregistered::Decommissioned(why)
+            }
             _ => Unregistered::Other(why),
         }))
     }
@@ -415,6 +428,7 @@ impl Life {
 enum Unregistered {
     /// The session of the previous process may not have expired yet.
     IdInUse(String),
+    Decommissioned(String),
     Other(String),
 }
 

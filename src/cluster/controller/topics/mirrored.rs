@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::Placed;
 use crate::{
     base::{ErrorCode, NodeId, Uuid},
     config::mirror::{CLIENT, ORIGIN, Origin, REPORT, SOURCE, STAGE, Stage, WATCH},
@@ -17,8 +18,8 @@ pub(in crate::controller) fn origin(configs: &Properties) -> Result<Option<Origi
 }
 
 impl Turn<'_> {
-    /// The id of a new copy.
-    pub(super) fn copied_id(&self, origin: &Origin) -> Result<Uuid, Refusal> {
+    /// The id of a new copy, whose replicas will be `placed`.
+    pub(super) fn copied_id(&self, origin: &Origin, placed: &[Placed]) -> Result<Uuid, Refusal> {
         if self.image().configs().value(&ConfigResource::all_brokers(), STAGE).is_none() {
             let text = format!("{ORIGIN} is set by vltava mirror, and this cluster has no mirror.");
             return Err(Refusal::new(ErrorCode::InvalidConfig, text));
@@ -37,7 +38,8 @@ impl Turn<'_> {
             let text = format!("The deleted topic '{name}' has the id {id}: purge it first.");
             return Err(Refusal::new(ErrorCode::InvalidConfig, text));
         }
-        if let Some(broker) = self.sessions.holder_of_copy(id, self.image()) {
+        let mut brokers = placed.iter().flat_map(|(replicas, _)| replicas);
+        if let Some(broker) = brokers.find(|broker| self.sessions.may_have_copy(id, **broker)) {
             let text = format!(
                 "Broker {broker} has not yet deleted the previous copy. If it is down, start it or \
                  unregister it."

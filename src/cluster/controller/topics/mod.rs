@@ -127,7 +127,7 @@ impl Turn<'_> {
         self.check_partition_limit(&t.name, placed.len(), *validated)?;
         let origin = mirrored::origin(&configs)?;
         let mut id = match &origin {
-            Some(origin) => self.copied_id(origin)?,
+            Some(origin) => self.copied_id(origin, &placed)?,
             None => self.draw_topic_id(),
         };
         if mutant(Mutant::TopicIdReused) {

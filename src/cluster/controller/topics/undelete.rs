@@ -39,7 +39,7 @@ impl Turn<'_> {
         self.check_deletion_policy(&topic.name)?;
         // A mirror creates its topics again, under the same ids.
         if configs.contains_key(ORIGIN) {
-            self.sessions.copy_removed(topic, self.draft.image());
+            self.sessions.copy_removed(id, self.draft.image());
         }
         if keep_ms == 0 || INTERNAL_TOPICS.contains(&&*topic.name) || configs.contains_key(ORIGIN) {
             self.draft.push(Record::RemoveTopic { id });

@@ -143,7 +143,7 @@ fn updates(log: &mut Log, seeded: &mut Seeded, batches: usize, ms: &mut i64) {
     }
 }
 
-fn reopened(fs: &SimFs, config: &LogConfig, recovery_point: Offset) -> Log {
+pub(super) fn reopened(fs: &SimFs, config: &LogConfig, recovery_point: Offset) -> Log {
     let files = Arc::new(FileCache::new(4));
     let (dir, _) = LogDir::open(Arc::new(fs.clone()), Path::new("/data"), files).unwrap();
     open(&dir, config, Recovery::Unclean { recovery_point }).unwrap()
@@ -237,11 +237,11 @@ fn tombstones_go_once_their_horizon_has_passed() {
     assert_eq!(log.log_start_offset(), 0);
 }
 
-fn txn(id: i64, sequence: i32, key: &str, ms: i64) -> BatchBuilder {
+pub(super) fn txn(id: i64, sequence: i32, key: &str, ms: i64) -> BatchBuilder {
     one(key, Some(b"v"), ms).producer(id, 0, sequence).transactional()
 }
 
-fn end_txn(log: &mut Log, id: i64, commit: bool, ms: i64) {
+pub(super) fn end_txn(log: &mut Log, id: i64, commit: bool, ms: i64) {
     let bytes = EndTxnMarker { commit, coordinator_epoch: 1 }.batch(id, 0, ms);
     let header = BatchHeader::read(&bytes).unwrap();
     let origin = Origin::Marker { transaction_version: 1 };

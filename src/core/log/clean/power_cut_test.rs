@@ -1,8 +1,10 @@
-//! A power cut after a cleaning of segments that nobody had synced.
+//! Cleanings beside crashes, with records that are not yet synced or replicated.
 
 use std::sync::Arc;
 
-use super::clean_test::{clean, compacting, newest, one, put, roll, rows, terms};
+use super::clean_test::{
+    clean, compacting, end_txn, newest, one, put, reopened, roll, rows, terms, txn,
+};
 use crate::{
     base::TopicPartition,
     log::{
@@ -35,4 +37,21 @@ fn every_key_of_the_cleaned_part_survives() {
         let mut recovered = Log::open(dir(&fs.crash()), init, at(5)).unwrap();
         assert_eq!(newest(&rows(&mut recovered)), newest(&rows(&mut log)), "seed {seed}");
     }
+}
+
+#[test]
+fn a_transaction_replaces_nothing_after_a_restart_until_its_marker_is_replicated() {
+    let fs = sim(1);
+    let mut log = new_log(&fs, &compacting());
+    put(&mut log, one("a", Some(b"old"), 1), 1);
+    put(&mut log, txn(7, 0, "a", 2), 2);
+    roll(&mut log, 2);
+    end_txn(&mut log, 7, true, 3);
+    roll(&mut log, 3);
+    log.flush(at(3)).unwrap();
+
+    let mut log = reopened(&fs.killed(), &compacting(), 3);
+
+    assert!(log.dirt(2, at(4)).unwrap().is_none());
+    assert!(log.dirt(3, at(4)).unwrap().is_some());
 }

@@ -10,10 +10,10 @@ use crate::{
     base::{TopicPartition, ports::Fs},
     log::{
         DirState, LogError,
-        fixture::{TOPIC_ID, at, small},
+        fixture::{TOPIC_ID, append, at, new_log, sim, small},
         gate::Reason,
     },
-    testing::fs::Op,
+    testing::{batches::Batch, fs::Op},
 };
 
 #[test]
@@ -114,6 +114,23 @@ fn a_read_finds_a_deleted_segment_although_its_file_cannot_be_created() {
         fs.free_disk();
         heal(&log, &[&good]);
         assert_whole(&log, &good, "after the disk had space again");
+    }
+}
+
+#[test]
+fn a_recent_batch_is_verified_if_its_file_was_closed() {
+    for is_reopened in [false, true] {
+        let fs = sim(1);
+        let mut log = new_log(&fs, &small());
+        append(&mut log, &Batch::of(2, 50, 0), 0).unwrap();
+        log.segments[0].close_files(log.dir.files());
+        fs.remove_file(Path::new("/data/t-0/00000000000000000000.log")).unwrap();
+        if is_reopened {
+            append(&mut log, &Batch::of(2, 50, 0), 0).unwrap();
+        }
+
+        let read = log.read(0, 2, 1 << 20, true, at(0));
+        assert!(matches!(read, Err(LogError::Unreadable(_))), "{read:?}");
     }
 }
 

@@ -41,6 +41,25 @@ fn corrupt(log: &RefCell<Log>) -> Vec<Offset> {
 }
 
 #[test]
+fn a_lost_range_that_is_lost_again_does_not_pass_for_retention() {
+    let (fs, log) = with_epochs(&[0, 0, 0]);
+    let first = file(&log, 0);
+    stop(log.into_inner(), true);
+    fs.remove_dir_all(Path::new("/data/t-0")).unwrap();
+
+    // The epochs now begin where the lost range ends.
+    let mut log = start(&fs, &small()).into_inner();
+    log.append_follower(&Batch::of(1, 10, 0).at(3, 1).bytes(), 1, at(0)).unwrap();
+    stop(log, true);
+    fs.remove_file(&first).unwrap();
+    _ = fs.remove_file(&first.with_extension("index"));
+
+    let log = start(&fs, &small());
+    assert_eq!(corrupt(&log), [0, 1, 2]);
+    assert_eq!(log.borrow().log_start_offset(), 0);
+}
+
+#[test]
 fn the_lost_end_of_a_compacted_segment_is_found_without_its_summary() {
     for is_clean in [true, false] {
         let (fs, log) = with_deleted_key();

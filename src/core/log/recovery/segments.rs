@@ -193,8 +193,8 @@ impl Log {
         // weak evidence: they begin late as well where the first batches were compacted or corrupt.
         // So they count only if they explain all that is missing.
         let explains_all = |start: &Offset| first_base.is_some_and(|base| base <= *start);
-        let by_epochs =
-            self.epochs.first().filter(|_| !self.integrity.lost_first_segment).filter(explains_all);
+        let is_loss = self.integrity.lost_first_segment || self.integrity.lost_holes;
+        let by_epochs = self.epochs.first().filter(|_| !is_loss).filter(explains_all);
         Some(
             start
                 .max(self.integrity.start_marker.unwrap_or_default().1)

@@ -99,6 +99,12 @@ impl Ledger {
     }
 }
 
+/// Whether the directory of `tp` is a stray that has kept its name.
+#[must_use]
+pub fn is_stray(dir: &LogDir, tp: &TopicPartition) -> bool {
+    dir.ledger.strays.lock().contains_key(&tp.to_string())
+}
+
 impl LogDir {
     /// What it holds besides live replicas. Does no I/O.
     #[doc(hidden)]
