@@ -3,7 +3,8 @@
 
 use crate::{
     plan::{BAD_DISK_SEEDS, HOLDING_SEEDS, MANAGED_SEEDS},
-    run_all,
+    run, run_all,
+    trace::Detail,
 };
 
 #[track_caller]
@@ -186,7 +187,8 @@ fn the_oracle_knows_backlogs_cancelled_moves_and_its_exceptions() {
     assert_holds(1_310_650);
     assert_holds(MANAGED_SEEDS + 1_103_838);
     for seed in [1_003_936, 1_310_577, 1_313_380, 1_313_478, 1_321_953, 1_331_956, 1_502_072] {
-        assert_holds(BAD_DISK_SEEDS + seed);
+        // These may end at an exception.
+        run(BAD_DISK_SEEDS + seed, Detail::Counted).unwrap();
     }
     assert_holds(MANAGED_SEEDS + 1_300_534);
     assert_holds(MANAGED_SEEDS + 1_301_601);

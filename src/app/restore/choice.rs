@@ -3,6 +3,7 @@
 use std::{fmt::Write as _, str::FromStr};
 
 use serde_json::{Value, json};
+use vltava_client::partial::Gap;
 
 use super::Problem;
 use crate::{
@@ -238,11 +239,15 @@ pub(crate) async fn list(tier: &Tier) -> Result<String, String> {
         read_listing(tier).await?.ok_or_else(|| no_points(tier))?;
 
     let mut points = Vec::new();
+    let mut unreadable = Vec::new();
     let mut out = format!("{:>8}  {:24}  {:>10}  STATE\n", "POINT", "TIME", "MIB");
     for (number, header) in numbers.iter().zip(Bucket(tier).headers(&numbers).await) {
         points.push(match &header {
             Ok(header) => describe(header),
-            Err(why) => json!({ "number": number, "error": why.to_string() }),
+            Err(why) => {
+                unreadable.push(why.to_string());
+                json!({ "number": number, "error": why.to_string() })
+            }
         });
         let (time, mib, state) = match header {
             Err(why) => ("-".to_owned(), 0, format!("unreadable: {why}")),
@@ -257,6 +262,9 @@ pub(crate) async fn list(tier: &Tier) -> Result<String, String> {
         };
         _ = writeln!(out, "{number:>8}  {time:24}  {mib:>10}  {state}");
     }
+
+    let what = format!("{} of {} restore points", unreadable.len(), numbers.len());
+    output::warn(unreadable.first().map(|why| Gap::unchecked(what, why)));
 
     let mut deleted = Vec::new();
     for gone in &newest.body.departed {

@@ -10,6 +10,7 @@ use super::{
     history_driver::Expired,
     point::{Point, is_exact},
     schedule,
+    status::{fork_notes, last_copies_note},
     sweep::{Keep, Swept},
     sweep_driver::named_sizes,
     writer_driver::{Occasion, Written},
@@ -284,11 +285,13 @@ impl Service {
                 "note: the tiered segments that only they name follow after file.delete.delay.ms";
             report.lines.push(tier.to_owned());
         }
-        if !order.executes {
+        if let Some(point) = &known.point {
             let before = numbers.last().map_or(0, |last| last + 1);
-            let forks =
-                known.point.iter().flat_map(|point| super::status::fork_notes(point, before));
-            report.lines.extend(forks.map(|line| format!("note: {line}")));
+            let forks = fork_notes(point, before).filter(|_| !order.executes);
+            let notes = forks.chain(last_copies_note(point, &numbers));
+            report.lines.extend(notes.map(|line| format!("note: {line}")));
+        }
+        if !order.executes {
             report.lines.push(format!("would delete {history}"));
             report.lines.push("To do that, add --execute.".to_owned());
             return Ok(report);

@@ -89,6 +89,20 @@ pub(super) fn fork_notes(point: &Point, before: u64) -> impl Iterator<Item = Str
     })
 }
 
+/// The deleted topics and lost records that no point has once the sorted `numbers` are gone.
+pub(super) fn last_copies_note(point: &Point, numbers: &[u64]) -> Option<String> {
+    let goes = |number: u64| numbers.binary_search(&number).is_ok();
+    let topics = point.body.departed.iter().filter(|topic| goes(topic.last_point));
+    let logs = point.body.partitions.iter().filter(|entry| goes(entry.forked_after));
+
+    let mut names: Vec<_> =
+        topics.map(|topic| format!("the deleted topic {}", topic.name)).collect();
+    names.extend(logs.map(|entry| format!("the lost records of {}", name_in(point, entry))));
+    let more = names.split_off(names.len().min(NAMES_MAX)).len();
+    names.extend((more > 0).then(|| format!("and {more} more")));
+    (!names.is_empty()).then(|| format!("no later point has {}", names.join(", ")))
+}
+
 /// How to make a lowered retention apply, if earlier points prevent that.
 fn retention_note(point: &Point, retention_ms: i64) -> Option<String> {
     let last = last_kept_longer(&point.body.generations, point.header.clock_ms, retention_ms)?;

@@ -6,7 +6,7 @@ use super::{Check, Depth, Finding, listeners::Door};
 use crate::{
     admin::{self, Admin, AdminError, ClientProperties, overload},
     args::joined,
-    base::ports::Clock as _,
+    base::{ErrorCode, ports::Clock as _},
     config_file::broker_configs,
     metadata::hold,
     os::OsClock,
@@ -93,8 +93,12 @@ pub(super) async fn ask(
     let ids: Vec<_> = responding.iter().map(|broker| broker.broker_id).collect();
     out.extend(super::reports::examine(client, &responding).await);
 
-    Box::pin(examine_controllers(client, &all, responding.len() == all.len(), out)).await;
-    out.extend(Box::pin(super::tier::examine(client, &responding, depth)).await);
+    let all_respond = responding.len() == all.len();
+    if !Box::pin(examine_controllers(client, &all, all_respond, out)).await {
+        // Without an active controller, a dead broker is not fenced.
+        running.retain(|id| ids.contains(id));
+    }
+    out.extend(Box::pin(super::tier::examine(client, &responding, all_respond, depth)).await);
 
     let needs = "DescribeConfigs on the cluster";
     let hold = client.holds_deletion().await;
@@ -179,18 +183,20 @@ async fn examine_brokers(
     responding
 }
 
-/// The checks that need the active controller.
+/// The checks that need the active controller. Returns `false` if it cannot be reached.
 async fn examine_controllers(
     client: &mut Admin,
     brokers: &[DescribeClusterBroker],
     all_respond: bool,
     out: &mut Vec<Finding>,
-) {
+) -> bool {
     let described = quorum::describe(client).await;
+    let denied = Some(ErrorCode::ClusterAuthorizationFailed);
+    let is_denied = described.as_ref().is_err_and(|e| e.code() == denied);
     let Some((state, _)) = Check::of("the quorum").conclude(described, out) else {
         // Each would wait for its timeout, or be denied as well.
         out.push(Finding::failed("balance and disk space", "the quorum was not checked"));
-        return;
+        return is_denied;
     };
     out.extend(of_quorum(&state, OsClock::new().now().wall_ms));
 
@@ -209,6 +215,7 @@ async fn examine_controllers(
         out.extend(super::space::examine(&status));
         out.extend(super::rollback::oldest_version(status.format_level));
     }
+    true
 }
 
 async fn internal_topics(

@@ -61,11 +61,12 @@ fn of_topic(broker: i32, state: &TierResponse, topic: &TieredTopic) -> Vec<Findi
     out
 }
 
-/// What a restore would lose.
-fn exposure(states: &[(i32, TierResponse)]) -> Vec<Finding> {
+/// What a restore would lose. `is_complete`: every broker has responded.
+fn exposure(states: &[(i32, TierResponse)], is_complete: bool) -> Vec<Finding> {
     let writers = || states.iter().map(|(_, s)| s).filter(|s| !s.url.is_empty() && !s.is_read_only);
     let oldest = writers().flat_map(|state| &state.topics).max_by_key(|topic| topic.unsaved_ms);
     let age = oldest.map(|topic| match topic.unsaved_ms {
+        0 if !is_complete => "no record waits for its upload on the brokers that respond".into(),
         0 => "no record waits for its upload. `vltava restore verify` checks the objects".into(),
         1..1000 => format!(
             "a restore would lose records of topic {}, which wait for their upload",
@@ -158,6 +159,7 @@ async fn write_probe(client: &Admin, out: &mut Vec<Finding>) -> (TierResponse, T
 pub(super) async fn examine(
     client: &Admin,
     brokers: &[DescribeClusterBroker],
+    all_respond: bool,
     depth: Depth,
 ) -> Vec<Finding> {
     let mut out = Vec::new();
@@ -196,7 +198,8 @@ pub(super) async fn examine(
     let notes = states.iter().flat_map(|(_, state)| &state.notes).chain(&writer.notes);
     out.extend(notes.collect::<BTreeSet<_>>().into_iter().map(Finding::note));
     out.extend(Box::pin(examine_points(client, brokers, &states)).await);
-    out.extend(exposure(&states).into_iter().filter(|_| !is_reported));
+    let is_complete = all_respond && states.len() == brokers.len();
+    out.extend(exposure(&states, is_complete).into_iter().filter(|_| !is_reported));
     out
 }
 

@@ -110,7 +110,8 @@ impl Partition {
         let mut read_to = from;
         if from < upper {
             let limits = ReadLimits::new(upper, max_bytes, at_least_one, may_wait)
-                .skipping_empty(isolation != Isolation::LogEnd);
+                .skipping_empty(isolation != Isolation::LogEnd)
+                .spanning_segments(isolation == Isolation::LogEnd);
             let read = match cursor.read(&mut self.log, from, limits, now) {
                 Err(LogError::Cold(slice)) => return Ok(Found { cold: Some(slice), ..found }),
                 read => read?,

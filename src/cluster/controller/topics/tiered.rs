@@ -201,8 +201,8 @@ impl Turn<'_> {
         let next = next.ok_or_else(|| invalid("The backup has no producer ids left."))?;
         let given_out = self.image().next_producer_id();
         // Brokers hold blocks of ids, and a second producer of an id would lose records as
-        // duplicates.
-        if (1..next).contains(&given_out) {
+        // duplicates. An earlier attempt, from an older backup, has skipped slightly fewer ids.
+        if (1..next - PRODUCER_ID_GAP / 2).contains(&given_out) {
             return Err(invalid(
                 "Producers have used this cluster already: restore into a newly formatted one.",
             ));

@@ -67,6 +67,9 @@ fn a_deleted_topic_returns_with_all_partitions_although_its_name_was_reused() {
     assert_eq!(offsets_of(&cluster, "t"), all(0..10));
     assert!(tool(node, "configs --describe --topic old").unwrap().contains(" retention.ms=-1"));
     assert_fails(run(node, " --topic t --as __share_group_state"), "an internal topic");
+
+    let expiry = tool(node, &format!("backup expire --before {} --execute", point(node))).unwrap();
+    assert!(expiry.contains("no later point has the deleted topic t"), "{expiry}");
 }
 
 /// The log loses its end, and then gets other records at those offsets, up to within a batch.

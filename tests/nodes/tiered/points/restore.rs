@@ -1,6 +1,9 @@
 //! Does a restore of the whole cluster end right, whatever interrupts it?
 
-use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
+use rdkafka::{
+    consumer::{BaseConsumer, CommitMode, Consumer as _},
+    producer::{BaseProducer, BaseRecord, Producer as _},
+};
 
 use super::*;
 
@@ -138,6 +141,26 @@ fn of_two_overlapping_restores_only_one_succeeds() {
 
     await_doctor(first.node(1), "was aborted (another cluster has taken");
     eventually("the second ends", || offset(second.node(1), LATEST) == 30);
+}
+
+#[test]
+fn a_rejected_restore_can_be_repeated_although_the_old_cluster_got_new_producers() {
+    let (mut old, bucket, _) = saved("", &[], 10);
+    let new = Cluster::of(1, &(bucket.settings() + POINTS));
+    assert_fails(run(new.node(1), ""), "is running");
+
+    // A restarted broker takes another block of producer ids.
+    old.node_mut(1).stop();
+    old.node_mut(1).restart();
+    let mut producer = old.node(1).client();
+    let producer: BaseProducer = producer.set("enable.idempotence", "true").create().unwrap();
+    producer.send(BaseRecord::<(), _>::to("t").payload("new")).unwrap();
+    producer.flush(crate::harness::PATIENCE).unwrap();
+    point(old.node(1));
+    old.node_mut(1).stop();
+
+    run(new.node(1), " --force").unwrap();
+    assert_eq!(offset(new.node(1), LATEST), 11);
 }
 
 #[test]
@@ -343,7 +366,7 @@ fn a_point_is_readable_behind_any_number_of_unreadable_ones() {
     }
 
     assert!(restore(node, &format!("verify --point {number}")).unwrap().contains("10 records"));
-    assert!(restore(node, "list").unwrap().contains("unreadable"));
+    assert!(restore(node, "list").unwrap().contains("incomplete: 99 of"));
     for words in ["plan", "plan --point 2100-01-01T00:00:00Z"] {
         assert_fails(restore(node, words), &format!("Pass --point {number}"));
     }

@@ -113,6 +113,8 @@ def cut_one_way(world: World, node: str, direction: str) -> None:
     target, cluster = victim(world, node), world.deployment.cluster
     others = sorted(set(world.deployment.nodes) - {target.id}, key=lambda number: (number < target.id, number))
     if direction == "replication":
+        if not target.broker:
+            raise Skip
         for other in others:
             block_replication(world, cluster.node(other), target)
     else:
