@@ -14,6 +14,7 @@ use vltava_client::admin::{
     partitions::{TopicPartition, found},
     scram, share_groups,
 };
+use vltava_mirror::durability;
 
 use super::{Choices, Plan, PointChoice, Risk, Target, access, advice, destination, watch};
 use crate::{
@@ -491,6 +492,11 @@ async fn without_points(
     for (group, offsets) in &plan.share_offsets {
         let done = share_groups::alter(admin, group, offsets).await;
         done.map_err(|e| format!("group {group}: {e}. Stop its consumers, and run this again"))?;
+    }
+
+    // The restore is complete without this, so a broker that is down does not fail it.
+    for why in durability::sync(admin).await.unwrap_or_else(|e| vec![text(e)]) {
+        output::note(&format!("Warning: a power cut can still lose what was restored: {why}"));
     }
     send(&mut manager, plan, Backup { owner: token, ..Backup::default() }).await
 }

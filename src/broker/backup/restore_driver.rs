@@ -17,7 +17,7 @@ use futures::{
 use tokio::time::sleep;
 
 use super::{
-    Bucket, Loader, Service, Sink,
+    Bucket, Loader, OFFSETS_TOPIC, SHARE_STATE_TOPIC, Service, Sink,
     destination_driver::Measured,
     load_driver::LoadError,
     names,
@@ -311,9 +311,31 @@ impl Service {
         let all = stream::iter((0..).take(groups.len())).map(commit).buffer_unordered(CONCURRENCY);
         let results: Vec<_> = all.collect().await;
         results.into_iter().collect::<Result<(), _>>()?;
+
+        if !groups.is_empty() {
+            self.sync_offsets().await?;
+        }
         Ok(response::Restored {
             groups: self.restoring(id, |r| r.groups.iter().copied().collect()),
         })
+    }
+
+    /// No later stage commits the offsets again, so they must survive a power cut.
+    async fn sync_offsets(&self) -> Result<(), String> {
+        let table = Arc::clone(&self.table);
+        let sync = move || {
+            let mut slots = table.all();
+            slots.retain(|slot| [OFFSETS_TOPIC, SHARE_STATE_TOPIC].contains(&&*slot.topic));
+            slots.iter().try_for_each(|slot| {
+                let key = (slot.topic_id, slot.partition);
+                let flush = |partition: &mut Partition, now| match partition.leads() {
+                    true => partition.log.flush(now),
+                    false => Ok(()),
+                };
+                table.with_partition(key, flush).map_err(text)?.map_err(text)
+            })
+        };
+        self.tier.offload(sync).await
     }
 
     /// The loads that may begin, of the partitions that this broker is to lead.

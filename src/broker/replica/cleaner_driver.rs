@@ -234,6 +234,8 @@ impl Shared {
                 }
                 loads -= 1;
             }
+            // Tells the log the real high watermark, which a backup can keep above that bound.
+            _ = partition.marks(now);
             let high_watermark = partition.cleanable_below();
             if partition.log.config().max_compaction_lag_ms < i64::MAX {
                 // An idle log would exceed its lag until the next retention check, which also

@@ -286,6 +286,7 @@ impl Partition {
         self.tiered.as_ref().is_some_and(|tiered| tiered.elected.is_some())
             || head.state() == State::Recovered
             || end < head.end()
+            || (head.is_restoring && self.log.flushed_offset() < head.end())
             || (is_suspect && !head.is_backup && self.diverges(&head, now))
             || (end == head.end()
                 && head.has_segments()

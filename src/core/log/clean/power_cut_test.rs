@@ -53,5 +53,6 @@ fn a_transaction_replaces_nothing_after_a_restart_until_its_marker_is_replicated
     let mut log = reopened(&fs.killed(), &compacting(), 3);
 
     assert!(log.dirt(2, at(4)).unwrap().is_none());
-    assert!(log.dirt(3, at(4)).unwrap().is_some());
+    assert_eq!(log.last_stable_offset(3, at(4)).unwrap(), 3);
+    assert!(log.dirt(2, at(4)).unwrap().is_some(), "as when a backup holds the cleaner back");
 }

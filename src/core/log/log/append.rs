@@ -38,6 +38,9 @@ pub struct Appended {
     pub rolled: bool,
 }
 
+/// A follower may merge its leader's segments that together span no more, which saves it syncs.
+const MERGED_SPAN_MS: i64 = 60_000;
+
 impl Log {
     /// Appends one validated batch as the leader of `leader_epoch`, giving it the next offsets.
     /// `batch` has exactly the bytes of `header`; its CRC is not looked at again.
@@ -185,10 +188,15 @@ impl Log {
         let home = Home::of(&self.dir, &self.tp);
         let Some(segment) = self.segments.last_mut() else { return Ok(0) };
         let mut bytes = run.first().map_or(0, |(_, h, _)| h.size as u64);
+        // An empty segment has no first timestamp yet, but a fetch may span the leader's segments.
+        let first_ms = run.first().map(|(_, h, _)| h.max_timestamp).filter(|ms| *ms >= 0);
+        let span_ms = self.config.roll_after_ms(0).max(MERGED_SPAN_MS);
+        let late_ms = first_ms.map_or(i64::MAX, |ms| ms.saturating_add(span_ms));
         for (n, (_, header, _)) in run.iter().skip(1).enumerate() {
             bytes += header.size as u64;
             let next = Incoming { bytes, ..incoming(header, header.last_offset()) };
-            let over = segment.size == 0 && bytes > self.config.segment_bytes;
+            let over = segment.size == 0
+                && (bytes > self.config.segment_bytes || header.max_timestamp > late_ms);
             if over || segment.should_roll(home, next, &self.config, now.wall_ms)? {
                 return Ok(n);
             }

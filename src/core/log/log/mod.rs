@@ -16,6 +16,7 @@ pub(super) mod read;
 mod recent;
 pub(super) mod retention;
 pub(super) mod shared;
+mod span;
 pub(super) mod tiered;
 mod truncate;
 pub(super) mod verified;

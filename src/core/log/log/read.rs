@@ -14,10 +14,6 @@ use crate::{
     record::BatchHeader,
 };
 
-/// A read that spans segments verifies the later ones in one go, under the partition's lock.
-const SPANNED_BYTES_MAX: usize = 1 << 20;
-const SPANNED_SEGMENTS_MAX: usize = 16;
-
 /// Whole batches of one read.
 #[derive(Debug, Clone, Default)]
 pub struct ReadSlices {
@@ -117,36 +113,11 @@ impl Log {
         }
         let mut read = self.read_stored(from, limits, cursor, now)?;
         if limits.spans_segments && read.available == usize::MAX {
+            let first_bytes = read.bytes;
             self.read_following(&mut read, limits, now);
+            cursor.spend(read.bytes - first_bytes);
         }
         Ok(read)
-    }
-
-    /// Continues `read` in the next segments. A follower that syncs after each fetch could otherwise
-    /// never catch up with a log that rolls more often than its disk syncs.
-    fn read_following(&mut self, read: &mut ReadSlices, limits: Limits, now: Now) {
-        let mut base_offset = read.base_offset;
-        for _ in 1..SPANNED_SEGMENTS_MAX {
-            let Some(segment) = self.segment_at(base_offset).map(|at| &self.segments[at]) else {
-                return;
-            };
-            let is_at_end =
-                read.slices.last().is_some_and(|s| s.pos + s.len as u64 == segment.size);
-            // Lost offsets at the end of a segment take no bytes.
-            let next = segment.next.filter(|next| *next <= read.upper && *next < limits.upper);
-            let Some(next) = next.filter(|_| is_at_end) else { return };
-
-            let max_bytes = limits.max_bytes.min(SPANNED_BYTES_MAX).saturating_sub(read.bytes);
-            let rest = Limits { max_bytes, at_least_one: false, ..limits };
-            // The next fetch begins there, and gets the error.
-            let more = self.read_stored(next, rest, &mut Cursor::default(), now);
-            let Some(more) = more.ok().filter(|more| more.bytes > 0) else { return };
-
-            base_offset = more.base_offset;
-            read.slices.extend(more.slices);
-            read.bytes += more.bytes;
-            read.upper = more.upper;
-        }
     }
 
     /// `from` is within a segment, or is the log end.
@@ -470,36 +441,6 @@ mod tests {
         assert_eq!(log.read(8, 8, 99, true, at(0)).unwrap().bytes, 0);
         let beyond = log.read(9, 99, 99, true, at(0));
         assert!(matches!(beyond, Err(LogError::OutOfRange { start: 0, end: 8, .. })));
-    }
-
-    #[test]
-    fn a_followers_read_spans_segments_but_no_lost_range() {
-        let fs = sim(1);
-        let mut log = new_log(&fs, &small());
-        for n in 0..4 {
-            append(&mut log, &Batch::of(1, 50, n), 0).unwrap();
-            append(&mut log, &Batch::of(1, 50, n), 0).unwrap();
-            log.close_active(at(0)).unwrap();
-        }
-        let size = log.size() as usize / 8;
-        let batches = |log: &mut Log, max_bytes, ms| {
-            let limits = Limits::new(8, max_bytes, true, true).spanning_segments(true);
-            Cursor::default().read(log, 1, limits, at(ms)).unwrap().bytes / size
-        };
-
-        // Fresh, and then verified.
-        for ms in [0, 5000] {
-            assert_eq!(batches(&mut log, 1 << 20, ms), 7);
-            assert_eq!(batches(&mut log, 4 * size + 1, ms), 4);
-            assert_eq!(batches(&mut log, 1, ms), 1);
-        }
-
-        log.segments[1]
-            .log_file(Home::of(&log.dir, &log.tp))
-            .unwrap()
-            .set_len(size as u64)
-            .unwrap();
-        assert_eq!(batches(&mut log, 1 << 20, 5000), 2);
     }
 
     #[test]

@@ -174,7 +174,8 @@ pub(super) struct Producers {
     ongoing: BTreeMap<Offset, i64>,
     /// Ended transactions whose marker may not be replicated: first offset to marker.
     unreplicated: BTreeMap<Offset, Offset>,
-    /// A snapshot omits `unreplicated`, so such a marker may lie anywhere below this offset.
+    /// A snapshot omits `unreplicated`, so such a marker may lie anywhere below this offset. It is
+    /// 0 once the high watermark has been there.
     pub(super) markers_unknown_below: Offset,
     /// Everything below this offset is accounted for.
     pub(super) map_end: Offset,
@@ -371,6 +372,9 @@ impl Producers {
     /// Transactions whose marker lies below `offset` are stable.
     pub(super) fn on_high_watermark(&mut self, offset: Offset) {
         self.unreplicated.retain(|_, marker| *marker >= offset);
+        if offset >= self.markers_unknown_below {
+            self.markers_unknown_below = 0;
+        }
     }
 
     pub(super) fn on_log_start(&mut self, log_start: Offset) {

@@ -8,6 +8,7 @@ from functools import partial
 from random import Random
 
 from .. import checks
+from ..model import GROUP_ID, Violation
 from ..overlap import traffic
 from ..overlap.operation import Operation, strike_copy
 from ..overlap.turmoil import Turmoil
@@ -84,6 +85,10 @@ def disturb_promotion(world: World, seed: int, worst: str) -> None:
     conclude_promotion(world, promotion.complete(), worst)
 
 
+def offsets_of(world: World, copy: Copy) -> dict[str, dict[int, int]]:
+    return world.insist("group", lambda: {topic.name: copy.client.committed(GROUP_ID, topic.name) for topic in world.model.topics})
+
+
 @step("bucket", 0, seed=SEEDS, source=["live", "copy"], worst=WORST)
 def disturb_cluster_restore(world: World, seed: int, source: str, worst: str) -> None:
     """The new cluster fails. It reads the live bucket, or takes a copy of it."""
@@ -101,8 +106,11 @@ def disturb_cluster_restore(world: World, seed: int, source: str, worst: str) ->
     restore.disturb(chance, [partial(strike_copy, world, chance)] * 2)
     restore.must_complete()
     if worst == "power-cut":
+        offsets = offsets_of(world, restored)
         restored.cut_power()
         restored.start()
+        if (left := offsets_of(world, restored)) != offsets:
+            raise Violation("copy-group-offset", f"the power cut has left {left} of {offsets}")
 
     for partition in partitions:
         checks.records(world, twin(partition), restored.client)
