@@ -153,7 +153,7 @@ fn a_source_that_is_recovered_without_its_metadata_deletes_nothing() {
 fn an_old_log_with_the_topics_id_gives_way_to_the_new_copy() {
     let mut clusters = clusters(1, 1, "");
     let source = clusters.node(1);
-    source.create("t", 1);
+    source.create("t", 3);
     send(&producer(source), "t", 30);
 
     // As on a broker that was down while its only topic was deleted.
