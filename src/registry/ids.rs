@@ -16,6 +16,9 @@
 //!
 //! The ids last for 3,500 skips. Above one billion the cycle is shorter, so the distance between
 //! two copies is guaranteed for two hours instead of 11 days.
+//!
+//! Outside that period, or after imports into different clusters, two copies with 100 new schemas
+//! each share an id with a chance of 1 in 84,000.
 
 use md5::{Digest as _, Md5};
 
