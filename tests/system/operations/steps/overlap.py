@@ -134,6 +134,9 @@ def overlap(world: World, topic: str, seed: int, bursts: int, protocol: str, slo
     loaded, chance, scratch = world.partition(topic, 0), Random(seed), world.part(Scratch)
     if world.leaving or len(world.deployment.brokers()) < 2 or not has_space(world) or not can_be_slow(world.deployment.layout, slow):
         raise Skip
+    # Every fetch would begin a segment, whose syncs outlast the model's short replica.lag.time.max.ms (docs/limits.md).
+    if slow == "sync-1500" and world.deployment.layout.synced and "segment.ms" in loaded.topic.configs:
+        raise Skip
     finish_moves(world)
     world.await_replicas()
     repair(world)
