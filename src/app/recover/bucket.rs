@@ -3,7 +3,10 @@
 //! It also shows restore points that began later: without them in the metadata, no more would be
 //! written, and retention would delete remote segments that they need.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +21,10 @@ use crate::{
     metadata::{
         ConfigResource, Image, Record,
         backup::{BackupRecord, Backups, first_state},
+        configs::Properties,
         features::{RECORDS_VERSION, RECORDS_VERSION_POINTS},
+        management::{DeletedTopic, ManagementRecord},
+        record::Partition,
         tiers::{ENABLE, Head, TierRecord, is_tiered},
     },
     node::tier_driver::with_bucket,
@@ -74,6 +80,49 @@ pub(super) fn look(config: &ServerConfig, cluster_id: &str, image: &Image) -> Re
     })
 }
 
+/// The configs that make a topic tiered; `None` if it is.
+fn tiering(name: &str, configs: &Properties) -> Option<Vec<(String, String)>> {
+    let mut changes = vec![(ENABLE, "true")];
+    if configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
+        changes.extend([("cleanup.policy", "delete"), ("retention.ms", "-1")]);
+    }
+    let changes = changes.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
+    (!is_tiered(name, configs)).then(|| changes.collect())
+}
+
+/// The name of the topic `id`, and the records that make it tiered.
+fn tier_live(image: &Image, id: Uuid) -> Option<(&str, Vec<Record>)> {
+    let name = &*image.topics().by_id(id)?.name;
+    let changes = tiering(name, &image.configs().topic(name))?;
+
+    let set = |(key, value)| Record::Config {
+        resource: ConfigResource::topic(name),
+        key,
+        value: Some(value),
+    };
+    Some((name, changes.into_iter().map(set).collect()))
+}
+
+/// The same for a topic that can be undeleted.
+fn tier_deleted(image: &Image, id: Uuid) -> Option<(&str, Vec<Record>)> {
+    let kept = image.management().deleted().get(&id)?;
+    let mut configs = Properties::clone(&kept.topic.configs);
+    configs.extend(tiering(&kept.topic.name, &configs)?);
+    let topic = DeletedTopic { configs: Arc::new(configs), ..DeletedTopic::clone(&kept.topic) };
+
+    // That record replaces the partitions too.
+    let mut records = vec![ManagementRecord::DeletedTopic(Arc::new(topic)).into()];
+    records.extend((0..).zip(&kept.partitions).map(|(partition, state)| {
+        let state = state.as_ref().clone();
+        Record::from(ManagementRecord::DeletedPartition(Partition {
+            topic_id: id,
+            partition,
+            state,
+        }))
+    }));
+    Some((&kept.topic.name, records))
+}
+
 /// What `vltava backup enable` had committed.
 fn resume_points(image: &Image, surveys: &[Survey]) -> [Record; 2] {
     let timeline = surveys.iter().find_map(|survey| survey.bucket.timeline).unwrap_or(0);
@@ -89,30 +138,24 @@ fn resume_points(image: &Image, surveys: &[Survey]) -> [Record; 2] {
 pub(super) fn recover(image: &Image, surveys: &[Survey]) -> (Vec<Record>, Vec<String>) {
     let (mut records, mut lines) = (Vec::new(), Vec::new());
     let ids: BTreeSet<_> = surveys.iter().flat_map(|survey| &survey.bucket.tiered).collect();
-    for topic in ids.into_iter().filter_map(|id| image.topics().by_id(Uuid(*id))) {
-        let heads = || image.tiers().of_topic(topic.id);
+    for id in ids.into_iter().map(|id| Uuid(*id)) {
+        let heads = || image.tiers().of_topic(id);
         // A head of another kind shows that tiering was turned off.
-        if has_config(image, topic.id) || heads().any(|(_, head)| !head.is_backup) {
+        if heads().any(|(_, head)| !head.is_backup) {
             continue;
         }
-        let resource = ConfigResource::topic(&*topic.name);
-        let set = |key: &str, value: &str| Record::Config {
-            resource: resource.clone(),
-            key: key.to_owned(),
-            value: Some(value.to_owned()),
+        let Some((name, configured)) = tier_live(image, id).or_else(|| tier_deleted(image, id))
+        else {
+            continue;
         };
-        records.push(set(ENABLE, "true"));
-        let policy = image.configs().value(&resource, "cleanup.policy");
-        if policy.is_some_and(|policy| policy.contains("compact")) {
-            records.extend([set("cleanup.policy", "delete"), set("retention.ms", "-1")]);
-        }
+
+        records.extend(configured);
         records.extend(heads().map(|(key, head)| {
             let head = Head { is_backup: false, is_paused: false, ..Head::clone(head) };
             Record::Tier(TierRecord::Head(*key, Some(head.into())))
         }));
         lines.push(format!(
-            "found in the bucket: topic {} is tiered. Check its local retention",
-            topic.name
+            "found in the bucket: topic {name} is tiered. Check its local retention"
         ));
     }
     if Backups::of(image.tiers()).state().is_none() && surveys.iter().any(|s| s.bucket.has_points) {

@@ -180,8 +180,15 @@ impl Part {
 
     /// The parts that `delta` touches, besides those that every update writes.
     pub(crate) fn touched(delta: &Delta, into: &mut BTreeSet<Self>) {
-        into.extend(delta.created_topics().map(|t| Self::Topic(t.id)));
-        into.extend(delta.deleted_topics().map(|t| Self::Topic(t.id)));
+        // One delta can delete a topic and bring its id back, with another name or fewer partitions.
+        for id in delta.changed_topics() {
+            let [old, new] = [delta.base(), delta.image()].map(|image| image.topics().by_id(id));
+            if old.map(|t| &t.name) != new.map(|t| &t.name) {
+                into.insert(Self::Topic(id));
+            }
+            let [had, has] = [old, new].map(|t| t.map_or(0, |t| t.partition_count()));
+            into.extend((has..had).map(|partition| Self::Partition(id, partition)));
+        }
         into.extend(delta.changed_partitions().map(|d| Self::Partition(d.topic_id, d.partition)));
         into.extend(delta.changed_configs().map(|r| Self::Config(r.clone())));
     }
@@ -506,6 +513,9 @@ mod tests {
         assert_eq!((head, &image), (header(0), &**loader.image()));
         let changes = [
             Record::RemoveTopic { id: Uuid([100; 16]) },
+            Record::RemoveTopic { id: Uuid([101; 16]) },
+            Record::Topic { name: "renamed".into(), id: Uuid([101; 16]) },
+            topic(1).swap_remove(1),
             Record::ProducerIds { broker: crate::base::NodeId(1), epoch: 0, next: 1000 },
             Record::FeatureLevel { name: "metadata.version".into(), level: 30 },
         ];

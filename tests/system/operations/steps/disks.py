@@ -72,7 +72,15 @@ def fill(world: World, node: str, full_percent: int) -> None:
             os.posix_fallocate(ballast.fileno(), 0, max(usage.free - usage.total * (100 - full_percent) // 100, 1))
         except OSError as error:
             world.log(f"the node was faster: {error}")
-    world.inject("fill", target, (disk / "ballast").unlink, allows_second=False)
+
+    def undo() -> None:
+        (disk / "ballast").unlink()
+        # Or a power cut brings the file back.
+        folder = os.open(disk, os.O_RDONLY)
+        os.fsync(folder)
+        os.close(folder)
+
+    world.inject("fill", target, undo, allows_second=False)
 
 
 @step("disks", 1, node=NODES)
