@@ -23,12 +23,10 @@ pub async fn sync(here: &mut Admin) -> Result<Vec<String>, AdminError> {
     let mut view = View::of_copy(here).await?;
     let metadata = view.metadata();
     // The partitions of a broker that is down are reported below.
-    let hidden = match view.hidden_topics(|_| Ok(true)).await {
-        Ok(hidden) => hidden.accept(&mut Vec::new()),
-        Err(e) => {
-            return Ok(vec![format!("it is unknown whether all topics are synced here: {e}")]);
-        }
-    };
+    let hidden = view.hidden_topics(|_| Ok(true)).await.map(|seen| seen.accept(&mut Vec::new()));
+    let unknown = hidden.as_ref().err();
+    let unknown = unknown.map(|e| format!("it is unknown whether all topics are synced here: {e}"));
+    let hidden = hidden.unwrap_or_default();
 
     let mut names = Vec::new();
     let mut partitions = Vec::new();
@@ -69,5 +67,5 @@ pub async fn sync(here: &mut Admin) -> Result<Vec<String>, AdminError> {
         let topics = named(&Vec::from_iter(hidden));
         format!("{topics} are not synced here: this user needs Describe on them")
     });
-    Ok(reasons.into_iter().map(line).chain(unsynced).collect())
+    Ok(unknown.into_iter().chain(reasons.into_iter().map(line)).chain(unsynced).collect())
 }

@@ -4,11 +4,13 @@
 //! The disks tell: copied batches keep the source's leader epochs, and whatever is written here has
 //! one from `Origin::first_epoch` on. A mirror ends for all its topics at once.
 
+use std::sync::Arc;
+
 use super::survey::Survey;
 use crate::{
     base::Uuid,
     config::mirror::{Mirror, ORIGIN, Origin, is_mirror_key},
-    metadata::{ConfigResource, Image, Record},
+    metadata::{ConfigResource, Image, Record, management::ManagementRecord},
 };
 
 /// What becomes of the mirror.
@@ -47,8 +49,17 @@ impl Verdict {
         Self { has_ended: written.is_some(), line }
     }
 
-    /// Whether `record` belongs in the recovered metadata.
-    pub(super) fn keeps(&self, record: &Record) -> bool {
-        !(self.has_ended && matches!(record, Record::Config { key, .. } if is_mirror_key(key)))
+    /// What the recovered metadata keeps of `record`.
+    pub(super) fn applied(&self, mut record: Record) -> Option<Record> {
+        match &mut record {
+            _ if !self.has_ended => {}
+            Record::Config { key, .. } if is_mirror_key(key) => return None,
+            Record::Management(ManagementRecord::DeletedTopic(topic)) => {
+                let configs = Arc::make_mut(&mut Arc::make_mut(topic).configs);
+                configs.retain(|key, _| !is_mirror_key(key));
+            }
+            _ => {}
+        }
+        Some(record)
     }
 }

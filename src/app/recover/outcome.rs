@@ -190,7 +190,7 @@ impl Outcome {
         let kraft = Record::FeatureLevel { name: KRAFT_VERSION.into(), level: 1 };
         let records = image.to_records().filter_map(carried_over).chain(topics.records);
         let mirror = mirror::Verdict::of(&image, surveys);
-        let records = records.filter(|record| mirror.keeps(record));
+        let records = records.filter_map(|record| mirror.applied(record));
         let records = records.chain(dynamic_voters.is_some().then_some(kraft));
         let ids = Record::ProducerIds { broker: NodeId(-1), epoch: -1, next };
         let recovered = image_of(position, records.chain([ids, hold::record(), history.record()]));

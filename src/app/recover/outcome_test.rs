@@ -182,3 +182,32 @@ fn a_broker_that_missed_decisions_does_not_undo_them() {
         [node(1, &old, &[("t", T, 0, 0, 10)]), node(2, &old, &[("shelved", T, 0, 0, 10)])];
     assert_eq!(topics(&missed_undelete), (vec![("t".to_owned(), T)], vec![]));
 }
+
+#[test]
+fn a_topic_that_was_restored_and_deleted_again_keeps_what_the_disks_have() {
+    use crate::metadata::management::{DeletedTopic, ManagementRecord};
+
+    let (live, configs) = (image(1, (3, 90), &[1]), std::sync::Arc::default());
+    let kept = DeletedTopic { id: T, name: "t".into(), configs, deleted_ms: 1, expires_ms: 2 };
+    let gone = [ManagementRecord::DeletedTopic(kept.into()).into(), Record::RemoveTopic { id: T }];
+    let old = image_of(live.position, live.to_records().chain(gone)).unwrap();
+    let logs = [("shelved", T, 0, 5, 20), ("shelved", T, 1, 0, 3)];
+
+    let outcome = Outcome::of(&[node(1, &old, &[]), node(2, &old, &logs)]).unwrap();
+
+    let kept = &outcome.metadata.image.management().deleted()[&T];
+    assert_eq!((kept.partitions.len(), kept.last_epoch()), (2, 100_005));
+    assert_eq!(*kept.partitions[0].replicas, [NodeId(2)]);
+}
+
+#[test]
+fn a_deleted_topic_of_an_ended_mirror_is_an_ordinary_one() {
+    let (live, resource) = (image(1, (3, 90), &[1]), crate::metadata::ConfigResource::topic("t"));
+    let (key, value) = (crate::config::mirror::ORIGIN.to_owned(), Some(format!("{T}/0/0")));
+    let origin = Record::Config { resource, key, value };
+    let old = image_of(live.position, live.to_records().chain([origin])).unwrap();
+
+    let outcome = Outcome::of(&[node(1, &old, &[("shelved", T, 0, 1_000_000, 5)])]).unwrap();
+
+    assert!(outcome.metadata.image.management().deleted()[&T].topic.configs.is_empty());
+}

@@ -94,6 +94,16 @@ pub(super) fn recover(image: &Image, surveys: &[Survey], gaps: Gaps) -> Result<T
     Ok(out)
 }
 
+/// Whether the disks show that a deleted topic was restored and used after `known`.
+fn has_changed(known: &[Arc<PartitionRegistration>], holders: &Holders<'_>) -> bool {
+    holders.iter().any(|(partition, here)| {
+        let old = usize::try_from(*partition).ok().and_then(|at| known.get(at));
+        old.is_none_or(|old| {
+            here.iter().any(|(id, log)| log.last_epoch > old.leader_epoch || !old.has_replica(*id))
+        })
+    })
+}
+
 impl Recovery<'_> {
     fn survey(&self, node: NodeId) -> Option<&Survey> {
         self.surveys.iter().find(|survey| survey.node == node.0)
@@ -109,14 +119,22 @@ impl Recovery<'_> {
     /// Keeps a deleted topic restorable, or brokers would remove its logs.
     fn keep_deleted(&mut self, id: Uuid, name: Arc<str>, holders: &Holders<'_>) {
         let known = Known::of(self.image, id);
-        if known.as_ref().is_some_and(|known| known.is_deleted) {
+        let partitions = known.as_ref().map_or(&[][..], |known| &known.partitions);
+        let kept = self.image.management().deleted().get(&id);
+        if kept.is_some() && !has_changed(partitions, holders) {
             return;
         }
+
         // The record of a deletion takes the partitions from a topic.
         let interim: Arc<str> = format!("deleted:{id}").into();
-        let partitions = known.as_ref().map_or(&[][..], |known| &known.partitions);
         let count = self.add(&interim, id, partitions, holders);
         self.out.ends.remove(&interim);
+        if let Some(kept) = kept {
+            let kept = ManagementRecord::DeletedTopic(Arc::clone(&kept.topic));
+            self.out.records.extend([kept.into(), Record::RemoveTopic { id }]);
+            return;
+        }
+
         self.out.report.push(format!(
             "found on disk: deleted topic {name} with {count} partition(s). It can be restored \
              for {KEPT_DAYS} days, {} its configs",

@@ -217,7 +217,11 @@ impl Service {
             }
         }
         match count - self.restoring(restore.id, |r| r.reported.len()).min(count) {
-            0 => Ok(()),
+            0 => {
+                // A share group's state may have reached another broker after that one's sync.
+                join_all(brokers.iter().copied().map(ask)).await;
+                Ok(())
+            }
             left => Err(format!("the offsets of {left} groups are not committed: {problem}")),
         }
     }
@@ -326,12 +330,12 @@ impl Service {
         let sync = move || {
             let mut slots = table.all();
             slots.retain(|slot| [OFFSETS_TOPIC, SHARE_STATE_TOPIC].contains(&&*slot.topic));
+            // A follower on a stalled disk must not hold up the restore.
+            slots.retain(|slot| slot.leader().is_some_and(|(id, _)| id == table.node_id));
+
             slots.iter().try_for_each(|slot| {
                 let key = (slot.topic_id, slot.partition);
-                let flush = |partition: &mut Partition, now| match partition.leads() {
-                    true => partition.log.flush(now),
-                    false => Ok(()),
-                };
+                let flush = |partition: &mut Partition, now| partition.log.flush(now);
                 table.with_partition(key, flush).map_err(text)?.map_err(text)
             })
         };

@@ -189,7 +189,9 @@ impl Log {
         let Some(segment) = self.segments.last_mut() else { return Ok(0) };
         let mut bytes = run.first().map_or(0, |(_, h, _)| h.size as u64);
         // An empty segment has no first timestamp yet, but a fetch may span the leader's segments.
-        let first_ms = run.first().map(|(_, h, _)| h.max_timestamp).filter(|ms| *ms >= 0);
+        // A single compacted one can span years, and must not fall into thousands.
+        let first_ms = run.first().map(|(_, h, _)| h.max_timestamp);
+        let first_ms = first_ms.filter(|ms| *ms >= 0 && !self.config.compact);
         let span_ms = self.config.roll_after_ms(0).max(MERGED_SPAN_MS);
         let late_ms = first_ms.map_or(i64::MAX, |ms| ms.saturating_add(span_ms));
         for (n, (_, header, _)) in run.iter().skip(1).enumerate() {

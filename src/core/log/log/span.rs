@@ -99,13 +99,14 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_does_not_merge_the_segments_of_several_weeks() {
+    fn a_follower_merges_the_segments_of_several_weeks_only_if_it_compacts() {
         let week_ms = small().segment_ms;
         let batch = |n: i64| Batch::of(1, 50, n * (week_ms + 1)).at(n, 0).bytes();
-        let mut log = new_log(&sim(1), &small());
 
-        log.append_follower(&[batch(0), batch(1), batch(2)].concat(), 0, at(0)).unwrap();
-
-        assert_eq!(log.segments.len(), 3);
+        for (compact, segments) in [(false, 3), (true, 1)] {
+            let mut log = new_log(&sim(1), &LogConfig { compact, ..small() });
+            log.append_follower(&[batch(0), batch(1), batch(2)].concat(), 0, at(0)).unwrap();
+            assert_eq!(log.segments.len(), segments);
+        }
     }
 }

@@ -180,7 +180,8 @@ class Command(Background):
         self.is_open |= bool(has_failed and INDEFINITE.search(PROGRESS.sub("", text)))
         if not has_failed and not is_applied:
             self.world.report(Violation("false-success", f"nothing has changed, but {outcome}"))
-        if has_failed and is_applied and not self.is_open:
+        # An undelete also fails, and says so, if its topic is back but gets no leader in time.
+        if has_failed and is_applied and not self.is_open and "exists again" not in text:
             self.world.report(Violation("false-failure", f"the change was made, but {outcome}"))
         return is_applied
 
