@@ -366,7 +366,8 @@ fn a_point_is_readable_behind_any_number_of_unreadable_ones() {
     }
 
     assert!(restore(node, &format!("verify --point {number}")).unwrap().contains("10 records"));
-    assert!(restore(node, "list").unwrap().contains("incomplete: 99 of"));
+    let list = restore(node, "list").unwrap();
+    assert!(list.contains("unreadable") && list.contains("incomplete: 99 of"), "{list}");
     for words in ["plan", "plan --point 2100-01-01T00:00:00Z"] {
         assert_fails(restore(node, words), &format!("Pass --point {number}"));
     }
