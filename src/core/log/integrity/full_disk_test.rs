@@ -9,7 +9,7 @@ use super::{
 use crate::{
     base::{TopicPartition, ports::Fs},
     log::{
-        DirState, LogError,
+        DirState, Log, LogError,
         fixture::{TOPIC_ID, append, at, new_log, sim, small},
         gate::Reason,
     },
@@ -146,4 +146,47 @@ fn a_truncation_into_a_deleted_segment_goes_back_to_its_base() {
     log.set_aside_from(base + 4, at(0)).unwrap();
     log.truncate(base + 4, Reason::NoLeaderEpoch, at(0)).unwrap();
     assert_eq!((log.log_end_offset(), log.dir.offline_reason()), (base, None));
+}
+
+#[test]
+fn no_operation_on_a_deleted_partition_directory_takes_the_log_directory_offline() {
+    type Operation = fn(&mut Log) -> Result<(), LogError>;
+    let operations: [(&str, Operation); 10] = [
+        ("append", |log| append(log, &Batch::of(2, 50, 0).at(0, 9), 0).map(drop)),
+        ("roll", |log| log.close_active(at(0))),
+        ("flush", |log| log.flush(at(0))),
+        ("truncate", |log| log.truncate(50, Reason::NoLeaderEpoch, at(0)).map(drop)),
+        ("reset", |log| log.truncate_fully(999, None, Reason::LostTail, at(0)).map(drop)),
+        ("quarantine", |log| log.set_aside_from(50, at(0))),
+        ("delete records", |log| {
+            log.delete_below(100, Reason::DeleteRecords, at(0))?;
+            log.delete_expired(log.end, at(0)).map(drop)
+        }),
+        ("rest", |log| log.rest_if_idle(at(999_999))),
+        ("close", |log| log.close_clean(at(0)).map(drop)),
+        ("close in steps", |log| {
+            log.begin_close()?.map_or(Ok(()), |closing| log.continue_close(&closing))
+        }),
+    ];
+
+    let mut offline = Vec::new();
+    for (first, second) in operations.iter().flat_map(|a| operations.iter().map(move |b| (a, b))) {
+        for (is_closed, is_full) in [(false, false), (false, true), (true, false), (true, true)] {
+            let (fs, log) = replica();
+            let mut log = log.into_inner();
+            if is_closed {
+                log.close_files();
+            }
+            fs.remove_dir_all(Path::new("/data/t-0")).unwrap();
+            if is_full {
+                fs.fill_disk();
+            }
+
+            _ = first.1(&mut log);
+            fs.free_disk();
+            _ = second.1(&mut log);
+            offline.extend(log.dir.offline_reason().map(|why| (first.0, second.0, is_full, why)));
+        }
+    }
+    assert_eq!(offline, []);
 }

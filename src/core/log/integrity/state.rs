@@ -141,14 +141,15 @@ impl Log {
         let (mut buf, mut copies) = (vec![0; CHUNK_BYTES], Vec::new());
         for at in first..self.segments.len() {
             let path = self.quarantine_path(self.segments[at].base, now)?;
-            let source = self.segments[at].log_file(Home::of(&self.dir, &self.tp))?;
+            let home = Home::of(&self.dir, &self.tp);
+            let source = self.segments[at].log_file(home)?;
             let start = std::mem::take(&mut pos);
             let mut copy = || {
                 if source.len()? <= start {
                     return Ok(());
                 }
                 copies.push(path.clone());
-                let (target, mut done) = (self.dir.fs().open(&path, OpenMode::Truncate)?, 0);
+                let (target, mut done) = (home.create(&path)?, 0);
                 while let n @ 1.. = source.read_at(&mut buf, start + done)? {
                     target.write_all_at(&[&buf[..n]], done)?;
                     done += n as u64;

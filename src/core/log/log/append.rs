@@ -7,7 +7,7 @@
 
 use super::{Home, Log, Presence};
 use crate::{
-    base::{LeaderEpoch, Now, Offset, ports::OpenMode},
+    base::{LeaderEpoch, Now, Offset},
     log::{
         dir::held,
         error::LogError,
@@ -285,7 +285,7 @@ impl Log {
         }
         let path = self.folder().join(names::file(offset, names::SNAPSHOT));
         let bytes = snapshot::encode(self.producers.iter());
-        let file = self.dir.fs().open(&path, OpenMode::Truncate);
+        let file = Home::of(&self.dir, &self.tp).create(&path);
         let done = file.and_then(|f| f.write_all_at(&[&bytes], 0));
         match done.map_err(|e| self.fault("writing", &path, e)) {
             Ok(()) => self.producers.snapshot_end = offset,

@@ -18,7 +18,7 @@ use super::{Home, Log, Presence};
 use crate::{
     base::{
         Now, Offset,
-        ports::{File, OpenMode},
+        ports::File,
     },
     log::{
         clean::plan::{self, Dirt, Piece},
@@ -279,9 +279,8 @@ impl Log {
         if work.is_aborted() {
             return Ok(None);
         }
-        Home::of(&self.dir, &self.tp).restore_folder()?;
         let path = self.path_with(base, suffix, names::CLEANED);
-        let file = self.dir.fs().open(&path, OpenMode::Truncate);
+        let file = Home::of(&self.dir, &self.tp).create(&path);
         file.map(Some).map_err(|e| self.fault("creating", &path, e))
     }
 

@@ -8,7 +8,7 @@ use super::{
     flush::{FlushMark, Scope},
 };
 use crate::{
-    base::{Now, Offset, Uuid, ports::OpenMode},
+    base::{Now, Offset, Uuid},
     log::{dir::state::CleanEntry, error::LogError, names},
 };
 
@@ -69,7 +69,7 @@ impl Log {
         let epochs = is_due.then(|| self.epochs.text());
         if let Some(text) = &epochs {
             let path = self.unsynced_epochs();
-            let file = self.dir.fs().open(&path, OpenMode::Truncate);
+            let file = Home::of(&self.dir, &self.tp).create(&path);
             file.and_then(|file| file.write_all_at(&[text.as_bytes()], 0))
                 .map_err(|e| self.fault("writing", &path, e))?;
         }

@@ -1,6 +1,10 @@
 //! Access to the files of one log.
 
-use std::{io, path::PathBuf, sync::Arc};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use crate::{
     base::{
@@ -66,11 +70,19 @@ impl<'a> Home<'a> {
         suffix: &str,
         mode: OpenMode,
     ) -> io::Result<Arc<dyn File>> {
-        let path = self.path(base, suffix);
-        match self.dir.fs().open(&path, mode) {
+        self.open_path(&self.path(base, suffix), mode)
+    }
+
+    /// Creates or empties a file in the partition's directory, which somebody may have deleted.
+    pub(in crate::log) fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        self.open_path(path, OpenMode::Truncate)
+    }
+
+    fn open_path(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
+        match self.dir.fs().open(path, mode) {
             Err(e) if is_missing(&e) => {
                 self.create_folder()?;
-                self.dir.fs().open(&path, OpenMode::Create)
+                self.dir.fs().open(path, OpenMode::Create)
             }
             opened => opened,
         }

@@ -112,7 +112,9 @@ impl Log {
         self.flushed = offset;
         self.epochs.clear();
         self.recovery_point = self.recovery_point.min(offset);
-        if !is_new {
+        if is_new {
+            self.mark_current_start()?;
+        } else {
             self.drop_snapshots(|_| true)?;
             // The name of the empty segment keeps the position over a restart.
             self.begin(offset, now)?;
@@ -285,6 +287,20 @@ mod tests {
         let fs = fs.crash();
         let unclean = Recovery::Unclean { recovery_point: 0 };
         assert_eq!(open(&dir(&fs), &small(), unclean).unwrap().log_end_offset(), 40);
+    }
+
+    #[test]
+    fn a_start_inside_the_first_batch_survives_a_kill() {
+        for has_files in [false, true] {
+            let fs = sim(1);
+            let mut log = if has_files { filled(&fs, &small()) } else { new_log(&fs, &small()) };
+            log.truncate_fully_and_start_at(100, Some(103), at(0)).unwrap();
+            log.append_follower(&Batch::of(8, 1, 0).at(100, 9).bytes(), 9, at(0)).unwrap();
+
+            let unclean = Recovery::Unclean { recovery_point: 0 };
+            let log = open(&dir(&fs.killed()), &small(), unclean).unwrap();
+            assert_eq!((log.log_start_offset(), log.log_end_offset()), (103, 108));
+        }
     }
 
     #[test]

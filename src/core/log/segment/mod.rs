@@ -116,8 +116,7 @@ impl Segment {
         out.adopt(Contents::empty(base), (-1, base));
         out.txn_sum = Some(0);
         let path = home.path(base, names::LOG);
-        let open = || home.dir.fs().open(&path, OpenMode::Truncate);
-        let file = home.dir.files().get(&mut out.file, open);
+        let file = home.dir.files().get(&mut out.file, || home.create(&path));
         let file = file.map_err(|e| home.fault("creating", base, names::LOG, e))?;
         if config.preallocate {
             // Space taken in advance only saves time; without it the segment works as well.
