@@ -54,16 +54,16 @@ impl LogAccess for Locked<'_> {
     }
 }
 
-/// The other replicas that can be reached, with their brokers' times.
-struct Reachable(Vec<(Arc<Slot>, Now)>);
+/// The other replicas with their brokers' times, or `None` for one that cannot be reached.
+struct Others(Vec<Option<(Arc<Slot>, Now)>>);
 
-impl Peers for Reachable {
+impl Peers for Others {
     fn count(&self) -> usize {
         self.0.len()
     }
 
     fn read(&mut self, peer: usize, offsets: Range<Offset>) -> Option<PeerRead> {
-        let (slot, now) = &self.0[peer];
+        let (slot, now) = self.0[peer].as_ref()?;
         read_for_peer(&Locked(slot), offsets, *now).ok()
     }
 }
@@ -180,7 +180,8 @@ impl World {
     /// What the scrubber and the repair driver do periodically.
     pub fn scrub_and_repair(&mut self, b: usize, round: u64) {
         let life = self.brokers[b].life.as_ref().filter(|_| self.has_bad_disk(b));
-        let Some(table) = life.map(|life| Arc::clone(&life.table)) else { return };
+        let Some(life) = life else { return };
+        let (table, image) = (Arc::clone(&life.table), Arc::clone(life.loader.image()));
         if self.bad_disk.unscrubbed {
             for slot in table.all().iter().filter(|slot| *slot.topic == *TXN_TOPIC) {
                 self.reread_committed(slot, table.clock.now());
@@ -194,12 +195,13 @@ impl World {
                 continue;
             }
             let is_cut = |o| self.net.cut.contains(&(Place::Broker(b), Place::Broker(o)));
-            let peers =
-                (0..self.brokers.len()).filter(|o| *o != b && !is_cut(*o)).filter_map(|o| {
-                    let table = &self.brokers[o].life.as_ref()?.table;
-                    Some((table.by_id(slot.topic_id, slot.partition)?, table.clock.now()))
-                });
-            let mut peers = Reachable(peers.collect());
+            let partition = image.topics().partition(slot.topic_id, slot.partition);
+            let replicas = partition.into_iter().flat_map(|p| p.replicas.iter());
+            let peers = replicas.map(|id| self.index_of(*id)).filter(|o| *o != b).map(|o| {
+                let table = &self.brokers[o].life.as_ref().filter(|_| !is_cut(o))?.table;
+                Some((table.by_id(slot.topic_id, slot.partition)?, table.clock.now()))
+            });
+            let mut peers = Others(peers.collect());
             let done = repair(&Locked(&slot), &mut peers, &[], table.clock.now());
             self.note(format_args!("broker {b} repairs {} {ranges:?}: {done:?}", slot.id()));
         }

@@ -246,3 +246,23 @@ fn a_segment_is_deleted_right_after_an_append() {
 fn an_unclean_election_brings_back_an_older_value_of_a_compacted_key() {
     crate::backup::run(1_601_820).unwrap();
 }
+
+#[test]
+fn a_repair_waits_for_the_silent_replica_that_has_the_right_records() {
+    assert_holds(BAD_DISK_SEEDS + 1_701_860);
+}
+
+#[test]
+fn a_follower_is_fenced_and_unfenced_while_its_stopping_leader_proposes_it() {
+    assert_holds(HOLDING_SEEDS + 1_702_312);
+}
+
+#[test]
+fn a_follower_resets_its_log_in_a_deleted_directory_on_a_full_disk() {
+    assert_holds(BAD_DISK_SEEDS + 1_711_433);
+}
+
+#[test]
+fn a_restored_log_that_starts_inside_a_batch_is_killed() {
+    crate::backup::run(1_710_436).unwrap();
+}

@@ -234,3 +234,17 @@ fn the_replicas_of_a_cancelled_reassignment_do_not_raise_min_insync_replicas() {
     let nobody = brokers(&[]);
     assert_eq!(leader.reached(&Standing { min_isr: 2, ..when(&nobody, 60, 50, 2) }), Some(60));
 }
+
+#[test]
+fn a_fenced_follower_is_an_heir_until_the_proposal_that_adds_it_is_answered() {
+    let mut leader = Leader::new(ME, &registered(&[1], 5), 100, at(0));
+    fetch(&mut leader, 2, 100, 100, 1);
+    let proposal = leader.propose(0, &when(&brokers(&[(1, 10), (2, 20)]), 100, 100, 1)).unwrap();
+
+    let fenced = brokers(&[(1, 10)]);
+    let standing = when(&fenced, 110, 100, 2);
+    assert_eq!(leader.heirs(&standing).map(|r| r.id).collect::<Vec<_>>(), ids(&[2]));
+
+    leader.answered(&proposal, Err(ErrorCode::IneligibleReplica));
+    assert_eq!(leader.heirs(&standing).count(), 0);
+}

@@ -35,15 +35,17 @@ impl Leader {
     }
 
     /// The followers that the controller could elect if this leader stopped now. Unlike among the
-    /// rivals, none is on a broker that is known to be down, and those about to join count.
+    /// rivals, those about to join count, and those on a broker that is known to be down do not.
+    /// Unless an open proposal adds one: the controller accepts that once the broker is back.
     pub(in crate::replica) fn heirs<'a>(
         &'a self,
         standing: &'a Standing<'_>,
     ) -> impl Iterator<Item = &'a Remote> {
         let has_elr = self.isr.len() < self.min_isr(standing.min_isr);
         self.remotes.iter().filter(move |r| {
-            standing.brokers.active_epoch(r.id).is_some()
-                && (has_elr || self.is_in_or_joining(r, standing))
+            let is_active = standing.brokers.active_epoch(r.id).is_some();
+            let is_proposed = self.is_added(r.id) && !self.isr.contains(&r.id);
+            is_proposed || (is_active && (has_elr || self.is_in_or_joining(r, standing)))
         })
     }
 }
