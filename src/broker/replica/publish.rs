@@ -80,33 +80,34 @@ impl ReplicaTable {
         // A recovered quorum may have forgotten an assignment.
         let decided = |reason| (!delta.crosses_recovery()).then_some(reason);
         let metadata_offset = image.position.offset;
+        let deleted = decided(Reason::TopicDeleted { metadata_offset });
+        let reassigned = decided(Reason::Reassigned { metadata_offset });
         let mut moved = BTreeMap::<usize, Vec<Arc<Slot>>>::new();
         let mut renamed_in = BTreeSet::new();
-        let take_out = |diff: &PartitionDiff<'_>, published: &mut Published| {
+        let take_out = |diff: &PartitionDiff<'_>, reason, published: &mut Published| {
             diff.old.filter(|p| p.has_replica(self.node_id))?;
-            self.take_out((diff.topic_id, diff.partition), !delta.crosses_recovery(), published)
+            self.take_out((diff.topic_id, diff.partition), reason, published)
         };
 
         // Deleted topics go first: another topic in this delta may need the name, for its directory
         // and for its coordinators.
         for diff in delta.changed_partitions().filter(|diff| diff.new.is_none()) {
-            if let Some(slot) = take_out(&diff, &mut published) {
+            if let Some(slot) = take_out(&diff, deleted, &mut published) {
                 renamed_in.insert(slot.dir());
-                self.let_go(slot, decided(Reason::TopicDeleted { metadata_offset }));
+                self.let_go(slot, deleted);
             }
         }
         for diff in delta.changed_partitions() {
             let Some(new) = diff.new else { continue };
             if new.has_replica(self.node_id) {
                 self.take_on(&diff, new, settings, &mut published);
-            } else if let Some(slot) = take_out(&diff, &mut published) {
+            } else if let Some(slot) = take_out(&diff, reassigned, &mut published) {
                 moved.entry(slot.dir()).or_default().push(slot);
             }
         }
         for (dir, slots) in moved {
             self.drop_from_manifest(dir, slots.iter().map(|slot| slot.id()).collect());
-            let reason = decided(Reason::Reassigned { metadata_offset });
-            slots.into_iter().for_each(|slot| self.let_go(slot, reason));
+            slots.into_iter().for_each(|slot| self.let_go(slot, reassigned));
             renamed_in.insert(dir);
         }
         // Once, as later metadata waits for this: a former leader keeps serving until then.
@@ -339,7 +340,7 @@ impl ReplicaTable {
     pub(super) fn take_out(
         &self,
         key: Key,
-        is_given_up: bool,
+        decision: Option<Reason>,
         published: &mut Published,
     ) -> Option<Arc<Slot>> {
         self.postponed.lock().remove(&key);
@@ -349,7 +350,7 @@ impl ReplicaTable {
         if let Ok(mut partition) = slot.try_lock() {
             self.give_up(&slot, &mut partition, self.clock.now());
         }
-        self.end_cancelled(key, is_given_up);
+        self.end_cancelled(key, decision);
 
         let slot = self.remove(key.0, key.1)?;
         published.following.push(Following {

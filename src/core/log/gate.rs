@@ -88,8 +88,10 @@ pub enum Reason {
     Reassigned { metadata_offset: Offset },
     #[error("the replica has moved to another log directory, and was read back there")]
     MovedToDirectory(ReadBack),
-    #[error("its move to this log directory was abandoned")]
-    MoveAbandoned,
+    #[error("its move to this log directory was cancelled, and the current replica was read back")]
+    MoveCancelled(ReadBack),
+    #[error("its move to this log directory was cancelled before any record was copied")]
+    NothingMoved,
 
     #[error("an unclean shutdown left an incomplete write")]
     TornWrite,

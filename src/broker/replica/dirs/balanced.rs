@@ -93,7 +93,7 @@ impl ReplicaTable {
         if assigned.is_some_and(|dir| self.online(dir))
             && self.by_id(key.0, key.1).is_some_and(|slot| !self.online(slot.dir()))
         {
-            self.take_out(key, false, published);
+            self.take_out(key, None, published);
         }
     }
 

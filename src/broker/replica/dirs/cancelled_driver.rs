@@ -17,7 +17,11 @@ use crate::{
     log::{
         Log, LogError,
         dir::future,
-        integrity::{self, Interrupted, LogAccess, ScrubScope},
+        gate::Reason,
+        integrity::{
+            Interrupted, LogAccess,
+            read_back::{self, ReadBack},
+        },
     },
     replica::{
         fetcher::plan::Key,
@@ -73,35 +77,40 @@ pub(super) async fn settle(table: Arc<ReplicaTable>, copy: Cancelled) {
 impl ReplicaTable {
     /// False if it is to be tried again.
     fn try_settle(&self, copy: &Cancelled) -> bool {
-        let is_intact = match self.by_id(copy.key.0, copy.key.1) {
-            None => false,
-            Some(slot) => match self.is_intact_below(&slot, copy.end) {
+        let proof = match self.by_id(copy.key.0, copy.key.1) {
+            None => None,
+            Some(slot) => match self.read_back_below(&slot, copy.end) {
                 Err(Interrupted::Changed) => return false,
                 Err(Interrupted::Log(e)) if e.is_retriable() => return false,
-                done => done.unwrap_or(false),
+                done => done.ok().flatten(),
             },
         };
-        self.settle_cancelled(|other| other.unique == copy.unique, is_intact);
+        self.settle_cancelled(
+            |other| other.unique == copy.unique,
+            proof.map(Reason::MoveCancelled),
+        );
         true
     }
 
-    fn is_intact_below(&self, slot: &Slot, end: Offset) -> Result<bool, Interrupted> {
-        let current = Current(self, slot);
+    fn read_back_below(&self, slot: &Slot, end: Offset) -> Result<Option<ReadBack>, Interrupted> {
         let mut pace = |bytes| {
             thread::sleep(Duration::from_micros(bytes / SCRUB_BYTES_PER_MICROSECOND));
             !self.moves.is_stopped()
         };
-        integrity::scrub(&current, ScrubScope::All, self.clock.now(), &mut pace)?;
-        current.with(|log| Ok(log.corruption().iter().all(|range| range.from >= end)))
+        read_back::scrub_below(&Current(self, slot), end, self.clock.now(), &mut pace)
     }
 
     /// Settles the future replicas of `key` without a read-back, as the replica is taken out.
-    pub(in crate::replica) fn end_cancelled(&self, key: Key, is_given_up: bool) {
-        self.settle_cancelled(|copy| copy.key == key, is_given_up);
+    pub(in crate::replica) fn end_cancelled(&self, key: Key, decision: Option<Reason>) {
+        self.settle_cancelled(|copy| copy.key == key, decision);
     }
 
-    /// Deletes the `chosen` ones of those that still wait, or makes them strays.
-    pub(super) fn settle_cancelled(&self, chosen: impl Fn(&Cancelled) -> bool, may_delete: bool) {
+    /// Deletes the `chosen` ones of those that still wait, or makes them strays without a `reason`.
+    pub(super) fn settle_cancelled(
+        &self,
+        chosen: impl Fn(&Cancelled) -> bool,
+        reason: Option<Reason>,
+    ) {
         let mut waiting = self.moves.cancelled.lock().unwrap_or_else(PoisonError::into_inner);
         let copies: Vec<_> = waiting.extract_if(.., |copy| chosen(copy)).collect();
         drop(waiting);
@@ -110,9 +119,10 @@ impl ReplicaTable {
             let log_dir = Arc::clone(&self.dirs()[dir].log_dir);
             let due = self.clock.now().mono.after_ms(delete_delay_ms);
             self.dirs()[dir].log_dir.run(move || {
-                if !may_delete {
-                    future::keep_set_aside(&log_dir, &id, unique);
-                } else if let Err(e) = future::drop_set_aside(&log_dir, &id, unique, due) {
+                let Some(reason) = reason else {
+                    return future::keep_set_aside(&log_dir, &id, unique);
+                };
+                if let Err(e) = future::drop_set_aside(&log_dir, &id, unique, reason, due) {
                     tracing::warn!(partition = %id, "Failed to delete the future replica: {e}");
                 }
             });

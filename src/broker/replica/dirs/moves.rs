@@ -385,7 +385,7 @@ impl ReplicaTable {
         });
         held(&self.moves.cancelled).push(cancelled);
         if is_empty {
-            self.settle_cancelled(|copy| copy.unique == unique, true);
+            self.settle_cancelled(|copy| copy.unique == unique, Some(Reason::NothingMoved));
         }
 
         slot.set_target(slot.dir());

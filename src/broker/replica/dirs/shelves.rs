@@ -47,7 +47,7 @@ impl ReplicaTable {
         for slot in delta.changed_topics().filter(leaves).flat_map(|id| self.of_topic(id)) {
             let key = (slot.topic_id, slot.partition);
             // Shelving gives up no records, and a future replica may be their only intact copy.
-            self.take_out(key, false, published);
+            self.take_out(key, None, published);
             by_dir.entry(slot.dir()).or_default().push(slot);
         }
         for (dir, slots) in by_dir {

@@ -83,7 +83,7 @@ impl LogDir {
         due: Mono,
     ) -> Result<(), LogError> {
         let Some(name) = self.futures().remove(tp) else { return Ok(()) };
-        self.delete_future(tp, &name, unique, due)
+        self.delete_future(tp, &name, unique, Reason::Unstated, due)
     }
 
     fn delete_future(
@@ -91,11 +91,12 @@ impl LogDir {
         tp: &TopicPartition,
         name: &str,
         unique: Uuid,
+        reason: Reason,
         due: Mono,
     ) -> Result<(), LogError> {
         self.check()?;
         let from = self.path().join(name);
-        let permit = Reason::MoveAbandoned.permit(tp, format_args!("{}", from.display()));
+        let permit = reason.permit(tp, format_args!("{}", from.display()));
         let to = self.path().join(names::doomed_dir(tp, unique, Fate::Delete));
         match self.fs().rename(&from, &to) {
             Err(e) if is_missing(&e) => return Ok(()),
@@ -145,11 +146,12 @@ pub fn drop_set_aside(
     dir: &LogDir,
     tp: &TopicPartition,
     unique: Uuid,
+    reason: Reason,
     due: Mono,
 ) -> Result<(), LogError> {
     let stray = names::doomed_dir(tp, unique, Fate::Stray);
     dir.forget_stray(&stray);
-    dir.delete_future(tp, &stray, unique, due)
+    dir.delete_future(tp, &stray, unique, reason, due)
 }
 
 impl Log {

@@ -1,10 +1,11 @@
 //! Reads a copy back from its disk, before another copy on the same broker is deleted.
 //!
-//! This is the only source of [`ReadBack`], which the gate requires for that deletion. Unlike a
-//! scrub it records nothing, as a future replica is no replica yet, and it follows a growing log.
+//! This is the only source of [`ReadBack`], which the gate requires for that deletion. [`Progress`]
+//! records nothing, as a future replica is no replica yet, and it follows a growing log.
 
 use std::io;
 
+use super::{Interrupted, LogAccess, ScrubScope, scrub};
 use crate::{
     base::{Now, Offset, TopicPartition, ports::OpenMode},
     log::{CorruptRange, Log, LogDir, LogError, log::Home, names, segment::walk::Item},
@@ -79,6 +80,21 @@ impl Progress {
         }
         Ok(Some(ReadBack(())))
     }
+}
+
+/// Scrubs a replica. `None` if it is corrupt below `end`.
+///
+/// # Errors
+/// As [`scrub`].
+pub fn scrub_below(
+    log: &impl LogAccess,
+    end: Offset,
+    now: Now,
+    pace: &mut dyn FnMut(u64) -> bool,
+) -> Result<Option<ReadBack>, Interrupted> {
+    scrub(log, ScrubScope::All, now, pace)?;
+    let is_intact = log.with(|log| Ok(log.corruption().iter().all(|range| range.from >= end)))?;
+    Ok(is_intact.then_some(ReadBack(())))
 }
 
 /// `None` unless each segment of `tp` in `second` equals the start of that segment in `kept`.
