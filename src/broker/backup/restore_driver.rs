@@ -198,7 +198,8 @@ impl Service {
         let all = stream::iter(0..restore.topics.len()).map(create).buffer_unordered(CONCURRENCY);
         all.try_collect::<()>().await?;
 
-        let count = self.groups_of(restore).await?.len();
+        let groups = self.groups_of(restore).await?;
+        let count = groups.len();
         if count == 0 {
             return Ok(());
         }
@@ -216,14 +217,20 @@ impl Service {
                 Err(why) => problem = format!("broker {broker}: {why}"),
             }
         }
-        match count - self.restoring(restore.id, |r| r.reported.len()).min(count) {
-            0 => {
-                // A share group's state may have reached another broker after that one's sync.
-                join_all(brokers.iter().copied().map(ask)).await;
-                Ok(())
-            }
-            left => Err(format!("the offsets of {left} groups are not committed: {problem}")),
+        let left = count - self.restoring(restore.id, |r| r.reported.len()).min(count);
+        if left > 0 {
+            return Err(format!("the offsets of {left} groups are not committed: {problem}"));
         }
+
+        // A share group's state may have reached another broker after that one's sync.
+        if groups.iter().any(|group| group.is_share) {
+            let replies = join_all(brokers.iter().copied().map(ask)).await;
+            for (broker, reply) in brokers.iter().zip(replies) {
+                reply
+                    .map_err(|why| format!("broker {broker} has not synced its offsets: {why}"))?;
+            }
+        }
+        Ok(())
     }
 
     async fn create_records(&self, restore: &Restore) -> Result<(), String> {
