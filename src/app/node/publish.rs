@@ -18,7 +18,8 @@ use crate::{
         runtime::shell_driver::{Host, Shell},
     },
     metadata::{
-        Delta, Image, PartitionRegistration, ResourceType, features::TRANSACTION_VERSION, hold,
+        Delta, Image, PartitionRegistration, ResourceType, Topic, features::TRANSACTION_VERSION,
+        hold,
     },
     node::{
         offsets_log::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC},
@@ -156,9 +157,12 @@ impl Publisher {
             gone.extend(before.keys().filter(is_purged).map(|id| (kept_name(*id), *id)));
         }
         if is_news || !gone.is_empty() {
+            let purged = gone.iter().map(|(_, id)| *id).filter(|id| !after.contains_key(id));
+            let purged = purged.collect();
+            // Offsets without a topic id are found only by the name that their topic had.
+            gone.extend(renamed(delta).map(|[old, _]| (Arc::clone(&old.name), old.id)));
             self.groups.topics_deleted(&gone);
-            let ids = gone.iter().map(|(_, id)| *id);
-            self.share_states.topics_deleted(&ids.filter(|id| !after.contains_key(id)).collect());
+            self.share_states.topics_deleted(&purged);
         }
     }
 
@@ -180,7 +184,7 @@ impl Publisher {
         }
         changed.names.extend(delta.deleted_topics().map(|t| Arc::clone(&t.name)));
         changed.created |= renamed(delta).next().is_some();
-        changed.names.extend(renamed(delta).flatten().cloned());
+        changed.names.extend(renamed(delta).flatten().map(|topic| Arc::clone(&topic.name)));
         for p in delta.changed_partitions() {
             let replicas = |p: Option<&PartitionRegistration>| p.map(|p| p.replicas.clone());
             if replicas(p.old) != replicas(p.new) && !changed.names.contains(p.topic) {
@@ -235,11 +239,11 @@ impl Publisher {
     }
 }
 
-/// The old and new names of the topics that `delta` both deletes and restores.
-fn renamed(delta: &Delta) -> impl Iterator<Item = [&Arc<str>; 2]> {
+/// The topics that `delta` both deletes and restores under another name, before and after.
+fn renamed(delta: &Delta) -> impl Iterator<Item = [&Topic; 2]> {
     delta.changed_topics().filter_map(|id| {
         let (old, new) = (delta.base().topics().by_id(id)?, delta.image().topics().by_id(id)?);
-        (old.name != new.name).then_some([&old.name, &new.name])
+        (old.name != new.name).then_some([old, new])
     })
 }
 

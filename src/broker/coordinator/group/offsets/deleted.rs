@@ -67,7 +67,6 @@ impl Shard {
     /// The records for the deletion of the topics `gone`, and for all that were kept, restored or
     /// purged since the last call. The offsets of open transactions follow them.
     pub(crate) fn topics_deleted(&mut self, gone: &[(Arc<str>, Uuid)], now: Now) -> Vec<Record> {
-        let deleted = self.consumers.image.management().deleted();
         let (mut records, mut removals) = (Vec::new(), self.offsets.delete_topics(gone));
         self.move_offsets(gone, now, &mut records, &mut removals);
         let image = &self.consumers.image;
@@ -86,7 +85,9 @@ impl Shard {
         // The copies come first: a long write is made in parts, and may end after any.
         let mut written: BTreeSet<_> = records.iter().map(key).collect();
         records.extend(removals.into_iter().filter(|record| written.insert(key(record))));
-        let purged = gone.iter().filter(|(_, id)| !deleted.contains_key(id));
+        let image = &self.consumers.image;
+        let purged =
+            gone.iter().filter(|(name, id)| name_of(*id, image).is_none_or(|to| to == *name));
         self.share_topics_deleted(&purged.map(|(_, id)| *id).collect(), &mut records);
         records
     }
