@@ -266,3 +266,19 @@ fn a_follower_resets_its_log_in_a_deleted_directory_on_a_full_disk() {
 fn a_restored_log_that_starts_inside_a_batch_is_killed() {
     crate::backup::run(1_710_436).unwrap();
 }
+
+#[test]
+fn a_repair_rebuilds_the_transaction_indexes_that_were_derived_across_its_hole() {
+    assert_holds(BAD_DISK_SEEDS + 1_721_493);
+    assert_holds(BAD_DISK_SEEDS + 1_721_932);
+}
+
+#[test]
+fn a_marker_of_the_coordinators_previous_epoch_is_fenced() {
+    assert_holds(MANAGED_SEEDS + 1_720_527);
+}
+
+#[test]
+fn a_leader_gets_the_retry_of_a_batch_in_its_corrupt_range() {
+    assert_holds(BAD_DISK_SEEDS + 1_722_919);
+}

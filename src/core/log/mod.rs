@@ -95,6 +95,7 @@ pub use log::{
 };
 pub use producers::{
     AbortedTxn, OpenTxn, ProducerEntry,
+    replay::may_lack_batches_of,
     verification::{Origin, VerificationGuard},
 };
 pub use recovery::opening::{is_postponed, open_or_defer};

@@ -42,6 +42,10 @@ struct Mark {
     tick: u64,
     /// What the last attempt went by that has no answer, or 0.
     by: u64,
+    /// The coordinator epoch of the last attempt.
+    epoch: Option<i32>,
+    /// Attempts of an earlier epoch may still be fenced. The product reads no response to those.
+    has_stale_attempts: bool,
 }
 
 /// A broker's markers: those it sends, and those it has written that are not yet committed.
@@ -60,7 +64,8 @@ impl World {
         self.note(format_args!("broker {b} ends {id} commit={commit} {:?}", markers.partitions));
         for at in markers.partitions.clone() {
             let number = self.request();
-            let mark = Mark { from, markers: markers.clone(), at, tick: 0, by: 0 };
+            let (markers, has_stale_attempts) = (markers.clone(), false);
+            let mark = Mark { from, markers, at, tick: 0, by: 0, epoch: None, has_stale_attempts };
             let Some(life) = self.life(b) else { return };
             life.coordination.marks.sent.insert(number, mark);
             self.mark_in(b, number, 0);
@@ -127,7 +132,10 @@ impl World {
             let Some(life) = self.life(b) else { return };
             life.coordination.marks.connections = connections;
         }
-        self.mark(b, number).by = connection;
+        let mark = self.mark(b, number);
+        mark.by = connection;
+        mark.has_stale_attempts |=
+            mark.epoch.replace(coordinator_epoch).is_some_and(|last| last != coordinator_epoch);
         let message = Message::Mark { req: number, connection, at, call };
         self.send(Place::Broker(b), Place::Broker(leader), message);
         self.mark_in(b, number, PATIENCE_US);
@@ -154,9 +162,7 @@ impl World {
     /// A leader answers; whether it was a marker's.
     pub fn mark_answered(&mut self, b: usize, req: u64, answer: &Answer) -> bool {
         let Some(life) = self.life(b) else { return false };
-        if !life.coordination.marks.sent.contains_key(&req) {
-            return false;
-        }
+        let Some(mark) = life.coordination.marks.sent.get(&req) else { return false };
         match MarkerAnswer::of(answer.error()) {
             MarkerAnswer::Done => self.marked(b, req),
             MarkerAnswer::Again => {
@@ -164,6 +170,7 @@ impl World {
                 let pause = self.between(20 * MS, 200 * MS);
                 self.mark_in(b, req, pause);
             }
+            MarkerAnswer::Fenced if mark.has_stale_attempts => {}
             MarkerAnswer::Fenced => {
                 life.coordination.marks.sent.remove(&req);
                 self.note(format_args!("broker {b}: marker {req} is fenced off"));

@@ -42,6 +42,11 @@ impl Gaps {
         self.elected.is_some()
     }
 
+    /// Whether it took over less than `period` ago, which is at most [`MOVING`].
+    pub(super) fn is_elected_within(&self, period: Duration, now: Mono) -> bool {
+        self.elected.is_some_and(|at| now.since(at) < period)
+    }
+
     /// Whether `batch` should be retried, as the batch before it may still come. `known` is what the
     /// log has of its producer.
     pub(super) fn defer(

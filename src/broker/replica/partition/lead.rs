@@ -216,6 +216,7 @@ impl Partition {
         batch: &Validated,
         now: Now,
     ) -> Result<Receipt, Refusal> {
+        self.check_producer_is_known(&batch.header, now)?;
         if producer.may_skip_batches {
             self.check_gap(&batch.header, now)?;
         }

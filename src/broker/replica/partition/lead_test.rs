@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 use super::{Partition, leader::IsrAnswer};
 use crate::{
     base::{ErrorCode, LeaderEpoch, Mono, NodeId, Now, TopicPartition, Uuid, ports::Fs as _},
-    log::{FileCache, Log, LogConfig, LogDir},
+    log::{FileCache, Log, LogConfig, LogDir, LogInit, Recovery, integrity::Expected},
     metadata::{PartitionRegistration, topics::Exceptional},
     record::Rules,
     replica::{
@@ -148,4 +148,32 @@ fn after_its_own_shrink_of_a_cancelled_move_a_leader_waits_to_see_the_elr() {
         partition.lead(&reverting(&[1], &elr, 2), later);
         assert_eq!(partition.high_watermark(), committed, "{elr:?}");
     }
+}
+
+#[test]
+fn a_producer_whose_last_batch_may_be_corrupt_waits_for_the_repair() {
+    let fs = SimFs::new(1);
+    fs.create_dir_all(Path::new("/d")).unwrap();
+    let dir = LogDir::open(Arc::new(fs), Path::new("/d"), Arc::new(FileCache::new(16))).unwrap();
+    let init = LogInit {
+        tp: TopicPartition::new("t", 0),
+        topic_id: Some(Uuid([1; 16])),
+        config: Arc::default(),
+        log_start: 0,
+        first_dirty: None,
+        recovery: Recovery::Unclean { recovery_point: 0 },
+    };
+    let expected = Expected { start: Some(0), end: 2, acknowledged: 2, ..Expected::default() };
+    let mut partition = replica(1);
+    partition.log = Log::open_expecting(dir.0, init, expected, Now::default()).unwrap();
+    partition.lead(&registered(&[1, 2], &[1], &[], 2), Now::default());
+
+    let mut produce = |batch: Batch, seconds| {
+        let now = Now { mono: Mono(0).after(Duration::from_secs(seconds)), wall_ms: 0 };
+        let done = partition.produce(&batch.bytes().into(), true, 11, now, &mut Default::default());
+        done.map(|receipt| receipt.base_offset).map_err(|refusal| refusal.code)
+    };
+    assert_eq!(produce(Batch::of(2, 10, 0).by(7, 0, 0), 1), Err(ErrorCode::KafkaStorageError));
+    assert_eq!(produce(Batch::of(2, 10, 0), 1), Ok(2), "without idempotence");
+    assert_eq!(produce(Batch::of(2, 10, 0).by(7, 0, 0), 30), Ok(4), "the other replica stays down");
 }

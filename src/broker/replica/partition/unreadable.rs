@@ -1,9 +1,19 @@
-//! What a consumer is told of corrupt records. Java's `poll` throws on CORRUPT_MESSAGE, so that
+//! What clients are told of corrupt records. Java's `poll` throws on CORRUPT_MESSAGE, so that
 //! error is for records that are known to be lost. Until every other replica has said that it
 //! lacks them too, the error is retriable.
 
+use std::time::Duration;
+
 use super::{Isolation, Partition, Refusal, Role};
-use crate::{base::ErrorCode, log::CorruptRange};
+use crate::{
+    base::{ErrorCode, Now},
+    log::{CorruptRange, may_lack_batches_of},
+    record::BatchHeader,
+};
+
+/// How long after its election a leader lets producers wait for a repair. It is well below their
+/// default `delivery.timeout.ms`, as the other replicas may stay down.
+const REPAIR_WAIT: Duration = Duration::from_secs(30);
 
 /// The corrupt ranges that a repair could get from nowhere.
 #[derive(Debug)]
@@ -20,14 +30,37 @@ impl Partition {
         if refusal.code != ErrorCode::CorruptMessage || isolation == Isolation::LogEnd {
             return refusal;
         }
+        match self.is_repairable() {
+            true => Refusal { code: ErrorCode::KafkaStorageError, ..refusal },
+            false => refusal,
+        }
+    }
+
+    /// Rejects a batch that may be the retry of one in a corrupt range, until the repair tells.
+    pub(super) fn check_producer_is_known(
+        &mut self,
+        batch: &BatchHeader,
+        now: Now,
+    ) -> Result<(), Refusal> {
+        let must_wait = batch.has_producer_id()
+            && self.gaps.is_elected_within(REPAIR_WAIT, now.mono)
+            && may_lack_batches_of(&mut self.log, batch.producer_id, now)?
+            && self.is_repairable();
+        if !must_wait {
+            return Ok(());
+        }
+
+        let message = "the leader cannot detect duplicates until its corrupt log is repaired from \
+                       another replica: retry, and start the brokers that are down";
+        Err(Refusal { message: Some(message.to_owned()), ..ErrorCode::KafkaStorageError.into() })
+    }
+
+    fn is_repairable(&self) -> bool {
         let has_peers = match &self.role {
             Role::Leader(leader) => !leader.remotes().is_empty(),
             Role::Follower(_) | Role::None => true,
         };
         let is_lost = self.lost.as_ref().is_some_and(|lost| lost.0 == self.log.corruption());
-        match (has_peers || self.is_tiered()) && !is_lost {
-            true => Refusal { code: ErrorCode::KafkaStorageError, ..refusal },
-            false => refusal,
-        }
+        (has_peers || self.is_tiered()) && !is_lost
     }
 }

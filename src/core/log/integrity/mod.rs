@@ -60,6 +60,8 @@ mod repair;
 mod rewrite;
 mod scrub;
 pub(super) mod state;
+#[cfg(test)]
+mod taint_test;
 
 #[doc(hidden)]
 pub use copy::{Accepted, Elsewhere, accept_offline, skip_gaps};

@@ -18,7 +18,7 @@ use crate::{
         log::Home,
         names,
         segment::{
-            holes::{Hole, WRONG_EPOCH},
+            holes::Hole,
             txn_index::TxnEntry,
             walk::{Item, Walk},
             window::Access,
@@ -318,8 +318,7 @@ impl Log {
         let mut holes = segment.holes().to_vec();
         // Batches of an outdated file need not end where the right ones do.
         holes.dedup_by(|later, hole| {
-            let joins =
-                hole.cause.starts_with(WRONG_EPOCH) && hole.offsets.end == later.offsets.start;
+            let joins = hole.has_wrong_epoch() && hole.offsets.end == later.offsets.start;
             if joins {
                 hole.offsets.end = later.offsets.end;
                 hole.bytes.end = later.bytes.end;

@@ -16,10 +16,7 @@ use std::{
 
 use super::{Home, Log, Presence};
 use crate::{
-    base::{
-        Now, Offset,
-        ports::File,
-    },
+    base::{Now, Offset, ports::File},
     log::{
         clean::plan::{self, Dirt, Piece},
         dir::LogDir,

@@ -128,6 +128,8 @@ impl Log {
         }
         let mut snapshots = self.snapshots()?.into_iter().peekable();
         let (mut producers, mut from) = (Producers::default(), 0);
+        // The segment that `producers` has come through last.
+        let mut carried_from: Option<usize> = None;
         for at in 0..self.segments.len() {
             let (base, before) = (self.segments[at].base, self.segments[at].txn_sum);
             if !self.segments[at].txns_stale {
@@ -137,11 +139,14 @@ impl Log {
             let first = self.segments[0].base.max(from);
             for offset in usable.into_iter().rev().take_while(|o| *o >= first) {
                 if let Some(found) = self.read_snapshot(offset)? {
-                    (producers, from) = (found, offset);
+                    (producers, from, carried_from) = (found, offset, None);
                     break;
                 }
             }
             let (home, first) = (Home::of(&self.dir, &self.tp), self.segment_at(from).unwrap_or(0));
+            if let Some(previous) = carried_from.replace(at) {
+                self.segments[previous].taint_producers(home)?;
+            }
             self.segments[at].reset_txns(home)?;
             for segment in &mut self.segments[first..=at] {
                 let taint = if segment.base == base { Taint::TxnIndex } else { Taint::Producers };

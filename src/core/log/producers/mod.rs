@@ -4,7 +4,7 @@
 
 mod aborted;
 mod marker;
-mod replay;
+pub(super) mod replay;
 mod skipped;
 pub mod snapshot;
 mod tracker;
@@ -181,6 +181,8 @@ pub(super) struct Producers {
     pub(super) map_end: Offset,
     /// The offset of the newest snapshot, or the log start offset.
     pub(super) snapshot_end: Offset,
+    /// The log had holes when this was loaded.
+    pub(super) has_seen_holes: bool,
 }
 
 impl Producers {

@@ -68,7 +68,7 @@ impl Log {
             let mut written_as = None;
             let has_valid_crc = match &item {
                 Item::Batch(..) => true,
-                Item::Corrupt(hole) => hole.cause.starts_with(WRONG_EPOCH),
+                Item::Corrupt(hole) => hole.has_wrong_epoch(),
             };
             let hole = match item {
                 Item::Batch(pos, h)
@@ -128,7 +128,7 @@ impl Log {
             match written_as {
                 Some(run) => segment.contents.add_run(run),
                 // In a compacted segment, the hole may begin with a gap.
-                None if hole.cause.starts_with(WRONG_EPOCH)
+                None if hole.has_wrong_epoch()
                     && summarized.epoch_at(from).is_none()
                     && summarized.epoch_at(hole.offsets.end - 1).is_none() =>
                 {
@@ -148,7 +148,7 @@ impl Log {
             segment.note_hole(&hole);
             // An outdated file can have millions of such batches in a row.
             match holes.last_mut().filter(|last| last.bytes.end == hole.bytes.start) {
-                Some(last) if hole.cause.starts_with(WRONG_EPOCH) => {
+                Some(last) if hole.has_wrong_epoch() => {
                     last.offsets.end = hole.offsets.end;
                     last.bytes.end = hole.bytes.end;
                 }

@@ -15,7 +15,7 @@ use crate::{
         names,
         segment::{
             Segment,
-            holes::{self, Hole, Taint, WRONG_EPOCH},
+            holes::{self, Hole, Taint},
         },
     },
 };
@@ -106,6 +106,7 @@ impl Log {
                 indexed &= sizes == Some(summary.index_bytes);
                 segment.txn_sum = summary.txn_sum;
                 segment.snapshot = summary.snapshot;
+                segment.may_be_tainted = !summary.contents.complete && !files.corrupt;
                 segment.adopt(summary.contents, summary.max);
                 match (summary.next, next) {
                     (Some(own), Some(next)) if trusted && own > base => {
@@ -143,7 +144,11 @@ impl Log {
             let text =
                 self.dir.read_text(&home.path(base, names::CORRUPT), CHECKPOINT_BYTES_MAX)?;
             let known = text.as_deref().and_then(holes::parse);
-            indexed &= known.is_some();
+            if known.is_none() {
+                indexed = false;
+                segment.may_be_tainted = true;
+                segment.txns_stale = true;
+            }
             let mut known = known.unwrap_or_default();
             // Snapshots that were taken while a restored segment was missing lack its producers.
             if let Some(next) = next
@@ -165,7 +170,7 @@ impl Log {
             }
             // Nor may a scrub clear batches that only the summary had refuted.
             if segment.contents.epochs.is_empty() {
-                let refuted = known.iter().filter(|h| h.cause.starts_with(WRONG_EPOCH));
+                let refuted = known.iter().filter(|h| h.has_wrong_epoch());
                 let runs = refuted.flat_map(|h| runs_in(&self.epochs, &h.offsets));
                 runs.for_each(|run| segment.contents.add_run(run));
             }

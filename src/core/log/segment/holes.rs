@@ -55,6 +55,11 @@ impl Hole {
         Self::new(offsets, size..size, cause)
     }
 
+    /// Whether its batches are valid by themselves, but of another leader epoch than the log's.
+    pub(in crate::log) fn has_wrong_epoch(&self) -> bool {
+        self.cause.starts_with(WRONG_EPOCH)
+    }
+
     pub(in crate::log) fn overlaps(&self, other: &Range<Offset>) -> bool {
         self.offsets.start < other.end && other.start < self.offsets.end
     }
@@ -155,6 +160,9 @@ impl Segment {
                     hole.undecided_from = hole.undecided_from.min(known.undecided_from);
                 }
             }
+            if is_new && self.may_be_tainted {
+                hole.taint = Taint::Producers;
+            }
             if is_new {
                 tracing::error!(
                     partition = %home.tp,
@@ -177,6 +185,12 @@ impl Segment {
         self.holes = Some(Box::new(Holes { list: holes, is_stored: false, _registered: ranges }));
         self.suspect = true;
         self.write_holes(home)
+    }
+
+    /// Records that the producer state was derived across the holes.
+    pub(in crate::log) fn taint_producers(&mut self, home: Home<'_>) -> Result<(), LogError> {
+        let taint = |hole: &Hole| Hole { taint: Taint::Producers, ..hole.clone() };
+        self.set_holes(home, self.holes().iter().map(taint).collect())
     }
 
     /// Writes again what shows that records are missing, if it is gone too. The next start would

@@ -86,6 +86,8 @@ pub(super) struct Segment {
     pub(super) txn_sum: Option<u32>,
     /// The transaction index must be rebuilt before it is used.
     pub(super) txns_stale: bool,
+    /// It may have had holes whose `.corrupt` file is lost, and with it their taint.
+    pub(super) may_be_tainted: bool,
     /// Offset and CRC of the last producer snapshot that was taken in it or at its end.
     pub(super) snapshot: Option<(Offset, u32)>,
     /// The base of the following segment; `None` for the active one.
@@ -148,6 +150,7 @@ impl Segment {
             txns_unstored: Vec::new(),
             txn_sum: None,
             txns_stale: false,
+            may_be_tainted: false,
             snapshot: None,
             next: None,
             contents: Box::default(),
