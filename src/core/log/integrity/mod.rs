@@ -42,6 +42,8 @@
 
 mod copy;
 pub(super) mod corrupt;
+#[cfg(test)]
+mod displaced_test;
 pub(super) mod expected;
 mod fetch;
 #[cfg(test)]

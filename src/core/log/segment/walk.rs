@@ -98,7 +98,12 @@ impl Walk {
                 && h.base_offset <= offset
             {
                 if h.last_offset() == offset || h.base_offset == offset {
-                    return Ok(true);
+                    // A corrupt base offset can match the entry, with no predecessor to refute it.
+                    match self.offset_claimed_at(self.pos + h.size as u64)? {
+                        Some(following) if h.next_offset() <= following => return Ok(true),
+                        None if h.last_offset() == offset => return Ok(true),
+                        _ => break,
+                    }
                 }
                 self.advance(&h);
             }
@@ -238,6 +243,14 @@ impl Walk {
         Ok(BatchHeader::read(self.window.bytes(pos, BATCH_HEADER_BYTES)?))
     }
 
+    /// The unverified base offset of the batch at `pos`, or the segment's end offset at its end.
+    fn offset_claimed_at(&mut self, pos: u64) -> io::Result<Option<Offset>> {
+        Ok(match pos < self.layout.size {
+            true => self.header_at(pos)?.ok().map(|h| h.base_offset),
+            false => self.layout.contents.end.or(self.layout.next),
+        })
+    }
+
     fn has_valid_crc(&mut self, pos: u64, h: &BatchHeader) -> io::Result<bool> {
         let end = pos + h.size as u64;
         let valid =
@@ -318,11 +331,7 @@ impl Walk {
             return Ok(false);
         }
 
-        let end = pos + f.size as u64;
-        let gap_end = match end < self.layout.size {
-            true => self.header_at(end)?.ok().map(|after| after.base_offset),
-            false => self.layout.contents.end.or(self.layout.next),
-        };
+        let gap_end = self.offset_claimed_at(pos + f.size as u64)?;
         let gap = gap_end.map_or(0, |gap_end| gap_end.saturating_sub(f.next_offset()));
         let overlap = h.next_offset() - f.base_offset;
         Ok((1..=gap).contains(&overlap) && self.has_valid_crc(self.pos, &h)?)
