@@ -46,3 +46,21 @@ fn an_index_entry_does_not_confirm_a_batch_that_has_moved_to_its_last_offset() {
         assert_eq!(found, Vec::from_iter(first..first + 3));
     }
 }
+
+#[test]
+fn a_batch_that_has_moved_does_not_end_the_hole_before_it() {
+    // The batch at offset 12 moves to 13, or the one at 15 to 14.
+    for (moved, is_zeroed) in [(4_usize, false), (4, true), (5, false), (5, true)] {
+        let found = unreadable_after(|bytes, size| {
+            let pos = moved * size;
+            match is_zeroed {
+                true => bytes[pos - size..pos].fill(0),
+                false => bytes[pos - 1] ^= 1,
+            }
+            bytes[pos + OFFSET_BYTE] ^= 1;
+        });
+
+        let first = 3 * moved as Offset;
+        assert_eq!(found, Vec::from_iter(first - 3..first + 3), "zeroed: {is_zeroed}");
+    }
+}

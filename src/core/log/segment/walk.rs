@@ -140,6 +140,7 @@ impl Walk {
         {
             resumed = self.find_next_batch(following)?;
         }
+        let resumed = self.skip_doubtful(resumed)?;
         (self.pos, self.expected) = match (resumed, next.or(end)) {
             (Some(found), _) => found,
             // Bytes behind the last batch, such as preallocated space, hold no record.
@@ -335,6 +336,39 @@ impl Walk {
         let gap = gap_end.map_or(0, |gap_end| gap_end.saturating_sub(f.next_offset()));
         let overlap = h.next_offset() - f.base_offset;
         Ok((1..=gap).contains(&overlap) && self.has_valid_crc(self.pos, &h)?)
+    }
+
+    /// The first batch from `found` on at which the current hole can end. No valid predecessor
+    /// vouches for the base offset of such a batch, so its neighbours' headers must not refute it.
+    fn skip_doubtful(
+        &mut self,
+        mut found: Option<(u64, Offset)>,
+    ) -> io::Result<Option<(u64, Offset)>> {
+        let Some((first, _)) = found else { return Ok(None) };
+        let Layout { contents, may_have_gaps, .. } = &self.layout;
+        let has_gaps = contents.compacted || (!contents.complete && *may_have_gaps);
+
+        // The corrupt batch's header counts if its length and both of its record counts fit.
+        let mut before = self
+            .lenient_header(self.pos)?
+            .filter(|h| self.pos + h.size as u64 == first)
+            .filter(|h| h.records_count == h.last_offset_delta.wrapping_add(1))
+            .map(|h| self.expected.saturating_add(i64::from(h.records_count)));
+
+        while let Some((pos, _)) = found
+            && let Ok(h) = self.header_at(pos)?
+        {
+            let after = self.offset_claimed_at(pos + h.size as u64)?;
+            let is_confirmed = before == Some(h.base_offset) || after == Some(h.next_offset());
+            let is_refuted = before.is_some_and(|before| h.base_offset < before)
+                || after.is_some_and(|after| after < h.next_offset() || !has_gaps);
+            if is_confirmed || !is_refuted {
+                break;
+            }
+            before = Some(h.next_offset());
+            found = self.find_next_batch(pos)?;
+        }
+        Ok(found)
     }
 
     /// Without a record of the epochs, only a single batch that breaks their order is blamed.
