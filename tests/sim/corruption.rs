@@ -18,6 +18,7 @@ use vltava_app::{
             scrub,
         },
     },
+    record::BatchHeader,
     replica::table::Slot,
     testing::{corruption::Corruption, fs::SimFs},
 };
@@ -44,6 +45,19 @@ pub struct BadDisk {
     /// The logs with a segment that was reverted or flipped before the manifest had their newest epoch, and
     /// where the manifest ended. Forgotten once the broker has replicated that far again.
     pub struck_unseen: BTreeMap<Key, Offset>,
+    /// The offsets to which a flipped bit has moved a batch, within a gap between its neighbours.
+    pub moved_within_gap: Vec<(Key, Range<Offset>)>,
+}
+
+fn headers(mut bytes: &[u8]) -> Vec<BatchHeader> {
+    let mut found = Vec::new();
+    while let Ok(h) = BatchHeader::read(bytes)
+        && let Some(rest) = bytes.get(h.size..)
+    {
+        found.push(h);
+        bytes = rest;
+    }
+    found
 }
 
 struct Locked<'a>(&'a Slot);
@@ -129,18 +143,43 @@ impl World {
                 (4, Some(older)) => ("reverts", file, Corruption::OlderVersion(older.clone())),
                 _ => ("flips a bit in", file, Corruption::BitFlip),
             };
+            let is_segment = path.extension() == Some("log".as_ref());
+            let before = match is_segment && matches!(how, Corruption::BitFlip) {
+                true => headers(&fs.read(&path, u64::MAX).unwrap_or_default()),
+                false => Vec::new(),
+            };
             // A new file has no older version.
             if fs.corrupt(&path, &how, &mut self.rng).is_ok() {
                 self.note(format_args!("the disk of broker {b} {name} {}", path.display()));
                 self.bad_disk.unscrubbed = true;
-                if matches!(how, Corruption::OlderVersion(_) | Corruption::BitFlip)
-                    && path.extension() == Some("log".as_ref())
-                {
+                if is_segment && matches!(how, Corruption::OlderVersion(_) | Corruption::BitFlip) {
+                    let moved = self.move_within_gap(&fs, &path, &before);
+                    self.bad_disk.moved_within_gap.extend(moved);
                     let unseen = self.with_unrecorded_epoch(&fs, &log);
                     self.bad_disk.struck_unseen.extend(unseen);
                 }
             }
         }
+    }
+
+    /// The new offsets of a batch that has moved since `segment` had the batches `before`, if it
+    /// still lies between its neighbours.
+    fn move_within_gap(
+        &self,
+        fs: &SimFs,
+        segment: &Path,
+        before: &[BatchHeader],
+    ) -> Option<(Key, Range<Offset>)> {
+        let (topic, partition) = segment.parent()?.file_name()?.to_str()?.rsplit_once('-')?;
+        let key = self.key_in(topic, partition.parse().ok()?)?;
+        let base: Offset = segment.file_stem()?.to_str()?.parse().ok()?;
+
+        let after = headers(&fs.read(segment, u64::MAX).ok()?);
+        let at = before.iter().zip(&after).position(|(a, b)| a.base_offset != b.base_offset)?;
+        let from = before[..at].last().map_or(base, BatchHeader::next_offset);
+        let to = before.get(at + 1)?.base_offset;
+        let moved = after[at].base_offset..after[at].next_offset();
+        (from <= moved.start && moved.end <= to).then_some((key, moved))
     }
 
     /// The partition in `directory`, unless the manifest has the epoch of its last committed record.

@@ -1,18 +1,36 @@
 //! `agreement`: what lies below any replica's high watermark is the same on all, for ever.
 //!
-//! One exception: a disk flips a bit of the newest batch's leader epoch, which no CRC covers, before
-//! the manifest has that epoch. If the result is an epoch that the partition has had, only a sync in
-//! each first append of an epoch could refute it, which would make every failover wait for the disks
-//! of all replicas. No record is lost or changed: they must still agree, so `SkipEpochTruncation` is
-//! still found.
+//! The first exception: a disk flips a bit of the newest batch's leader epoch, which no CRC covers,
+//! before the manifest has that epoch. If the result is an epoch that the partition has had, only a
+//! sync in each first append of an epoch could refute it, which would make every failover wait for
+//! the disks of all replicas. No record is lost or changed: they must still agree, so
+//! `SkipEpochTruncation` is still found.
+//!
+//! The second: a flipped bit moves a batch within a gap that compaction has left. The result is a
+//! valid segment in Kafka's format. Only the sum of all its base offsets refutes it, as in a scrub,
+//! and a fetch cannot wait for a whole segment to be read.
+
+use std::ops::Range;
 
 use vltava_app::base::Offset;
 
-use crate::{oracle::Sight, records::Rec, world::World};
+use crate::{net::Key, oracle::Sight, records::Rec, world::World};
 
 const ID: &str = "agreement";
 
 impl World {
+    /// Whether `content` has a wrong record where the disk has moved a batch within a gap.
+    fn has_moved_batch(&self, b: usize, key: Key, content: &[(Offset, Rec)]) -> bool {
+        let committed = self.oracle.committed.get(&key).map_or(&[][..], Vec::as_slice);
+        let is_wrong_in = |offsets: &Range<Offset>| {
+            let mut records = content.iter().filter(|(at, _)| offsets.contains(at));
+            records.any(|(at, rec)| committed.get(*at as usize).is_some_and(|c| c != rec))
+        };
+
+        let mut moves = self.bad_disk.moved_within_gap.iter();
+        self.has_bad_disk(b) && moves.any(|(of, offsets)| *of == key && is_wrong_in(offsets))
+    }
+
     pub fn compare_committed(&mut self, b: usize, sight: &Sight) {
         let (key, to) = (sight.key, sight.now.high_watermark);
         let from = sight.now.compared.min(sight.now.end).max(sight.now.start);
@@ -24,6 +42,9 @@ impl World {
             return;
         }
         let (mut next, compacted) = (from, self.is_compacted(key.0));
+        if compacted && self.has_moved_batch(b, key, &content) {
+            return self.excuse("a batch was moved within a gap of a compacted segment");
+        }
         if compacted && sight.before.is_none() {
             self.note_lost_tombstones(b, key, sight.now.end);
         }
