@@ -1,6 +1,8 @@
 //! Which leader epoch begins at which offset (`LeaderEpochFileCache.java`, KIP-101), and the text
 //! of `leader-epoch-checkpoint`. Pure: when the file is written is for `log/flush`.
 
+use std::ops::Range;
+
 use super::checkpoint::{self, BadCheckpoint};
 use crate::base::{LeaderEpoch, Offset};
 
@@ -96,6 +98,25 @@ impl Epochs {
         }
         self.entries.push(EpochEntry { epoch, start });
         self.unsaved_from = self.unsaved_from.min(start);
+    }
+
+    /// Gives `offsets` this epoch. Entries that contradict it are dropped, and later ones stay.
+    pub(super) fn overrule(&mut self, epoch: LeaderEpoch, offsets: Range<Offset>) {
+        let Range { start, end } = offsets;
+        let agrees = |offset| self.epoch_at(offset) == Some(epoch);
+        if epoch < 0 || start >= end || (agrees(start) && agrees(end - 1)) {
+            return;
+        }
+
+        let mut later = self.entries.clone();
+        later.retain(|e| e.start >= end && e.epoch > epoch);
+        let too_high = self.entries.iter().find(|e| e.epoch > epoch).map_or(start, |e| e.start);
+        self.truncate_end(too_high.min(start));
+
+        self.assign(epoch, start);
+        for entry in later {
+            self.assign(entry.epoch, entry.start);
+        }
     }
 
     /// `LeaderEpochFileCache.endOffsetFor`.

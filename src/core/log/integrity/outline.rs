@@ -72,6 +72,11 @@ impl Outline {
         Self { is_seamless: words().any(|word| word == SEAMLESS), runs }
     }
 
+    /// The latest epochs of the committed batches, in offset order.
+    pub(in crate::log) fn runs(&self) -> impl Iterator<Item = EpochRun> + '_ {
+        self.runs.iter().rev().flatten().copied()
+    }
+
     /// Completes what is known of a segment without a usable summary. Offsets from `certain_below`
     /// on may have been lost in a power cut and assigned again.
     pub(in crate::log) fn complete(&self, segment: &mut Segment, certain_below: Offset) {
@@ -80,7 +85,7 @@ impl Outline {
         }
 
         if segment.contents.epochs.is_empty() {
-            let epochs = self.runs.iter().rev().flatten().copied().collect();
+            let epochs = self.runs().collect();
             let offsets = segment.base..certain_below.min(segment.next.unwrap_or(Offset::MAX));
             segment.contents.copy_epochs(&Contents { epochs, ..Contents::default() }, &offsets);
         }

@@ -112,6 +112,47 @@ fn two_batches_that_overlap_between_gaps_are_both_corrupt() {
 }
 
 #[test]
+fn a_flipped_offset_behind_a_corrupt_batch_does_not_move_the_log_end() {
+    let size = Batch::of(1, 10, 0).bytes().len();
+    for epochs in [&[0; 3][..], &[0; 4], &[0; 6]] {
+        let ((fs, log), (_, good)) = (with_epochs(epochs), with_epochs(epochs));
+        let path = file(&log, 0);
+        stop(log.into_inner(), false);
+
+        // The second batch fails its CRC, and the third moves from offset 2 to 8194.
+        edit(&fs, &path, |content| {
+            content[2 * size - 1] ^= 1;
+            content[2 * size + 6] ^= 0x20;
+        });
+
+        let log = start(&fs, &small());
+        assert_eq!(log.borrow().end, good.borrow().end, "{epochs:?}");
+        assert_eq!(corrupt(&log), [1, 2], "{epochs:?}");
+        heal(&log, &[&good]);
+        assert_whole(&log, &good, &format!("{epochs:?}"));
+    }
+}
+
+#[test]
+fn the_manifest_overrules_the_epoch_file_within_a_lost_tail() {
+    let epochs = [1, 1, 5, 5];
+    for flipped in ["0\n2\n1 0\n7 2\n", "0\n2\n3 0\n5 2\n", "0\n2\n1 0\n5 3\n"] {
+        let ((fs, log), (_, good)) = (with_epochs(&epochs), with_epochs(&epochs));
+        let path = file(&log, 0);
+        log.borrow_mut().flush(at(0)).unwrap();
+        stop(log.into_inner(), false);
+
+        edit(&fs, &path, |bytes| bytes.fill(0));
+        edit(&fs, &path.with_file_name(names::EPOCHS), |bytes| *bytes = flipped.into());
+
+        let log = start(&fs, &small());
+        assert_eq!(log.borrow().epochs.starts(), [(1, 0), (5, 2)], "{flipped:?}");
+        heal(&log, &[&good]);
+        assert_whole(&log, &good, flipped);
+    }
+}
+
+#[test]
 fn an_older_version_of_the_active_segment_is_found_from_where_it_diverges() {
     let committed = [0, 0, 0, 2];
     let (_, good) = with_epochs(&committed);

@@ -7,8 +7,10 @@ use crate::{
         checkpoint::CHECKPOINT_BYTES_MAX,
         epochs::Epochs,
         error::LogError,
+        integrity::Expected,
         log::{Home, Log},
         names,
+        segment::summary::EpochRun,
     },
 };
 
@@ -38,6 +40,25 @@ impl Log {
             self.rebuild_epochs(self.intact_end())?;
         }
         Ok(())
+    }
+
+    /// Corrects the epochs of a lost tail by the manifest. The epoch file has no checksum, and no
+    /// batch there can refute it. With an epoch that never was, no replica could repair the tail,
+    /// and no leader would accept this follower's fetches.
+    pub(super) fn verify_tail_epochs(&mut self) {
+        let Expected { end, acknowledged, last_epoch, .. } = self.integrity.expected;
+        let from = self.intact_end().max(self.log_start);
+        let to = end.min(self.end);
+        let last_readable = self.epochs.epoch_at(from - 1).filter(|_| from > self.log_start);
+
+        // The outline goes last, because it was taken from the batches themselves.
+        let last =
+            last_epoch.map(|(epoch, first)| EpochRun { epoch, first, last: acknowledged - 1 });
+        for run in last.into_iter().chain(self.integrity.outline.runs()) {
+            if Some(run.epoch) >= last_readable {
+                self.epochs.overrule(run.epoch, run.first.max(from)..to.min(run.last + 1));
+            }
+        }
     }
 
     /// Takes the epoch of a lost tail from the manifest, if the epoch file was lost with it. A repair

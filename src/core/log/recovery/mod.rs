@@ -57,6 +57,7 @@ impl Log {
         (self.flushed, self.recovery_point) = (end, end);
         self.checkpointed = end;
         self.verify_epochs(bad_epochs)?;
+        self.verify_tail_epochs();
         self.settle_start(now)?;
         // Indexes that were just made anew may be in memory only.
         if self.segments.iter().any(|s| s.index_unsynced) {
@@ -107,6 +108,7 @@ impl Log {
         }
         self.verify_epochs(bad_epochs)?;
         self.restore_last_epoch();
+        self.verify_tail_epochs();
         self.checkpointed = recovery_point;
         self.flushed = recovery_point.min(self.end);
         self.recovery_point = self.flushed.min(self.reliable());
