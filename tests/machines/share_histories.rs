@@ -185,7 +185,8 @@ fn what_was_not_initialized_is_asked_again() {
     w.load();
     assert_eq!(w.shard.as_ref().unwrap().describe_share_group("g"), before);
     w.commit_all();
-    assert_eq!(given(&beat(&mut w, "a", told.epoch, None)), None);
+    assert_eq!(given(&beat(&mut w, "a", told.epoch, None)).as_deref(), Some("t{0,1,2}"));
+    assert_eq!(given(&beat(&mut w, "a", told.epoch, None)), None, "it is repeated only once");
     assert!(asked(&w).is_empty());
 
     // An answer that comes to a topic that is gone changes nothing.

@@ -45,6 +45,9 @@ pub struct Shard {
     pub(super) consumers: ConsumerGroups,
     pub(super) shares: ShareGroups,
     pub(super) streams: StreamsGroups,
+    /// The members that were loaded, by group and id, until their first heartbeat here. It only
+    /// shrinks.
+    pub(super) inherited: BTreeSet<(Arc<str>, Arc<str>)>,
     /// Consumer groups that become classic ones when their records are written, and whether these
     /// then rebalance.
     pub(super) converting: BTreeMap<Arc<str>, (ClassicGroup, bool)>,
@@ -106,6 +109,7 @@ impl Shard {
             consumers: ConsumerGroups::new(),
             shares: ShareGroups::default(),
             streams: StreamsGroups::default(),
+            inherited: BTreeSet::new(),
             converting: BTreeMap::new(),
             offsets: Offsets::default(),
             txns: TxnOffsets::default(),
@@ -159,6 +163,14 @@ impl Shard {
     }
 
     // Groups of all kinds.
+
+    /// Notes a member's heartbeat, and returns whether it is the first since the member was loaded.
+    ///
+    /// Its response must have the assignment. The log may hold one that was never sent, and a
+    /// coordinator in between may have lacked that record and confirmed the previous assignment.
+    pub(super) fn take_inherited(&mut self, group: &Arc<str>, member: &Arc<str>) -> bool {
+        self.inherited.remove(&(group.clone(), member.clone()))
+    }
 
     /// The groups that `keep` lets through, by id.
     pub fn list(&self, keep: impl Fn(&ListedGroup) -> bool) -> Vec<ListedGroup> {

@@ -37,6 +37,8 @@ pub(super) struct Told<'a> {
     pub(super) epoch: i32,
     /// The epoch of its target.
     pub(super) target_epoch: i32,
+    /// It has had no response from this coordinator yet.
+    pub(super) is_inherited: bool,
 }
 
 impl Shard {
@@ -68,7 +70,7 @@ impl Shard {
             task_offset_interval_ms,
             acceptable_recovery_lag: self.consumers.streams_recovery_lag(&group.id, s),
             status: self.status(told_of, turn),
-            tasks: changed.then(|| told(&next.assigned)),
+            tasks: (changed || told_of.is_inherited).then(|| told(&next.assigned)),
             endpoint_epoch,
             endpoints: (!knows).then(|| self.endpoints(joining, next)),
             missing: standing.configured.missing.clone(),

@@ -143,7 +143,9 @@ impl Shard {
         }
         let ms = self.consumers.streams_session_timeout_ms(&group.id, &turn.settings.streams);
         self.consumers.start(&group.id, &next.id, Timer::Session, ms, turn.now);
-        let told = Told { joining, before: &member, next: &next, epoch, target_epoch };
+        let is_inherited = self.take_inherited(&group.id, &next.id);
+        let told =
+            Told { joining, before: &member, next: &next, epoch, target_epoch, is_inherited };
         let mut reply = self.streams_answer(&told, call, turn);
         reply.describe = self.asks_for_description(call, &next, &topology, turn);
         Ok((records, reply))
