@@ -51,6 +51,8 @@ mod full_disk_test;
 mod indexes;
 #[cfg(test)]
 mod integrity_test;
+#[cfg(test)]
+mod lost_start_test;
 pub(super) mod manifest_file;
 mod offline;
 mod outline;

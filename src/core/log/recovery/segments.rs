@@ -188,9 +188,10 @@ impl Log {
     /// The offset from which segments should exist, if they do from `first_base`; `None` if that is
     /// unknown.
     fn expected_start(&self, first_base: Option<Offset>) -> Option<Offset> {
-        // A power cut may have taken the manifest, and a repaired log may have no epochs.
+        // A power cut may have taken the manifest. The marker comes first: a log that has lost its
+        // directory knows only its last epochs until the repair.
         let marked = self.integrity.start_marker.map(|(_, start)| start);
-        let fallback = self.epochs.first().or(marked).filter(|_| self.integrity.lost_first_segment);
+        let fallback = marked.or(self.epochs.first()).filter(|_| self.integrity.lost_first_segment);
         // In a copy, retention may have come between an index and its segment.
         let fallback = fallback.filter(|_| !self.dir.is_copy());
         let start = self.integrity.expected.start.or(fallback)?.max(self.log_start);

@@ -1,0 +1,37 @@
+//! Without a manifest, a lost first segment must still not pass for retention.
+
+use std::path::Path;
+
+use super::{
+    MANIFEST,
+    integrity_test::{file, replica, start, stop},
+};
+use crate::{
+    base::ports::{Fs, OpenMode},
+    log::{fixture::small, names},
+    testing::fs::SimFs,
+};
+
+fn without_manifest_and_first_segment() -> SimFs {
+    let (fs, log) = replica();
+    let first = file(&log, 0);
+    stop(log.into_inner(), false);
+    fs.remove_file(&first).unwrap();
+    fs.remove_file(&Path::new("/data").join(MANIFEST)).unwrap();
+    fs
+}
+
+fn assert_loss_is_noticed(fs: &SimFs, case: &str) {
+    let log = start(fs, &small()).into_inner();
+    let corrupt_from = log.corruption().first().map(|range| range.from);
+    assert_eq!((log.log_start_offset(), corrupt_from), (0, Some(0)), "{case}");
+}
+
+#[test]
+fn epochs_that_begin_late_do_not_move_the_log_start() {
+    let fs = without_manifest_and_first_segment();
+    let epochs = fs.open(&Path::new("/data/t-0").join(names::EPOCHS), OpenMode::Truncate).unwrap();
+    epochs.write_all_at(&[b"0\n1\n0 3\n"], 0).unwrap();
+
+    assert_loss_is_noticed(&fs, "the first epoch begins at 3");
+}
