@@ -35,3 +35,16 @@ fn epochs_that_begin_late_do_not_move_the_log_start() {
 
     assert_loss_is_noticed(&fs, "the first epoch begins at 3");
 }
+
+#[test]
+fn a_start_that_is_interrupted_at_any_step_keeps_the_signs_of_the_loss() {
+    let broken = without_manifest_and_first_segment();
+    for changes in 1.. {
+        let fs = broken.killed();
+        fs.keep_after(changes);
+        drop(start(&fs, &small()));
+
+        let Some(left) = fs.kept() else { break };
+        assert_loss_is_noticed(&left, &format!("killed after {changes} changes"));
+    }
+}

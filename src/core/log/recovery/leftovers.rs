@@ -30,7 +30,7 @@ pub(super) struct Files {
 
 impl Log {
     /// Removes what an interrupted deletion or cleaning left, finishes an interrupted swap, and
-    /// lists the files of the segments.
+    /// lists the files of the segments, also of those without a `.log` file.
     pub(super) fn survey(&mut self, now: Now) -> Result<BTreeMap<Offset, Files>, LogError> {
         let mut entries = self.entries()?;
         if self.remove_leftovers(&entries)? {
@@ -75,18 +75,12 @@ impl Log {
         for (base, files) in &out {
             if files.log.is_none() {
                 self.integrity.lost_holes |= files.corrupt;
-                for suffix in [
-                    names::INDEX,
-                    names::TIME_INDEX,
-                    names::TXN_INDEX,
-                    names::SUMMARY,
-                    names::CORRUPT,
-                ] {
+                // The index and the `.corrupt` file show the loss, and stay until it is recorded.
+                for suffix in [names::TIME_INDEX, names::TXN_INDEX, names::SUMMARY] {
                     self.remove(&names::file(*base, suffix))?;
                 }
             }
         }
-        out.retain(|_, files| files.log.is_some());
         Ok(out)
     }
 

@@ -32,6 +32,10 @@ impl Log {
         trusted_below: Offset,
         now: Now,
     ) -> Result<(), LogError> {
+        let all = files.iter().map(|(base, files)| (*base, *files));
+        let (files, orphans): (BTreeMap<Offset, Files>, BTreeMap<Offset, Files>) =
+            all.partition(|(_, files)| files.log.is_some());
+
         self.segments.clear();
         if let Some((from, first)) =
             self.expected_start(files.keys().next().copied()).zip(files.keys().next())
@@ -42,7 +46,7 @@ impl Log {
             self.segments.push(lost);
         }
         let (mut rebuild, mut bases) = (Vec::new(), files.keys().copied().skip(1));
-        for (base, files) in files {
+        for (base, files) in &files {
             let next = bases.next();
             let trusted = next.unwrap_or(Offset::MAX) <= trusted_below;
             let (segment, indexed) = self.open_segment(*base, files, next, trusted, now)?;
@@ -56,6 +60,15 @@ impl Log {
                 self.segments.push(lost);
             }
         }
+
+        // Only now, so that a start that is interrupted leaves the next one the signs of a loss.
+        for base in orphans.into_keys() {
+            if self.segments.binary_search_by_key(&base, |s| s.base).is_err() {
+                self.remove(&names::file(base, names::INDEX))?;
+                self.remove(&names::file(base, names::CORRUPT))?;
+            }
+        }
+
         // The active segment's end is not known yet: the caller scans it.
         if let Some(at) = rebuild.pop_if(|at| self.segments[*at].next.is_none()) {
             self.segments[at].suspect = true;
@@ -221,11 +234,17 @@ impl Log {
         now: Now,
     ) -> Result<Segment, LogError> {
         let home = Home::of(&self.dir, &self.tp);
+        let taint = if self.integrity.lost_holes { Taint::Producers } else { Taint::None };
+
+        // The hole is recorded first: an empty file alone passes for a torn write or compaction.
+        let mut lost = Segment::found(offsets.start, 0, now.wall_ms);
+        lost.deleted_below = self.log_start;
+        lost.add_hole(home, Hole { taint, ..Hole::missing(offsets.clone(), 0) })?;
+
         let mut segment = Segment::create(home, offsets.start, &self.config, now.wall_ms)?;
         (segment.next, segment.deleted_below) = (Some(offsets.end), self.log_start);
         segment.contents.add_unknown(offsets.end);
-        let taint = if self.integrity.lost_holes { Taint::Producers } else { Taint::None };
-        segment.add_hole(home, Hole { taint, ..Hole::missing(offsets, 0) })?;
+        segment.inherit_holes(&mut lost);
         segment.txns_stale = true;
         segment.seal(home)?;
         self.entries_changed = self.entries_changed.wrapping_add(1);
