@@ -192,7 +192,10 @@ impl World {
         for b in 0..self.brokers.len() {
             let broker = &mut self.brokers[b];
             broker.paused_until = 0;
-            broker.disk_armed = false;
+            // A paused broker whose disk has failed already ends only when it runs again.
+            broker.disk_armed &= broker.life.as_ref().is_some_and(|life| {
+                life.table.dirs().iter().any(|dir| dir.log_dir.offline_reason().is_some())
+            });
             broker.fs.heal();
             broker.fs.free_disk();
             self.at(100 * MS, Event::Start { broker: b });
