@@ -6,6 +6,7 @@ use super::integrity_test::{assert_whole, edit, file, heal, replica, start, stop
 use crate::{
     base::ports::Fs,
     log::{fixture::small, names},
+    record::{BatchHeader, batch::batches},
     testing::fs::SimFs,
 };
 
@@ -16,6 +17,17 @@ fn remove_all(fs: &SimFs, suffixes: &[&str]) {
             fs.remove_file(&folder.join(entry.name)).unwrap();
         }
     }
+}
+
+/// The position and header of each batch in a segment file.
+fn headers(fs: &SimFs, path: &Path) -> Vec<(usize, BatchHeader)> {
+    let bytes = fs.read(path, u64::MAX).unwrap();
+    let (mut out, mut pos) = (Vec::new(), 0);
+    for (h, _) in batches(&bytes).flatten() {
+        out.push((pos, h));
+        pos += h.size;
+    }
+    out
 }
 
 #[test]
@@ -55,5 +67,22 @@ fn an_index_that_was_rebuilt_behind_a_hole_is_rebuilt_again() {
         let log = start(&fs, &small());
         heal(&log, &[&good]);
         assert_whole(&log, &good, &format!("segment {segment}"));
+    }
+}
+
+#[test]
+fn a_replay_takes_no_producer_from_a_corrupt_header() {
+    const PRODUCER_ID_AT: usize = 43;
+    let (good_fs, good) = replica();
+    let path = file(&good, 0);
+    for (pos, _) in headers(&good_fs, &path).into_iter().filter(|(_, h)| h.has_producer_id()) {
+        let (fs, log) = replica();
+        stop(log.into_inner(), true);
+        edit(&fs, &path, |bytes| bytes[pos + PRODUCER_ID_AT] ^= 1);
+        remove_all(&fs, &[names::SNAPSHOT]);
+
+        let log = start(&fs, &small());
+        heal(&log, &[&good]);
+        assert_whole(&log, &good, &format!("position {pos}"));
     }
 }

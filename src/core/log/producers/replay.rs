@@ -10,6 +10,7 @@ use crate::{
         names,
         segment::{Segment, holes::Taint, walk::Item},
     },
+    record::BatchHeader,
 };
 
 /// Whether the producer's last batch may lie in a corrupt range, so that its retry would be appended
@@ -179,13 +180,16 @@ impl Producers {
         taint: Taint,
     ) -> Result<(), LogError> {
         let mut walk = segment.walk(home, from)?;
-        // Headers are enough, unless the bytes of a known hole could be taken for one.
-        if segment.holes().is_empty() {
-            walk.check_crc_from(Offset::MAX);
-        }
         let base = segment.base;
         let fault = |e| home.fault("reading", base, names::LOG, e);
-        while let Some(item) = walk.next_item().map_err(fault)? {
+        loop {
+            // Checking every CRC would make each truncation read a whole segment. An expected header
+            // is enough, unless the bytes of a known hole could be taken for one.
+            let header = walk.peek().map_err(fault)?;
+            let is_trusted = segment.holes().is_empty() && header.is_some_and(|h| self.expects(&h));
+            walk.check_crc_from(if is_trusted { Offset::MAX } else { from });
+
+            let Some(item) = walk.next_item().map_err(fault)? else { return Ok(()) };
             match item {
                 Item::Batch(pos, h) if h.last_offset() >= from => {
                     let marker = if h.is_control() {
@@ -208,6 +212,19 @@ impl Producers {
                 Item::Batch(..) | Item::Corrupt(_) => {}
             }
         }
-        Ok(())
+    }
+
+    /// Whether the batch has no producer, or only continues what its producer was doing. Corruption
+    /// of the fields that [`Producers::apply`] reads hardly ever leaves such a header.
+    fn expects(&self, h: &BatchHeader) -> bool {
+        let Some(entry) = self.get(h.producer_id) else { return h.producer_id == -1 };
+        let is_in_txn = entry.txn_first_offset.is_some();
+        let is_between_txns = !is_in_txn && entry.coordinator_epoch >= 0;
+
+        h.producer_epoch == entry.epoch
+            && Some(h.base_sequence) == entry.last_sequence().checked_add(1)
+            && h.max_timestamp >= entry.last_timestamp
+            && h.is_transactional() == is_in_txn
+            && !is_between_txns
     }
 }
