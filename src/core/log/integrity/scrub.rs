@@ -342,6 +342,7 @@ impl Log {
             segment.restore_evidence(home)?;
             return self.replace_holes(at, holes, now).map(|()| true);
         }
+        segment.may_be_tainted = false;
         if let Some(entries) = &target.unverified_txns {
             segment.txns_stale |= !valid_txns;
             if valid_txns && !has_grown && segment.txn_sum.is_none() {

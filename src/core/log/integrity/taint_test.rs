@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::integrity_test::{assert_whole, edit, file, heal, replica, start, stop};
+use super::integrity_test::{assert_whole, edit, fetch, file, heal, replica, start, stop};
 use crate::{
     base::ports::Fs,
     log::{fixture::small, names},
@@ -84,5 +84,30 @@ fn a_replay_takes_no_producer_from_a_corrupt_header() {
         let log = start(&fs, &small());
         heal(&log, &[&good]);
         assert_whole(&log, &good, &format!("position {pos}"));
+    }
+}
+
+#[test]
+fn an_aborted_batch_is_not_served_although_the_record_of_the_hole_is_deleted() {
+    let (_, good) = replica();
+    for is_replayed_by_recovery in [true, false] {
+        let (fs, log) = replica();
+        let path = file(&log, 0);
+        let all = headers(&fs, &path);
+        let (_, aborted) = all.iter().find(|(_, h)| h.is_transactional()).unwrap();
+        let (pos, marker) = all.iter().find(|(_, h)| h.is_control()).unwrap();
+        stop(log.into_inner(), !is_replayed_by_recovery);
+        edit(&fs, &path, |bytes| bytes[pos + marker.size - 1] ^= 1);
+        fs.remove_file(&path.with_extension(names::TXN_INDEX)).unwrap();
+
+        let log = start(&fs, &small());
+        assert_eq!(fetch(&log, aborted.base_offset), None);
+        stop(log.into_inner(), true);
+        remove_all(&fs, &[names::CORRUPT]);
+
+        let log = start(&fs, &small());
+        assert_eq!(fetch(&log, aborted.base_offset), None, "{is_replayed_by_recovery}");
+        heal(&log, &[&good]);
+        assert_whole(&log, &good, &format!("{is_replayed_by_recovery}"));
     }
 }

@@ -204,6 +204,7 @@ impl Producers {
                 }
                 Item::Corrupt(mut hole) if hole.offsets.end > from => {
                     hole.taint = taint;
+                    segment.txns_incomplete |= hole.offsets.end > txns_from;
                     if let Some(open) = self.open().next() {
                         hole.undecided_from = open.first_offset;
                     }

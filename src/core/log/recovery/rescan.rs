@@ -166,6 +166,7 @@ impl Log {
             return self.rescan(at, recovery_point, now);
         }
         segment.set_holes(home, holes)?;
+        segment.may_be_tainted = false;
         // Who was killed may have left space that was set aside.
         segment.tail_dirty = true;
         self.end = segment.contents.end.unwrap_or(base);

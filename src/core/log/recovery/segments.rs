@@ -111,6 +111,9 @@ impl Log {
         let summary = if has_summary { segment.read_summary(home)? } else { None };
         // A power cut that tears the summary may also take the manifest.
         let had_summary = self.integrity.expected.summarized || (has_summary && summary.is_none());
+        let may_have_had_holes =
+            summary.as_ref().map_or(had_summary, |s| !s.contents.complete || s.txn_sum.is_none());
+        segment.may_be_tainted = may_have_had_holes && !files.corrupt;
         match summary {
             Some(summary)
                 if summary.size == segment.size
@@ -119,7 +122,6 @@ impl Log {
                 indexed &= sizes == Some(summary.index_bytes);
                 segment.txn_sum = summary.txn_sum;
                 segment.snapshot = summary.snapshot;
-                segment.may_be_tainted = !summary.contents.complete && !files.corrupt;
                 segment.adopt(summary.contents, summary.max);
                 match (summary.next, next) {
                     (Some(own), Some(next)) if trusted && own > base => {

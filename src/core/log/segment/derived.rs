@@ -39,7 +39,9 @@ impl Segment {
             next: self.next,
             index_bytes: self.index_bytes(),
             max: self.max_stamp(home)?,
-            txn_sum: self.txn_sum,
+            // The next start then builds the index again, and so finds the hole and the transactions
+            // that it may end, even without the `.corrupt` file.
+            txn_sum: self.txn_sum.filter(|_| !self.txns_incomplete),
             snapshot: self.snapshot,
             contents: Box::as_ref(&self.contents).clone(),
         })

@@ -86,6 +86,8 @@ pub(super) struct Segment {
     pub(super) txn_sum: Option<u32>,
     /// The transaction index must be rebuilt before it is used.
     pub(super) txns_stale: bool,
+    /// The transaction index was built across a hole, and may lack aborts.
+    pub(super) txns_incomplete: bool,
     /// It may have had holes whose `.corrupt` file is lost, and with it their taint.
     pub(super) may_be_tainted: bool,
     /// Offset and CRC of the last producer snapshot that was taken in it or at its end.
@@ -150,6 +152,7 @@ impl Segment {
             txns_unstored: Vec::new(),
             txn_sum: None,
             txns_stale: false,
+            txns_incomplete: false,
             may_be_tainted: false,
             snapshot: None,
             next: None,
@@ -194,6 +197,7 @@ impl Segment {
         self.has_txns = false;
         self.txns_unstored.clear();
         (self.txn_sum, self.txns_stale) = (Some(0), false);
+        self.txns_incomplete = false;
         Ok(())
     }
 
