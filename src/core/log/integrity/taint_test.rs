@@ -5,9 +5,13 @@ use std::path::Path;
 use super::integrity_test::{assert_whole, edit, fetch, file, heal, replica, start, stop};
 use crate::{
     base::ports::Fs,
-    log::{fixture::small, names},
+    log::{
+        Recovery,
+        fixture::{append, dir, new_log, open, sim, small},
+        names,
+    },
     record::{BatchHeader, batch::batches},
-    testing::fs::SimFs,
+    testing::{batches::Batch, fs::SimFs},
 };
 
 fn remove_all(fs: &SimFs, suffixes: &[&str]) {
@@ -110,4 +114,20 @@ fn an_aborted_batch_is_not_served_although_the_record_of_the_hole_is_deleted() {
         heal(&log, &[&good]);
         assert_whole(&log, &good, &format!("{is_replayed_by_recovery}"));
     }
+}
+
+#[test]
+fn a_torn_write_is_cut_although_the_record_of_holes_is_corrupt() {
+    let fs = sim(1);
+    let mut log = new_log(&fs, &small());
+    for _ in 0..2 {
+        append(&mut log, &Batch::of(1, 100, 0), 0).unwrap();
+    }
+    drop(log);
+    let path = Path::new("/data/t-0").join(names::file(0, names::LOG));
+    edit(&fs, &path, |bytes| bytes.truncate(bytes.len() - 10));
+    fs.write_atomic(&path.with_extension(names::CORRUPT), b"unreadable").unwrap();
+
+    let log = open(&dir(&fs), &small(), Recovery::Unclean { recovery_point: 0 }).unwrap();
+    assert_eq!((log.log_end_offset(), log.corruption()), (1, vec![]));
 }

@@ -162,7 +162,8 @@ impl Log {
             if known.is_none() {
                 indexed = false;
                 segment.may_be_tainted = true;
-                segment.txns_stale = true;
+                // Recovery indexes the others. A walk before that would take a torn write for a hole.
+                segment.txns_stale |= trusted;
             }
             let mut known = known.unwrap_or_default();
             // Snapshots that were taken while a restored segment was missing lack its producers.
