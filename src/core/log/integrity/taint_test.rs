@@ -1,13 +1,13 @@
 //! What was derived across a hole is rebuilt by its repair, whichever other files were lost.
 
-use std::path::Path;
+use std::{cell::RefCell, path::Path};
 
 use super::integrity_test::{assert_whole, edit, fetch, file, heal, replica, start, stop};
 use crate::{
     base::ports::Fs,
     log::{
-        Recovery,
-        fixture::{append, dir, new_log, open, sim, small},
+        Log, Recovery,
+        fixture::{append, at, dir, new_log, open, sim, small},
         names,
     },
     record::{BatchHeader, batch::batches},
@@ -32,6 +32,15 @@ fn headers(fs: &SimFs, path: &Path) -> Vec<(usize, BatchHeader)> {
         pos += h.size;
     }
     out
+}
+
+/// A batch of `producer` in a transaction, the abort marker of producer 7, and a large batch.
+fn with_abort(fs: &SimFs, producer: i64) -> Log {
+    let mut log = new_log(fs, &small());
+    append(&mut log, &Batch::of(1, 10, 0).by(producer, 0, 0).in_txn(), 0).unwrap();
+    append(&mut log, &Batch::marker(7, 0, false, 0), 0).unwrap();
+    append(&mut log, &Batch::of(1, 3000, 0), 0).unwrap();
+    log
 }
 
 #[test]
@@ -130,4 +139,23 @@ fn a_torn_write_is_cut_although_the_record_of_holes_is_corrupt() {
 
     let log = open(&dir(&fs), &small(), Recovery::Unclean { recovery_point: 0 }).unwrap();
     assert_eq!((log.log_end_offset(), log.corruption()), (1, vec![]));
+}
+
+#[test]
+fn recovery_keeps_no_snapshot_from_behind_a_hole_that_is_gone() {
+    let fs = sim(1);
+    let log = RefCell::new(with_abort(&fs, 7));
+    let path = file(&log, 0);
+    let marker_end = headers(&fs, &path)[2].0;
+    let flip = || edit(&fs, &path, |bytes| bytes[marker_end - 1] ^= 1);
+    stop(log.into_inner(), false);
+    flip();
+    let mut log = start(&fs, &small()).into_inner();
+    append(&mut log, &Batch::of(1, 10, 0), 0).unwrap();
+    stop(log, false);
+    flip();
+
+    let mut log = start(&fs, &small()).into_inner();
+    log.truncate_to(3, at(0)).unwrap();
+    assert_eq!(log.last_stable_offset(3, at(0)).unwrap(), 3);
 }

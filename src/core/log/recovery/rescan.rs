@@ -10,7 +10,7 @@ use crate::{
         log::{Home, Log},
         names,
         segment::{
-            holes::{Hole, WRONG_EPOCH},
+            holes::{Hole, Taint, WRONG_EPOCH},
             summary::EpochRun,
             walk::{Item, Layout, Walk},
             window::Access,
@@ -46,6 +46,12 @@ impl Log {
         recovery_point: Offset,
         now: Now,
     ) -> Result<(), LogError> {
+        // A hole is forgotten here if its repair was interrupted, or its file was restored.
+        if self.segments[at].holes().iter().any(|h| h.taint == Taint::Producers) {
+            let base = self.segments[at].base;
+            self.drop_snapshots(|offset| offset > base)?;
+        }
+
         let (home, expected) = (Home::of(&self.dir, &self.tp), self.integrity.expected);
         let segment = &mut self.segments[at];
         let (base, size) = (segment.base, segment.size);
