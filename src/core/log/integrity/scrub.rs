@@ -18,7 +18,7 @@ use crate::{
         names,
         producers::snapshot,
         segment::{
-            holes::Hole,
+            holes::{Hole, Taint},
             txn_index::{self, TxnEntry},
             walk::{Item, Layout, Walk},
             window::Access,
@@ -242,11 +242,9 @@ impl Target {
                 || contents.crc_sum.is_some_and(|sum| Some(sum) != counted.contents.crc_sum))
         {
             let cause = "the batches differ from those originally written".to_owned();
-            holes.push(Hole::new(
-                base..self.layout.next.or(contents.end).unwrap_or(base),
-                0..size,
-                cause,
-            ));
+            let offsets = base..self.layout.next.or(contents.end).unwrap_or(base);
+            // No walk sees this hole, so a replay may have taken its batches for the right ones.
+            holes.push(Hole { taint: Taint::Producers, ..Hole::new(offsets, 0..size, cause) });
         }
         let [valid_offsets, valid_times] = indexes.confirmed();
         let valid_indexes = [valid_offsets && offsets.is_some(), valid_times && times.is_some()];

@@ -159,3 +159,21 @@ fn recovery_keeps_no_snapshot_from_behind_a_hole_that_is_gone() {
     log.truncate_to(3, at(0)).unwrap();
     assert_eq!(log.last_stable_offset(3, at(0)).unwrap(), 3);
 }
+
+#[test]
+fn the_producers_of_another_logs_segment_go_with_its_repair() {
+    let (fs, other_fs) = (sim(1), sim(2));
+    let [log, good, _other] = [(&fs, 7), (&sim(3), 7), (&other_fs, 8)].map(|(fs, producer)| {
+        let mut log = with_abort(fs, producer);
+        append(&mut log, &Batch::of(1, 3000, 0), 0).unwrap();
+        RefCell::new(log)
+    });
+    let path = file(&log, 0);
+    stop(log.into_inner(), true);
+    edit(&fs, &path, |bytes| *bytes = other_fs.read(&path, u64::MAX).unwrap());
+    remove_all(&fs, &[names::SNAPSHOT]);
+
+    let log = start(&fs, &small());
+    heal(&log, &[&good]);
+    assert_whole(&log, &good, "");
+}
