@@ -201,6 +201,20 @@ fn an_empty_log_that_loses_its_directory_keeps_its_end_offset() {
 }
 
 #[test]
+fn the_epochs_that_a_repair_brings_back_survive_a_power_cut() {
+    let ((fs, log), (_, good)) = (with_epochs(&[0, 1, 2]), with_epochs(&[0, 1, 2]));
+    let folder = Path::new("/data/t-0");
+    stop(log.into_inner(), true);
+    fs.remove_dir_all(folder).unwrap();
+
+    let log = start(&fs, &small());
+    heal(&log, &[&good]);
+
+    let stored = fs.crash().read(&folder.join(names::EPOCHS), u64::MAX).unwrap();
+    assert_eq!(String::from_utf8(stored).unwrap(), good.borrow().epochs.text());
+}
+
+#[test]
 fn a_power_cut_leaves_a_manifest() {
     let (fs, log) = replica();
     let mut log = log.into_inner();

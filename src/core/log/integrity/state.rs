@@ -65,9 +65,18 @@ impl Log {
     /// its tail: the log end offset stays, so that no offset is assigned twice.
     #[must_use]
     pub fn intact_end(&self) -> Offset {
+        self.intact_end_with(None)
+    }
+
+    /// As [`Log::intact_end`], if the segment with this index had these holes.
+    fn intact_end_with(&self, replaced: Option<(usize, &[Hole])>) -> Offset {
         let mut end = self.end;
-        for segment in self.segments.iter().rev() {
-            for hole in segment.holes().iter().rev() {
+        for (at, segment) in self.segments.iter().enumerate().rev() {
+            let holes = match replaced {
+                Some((index, holes)) if index == at => holes,
+                _ => segment.holes(),
+            };
+            for hole in holes.iter().rev() {
                 if hole.offsets.end >= end {
                     end = end.min(hole.offsets.start);
                 }
@@ -282,12 +291,15 @@ impl Log {
         let is_new = |hole: &Hole| !segment.holes().iter().any(|h| h.overlaps(&hole.offsets));
         let lost_file = holes.iter().any(|h| h.bytes.is_empty() && is_new(h));
         segment.txns_stale |= lost_file;
-        segment.set_holes(Home::of(&self.dir, &self.tp), holes)?;
-        segment.suspect = false;
         if taint.is_some() {
-            self.verify_epochs(false)?;
+            let intact_end = self.intact_end_with(Some((at, holes.as_slice())));
+            self.verify_epochs_below(intact_end, false)?;
             self.epochs.truncate_start(self.log_start);
         }
+
+        let segment = &mut self.segments[at];
+        segment.set_holes(Home::of(&self.dir, &self.tp), holes)?;
+        segment.suspect = false;
         Ok(())
     }
 

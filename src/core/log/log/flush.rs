@@ -315,7 +315,7 @@ impl Log {
     /// Writes the epoch file if records below `upto` depend on it, or if it is stale and `all`
     /// is to be in order. A full disk is no error: the
     /// recovery point then stays below.
-    fn save_epochs(&mut self, upto: Offset, all: bool) -> Result<(), LogError> {
+    pub(in crate::log) fn save_epochs(&mut self, upto: Offset, all: bool) -> Result<(), LogError> {
         if self.epochs.unsaved_from() >= upto && !(all && self.epochs.is_stale()) {
             return Ok(());
         }

@@ -28,6 +28,15 @@ impl Log {
 
     /// Rebuilds the epochs if the file was `corrupt` or contradicts what is known of the batches.
     pub(in crate::log) fn verify_epochs(&mut self, corrupt: bool) -> Result<(), LogError> {
+        self.verify_epochs_below(self.intact_end(), corrupt)
+    }
+
+    /// As [`Log::verify_epochs`], for a log whose readable records end at `intact_end`.
+    pub(in crate::log) fn verify_epochs_below(
+        &mut self,
+        intact_end: Offset,
+        corrupt: bool,
+    ) -> Result<(), LogError> {
         let runs = self.segments.iter().flat_map(|s| &s.contents.epochs);
         let mut runs = runs.filter(|run| run.epoch >= 0 && run.last >= self.log_start);
         let agrees = runs.all(|run| {
@@ -37,7 +46,11 @@ impl Log {
         });
         if corrupt || !agrees {
             self.note_rebuilt(names::EPOCHS);
-            self.rebuild_epochs(self.intact_end())?;
+            self.rebuild_epochs(intact_end)?;
+
+            // A start trusts the file below the recovery point, and no flush may come to write it.
+            self.save_epochs(self.end, false)?;
+            self.recovery_point = self.recovery_point.min(self.epochs.unsaved_from());
         }
         Ok(())
     }
