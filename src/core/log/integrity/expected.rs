@@ -105,9 +105,12 @@ impl Log {
         let mut last_epoch =
             self.epochs.starts().into_iter().rfind(|(_, start)| *start < acknowledged);
         // Nothing was learned since the last manifest, which the next attempt to load it needs.
+        let expected = &self.integrity.expected;
         if self.integrity.postponed.is_some() {
-            let expected = &self.integrity.expected;
             (acknowledged, last_epoch) = (expected.acknowledged, expected.last_epoch);
+        } else if self.presence == Presence::Deferred && acknowledged <= expected.acknowledged {
+            // The epochs are not read yet. Records above the last manifest may have a newer one.
+            last_epoch = expected.last_epoch.filter(|(_, start)| *start < acknowledged);
         }
         // As in Kafka's epoch file, the epoch of deleted records begins at the log start offset.
         if acknowledged == self.log_start {

@@ -215,6 +215,20 @@ fn the_epochs_that_a_repair_brings_back_survive_a_power_cut() {
 }
 
 #[test]
+fn a_log_that_is_not_loaded_yet_keeps_its_last_epoch_in_the_manifest() {
+    let (fs, log) = with_epochs(&[0, 0, 2]);
+    stop(log.into_inner(), true);
+
+    let log = start(&fs, &small()).into_inner();
+    let tp = log.tp.clone();
+    assert!(log.is_deferred());
+    stop(log, false);
+
+    let manifest = Manifest::read(&dir(&fs), &DirState::default()).unwrap();
+    assert_eq!(manifest.last_epoch(&tp), Some(2));
+}
+
+#[test]
 fn a_power_cut_leaves_a_manifest() {
     let (fs, log) = replica();
     let mut log = log.into_inner();
