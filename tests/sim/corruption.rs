@@ -3,7 +3,7 @@
 //! every other invariant holds unchanged, and a read may fail only within a known corrupt range.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ops::Range,
     path::{Path, PathBuf},
     sync::Arc,
@@ -45,6 +45,8 @@ pub struct BadDisk {
     /// The logs with a segment that was reverted or flipped before the manifest had their newest epoch, and
     /// where the manifest ended. Forgotten once the broker has replicated that far again.
     pub struck_unseen: BTreeMap<Key, Offset>,
+    /// The logs with a bit flipped in a segment since the broker last opened them.
+    pub flipped: BTreeSet<Key>,
     /// The offsets to which a flipped bit has moved a batch, within a gap between its neighbours.
     pub moved_within_gap: Vec<(Key, Range<Offset>)>,
 }
@@ -157,6 +159,10 @@ impl World {
                     self.bad_disk.moved_within_gap.extend(moved);
                     let unseen = self.with_unrecorded_epoch(&fs, &log);
                     self.bad_disk.struck_unseen.extend(unseen);
+
+                    let key = self.key_of_directory(&log);
+                    let is_flip = matches!(how, Corruption::BitFlip);
+                    self.bad_disk.flipped.extend(key.filter(|_| is_flip));
                 }
             }
         }
@@ -170,8 +176,7 @@ impl World {
         segment: &Path,
         before: &[BatchHeader],
     ) -> Option<(Key, Range<Offset>)> {
-        let (topic, partition) = segment.parent()?.file_name()?.to_str()?.rsplit_once('-')?;
-        let key = self.key_in(topic, partition.parse().ok()?)?;
+        let key = self.key_of_directory(segment.parent()?)?;
         let base: Offset = segment.file_stem()?.to_str()?.parse().ok()?;
 
         let after = headers(&fs.read(segment, u64::MAX).ok()?);
@@ -180,6 +185,11 @@ impl World {
         let to = before.get(at + 1)?.base_offset;
         let moved = after[at].base_offset..after[at].next_offset();
         (from <= moved.start && moved.end <= to).then_some((key, moved))
+    }
+
+    fn key_of_directory(&self, directory: &Path) -> Option<Key> {
+        let (topic, partition) = directory.file_name()?.to_str()?.rsplit_once('-')?;
+        self.key_in(topic, partition.parse().ok()?)
     }
 
     /// The partition in `directory`, unless the manifest has the epoch of its last committed record.

@@ -1,12 +1,18 @@
 //! `agreement`: what lies below any replica's high watermark is the same on all, for ever.
 //!
-//! The first exception: a disk flips a bit of the newest batch's leader epoch, which no CRC covers,
-//! before the manifest has that epoch. If the result is an epoch that the partition has had, only a
-//! sync in each first append of an epoch could refute it, which would make every failover wait for
-//! the disks of all replicas. No record is lost or changed: they must still agree, so
+//! Three exceptions. In the first, a disk flips a bit of the newest batch's leader epoch, which no CRC
+//! covers, before the manifest has that epoch. If the result is an epoch that the partition has had,
+//! only a sync in each first append of an epoch could refute it, which would make every failover wait
+//! for the disks of all replicas. No record is lost or changed: they must still agree, so
 //! `SkipEpochTruncation` is still found.
 //!
-//! The second: a flipped bit moves a batch within a gap that compaction has left. The result is a
+//! In the second, the flip is in the last batch of a crashed log, which is newer than the manifest.
+//! It raises the epoch to one that the partition has had, or moves the batch by a small gap in a
+//! compacted topic. The files then equal those of a healthy follower that has just fetched the first
+//! batch of an epoch, or a batch from a cleaned segment. Rejecting the batch would drop records from
+//! intact disks, and telling the two apart would take a sync before such appends.
+//!
+//! In the third, a flipped bit moves a batch within a gap that compaction has left. The result is a
 //! valid segment in Kafka's format. Only the sum of all its base offsets refutes it, as in a scrub,
 //! and a fetch cannot wait for a whole segment to be read.
 
@@ -17,6 +23,8 @@ use vltava_app::base::Offset;
 use crate::{net::Key, oracle::Sight, records::Rec, world::World};
 
 const ID: &str = "agreement";
+/// Recovery suspects a gap from 2^8 offsets on (`SUSPECT_GAP`).
+const PLAUSIBLE_GAP_BITS: u32 = 8;
 
 impl World {
     /// Whether `content` has a wrong record where the disk has moved a batch within a gap.
@@ -31,7 +39,39 @@ impl World {
         self.has_bad_disk(b) && moves.any(|(of, offsets)| *of == key && is_wrong_in(offsets))
     }
 
+    /// Whether a log that was just opened ends with a committed batch whose header has a plausible
+    /// flipped bit. Its high watermark is still the recorded one.
+    fn ends_with_plausible_flip(&mut self, b: usize, sight: &Sight) -> bool {
+        let (key, now) = (sight.key, sight.now);
+        let is_opened = sight.before.is_none() && self.has_bad_disk(b);
+        if !is_opened || !self.bad_disk.flipped.remove(&key) || now.end <= now.high_watermark {
+            return false;
+        }
+
+        let last = self.content(b, &sight.slot, now.end - 1, now.end).pop();
+        let Some((offset, rec)) = last else { return false };
+        let committed = self.oracle.committed.get(&key).map_or(&[][..], Vec::as_slice);
+        let unrecorded = |at: Offset| {
+            let index = usize::try_from(at).ok().filter(|_| at >= now.high_watermark)?;
+            committed.get(index).copied()
+        };
+
+        let partition = self.quorum.image().topics().partition(key.0, key.1);
+        let epoch_max = partition.map_or(-1, |p| p.leader_epoch);
+        let is_raised = unrecorded(offset).is_some_and(|other| {
+            other.epoch < rec.epoch && rec.epoch <= epoch_max && differ_in_epoch_bit(rec, other)
+        });
+        let is_moved = self.is_compacted(key.0)
+            && unrecorded(offset) != Some(rec)
+            && (0..PLAUSIBLE_GAP_BITS).any(|bit| unrecorded(offset - (1_i64 << bit)) == Some(rec));
+        is_raised || is_moved
+    }
+
     pub fn compare_committed(&mut self, b: usize, sight: &Sight) {
+        if self.ends_with_plausible_flip(b, sight) {
+            return self.excuse("the last batch's header was flipped before it was recorded");
+        }
+
         let (key, to) = (sight.key, sight.now.high_watermark);
         let from = sight.now.compared.min(sight.now.end).max(sight.now.start);
         if from >= to || self.failed.is_some() {
@@ -70,8 +110,7 @@ impl World {
                 }
                 Some(other) if other != rec => {
                     let unseen = self.bad_disk.struck_unseen.get(&key);
-                    let is_flipped = (rec.epoch ^ other.epoch).count_ones() == 1
-                        && Rec { epoch: other.epoch, ..rec } == other;
+                    let is_flipped = differ_in_epoch_bit(rec, other);
                     if is_flipped && unseen.is_some_and(|from| *from <= offset) {
                         return self.excuse("a leader epoch was flipped before it was recorded");
                     }
@@ -97,4 +136,8 @@ impl World {
             seen.compared = next;
         }
     }
+}
+
+fn differ_in_epoch_bit(rec: Rec, other: Rec) -> bool {
+    (rec.epoch ^ other.epoch).count_ones() == 1 && Rec { epoch: other.epoch, ..rec } == other
 }
