@@ -282,3 +282,47 @@ fn a_marker_of_the_coordinators_previous_epoch_is_fenced() {
 fn a_leader_gets_the_retry_of_a_batch_in_its_corrupt_range() {
     assert_holds(BAD_DISK_SEEDS + 1_722_919);
 }
+
+#[test]
+fn a_lost_first_segment_is_noticed_after_an_interrupted_start_or_with_late_epochs() {
+    assert_holds(BAD_DISK_SEEDS + 1_804_487);
+    assert_holds(BAD_DISK_SEEDS + 1_806_050);
+}
+
+#[test]
+fn a_paused_brokers_disk_has_failed_before_the_healing() {
+    assert_holds(BAD_DISK_SEEDS + 1_800_058);
+}
+
+#[test]
+fn a_base_offset_flips_to_the_offset_of_its_index_entry() {
+    assert_holds(BAD_DISK_SEEDS + 1_806_652);
+}
+
+#[test]
+fn a_batch_with_a_flipped_offset_follows_a_corrupt_one() {
+    assert_holds(BAD_DISK_SEEDS + 1_836_176);
+    assert_holds(BAD_DISK_SEEDS + 1_807_571);
+    assert_holds(BAD_DISK_SEEDS + 1_831_615);
+}
+
+#[test]
+fn the_epoch_file_of_an_unreadable_log_has_a_flipped_bit() {
+    assert_holds(BAD_DISK_SEEDS + 1_803_719);
+}
+
+#[test]
+fn an_assignment_that_was_never_sent_returns_with_its_coordinator() {
+    assert_holds(BAD_DISK_SEEDS + 1_808_378);
+    assert_holds(BAD_DISK_SEEDS + 1_834_097);
+}
+
+#[test]
+fn a_power_cut_follows_the_repair_of_a_log_that_lost_its_epochs() {
+    assert_holds(BAD_DISK_SEEDS + 1_838_875);
+}
+
+#[test]
+fn a_flipped_producer_id_opens_no_transaction_in_a_replay() {
+    assert_holds(BAD_DISK_SEEDS + 1_802_263);
+}

@@ -12,15 +12,12 @@ use crate::{
         segment::{
             holes::{Hole, Taint, WRONG_EPOCH},
             summary::EpochRun,
-            walk::{Item, Layout, Walk},
+            walk::{Item, Layout, SUSPECT_GAP, Walk},
             window::Access,
         },
     },
     record::BatchHeader,
 };
-
-/// From this size on, compaction hardly ever leaves a gap that looks like one flipped bit.
-const SUSPECT_GAP: Offset = 256;
 
 /// Whether the last batch of a log belongs at `from`, although compaction could explain its gap.
 fn is_displaced(

@@ -22,6 +22,8 @@ use crate::{
 };
 
 const MAGIC_AT: usize = 16;
+/// From this size on, compaction hardly ever leaves a gap that looks like one flipped bit.
+pub(in crate::log) const SUSPECT_GAP: Offset = 256;
 
 /// What a segment file is checked against.
 #[derive(Debug, Clone)]
@@ -140,7 +142,7 @@ impl Walk {
         {
             resumed = self.find_next_batch(following)?;
         }
-        let resumed = self.skip_doubtful(resumed)?;
+        let (resumed, skipped) = self.skip_doubtful(resumed)?;
         (self.pos, self.expected) = match (resumed, next.or(end)) {
             (Some(found), _) => found,
             // Bytes behind the last batch, such as preallocated space, hold no record.
@@ -149,7 +151,7 @@ impl Walk {
                 return Ok(None);
             }
             (None, Some(to)) => (size, to),
-            (None, None) => (size, from.saturating_add(self.offsets_claimed(pos)?)),
+            (None, None) => (size, from.saturating_add(self.offsets_claimed(pos)? + skipped)),
         };
         let cause = match self.window.eof < self.pos {
             true => format!("the file was deleted or truncated: it should have {size} bytes"),
@@ -340,11 +342,12 @@ impl Walk {
 
     /// The first batch from `found` on at which the current hole can end. No valid predecessor
     /// vouches for the base offset of such a batch, so its neighbours' headers must not refute it.
+    /// Also returns how many offsets the refuted batches have.
     fn skip_doubtful(
         &mut self,
         mut found: Option<(u64, Offset)>,
-    ) -> io::Result<Option<(u64, Offset)>> {
-        let Some((first, _)) = found else { return Ok(None) };
+    ) -> io::Result<(Option<(u64, Offset)>, i64)> {
+        let Some((first, _)) = found else { return Ok((None, 0)) };
         let Layout { contents, may_have_gaps, .. } = &self.layout;
         let has_gaps = contents.compacted || (!contents.complete && *may_have_gaps);
 
@@ -355,20 +358,31 @@ impl Walk {
             .filter(|h| h.records_count == h.last_offset_delta.wrapping_add(1))
             .map(|h| self.expected.saturating_add(i64::from(h.records_count)));
 
+        let mut skipped = 0;
         while let Some((pos, _)) = found
             && let Ok(h) = self.header_at(pos)?
         {
             let after = self.offset_claimed_at(pos + h.size as u64)?;
             let is_confirmed = before == Some(h.base_offset) || after == Some(h.next_offset());
+            let is_flipped = |before: Offset| {
+                (h.base_offset ^ before).count_ones() == 1
+                    && (!has_gaps || h.base_offset.saturating_sub(before) >= SUSPECT_GAP)
+            };
             let is_refuted = before.is_some_and(|before| h.base_offset < before)
-                || after.is_some_and(|after| after < h.next_offset() || !has_gaps);
+                || match after {
+                    Some(after) => after < h.next_offset() || !has_gaps,
+                    None => before.is_some_and(is_flipped),
+                };
             if is_confirmed || !is_refuted {
                 break;
             }
-            before = Some(h.next_offset());
+
+            let count = i64::from(h.last_offset_delta) + 1;
+            skipped += count;
+            before = Some(before.unwrap_or(h.base_offset).saturating_add(count));
             found = self.find_next_batch(pos)?;
         }
-        Ok(found)
+        Ok((found, skipped))
     }
 
     /// Without a record of the epochs, only a single batch that breaks their order is blamed.
