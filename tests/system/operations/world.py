@@ -74,6 +74,8 @@ class World:
         self.focus: Partition | None = None
         #: Nodes that are being decommissioned.
         self.leaving: set[int] = set()
+        #: Topics whose deletion has an unknown outcome so far.
+        self.deleting: set[str] = set()
         #: Nodes whose process should run.
         self.running: set[int] = set()
         #: Violations of known kinds, which did not end the run.
@@ -243,10 +245,10 @@ class World:
     def await_topics(self) -> None:
         """Until every sound broker has the model's topics: requests name a topic, not its id."""
         def compare() -> None:
-            wanted = {topic.name: topic.id for topic in self.model.live()}
+            wanted = {topic.name: topic.id for topic in self.model.live() if topic.name not in self.deleting}
             for node in self.sound_brokers():
                 found = {name: topic.id for name, topic in self.client.metadata(node.address).topics.items()
-                         if not name.startswith(("_", SCRATCH))}
+                         if not name.startswith(("_", SCRATCH)) and name not in self.deleting}
                 if found != wanted:
                     raise Pending("topics-differ", f"broker {node.id} has {found}, not {wanted}")
         self.insist("metadata", compare)

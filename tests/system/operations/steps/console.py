@@ -86,7 +86,9 @@ def console_delete(world: World, topic: str) -> None:
         if topic in world.client.metadata().topics:
             submit(world, target, "delete-topic", {"confirm": topic})
 
+    world.deleting.add(topic)
     world.insist("console", attempt)
+    world.deleting.remove(topic)
     note_deletion(world, target)
 
 
