@@ -185,7 +185,8 @@ fn no_operation_on_a_deleted_partition_directory_takes_the_log_directory_offline
             _ = first.1(&mut log);
             fs.free_disk();
             _ = second.1(&mut log);
-            offline.extend(log.dir.offline_reason().map(|why| (first.0, second.0, is_full, why)));
+            let why = log.dir.offline_reason().map(str::to_owned);
+            offline.extend(why.map(|why| (first.0, second.0, is_full, why)));
         }
     }
     assert_eq!(offline, []);
