@@ -8,7 +8,10 @@ use super::{
     runs::{Pending, RecordState},
     settings::ShareSettings,
 };
-use crate::base::{ErrorCode, Mutant, Now, Offset, mutant};
+use crate::{
+    base::{ErrorCode, Mutant, Now, Offset, mutant},
+    coordinator::share_state::persister::StateBatch,
+};
 
 /// What a member says of records (`AcknowledgeType.java`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -160,8 +163,24 @@ impl SharePartition {
             }
             self.runs.join(ack.first.max(start), ack.last, &self.batches);
         }
+        for ack in acks.iter().filter(|ack| ack.is_sound()) {
+            writes |= self.store_skipped(ack);
+        }
         let waits = writes && !mutant(Mutant::ShareAckBeforeWrite);
         Ok(waits.then_some(self.writes.next))
+    }
+
+    /// Retention or compaction moves the start offset without a write, and the next leader may still
+    /// have those records. So accepting one of them counts only once that start offset is stored.
+    fn store_skipped(&mut self, ack: &AckBatch) -> bool {
+        let first = ack.first.max(self.writes.stored_start);
+        let last = ack.last.min(self.start - 1);
+        let is_needed = first <= last && ack.types.contains(&AckType::Accept);
+        if is_needed {
+            let state = RecordState::Archived.id();
+            self.writes.queued.push(StateBatch { first, last, state, delivery_count: 1 });
+        }
+        is_needed
     }
 
     /// Gives back all that `member` has, as its session ended. `None`: it had nothing.

@@ -34,6 +34,10 @@ pub(super) struct Writes {
     pub(super) next: WriteNo,
     pub(super) queued: Vec<StateBatch>,
     pub(super) under_way: Option<Vec<StateBatch>>,
+    /// The start offset of the write that is under way.
+    start_under_way: Offset,
+    /// The start offset that the next leader would load at least.
+    pub(super) stored_start: Offset,
 }
 
 /// One partition of one share group.
@@ -82,7 +86,7 @@ impl SharePartition {
             holes: BTreeMap::new(),
             maybe_free: true,
             earliest: Mono::NEVER,
-            writes: Writes::default(),
+            writes: Writes { stored_start: start, ..Writes::default() },
             letters: Vec::new(),
             lock_timeouts: 0,
         };
@@ -290,6 +294,7 @@ impl SharePartition {
         let no = self.writes.next;
         self.writes.next += 1;
         self.writes.under_way = Some(batches.clone());
+        self.writes.start_under_way = self.start;
         let write = ShareWrite {
             state_epoch: self.state_epoch,
             leader_epoch: self.leader_epoch,
@@ -324,6 +329,9 @@ impl SharePartition {
     pub fn end_write(&mut self, succeeded: bool, now: Mono) -> Option<WriteNo> {
         let batches = self.writes.under_way.take()?;
         let write = self.writes.next - 1;
+        if succeeded {
+            self.writes.stored_start = self.writes.start_under_way;
+        }
         for batch in batches {
             for (first, run) in self.runs.0.range_mut(batch.first..=batch.last) {
                 let Some(pending) = run.pending.take_if(|p| p.write == write) else { continue };
