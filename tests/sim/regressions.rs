@@ -326,3 +326,13 @@ fn a_power_cut_follows_the_repair_of_a_log_that_lost_its_epochs() {
 fn a_flipped_producer_id_opens_no_transaction_in_a_replay() {
     assert_holds(BAD_DISK_SEEDS + 1_802_263);
 }
+
+#[test]
+fn a_member_accepts_records_that_only_the_old_leader_has_deleted() {
+    assert_holds(BAD_DISK_SEEDS + 1_854_069);
+}
+
+#[test]
+fn a_power_cut_follows_the_rescue_of_a_deleted_directory() {
+    assert_holds(BAD_DISK_SEEDS + 1_854_924);
+}

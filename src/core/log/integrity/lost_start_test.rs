@@ -4,11 +4,14 @@ use std::path::Path;
 
 use super::{
     MANIFEST,
-    integrity_test::{file, replica, start, stop},
+    integrity_test::{file, heal, replica, start, stop},
 };
 use crate::{
     base::ports::{Fs, OpenMode},
-    log::{fixture::small, names},
+    log::{
+        fixture::{at, small},
+        names,
+    },
     testing::fs::SimFs,
 };
 
@@ -47,4 +50,15 @@ fn a_start_that_is_interrupted_at_any_step_keeps_the_signs_of_the_loss() {
         let Some(left) = fs.kept() else { break };
         assert_loss_is_noticed(&left, &format!("killed after {changes} changes"));
     }
+}
+
+#[test]
+fn a_scrub_restores_a_deleted_start_marker() {
+    let (fs, log) = replica();
+    log.borrow_mut().advance_log_start(3, at(0)).unwrap();
+    let marker = Path::new("/data/t-0/vltava-start-0-3");
+    fs.remove_file(marker).unwrap();
+
+    heal(&log, &[]);
+    assert!(fs.stat(marker).unwrap().is_some());
 }

@@ -256,6 +256,7 @@ impl Target {
 impl Log {
     fn verify_small_files(&mut self) -> Result<(), LogError> {
         Home::of(&self.dir, &self.tp).restore_folder()?;
+        self.restore_start_marker()?;
         if self.topic_id.is_some() && self.dir.topic_id(&self.tp)? != self.topic_id {
             self.note_rebuilt(names::PARTITION_METADATA);
             self.write_topic_id()?;

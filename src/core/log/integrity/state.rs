@@ -214,10 +214,8 @@ impl Log {
             Err(LogError::Full(_)) => return Ok(()),
             restored => restored?,
         }
-        let path =
-            |(base, start)| self.folder().join(format!("{}{base}-{start}", names::START_MARKER));
-        let (fs, to) = (self.dir.fs(), path(new));
-        let renamed = old.map(|old| fs.rename(&path(old), &to));
+        let (fs, to) = (self.dir.fs(), self.start_marker_path(new));
+        let renamed = old.map(|old| fs.rename(&self.start_marker_path(old), &to));
         let done = renamed
             .filter(|done| !done.as_ref().is_err_and(is_missing))
             .unwrap_or_else(|| fs.open(&to, OpenMode::Create).map(drop));
@@ -232,6 +230,23 @@ impl Log {
             Home::of(&self.dir, &self.tp).sync_folder()?;
         }
         Ok(())
+    }
+
+    fn start_marker_path(&self, (base, start): (Offset, Offset)) -> PathBuf {
+        self.folder().join(format!("{}{base}-{start}", names::START_MARKER))
+    }
+
+    /// Creates the start marker again if somebody has deleted it.
+    pub(super) fn restore_start_marker(&mut self) -> Result<(), LogError> {
+        let Some(marker) = self.integrity.start_marker else { return Ok(()) };
+        let path = self.start_marker_path(marker);
+        if self.dir.fs().stat(&path).map_err(|e| self.fault("reading", &path, e))?.is_some() {
+            return Ok(());
+        }
+
+        self.integrity.start_marker = None;
+        self.entries_changed = self.entries_changed.wrapping_add(1);
+        self.mark_current_start()
     }
 
     /// Brings the start marker up to date.
