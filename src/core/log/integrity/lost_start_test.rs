@@ -40,6 +40,24 @@ fn epochs_that_begin_late_do_not_move_the_log_start() {
 }
 
 #[test]
+fn an_index_that_kafkas_retention_left_behind_is_no_loss() {
+    let good = replica().1.into_inner();
+    let (kept, mut epochs) = (good.segments[1].base, good.epochs.clone());
+    epochs.truncate_start(kept);
+
+    // After a rollback, Kafka updates the epochs, but not the start marker.
+    let (fs, folder) = (without_manifest_and_first_segment(), Path::new("/data/t-0"));
+    fs.write_atomic(&folder.join(names::EPOCHS), epochs.text().as_bytes()).unwrap();
+
+    let was_corrupt = fs.killed();
+    was_corrupt.write_atomic(&folder.join(names::file(0, names::CORRUPT)), b"holes").unwrap();
+    assert_loss_is_noticed(&was_corrupt, "the epochs of a corrupt segment may be unknown");
+
+    let log = start(&fs, &small()).into_inner();
+    assert_eq!((log.log_start_offset(), log.corruption()), (kept, vec![]));
+}
+
+#[test]
 fn a_start_that_is_interrupted_at_any_step_keeps_the_signs_of_the_loss() {
     let broken = without_manifest_and_first_segment();
     for changes in 1.. {

@@ -215,7 +215,10 @@ impl Log {
         // weak evidence: they begin late as well where the first batches were compacted or corrupt.
         // So they count only if they explain all that is missing.
         let explains_all = |start: &Offset| first_base.is_some_and(|base| base <= *start);
-        let is_loss = self.integrity.lost_first_segment || self.integrity.lost_holes;
+        // Such a broker can also leave an index behind, so that only counts beside a manifest.
+        let is_recorded = self.integrity.expected.start.is_some();
+        let is_loss =
+            self.integrity.lost_holes || (self.integrity.lost_first_segment && is_recorded);
         let by_epochs = self.epochs.first().filter(|_| !is_loss).filter(explains_all);
         Some(
             start
