@@ -28,7 +28,7 @@ use crate::{
 const LATER: i64 = 50_000;
 const DAY: i64 = 86_400_000;
 
-struct Local<'a>(Vec<&'a RefCell<Log>>);
+pub(super) struct Local<'a>(pub(super) Vec<&'a RefCell<Log>>);
 
 impl Peers for Local<'_> {
     fn count(&self) -> usize {

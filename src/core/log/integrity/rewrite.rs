@@ -60,6 +60,8 @@ struct Output<'a> {
     job: &'a Job<'a>,
     writer: Writer,
     holes: Vec<Hole>,
+    /// Some range came from a peer.
+    has_fetched: bool,
 }
 
 pub(super) fn rewrite(
@@ -71,8 +73,8 @@ pub(super) fn rewrite(
     let (source, walk) =
         log.with(|log| log.begin_rewrite(job.base, now))?.ok_or(Interrupted::Changed)?;
     let writer = Writer::new(job.base, source.work.config.index_interval_bytes, BUFFER_BYTES);
-    let done =
-        Output { source: &source, job, writer, holes: Vec::new() }.run(log, fetcher, walk, now);
+    let output = Output { source: &source, job, writer, holes: Vec::new(), has_fetched: false };
+    let done = output.run(log, fetcher, walk, now);
     log.with(|log| {
         log.end_cleaning(&source.work, None);
         if done.is_err() { log.discard_cleaned(job.base) } else { Ok(()) }
@@ -144,7 +146,7 @@ impl Output<'_> {
                 None => break,
             }
         }
-        let Self { mut writer, holes, job, .. } = self;
+        let Self { mut writer, holes, job, has_fetched, .. } = self;
         writer.txns = source.txns.iter().map(|(entry, _)| *entry).collect();
         let txns = (!writer.txns.is_empty()).then(|| create(names::TXN_INDEX)).transpose()?;
         let (index, times) = (create(names::INDEX)?, create(names::TIME_INDEX)?);
@@ -160,7 +162,7 @@ impl Output<'_> {
                 log.segments[at].txns_stale = true;
                 log.first_dirty = log.first_dirty.map(|at| at.min(base));
             }
-            log.replace_holes(at, holes, now)?;
+            log.replace_holes(at, holes, !has_fetched, now)?;
             Ok(Some(log.folder()))
         })?;
         match source.dir.fs().sync_dir(&folder.ok_or(Interrupted::Changed)?) {
@@ -189,6 +191,7 @@ impl Output<'_> {
                 (Part::Records(records, next), _)
                     if hole.is_some() || fetcher.preferred == preferred =>
                 {
+                    self.has_fetched = true;
                     for (h, bytes) in batches(&records).flatten() {
                         match h.next_offset() <= limit {
                             true => self.write(&h, bytes)?,

@@ -339,7 +339,7 @@ impl Log {
         // The derived files still describe corrupt batches correctly, and a repair replaces them.
         if !holes.is_empty() {
             segment.restore_evidence(home)?;
-            return self.replace_holes(at, holes, now).map(|()| true);
+            return self.replace_holes(at, holes, false, now).map(|()| true);
         }
         segment.may_be_tainted = false;
         if let Some(entries) = &target.unverified_txns {
@@ -368,6 +368,6 @@ impl Log {
                 self.note_rebuilt(&names::file(base, suffix));
             }
         }
-        self.replace_holes(at, holes, now).map(|()| true)
+        self.replace_holes(at, holes, false, now).map(|()| true)
     }
 }

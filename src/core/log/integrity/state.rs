@@ -268,11 +268,12 @@ impl Log {
     }
 
     /// Sets the holes of segment `at` after a repair or a scrub, and rebuilds what was derived while
-    /// records that are readable now were not.
+    /// records that are readable now were not. With `is_given_up`, no record has come back.
     pub(super) fn replace_holes(
         &mut self,
         at: usize,
         holes: Vec<Hole>,
+        is_given_up: bool,
         now: Now,
     ) -> Result<(), LogError> {
         let base = self.segments[at].base;
@@ -281,8 +282,13 @@ impl Log {
                 .iter()
                 .any(|h| h.offsets.start <= old.offsets.start && old.offsets.end <= h.offsets.end)
         };
-        let taint =
-            self.segments[at].holes().iter().filter(|old| !stays(old)).map(|h| h.taint).max();
+        // A taint may be only a precaution, and a replay would miss the commit markers that were
+        // skipped. It can correct the state only if an earlier one left a transaction undecided.
+        let taint_of = |old: &Hole| match is_given_up && old.undecided_from >= old.offsets.start {
+            true => Taint::None,
+            false => old.taint,
+        };
+        let taint = self.segments[at].holes().iter().filter(|old| !stays(old)).map(taint_of).max();
         self.txn_segments = None;
         // The old holes are cleared last, so that a crash in between repeats this.
         match taint {

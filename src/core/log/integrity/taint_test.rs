@@ -2,7 +2,10 @@
 
 use std::{cell::RefCell, path::Path};
 
-use super::integrity_test::{assert_whole, edit, fetch, file, heal, replica, start, stop};
+use super::{
+    integrity_test::{Local, assert_whole, edit, fetch, file, heal, replica, start, stop},
+    repair,
+};
 use crate::{
     base::ports::Fs,
     log::{
@@ -176,4 +179,33 @@ fn the_producers_of_another_logs_segment_go_with_its_repair() {
     let log = start(&fs, &small());
     heal(&log, &[&good]);
     assert_whole(&log, &good, "");
+}
+
+#[test]
+fn skipping_a_commit_marker_that_no_replay_has_missed_keeps_its_transaction_committed() {
+    let fs = sim(1);
+    let mut log = new_log(&fs, &small());
+    for (sequence, commit) in [(0, true), (1, false)] {
+        append(&mut log, &Batch::of(1, 10, 0).by(7, 0, sequence).in_txn(), 0).unwrap();
+        append(&mut log, &Batch::marker(7, 0, commit, 0), 0).unwrap();
+    }
+    // A truncation leaves the summary incomplete, as a hole does.
+    append(&mut log, &Batch::of(1, 10, 0), 0).unwrap();
+    log.truncate_to(4, at(0)).unwrap();
+    for _ in 0..2 {
+        append(&mut log, &Batch::of(1, 3000, 0), 0).unwrap();
+    }
+    stop(log, true);
+
+    let path = Path::new("/data/t-0").join(names::file(0, names::LOG));
+    let marker_end = headers(&fs, &path)[2].0;
+    edit(&fs, &path, |bytes| bytes[marker_end - 1] ^= 1);
+    let log = start(&fs, &small());
+    heal(&log, &[]);
+    let lost = 1..2;
+    repair(&log, &mut Local(vec![]), std::slice::from_ref(&lost), at(0)).unwrap();
+
+    assert_eq!(log.borrow().corruption(), []);
+    let is_aborted = [0, 2].map(|offset| fetch(&log, offset).map(|(_, aborted)| aborted));
+    assert_eq!(is_aborted, [Some(false), Some(true)]);
 }
