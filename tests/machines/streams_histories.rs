@@ -384,6 +384,48 @@ fn no_task_has_two_users_and_in_the_end_each_has_one() {
     histories(1..=seeds);
 }
 
+/// The response to the last heartbeat of agent `n`.
+fn response(history: &mut History, n: usize) -> StreamsHeartbeatReply {
+    let token = history.agents[n].waits.take().unwrap();
+    match history.world.replies.iter().find(|(other, _)| *other == token) {
+        Some((_, Reply::StreamsHeartbeat(reply))) => StreamsHeartbeatReply::clone(reply),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// The tasks in the response to a heartbeat of agent 1.
+fn given(history: &mut History, epoch: i32) -> Option<TaskSets> {
+    history.heartbeat(1, epoch);
+    let reply = response(history, 1);
+    assert_eq!(reply.error, ErrorCode::None);
+    reply.tasks
+}
+
+/// A group in which agent 1 is alone and uses all tasks, with its epoch and those tasks.
+fn with_one_member() -> (History, i32, TaskSets) {
+    // This seed has no delays, standby tasks or warm-up tasks.
+    let mut history = History::new(60);
+    history.create("r", PARTITIONS);
+    history.create("c", PARTITIONS);
+    history.heartbeat(1, 0);
+
+    let joined = response(&mut history, 1);
+    let tasks = joined.tasks.unwrap();
+    assert_eq!(each(&tasks.active).count(), 8);
+    history.agents[1].owned = tasks.clone();
+    (history, joined.epoch, tasks)
+}
+
+#[test]
+fn the_first_heartbeat_after_a_load_has_the_tasks() {
+    let (mut history, epoch, tasks) = with_one_member();
+    assert_eq!(given(&mut history, epoch), None);
+
+    history.world.load();
+    assert_eq!(given(&mut history, epoch), Some(tasks));
+    assert_eq!(given(&mut history, epoch), None, "they are repeated only once");
+}
+
 /// In a process of its own, as a planted bug is there for all.
 #[cfg(feature = "mutants")]
 #[test]
