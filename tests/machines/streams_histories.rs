@@ -426,6 +426,38 @@ fn the_first_heartbeat_after_a_load_has_the_tasks() {
     assert_eq!(given(&mut history, epoch), None, "they are repeated only once");
 }
 
+/// Lets a heartbeat of agent 1 time out on slow followers, which then catch up.
+fn time_out(history: &mut History, epoch: i32) {
+    history.world.follows = false;
+    history.heartbeat(1, epoch);
+    history.world.advance(10_000);
+    assert_eq!(response(history, 1).error, ErrorCode::CoordinatorNotAvailable);
+
+    history.world.follows = true;
+    history.world.commit_all();
+}
+
+#[test]
+fn tasks_are_repeated_if_the_first_heartbeat_after_a_load_times_out() {
+    let (mut history, epoch, tasks) = with_one_member();
+    history.world.high_watermark = 0;
+    history.world.load();
+
+    time_out(&mut history, epoch);
+    assert_eq!(given(&mut history, epoch), Some(tasks));
+    assert_eq!(given(&mut history, epoch), None);
+}
+
+#[test]
+fn tasks_are_repeated_if_the_heartbeat_that_changed_them_times_out() {
+    let (mut history, epoch, _) = with_one_member();
+    history.heartbeat(2, 0);
+
+    time_out(&mut history, epoch);
+    let left = given(&mut history, epoch).expect("the member learns what it must give up");
+    assert!(each(&left.active).count() < 8);
+}
+
 /// In a process of its own, as a planted bug is there for all.
 #[cfg(feature = "mutants")]
 #[test]

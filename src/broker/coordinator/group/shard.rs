@@ -45,9 +45,8 @@ pub struct Shard {
     pub(super) consumers: ConsumerGroups,
     pub(super) shares: ShareGroups,
     pub(super) streams: StreamsGroups,
-    /// The members that were loaded, by group and id, until their first heartbeat here. It only
-    /// shrinks.
-    pub(super) inherited: BTreeSet<(Arc<str>, Arc<str>)>,
+    /// The members that may not know their assignment, by group and id, until their next heartbeat.
+    pub(super) untold: BTreeSet<(Arc<str>, Arc<str>)>,
     /// Consumer groups that become classic ones when their records are written, and whether these
     /// then rebalance.
     pub(super) converting: BTreeMap<Arc<str>, (ClassicGroup, bool)>,
@@ -109,7 +108,7 @@ impl Shard {
             consumers: ConsumerGroups::new(),
             shares: ShareGroups::default(),
             streams: StreamsGroups::default(),
-            inherited: BTreeSet::new(),
+            untold: BTreeSet::new(),
             converting: BTreeMap::new(),
             offsets: Offsets::default(),
             txns: TxnOffsets::default(),
@@ -164,12 +163,24 @@ impl Shard {
 
     // Groups of all kinds.
 
-    /// Notes a member's heartbeat, and returns whether it is the first since the member was loaded.
+    /// Notes a member's heartbeat, and returns whether its response must have the assignment.
     ///
-    /// Its response must have the assignment. The log may hold one that was never sent, and a
-    /// coordinator in between may have lacked that record and confirmed the previous assignment.
-    pub(super) fn take_inherited(&mut self, group: &Arc<str>, member: &Arc<str>) -> bool {
-        self.inherited.remove(&(group.clone(), member.clone()))
+    /// That holds after a load: the log may hold an assignment that was never sent, and a
+    /// coordinator in between may have lacked that record and confirmed the previous one.
+    pub(super) fn take_untold(&mut self, group: &Arc<str>, member: &Arc<str>) -> bool {
+        self.untold.remove(&(group.clone(), member.clone()))
+    }
+
+    /// Has the tasks in `failed` sent with the member's next response. Consumers and share consumers
+    /// ask again with a full request after an error, but a streams member has no such request.
+    fn note_untold(&mut self, failed: &Reply) {
+        if let Reply::StreamsHeartbeat(reply) = failed
+            && reply.tasks.is_some()
+        {
+            let member = &reply.member_id;
+            let groups = self.streams.groups.values().filter(|g| g.members.contains_key(member));
+            self.untold.extend(groups.map(|group| (group.id.clone(), member.clone())));
+        }
     }
 
     /// The groups that `keep` lets through, by id.
@@ -345,7 +356,10 @@ impl Shard {
                 for (token, reply) in replies {
                     let reply = match result {
                         Ok(()) => reply,
-                        Err(error) => reply.failed(error),
+                        Err(error) => {
+                            self.note_untold(&reply);
+                            reply.failed(error)
+                        }
                     };
                     turn.reply(token, reply);
                 }

@@ -136,8 +136,8 @@ impl Shard {
         let full = call.rebalance_timeout_ms.is_some()
             && (call.topics.is_some() || call.regex.is_some())
             && call.owned.is_some();
-        let is_inherited = self.take_inherited(&call.group, &id);
-        let assigned = joins || full || is_inherited || updated.assigned != member.assigned;
+        let is_untold = self.take_untold(&call.group, &id);
+        let assigned = joins || full || is_untold || updated.assigned != member.assigned;
         let standing = Standing { group: &group, member: &updated, epoch, target_epoch };
         let reply = ConsumerHeartbeatReply {
             error: ErrorCode::None,

@@ -46,7 +46,7 @@ impl Shard {
             for member in group.members.values() {
                 let session = member.classic.as_ref().map_or(ms, |c| c.session_timeout_ms);
                 self.consumers.start(&group.id, &member.id, Timer::Session, session, turn.now);
-                self.inherited.insert((group.id.clone(), member.id.clone()));
+                self.untold.insert((group.id.clone(), member.id.clone()));
                 if member.state == MemberState::UnrevokedPartitions {
                     let ms = i64::from(member.rebalance_timeout_ms.max(0));
                     let (timer, at) = (Timer::Rebalance, turn.now.mono.after_ms(ms));

@@ -145,7 +145,7 @@ impl Shard {
             let ms = self.consumers.share_session_timeout_ms(&group.id, turn.settings);
             for member in group.members.keys() {
                 self.consumers.start(&group.id, member, Timer::Session, ms, turn.now);
-                self.inherited.insert((group.id.clone(), member.clone()));
+                self.untold.insert((group.id.clone(), member.clone()));
             }
         }
     }

@@ -114,9 +114,9 @@ impl Shard {
         }
         let timeout = self.consumers.share_session_timeout_ms(&group.id, turn.settings);
         self.consumers.start(&group.id, &next.id, Timer::Session, timeout, turn.now);
-        let is_inherited = self.take_inherited(&group.id, &next.id);
+        let is_untold = self.take_untold(&group.id, &next.id);
         let assigned =
-            joins || is_inherited || call.topics.is_some() || next.assigned != member.assigned;
+            joins || is_untold || call.topics.is_some() || next.assigned != member.assigned;
         let reply = Reply::ShareHeartbeat(ShareHeartbeatReply {
             error: ErrorCode::None,
             message: None,

@@ -37,8 +37,8 @@ pub(super) struct Told<'a> {
     pub(super) epoch: i32,
     /// The epoch of its target.
     pub(super) target_epoch: i32,
-    /// It has had no response from this coordinator yet.
-    pub(super) is_inherited: bool,
+    /// It may not know its tasks, even if they are unchanged.
+    pub(super) is_untold: bool,
 }
 
 impl Shard {
@@ -70,7 +70,7 @@ impl Shard {
             task_offset_interval_ms,
             acceptable_recovery_lag: self.consumers.streams_recovery_lag(&group.id, s),
             status: self.status(told_of, turn),
-            tasks: (changed || told_of.is_inherited).then(|| told(&next.assigned)),
+            tasks: (changed || told_of.is_untold).then(|| told(&next.assigned)),
             endpoint_epoch,
             endpoints: (!knows).then(|| self.endpoints(joining, next)),
             missing: standing.configured.missing.clone(),

@@ -244,7 +244,7 @@ impl Shard {
             let ms = self.consumers.streams_session_timeout_ms(&group.id, &turn.settings.streams);
             for member in group.members.values() {
                 self.consumers.start(&group.id, &member.id, Timer::Session, ms, turn.now);
-                self.inherited.insert((group.id.clone(), member.id.clone()));
+                self.untold.insert((group.id.clone(), member.id.clone()));
                 if member.state == MemberState::UnrevokedPartitions {
                     self.start_rebalance_timer(&group.id, member, turn.now);
                 }

@@ -143,9 +143,8 @@ impl Shard {
         }
         let ms = self.consumers.streams_session_timeout_ms(&group.id, &turn.settings.streams);
         self.consumers.start(&group.id, &next.id, Timer::Session, ms, turn.now);
-        let is_inherited = self.take_inherited(&group.id, &next.id);
-        let told =
-            Told { joining, before: &member, next: &next, epoch, target_epoch, is_inherited };
+        let is_untold = self.take_untold(&group.id, &next.id);
+        let told = Told { joining, before: &member, next: &next, epoch, target_epoch, is_untold };
         let mut reply = self.streams_answer(&told, call, turn);
         reply.describe = self.asks_for_description(call, &next, &topology, turn);
         Ok((records, reply))
