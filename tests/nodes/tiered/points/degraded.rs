@@ -94,21 +94,26 @@ fn the_last_exact_point_outlasts_an_offline_partition() {
     assert!(!has_exact());
 }
 
-/// A `restore run` that has attached to the unfinished restore.
-struct Watcher {
+/// A `restore run` in the background.
+pub(super) struct Watcher {
     child: Child,
     progress: Lines<BufReader<ChildStderr>>,
 }
 
 impl Watcher {
-    fn attach(node: &Node, more: &str) -> Self {
+    pub(super) fn start(node: &Node, more: &str) -> Self {
         let line = format!("restore run -c {}{more} --bootstrap-server", node.config());
         let mut command = Command::new(env!("CARGO_BIN_EXE_vltava"));
         command.args(line.split(' ')).arg(node.address());
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
 
         let progress = BufReader::new(child.stderr.take().unwrap()).lines();
-        let mut watcher = Self { child, progress };
+        Self { child, progress }
+    }
+
+    /// Returns once it has attached to the unfinished restore.
+    fn attach(node: &Node, more: &str) -> Self {
+        let mut watcher = Self::start(node, more);
         watcher.await_line("Waiting for the restore");
         watcher
     }
@@ -117,7 +122,20 @@ impl Watcher {
         assert!(self.progress.any(|line| line.unwrap().contains(part)), "{part}");
     }
 
-    fn end(self) -> Result<String, String> {
+    /// The next "MiB copied" that it prints, other than 0.
+    pub(super) fn await_copied_mib(&mut self) -> u64 {
+        let figure = |line: String| -> Option<u64> {
+            line.strip_prefix("Restoring: ")?.split_once(" MiB copied")?.0.parse().ok()
+        };
+        let mut figures = self.progress.by_ref().map(Result::unwrap).filter_map(figure);
+        figures.find(|mib| *mib > 0).expect("a line of progress")
+    }
+
+    pub(super) fn is_running(&mut self) -> bool {
+        self.child.try_wait().unwrap().is_none()
+    }
+
+    pub(super) fn end(self) -> Result<String, String> {
         let progress: String = self.progress.map(Result::unwrap).collect();
         let output = self.child.wait_with_output().unwrap();
         let said = progress + &String::from_utf8(output.stdout).unwrap();

@@ -2,7 +2,7 @@
 
 use std::{thread, time::Duration};
 
-use super::*;
+use super::{degraded::Watcher, *};
 use crate::{harness::CLUSTER_ID, healing::balance::Tmpfs};
 
 const DISK_MIB: u64 = 16;
@@ -92,9 +92,7 @@ fn a_restore_that_does_not_fit_is_rejected_or_pauses_on_each_replica() {
     assert_fails(run(node, " --topic t --as x"), "needs 3 MiB on 2 brokers, but 0 can spare");
     assert!(node.partition("x", 0).is_none());
 
-    let words = "restore run --topic t --as x --accept low-space --bootstrap-server";
-    let line = format!("{words} {} -c {}", node.address(), node.config());
-    let restoring = thread::spawn(move || vltava(&line));
+    let mut restoring = Watcher::start(node, " --topic t --as x --accept low-space");
     eventually("the topic is created", || node.partition("x", 0).is_some());
     let leader = node.partition("x", 0).unwrap().leader_id;
     cluster.node(leader).await_log("a restore leaves 3 MiB to other topics");
@@ -107,11 +105,13 @@ fn a_restore_that_does_not_fit_is_rejected_or_pauses_on_each_replica() {
     let pause = format!("x-0 is paused on broker {follower}");
     eventually(&pause, || tool(node, "backup status").is_err_and(|said| said.contains(&pause)));
     write(node, 3000..3010);
-    assert!(!restoring.is_finished());
+    // The leader has downloaded the 2.9 MiB twice, as its first append was rejected.
+    assert_eq!(restoring.await_copied_mib(), 2);
+    assert!(restoring.is_running());
     assert!(cluster.nodes.iter().all(|node| node.said("No space left").is_empty()));
 
     fs::remove_file(filler(follower)).unwrap();
-    restoring.join().unwrap().unwrap();
+    restoring.end().unwrap();
     assert_eq!(offsets_of(&cluster, "x"), all(0..3000));
 }
 
