@@ -1,12 +1,14 @@
 //! Does `doctor` say "nothing is wrong" only if every check has run and passed?
 
+use std::fs;
+
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use vltava_app::{base::ErrorCode, testing::batches::Batch};
 
 use crate::{
     harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, requests},
     healing::{assert_fails, tool, vltava},
-    tiered::now_ms,
+    tiered::{Bucket, now_ms},
 };
 
 const ALL_CLEAR: &str = "nothing is wrong\n";
@@ -188,6 +190,44 @@ fn a_frozen_broker_is_named_and_the_others_are_checked() {
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
+}
+
+#[test]
+fn without_a_quorum_a_dead_broker_is_not_taken_for_a_lost_disk() {
+    let bucket = Bucket::new();
+    let settings = "vltava.remote.storage.backup.age.ms=3600000\nmetadata.log.dir=DIR/metadata\n";
+    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker], &(bucket.settings() + settings));
+    for (topic, broker) in [("lost", 1), ("intact", 2)] {
+        cluster.node(1).make(&requests::place(topic, &[&[broker]]));
+    }
+
+    // A new disk leaves the partition offline on a broker that is not fenced.
+    let node = cluster.node_mut(1);
+    node.stop();
+    fs::remove_dir_all(&node.data).unwrap();
+    node.format(CLUSTER_ID, &["--ignore-formatted"]);
+    node.restart();
+    let (unclean, all_saved) = ("--election-type unclean", "no record waits for its upload.");
+    eventually("the lost disk is named", || {
+        let said = tool(cluster.node(2), "doctor");
+        said.is_err_and(|text| text.contains(unclean) && text.contains(all_saved))
+    });
+
+    cluster.node_mut(1).kill();
+    let node = cluster.node(2);
+    let file = node.dir.join("client.properties");
+    fs::write(&file, "request.timeout.ms=1000\ndefault.api.timeout.ms=1000\n").unwrap();
+    let parts = [
+        "not checked: the quorum",
+        "start brokers 1, with all their disks",
+        "no record waits for its upload on the brokers that respond",
+    ];
+    // On a busy host, broker 2 can miss the short timeout too.
+    eventually("the dead broker is named", || {
+        let text = tool(node, &format!("doctor --command-config {}", file.display())).unwrap_err();
+        assert!(!text.contains(unclean) && !text.contains(all_saved), "{text}");
+        parts.iter().all(|part| text.contains(*part))
+    });
 }
 
 #[test]
