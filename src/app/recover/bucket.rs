@@ -171,3 +171,24 @@ pub(super) fn recover(image: &Image, surveys: &[Survey]) -> (Vec<Record>, Vec<St
         .extend(token.map(|t| Record::Tier(TierRecord::Owner(t.of_recovery().to_string().into()))));
     (records, lines)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn points_resume_on_the_timeline_that_any_broker_has_found() {
+        let image = Image::default();
+        let survey = |timeline: Option<u64>| Survey {
+            bucket: Seen { has_points: true, timeline, ..Seen::default() },
+            ..Survey::default()
+        };
+
+        for (found, timeline) in [(Some(7), 7), (None, 0)] {
+            let (records, _) = recover(&image, &[survey(None), survey(found)]);
+            let state = State { timeline, ..first_state(image.tiers()) };
+            let expected: Record = BackupRecord::State(state).into();
+            assert!(records.contains(&expected), "{records:?}");
+        }
+    }
+}

@@ -233,8 +233,15 @@ fn a_recovery_does_not_adopt_what_the_restore_has_left_behind() {
     let (mut new, _bucket, _) = restored_to_earlier();
     let node = new.node_mut(1);
     write_own(node, 1);
+    point(node);
     node.stop();
     recover_stopped(node);
+
+    // Metadata from before the restore would get its timeline from here.
+    let survey = fs::read_to_string(node.dir.join("surveys/node-1.survey")).unwrap();
+    let survey: serde_json::Value = serde_json::from_str(survey.lines().nth(1).unwrap()).unwrap();
+    let seen = &survey["bucket"];
+    assert!(seen["timeline"].as_u64().is_some_and(|timeline| timeline != 0), "{seen}");
     node.restart();
 
     let records = read(new.client(), "t", 1, 210);
@@ -256,6 +263,23 @@ fn without_its_lists_each_point_still_has_its_own_history() {
     assert_eq!(offsets_of(&new, "old"), all(0..500));
     let records = read(new.client(), "own", 1, 500);
     assert!(records[200..].iter().all(|record| record.payload().unwrap()[0] == b'n'));
+}
+
+#[test]
+fn a_copy_of_a_validated_topic_names_the_alias_for_its_schemas() {
+    let (cluster, _bucket, unvalidated) = saved("", &[], 10);
+    let node = cluster.node(1);
+    assert_eq!(alter(node, &[("confluent.value.schema.validation", "true")]), None);
+    point(node);
+
+    for said in [restore(node, "plan --topic t --as u"), run(node, " --topic t --as u")] {
+        let said = said.unwrap();
+        assert!(said.contains(r#"PUT /config/u-value with {"alias": "t-value"}"#), "{said}");
+    }
+    for flags in ["--as t".to_owned(), format!("--as u --point {unvalidated}")] {
+        let said = restore(node, &format!("plan --topic t {flags}")).unwrap();
+        assert!(!said.contains("PUT /config"), "{said}");
+    }
 }
 
 #[test]
