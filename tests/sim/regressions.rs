@@ -335,4 +335,15 @@ fn a_member_accepts_records_that_only_the_old_leader_has_deleted() {
 #[test]
 fn a_power_cut_follows_the_rescue_of_a_deleted_directory() {
     assert_holds(BAD_DISK_SEEDS + 1_854_924);
+    assert_holds(BAD_DISK_SEEDS + 1_858_873);
+}
+
+#[test]
+fn a_reverted_segment_has_an_older_epoch_than_the_one_before_it() {
+    assert_holds(BAD_DISK_SEEDS + 1_858_865);
+}
+
+#[test]
+fn a_batch_with_a_flipped_offset_precedes_a_torn_write() {
+    assert_holds(BAD_DISK_SEEDS + 1_897_220);
 }

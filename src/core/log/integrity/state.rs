@@ -245,8 +245,8 @@ impl Log {
         }
 
         self.integrity.start_marker = None;
-        self.entries_changed = self.entries_changed.wrapping_add(1);
-        self.mark_current_start()
+        self.mark_current_start()?;
+        Home::of(&self.dir, &self.tp).sync_folder()
     }
 
     /// Brings the start marker up to date.

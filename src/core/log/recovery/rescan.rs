@@ -50,6 +50,8 @@ impl Log {
         }
 
         let (home, expected) = (Home::of(&self.dir, &self.tp), self.integrity.expected);
+        let epoch_before = self.segments[..at].last().and_then(|s| s.contents.epochs.last());
+        let epoch_before = epoch_before.map(|run| run.epoch);
         let segment = &mut self.segments[at];
         let (base, size) = (segment.base, segment.size);
         let fault = |e| home.fault("reading", base, names::LOG, e);
@@ -159,9 +161,13 @@ impl Log {
             }
         }
         // A file that is too short and also contradicts the epochs is an older version of itself,
-        // with records that were truncated since.
-        let is_short = segment.next.is_none() && segment.contents.end < Some(expected.end);
-        if let Some(pos) = overruled.filter(|_| is_short) {
+        // with records that were truncated since. So is one that the segment before it contradicts too,
+        // unless a power cut may have taken that one's summary.
+        let is_short = segment.contents.end < Some(expected.end);
+        let first_epoch = segment.contents.epochs.first().map(|run| run.epoch);
+        let goes_back = expected.writes_survived
+            && first_epoch.is_some_and(|first| first >= 0 && Some(first) < epoch_before);
+        if let Some(pos) = overruled.filter(|_| segment.next.is_none() && (is_short || goes_back)) {
             self.quarantine_tail(at, pos, now)?;
             let what = format_args!("segment {base} from position {pos}");
             let permit = Reason::OutdatedSegment.permit(&self.tp, what);

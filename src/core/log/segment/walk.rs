@@ -318,7 +318,9 @@ impl Walk {
             // The last batch of a log under recovery has nothing to confirm it.
             None => {
                 let one_bit = (h.base_offset ^ self.expected).count_ones() == 1;
-                one_bit && !may_have_gaps && next.or(contents.end).is_none()
+                // Recovery judges the file's last batch by the manifest, but not one before garbage.
+                let is_far = !is_last && h.base_offset - self.expected >= SUSPECT_GAP;
+                one_bit && (!may_have_gaps || is_far) && next.or(contents.end).is_none()
             }
         }
     }
