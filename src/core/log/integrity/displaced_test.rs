@@ -2,15 +2,23 @@
 
 use std::cell::RefCell;
 
-use super::integrity_test::{edit, fetch, file, start, stop};
+use super::{
+    Manifest,
+    integrity_test::{edit, fetch, file, start, stop},
+};
 use crate::{
     base::Offset,
-    log::fixture::{at, new_log, sim, small},
+    log::{
+        Log, LogConfig,
+        fixture::{at, new_log, sim, small},
+    },
     testing::batches::Batch,
 };
 
 /// The position of the lowest byte of a batch's base offset.
 const OFFSET_BYTE: usize = 7;
+/// The same for its leader epoch.
+const EPOCH_BYTE: usize = 15;
 
 /// The offsets that cannot be read after `change` to a segment of 12 batches with 3 records each.
 /// `change` also gets the size of a batch. All other offsets must be served as they were written.
@@ -63,4 +71,39 @@ fn a_batch_that_has_moved_does_not_end_the_hole_before_it() {
         let first = 3 * moved as Offset;
         assert_eq!(found, Vec::from_iter(first - 3..first + 3), "zeroed: {is_zeroed}");
     }
+}
+
+#[test]
+fn a_committed_batch_behind_a_suspect_gap_survives_zeros_after_it() {
+    let config = LogConfig { compact: true, ..small() };
+    let fs = sim(1);
+    let mut log = new_log(&fs, &config);
+    for offset in [0, 1 + 512] {
+        log.append_follower(&Batch::of(1, 60, 0).at(offset, 0).bytes(), 0, at(0)).unwrap();
+    }
+    let log = RefCell::new(log);
+    let path = file(&log, 0);
+    stop(log.into_inner(), false);
+    edit(&fs, &path, |bytes| bytes.extend([0; 200]));
+
+    let log = start(&fs, &LogConfig { preallocate: true, ..config });
+    assert_eq!((log.borrow().corruption(), log.borrow().log_end_offset()), (vec![], 514));
+}
+
+#[test]
+fn a_lower_epoch_in_its_first_batch_does_not_cut_the_active_segment() {
+    let fs = sim(1);
+    let mut log = new_log(&fs, &small());
+    let append = |log: &mut Log, offset| {
+        log.append_follower(&Batch::of(1, 60, 0).at(offset, 5).bytes(), 5, at(0)).unwrap();
+    };
+    append(&mut log, 0);
+    let line = log.manifest_entry(1).unwrap();
+    Manifest::write(&log.dir, &[(log.tp.clone(), line)], true).unwrap();
+    log.close_active(at(0)).unwrap();
+    (1..4).for_each(|offset| append(&mut log, offset));
+    let path = file(&RefCell::new(log), 1);
+    edit(&fs, &path, |bytes| bytes[EPOCH_BYTE] ^= 1);
+
+    assert_eq!(start(&fs, &small()).borrow().log_end_offset(), 4);
 }

@@ -246,6 +246,8 @@ impl Log {
 
         self.integrity.start_marker = None;
         self.mark_current_start()?;
+        // On a full disk, the next scrub tries again.
+        self.integrity.start_marker.get_or_insert(marker);
         Home::of(&self.dir, &self.tp).sync_folder()
     }
 

@@ -55,8 +55,11 @@ impl Log {
         let segment = &mut self.segments[at];
         let (base, size) = (segment.base, segment.size);
         let fault = |e| home.fault("reading", base, names::LOG, e);
-        let mut layout =
-            Layout { epoch_max: expected.epoch_max.unwrap_or(i32::MAX), ..segment.layout() };
+        let mut layout = Layout {
+            epoch_max: expected.epoch_max.unwrap_or(i32::MAX),
+            confirmed_end: expected.acknowledged.max(recovery_point),
+            ..segment.layout()
+        };
         if !layout.may_have_gaps {
             layout.contents.end = layout.contents.end.or(layout.next);
         }
@@ -164,9 +167,10 @@ impl Log {
         // with records that were truncated since. So is one that the segment before it contradicts too,
         // unless a power cut may have taken that one's summary.
         let is_short = segment.contents.end < Some(expected.end);
-        let first_epoch = segment.contents.epochs.first().map(|run| run.epoch);
+        // All of its batches must be older: one alone may have a flipped bit.
+        let newest = segment.contents.epochs.iter().map(|run| run.epoch).max();
         let goes_back = expected.writes_survived
-            && first_epoch.is_some_and(|first| first >= 0 && Some(first) < epoch_before);
+            && newest.is_some_and(|newest| newest >= 0 && Some(newest) < epoch_before);
         if let Some(pos) = overruled.filter(|_| segment.next.is_none() && (is_short || goes_back)) {
             self.quarantine_tail(at, pos, now)?;
             let what = format_args!("segment {base} from position {pos}");

@@ -24,6 +24,7 @@ impl Segment {
             contents: Box::as_ref(&self.contents).clone(),
             may_have_gaps: self.may_have_gaps,
             epoch_max: self.epoch_max,
+            confirmed_end: Offset::MAX,
         }
     }
 

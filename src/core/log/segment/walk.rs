@@ -37,6 +37,8 @@ pub(in crate::log) struct Layout {
     pub(in crate::log) may_have_gaps: bool,
     /// No batch can have a higher epoch.
     pub(in crate::log) epoch_max: LeaderEpoch,
+    /// Nothing vouches for the offsets from here on.
+    pub(in crate::log) confirmed_end: Offset,
 }
 
 #[derive(Debug)]
@@ -319,7 +321,9 @@ impl Walk {
             None => {
                 let one_bit = (h.base_offset ^ self.expected).count_ones() == 1;
                 // Recovery judges the file's last batch by the manifest, but not one before garbage.
-                let is_far = !is_last && h.base_offset - self.expected >= SUSPECT_GAP;
+                let is_far = !is_last
+                    && h.next_offset() > self.layout.confirmed_end
+                    && h.base_offset - self.expected >= SUSPECT_GAP;
                 one_bit && (!may_have_gaps || is_far) && next.or(contents.end).is_none()
             }
         }
