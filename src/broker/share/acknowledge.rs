@@ -171,11 +171,12 @@ impl SharePartition {
     }
 
     /// Retention or compaction moves the start offset without a write, and the next leader may still
-    /// have those records. So accepting one of them counts only once that start offset is stored.
+    /// have those records. So finishing one of them counts only once that start offset is stored.
     fn store_skipped(&mut self, ack: &AckBatch) -> bool {
         let first = ack.first.max(self.writes.stored_start);
         let last = ack.last.min(self.start - 1);
-        let is_needed = first <= last && ack.types.contains(&AckType::Accept);
+        let is_final = |kind: &AckType| matches!(kind, AckType::Accept | AckType::Reject);
+        let is_needed = first <= last && ack.types.iter().any(is_final);
         if is_needed {
             let state = RecordState::Archived.id();
             self.writes.queued.push(StateBatch { first, last, state, delivery_count: 1 });

@@ -118,6 +118,8 @@ fn what_is_accepted_moves_the_start_once_it_is_written() {
     assert_eq!(p.start_offset(), 0);
     assert_eq!(write(&mut p, true), [(0, 14, 2, 1)], "neighbours in one");
     assert_eq!(p.start_offset(), 15);
+    assert_eq!(a.say(&mut p, 0, 9, AckType::Accept), Ok(true), "that start is not stored yet");
+    assert_eq!(write(&mut p, true), [(0, 9, 4, 1)]);
     assert_eq!(a.say(&mut p, 0, 9, AckType::Accept), Ok(false), "long done");
     assert_eq!(b.say(&mut p, 0, 19, AckType::Reject), Ok(true), "as far as it is not");
     assert_eq!(write(&mut p, true), [(15, 19, 4, 1)]);
