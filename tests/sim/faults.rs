@@ -116,7 +116,20 @@ impl World {
         let (max, id) = (self.plan.unclean_max(), self.brokers[b].id);
         let all = self.quorum.image().topics().iter().flat_map(|topic| topic.iter());
         let own = all.filter(|(_, p)| p.has_replica(id) && max < self.brokers.len());
-        own.map(|(_, p)| p.replicas.len() - p.adding().len() - 1).fold(max, usize::min)
+        let max = own.map(|(_, p)| p.replicas.len() - p.adding().len() - 1).fold(max, usize::min);
+        if max < self.brokers.len() && self.has_last_unsynced_copy(b) { 0 } else { max }
+    }
+
+    /// The crashed replicas of a deleted topic never catch up, so they count as down until its last
+    /// complete one has learned of the deletion, and synced its log.
+    fn has_last_unsynced_copy(&self, b: usize) -> bool {
+        let id = self.brokers[b].id;
+        self.quorum.image().management().deleted().values().any(|kept| {
+            (0..).zip(&kept.partitions).any(|(partition, p)| {
+                let is_last = p.isr.iter().chain(p.elr()).all(|other| *other == id);
+                is_last && p.has_replica(id) && !self.is_shelved(b, (kept.topic.id, partition))
+            })
+        })
     }
 
     /// A broker is no longer frail once it is in every ISR that it belongs to, in this life.

@@ -347,3 +347,13 @@ fn a_reverted_segment_has_an_older_epoch_than_the_one_before_it() {
 fn a_batch_with_a_flipped_offset_precedes_a_torn_write() {
     assert_holds(BAD_DISK_SEEDS + 1_897_220);
 }
+
+#[test]
+fn the_last_complete_replica_of_a_deleted_topic_has_missed_the_deletion() {
+    assert_holds(MANAGED_SEEDS + 1_914_221);
+}
+
+#[test]
+fn a_member_rejoins_at_a_coordinator_that_was_replaced() {
+    assert_holds(MANAGED_SEEDS + 1_914_319);
+}

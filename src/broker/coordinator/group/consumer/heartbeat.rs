@@ -131,6 +131,10 @@ impl Shard {
             &mut records,
             turn.now,
         )?;
+        // A coordinator that was replaced cannot commit this, and so admits nobody with old offsets.
+        if joins && records.is_empty() {
+            records.push(updated.current_record(&call.group));
+        }
         let timeout = self.consumers.session_timeout_ms(&call.group, turn.settings);
         self.consumers.start(&call.group, &id, Timer::Session, timeout, turn.now);
         let full = call.rebalance_timeout_ms.is_some()

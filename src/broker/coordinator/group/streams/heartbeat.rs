@@ -141,6 +141,10 @@ impl Shard {
                 _ => self.consumers.timers.cancel(&group.id, &next.id, Timer::Rebalance),
             }
         }
+        // As in a consumer group, a join must be committed.
+        if call.epoch == 0 && records.is_empty() {
+            records.push(next.current_record(&group.id));
+        }
         let ms = self.consumers.streams_session_timeout_ms(&group.id, &turn.settings.streams);
         self.consumers.start(&group.id, &next.id, Timer::Session, ms, turn.now);
         let is_untold = self.take_untold(&group.id, &next.id);
