@@ -44,6 +44,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("src/core/log/log/clean.rs:take_in", "an unfinished copy"),
     ("src/core/log/integrity/state.rs:quarantine_tail", "an unfinished copy"),
     ("src/core/log/log/mod.rs:write_topic_id", "partition.metadata"),
+    ("src/core/log/segment/mod.rs:create", "a new segment"),
     ("src/core/log/segment/mod.rs:write", "a failed append"),
     ("src/core/log/segment/mod.rs:trim", "the space behind the last batch"),
     ("src/core/log/segment/mod.rs:reset_txns", "an index"),
