@@ -412,6 +412,10 @@ pub(super) fn static_member(
     }
     let Some(old) = group.static_member(instance_id) else { return Ok(group.member_or_new(id)) };
     if call.is_some() && old.classic.is_none() && old.epoch != LEAVE_STATIC_EPOCH {
+        // Its own earlier join, whose response it has not got.
+        if old.id == *id {
+            return Ok(ConsumerMember::clone(old));
+        }
         return Err(Refused::new(
             ErrorCode::UnreleasedInstanceId,
             format!(
@@ -427,7 +431,10 @@ pub(super) fn static_member(
         previous_epoch: 0,
         ..ConsumerMember::clone(old)
     };
-    records.extend(removal(&group.id, &old.id));
+    // Removing its own id would cancel the session timer that this join starts.
+    if old.id != *id {
+        records.extend(removal(&group.id, &old.id));
+    }
     records.push(member.subscription_record(&group.id));
     let target = Change::Target(id.clone(), Some(group.target(&old.id)));
     records.push(record(&group.id, target));

@@ -392,6 +392,9 @@ fn replaced(
     id: &Arc<str>,
 ) -> Result<Vec<Record>, Refused> {
     let Some(old) = group.static_member(instance).cloned() else { return Ok(Vec::new()) };
+    if old.id == *id {
+        return Ok(Vec::new());
+    }
     if old.epoch != LEAVE_STATIC_EPOCH {
         return Err(Refused::new(
             ErrorCode::UnreleasedInstanceId,
@@ -401,9 +404,6 @@ fn replaced(
                 old.id
             ),
         ));
-    }
-    if old.id == *id {
-        return Ok(Vec::new());
     }
     let member =
         StreamsMember { id: id.clone(), epoch: 0, previous_epoch: 0, ..StreamsMember::clone(&old) };
