@@ -101,7 +101,14 @@ impl Fetcher<'_> {
         let continues = last >= self.intact_end
             && agree(self.intact_end - 1)
             && epoch_at(&read.epochs, last) >= epoch_at(&self.epochs, last);
-        (end < self.log_end.min(read.log_end) && agree(end)) || agree(last) || continues
+        // Epochs that were rebuilt from a compacted log begin late, so one in a gap may differ.
+        let newest = self.intact_end.min(read.log_end) - 1;
+        let agrees_later =
+            newest > end && epoch_at(&self.epochs, newest).is_some() && agree(newest);
+        (end < self.log_end.min(read.log_end) && agree(end))
+            || agree(last)
+            || continues
+            || agrees_later
     }
 }
 

@@ -9,7 +9,11 @@ use std::ops::Range;
 
 use crate::{
     base::{LeaderEpoch, Offset},
-    log::{epochs::Epochs, integrity::Expected, segment::summary::EpochRun},
+    log::{
+        epochs::Epochs,
+        integrity::Expected,
+        segment::summary::{Contents, EpochRun},
+    },
 };
 
 /// From this size on, a rise by one bit is not taken for elections that the epoch file has missed.
@@ -118,4 +122,26 @@ pub(super) fn runs_in(epochs: &Epochs, offsets: &Range<Offset>) -> Vec<EpochRun>
 
 const fn differ_in_one_bit(a: LeaderEpoch, b: LeaderEpoch) -> bool {
     (a ^ b).count_ones() == 1
+}
+
+/// `runs`, with the epoch file's for the `offsets` that compaction has emptied. Only an older version
+/// of the segment has batches there, so a wrong epoch file refutes none of the right ones.
+pub(super) fn fill_gaps(
+    runs: &[EpochRun],
+    file: &Epochs,
+    offsets: &Range<Offset>,
+) -> Vec<EpochRun> {
+    let mut filled = Contents::default();
+    let (mut from, mut low) = (offsets.start, 0);
+    for next in runs.iter().map(Some).chain([None]) {
+        let (to, high) = next.map_or((offsets.end, LeaderEpoch::MAX), |run| (run.first, run.epoch));
+        let in_gap = (from < to).then(|| runs_in(file, &(from..to))).into_iter().flatten();
+        in_gap.filter(|run| (low..=high).contains(&run.epoch)).for_each(|run| filled.add_run(run));
+
+        if let Some(run) = next {
+            filled.add_run(*run);
+            (from, low) = (run.last + 1, run.epoch);
+        }
+    }
+    filled.epochs
 }

@@ -167,7 +167,7 @@ impl Log {
         // with records that were truncated since. So is one that the segment before it contradicts too,
         // unless a power cut may have taken that one's summary.
         let is_short = segment.contents.end < Some(expected.end);
-        // All of its batches must be older: one alone may have a flipped bit.
+        // All of its batches must be older, so that one flipped bit cuts no intact batch.
         let newest = segment.contents.epochs.iter().map(|run| run.epoch).max();
         let goes_back = expected.writes_survived
             && newest.is_some_and(|newest| newest >= 0 && Some(newest) < epoch_before);

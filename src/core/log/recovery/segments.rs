@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use super::{
-    epoch_evidence::{SUSPECT_RISE, runs_in},
+    epoch_evidence::{SUSPECT_RISE, fill_gaps, runs_in},
     leftovers::Files,
 };
 use crate::{
@@ -140,7 +140,11 @@ impl Log {
                 // An older version of the file may have records that were truncated since.
                 let is_current = trusted || self.integrity.expected.writes_survived;
                 if is_current && next.is_some() && summary.next == next {
-                    segment.contents.epochs = summary.contents.epochs;
+                    let offsets = base..next.unwrap_or(base);
+                    segment.contents.epochs = match summary.contents.complete {
+                        true => fill_gaps(&summary.contents.epochs, &self.epochs, &offsets),
+                        false => summary.contents.epochs,
+                    };
                 }
             }
             None => {}
@@ -207,7 +211,8 @@ impl Log {
         // A power cut may have taken the manifest. The marker comes first: a log that has lost its
         // directory knows only its last epochs until the repair.
         let marked = self.integrity.start_marker.map(|(_, start)| start);
-        let fallback = marked.or(self.epochs.first()).filter(|_| self.integrity.lost_first_segment);
+        let fallback =
+            marked.or_else(|| self.epochs.first()).filter(|_| self.integrity.lost_first_segment);
         // In a copy, retention may have come between an index and its segment.
         let fallback = fallback.filter(|_| !self.dir.is_copy());
         let start = self.integrity.expected.start.or(fallback)?.max(self.log_start);
