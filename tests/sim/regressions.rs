@@ -357,3 +357,18 @@ fn the_last_complete_replica_of_a_deleted_topic_has_missed_the_deletion() {
 fn a_member_rejoins_at_a_coordinator_that_was_replaced() {
     assert_holds(MANAGED_SEEDS + 1_914_319);
 }
+
+#[test]
+fn a_compacted_log_with_rebuilt_epochs_is_repaired() {
+    assert_holds(BAD_DISK_SEEDS + 1_938_354);
+}
+
+#[test]
+fn share_state_is_committed_and_pruned_in_one_event() {
+    assert_holds(MANAGED_SEEDS + 1_938_923);
+}
+
+#[test]
+fn a_compacted_segment_is_reverted_to_before_a_truncation() {
+    assert_holds(BAD_DISK_SEEDS + 1_942_773);
+}

@@ -225,14 +225,16 @@ fn what_the_log_has_no_longer_is_finished() {
 
 #[test]
 fn accepting_records_that_retention_has_deleted_stores_the_start_offset() {
-    let (mut p, a) = (empty(), Member::new("a"));
-    assert_eq!(a.get(&mut p, &log(&[(0, 9)]), 10), [(0, 9, 1)]);
-    p.log_starts_at(20);
+    for kind in [AckType::Accept, AckType::Reject] {
+        let (mut p, a) = (empty(), Member::new("a"));
+        assert_eq!(a.get(&mut p, &log(&[(0, 9)]), 10), [(0, 9, 1)]);
+        p.log_starts_at(20);
 
-    assert_eq!(a.say(&mut p, 0, 4, AckType::Accept), Ok(true));
-    assert_eq!(p.begin_write().map(|(_, write)| write.start_offset), Some(20));
-    p.end_write(true, Default::default());
-    assert_eq!(a.say(&mut p, 5, 9, AckType::Accept), Ok(false));
+        assert_eq!(a.say(&mut p, 0, 4, kind), Ok(true));
+        assert_eq!(p.begin_write().map(|(_, write)| write.start_offset), Some(20));
+        p.end_write(true, Default::default());
+        assert_eq!(a.say(&mut p, 5, 9, kind), Ok(false));
+    }
 }
 
 #[test]

@@ -408,6 +408,8 @@ impl World {
 
     /// The beginning of a log of share state is given up.
     fn prune(&mut self, b: usize, partition: PartitionId, offset: Offset) {
+        // The records may have been committed by this very event.
+        self.observe(b);
         let Some(led_shards) = self.led_shards(b) else { return };
         let Some(shared) = led_shards.shares.get(partition) else { return };
         let epoch = shared.lock().epoch;
