@@ -3,7 +3,7 @@
 //! `replica/tiered/trim_driver` deletes each right after it has read the same offsets back.
 //!
 //! Invariants:
-//! - Each replica reads for itself. Nothing here is stored, or outlives the role.
+//! - Each replica reads for itself. Nothing here is stored, and only a bad segment outlives the role.
 //! - Total retention and DeleteRecords are committed decisions, and need no bucket. They bound the
 //!   disk during an outage, as they do while uploads stall.
 //!
@@ -52,6 +52,13 @@ pub(super) struct LocalCopy {
     move_check: Option<MoveCheck>,
     /// When a follower was last granted time to start at the local log start offset.
     follower_sent_at: Option<Mono>,
+}
+
+impl LocalCopy {
+    /// A bad segment is a fact about the bucket, and the next leader may never read it.
+    pub(super) fn for_next_role(&mut self) -> Self {
+        Self { bad: self.bad.take(), ..Self::default() }
+    }
 }
 
 /// What the driver is to read back.

@@ -311,8 +311,12 @@ impl Partition {
     /// The role ends.
     pub(super) fn leave_tier_role(&mut self) {
         if let Some(tiered) = &mut self.tiered {
-            **tiered =
-                Tiered { tier: tiered.tier.take(), head: tiered.head.take(), ..Tiered::default() };
+            **tiered = Tiered {
+                tier: tiered.tier.take(),
+                head: tiered.head.take(),
+                local_copy: tiered.local_copy.for_next_role(),
+                ..Tiered::default()
+            };
         }
     }
 
@@ -427,6 +431,7 @@ mod tests {
         record::Rules,
         replica::{
             brokers::Brokers,
+            partition::local_copy::BadSegment,
             quota::ThrottledReplicas,
             settings::{PartitionSettings, Writers},
         },
@@ -473,6 +478,17 @@ mod tests {
             log.append_follower(&batch.bytes(), 1, Now::default()).unwrap();
         }
         Partition::new(Brokers::new(NodeId(1)), log, Arc::new(settings), 9)
+    }
+
+    #[test]
+    fn a_bad_remote_segment_is_still_reported_after_a_leader_change() {
+        let mut partition = replica();
+        let (id, why) = ("id".to_owned(), "corrupt".to_owned());
+        partition.set_bad_segment(Some(BadSegment { id, base: 0, why, recheck_at: None }));
+
+        partition.stop_leading();
+        assert_eq!(partition.bad_segment().map(|bad| bad.why.as_str()), Some("corrupt"));
+        assert!(partition.awaits_read_back(), "the driver clears it after a repair");
     }
 
     fn recovered_leader() -> PartitionRegistration {

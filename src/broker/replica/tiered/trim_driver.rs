@@ -74,15 +74,17 @@ impl Worker<'_> {
             Err(failed @ StoreError::Failed(..)) => return Err(self.stalled(&failed)),
             Err(defect) => self.stalled(&defect),
         };
+        let pause_ms = RECHECK_MS_MIN + (segment.sum().bytes / RECHECK_BYTES_PER_MS) as i64;
+        let recheck_at = Some(self.tier.clock.now().mono.after_ms(pause_ms));
+        let (id, base) = (segment.id.clone(), segment.base);
+        let bad = BadSegment { id, base, why: why.clone(), recheck_at };
+        self.with(move |p, _| p.set_bad_segment(Some(bad))).await?;
+
+        // Only now, so that whoever reads this line finds the segment in `doctor`.
         tracing::warn!(
             topic = %head.folder, partition = self.key.1,
             "Found a bad remote segment: {why}"
         );
-
-        let pause_ms = RECHECK_MS_MIN + (segment.sum().bytes / RECHECK_BYTES_PER_MS) as i64;
-        let recheck_at = Some(self.tier.clock.now().mono.after_ms(pause_ms));
-        let bad = BadSegment { id: segment.id.clone(), base: segment.base, why, recheck_at };
-        self.with(move |p, _| p.set_bad_segment(Some(bad))).await?;
         Ok(false)
     }
 
