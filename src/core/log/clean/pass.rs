@@ -14,7 +14,7 @@ use super::{
     map::{OffsetMap, SLOT_BYTES},
     plan::{self, Piece},
     txns::{MarkerFate, TxnWalk},
-    write::{Placed, Writer},
+    write::{Placed, Writer, store_summary},
 };
 use crate::{
     base::{Mutant, Now, Offset, limits::BATCH_HEADER_BYTES, mutant, ports::File},
@@ -477,9 +477,13 @@ impl<'a, W: Ward> Cleaning<'a, W> {
         let times = self.create(&group, names::TIME_INDEX)?;
         let has_txns = !group.writer.txns.is_empty();
         let txns = has_txns.then(|| self.create(&group, names::TXN_INDEX)).transpose()?;
+        let summary = self.create(&group, names::SUMMARY)?;
         let bases = group.sources.iter().map(|p| p.base).collect();
         let Group { writer, sources, .. } = group;
-        let done = writer.finish(&index, &times, txns.as_ref(), bases);
+        let done = writer.finish(&index, &times, txns.as_ref(), bases).and_then(|new| {
+            store_summary(&summary, &self.ward.with(|log| log.cleaned_summary(&new)))?;
+            Ok(new)
+        });
         let new: Replacement = done.map_err(|e| {
             let base = sources.first().map_or(0, |p| p.base);
             self.ward.with(|log| log.cleaning_fault("completing", base, e))

@@ -1,16 +1,18 @@
 //! Cleanings beside crashes, with records that are not yet synced or replicated.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use super::clean_test::{
     clean, compacting, end_txn, newest, one, put, reopened, roll, rows, terms, txn,
 };
 use crate::{
-    base::TopicPartition,
+    base::{TopicPartition, ports::Fs as _},
     log::{
         Log, LogInit, Recovery,
         fixture::{at, dir, new_log, sim},
+        names,
     },
+    testing::{clock::Seeded, corruption::Corruption},
 };
 
 #[test]
@@ -37,6 +39,39 @@ fn every_key_of_the_cleaned_part_survives() {
         let mut recovered = Log::open(dir(&fs.crash()), init, at(5)).unwrap();
         assert_eq!(newest(&rows(&mut recovered)), newest(&rows(&mut log)), "seed {seed}");
     }
+}
+
+#[test]
+fn a_merged_segment_that_is_reverted_after_a_power_cut_is_corrupt() {
+    let path = |base| Path::new("/data/t-0").join(names::file(base, names::LOG));
+    let mut reverted = 0;
+    for steps in 1.. {
+        let fs = sim(1);
+        let mut log = new_log(&fs, &compacting());
+        for key in ["a", "b"] {
+            put(&mut log, one(key, Some(b"1"), 1), 1);
+            roll(&mut log, 1);
+        }
+        put(&mut log, one("c", Some(b"1"), 1), 1);
+        log.flush(at(1)).unwrap();
+        let older = Corruption::OlderVersion(fs.killed());
+
+        fs.keep_after(steps);
+        drop(clean(log, terms(2)));
+        let Some(killed) = fs.kept() else { break };
+
+        for _ in 0..8 {
+            let left = killed.crash();
+            let is_merged = left.stat(&path(1)).unwrap().is_none();
+            if is_merged && left.corrupt(&path(0), &older, &mut Seeded::new(1)).is_ok() {
+                let ranges = reopened(&left, &compacting(), 2).corruption();
+                let lost: Vec<_> = ranges.iter().map(|r| (r.from, r.to)).collect();
+                assert_eq!(lost, [(1, 2)], "step {steps}");
+                reverted += 1;
+            }
+        }
+    }
+    assert!(reverted > 0);
 }
 
 #[test]

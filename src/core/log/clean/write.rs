@@ -10,7 +10,7 @@ use crate::{
         log::clean::Replacement,
         segment::{
             index::{offset_entry, time_entry},
-            summary::Contents,
+            summary::{Contents, Summary},
             txn_index::{self, TxnEntry},
         },
     },
@@ -29,6 +29,12 @@ impl Placed {
         let records_count = if size == header.size { header.records_count } else { 0 };
         Self(BatchHeader { size, records_count, ..*header })
     }
+}
+
+/// Writes the summary of a finished segment into its `.cleaned` file, durably.
+pub(in crate::log) fn store_summary(file: &Arc<dyn File>, summary: &Summary) -> io::Result<()> {
+    file.write_all_at(&[summary.text().as_bytes()], 0)?;
+    if mutant(Mutant::CleanedUnsynced) { Ok(()) } else { file.sync() }
 }
 
 /// A segment in the making.

@@ -8,10 +8,13 @@ use super::{
     scrub::{Interrupted, LogAccess},
 };
 use crate::{
-    base::{Now, Offset, ports::File},
+    base::{
+        Now, Offset,
+        ports::{File, OpenMode},
+    },
     log::{
         Assignment, Dirt, Log, LogDir, LogError,
-        clean::write::{Placed, Writer},
+        clean::write::{Placed, Writer, store_summary},
         epochs::Epochs,
         error::is_missing,
         gate::Reason,
@@ -151,10 +154,17 @@ impl Output<'_> {
         let txns = (!writer.txns.is_empty()).then(|| create(names::TXN_INDEX)).transpose()?;
         let (index, times) = (create(names::INDEX)?, create(names::TIME_INDEX)?);
         let mut new = writer.finish(&index, &times, txns.as_ref(), vec![base]).map_err(fault)?;
+
+        let summary = log.with(|log| {
+            // Copying an index does not verify it, and replaced records may need another one.
+            let verified = log.segment_at(base).and_then(|at| log.segments[at].txn_sum);
+            new.txn_sum = verified.and(new.txn_sum).filter(|_| job.replace.is_empty());
+            Ok(log.cleaned_summary(&new))
+        })?;
+        store_summary(&create(names::SUMMARY)?, &summary).map_err(fault)?;
+
         let folder = log.with(|log| {
             let Some(at) = log.segment_at(base) else { return Ok(None) };
-            // Copying an index does not verify it.
-            new.txn_sum = log.segments[at].txn_sum.and(new.txn_sum);
             if !log.take_in(&source.work, new, now)? {
                 return Ok(None);
             }
@@ -165,7 +175,16 @@ impl Output<'_> {
             log.replace_holes(at, holes, !has_fetched, now)?;
             Ok(Some(log.folder()))
         })?;
-        match source.dir.fs().sync_dir(&folder.ok_or(Interrupted::Changed)?) {
+
+        // A rebuilt transaction index has changed the summary.
+        let (fs, folder) = (source.dir.fs(), folder.ok_or(Interrupted::Changed)?);
+        let file = fs.open(&folder.join(names::file(base, names::SUMMARY)), OpenMode::ReadWrite);
+        if let Err(e) = file.and_then(|file| file.sync())
+            && !is_missing(&e)
+        {
+            return Err(fault(e));
+        }
+        match fs.sync_dir(&folder) {
             Err(e) if is_missing(&e) => Err(Interrupted::Changed),
             done => done.map_err(fault),
         }

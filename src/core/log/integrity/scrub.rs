@@ -360,8 +360,8 @@ impl Log {
             }
             self.closed_unsynced = true;
         }
-        if segment.next.is_some() && segment.read_summary(home)? != Some(segment.summary(home)?) {
-            segment.write_summary(home)?;
+        if segment.next.is_some() {
+            segment.update_summary(home)?;
         }
         for (suffix, valid) in [names::INDEX, names::TIME_INDEX].into_iter().zip(valid_indexes) {
             if !valid {

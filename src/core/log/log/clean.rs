@@ -24,12 +24,20 @@ use crate::{
         gate::Reason,
         names,
         producers::ProducerEntry,
-        segment::{Segment, Stamp, holes::Hole, summary::Contents, walk::Walk},
+        segment::{
+            Segment, Stamp,
+            holes::Hole,
+            summary::{Contents, Summary},
+            walk::Walk,
+        },
         settings::LogConfig,
     },
 };
 
-const SUFFIXES: [&str; 4] = [names::LOG, names::INDEX, names::TIME_INDEX, names::TXN_INDEX];
+/// The files that a swap replaces. Only the summary shows that the new segment reaches the next one,
+/// so it is durable before the sources go, and theirs stay until the swap is certain.
+pub(in crate::log) const SUFFIXES: [&str; 5] =
+    [names::LOG, names::INDEX, names::TIME_INDEX, names::TXN_INDEX, names::SUMMARY];
 
 /// One cleaning of one log, from [`Log::begin_cleaning`] on.
 #[derive(Debug, Clone)]
@@ -281,6 +289,22 @@ impl Log {
         file.map(Some).map_err(|e| self.fault("creating", &path, e))
     }
 
+    /// The summary that `new` will have in the place of its sources.
+    pub(in crate::log) fn cleaned_summary(&self, new: &Replacement) -> Summary {
+        let at = new.sources.last().and_then(|base| self.segment_at(*base));
+        let last = at.and_then(|at| self.segments.get(at));
+        Summary {
+            base: new.base,
+            size: new.size,
+            next: last.and_then(|s| s.next),
+            index_bytes: (new.index_bytes, new.time_index_bytes),
+            max: new.max,
+            txn_sum: new.txn_sum,
+            snapshot: last.and_then(|s| s.snapshot),
+            contents: new.contents.clone(),
+        }
+    }
+
     /// Removes what a cleaning that did not come to its end left.
     pub(in crate::log) fn discard_cleaned(&mut self, base: Offset) -> Result<(), LogError> {
         if !self.is_on_disk() {
@@ -319,9 +343,6 @@ impl Log {
         }
         let what = format_args!("the old files of segments {:?}", new.sources);
         let permit = work.reason.permit(&self.tp, what);
-        for base in &new.sources {
-            Home::of(&self.dir, &self.tp).remove(*base, names::SUMMARY)?;
-        }
         self.integrity.generation += 1;
         for suffix in SUFFIXES {
             let from = self.path_with(new.base, suffix, names::CLEANED);
@@ -379,7 +400,7 @@ impl Log {
         if let Some(old) = replaced.first_mut() {
             segment.inherit_holes(old);
         }
-        let summarized = segment.write_summary(home);
+        let summarized = segment.update_summary(home);
         self.segments.insert(first, segment);
         self.entries_changed = self.entries_changed.wrapping_add(1);
         let due = now.mono.after_ms(self.config.file_delete_delay_ms);

@@ -154,7 +154,7 @@ impl Log {
             }
             producers.on_high_watermark(Offset::MAX);
             let segment = &mut self.segments[at];
-            segment.write_summary(home)?;
+            segment.update_summary(home)?;
             from = segment.next.unwrap_or(Offset::MAX);
             if segment.txn_sum != Some(0) || before.is_some_and(|sum| sum != 0) {
                 self.note_rebuilt(&names::file(base, names::TXN_INDEX));

@@ -11,7 +11,7 @@ use crate::{
     log::{
         error::{LogError, is_missing},
         gate::Reason,
-        log::{Log, Presence},
+        log::{Log, Presence, clean::SUFFIXES},
         names,
         segment::scan::{HEADERS_WINDOW, Scanner},
     },
@@ -171,8 +171,8 @@ impl Log {
             }
         }
         for entry in entries {
-            if let Some((base, names::LOG | names::INDEX | names::TIME_INDEX | names::TXN_INDEX)) =
-                names::parse_file(&entry.name)
+            if let Some((base, suffix)) = names::parse_file(&entry.name)
+                && SUFFIXES.contains(&suffix)
                 && (from..to).contains(&base)
             {
                 self.remove(&entry.name)?;

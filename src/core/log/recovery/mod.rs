@@ -158,7 +158,7 @@ impl Log {
         self.load_producers(base, false, now)?;
         let home = Home::of(&self.dir, &self.tp);
         for segment in self.segments.iter_mut().filter(|s| s.base >= base && s.next.is_some()) {
-            segment.write_summary(home)?;
+            segment.update_summary(home)?;
         }
         if self.producers.len() > 0 {
             self.take_snapshot(self.end)?;

@@ -47,6 +47,15 @@ impl Segment {
         })
     }
 
+    /// Writes the summary unless the file has it already: writing would expose a durable one to a
+    /// power cut again.
+    pub(in crate::log) fn update_summary(&mut self, home: Home<'_>) -> Result<(), LogError> {
+        if self.read_summary(home)? == Some(self.summary(home)?) {
+            return Ok(());
+        }
+        self.write_summary(home)
+    }
+
     /// A full disk is no error: the scrubber writes the summary later.
     pub(in crate::log) fn write_summary(&mut self, home: Home<'_>) -> Result<(), LogError> {
         let text = self.summary(home)?.text();

@@ -1,8 +1,9 @@
 //! What a segment is known to hold, and the `.summary` file that keeps it.
 //!
 //! A batch's CRC covers neither its offset nor its epoch, and nothing in Kafka's format shows that a
-//! file is shorter than it was, or that a `.txnindex` is gone. The summary does. It is rarely synced:
-//! a segment without a valid one is checked by weaker rules until the scrubber has written it again.
+//! file is shorter than it was, or that a `.txnindex` is gone. The summary does. A roll does not sync
+//! it: a segment without a valid one is checked by weaker rules until the scrubber has written it
+//! again. Compaction and repair sync it before they swap the segment in.
 
 use std::{fmt::Write as _, ops::Range};
 
@@ -116,7 +117,7 @@ pub(in crate::log) struct Summary {
 }
 
 impl Summary {
-    pub(super) fn text(&self) -> String {
+    pub(in crate::log) fn text(&self) -> String {
         let Self { base, size, index_bytes: (index, times), max: (stamp, at), .. } = self;
         let Contents { end, complete, offset_sum, crc_sum, compacted, has_producers, epochs } =
             &self.contents;
