@@ -4,7 +4,8 @@
 //! Two exceptions. In the first, all replicas have crashed, the last leader's disk has dropped records that are
 //! newer than its manifest, and another replica stays silent for a whole session. No report differs
 //! from those of an intact cluster that restarts without one broker, which must get a leader. The
-//! run ends there. An election that does not wait is still found (`ShortReplicaElected`).
+//! winner's log is short, or has a former leader's uncommitted records at those offsets. The run
+//! ends there. An election that does not wait is still found (`ShortReplicaElected`).
 //!
 //! In the second, a disk reverts a segment to before a truncation, and the manifest lacks the epoch
 //! that followed. The log then equals that of a last leader whose rival wrote without committing.
@@ -15,7 +16,7 @@
 use std::collections::BTreeMap;
 
 use vltava_app::{
-    base::{LeaderEpoch, NodeId, Uuid},
+    base::{LeaderEpoch, NodeId, Offset, Uuid},
     metadata::Delta,
     pb::controller::HeartbeatRequest,
     replica::table::Slot,
@@ -81,9 +82,20 @@ impl World {
     /// Whether a reverted segment has brought back records that a newer epoch had replaced.
     fn has_reverted_records(&mut self, b: usize, key: Key, slot: &Slot, seen: Seen) -> bool {
         let from = self.bad_disk.struck_unseen.get(&key).filter(|_| self.has_bad_disk(b));
-        let Some(from) = from.map(|from| seen.start.max(*from)) else { return false };
+        let Some(from) = from.copied() else { return false };
+        self.has_replaced_records(b, key, slot, seen, from)
+    }
 
-        let content = self.content(b, slot, from.min(seen.end), seen.end);
+    /// Whether the log has a record from `from` on, in whose place a newer epoch has committed one.
+    fn has_replaced_records(
+        &mut self,
+        b: usize,
+        key: Key,
+        slot: &Slot,
+        seen: Seen,
+        from: Offset,
+    ) -> bool {
+        let content = self.content(b, slot, from.max(seen.start).min(seen.end), seen.end);
         let committed = self.oracle.committed.get(&key).map_or(&[][..], Vec::as_slice);
         content
             .iter()
@@ -107,10 +119,17 @@ impl World {
         if self.has_reverted_records(b, key, slot, seen) {
             return self.excuse("a segment was reverted before its epoch was recorded");
         }
-        if seen.end < committed.max(acked_end) {
-            if last_leader.is_some_and(|last| self.has_bad_disk(self.index_of(last))) {
-                return self.excuse("a replica was silent during an unclean recovery");
-            }
+
+        // What was deleted may come back after a power cut, be it what was committed or not.
+        let deleted = self.oracle.deleted.get(&key).copied().unwrap_or(0);
+        let is_short = seen.end < committed.max(acked_end);
+        if last_leader.is_some_and(|last| self.has_bad_disk(self.index_of(last)))
+            && (is_short || self.has_replaced_records(b, key, slot, seen, deleted))
+        {
+            return self.excuse("a replica was silent during an unclean recovery");
+        }
+
+        if is_short {
             let text = format!(
                 "broker {b} leads {key:?} in epoch {} with a log that ends at {}; committed to \
                  {committed}, acknowledged to {acked_end}",
@@ -119,8 +138,6 @@ impl World {
             self.violate(ID, text);
             return;
         }
-        // What was deleted may come back after a power cut, be it what was committed or not.
-        let deleted = self.oracle.deleted.get(&key).copied().unwrap_or(0);
         let content = self.content(b, slot, deleted, committed.max(acked_end));
         for (offset, rec) in content {
             self.check_known(key, offset, rec.value, "held by the new leader");
