@@ -40,6 +40,21 @@ fn epochs_that_begin_late_do_not_move_the_log_start() {
 }
 
 #[test]
+fn the_start_marker_alone_shows_a_lost_first_segment() {
+    let (fs, folder) = (without_manifest_and_first_segment(), Path::new("/data/t-0"));
+    for entry in fs.read_dir(folder).unwrap() {
+        if matches!(names::parse_file(&entry.name), Some((0, _))) {
+            fs.remove_file(&folder.join(entry.name)).unwrap();
+        }
+    }
+    assert_loss_is_noticed(&fs.killed(), "no file of the segment is left");
+
+    // What a full disk leaves of a directory that was deleted while in use.
+    fs.remove_file(&folder.join(names::EPOCHS)).unwrap();
+    assert_loss_is_noticed(&fs, "nor are the epochs");
+}
+
+#[test]
 fn an_index_that_kafkas_retention_left_behind_is_no_loss() {
     let good = replica().1.into_inner();
     let (kept, mut epochs) = (good.segments[1].base, good.epochs.clone());

@@ -208,12 +208,13 @@ impl Log {
     /// The offset from which segments should exist, if they do from `first_base`; `None` if that is
     /// unknown.
     fn expected_start(&self, first_base: Option<Offset>) -> Option<Offset> {
-        // A power cut may have taken the manifest. The marker comes first: a log that has lost its
-        // directory knows only its last epochs until the repair.
+        // A power cut may have taken the manifest. The marker moves before every deletion, so it
+        // needs no other sign of a loss. It comes first: a log that has lost its directory knows
+        // only its last epochs until the repair.
         let marked = self.integrity.start_marker.map(|(_, start)| start);
         let fallback =
-            marked.or_else(|| self.epochs.first()).filter(|_| self.integrity.lost_first_segment);
-        // In a copy, retention may have come between an index and its segment.
+            marked.or_else(|| self.epochs.first().filter(|_| self.integrity.lost_first_segment));
+        // In a copy, retention may have come between the marker or an index and the segment.
         let fallback = fallback.filter(|_| !self.dir.is_copy());
         let start = self.integrity.expected.start.or(fallback)?.max(self.log_start);
         // The epochs also show deletions by a broker that does not move the marker. They are
