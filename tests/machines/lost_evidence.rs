@@ -109,6 +109,24 @@ fn a_flip_in_the_last_batch_is_truncated_where_a_power_cut_has_left_no_evidence(
 }
 
 #[test]
+fn a_last_batch_that_begins_an_epoch_cannot_exceed_the_metadata_after_a_power_cut() {
+    let power_cut = Expected { epoch_max: Some(2), ..manifest(&[0, 0]) };
+    let ending_in = |epoch: i32, expected: Expected| {
+        recover(&[(SEGMENT, &segment(&[0, 0, epoch])), (EPOCHS, b"0\n2\n0 0\n2 2\n")], expected)
+    };
+    assert_eq!(ending_in(2, power_cut).into_inner().log_end_offset(), 3);
+    for bit in 2..10 {
+        let log = ending_in(2 + (1 << bit), power_cut).into_inner();
+        assert_eq!(log.log_end_offset(), 2, "bit {bit}");
+    }
+
+    // After a kill, both the epoch file and the metadata may have missed epoch 3.
+    let log = ending_in(3, Expected { writes_survived: true, ..power_cut });
+    assert!(corrupt_offsets(&log).is_empty());
+    assert_eq!(log.into_inner().log_end_offset(), 3);
+}
+
+#[test]
 fn metadata_that_is_older_than_the_log_refutes_no_epoch() {
     let written = [0, 0, 2];
     let expected = Expected { epoch_max: Some(1), writes_survived: true, ..manifest(&written) };

@@ -84,13 +84,25 @@ impl EpochEvidence {
         }
 
         let low = self.previous.unwrap_or(0);
-        let plausible = filed.saturating_add(SUSPECT_RISE - 1);
-        let next = following.unwrap_or(plausible);
+        let next = following.unwrap_or_else(|| self.highest_plausible(offset, filed));
         // Earlier batches may have the last epoch too: its start moves with the log start offset.
         let later = self.expected.last_epoch.filter(|(_, start)| offset < *start);
         let high = later.map_or(next, |(last, _)| next.min(last));
         let restores_order = (low..=high).contains(&filed) && !(low..=high).contains(&found);
         restores_order.then_some(filed)
+    }
+
+    /// The highest epoch that a last batch can have, if the epoch file says `filed`.
+    ///
+    /// The file and the metadata may both be stale. So the metadata's bound counts only where the
+    /// file begins an epoch at this batch, and only after a power cut: the flush of a synced topic
+    /// saves the file first if there is space. After a kill, an unflushed batch must survive too.
+    fn highest_plausible(&self, offset: Offset, filed: LeaderEpoch) -> LeaderEpoch {
+        let plausible = filed.saturating_add(SUSPECT_RISE - 1);
+        let begins_epoch = self.file.epoch_at(offset - 1).is_some_and(|before| before < filed);
+        let max =
+            self.expected.epoch_max.filter(|_| begins_epoch && !self.expected.writes_survived);
+        max.map_or(plausible, |max| max.min(plausible))
     }
 
     /// For a segment's only batch, which has no neighbour to compare with.
