@@ -209,3 +209,35 @@ fn skipping_a_commit_marker_that_no_replay_has_missed_keeps_its_transaction_comm
     let is_aborted = [0, 2].map(|offset| fetch(&log, offset).map(|(_, aborted)| aborted));
     assert_eq!(is_aborted, [Some(false), Some(true)]);
 }
+
+#[test]
+fn a_clean_start_without_snapshots_finds_the_producers_of_a_segment_that_it_knows_nothing_of() {
+    let retry = Batch::of(1, 3000, 0).by(7, 0, 0);
+    let filled = |fs: &SimFs| {
+        let mut log = new_log(fs, &small());
+        append(&mut log, &retry, 0).unwrap();
+        for _ in 0..2 {
+            append(&mut log, &Batch::of(1, 3000, 0), 0).unwrap();
+        }
+        RefCell::new(log)
+    };
+    let good = filled(&sim(2));
+
+    for case in ["emptied", "deleted", "no summary"] {
+        let fs = sim(1);
+        let log = filled(&fs);
+        let path = file(&log, 0);
+        stop(log.into_inner(), true);
+        remove_all(&fs, &[names::SNAPSHOT]);
+        match case {
+            "emptied" => edit(&fs, &path, Vec::clear),
+            "deleted" => fs.remove_file(&path).unwrap(),
+            _ => fs.remove_file(&path.with_extension(names::SUMMARY)).unwrap(),
+        }
+
+        let log = start(&fs, &small());
+        heal(&log, &[&good]);
+        let appended = append(&mut log.into_inner(), &retry, 0).unwrap();
+        assert!(appended.duplicate_of.is_some(), "{case}");
+    }
+}

@@ -154,10 +154,10 @@ impl Log {
         Ok(())
     }
 
-    /// Without producers, now and before, there is nothing to remember: a clean start takes the
-    /// absence of a snapshot for that.
+    /// Without producers, now and before, there is nothing to remember: the summaries tell that to
+    /// a clean start. Where they cannot, the snapshot saves it a replay.
     fn snapshot_at_close(&mut self) -> Result<(), LogError> {
-        if self.producers.len() > 0 || self.had_producers() || !self.snapshots()?.is_empty() {
+        if self.producers.len() > 0 || self.may_have_producers() || !self.snapshots()?.is_empty() {
             self.take_snapshot(self.end)?;
         }
         Ok(())

@@ -47,8 +47,8 @@ impl Log {
     }
 
     /// Makes the producers' state from the newest usable snapshot at or below `at_most` and the
-    /// batches after it. Without a snapshot all batches are replayed, unless a clean stop had no
-    /// producers. Transaction indexes of the segments from `at_most` on are made anew.
+    /// batches after it. Without a snapshot all batches are replayed, unless the stop was clean and
+    /// none can have a producer. Transaction indexes of segments from `at_most` on are made anew.
     pub(in crate::log) fn load_producers(
         &mut self,
         at_most: Offset,
@@ -57,7 +57,7 @@ impl Log {
     ) -> Result<(), LogError> {
         let mut producers = Producers::default();
         let (end, mut from) =
-            (self.end, if clean && !self.had_producers() { self.end } else { self.log_start });
+            (self.end, if clean && !self.may_have_producers() { self.end } else { self.log_start });
         let mut snapshots = self.snapshots()?;
         while let Some(offset) = snapshots.pop() {
             let name = names::file(offset, names::SNAPSHOT);
@@ -125,9 +125,10 @@ impl Log {
         Ok(())
     }
 
-    /// Whether any batch is known to have a producer id.
-    pub(in crate::log) fn had_producers(&self) -> bool {
-        self.segments.iter().any(|s| s.contents.has_producers)
+    /// Whether any batch may have a producer id. Only a count of all batches rules that out: what
+    /// took the snapshots may have taken segments or their summaries too.
+    pub(in crate::log) fn may_have_producers(&self) -> bool {
+        self.segments.iter().any(|s| s.contents.has_producers || !s.contents.complete)
     }
 
     /// The CRC that the snapshot at `offset` was written with, if it is known.

@@ -27,7 +27,7 @@ pub(in crate::log) struct EpochRun {
 pub(in crate::log) struct Contents {
     /// The offset that the batches must reach; `None` if it is unknown.
     pub(in crate::log) end: Option<Offset>,
-    /// Every batch is counted, so `offset_sum` and `compacted` are exact.
+    /// Every batch is counted, so `offset_sum`, `compacted` and `has_producers` are exact.
     pub(in crate::log) complete: bool,
     /// Wrapping sum of the base offsets: shows one that moved within a gap left by compaction.
     pub(in crate::log) offset_sum: i64,
