@@ -73,6 +73,23 @@ fn an_index_that_kafkas_retention_left_behind_is_no_loss() {
 }
 
 #[test]
+fn a_log_that_kafkas_retention_has_emptied_is_no_loss() {
+    let end = replica().1.into_inner().log_end_offset();
+    let (fs, folder) = (without_manifest_and_first_segment(), Path::new("/data/t-0"));
+    for entry in fs.read_dir(folder).unwrap() {
+        if names::parse_file(&entry.name).is_some() {
+            fs.remove_file(&folder.join(entry.name)).unwrap();
+        }
+    }
+    fs.write_atomic(&folder.join(names::file(end, names::LOG)), b"").unwrap();
+    // Kafka's next start drops the epoch that begins at the log end, and a follower adds none.
+    fs.write_atomic(&folder.join(names::EPOCHS), b"0\n0\n").unwrap();
+
+    let log = start(&fs, &small()).into_inner();
+    assert_eq!((log.log_start_offset(), log.corruption()), (end, vec![]));
+}
+
+#[test]
 fn a_start_that_is_interrupted_at_any_step_keeps_the_signs_of_the_loss() {
     let broken = without_manifest_and_first_segment();
     for changes in 1.. {

@@ -225,7 +225,10 @@ impl Log {
         let is_recorded = self.integrity.expected.start.is_some();
         let is_loss =
             self.integrity.lost_holes || (self.integrity.lost_first_segment && is_recorded);
-        let by_epochs = self.epochs.first().filter(|_| !is_loss).filter(explains_all);
+        // Kafka keeps no epoch for a log that it has emptied.
+        let emptied_at = first_base.filter(|_| self.integrity.had_no_epochs && !is_recorded);
+        let by_epochs = self.epochs.first().or(emptied_at);
+        let by_epochs = by_epochs.filter(|_| !is_loss).filter(explains_all);
         Some(
             start
                 .max(self.integrity.start_marker.unwrap_or_default().1)
