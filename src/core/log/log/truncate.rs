@@ -98,7 +98,10 @@ impl Log {
         if !is_new {
             let what = format_args!("all segments, to start again at offset {offset}");
             let permit = reason.permit(&self.tp, what);
-            self.mark_start(offset, offset)?;
+            // A marker below the first segment would show a loss after a crash. `begin` lowers it.
+            if self.segments.first().is_some_and(|first| first.base < offset) {
+                self.mark_start(offset, offset)?;
+            }
             while let Some(segment) = self.segments.pop() {
                 self.unlink(segment, &permit)?;
             }
@@ -300,6 +303,22 @@ mod tests {
             let unclean = Recovery::Unclean { recovery_point: 0 };
             let log = open(&dir(&fs.killed()), &small(), unclean).unwrap();
             assert_eq!((log.log_start_offset(), log.log_end_offset()), (103, 108));
+        }
+    }
+
+    #[test]
+    fn a_kill_while_starting_over_below_the_first_segment_shows_no_loss() {
+        for changes in 1.. {
+            let fs = sim(1);
+            let mut log = filled(&fs, &small());
+            log.truncate_fully_and_start_at(103, None, at(0)).unwrap();
+
+            fs.keep_after(changes);
+            log.truncate_fully_and_start_at(100, Some(103), at(0)).unwrap();
+            let Some(left) = fs.kept() else { break };
+
+            let log = open(&dir(&left), &small(), Recovery::Unclean { recovery_point: 0 }).unwrap();
+            assert!(log.corruption().is_empty(), "killed after {changes} changes");
         }
     }
 
