@@ -12,7 +12,7 @@ use crate::{
         fixture::{at, dir, new_log, sim},
         names,
     },
-    testing::{clock::Seeded, corruption::Corruption},
+    testing::{clock::Seeded, corruption::Corruption, fs::SimFs},
 };
 
 #[test]
@@ -41,19 +41,55 @@ fn every_key_of_the_cleaned_part_survives() {
     }
 }
 
+fn with_two_closed_segments(fs: &SimFs) -> Log {
+    let mut log = new_log(fs, &compacting());
+    for key in ["a", "b"] {
+        put(&mut log, one(key, Some(b"1"), 1), 1);
+        roll(&mut log, 1);
+    }
+    put(&mut log, one("c", Some(b"1"), 1), 1);
+    log.flush(at(1)).unwrap();
+    log
+}
+
+#[test]
+fn a_start_that_is_interrupted_completes_no_partial_swap() {
+    let folder = Path::new("/data/t-0");
+    let mut interrupted = 0;
+    for steps in 1.. {
+        let fs = sim(1);
+        let log = with_two_closed_segments(&fs);
+        fs.keep_after(steps);
+        drop(clean(log, terms(2)));
+        let Some(killed) = fs.kept() else { break };
+
+        let entries = killed.read_dir(folder).unwrap();
+        let has = |tail: &str| entries.iter().any(|entry| entry.name.ends_with(tail));
+        if !(has(names::SWAP) && has(names::CLEANED)) {
+            continue;
+        }
+
+        for changes in 1.. {
+            let fs = killed.killed();
+            fs.keep_after(changes);
+            drop(reopened(&fs, &compacting(), 2));
+            let Some(left) = fs.kept() else { break };
+
+            let log = reopened(&left, &compacting(), 2);
+            assert_eq!(log.segments.len(), 3, "step {steps}, then {changes} changes");
+            interrupted += 1;
+        }
+    }
+    assert!(interrupted > 0);
+}
+
 #[test]
 fn a_merged_segment_that_is_reverted_after_a_power_cut_is_corrupt() {
     let path = |base| Path::new("/data/t-0").join(names::file(base, names::LOG));
     let mut reverted = 0;
     for steps in 1.. {
         let fs = sim(1);
-        let mut log = new_log(&fs, &compacting());
-        for key in ["a", "b"] {
-            put(&mut log, one(key, Some(b"1"), 1), 1);
-            roll(&mut log, 1);
-        }
-        put(&mut log, one("c", Some(b"1"), 1), 1);
-        log.flush(at(1)).unwrap();
+        let log = with_two_closed_segments(&fs);
         let older = Corruption::OlderVersion(fs.killed());
 
         fs.keep_after(steps);

@@ -112,11 +112,6 @@ impl Log {
         let base = |name: &str| names::parse_file(name).map_or(0, |(base, _)| base);
         let lowest_cleaned = ending(names::CLEANED).map(|(_, plain)| base(plain)).min();
         let mut changed = false;
-        let litter = [names::DELETED, names::CLEANED, names::TMP];
-        for (name, _) in litter.into_iter().flat_map(ending) {
-            self.remove(name)?;
-            changed = true;
-        }
         let mut swaps = Vec::new();
         for (name, plain) in ending(names::SWAP) {
             changed = true;
@@ -125,6 +120,13 @@ impl Log {
             } else {
                 swaps.push((name.clone(), plain.to_owned()));
             }
+        }
+
+        // Only now: without the `.cleaned` files, the next start would complete a partial swap.
+        let litter = [names::DELETED, names::CLEANED, names::TMP];
+        for (name, _) in litter.into_iter().flat_map(ending) {
+            self.remove(name)?;
+            changed = true;
         }
         self.finish_swap(entries, &swaps)?;
         Ok(changed)
