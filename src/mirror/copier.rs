@@ -14,7 +14,7 @@ use super::{
     groups::Groups,
     holders,
     plan::{self, NewTopic},
-    promotion::Promotion,
+    promotion::{Promotion, Wait},
     remote::{self, Remote, SourceError},
     replicas, schemas,
     shortfalls::Shortfalls,
@@ -137,7 +137,7 @@ impl Copier {
         if matches!(error, SourceError::Replaced(_)) {
             told = progress.shortfalls.publish_stop(&mut progress.here, &why).await;
         } else if promoting {
-            told = progress.promotion.wait(&mut progress.here, &why).await;
+            told = progress.promotion.wait(&mut progress.here, &Wait::new(why.as_str())).await;
         }
         Err(match told {
             Ok(()) => why,

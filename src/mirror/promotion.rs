@@ -28,8 +28,8 @@ pub const WAITING: &str = "waiting: ";
 pub const DIFFERS: &str = "differs: ";
 const NOT_COMPARED: &str = "not compared: ";
 const NOTE: &str = "note: ";
-/// How the reason for a wait ends if only time has to pass.
-pub const QUIET_SO_FAR: &str = "none has arrived so far";
+/// Follows [`WAITING`] if only time has to pass. The tool of 0.5.0 prints it with the reason.
+const ONLY_TIME: &str = "quiet: ";
 
 /// How long the source must be quiet, unless the operator says otherwise.
 const QUIET: Duration = Duration::from_secs(10);
@@ -93,6 +93,36 @@ pub struct Promotion {
     attempt: Option<(i64, Instant)>,
 }
 
+/// Why a promotion has no verdict yet. It reaches the command in the report, which is a config.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Wait {
+    /// For the operator.
+    pub why: String,
+    /// The source is quiet, and has only to stay so.
+    pub needs_only_time: bool,
+}
+
+impl Wait {
+    /// One that time alone may not end.
+    #[must_use]
+    pub fn new(why: impl Into<String>) -> Self {
+        Self { why: why.into(), needs_only_time: false }
+    }
+
+    /// `None` if `report` is a verdict.
+    #[must_use]
+    pub fn parse(report: &str) -> Option<Self> {
+        let rest = report.strip_prefix(WAITING)?;
+        let marked = rest.strip_prefix(ONLY_TIME);
+        Some(Self { why: marked.unwrap_or(rest).to_owned(), needs_only_time: marked.is_some() })
+    }
+
+    fn report(&self) -> String {
+        let mark = if self.needs_only_time { ONLY_TIME } else { "" };
+        state::report(std::iter::once(format!("{WAITING}{mark}{}", self.why)))
+    }
+}
+
 async fn options(here: &mut Admin) -> Result<(Options, String), AdminError> {
     let mut set = state::settings(here).await?;
     let options = set.get(PROMOTE).map(|text| serde_json::from_str(text)).transpose();
@@ -144,15 +174,15 @@ impl Promotion {
         all: &BTreeSet<TopicPartition>,
     ) -> Result<bool, AdminError> {
         let (options, _) = options(here).await?;
-        let Some(why) = self.obstacle(source, here, all, &options).await? else { return Ok(true) };
-        self.wait(here, &why).await?;
+        let Some(wait) = self.obstacle(source, here, all, &options).await? else { return Ok(true) };
+        self.wait(here, &wait).await?;
         Ok(false)
     }
 
-    /// Tells the command `why` there is no verdict yet.
-    pub(crate) async fn wait(&mut self, here: &mut Admin, why: &str) -> Result<(), AdminError> {
+    /// Tells the command why there is no verdict yet.
+    pub(crate) async fn wait(&mut self, here: &mut Admin, wait: &Wait) -> Result<(), AdminError> {
         self.differences.clear();
-        let report = state::report([format!("{WAITING}{why}")].into_iter());
+        let report = wait.report();
         let set = state::settings(here).await?;
         let is_awaited = set.get(STAGE).is_some_and(|stage| stage == Stage::Promoting.text());
         if is_awaited && set.get(REPORT) != Some(&report) {
@@ -167,7 +197,7 @@ impl Promotion {
         here: &mut Admin,
         all: &BTreeSet<TopicPartition>,
         options: &Options,
-    ) -> Result<Option<String>, AdminError> {
+    ) -> Result<Option<Wait>, AdminError> {
         self.gaps.clear();
         let ends = source.ends(all).await?.accept(&mut self.gaps);
         self.has_grown |= self.seen.as_ref().is_some_and(|(before, _)| *before != ends);
@@ -186,20 +216,19 @@ impl Promotion {
                 ),
                 None => String::new(),
             };
-            return Ok(Some(format!(
+            return Ok(Some(Wait::new(format!(
                 "{tp} does not end at the same offset as at the source{cause}"
-            )));
+            ))));
         }
         let quiet = options.quiet_seconds.map_or(QUIET, Duration::from_secs);
         if is_new || since.elapsed() < quiet {
             let advice = match self.has_grown {
                 true => "stop all producers, or use --fence",
-                false => QUIET_SO_FAR,
+                false => "none has arrived so far",
             };
-            return Ok(Some(format!(
-                "the source must receive no records for {} s: {advice}",
-                quiet.as_secs()
-            )));
+            let seconds = quiet.as_secs();
+            let why = format!("the source must receive no records for {seconds} s: {advice}");
+            return Ok(Some(Wait { why, needs_only_time: !self.has_grown }));
         }
         self.notes.clear();
         if options.quiet_seconds.is_some() {
@@ -210,11 +239,11 @@ impl Promotion {
         let mut recent = Vec::new();
         for (topic, traffic) in traffic(here, ends, now_ms).await? {
             if traffic.may_continue(observed_ms.max(now_ms.saturating_sub(traffic.last_ms))) {
-                return Ok(Some(format!(
+                return Ok(Some(Wait::new(format!(
                     "topic {topic} received a record about every {} s, so its producer may still \
                      be running: raise --timeout, or use --fence or --quiet SECONDS",
                     traffic.gap_ms() / 1000
-                )));
+                ))));
             }
             recent.push(topic);
         }
@@ -292,6 +321,16 @@ impl Promotion {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_wait_keeps_its_kind_in_the_report() {
+        for needs_only_time in [false, true] {
+            let wait = Wait { why: "any words".to_owned(), needs_only_time };
+            assert_eq!(Wait::parse(&wait.report()), Some(wait));
+        }
+        assert_eq!(Wait::parse("waiting: as in 0.5.0"), Some(Wait::new("as in 0.5.0")));
+        assert_eq!(Wait::parse("differs: topic t"), None);
+    }
 
     #[test]
     fn a_slow_producer_is_waited_for() {

@@ -89,6 +89,7 @@ pub(crate) async fn order(admin: &mut Admin, kind: order::Kind) -> Result<Report
     }
     let (broker, state) = chosen.ok_or(failure)?;
     let address = address(&broker).map_err(text)?;
+    // Version 0.5.0 reports this only as a note.
     if matches!(kind, order::Kind::Now(_)) && state.notes.iter().any(|note| note == WAITING) {
         output::note(WAITING);
     }

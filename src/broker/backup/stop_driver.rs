@@ -24,7 +24,7 @@ use crate::{
     base::{NodeId, Uuid},
     metadata::BrokerRegistration,
     pb::backup::request::Step,
-    tier::owner_driver::WAITING,
+    tier::owner_driver::{NotOwner, WAITING},
 };
 
 const POINT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -112,8 +112,8 @@ impl Service {
         let mut is_logged = false;
         loop {
             let image = self.host.image();
-            let owned = timeout(PEER_TIMEOUT, self.tier.check_owner(image.tiers())).await;
-            if !matches!(owned, Ok(Err(why)) if why == WAITING) {
+            let owned = timeout(PEER_TIMEOUT, self.tier.verify_owner(image.tiers())).await;
+            if !matches!(owned, Ok(Err(NotOwner::Waiting))) {
                 return;
             }
             // The keeper needs the controller for a new token.

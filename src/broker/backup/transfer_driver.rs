@@ -34,7 +34,7 @@ use crate::{
         Edit, Tier,
         build::{Builder, CHUNK_BYTES, Facts},
         names::{Folder, INDEXES, LOG, MANIFEST},
-        owner_driver::WAITING,
+        owner_driver::NotOwner,
         ownership::{Standing, Token},
     },
 };
@@ -241,10 +241,11 @@ impl Service {
     /// `false` if the bucket is another cluster's, and an error if only this attempt has failed.
     async fn may_upload(&self) -> Result<bool, String> {
         let image = self.host.image();
-        let Err(why) = self.tier.check_owner(image.tiers()).await else { return Ok(true) };
-        if why == WAITING {
-            return Err(why);
-        }
+        let why = match self.tier.verify_owner(image.tiers()).await {
+            Ok(()) => return Ok(true),
+            Err(NotOwner::Denied(why)) => why,
+            Err(waiting @ NotOwner::Waiting) => return Err(waiting.to_string()),
+        };
 
         let token = Token::parse(image.tiers().owner().map_or("", |token| token));
         let standing = self.tier.standing_of(token).await.map_err(text)?;

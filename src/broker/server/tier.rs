@@ -299,13 +299,13 @@ async fn status(broker: &Broker, caller: &Caller, request: &TierRequest) -> Tier
         response.backup_age_ms = tier.backup_age_ms.load(Ordering::Relaxed);
         response.backup = backup::status_for(broker, caller, request).await;
     }
-    let read = move || (table.tier_status(&image), table.restore_defects(&image));
+    let read = move || (table.tier_status_with_defects(&image), table.restore_defects(&image));
     let (topics, mut defects) = spawn_blocking(read).await.unwrap_or_default();
     let signed = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
     let seen = topics
         .into_iter()
         .filter(|(name, _)| caller.may(Operation::Describe, ResourceKind::Topic, name));
-    response.topics.extend(seen.map(|(name, t)| TieredTopic {
+    response.topics.extend(seen.map(|(name, (t, bad_objects))| TieredTopic {
         name: name.to_string(),
         local_bytes: signed(t.local_bytes),
         remote_bytes: signed(t.remote_bytes),
@@ -314,6 +314,7 @@ async fn status(broker: &Broker, caller: &Caller, request: &TierRequest) -> Tier
         lag_segments: signed(t.lag_segments),
         lag_seconds: signed(t.lag_seconds),
         problems: t.problems,
+        defects: Some(bad_objects),
         unsaved_ms: signed(t.unsaved_ms),
         unknown_objects: signed(t.unknown_objects),
         restore_defect: defects.remove(&name).unwrap_or_default(),

@@ -25,6 +25,16 @@ const PENDING_CHECK_LASTS_MS: i64 = 100;
 pub const WAITING: &str = "uploads wait until it is certain that no copy of this cluster is using \
                            the bucket, which takes about 30 s after a restart of all brokers";
 
+/// Why this broker may not write to the bucket.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotOwner {
+    /// The check will pass by itself.
+    #[error("{}", WAITING)]
+    Waiting,
+    #[error("{0}")]
+    Denied(String),
+}
+
 /// The last check.
 #[derive(Debug)]
 pub(super) struct Check {
@@ -204,9 +214,9 @@ impl Tier {
     }
 
     /// `Owner` or `Pending`, and whether that has lasted too long.
-    async fn check(&self, tiers: &Tiers) -> Result<(Standing, bool), String> {
+    async fn check(&self, tiers: &Tiers) -> Result<(Standing, bool), NotOwner> {
         if self.is_read_only() {
-            return Err(format!("this broker has {READ_ONLY}=true"));
+            return Err(NotOwner::Denied(format!("this broker has {READ_ONLY}=true")));
         }
         let (asked, token) = (self.clock.now().mono, tiers.owner().map(ToString::to_string));
         let mut last = self.ownership.lock().await;
@@ -235,11 +245,11 @@ impl Tier {
         let check = last.insert(check);
         let standing = check.result.clone().map_err(|Refused { why, succeeded_at, .. }| {
             let is_early = succeeded_at.is_some_and(|at| asked < at.after_ms(APPLY_MS_MAX));
-            if is_early { WAITING.to_owned() } else { why }
+            if is_early { NotOwner::Waiting } else { NotOwner::Denied(why) }
         })?;
         let covers = tiers.owner().map_or(i64::MAX, |token| Token::parse(token).covers);
         if self.broker_epoch.get().is_some_and(|epoch| !(0..=covers).contains(&*epoch.borrow())) {
-            return Err(WAITING.to_owned());
+            return Err(NotOwner::Waiting);
         }
         Ok((standing, check.first.after_ms(PENDING_MS_MAX) < asked))
     }
@@ -250,17 +260,22 @@ impl Tier {
     /// # Errors
     /// Why not.
     pub async fn check_owner(&self, tiers: &Tiers) -> Result<(), String> {
+        self.verify_owner(tiers).await.map_err(|e| e.to_string())
+    }
+
+    /// As [`Self::check_owner`], whose released signature has only text.
+    pub(crate) async fn verify_owner(&self, tiers: &Tiers) -> Result<(), NotOwner> {
         match self.check(tiers).await? {
             (Standing::Owner, _) => Ok(()),
-            (_, false) => Err(WAITING.to_owned()),
-            (_, true) => Err(self.refusal(Token::parse(""), None).await),
+            (_, false) => Err(NotOwner::Waiting),
+            (_, true) => Err(NotOwner::Denied(self.refusal(Token::parse(""), None).await)),
         }
     }
 
     /// Whether it may delete. A full store rejects the object of a new token too, and only
     /// deletions end that.
     pub(crate) async fn check_deleter(&self, tiers: &Tiers) -> Result<(), String> {
-        match self.check(tiers).await? {
+        match self.check(tiers).await.map_err(|e| e.to_string())? {
             (Standing::Owner, _) | (_, true) => Ok(()),
             (_, false) => Err(WAITING.to_owned()),
         }

@@ -44,9 +44,11 @@ pub async fn checked_status(
     let began = Instant::now();
     let mut status = Status::read(&probed.backup);
     let why = loop {
-        if !status.notes.iter().any(|note| note == CHECK_UNFINISHED) {
-            return Partial::new(status, None);
-        } else if status.pending_check == 0 {
+        if status.pending_check == 0 {
+            // Version 0.5.0 sends only the note.
+            if !status.notes.iter().any(|note| note == CHECK_UNFINISHED) {
+                return Partial::new(status, None);
+            }
             break "the broker's version gives up after 4 s: run `vltava restore plan`".to_owned();
         } else if !probed.problem.is_empty() {
             break "the broker cannot use the bucket".to_owned();

@@ -155,11 +155,11 @@ fn results(reply: &pb::SubmitReply) -> impl Iterator<Item = &pb::PartitionResult
 }
 
 pub(super) fn waits(result: &pb::PartitionResult) -> bool {
-    result.error == i32::from(AWAITS_HANDOVER.code())
+    result.error == i32::from(AWAITS_HANDOVER.code()) || awaits_read_back(result)
 }
 
 fn awaits_read_back(result: &pb::PartitionResult) -> bool {
-    result.error_message.as_deref() == Some(AWAITS_READ_BACK)
+    result.error == i32::from(AWAITS_READ_BACK.code())
 }
 
 /// Reports success for the cancellations in `reply` that only wait for a read-back, which can take

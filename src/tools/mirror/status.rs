@@ -14,7 +14,7 @@ use tokio::{
 use vltava_mirror::{
     copier::{copies, partitions, topic_values},
     freshness::{STALE_NOTICE, is_marked_stale},
-    promotion::{DIFFERS, QUIET_SO_FAR, WAITING},
+    promotion::{DIFFERS, Wait},
     state::{NOT_COPIED, STOPPED, UNSEEN, answered, change, settings},
 };
 
@@ -340,22 +340,22 @@ pub(super) async fn await_end(
         has_seen |= mirror.stage == Stage::Promoting;
         let differs = report.is_some_and(|report| report.starts_with(DIFFERS));
         let stopped = stopped(&set).filter(|_| timeout.is_some());
-        let why = match mirror.stage {
-            Stage::Ending => "finishing open transactions".to_owned(),
+        let Wait { why, needs_only_time } = match mirror.stage {
+            Stage::Ending => Wait::new("finishing open transactions"),
             Stage::Copying if has_seen && timeout.is_some() => {
                 return Err(AdminError::usage(
                     "not promoted: the promotion timed out or was cancelled by another command",
                 ));
             }
-            _ if let Some(why) = &stopped => why.clone(),
-            _ if differs => {
-                "the clusters differ: resolve each difference, or add --accept-differences"
-                    .to_owned()
-            }
-            _ => timely_reason(&mut inspector, &mut ends).await?.unwrap_or_else(|| {
-                let waiting = report.and_then(|report| report.strip_prefix(WAITING));
-                waiting.unwrap_or("waiting for the mirror to catch up").to_owned()
-            }),
+            _ if let Some(why) = &stopped => Wait::new(why.as_str()),
+            _ if differs => Wait::new(
+                "the clusters differ: resolve each difference, or add --accept-differences",
+            ),
+            _ => timely_reason(&mut inspector, &mut ends)
+                .await?
+                .map(Wait::new)
+                .or_else(|| Wait::parse(report?))
+                .unwrap_or_else(|| Wait::new("waiting for the mirror to catch up")),
         };
         let is_final = differs || stopped.is_some();
         let is_late =
@@ -368,7 +368,8 @@ pub(super) async fn await_end(
                     done?;
                     print(&lines(report.filter(|_| differs)));
                     let state = if stopped.is_some() { "" } else { ", mirroring continues" };
-                    let advice = timeout_advice(&why);
+                    // Only now: until the timeout, a quiet source is no fault.
+                    let advice = if needs_only_time { ", so use a longer --timeout" } else { "" };
                     return Err(AdminError::Usage(format!("not promoted{state}: {why}{advice}")));
                 }
             }
@@ -379,11 +380,6 @@ pub(super) async fn await_end(
         }
         tokio::time::sleep(PAUSE).await;
     }
-}
-
-/// What to add to the reason for a wait that has timed out. Until then, a quiet source is no fault.
-fn timeout_advice(why: &str) -> &'static str {
-    if why.ends_with(QUIET_SO_FAR) { ", so use a longer --timeout" } else { "" }
 }
 
 /// As [`reason`], which asks every broker: a frozen one must not hold up the timeout.
@@ -436,13 +432,6 @@ async fn reason(here: &mut Admin, ends: &mut Offsets) -> Result<Option<String>, 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_quiet_source_needs_a_longer_timeout() {
-        let quiet = format!("the source must receive no records for 10 s: {QUIET_SO_FAR}");
-        assert!(!quiet.contains("--timeout") && timeout_advice(&quiet).contains("--timeout"));
-        assert_eq!(timeout_advice("a transaction is open in t-0"), "");
-    }
 
     #[test]
     fn a_lag_with_unknown_parts_is_never_zero() {

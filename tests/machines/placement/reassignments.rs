@@ -196,7 +196,7 @@ fn reverting() -> World {
     w.isr("t", 0, &[1, 2, 4]);
 
     for _ in 0..2 {
-        assert_eq!(w.reassign("t", 0, None).0, ErrorCode::RequestTimedOut);
+        assert_eq!(w.reassign("t", 0, None).0, ErrorCode::ReassignmentInProgress);
         assert_eq!(lies(&w), (vec![1, 4, 5, 2, 3], vec![4, 5], vec![4, 5]));
     }
     w
@@ -240,11 +240,11 @@ fn no_replica_stays_eligible_while_a_cancellation_lets_the_leader_commit_without
     let mut w = moving_below_its_minimum();
     w.isr("t", 0, &[1, 3]);
     assert_eq!(numbers(w.partition("t", 0).elr()), [2]);
-    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::RequestTimedOut);
+    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::ReassignmentInProgress);
     assert!(w.partition("t", 0).elr().is_empty());
 
     let mut w = moving_below_its_minimum();
-    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::RequestTimedOut);
+    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::ReassignmentInProgress);
     assert_eq!(w.isr("t", 0, &[1, 3]), ErrorCode::None);
     assert!(w.partition("t", 0).elr().is_empty());
 }

@@ -205,7 +205,17 @@ impl ReplicaTable {
 
     /// By topic. Takes the lock of each tiered partition in turn.
     pub fn tier_status(&self, image: &Image) -> BTreeMap<Arc<str>, TopicStatus> {
-        let (mut all, now) = (BTreeMap::<_, TopicStatus>::new(), self.clock.now().mono);
+        let all = self.tier_status_with_defects(image).into_iter();
+        all.map(|(topic, (status, _))| (topic, status)).collect()
+    }
+
+    /// As [`Self::tier_status`], each with the problems that are missing or corrupt objects.
+    pub(crate) fn tier_status_with_defects(
+        &self,
+        image: &Image,
+    ) -> BTreeMap<Arc<str>, (TopicStatus, Vec<String>)> {
+        let mut all = BTreeMap::<_, (TopicStatus, Vec<String>)>::new();
+        let now = self.clock.now().mono;
         for slot in self.tiered_slots(image) {
             let Ok(partition) = slot.try_lock() else { continue };
             let is_in_points = partition.is_in_points() && self.brokers.has_points();
@@ -215,16 +225,20 @@ impl ReplicaTable {
             let tiered = partition.tiered.as_deref();
             let steps = tiered.into_iter().flat_map(|tiered| tiered.problems.iter().flatten());
             let mut problems: Vec<_> = steps.map(|why| format!("{}: {why}", slot.id())).collect();
+            let mut defects = Vec::new();
             if let Some((tier, head)) = self.tiered.tier.get().zip(partition.head()) {
-                problems.extend(tier.bad_objects((slot.topic_id, slot.partition), head));
+                defects.extend(tier.bad_objects((slot.topic_id, slot.partition), head));
             }
-            let defect = tiered.and_then(|t| t.defect.as_ref()).filter(|_| problems.is_empty());
+            let is_well = problems.is_empty() && defects.is_empty();
+            let defect = tiered.and_then(|t| t.defect.as_ref()).filter(|_| is_well);
             let defect = partition.bad_segment().map(|bad| &bad.why).or(defect);
-            problems.extend(defect.map(|e| format!("{}: {e}: run `{REPAIR_COMMAND}`", slot.id())));
+            defects.extend(defect.map(|e| format!("{}: {e}: run `{REPAIR_COMMAND}`", slot.id())));
+            problems.extend_from_slice(&defects);
             if !partition.leads() && problems.is_empty() {
                 continue;
             }
-            let status = all.entry(Arc::clone(&slot.topic)).or_default();
+            let (status, listed) = all.entry(Arc::clone(&slot.topic)).or_default();
+            listed.extend(defects.into_iter().take(PROBLEMS_MAX - listed.len()));
             status.problems.extend(problems.into_iter().take(PROBLEMS_MAX - status.problems.len()));
             if partition.leads() {
                 status.unsaved_ms = status.unsaved_ms.max(match is_in_points {

@@ -38,9 +38,9 @@ const RESEND_MS: i64 = 1000;
 const EXPIRY_MS: i64 = 30_000;
 /// The result for a partition whose request must be repeated once its leader has handed over.
 pub(in crate::controller) const AWAITS_HANDOVER: ErrorCode = ErrorCode::RequestTimedOut;
-/// The message of such a result for a cancellation that is committed, and ends by itself.
-pub(in crate::controller) const AWAITS_READ_BACK: &str =
-    "The reassignment is cancelled. Its new replicas stay until an original one is read back.";
+/// The result for a cancellation that is committed, and ends by itself after a read-back. It is
+/// repeated likewise, and never reaches a client (`retries::accept_reverting`).
+pub(in crate::controller) const AWAITS_READ_BACK: ErrorCode = ErrorCode::ReassignmentInProgress;
 
 /// The replicas that must be in sync, and safe copies, before a reassignment completes. A smaller
 /// replication factor waits for every target, lest the ISR shrink needlessly.

@@ -107,7 +107,11 @@ impl Turn<'_> {
 
         let after = self.image().topics().partition(key.0, key.1);
         match after.is_some_and(|p| is_reverting(p)) {
-            true => Err(Refusal::new(handover::AWAITS_HANDOVER, handover::AWAITS_READ_BACK)),
+            true => Err(Refusal::new(
+                handover::AWAITS_READ_BACK,
+                "The reassignment is cancelled. Its new replicas stay until an original one is \
+                 read back.",
+            )),
             false => Ok(()),
         }
     }

@@ -72,7 +72,7 @@ impl Progress {
                             from: hole.offsets.start,
                             to: hole.offsets.end,
                             file: home.path(segment.base, names::LOG),
-                            cause: hole.cause,
+                            cause: hole.cause.to_string(),
                         })));
                     }
                 }

@@ -10,7 +10,7 @@ use crate::{
         log::{Home, Log},
         names,
         segment::{
-            holes::{Hole, Taint, WRONG_EPOCH},
+            holes::{Cause, Hole, Taint},
             summary::EpochRun,
             walk::{Item, Layout, SUSPECT_GAP, Walk},
             window::Access,
@@ -115,7 +115,7 @@ impl Log {
 
                     written_as =
                         Some(EpochRun { epoch, first: h.base_offset, last: h.last_offset() });
-                    let cause = format!("{WRONG_EPOCH} at position {pos}");
+                    let cause = Cause::WrongEpoch { position: pos };
                     Hole::new(from..h.next_offset(), pos..pos + h.size as u64, cause)
                 }
                 Item::Corrupt(hole) => hole,

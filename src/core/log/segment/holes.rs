@@ -1,7 +1,11 @@
 //! The corrupt ranges of one segment, and the `.corrupt` file that keeps them across restarts. The
 //! next read or scrub would find the ranges again, but not what was derived while they were unreadable.
 
-use std::{fmt::Write as _, ops::Range, sync::Arc};
+use std::{
+    fmt::{self, Write as _},
+    ops::Range,
+    sync::Arc,
+};
 
 use super::Segment;
 use crate::{
@@ -15,8 +19,40 @@ use crate::{
     },
 };
 
-/// How the cause begins if the batches are valid by themselves. It is stored in the `.corrupt` file.
-pub(in crate::log) const WRONG_EPOCH: &str = "wrong leader epoch";
+/// The `.corrupt` file has a cause only as text, so these words are part of its format.
+const WRONG_EPOCH: &str = "wrong leader epoch at position ";
+
+/// Why a hole cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::log) enum Cause {
+    /// The batches from `position` on are valid by themselves.
+    WrongEpoch { position: u64 },
+    /// Only for the operator.
+    Other(String),
+}
+
+impl Cause {
+    fn parse(text: &str) -> Self {
+        let position = text.strip_prefix(WRONG_EPOCH).and_then(|rest| rest.parse().ok());
+        position
+            .map_or_else(|| Self::Other(text.to_owned()), |position| Self::WrongEpoch { position })
+    }
+}
+
+impl From<String> for Cause {
+    fn from(text: String) -> Self {
+        Self::Other(text)
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::WrongEpoch { position } => write!(f, "{WRONG_EPOCH}{position}"),
+            Self::Other(text) => f.write_str(text),
+        }
+    }
+}
 
 /// What was derived from a log while a hole was in it, and must be rebuilt after the repair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +70,7 @@ pub(in crate::log) struct Hole {
     pub(in crate::log) offsets: Range<Offset>,
     /// The corrupt bytes; empty if they are missing.
     pub(in crate::log) bytes: Range<u64>,
-    pub(in crate::log) cause: String,
+    pub(in crate::log) cause: Cause,
     pub(in crate::log) taint: Taint,
     /// The first offset of a transaction whose marker may be in the hole and in no index. Until the
     /// repair, `read_committed` cannot be served from there up to the hole.
@@ -42,7 +78,12 @@ pub(in crate::log) struct Hole {
 }
 
 impl Hole {
-    pub(in crate::log) fn new(offsets: Range<Offset>, bytes: Range<u64>, cause: String) -> Self {
+    pub(in crate::log) fn new(
+        offsets: Range<Offset>,
+        bytes: Range<u64>,
+        cause: impl Into<Cause>,
+    ) -> Self {
+        let cause = cause.into();
         Self { undecided_from: offsets.start, offsets, bytes, cause, taint: Taint::None }
     }
 
@@ -56,8 +97,8 @@ impl Hole {
     }
 
     /// Whether its batches are valid by themselves, but of another leader epoch than the log's.
-    pub(in crate::log) fn has_wrong_epoch(&self) -> bool {
-        self.cause.starts_with(WRONG_EPOCH)
+    pub(in crate::log) const fn has_wrong_epoch(&self) -> bool {
+        matches!(self.cause, Cause::WrongEpoch { .. })
     }
 
     pub(in crate::log) fn overlaps(&self, other: &Range<Offset>) -> bool {
@@ -66,7 +107,7 @@ impl Hole {
 
     pub(in crate::log) fn range(&self, home: Home<'_>, base: Offset) -> CorruptRange {
         let Range { start: from, end: to } = self.offsets;
-        CorruptRange { from, to, file: home.path(base, names::LOG), cause: self.cause.clone() }
+        CorruptRange { from, to, file: home.path(base, names::LOG), cause: self.cause.to_string() }
     }
 
     pub(in crate::log) fn error(&self, home: Home<'_>, base: Offset) -> LogError {
@@ -95,7 +136,7 @@ pub(in crate::log) fn parse(text: &str) -> Option<Vec<Hole>> {
             bytes: field(w)?..field(w)?,
             taint: *[Taint::None, Taint::TxnIndex, Taint::Producers].get(field::<usize>(w)?)?,
             undecided_from: field(w)?,
-            cause: field(w)?,
+            cause: Cause::parse(w.next()?),
         })
     };
     verified(text)?.lines().map(hole).collect()
@@ -231,5 +272,23 @@ impl Segment {
             Err(LogError::Full(_)) => Ok(()),
             done => done,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_epoch_is_stored_as_version_0_5_0_did() {
+        let stored = checksummed(
+            "3 5 70 90 0 3 wrong leader epoch at position 70\n\
+             8 9 120 140 0 8 CRC mismatch at position 120\n",
+        );
+        let holes = parse(&stored).unwrap();
+
+        assert_eq!(holes[0].cause, Cause::WrongEpoch { position: 70 });
+        assert!(!holes[1].has_wrong_epoch());
+        assert_eq!(text(&holes), stored);
     }
 }

@@ -4,7 +4,7 @@
 use std::{io, sync::Arc};
 
 use super::{
-    holes::{Hole, WRONG_EPOCH},
+    holes::{Cause, Hole},
     summary::Contents,
     window::{Access, CHUNK_BYTES, Window},
 };
@@ -46,6 +46,13 @@ pub(in crate::log) enum Item {
     /// A valid batch and its position.
     Batch(u64, BatchHeader),
     Corrupt(Hole),
+}
+
+/// Why a batch is corrupt.
+#[derive(Debug, Clone, Copy)]
+enum Flaw {
+    WrongEpoch,
+    Invalid(&'static str),
 }
 
 #[derive(Debug)]
@@ -131,12 +138,12 @@ impl Walk {
             self.expected = next.unwrap_or(end).max(end);
             return Ok(Some(Item::Corrupt(Hole::missing(from..self.expected, size))));
         }
-        let cause = match self.check()? {
+        let flaw = match self.check()? {
             Ok(h) => {
                 self.advance(&h);
                 return Ok(Some(Item::Batch(pos, h)));
             }
-            Err(cause) => cause,
+            Err(flaw) => flaw,
         };
         let mut resumed = self.find_next_batch(pos)?;
         if let Some((following, _)) = resumed
@@ -155,9 +162,12 @@ impl Walk {
             (None, Some(to)) => (size, to),
             (None, None) => (size, from.saturating_add(self.offsets_claimed(pos)? + skipped)),
         };
-        let cause = match self.window.eof < self.pos {
-            true => format!("the file was deleted or truncated: it should have {size} bytes"),
-            false => format!("{cause} at position {pos}"),
+        let cause = match flaw {
+            _ if self.window.eof < self.pos => Cause::Other(format!(
+                "the file was deleted or truncated: it should have {size} bytes"
+            )),
+            Flaw::WrongEpoch => Cause::WrongEpoch { position: pos },
+            Flaw::Invalid(what) => Cause::Other(format!("{what} at position {pos}")),
         };
         Ok(Some(Item::Corrupt(Hole::new(from..self.expected, pos..self.pos, cause))))
     }
@@ -274,30 +284,32 @@ impl Walk {
     }
 
     /// The batch at the current position, or why it is corrupt.
-    fn check(&mut self) -> io::Result<Result<BatchHeader, &'static str>> {
+    fn check(&mut self) -> io::Result<Result<BatchHeader, Flaw>> {
         let pos = self.pos;
-        let Ok(h) = self.header_at(pos)? else { return Ok(Err("invalid batch header")) };
+        let Ok(h) = self.header_at(pos)? else {
+            return Ok(Err(Flaw::Invalid("invalid batch header")));
+        };
         let end = pos + h.size as u64;
         if end > self.layout.size {
-            return Ok(Err("batch length beyond the end of the file"));
+            return Ok(Err(Flaw::Invalid("batch length beyond the end of the file")));
         }
         if !self.has_valid_offsets(&h) {
-            return Ok(Err("batch offsets out of order"));
+            return Ok(Err(Flaw::Invalid("batch offsets out of order")));
         }
         let wanted = h.last_offset() >= self.crc_from || h.is_control();
         if wanted && !self.has_valid_crc(pos, &h)? {
-            return Ok(Err("CRC mismatch"));
+            return Ok(Err(Flaw::Invalid("CRC mismatch")));
         }
         let following = if end < self.layout.size { self.header_at(end)?.ok() } else { None };
         let adjacent = following.filter(|f| f.base_offset == h.next_offset());
         if !wanted && adjacent.is_none() && !self.has_valid_crc(pos, &h)? {
-            return Ok(Err("CRC mismatch"));
+            return Ok(Err(Flaw::Invalid("CRC mismatch")));
         }
         if self.is_displaced(&h, following.as_ref()) {
-            return Ok(Err("batch offsets out of order"));
+            return Ok(Err(Flaw::Invalid("batch offsets out of order")));
         }
         if self.has_wrong_epoch(&h, adjacent.map(|f| f.partition_leader_epoch)) {
-            return Ok(Err(WRONG_EPOCH));
+            return Ok(Err(Flaw::WrongEpoch));
         }
         Ok(Ok(h))
     }
