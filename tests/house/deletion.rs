@@ -7,7 +7,7 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use super::tidy::{files, is_test_attribute};
 
 /// Names that destroy data, or that are ways around stating a reason.
-const DESTRUCTIVE: [&str; 12] = [
+const DESTRUCTIVE: [&str; 14] = [
     "remove_file",
     "remove_dir_all",
     "set_len",
@@ -20,6 +20,8 @@ const DESTRUCTIVE: [&str; 12] = [
     "purge_shelved",
     "Removal",
     "drop_future",
+    "confirm_remote",
+    "delete_expired",
 ];
 
 /// Where those may appear, as the start of `FILE:FUNCTION`, and why no records are lost there without
@@ -34,6 +36,9 @@ const ALLOWED: &[(&str, &str)] = &[
     ("src/core/log/dir/stall/fs.rs:", "forwards the port"),
     ("src/broker/tier/objects_driver.rs:delete_objects", "the gate for the bucket"),
     ("src/broker/tier/objects_driver.rs:delete", "deprecated; passes the gate without a reason"),
+    ("src/broker/replica/tiered/trim_driver.rs:read_back", "has just read them from the bucket"),
+    ("src/broker/replica/partition/tiered.rs:delete_expired", "stops at the total retention"),
+    ("src/broker/replica/upkeep_driver.rs:retention_of", "calls the one above"),
     ("src/transport/net/bucket/directory.rs:delete", "implements the bucket"),
     ("src/transport/net/bucket/staged.rs:drop", "an unfinished upload"),
     ("src/core/log/recovery/leftovers.rs:remove", "takes a permit for files of records"),

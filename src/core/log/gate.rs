@@ -18,6 +18,8 @@
 //! - Within a broker, the reason carries a [`ReadBack`], which only `integrity/read_back` can make.
 //!   The future replica of a cancelled move goes after a scrub of the current one
 //!   (`replica/dirs/cancelled_driver`). One that a start cannot resume becomes a stray.
+//! - Local retention carries a [`RemoteReadBack`] from `replica/tiered/trim_driver`, and deletes no
+//!   further than that reaches. Total retention is a committed decision.
 //! - Between brokers, the controller commits a removal once the leader has confirmed the read-back
 //!   (`replica/handover`), whether the move completes or is cancelled (`metadata/reverts`).
 //! - A descriptor can be a copy too: the scrub saves a deleted file if it fits.
@@ -37,7 +39,7 @@
 
 use std::{fmt, io, path::Path};
 
-use super::integrity::read_back::ReadBack;
+use super::integrity::read_back::{ReadBack, RemoteReadBack};
 use crate::base::{
     LeaderEpoch, Offset,
     ports::{File, Fs},
@@ -52,8 +54,10 @@ pub enum Reason {
     RetentionMs(i64),
     #[error("retention.bytes={0}")]
     RetentionBytes(i64),
-    #[error("local retention; tiered storage has the records below offset {uploaded}")]
-    LocalRetention { uploaded: Offset },
+    #[error("local retention; tiered storage has the records below offset {}", .read_back.end)]
+    LocalRetention { read_back: RemoteReadBack },
+    #[error("the records below offset {0} are past the total retention of the tiered topic")]
+    TotalRetention(Offset),
     #[error("the log start offset is {0}")]
     LogStart(Offset),
     #[error("a DeleteRecords request")]

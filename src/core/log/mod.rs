@@ -89,7 +89,7 @@ pub use log::{
     detach::detach,
     flush::{FlushMark, FlushTicket},
     read::{FoundBatch, Limits as ReadLimits, ReadSlices},
-    retention::{DeletionReason, Expired},
+    retention::{DeletionReason, Expired, delete_read_back},
     tiered::{AbortEntry, Span, read_retained},
     verified::Cursor,
 };

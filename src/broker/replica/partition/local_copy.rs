@@ -15,7 +15,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use super::{Partition, follower::FetchedPartition};
 use crate::{
     base::{Mono, NodeId, Now, Offset},
-    log::{LogConfig, LogError},
+    log::{LogConfig, LogError, delete_read_back, integrity::read_back::RemoteReadBack},
     metadata::tiers::Head,
     pb::tier::Segment,
     tier::{list::Summarized as _, names},
@@ -214,17 +214,18 @@ impl Partition {
         Ok(Some(ReadBackWork { head, config: Arc::clone(self.log.config()), expired, for_move }))
     }
 
-    /// Deletes the segment whose `offsets` were just read back, if it is still due.
+    /// Deletes the segment that was just read back from offset `from` on, if it is still due.
     pub(in crate::replica) fn delete_read_back(
         &mut self,
-        offsets: &Range<Offset>,
+        from: Offset,
+        read_back: RemoteReadBack,
         now: Now,
     ) -> Result<bool, LogError> {
         if self.waits_for_follower(now.mono) {
             return Ok(false);
         }
-        let is_covered = self.first_expired(now)?.is_some_and(|due| due.start >= offsets.start);
-        let is_deleted = is_covered && self.log.delete_expired(offsets.end, now)?.is_some();
+        let is_covered = self.first_expired(now)?.is_some_and(|due| due.start >= from);
+        let is_deleted = is_covered && delete_read_back(&mut self.log, read_back, now)?.is_some();
         self.local_copy().is_due = is_deleted;
         if is_deleted {
             self.log_start_moved();

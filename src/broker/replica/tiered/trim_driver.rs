@@ -6,6 +6,7 @@ use std::ops::Range;
 use super::worker_driver::{Worker, text};
 use crate::{
     base::Offset,
+    log::integrity::read_back::{self, RemoteReadBack},
     metadata::tiers::Head,
     net::bucket::StoreError,
     pb::tier::Segment,
@@ -108,38 +109,44 @@ impl Worker<'_> {
         Ok(Trimmed::Nothing)
     }
 
-    /// `Advanced` if the `listed` segments, of which the first reaches `offsets`, have them all.
+    /// The proof that the `listed` segments, of which the first reaches `offsets`, have them all.
+    /// Otherwise, how the step ends.
     async fn read_back(
         &self,
         head: &Head,
         listed: &[Segment],
         mut offsets: Range<Offset>,
-    ) -> Result<Trimmed, String> {
+    ) -> Result<Result<RemoteReadBack, Trimmed>, String> {
         let needed = listed.partition_point(|segment| segment.sum().end < offsets.end) + 1;
         let listed = &listed[..needed.min(listed.len())];
         if self.bad_segment().await?.is_some_and(|bad| listed.iter().any(|s| s.id == bad.id)) {
-            return Ok(Trimmed::Nothing);
+            return Ok(Err(Trimmed::Nothing));
         }
 
         for segment in listed {
             let end = segment.sum().end.min(offsets.end);
             if !self.verify(head, segment, offsets.start..end).await? {
-                return Ok(Trimmed::FoundBad);
+                return Ok(Err(Trimmed::FoundBad));
             }
             offsets.start = end;
         }
-        Ok(if offsets.is_empty() { Trimmed::Advanced } else { Trimmed::Nothing })
+        Ok(if offsets.is_empty() {
+            Ok(read_back::confirm_remote(offsets.end))
+        } else {
+            Err(Trimmed::Nothing)
+        })
     }
 
     async fn delete_local(&self, head: &Head, offsets: Range<Offset>) -> Result<Trimmed, String> {
         let listed = self.listed(head, offsets.start).await?;
-        let done =
-            self.read_back(head, &listed, offsets.start.max(head.start)..offsets.end).await?;
-        if done != Trimmed::Advanced {
-            return Ok(done);
-        }
+        let from = offsets.start;
+        let read_back =
+            match self.read_back(head, &listed, from.max(head.start)..offsets.end).await? {
+                Ok(read_back) => read_back,
+                Err(done) => return Ok(done),
+            };
 
-        let deleted = self.with(move |p, now| p.delete_read_back(&offsets, now)).await?;
+        let deleted = self.with(move |p, now| p.delete_read_back(from, read_back, now)).await?;
         Ok(if deleted.map_err(text)? { Trimmed::Advanced } else { Trimmed::Nothing })
     }
 
@@ -152,8 +159,7 @@ impl Worker<'_> {
         let now_ms = self.tier.clock.now().wall_ms;
         if within_local_retention(&listed, &work.config, now_ms).len() < listed.len() {
             unread.end = listed[0].sum().end;
-            let done = self.read_back(&work.head, &listed, unread.clone()).await?;
-            if done != Trimmed::Advanced {
+            if let Err(done) = self.read_back(&work.head, &listed, unread.clone()).await? {
                 return Ok(done);
             }
         }

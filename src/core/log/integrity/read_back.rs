@@ -2,6 +2,7 @@
 //!
 //! This is the only source of [`ReadBack`], which the gate requires for that deletion. [`Progress`]
 //! records nothing, as a future replica is no replica yet, and it follows a growing log.
+//! [`RemoteReadBack`] is the same for a copy in tiered storage.
 
 use std::io;
 
@@ -17,6 +18,20 @@ const COMPARED_BYTES: usize = 1 << 20;
 /// Shows that the copy that stays was read to its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadBack(());
+
+/// Shows that tiered storage was just seen to have the records of the oldest local segment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RemoteReadBack {
+    /// The offset after them.
+    pub(in crate::log) end: Offset,
+}
+
+/// The result of a read-back from the bucket that has reached `end`. This crate cannot read a
+/// bucket, so `tests/house/deletion.rs` allows only the function that does to call this.
+#[must_use]
+pub const fn confirm_remote(end: Offset) -> RemoteReadBack {
+    RemoteReadBack { end }
+}
 
 /// How far one log has been read back.
 #[derive(Debug, Default)]

@@ -7,7 +7,10 @@
 use super::{Home, Log};
 use crate::{
     base::{Mutant, Now, Offset, mutant},
-    log::{error::LogError, gate::Reason, names, segment::Segment, settings::LogConfig},
+    log::{
+        error::LogError, gate::Reason, integrity::read_back::RemoteReadBack, names,
+        segment::Segment, settings::LogConfig,
+    },
     record::{Retainer, Rules},
 };
 
@@ -141,16 +144,40 @@ pub(super) fn newest_ms(
     Ok(newest)
 }
 
+/// Applies the local retention of a tiered log, as far as `read_back` reaches. Not a method, since
+/// the library exports [`Log`].
+///
+/// # Errors
+/// As [`Log::delete_expired`].
+pub fn delete_read_back(
+    log: &mut Log,
+    read_back: RemoteReadBack,
+    now: Now,
+) -> Result<Option<Expired>, LogError> {
+    log.expire(read_back.end, Some(read_back), now)
+}
+
 impl Log {
     /// Deletes the segments that settings and log start offset no longer ask for, never beyond
     /// `high_watermark`. If all go, an empty one is begun first. Their files vanish after
     /// `file.delete.delay.ms`, by [`LogDir::remove_due`](crate::log::LogDir::remove_due).
+    ///
+    /// For a tiered log, the caller lowers `high_watermark` to where the total retention ends.
     ///
     /// # Errors
     /// `Full` if the new segment cannot be made: nothing was deleted. `Io`, `Offline`.
     pub fn delete_expired(
         &mut self,
         high_watermark: Offset,
+        now: Now,
+    ) -> Result<Option<Expired>, LogError> {
+        self.expire(high_watermark, None, now)
+    }
+
+    fn expire(
+        &mut self,
+        high_watermark: Offset,
+        read_back: Option<RemoteReadBack>,
         now: Now,
     ) -> Result<Option<Expired>, LogError> {
         self.dir.check()?;
@@ -178,7 +205,8 @@ impl Log {
         let first_kept = self.segments.get(segments).map_or(self.end, |s| s.base);
         let decision = match reason {
             DeletionReason::LogStart => Reason::LogStart(self.log_start),
-            _ if self.config.tier.is_some() => Reason::LocalRetention { uploaded: high_watermark },
+            _ if let Some(read_back) = read_back => Reason::LocalRetention { read_back },
+            _ if self.config.tier.is_some() => Reason::TotalRetention(high_watermark),
             DeletionReason::Size => Reason::RetentionBytes(self.config.retention_bytes),
             DeletionReason::Time => Reason::RetentionMs(self.config.retention_ms),
         };

@@ -265,7 +265,8 @@ mod tests {
     use super::*;
     use crate::base::ports::Fs;
     use crate::log::fixture::{append, at, dir, new_log, open, read_all, remove_all, sim, small};
-    use crate::log::{DeletionReason, LogConfig, Recovery};
+    use crate::log::integrity::read_back::confirm_remote;
+    use crate::log::{DeletionReason, LogConfig, Recovery, delete_read_back};
     use crate::testing::{batches::Batch, fs::SimFs};
 
     /// Two batches of two records a segment.
@@ -378,6 +379,17 @@ mod tests {
         held.slices[0].file.read_exact_at(&mut bytes, held.slices[0].pos).unwrap();
         assert_eq!(log.epoch_at(8, at(0)).unwrap(), Some(4));
         assert_eq!(log.log_start_to_checkpoint(), None);
+    }
+
+    #[test]
+    fn local_retention_deletes_no_further_than_was_read_back() {
+        let fs = sim(1);
+        // The segments below offset 8 are due.
+        let mut log = filled(&fs, &LogConfig { retention_bytes: 3000, ..small() });
+        assert_eq!(delete_read_back(&mut log, confirm_remote(3), at(100)).unwrap(), None);
+
+        let gone = delete_read_back(&mut log, confirm_remote(7), at(100)).unwrap().unwrap();
+        assert_eq!((gone.segments, gone.log_start), (1, 4));
     }
 
     #[test]
