@@ -348,6 +348,38 @@ fn a_joined_broker_does_not_start_under_empty_controllers() {
 }
 
 #[test]
+fn a_running_joined_broker_does_not_register_with_empty_controllers() {
+    let mut cluster = Cluster::with(&[Roles::Controller, Roles::Broker], "");
+    let broker = cluster.node_mut(2);
+    broker.stop();
+    append(broker, "vltava.takeover.join=true");
+    broker.restart();
+    broker.create("t", 2);
+    send(&broker.client().create().unwrap());
+
+    // A controller compares histories only once it has one.
+    broker.freeze();
+    let controller = cluster.node_mut(1);
+    controller.kill();
+    controller.lose("data");
+    controller.format(CLUSTER_ID, &[]);
+    controller.start();
+    let history = controller.data.join("__cluster_metadata-0/history");
+    eventually("the controller has a history", || history.exists());
+
+    let broker = cluster.node_mut(2);
+    broker.thaw();
+    broker.await_log("Failed to send a heartbeat to the controller: INCONSISTENT_HISTORY");
+
+    // A registration would let the next start pass.
+    broker.kill();
+    broker.start();
+    broker.await_log("know neither broker 2");
+    assert!(!broker.ended().success());
+    assert!(broker.data.join("t-0").exists());
+}
+
+#[test]
 fn a_file_that_does_not_fit_the_quorum_is_refused() {
     let node = kafka();
     let state = r#"{"leaderEpoch":9,"currentVoters":[{"voterId":1}],"data_version":0}"#;

@@ -45,7 +45,8 @@ pub const UNRELATED: &str = "the controllers' metadata lacks topics of this brok
 /// Hands on what it is given.
 #[derive(Debug)]
 pub struct Relay {
-    caller: Caller,
+    /// That of the source that was joined last.
+    caller: watch::Sender<Caller>,
     publisher: Publisher,
     leadership: watch::Sender<Leadership>,
     voters: watch::Sender<Arc<[Voter]>>,
@@ -59,7 +60,7 @@ impl Relay {
     /// `settings` have a cluster id that cannot be sent.
     pub fn new(settings: &ObserverSettings) -> Result<Self, QuorumError> {
         Ok(Self {
-            caller: settings.caller()?,
+            caller: watch::Sender::new(settings.caller()?),
             publisher: Publisher::new(Arc::default()),
             leadership: watch::Sender::default(),
             voters: watch::Sender::new(Arc::from(settings.voters.clone())),
@@ -89,6 +90,10 @@ impl Relay {
     /// Hands on the image of `other` as soon as it is complete, and newer than the one here. Gives what
     /// comes after it, for [`Relay::follow`]; `None` if `other` ended.
     pub async fn join(&self, other: &dyn MetadataSource) -> Option<Subscription> {
+        // It names the metadata history. Without that, controllers that were formatted again would
+        // register this broker, and its next start would take them for its own.
+        self.caller.send_replace(other.caller());
+
         let mut theirs = other.subscribe();
         let here = self.publisher.image();
         let mut is_unrelated = false;
@@ -161,7 +166,7 @@ impl MetadataSource for Relay {
     }
 
     fn caller(&self) -> Caller {
-        self.caller.clone()
+        self.caller.borrow().clone()
     }
 
     fn high_watermark(&self) -> i64 {
