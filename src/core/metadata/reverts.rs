@@ -7,8 +7,8 @@
 //! Rejected: an ordinary reassignment to the original replicas. It waits for those that are down,
 //! and a repeated cancellation would undo it.
 //!
-//! A cancellation is rejected while the partition needs a new replica for `min.insync.replicas`,
-//! unless the topic allows unclean elections.
+//! A cancellation is rejected while the partition needs a new replica for `min.insync.replicas`.
+//! If the topic allows unclean elections, it is accepted, and ends once that need has passed.
 
 use super::PartitionRegistration;
 use crate::base::NodeId;

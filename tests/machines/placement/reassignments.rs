@@ -224,6 +224,51 @@ fn a_new_replica_that_is_needed_after_the_cancellation_goes_only_by_an_override(
     assert_eq!(lies(&w), (vec![1, 2, 3], vec![], vec![]));
 }
 
+/// A topic on brokers 1 and 2 allows unclean elections, and moves to `[3, 4]`. Its ISR is `[1, 3]`.
+fn moving_with_unclean_elections(min_isr: &str) -> World {
+    let mut w = World::with(true, &[1, 2, 3, 4]);
+    let keys = [("unclean.leader.election.enable", "true"), ("min.insync.replicas", min_isr)];
+    w.create_keys("t", &[&[1, 2]], &keys);
+    w.confirms_reverts = true;
+    w.beat(1);
+    w.beat(3);
+    assert_eq!(w.reassign("t", 0, Some(&[3, 4])), NONE);
+    assert_eq!(w.isr("t", 0, &[1, 3]), ErrorCode::None);
+    w
+}
+
+#[test]
+fn a_cancellation_keeps_the_only_in_sync_replica_although_unclean_elections_are_allowed() {
+    let mut w = moving_with_unclean_elections("1");
+    w.kill(1);
+    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::RequestTimedOut);
+    assert_eq!(lies(&w), (vec![3, 4, 1, 2], vec![3, 4], vec![3, 4]));
+    assert_eq!(w.led("t", 0), (3, vec![3], vec![]));
+
+    assert_eq!(w.isr("t", 0, &[3, 2]), ErrorCode::None);
+    assert_eq!(w.hand_over(w.proposal("t", 0, &[2], Some(2))), ErrorCode::None);
+    assert_eq!(lies(&w), (vec![1, 2], vec![], vec![]));
+    assert_eq!((w.led("t", 0).0, w.partition("t", 0).unclean_epoch()), (2, None));
+}
+
+#[test]
+fn a_needed_replica_stays_eligible_after_a_cancellation() {
+    let mut w = moving_with_unclean_elections("2");
+    assert_eq!(w.isr("t", 0, &[1]), ErrorCode::None);
+    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::RequestTimedOut);
+    assert_eq!(w.led("t", 0), (1, vec![1], vec![3]));
+    assert_eq!(w.confirm("t", 0), ErrorCode::IneligibleReplica);
+}
+
+#[test]
+fn an_unclean_election_prefers_an_original_replica_to_a_cancelled_one() {
+    let mut w = moving_with_unclean_elections("1");
+    w.kill(1);
+    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::RequestTimedOut);
+    w.kill(3);
+    assert_eq!(w.led("t", 0).0, 2);
+}
+
 /// A topic on brokers 1 and 2 with a minimum of 3 moves to `[1, 3]`, and all three are in sync.
 fn moving_below_its_minimum() -> World {
     let mut w = World::with(true, &[1, 2, 3]);

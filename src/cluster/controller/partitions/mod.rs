@@ -324,7 +324,9 @@ impl<'a> ChangeBuilder<'a> {
         }
         if self.rules.election == Election::Unclean {
             let alive = self.replicas.iter().copied().filter(|n| (self.may_lead)(*n));
-            let alive = alive.min_by_key(|n| self.fitness(*n));
+            // The replica of a cancelled move may have stopped early in its copy.
+            let is_abandoned = |n| reverts::is_abandoned(self.partition, n);
+            let alive = alive.min_by_key(|n| (self.fitness(*n), is_abandoned(*n)));
             return (alive, alive.is_some());
         }
         (None, false)

@@ -160,16 +160,18 @@ impl Turn<'_> {
             && !mutant(Mutant::RevertWithoutReadBack)
     }
 
-    /// The change that cancels the reassignment of `p`, but keeps its new replicas for now.
+    /// The change that cancels the reassignment of `p`, but keeps its new replicas for now. Of
+    /// those, only the `needed` ones stay eligible to lead.
     fn begin_revert(
         &self,
         topic: &Topic,
         number: PartitionId,
         p: &PartitionRegistration,
+        needed: &[NodeId],
     ) -> PartitionChange {
         // The minimum may fall, and the leader then commits without the eligible leader replicas.
         let is_below_min = p.isr.len() < self.min_isr(&topic.name, original(p).count());
-        let stays = |n: &NodeId| is_below_min && !p.adding().contains(n);
+        let stays = |n: &NodeId| is_below_min && (!p.adding().contains(n) || needed.contains(n));
         let elr: Vec<NodeId> = p.elr().iter().copied().filter(stays).collect();
         PartitionChange {
             removing: Some(p.adding().to_vec()),
@@ -262,7 +264,8 @@ impl Turn<'_> {
         change.map(Record::PartitionChange)
     }
 
-    /// An operator's cancellation. A topic that allows unclean elections accepts the risk.
+    /// An operator's cancellation. As in Kafka, it always succeeds on a topic that allows unclean
+    /// elections. The new replicas then keep serving until the original ones can replace them.
     fn cancel(
         &self,
         topic: &Topic,
@@ -275,12 +278,11 @@ impl Turn<'_> {
 
         let change = self.take_back(topic, number, p)?;
         let needed = self.needed_copies(topic, p);
-        let is_clean = original(p).any(|n| p.isr.contains(&n));
-        if needed.is_empty() && is_clean && self.reads_back(p) {
-            return Ok(Some(self.begin_revert(topic, number, p)));
-        }
         if needed.is_empty() || self.unclean_election(&topic.name) {
-            return Ok(change);
+            return Ok(match self.reads_back(p) {
+                true => Some(self.begin_revert(topic, number, p, &needed)),
+                false => change,
+            });
         }
 
         let text = format!(
@@ -321,7 +323,7 @@ impl Turn<'_> {
         }
 
         let change = match self.reads_back(p) {
-            true => Some(self.begin_revert(topic, number, p)),
+            true => Some(self.begin_revert(topic, number, p, &[])),
             false => self.take_back(topic, number, p).ok().flatten(),
         };
         let change = change.filter(|change| self.defer_to_leader(change).is_none());
