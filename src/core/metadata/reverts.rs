@@ -27,6 +27,16 @@ pub fn is_abandoned(p: &PartitionRegistration, broker: NodeId) -> bool {
     is_reverting(p) && p.adding().contains(&broker) && !is_eligible
 }
 
+/// How many original replicas have all committed records, if the reassignment of `p` is cancelled,
+/// and a new replica has them while an original one does not.
+#[must_use]
+pub fn complete_originals(p: &PartitionRegistration) -> Option<usize> {
+    let complete = || p.isr.iter().chain(p.elr());
+    let originals = complete().filter(|n| !p.adding().contains(n)).count();
+    let loses_copy = originals < complete().count() && originals < replication_factor(p);
+    (is_reverting(p) && loses_copy).then_some(originals)
+}
+
 /// The replication factor that limits `min.insync.replicas`. The replicas of a cancelled
 /// reassignment are left out, as they may never join the ISR. Leader and controller must agree on
 /// it: a leader with a lower minimum would commit records that eligible leader replicas lack.

@@ -5,7 +5,10 @@ use std::{fmt, time::Duration};
 use crate::{
     base::{Mono, NodeId, Offset},
     controller::{copies_left, required_copies},
-    metadata::{PartitionRegistration, reverts::is_reverting},
+    metadata::{
+        PartitionRegistration,
+        reverts::{complete_originals, is_reverting},
+    },
     replica::partition::safe_copy::LogEnd,
 };
 
@@ -76,7 +79,7 @@ struct Reassignment {
     required: Option<Vec<NodeId>>,
     /// The target, in its order.
     staying: Vec<NodeId>,
-    /// See [`copies_left`].
+    /// See [`copies_left`], or [`complete_originals`] if it is cancelled.
     copies_left: Option<usize>,
 }
 
@@ -146,7 +149,7 @@ impl Handover {
             required: (!is_reverting(p))
                 .then(|| required_copies(&p.replicas, p.adding(), p.removing())),
             staying: p.replicas.iter().copied().filter(|n| !p.removing().contains(n)).collect(),
-            copies_left: copies_left(p),
+            copies_left: copies_left(p).or_else(|| complete_originals(p)),
         });
     }
 

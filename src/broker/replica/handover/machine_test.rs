@@ -145,3 +145,15 @@ fn a_cancelled_move_reads_back_one_original_replica() {
         assert_eq!(l.step(1, [100, 100]), proposal(&[original], successor));
     }
 }
+
+#[test]
+fn a_cancelled_move_reads_nothing_back_while_it_needs_its_new_replicas() {
+    let mut p = PartitionRegistration::new(&ids(&[1, 2, 3, 4]), &[Uuid::ONE; 4], &ids(&[1, 2, 3]));
+    let added = ids(&[2, 3]);
+    p.set_exceptional(Exceptional { adding: added.clone(), removing: added, ..Default::default() });
+
+    let mut l = Leader::new(&[1], &[], &[]);
+    l.machine.assign(&p);
+    assert_eq!(l.step(0, [100, 100]), []);
+    assert!(!l.machine.lacks_copies(1));
+}
