@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     base::{LeaderEpoch, NodeId, Now, PartitionId, TopicPartition, Uuid},
-    log::{Log, detach, gate::Reason, is_stray},
+    log::{Log, detach, gate::Reason, is_stray, set_sole_replica},
     metadata::backup::Backups,
     metadata::{Delta, Image, PartitionDiff, PartitionRegistration, reverts::is_abandoned},
 };
@@ -230,7 +230,10 @@ impl ReplicaTable {
         let (tier, has_head) =
             (head.as_ref().and_then(|_| self.tiered.tier.get()).cloned(), head.is_some());
         let load = Backups::of(&self.tiered.tiers.load()).loads().get(&key).cloned();
+        let is_copying = |n: &NodeId| new.adding().contains(n) && !new.isr.contains(n);
+        let is_sole_replica = new.replicas.iter().all(|n| *n == self.node_id || is_copying(n));
         let applied = slot.update(move |partition| {
+            set_sole_replica(&mut partition.log, is_sole_replica);
             partition.set_head(tier.as_ref(), head);
             partition.set_load(load);
             let led = partition.leads();

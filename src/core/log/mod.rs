@@ -101,5 +101,5 @@ pub use producers::{
 pub use recovery::opening::{is_postponed, open_or_defer};
 #[allow(deprecated)]
 pub use released::*;
-pub use segment::scan::Scanner;
+pub use segment::{rescue::set_sole_replica, scan::Scanner};
 pub use settings::LogConfig;

@@ -393,6 +393,25 @@ fn a_full_directory_hands_over_its_leadership_and_catches_up_later() {
 }
 
 #[test]
+fn a_scrub_on_a_full_disk_keeps_the_deleted_segment_of_a_sole_replica() {
+    let Some((cluster, disks)) = start(&[Roles::Both], "") else { return };
+    let node = cluster.node(1);
+    create(node, "t", B, &[1]);
+    eventually("it takes a write", || produce(node, &["t"]) == Some(vec![ErrorCode::None]));
+    for _ in 0..4 {
+        node.ask(&requests::produce("t", &Batch::of(900, 1000, -1), None), 9);
+    }
+    let segment = node.dir.join(B).join("t-0/00000000000000000000.log");
+    fs::remove_file(&segment).unwrap();
+
+    disks[0].fill();
+    tool(node, "scrub", 1, &["it has no other replica"]);
+    disks[0].free();
+    tool(node, "scrub", 0, &["intact"]);
+    assert!(fs::metadata(segment).unwrap().len() > 3_600_000);
+}
+
+#[test]
 fn an_idle_directory_is_full_for_as_long_as_its_disk_is() {
     let settings = "replica.high.watermark.checkpoint.interval.ms=300000\n";
     let Some((cluster, disks)) = start(&[Roles::Both], settings) else { return };

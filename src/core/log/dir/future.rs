@@ -160,5 +160,6 @@ impl Log {
     pub fn succeed(&mut self, other: &Self) {
         self.truncations = other.truncations.wrapping_add(1);
         self.integrity.committed_epoch = other.integrity.committed_epoch;
+        self.integrity.is_sole_replica = other.integrity.is_sole_replica;
     }
 }

@@ -41,6 +41,8 @@ pub(in crate::log) struct Integrity {
     /// Changes when files are replaced, truncated or closed, which voids a scrub's findings.
     pub(in crate::log) generation: u64,
     pub(in crate::log) holds_tombstones: bool,
+    /// The partition has no other replica, or only new ones that are still copying.
+    pub(in crate::log) is_sole_replica: bool,
     pub(in crate::log) shared: Shared,
 }
 

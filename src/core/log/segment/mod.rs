@@ -6,7 +6,7 @@ mod derived;
 mod holding;
 pub(super) mod holes;
 pub(super) mod index;
-mod rescue;
+pub(super) mod rescue;
 pub(super) mod scan;
 mod search;
 pub(super) mod summary;

@@ -5,6 +5,9 @@
 //! free space, and only a recorded loss is repaired from other replicas. Bad sectors are copied as
 //! corrupt bytes, which the scrub then records like those of any other segment. An error in writing
 //! the copy may pass, so it ends the scrub and leaves the descriptor open.
+//!
+//! So does a lack of space on a partition's sole replica, which nothing could repair. Retention,
+//! DeleteRecords and a restart still free that space.
 
 use std::{
     io,
@@ -46,6 +49,7 @@ pub(in crate::log) struct Deleted {
     /// Keeps the records, even if the cache closes its descriptor.
     file: Arc<dyn File>,
     size: u64,
+    is_sole_replica: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -67,6 +71,12 @@ enum Next {
     CatchUp(Arc<dyn File>, u64),
 }
 
+/// Records whether no other replica could repair `log`. Not a method, since the library exports
+/// [`Log`].
+pub const fn set_sole_replica(log: &mut Log, is_sole_replica: bool) {
+    log.integrity.is_sole_replica = is_sole_replica;
+}
+
 impl Log {
     /// Those of the segments at `positions` that only their descriptors still have.
     pub(in crate::log) fn find_deleted(
@@ -75,6 +85,7 @@ impl Log {
     ) -> Result<Vec<Deleted>, LogError> {
         let (home, version) = (Home::of(&self.dir, &self.tp), (self.id, self.truncations));
         let is_open = |s: &&mut Segment| s.file.is_open() || s.held_file().is_some();
+        let is_sole_replica = self.integrity.is_sole_replica;
         let mut found = Vec::new();
         for segment in self.segments[positions].iter_mut().filter(is_open) {
             let (base, size, file) = (segment.base, segment.size, segment.log_file(home)?);
@@ -85,15 +96,21 @@ impl Log {
                 && !file.is_empty().map_err(fault)?
             {
                 home.restore_folder()?;
-                found.push(Deleted { dir: Arc::clone(&self.dir), version, base, path, file, size });
+                let dir = Arc::clone(&self.dir);
+                found.push(Deleted { dir, version, base, path, file, size, is_sole_replica });
             }
+        }
+        if is_sole_replica {
+            // The first that does not fit ends the scrub.
+            found.sort_by_key(|deleted| deleted.size);
         }
         Ok(found)
     }
 }
 
 impl Deleted {
-    /// Writes the file again. If that does not fit, it leaves it to the scrub to record the loss.
+    /// Writes the file again. If that does not fit, and the partition has another replica, it
+    /// leaves it to the scrub to record the loss.
     pub(in crate::log) fn rescue(self, access: &impl LogAccess) -> Result<(), Interrupted> {
         let path = self.path.display();
         match self.restore(access) {
@@ -107,21 +124,15 @@ impl Deleted {
                 Ok(parents.try_for_each(|parent| self.dir.sync_dir(parent))?)
             }
             Err(Failure::Interrupted(e)) => Err(e),
-            Err(Failure::Io(source)) if !is_full(&source) => {
-                tracing::error!(
-                    "Failed to restore {path}, which was deleted while in use: {source}. Fix that \
-                     and run `vltava scrub`. After a restart its records count as lost on this \
-                     replica"
+            Err(Failure::Io(source)) if self.is_sole_replica || !is_full(&source) => {
+                self.keep_open(access, source)
+            }
+            Err(Failure::NoSpace(usable)) if self.is_sole_replica => {
+                let text = format!(
+                    "it has no other replica, and needs {} free bytes, but the disk has {usable}",
+                    self.size * 2
                 );
-                // The first retry comes at once, as the cache may close the descriptor.
-                access.with(|log| {
-                    let tp = log.tp.clone();
-                    if let Some(segment) = self.segment(log) {
-                        segment.request_scrub(Home::of(&self.dir, &tp));
-                    }
-                    Ok(())
-                })?;
-                Err(LogError::Io { context: format!("restoring {path}"), source }.into())
+                self.keep_open(access, io::Error::other(text))
             }
             Err(e) => {
                 tracing::error!(
@@ -137,6 +148,25 @@ impl Deleted {
                 })
             }
         }
+    }
+
+    /// Ends the scrub, which would close the descriptor.
+    fn keep_open(&self, access: &impl LogAccess, source: io::Error) -> Result<(), Interrupted> {
+        let path = self.path.display();
+        tracing::error!(
+            "Failed to restore {path}, which was deleted while in use: {source}. Fix that \
+             and run `vltava scrub`. After a restart its records count as lost on this \
+             replica"
+        );
+        // The first retry comes at once, as the cache may close the descriptor.
+        access.with(|log| {
+            let tp = log.tp.clone();
+            if let Some(segment) = self.segment(log) {
+                segment.request_scrub(Home::of(&self.dir, &tp));
+            }
+            Ok(())
+        })?;
+        Err(LogError::Io { context: format!("restoring {path}"), source }.into())
     }
 
     /// Returns whether the file was still needed.
@@ -293,6 +323,26 @@ mod tests {
             assert_eq!(log.borrow().corruption().first().map(|range| range.from), Some(0));
             let files = fs.read_dir(Path::new("/data/t-0")).unwrap();
             assert!(files.iter().all(|file| !file.name.ends_with(names::TMP)));
+        }
+    }
+
+    #[test]
+    fn a_sole_replica_keeps_a_deleted_segment_open_until_it_fits() {
+        let faults: [fn(&SimFs, u64); 2] = [
+            |fs, size| fs.set_room(Some(size * 2 - 1)),
+            |fs, _| fs.fail_next(Op::Write, names::TMP, io::ErrorKind::StorageFull),
+        ];
+        for fault in faults {
+            let (fs, log) = deleted();
+            set_sole_replica(&mut log.borrow_mut(), true);
+            fault(&fs, log.borrow().size());
+            let found = log.borrow_mut().find_deleted(0..1).unwrap();
+            assert!(found.into_iter().try_for_each(|deleted| deleted.rescue(&log)).is_err());
+
+            fs.free_disk();
+            scrub_all(&log);
+            assert_eq!(fs.stat(Path::new(FILE)).unwrap().unwrap().len, log.borrow().size());
+            assert!(log.borrow().corruption().is_empty());
         }
     }
 
