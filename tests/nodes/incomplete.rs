@@ -3,7 +3,12 @@
 use std::{fs, process::Command};
 
 use serde_json::Value;
-use vltava_app::tools::page::Page;
+use vltava_app::{
+    base::ErrorCode,
+    testing::batches::Batch,
+    tools::page::Page,
+    wire::scrub::{ScrubRequest, action},
+};
 
 use crate::harness::{Cluster, Node, Roles, eventually, requests};
 
@@ -223,6 +228,38 @@ fn a_prune_warns_if_it_cannot_count_the_hidden_topics() {
     fs::write(&file, topic).unwrap();
     let ran = run(&node, &format!("apply -f {} --check --prune topics=shop-.*", file.display()));
     assert!(ran.is_success && ran.warns("any topics"), "{ran:?}");
+}
+
+#[test]
+fn an_undelete_warns_if_its_scrub_times_out() {
+    let node = Node::alone("vltava.topic.undelete.ms=3600000\n");
+    node.create("t", 1);
+    node.create("large", 1);
+    let batch = requests::produce("large", &Batch::of(1, 500_000, -1), None);
+    for _ in 0..8 {
+        eventually("it is written", || {
+            node.ask(&batch, 9).responses[0].partition_responses[0].error_code == ErrorCode::None
+        });
+    }
+
+    // A broker runs one scrub at a time, and this one takes an hour.
+    let slow = ScrubRequest {
+        action: action::START,
+        topic: "large".to_owned(),
+        partition: -1,
+        bytes_per_second: 1024,
+        ..ScrubRequest::default()
+    };
+    assert_eq!(node.ask(&slow, 0).error_code, ErrorCode::None);
+
+    // The same timeout limits the wait for the topic's leader.
+    eventually("only the scrub times out", || {
+        run(&node, "topics --delete --topic t");
+        let ran = run(&node, "undelete t --timeout 2");
+        ran.is_success
+            && ran.out.starts_with("Restored topic t")
+            && ran.warns("exceeds --timeout. Run `vltava scrub --topic t`")
+    });
 }
 
 #[test]

@@ -12,6 +12,7 @@ use crate::{
         scrubbers::describe_all,
     },
     base::ErrorCode,
+    client::partial::{Gap, Gaps, Partial},
     config::registry::renamed_subjects,
     output::note,
     scrub, topics_describe,
@@ -28,8 +29,8 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) enum Verdict {
     /// Every partition has a leader that serves its log, and accepts `acks=all`. With the sum of
-    /// the end offsets, and what could not be checked.
-    Works { ends: i64, unchecked: Vec<String> },
+    /// the end offsets.
+    Works { ends: i64 },
     /// What is missing.
     Lacks(String),
     /// Why this client cannot tell.
@@ -40,6 +41,7 @@ async fn examine(
     client: &mut Admin,
     name: &str,
     deleted: &RestorableTopic,
+    gaps: &mut Gaps,
 ) -> Result<Verdict, AdminError> {
     let topic = client.topics(&BTreeSet::from([name])).await?.remove(name);
     let Some(topic) = topic.filter(|topic| topic.topic_id == deleted.topic_id) else {
@@ -72,7 +74,6 @@ async fn examine(
             }
         }
     }
-    let mut unchecked = Vec::new();
     let brokers = client.describe_cluster(false).await?.brokers;
     let leads = |id, number| {
         topic.partitions.iter().any(|p| (p.leader_id, p.partition_index) == (id, number))
@@ -87,54 +88,49 @@ async fn examine(
                     return Ok(Verdict::Lacks(what));
                 }
             }
-            Err(why) => unchecked.push(format!("corrupt replicas on broker {id}: {why}")),
+            Err(why) => _ = gaps.insert(Gap::unchecked(format!("the disks of broker {id}"), why)),
         }
     }
     match hanging::of_any_age(client, &Vec::from_iter(all), Some(&deleted.name)).await {
         Ok(lines) if lines.is_empty() => {}
         Ok(lines) => return Ok(Verdict::Lacks(format!("{}; {}", lines.join("; "), hanging::FIX))),
         Err(e) if e.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
-            unchecked.push("hanging transactions: that needs Read on the topic".to_owned());
+            gaps.insert(Gap::unchecked("hanging transactions", "that needs Read on the topic"));
         }
         Err(e) if e.code() == Some(ErrorCode::CoordinatorNotAvailable) => {
-            unchecked.push("hanging transactions: a transaction coordinator is down".to_owned());
+            gaps.insert(Gap::unchecked(
+                "hanging transactions",
+                "a transaction coordinator is down",
+            ));
         }
         Err(e) => return Err(e),
     }
     let get = |key: &str| configs.iter().find(|entry| entry.name == key)?.value.as_deref();
     Ok(match renamed_subjects(name, &deleted.name, get) {
         Some(why) => Verdict::Unchecked(why),
-        None => Verdict::Works { ends, unchecked },
+        None => Verdict::Works { ends },
     })
 }
 
-/// Scrubs the topic, since nothing has read its logs while it was deleted. Returns the verdict if a
-/// range could not be repaired, or if the scrub has not ended.
-async fn find_corruption(
-    client: &Admin,
-    name: &str,
-    limit: Duration,
-    unchecked: &mut Vec<String>,
-) -> Option<Verdict> {
+/// Scrubs the topic, since nothing has read its logs while it was deleted. Describes a range that
+/// could not be repaired, if there is one.
+async fn find_corruption(client: &Admin, name: &str, limit: Duration) -> Partial<Option<String>> {
     let mut admin = client.manager();
-    let Ok(scrubbed) = timeout(limit, scrub::verify_topic(&mut admin, name)).await else {
-        unchecked.iter().for_each(|what| note(&format!("not checked: {what}")));
-        let why = format!("its scrub exceeds --timeout. Run `vltava scrub --topic {name}`.");
-        return Some(Verdict::Unchecked(why));
-    };
-    let reasons = match scrubbed {
-        Ok(report) => match report.corrupt.first() {
-            Some((what, fix)) => {
-                return Some(Verdict::Lacks(format!("it has a corrupt replica on {what}; {fix}")));
-            }
-            None => report.unchecked,
-        },
-        Err(e) => vec![e.to_string()],
+    let (corrupt, reasons) = match timeout(limit, scrub::verify_topic(&mut admin, name)).await {
+        Ok(Ok(report)) => (report.corrupt.into_iter().next(), report.unchecked),
+        Ok(Err(e)) => (None, vec![e.to_string()]),
+        Err(_) => (None, vec!["the scrub exceeds --timeout".to_owned()]),
     };
 
-    let line = |why| format!("its checksums: {why}. Run `vltava scrub --topic {name}`");
-    unchecked.extend(reasons.into_iter().map(line));
-    None
+    let found = corrupt.map(|(what, fix)| format!("it has a corrupt replica on {what}; {fix}"));
+    let gap = |why: String| {
+        Gap::unchecked("its checksums", format!("{why}. Run `vltava scrub --topic {name}`"))
+    };
+    Partial::new(found, reasons.into_iter().map(gap))
+}
+
+fn unchecked(why: &str) -> Partial<Verdict> {
+    Partial::new(Verdict::Unchecked(why.to_owned()), [Gap::unchecked("the topic", why)])
 }
 
 /// Waits up to `limit` for the topic `deleted` to work under `name`.
@@ -143,30 +139,35 @@ pub(super) async fn check(
     name: &str,
     deleted: &RestorableTopic,
     limit: Duration,
-) -> Verdict {
+) -> Partial<Verdict> {
     if client.speaks_to_controllers() {
-        return Verdict::Unchecked("that needs --bootstrap-server.".to_owned());
+        return unchecked("that needs --bootstrap-server.");
     }
     let (began, mut is_noted) = (Instant::now(), false);
     loop {
+        let mut gaps = Gaps::new();
         // A cancelled attempt would leave a response unread, so each has its own connection.
-        let attempt = timeout(ATTEMPT_TIMEOUT, examine(&mut client.manager(), name, deleted)).await;
+        let attempt =
+            timeout(ATTEMPT_TIMEOUT, examine(&mut client.manager(), name, deleted, &mut gaps))
+                .await;
         let lacks = match attempt {
             Ok(Ok(Verdict::Lacks(what))) => what,
-            Ok(Ok(Verdict::Works { ends, mut unchecked })) => {
-                let found = Box::pin(find_corruption(client, name, limit, &mut unchecked)).await;
-                return found.unwrap_or(Verdict::Works { ends, unchecked });
+            Ok(Ok(works @ Verdict::Works { .. })) => {
+                let found = Box::pin(find_corruption(client, name, limit)).await.accept(&mut gaps);
+                return Partial::new(found.map_or(works, Verdict::Lacks), gaps);
             }
-            Ok(Ok(verdict)) => return verdict,
+            Ok(Ok(Verdict::Unchecked(why))) => {
+                let verdict = unchecked(&why).accept(&mut gaps);
+                return Partial::new(verdict, gaps);
+            }
             Ok(Err(e)) if e.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
-                let why = "that needs Describe and DescribeConfigs on the topic.";
-                return Verdict::Unchecked(why.to_owned());
+                return unchecked("that needs Describe and DescribeConfigs on the topic.");
             }
             Ok(Err(e)) => e.to_string(),
             Err(_) => "a broker does not respond".to_owned(),
         };
         if began.elapsed() >= limit {
-            return Verdict::Lacks(lacks);
+            return Partial::new(Verdict::Lacks(lacks), gaps);
         }
         if began.elapsed() >= QUIET && !std::mem::replace(&mut is_noted, true) {
             note(&format!("waiting: {lacks}"));

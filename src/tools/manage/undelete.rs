@@ -16,7 +16,7 @@ use crate::{
     base::{ErrorCode, ports::Clock as _},
     bootstrap::Nodes,
     os::OsClock,
-    output::{fail, note, print},
+    output::{accept, fail, note, print},
     wire::manage::{ManageRequest, RestorableTopic, action},
 };
 
@@ -84,12 +84,11 @@ fn choose<'t>(all: &'t [RestorableTopic], wanted: &str) -> Result<&'t Restorable
 
 fn conclude(name: &str, partitions: i32, verdict: Verdict) -> ExitCode {
     match verdict {
-        Verdict::Works { ends, unchecked } => {
+        Verdict::Works { ends } => {
             note(&format!(
                 "not checked: whether its logs end where they did at the deletion, which only the \
                  brokers' disks record. The end offsets add up to {ends}"
             ));
-            unchecked.iter().for_each(|what| note(&format!("not checked: {what}")));
             print(&format!("Restored topic {name} with {partitions} partition(s).\n"))
         }
         Verdict::Unchecked(why) => print(&format!(
@@ -136,7 +135,7 @@ async fn undelete(a: &Arguments, mut client: Admin) -> Result<ExitCode, AdminErr
         Ok(reply) => {
             reply.blockers.iter().for_each(|why| note(&format!("warning: {why}")));
             let verdict = restored::check(&client, name, topic, Duration::from_secs(a.timeout));
-            Ok(conclude(name, topic.partitions, verdict.await))
+            Ok(conclude(name, topic.partitions, accept(verdict.await)))
         }
     }
 }

@@ -200,5 +200,6 @@ fn a_validated_topic_is_not_called_restored_under_a_name_without_subjects() {
     delete(&cluster);
     let text = tool(node, "undelete t --as u").unwrap();
     assert!(!text.contains("Restored"), "{text}");
+    assert!(text.contains("is incomplete: the topic could not be checked"), "{text}");
     assert!(text.contains(r#"PUT /config/u-value with {"alias": "t-value"}"#), "{text}");
 }
