@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use maud::{Markup, html};
 use tokio::time::timeout;
-use vltava_client::partial::Gap;
+use vltava_client::partial::Gaps;
 
 use super::{
     Page, Shown, Viewer,
@@ -23,7 +23,7 @@ use super::{
 use crate::{
     admin::AdminError,
     admin::overload::{UNREPORTED, find_shortages},
-    admin::scrubbers::describe_all,
+    admin::scrubbers::describe_states,
     now_ms,
     wire::api::{
         metadata::MetadataResponseTopic,
@@ -60,17 +60,17 @@ impl Page {
         add_time_lags(cluster, &leaders, &mut groups).await;
         let (quorum, storage) = match viewer.sees_cluster() {
             true => {
-                let mut responding = cluster.brokers.clone();
-                responding.retain(|broker| !cluster.is_down(broker.broker_id));
+                // The page already names those that do not respond.
+                let mut brokers = cluster.brokers.clone();
+                brokers.retain(|broker| broker.is_fenced || !cluster.is_down(broker.broker_id));
                 let admin = cluster.local()?;
                 let (quorum, storage) =
-                    tokio::join!(self.describe_quorum(), describe_all(&admin, &responding));
+                    tokio::join!(self.describe_quorum(), describe_states(&admin, &brokers));
 
-                cluster.add_fenced_gaps();
-                for (id, state) in &storage {
-                    if let Err(why) = state {
-                        cluster.add_gap(Gap::unchecked(format!("the disks of broker {id}"), why));
-                    }
+                let mut gaps = Gaps::new();
+                let storage = storage.accept(&mut gaps);
+                for gap in gaps {
+                    cluster.add_gap(gap);
                 }
                 (Some(quorum), storage)
             }
@@ -85,7 +85,7 @@ impl Page {
         let is_calm = down + offline + lacking == 0
             && cluster.warnings().is_empty()
             && quorum.as_ref().is_none_or(Result::is_ok)
-            && storage.iter().all(|(id, state)| state.as_ref().is_ok_and(|s| is_well(*id, s)));
+            && storage.iter().all(|(id, state)| is_well(*id, state));
         let content = html! {
             @if let Some(health) = &health { (health.render(has_findings, is_calm)) }
             (figures([
@@ -144,18 +144,14 @@ fn is_well(id: i32, state: &ScrubResponse) -> bool {
 }
 
 /// The resources that brokers are short of; nothing if all unfenced brokers report none.
-fn overload(
-    cluster: &Cluster<'_>,
-    states: &BTreeMap<i32, Result<ScrubResponse, String>>,
-) -> Markup {
+fn overload(cluster: &Cluster<'_>, states: &BTreeMap<i32, ScrubResponse>) -> Markup {
     let mut shortages = Vec::new();
     let mut unknown = Vec::new();
     for id in cluster.brokers.iter().filter(|b| !b.is_fenced).map(|b| b.broker_id) {
         let found = match states.get(&id) {
-            Some(Ok(state)) => find_shortages(id, &state.resources).ok_or(UNREPORTED),
-            Some(Err(why)) => Err(why.as_str()),
+            Some(state) => find_shortages(id, &state.resources).ok_or(UNREPORTED),
             None if cluster.is_down(id) => Err("it does not respond"),
-            None => Err("it runs Apache Kafka or an older Vltava"),
+            None => Err("it could not be checked"),
         };
         match found {
             Ok(found) => shortages.extend(found),
@@ -178,13 +174,9 @@ fn overload(
 }
 
 /// Corrupt replicas, and stalled or full directories; nothing if there are none.
-fn storage_problems(
-    viewer: &Viewer,
-    brokers: &BTreeMap<i32, Result<ScrubResponse, String>>,
-) -> Markup {
-    let states = brokers.iter().filter_map(|(id, state)| Some((id, state.as_ref().ok()?)));
+fn storage_problems(viewer: &Viewer, brokers: &BTreeMap<i32, ScrubResponse>) -> Markup {
     let mut corrupt: Vec<_> =
-        states.flat_map(|(id, s)| s.corrupt.iter().map(move |c| (id, c))).collect();
+        brokers.iter().flat_map(|(id, s)| s.corrupt.iter().map(move |c| (id, c))).collect();
     corrupt.retain(|(_, c)| c.topic == METADATA_TOPIC || viewer.sees_topic(&c.topic));
     let columns = ["Partition", "Broker", "Offsets", "File", "Repair"].map(Text);
     let rows = (!corrupt.is_empty()).then(|| {
@@ -201,12 +193,10 @@ fn storage_problems(
 
     html! {
         @for (id, state) in brokers {
-            @if let Ok(state) = state {
-                @let all = [(&state.stalled_dirs, "stalled"), (&state.full_dirs, "full")];
-                @for (dirs, status) in all {
-                    @for dir in dirs {
-                        p.bad { "Log directory " (dir) " of broker " (id) " is " (status) "." }
-                    }
+            @let all = [(&state.stalled_dirs, "stalled"), (&state.full_dirs, "full")];
+            @for (dirs, status) in all {
+                @for dir in dirs {
+                    p.bad { "Log directory " (dir) " of broker " (id) " is " (status) "." }
                 }
             }
         }

@@ -11,6 +11,7 @@ use crate::{
     admin::{Admin, AdminError, partitions::address},
     base::ErrorCode,
     net::steps,
+    partial::{Gap, Partial},
     wire::{
         api::metadata::DescribeClusterBroker,
         scrub::{ScrubRequest, ScrubResponse, action},
@@ -96,7 +97,34 @@ fn explain(error: &AdminError) -> String {
     }
 }
 
-/// The known corruption, directory state and load of each unfenced broker that can report them.
+/// The known corruption, directory state and load of `nodes`, with a gap for each that has not
+/// reported them.
+pub async fn describe_states(
+    admin: &Admin,
+    nodes: &[DescribeClusterBroker],
+) -> Partial<BTreeMap<i32, ScrubResponse>> {
+    find_gaps(nodes, describe_all(admin, nodes).await)
+}
+
+fn find_gaps(
+    nodes: &[DescribeClusterBroker],
+    mut responses: BTreeMap<i32, Result<ScrubResponse, String>>,
+) -> Partial<BTreeMap<i32, ScrubResponse>> {
+    let state_of = |node: &DescribeClusterBroker| {
+        let id = node.broker_id;
+        let why = match responses.remove(&id) {
+            Some(Ok(state)) => return Ok((id, state)),
+            None if node.is_fenced => return Err(Gap::BrokerDown(id)),
+            Some(Err(why)) => why,
+            None => "it runs Apache Kafka or an older Vltava".to_owned(),
+        };
+        Err(Gap::unchecked(format!("the disks of broker {id}"), why))
+    };
+    nodes.iter().map(state_of).collect()
+}
+
+/// The responses behind [`describe_states`], without fenced and older brokers. Only for `doctor`,
+/// which has its own finding for each kind of gap.
 pub async fn describe_all(
     admin: &Admin,
     nodes: &[DescribeClusterBroker],
@@ -115,4 +143,31 @@ pub async fn describe_all(
         });
     }
     calls.join_all().await.into_iter().flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::partial::Gaps;
+
+    #[test]
+    fn fenced_and_older_brokers_are_gaps() {
+        let nodes = [1, 2, 3, 4].map(|broker_id| DescribeClusterBroker {
+            broker_id,
+            is_fenced: broker_id == 2,
+            ..Default::default()
+        });
+        let responses = [(1, Ok(ScrubResponse::default())), (3, Err("timed out".to_owned()))];
+
+        let mut gaps = Gaps::new();
+        let states = find_gaps(&nodes, BTreeMap::from(responses)).accept(&mut gaps);
+
+        assert_eq!(Vec::from_iter(states.into_keys()), [1]);
+        let expected = [
+            Gap::BrokerDown(2),
+            Gap::unchecked("the disks of broker 3", "timed out"),
+            Gap::unchecked("the disks of broker 4", "it runs Apache Kafka or an older Vltava"),
+        ];
+        assert_eq!(gaps, Gaps::from(expected));
+    }
 }

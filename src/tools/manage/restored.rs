@@ -9,7 +9,7 @@ use crate::{
     admin::{
         Admin, AdminError,
         partitions::{LATEST, TopicPartition},
-        scrubbers::describe_all,
+        scrubbers::describe_states,
     },
     base::ErrorCode,
     client::partial::{Gap, Gaps, Partial},
@@ -74,21 +74,15 @@ async fn examine(
             }
         }
     }
-    let brokers = client.describe_cluster(false).await?.brokers;
+    let mut leaders = client.describe_cluster(true).await?.brokers;
+    leaders.retain(|broker| topic.partitions.iter().any(|p| p.leader_id == broker.broker_id));
     let leads = |id, number| {
         topic.partitions.iter().any(|p| (p.leader_id, p.partition_index) == (id, number))
     };
-    for (id, state) in describe_all(client, &brokers).await {
-        match state {
-            Ok(state) => {
-                let mut corrupt = state.corrupt.iter();
-                if let Some(c) = corrupt.find(|c| c.topic == name && leads(id, c.partition)) {
-                    let what =
-                        format!("its leader has a corrupt replica of {c}; {}", c.next_step());
-                    return Ok(Verdict::Lacks(what));
-                }
-            }
-            Err(why) => _ = gaps.insert(Gap::unchecked(format!("the disks of broker {id}"), why)),
+    for (id, state) in describe_states(client, &leaders).await.accept(gaps) {
+        if let Some(c) = state.corrupt.iter().find(|c| c.topic == name && leads(id, c.partition)) {
+            let what = format!("its leader has a corrupt replica of {c}; {}", c.next_step());
+            return Ok(Verdict::Lacks(what));
         }
     }
     match hanging::of_any_age(client, &Vec::from_iter(all), Some(&deleted.name)).await {
