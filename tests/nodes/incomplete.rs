@@ -57,11 +57,13 @@ impl Ran {
 }
 
 fn run(node: &Node, line: &str) -> Ran {
-    let mut words = line.split(' ');
-    let mut command = Command::new(env!("CARGO_BIN_EXE_vltava"));
-    command.args(words.next()).arg("--bootstrap-server").arg(node.address()).args(words);
+    let (tool, rest) = line.split_once(' ').unwrap_or((line, ""));
+    run_line(&format!("{tool} --bootstrap-server {} {rest}", node.address()))
+}
 
-    let output = command.output().unwrap();
+fn run_line(line: &str) -> Ran {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_vltava"));
+    let output = command.args(line.split_whitespace()).output().unwrap();
     Ran {
         is_success: output.status.success(),
         out: String::from_utf8(output.stdout).unwrap(),
@@ -260,6 +262,26 @@ fn an_undelete_warns_if_its_scrub_times_out() {
             && ran.out.starts_with("Restored topic t")
             && ran.warns("exceeds --timeout. Run `vltava scrub --topic t`")
     });
+}
+
+#[test]
+fn the_deletion_hold_stays_on_for_replicas_that_cannot_be_checked() {
+    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker], "");
+    cluster.node(1).make(&requests::place("t", &[&[1], &[2]]));
+    let hold = [("vltava.deletion.hold", Some("true"))];
+    assert_eq!(cluster.node(1).alter((requests::BROKER, ""), &hold).error_message, None);
+    cluster.node_mut(2).stop();
+    let node = cluster.node(1);
+    eventually("it is fenced", || node.metadata().is_some_and(|m| m.brokers.len() == 1));
+
+    let address = node.address();
+    let ran = run_line(&format!("recover confirm --output json --bootstrap-server {address}"));
+
+    assert!(!ran.is_success && ran.warns("broker 2 is down") && ran.warns("t-1"), "{ran:?}");
+    let report = ran.json();
+    assert_eq!(report["hold"], "on");
+    assert_eq!(report["incomplete"][0]["kind"], "broker");
+    assert!(report["pendingDeletions"][0].as_str().unwrap().starts_with("unknown"), "{ran:?}");
 }
 
 #[test]

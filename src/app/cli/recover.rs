@@ -303,7 +303,7 @@ fn confirm(a: &Confirm) -> Result<String, String> {
             report("off", &[]);
             return Ok("automatic deletion is not on hold\n".to_owned());
         }
-        let pending = recover::pending_deletions(client, now_ms()).await?;
+        let pending = output::accept(recover::pending_deletions(client, now_ms()).await?);
         print(&lines(&pending));
         if !pending.is_empty() && !a.yes {
             report("on", &pending);

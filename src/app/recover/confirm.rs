@@ -1,6 +1,6 @@
 //! The end of the deletion hold: what the cluster would delete under its present configs, and the
 //! switch. Brokers may have different defaults, so each is asked about its own replicas. What
-//! cannot be measured is listed as unknown.
+//! cannot be measured is a gap.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,11 +8,14 @@ use std::{
 };
 
 use tokio::time::{Instant, sleep};
-use vltava_client::admin::{
-    Admin, AdminError,
-    configs::Kind,
-    partitions::{EARLIEST, LATEST, TopicPartition, address},
-    topics,
+use vltava_client::{
+    admin::{
+        Admin, AdminError,
+        configs::Kind,
+        partitions::{EARLIEST, LATEST, TopicPartition, address},
+        topics,
+    },
+    partial::{Gap, Gaps, Partial},
 };
 
 use super::some;
@@ -71,12 +74,12 @@ impl Cleanup {
 const INTERNAL_TOPICS: [&str; 4] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"];
 
-/// Of each topic that has a replica on a running broker. The others are added to `unknown`.
+/// Of each topic that has a replica on a running broker.
 async fn cleanups(
     client: &mut Admin,
     topics: &BTreeMap<String, MetadataResponseTopic>,
-    unknown: &mut Vec<String>,
-) -> Result<BTreeMap<String, Cleanup>, AdminError> {
+) -> Result<Partial<BTreeMap<String, Cleanup>>, AdminError> {
+    let mut gaps = Gaps::new();
     let mut all = BTreeMap::<String, Cleanup>::new();
     for broker in client.describe_cluster(true).await?.brokers {
         let id = broker.broker_id;
@@ -85,8 +88,7 @@ async fn cleanups(
             .filter(|(_, topic)| topic.partitions.iter().any(|p| p.replica_nodes.contains(&id)));
         let names: Vec<_> = held.map(|(name, _)| name.clone()).collect();
         if broker.is_fenced {
-            let note = || format!("the replicas on broker {id}, which is not running");
-            unknown.extend((!names.is_empty()).then(note));
+            gaps.extend((!names.is_empty()).then_some(Gap::BrokerDown(id)));
             continue;
         }
         let request = DescribeLogDirsRequest { topics: None };
@@ -101,7 +103,10 @@ async fn cleanups(
         let is_hidden =
             |name: &&&str| !topics.contains_key(**name) && !INTERNAL_TOPICS.contains(name);
         if let hidden @ 1.. = sizes.keys().filter(is_hidden).count() {
-            unknown.push(format!("{hidden} topics on broker {id} that the user may not describe"));
+            gaps.insert(Gap::Hidden {
+                what: format!("{hidden} topics on broker {id} that the user may not describe"),
+                needs: "Describe on them".to_owned(),
+            });
         }
         if names.is_empty() {
             continue;
@@ -112,7 +117,7 @@ async fn cleanups(
             all.entry(name).or_default().add(&configs, bytes);
         }
     }
-    Ok(all)
+    Ok(Partial::new(all, gaps))
 }
 
 /// How many offsets a topic has, and how many of them precede its first record since a time.
@@ -127,7 +132,7 @@ async fn expired(
     client: &mut Admin,
     partitions: &BTreeSet<TopicPartition>,
     before_ms: i64,
-    unknown: &mut Vec<String>,
+    unknown: &mut BTreeSet<TopicPartition>,
 ) -> Result<BTreeMap<String, Expired>, AdminError> {
     let starts = client.offsets(partitions, EARLIEST).await?;
     // Before the search, so that a record that arrives meanwhile does not count as old.
@@ -138,7 +143,7 @@ async fn expired(
         let (Some(Ok(start)), Some(Ok(end)), Some(Ok(first))) =
             (starts.get(tp), ends.get(tp), firsts.get(tp))
         else {
-            unknown.push(tp.to_string());
+            unknown.insert(tp.clone());
             continue;
         };
         let topic = all.entry(tp.topic.clone()).or_default();
@@ -152,18 +157,18 @@ async fn expired(
 pub(crate) async fn pending_deletions(
     client: &mut Admin,
     now_ms: i64,
-) -> Result<Vec<String>, AdminError> {
+) -> Result<Partial<Vec<String>>, AdminError> {
     let all = client.metadata(None).await?.topics.into_iter().filter(|topic| !topic.is_internal);
     let topics: BTreeMap<_, _> = all.filter_map(|t| Some((t.name.clone()?, t))).collect();
-    let (mut lines, mut unknown) = (Vec::new(), Vec::new());
+    let (mut lines, mut gaps, mut unknown) = (Vec::new(), Gaps::new(), BTreeSet::new());
     let mut by_retention = BTreeMap::<i64, BTreeSet<TopicPartition>>::new();
-    for (name, cleanup) in cleanups(client, &topics, &mut unknown).await? {
+    for (name, cleanup) in cleanups(client, &topics).await?.accept(&mut gaps) {
         let partitions = topics.get(&name).into_iter().flat_map(|topic| &topic.partitions);
         for (p, ms) in partitions.filter_map(|p| Some((p, cleanup.retention_ms?))) {
             let tp = TopicPartition::new(name.as_str(), p.partition_index);
             match p.leader_id {
                 0.. => _ = by_retention.entry(ms).or_default().insert(tp),
-                _ => unknown.push(tp.to_string()),
+                _ => _ = unknown.insert(tp),
             }
         }
         lines.extend(cleanup.excess.map(|(max, excess)| {
@@ -194,10 +199,13 @@ pub(crate) async fn pending_deletions(
     }));
     let due = status.deleted.iter().filter(|topic| topic.expires_ms <= now_ms);
     lines.extend(due.map(|topic| format!("deleted topic {}: expired, and is purged", topic.name)));
-    if !unknown.is_empty() {
-        lines.push(format!("unknown, so not checked: {}", some(unknown)));
+
+    // The list is released output, in which no line means that lifting the hold is safe.
+    gaps.extend(Gap::partitions(unknown));
+    if !gaps.is_empty() {
+        lines.push(format!("unknown, so not checked: {}", some(&gaps)));
     }
-    Ok(lines)
+    Ok(Partial::new(lines, gaps))
 }
 
 /// Lifts the hold, and waits until a broker reports that.
