@@ -91,7 +91,7 @@ struct Run {
     /// Lower replication factors to this, for a smaller cluster.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     max_replication_factor: Option<i32>,
-    /// Restore despite all problems, also expired topics and a doubtful point. Prefer --accept.
+    /// Only warn of problems, also of expired topics and a doubtful point. Prefer --accept.
     #[arg(long)]
     ignore_problems: bool,
     /// Take the bucket from a cluster that still runs, which stops its uploads. To undo that, run

@@ -4,6 +4,7 @@
 use std::{fmt, str::FromStr};
 
 use super::Plan;
+use crate::tools::output;
 
 /// A value of `--accept`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +66,12 @@ impl Problem {
 
     pub(super) const fn missing(text: String) -> Self {
         Risk::MissingRecords.problem(text)
+    }
+
+    /// `--ignore-problems` names no risk, unlike `--accept`, so the command does.
+    pub(super) fn warn_ignored(&self) {
+        let risk = self.risk.map(|risk| format!(" ({})", risk.name())).unwrap_or_default();
+        output::note(&format!("Warning: ignoring a problem{risk}: {self}"));
     }
 }
 

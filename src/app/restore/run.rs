@@ -16,7 +16,9 @@ use vltava_client::admin::{
 };
 use vltava_mirror::durability;
 
-use super::{Choices, Plan, PointChoice, Risk, Target, access, advice, destination, watch};
+use super::{
+    Choices, Plan, PointChoice, Problem, Risk, Target, access, advice, destination, watch,
+};
 use crate::{
     base::Uuid,
     config::tier::{READ_ONLY, URL},
@@ -171,14 +173,19 @@ async fn verify(admin: &mut Admin, plan: &Plan) -> Result<(), String> {
     }
 }
 
+/// The objects for want of which the brokers that respond cannot copy a backup.
+async fn find_defects(admin: &mut Admin) -> Vec<String> {
+    let states = output::accept(admin.tier_states(false).await.unwrap_or_default()).into_iter();
+    let topics = states.filter_map(|(_, state)| state.ok()).flat_map(|state| state.topics);
+    topics.map(|topic| topic.restore_defect).filter(|defect| !defect.is_empty()).collect()
+}
+
 /// Returns once a broker cannot copy a backup for want of an object, unless it is to skip that.
 async fn first_defect(admin: &mut Admin, skips: bool) -> String {
     loop {
         sleep(DEFECT_PAUSE).await;
-        let states = output::accept(admin.tier_states(false).await.unwrap_or_default()).into_iter();
-        let topics = states.filter_map(|(_, state)| state.ok()).flat_map(|state| state.topics);
-        let mut defects = topics.map(|topic| topic.restore_defect);
-        if let Some(defect) = defects.find(|defect| !skips && !defect.is_empty()) {
+        let first = find_defects(admin).await.into_iter().next();
+        if !skips && let Some(defect) = first {
             return defect;
         }
     }
@@ -259,6 +266,23 @@ fn check_problems(plan: &Plan, options: &Options) -> Result<(), String> {
     Err(lines.join("\n"))
 }
 
+/// For a plan that has passed [`check_problems`]. A plan is read twice, hence `warned`.
+fn warn_of_ignored(plan: &Plan, options: &Options, warned: &mut BTreeSet<String>) {
+    for problem in plan.open_problems(&options.choices.accepted) {
+        if warned.insert(problem.to_string()) {
+            problem.warn_ignored();
+        }
+    }
+}
+
+/// For the `defects` at which an earlier run has stopped. No plan has them: only brokers read
+/// those objects.
+fn warn_of_skipped(defects: Vec<String>) {
+    for defect in defects.into_iter().filter(|defect| !defect.is_empty()) {
+        Problem::missing(defect).warn_ignored();
+    }
+}
+
 /// Fails if the objects of `plan` cannot be read. This takes a request for each.
 async fn check_objects(tier: &Tier, plan: &mut Plan, options: &Options) -> Result<(), String> {
     plan.check_readable(tier).await;
@@ -299,6 +323,7 @@ async fn resume(
     options: &Options,
     statuses: Vec<Status>,
 ) -> Result<Option<Restored>, String> {
+    let defects: Vec<_> = statuses.iter().map(|status| status.restore_defect.clone()).collect();
     let Some((restore, names)) = watch::unfinished(statuses) else { return Ok(None) };
 
     // Without --point the newest is meant, and there may be a newer one by now.
@@ -319,6 +344,9 @@ async fn resume(
     };
 
     eprintln!("Waiting for the restore from point {number}, which an earlier run has begun");
+    if options.ignores_problems {
+        warn_of_skipped(defects);
+    }
     if options.skips_defects() && !restore.skips_defects {
         watch::change(admin, change::Kind::SkipDefects(restore.id)).await?;
     }
@@ -422,6 +450,8 @@ pub(crate) async fn run(
         };
     first.check_space(&brokers, &existing);
     check_problems(&first, options)?;
+    let mut warned = BTreeSet::new();
+    warn_of_ignored(&first, options, &mut warned);
     if is_whole {
         // An empty part fails if the cluster has been in use, or the caller lacks a permission.
         send(&mut admin.manager(), &first, Backup::default()).await?;
@@ -440,6 +470,7 @@ pub(crate) async fn run(
         check_problems(&plan, options)?;
     }
     check_objects(tier, &mut plan, options).await?;
+    warn_of_ignored(&plan, options, &mut warned);
 
     keep_passwords(admin, &mut plan).await?;
     let has_ignored_problems = match plan.sources {
@@ -458,6 +489,10 @@ async fn without_points(
     token: String,
     options: &Options,
 ) -> Result<(), String> {
+    if options.ignores_problems {
+        warn_of_skipped(find_defects(admin).await);
+    }
+
     let mut manager = admin.manager();
     // A user's credentials go together, as a repeated run leaves that user out.
     let is_same_user = |a: &Record, b: &Record| user_of(a).is_some() && user_of(a) == user_of(b);

@@ -166,7 +166,9 @@ fn a_corrupt_segment_of_a_backup_stops_the_restore_until_it_is_given_up() {
     fs::write(&second, vec![0; BATCH_BYTES]).unwrap();
     let new = Cluster::of(1, &(bucket.settings() + BACKUP));
     assert_fails(run(new.node(1), ""), &format!("{} is corrupt", second.display()));
-    assert!(run(new.node(1), " --ignore-problems").unwrap().contains("records may be missing"));
+    let said = run(new.node(1), " --ignore-problems").unwrap();
+    assert!(said.contains("Warning: ignoring a problem (missing-records)"), "{said}");
+    assert!(said.contains("records may be missing"), "{said}");
     assert_eq!(read(new.client(), "t", 1, 20).len(), 20);
 }
 

@@ -81,7 +81,13 @@ fn what_cannot_be_restored_is_named_and_changes_nothing() {
     fs::write(&other, fs::read_to_string(node.config()).unwrap() + KEY).unwrap();
     assert_fails(vltava(&format!("restore plan -c {}", other.display())), "it is not encrypted");
     assert_eq!(bucket.path().join("vltava/owner").read_dir().unwrap().count(), 1);
-    run(node, &format!("{one} --ignore-problems")).unwrap();
+    let said = run(node, &format!("{one} --ignore-problems")).unwrap();
+    let count = |risk: &str, part: &str| {
+        let start = format!("Warning: ignoring a problem ({risk}): ");
+        said.lines().filter(|line| line.starts_with(&start) && line.contains(part)).count()
+    };
+    assert_eq!(count("wider-access", "would let everyone in"), 1, "{said}");
+    assert!(count("missing-records", &format!("{} does not exist", log.display())) > 0, "{said}");
     eventually("the rest is readable", || end_of(&fetch(node, &[180], 1 << 20)[0]) == Some(270));
 }
 

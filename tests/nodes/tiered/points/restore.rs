@@ -106,7 +106,9 @@ fn a_restore_goes_on_without_a_corrupt_piece_only_if_the_operator_says_so() {
     let new = Cluster::of(1, &(bucket.settings() + POINTS));
 
     assert_fails(run(new.node(1), ""), "--accept missing-records");
-    assert!(run(new.node(1), " --ignore-problems").unwrap().contains("records may be missing"));
+    let said = run(new.node(1), " --ignore-problems").unwrap();
+    assert!(said.contains("Warning: ignoring a problem (missing-records)"), "{said}");
+    assert!(said.contains("records may be missing"), "{said}");
     assert_eq!(offsets_of(&new, "t"), [all(0..10), all(20..30)].concat());
 }
 
