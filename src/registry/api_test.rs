@@ -84,6 +84,8 @@ impl Log {
 
 const INT: &str = r"{'schema':'\'int\''}";
 const LONG: &str = r"{'schema':'\'long\''}";
+const STRING: &str = r"{'schema':'\'string\''}";
+const BYTES: &str = r"{'schema':'\'bytes\''}";
 
 #[test]
 fn versions_are_registered_deleted_and_never_share_an_id() {
@@ -136,6 +138,58 @@ fn two_restores_of_one_point_continue_with_different_ids() {
     for (now_ms, id) in [(1_000_000, "'id':16001"), (1_060_000, "'id':16961")] {
         let mut copy = Log { lineage: "restored", now_ms, ..log.compacted() };
         copy.expect(&[("POST /subjects/s/versions", LONG, id)]);
+    }
+}
+
+/// The last id of the default context is 2, and that of `.c` is 1.
+fn two_contexts() -> Log {
+    let mut log = Log::default();
+    log.expect(&[
+        ("POST /subjects/a/versions", INT, "'id':1,"),
+        ("POST /subjects/:.c:a/versions", INT, "'id':1,"),
+        ("POST /subjects/b/versions", LONG, "'id':2,"),
+    ]);
+    log
+}
+
+#[test]
+fn ids_skip_once_if_the_counters_do_not_add_up() {
+    let mut running = two_contexts();
+    running.compacted().expect(&[("POST /subjects/:.c:b/versions", LONG, "'id':2,")]);
+
+    running.records[2..4].fill(Record::default());
+    let mut started = Log { now_ms: 1_000_000, ..running.compacted() };
+    started.expect(&[("POST /subjects/c/versions", STRING, "'id':16001,")]);
+
+    // This node remembers the lost counter, which must not make the others skip again.
+    started.records[6..].iter().for_each(|record| running.push(record.clone()));
+    running.expect(&[("POST /subjects/d/versions", BYTES, "'id':16002,")]);
+    Log { now_ms: 1_000_000, ..running.compacted() }.expect(&[
+        ("POST /subjects/e/versions", r"{'schema':'\'null\''}", "'id':16003,"),
+        ("POST /subjects/:.c:b/versions", LONG, "'id':16001,"),
+    ]);
+}
+
+#[test]
+fn a_change_without_an_id_does_not_hide_a_gap_before_it() {
+    let mut running = two_contexts();
+    running.records[4..].fill(Record::default());
+    running.expect(&[("PUT /config", "{'compatibility':'NONE'}", "NONE")]);
+
+    running.compacted().expect(&[("POST /subjects/c/versions", STRING, "'id':3,")]);
+}
+
+#[test]
+fn ids_skip_once_if_a_log_is_shorter_when_it_is_read_again() {
+    for (kept, first, second) in [(6, 3, 4), (4, 16_001, 16_002), (0, 16_001, 16_002)] {
+        let old = two_contexts();
+        let mut log = Log { store: old.store.emptied(), now_ms: 1_000_000, ..Log::default() };
+        old.records[..kept].iter().for_each(|record| log.push(record.clone()));
+
+        log.expect(&[
+            ("POST /subjects/c/versions", STRING, &format!("'id':{first},")),
+            ("POST /subjects/d/versions", BYTES, &format!("'id':{second},")),
+        ]);
     }
 }
 

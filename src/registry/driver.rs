@@ -82,6 +82,10 @@ impl State {
                 break;
             }
             check_crc(&header, bytes).map_err(|e| e.to_string())?;
+            // A placeholder for lost records. A batch that compaction has emptied keeps its time.
+            if header.records_count == 0 && header.max_timestamp < 0 {
+                self.store.note_gap();
+            }
             let bytes =
                 section(&header, bytes, INFLATED_BYTES_MAX, scratch).map_err(|e| e.to_string())?;
             for record in
@@ -220,7 +224,7 @@ impl Registry {
 
     /// Stores a skip at once: the lineage may change back, or the log be copied again.
     async fn skip_ids(&self, state: &State) {
-        if self.log.is_claimed() && state.store.is_copy(&self.log.lineage()) {
+        if self.log.is_claimed() && state.store.may_lack_ids(&self.log.lineage()) {
             let call = Arc::new((Request::internal(Route::SkipIds), User::unrestricted()));
             // It is tried again with the next read, and any registration does it too.
             if self.carry_out(&call).await.is_ok_and(|outcome| !outcome.records.is_empty()) {

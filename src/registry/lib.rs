@@ -23,6 +23,13 @@
 //! other topics already have. So the counter names the log's lineage, and ids skip ahead when that has
 //! changed, when another registry has left no counter, and after an import. After a mirror, a
 //! restore or a recovery without the log, they begin far above those of any usual registry.
+//!
+//! A log can also lose records within one lineage. So every change has a counter, with the sum of
+//! all contexts' counters, which compaction preserves. Ids skip ahead unless the last counter
+//! accounts for the log: the sum is right, no placeholder for lost records follows, and this node
+//! has never read a later counter. A log that merely ends early shows nothing, so `node/loading`
+//! appends a placeholder to a file copy. A witness in the metadata would reveal more such logs, but
+//! would cost a commit of the quorum for each schema.
 
 #![cfg_attr(not(test), warn(clippy::unwrap_used, clippy::expect_used, clippy::disallowed_methods))]
 

@@ -33,8 +33,10 @@ pub(crate) struct Counter {
     pub(crate) id: i32,
     /// Of the log at that time.
     pub(crate) lineage: Option<String>,
-    /// How often the lineage had changed by then.
+    /// How often the log may have lost ids by then.
     pub(crate) skips: i32,
+    /// The sum of the ids of all counters with these `skips`. Older versions do not write it.
+    pub(crate) total: Option<i64>,
 }
 
 #[derive(Deserialize)]

@@ -48,6 +48,10 @@ pub(crate) struct Store {
     counters: OrdMap<String, Counter>,
     /// The one that was written last.
     newest: Counter,
+    /// The greatest `skips` and `total` of any counter. In a complete log they never decrease.
+    furthest: Option<(i32, i64)>,
+    /// Whether later records than the last counter that was read are known to be missing.
+    lacks_end: bool,
     /// Other registries' bytes for a key. Each needs its own tombstone, or compaction revives it.
     spellings: OrdMap<Key, Vec<Vec<u8>>>,
     /// The weight of all versions, settings and counters.
@@ -60,6 +64,8 @@ impl Store {
         Self {
             counters: self.counters.clone(),
             newest: self.newest.clone(),
+            furthest: self.furthest,
+            lacks_end: self.furthest.is_some(),
             bytes: self.counters.keys().map(|context| weigh_counter(context)).sum(),
             ..Self::default()
         }
@@ -142,6 +148,10 @@ impl Store {
             }
             (Key::Counter(context), Some(value)) => {
                 let new: Counter = serde_json::from_slice(value)?;
+                let reached = new.total.map(|total| (new.skips, total));
+                self.furthest = self.furthest.max(reached);
+                self.lacks_end = reached.is_some() && reached < self.furthest;
+
                 self.newest = new.clone();
                 let counter = self.counter_mut(&context);
                 *counter = Counter { id: new.id.max(counter.id), ..new };
@@ -149,6 +159,11 @@ impl Store {
             (_, None) => {}
         }
         Ok(None)
+    }
+
+    /// The log has lost records at this point. The next counter tells whether they had ids.
+    pub(crate) const fn note_gap(&mut self) {
+        self.lacks_end = true;
     }
 
     /// Another schema with the same id. Only a few holders are compared, so that loading stays linear.
@@ -213,14 +228,23 @@ impl Store {
         others.chain([key.to_bytes()]).map(|bytes| (bytes, None)).collect()
     }
 
-    /// Whether the log had another `lineage` when it gave its last id.
-    pub(crate) fn is_copy(&self, lineage: &str) -> bool {
-        !self.counters.is_empty() && self.newest.lineage.as_deref() != Some(lineage)
+    /// Whether the last counter fails to account for the log, which has `lineage` now.
+    pub(crate) fn may_lack_ids(&self, lineage: &str) -> bool {
+        let is_copy = !self.counters.is_empty() && self.newest.lineage.as_deref() != Some(lineage);
+        let lacks_counter = self.newest.total > Some(self.total(self.newest.skips));
+        is_copy || lacks_counter || self.lacks_end
+    }
+
+    /// The sum of the ids of the counters with `skips`. Earlier counters are due to skip anyway,
+    /// and nodes may disagree on them, because a running node remembers those that were lost.
+    pub(crate) fn total(&self, skips: i32) -> i64 {
+        let current = self.counters.values().filter(|counter| counter.skips == skips);
+        current.map(|counter| i64::from(counter.id)).sum()
     }
 
     /// How often the log may have lost ids, in any context.
     pub(crate) fn skips(&self, lineage: &str) -> i32 {
-        self.newest.skips.saturating_add(self.is_copy(lineage).into())
+        self.newest.skips.saturating_add(self.may_lack_ids(lineage).into())
     }
 
     pub(crate) fn counter(&self, context: &str) -> Counter {

@@ -10,7 +10,8 @@ use std::{
 };
 
 use crate::{
-    base::{LeaderEpoch, TopicPartition, Uuid},
+    base::{LeaderEpoch, Now, TopicPartition, Uuid},
+    config::registry::{EXCLUSIVE, PROTECTION},
     log::{
         CleanEntry, DirState, FoundPartition, Log, LogError,
         dir::created,
@@ -19,10 +20,14 @@ use crate::{
         names::Fate,
         open_or_defer,
     },
-    metadata::Image,
+    metadata::{Image, backup::Backups},
     node::moved::{self, Settled},
+    record::retain::placeholder,
     replica::{
-        dirs::space_driver, partition::Partition, settings::PartitionSettings, table::ReplicaTable,
+        dirs::space_driver,
+        partition::Partition,
+        settings::{PartitionSettings, Writers},
+        table::ReplicaTable,
         upkeep_driver,
     },
 };
@@ -318,6 +323,19 @@ fn open(
     });
     let opened =
         opened.map(|log| without_gaps(table, log, elsewhere(image, job.topic_id, &job.tp)));
+    let opened = opened.map(|mut log| {
+        if log.dir().is_copy()
+            && is_sole_registry_log(image, &job)
+            && let Err(e) = mark_lost_end(&mut log, table.clock.now())
+        {
+            tracing::error!(
+                partition = %job.tp,
+                "Failed to mark the copy for the schema registry, which may assign ids again: {e}. \
+                 In IMPORT mode, register a schema with an id above all known ids"
+            );
+        }
+        log
+    });
     let opened = opened.and_then(|log| made_durable(table, log, &job.settings));
     table.recovery.opened();
     match opened {
@@ -367,6 +385,28 @@ fn without_gaps(table: &ReplicaTable, log: Log, elsewhere: Elsewhere) -> Log {
         Err(e) => tracing::error!(partition = %tp, "Failed to skip what the copy lacks: {e}"),
     }
     log.into_inner()
+}
+
+/// Whether the schema registry writes this log, and nothing else can supply its next offset: no
+/// other replica, mirror source or restore.
+fn is_sole_registry_log(image: &Image, job: &Job) -> bool {
+    let configs = image.configs().topic(&job.tp.topic);
+    let head = image.tiers().heads().get(&(job.topic_id, job.tp.partition));
+    let is_restoring = Backups::of(image.tiers()).is_loading(job.topic_id)
+        || head.is_some_and(|head| head.is_restoring);
+
+    configs.get(PROTECTION).is_some_and(|value| value.trim() == EXCLUSIVE)
+        && elsewhere(image, job.topic_id, &job.tp) == Elsewhere::NOWHERE
+        && job.settings.writers == Writers::Clients
+        && !is_restoring
+}
+
+/// The original of a copy may have assigned more schema ids. A placeholder at the end of the log
+/// makes the registry skip them, whenever and wherever it runs next.
+fn mark_lost_end(log: &mut Log, now: Now) -> Result<(), LogError> {
+    let epoch = log.latest_epoch(now)?.unwrap_or(0);
+    let batch = placeholder(log.log_end_offset(), 0, epoch);
+    log.append_follower(&batch, epoch, now).map(drop)
 }
 
 /// In the durable mode nobody reads past what is on disk: what recovery found is brought there now,

@@ -65,10 +65,17 @@ pub(crate) struct Call<'a> {
 
 impl<'a> Call<'a> {
     pub(crate) fn decide(&self) -> Decided {
-        let outcome = self.route()?;
+        let mut outcome = self.route()?;
         // The node's own counter protects ids, however full the registry is.
-        if !outcome.records.is_empty() && self.request.route != Route::SkipIds {
-            self.limits.check(self.store, &outcome.records, self.user)?;
+        if outcome.records.is_empty() || self.request.route == Route::SkipIds {
+            return Ok(outcome);
+        }
+        self.limits.check(self.store, &outcome.records, self.user)?;
+
+        // Compaction removes the trace of a gap once records follow it.
+        let is_counter = |key: &[u8]| matches!(Key::parse(key, None), Ok(Some(Key::Counter(_))));
+        if !outcome.records.iter().any(|(key, _)| is_counter(key)) {
+            outcome.records.push(self.counter("", 0));
         }
         Ok(outcome)
     }
@@ -83,7 +90,7 @@ impl<'a> Call<'a> {
         };
         match self.request.route {
             Route::SkipIds => {
-                let counter = self.store.is_copy(self.lineage).then(|| self.counter("", 0));
+                let counter = self.store.may_lack_ids(self.lineage).then(|| self.counter("", 0));
                 Ok(Outcome { records: counter.into_iter().collect(), ..Outcome::default() })
             }
             // The driver knows the cluster, and answers the last two.
@@ -182,7 +189,13 @@ impl<'a> Call<'a> {
     fn counter(&self, subject: &str, id: i32) -> Record {
         let (id, lineage) = (id.max(self.last_id(subject)), Some(self.lineage.to_owned()));
         let skips = self.store.skips(self.lineage);
-        let key = Key::Counter(subject::split(subject).0.to_owned());
-        (key.to_bytes(), Some(json!(Counter { id, lineage, skips }).to_string()))
+
+        let context = subject::split(subject).0;
+        let old = self.store.counter(context);
+        let replaced = if old.skips == skips { old.id } else { 0 };
+        let total = Some(self.store.total(skips) - i64::from(replaced) + i64::from(id));
+
+        let key = Key::Counter(context.to_owned());
+        (key.to_bytes(), Some(json!(Counter { id, lineage, skips, total }).to_string()))
     }
 }

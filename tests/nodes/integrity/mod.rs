@@ -8,4 +8,5 @@ mod holding;
 mod metadata;
 mod repair;
 mod restores;
+mod schema_ids;
 mod space;

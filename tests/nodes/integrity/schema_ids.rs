@@ -1,0 +1,85 @@
+//! Do schema ids skip ahead when `_schemas` has lost records, and only then?
+
+use std::{
+    fs,
+    io::{Read as _, Write as _},
+    net::TcpStream,
+};
+
+use serde_json::{Value, json};
+
+use super::{repair::tool, restores::shell};
+use crate::harness::{Node, PATIENCE, eventually};
+
+const REGISTRY: &str = "vltava.registry.listener=127.0.0.1:HTTP\n";
+
+/// The id of the Avro type `name`, under a subject of its own.
+fn try_register(node: &Node, name: &str) -> Option<i64> {
+    let body = json!({"schema": json!(name).to_string()}).to_string();
+    let request = format!(
+        "POST /subjects/{name}/versions HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
+         Content-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let mut stream = TcpStream::connect(("127.0.0.1", node.http)).ok()?;
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.write_all(request.as_bytes()).ok()?;
+
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    let (_, body) = response.split_once("\r\n\r\n")?;
+    serde_json::from_str::<Value>(body).ok()?["id"].as_i64()
+}
+
+fn register(node: &Node, name: &str) -> i64 {
+    let mut id = None;
+    eventually("the schema is registered", || {
+        id = try_register(node, name);
+        id.is_some()
+    });
+    id.unwrap()
+}
+
+#[track_caller]
+fn assert_skips_once(node: &mut Node) {
+    let id = register(node, "string");
+    assert!(id > 10_000, "{id}");
+
+    node.kill_and_restart();
+    assert_eq!(register(node, "bytes"), id + 1);
+    assert_eq!(register(node, "int"), 1);
+    tool(node, "scrub", 0, &["Result: intact"]);
+}
+
+#[test]
+fn ids_skip_after_a_file_copy_but_not_after_a_crash() {
+    let mut node = Node::alone(REGISTRY);
+    assert_eq!(register(&node, "int"), 1);
+    node.kill();
+    shell(&node, "cp -a data copy");
+    node.restart();
+    assert_eq!(register(&node, "long"), 2);
+
+    node.kill();
+    shell(&node, "mv data old; mv copy data");
+    node.restart();
+    assert_skips_once(&mut node);
+}
+
+#[test]
+fn ids_skip_after_scrub_has_skipped_the_last_schema() {
+    let mut node = Node::alone(REGISTRY);
+    assert_eq!([register(&node, "int"), register(&node, "long")], [1, 2]);
+    node.stop();
+
+    let segment = node.data.join("_schemas-0/00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    let in_last_batch = bytes.len() - 20;
+    bytes[in_last_batch] ^= 1;
+    fs::write(&segment, bytes).unwrap();
+
+    node.restart();
+    tool(&node, "scrub", 1, &["Result: corrupt"]);
+    tool(&node, "scrub --skip --topic _schemas --partition 0 --execute", 0, &["offsets 2 to 3"]);
+    assert_skips_once(&mut node);
+}
