@@ -1,8 +1,13 @@
 //! `kafka-topics --describe`: what is asked, and the lines or the JSON that come of it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    process::ExitCode,
+    time::Duration,
+};
 
 use serde_json::{Value, json};
+use vltava_client::partial::{Gap, Partial};
 
 use super::{
     admin::{Admin, AdminError},
@@ -31,6 +36,11 @@ const DEFAULT_CONFIG: i8 = 5;
 const PARTITIONS_PER_RESPONSE: i32 = 2000;
 /// Every page's request repeats all names.
 const TOPICS_PER_REQUEST: usize = 500;
+/// How long the controller may take, unless `default.api.timeout.ms` is set to more. It is enough
+/// for an election.
+const CONTROLLER_TIMEOUT_MS: i32 = 5000;
+const NO_CONTROLLER: &str = "the active controller did not respond in time. Without a controller \
+    quorum, leaders and ISRs may be out of date: see vltava doctor";
 
 /// The reassignments of one topic that are under way, by partition.
 type Moves = BTreeMap<i32, Reassignment>;
@@ -43,29 +53,35 @@ struct Seen<'a> {
     live: &'a BTreeSet<i32>,
 }
 
-/// Describes the topics that are asked for, or all.
+/// Describes the topics that are asked for, or all. Without the controller it prints what the
+/// broker knows, and keeps the released exit code 1: an empty list of offline partitions proves
+/// nothing then.
 ///
 /// # Errors
 /// See [`AdminError`].
 pub(super) async fn describe(
-    admin: &mut Admin,
+    mut admin: Admin,
     a: &Arguments,
     out: &mut String,
-) -> Result<(), AdminError> {
-    let names = wanted(admin, a).await?;
+) -> Result<ExitCode, AdminError> {
+    let names = wanted(&mut admin, a).await?;
     if names.is_empty() {
         out.push_str(&if a.json { table::json(Vec::<Value>::new()) } else { String::new() });
-        return Ok(());
+        return Ok(ExitCode::SUCCESS);
     }
     let limit = a.partition_size_limit_per_response.unwrap_or(PARTITIONS_PER_RESPONSE);
     let mut topics = BTreeMap::new();
     for names in names.chunks(TOPICS_PER_REQUEST) {
-        topics.append(&mut partitions(admin, names, limit).await?);
+        topics.append(&mut partitions(&mut admin, names, limit).await?);
     }
-    let configs = configs(admin, &names).await?;
-    let moves = reassignments(admin, &topics).await?;
+    let configs = configs(&mut admin, &names).await?;
     let live = admin.describe_cluster(false).await?.brokers;
     let live: BTreeSet<i32> = live.iter().map(|b| b.broker_id).collect();
+
+    let moves = Box::pin(reassignments(admin.silent(), &topics)).await?;
+    let code = if moves.is_complete() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    let moves = crate::output::accept(moves);
+
     let (none, mut objects) = (Moves::new(), Vec::new());
     for topic in topics.values() {
         let name = topic.name.as_deref().unwrap_or_default();
@@ -80,7 +96,7 @@ pub(super) async fn describe(
     if a.json {
         out.push_str(&table::json(objects));
     }
-    Ok(())
+    Ok(code)
 }
 
 /// The names that are asked for: an id counts more than an expression.
@@ -135,28 +151,40 @@ async fn partitions(
     }
 }
 
-/// The reassignments under way; none where the cluster does not tell.
+/// The reassignments under way; none where the cluster does not tell. Only this request needs
+/// the controller. It takes the client, whose connection may still owe a response afterwards.
 async fn reassignments(
-    admin: &mut Admin,
+    mut admin: Admin,
     topics: &BTreeMap<String, Topic>,
-) -> Result<BTreeMap<String, Moves>, AdminError> {
+) -> Result<Partial<BTreeMap<String, Moves>>, AdminError> {
     let all = topics.iter().map(|(name, topic)| ListPartitionReassignmentsTopics {
         name: name.clone(),
         partition_indexes: topic.partitions.iter().map(|p| p.partition_index).collect(),
     });
-    let request =
-        ListPartitionReassignmentsRequest { topics: Some(all.collect()), ..Default::default() };
-    let answer = match admin.ask(&request, |r| r.error_code).await {
-        Ok(answer) => answer,
-        Err(AdminError::Unsupported(_)) => return Ok(BTreeMap::new()),
-        Err(e) => return Err(e),
+    let configured = admin.properties().all.get("default.api.timeout.ms");
+    let configured = configured.and_then(|ms| ms.trim().parse::<i32>().ok());
+    let timeout_ms = configured.unwrap_or(0).max(CONTROLLER_TIMEOUT_MS);
+    let request = ListPartitionReassignmentsRequest { timeout_ms, topics: Some(all.collect()) };
+
+    // Apache Kafka's brokers forward the request with a timeout of their own.
+    let limit = Duration::from_millis(u64::from(timeout_ms.unsigned_abs()));
+    let asked = Box::pin(admin.ask(&request, |r| r.error_code));
+    let answer = match tokio::time::timeout(limit, asked).await {
+        Ok(Ok(answer)) if answer.error_code != ErrorCode::RequestTimedOut => answer,
+        Ok(Ok(_) | Err(AdminError::NoNode { .. })) | Err(_) => {
+            let gap = Gap::unchecked("ongoing reassignments", NO_CONTROLLER);
+            return Ok(Partial::new(BTreeMap::new(), [gap]));
+        }
+        Ok(Err(AdminError::Unsupported(_))) => return Ok(Partial::default()),
+        Ok(Err(e)) => return Err(e),
     };
     match answer.error_code {
-        ErrorCode::ClusterAuthorizationFailed => return Ok(BTreeMap::new()),
+        ErrorCode::ClusterAuthorizationFailed => return Ok(Partial::default()),
         code => AdminError::check(code, answer.error_message)?,
     }
     let moves = |list: Vec<Reassignment>| list.into_iter().map(|r| (r.partition_index, r));
-    Ok(answer.topics.into_iter().map(|t| (t.name, moves(t.partitions).collect())).collect())
+    let by_topic = answer.topics.into_iter().map(|t| (t.name, moves(t.partitions).collect()));
+    Ok(Partial::new(by_topic.collect(), None))
 }
 
 /// How many replicas a partition has when its reassignment, if there is one, counts not at all.

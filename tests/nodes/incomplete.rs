@@ -295,3 +295,20 @@ fn a_missing_group_fails_only_with_output_json() {
         assert!(format!("{}{}", ran.out, ran.err).contains("Group none not found"), "{ran:?}");
     }
 }
+
+#[test]
+fn topics_are_described_without_a_controller_quorum() {
+    let mut cluster = Cluster::with_brokers(1, "");
+    cluster.node(2).create("t", 1);
+    let whole = run(cluster.node(2), "topics --describe");
+    assert!(whole.is_success && !whole.err.contains(WARNING), "{whole:?}");
+
+    cluster.node_mut(1).kill();
+    let ran = run(cluster.node(2), "topics --describe");
+    assert!(!ran.is_success && ran.warns("ongoing reassignments"), "{ran:?}");
+    assert_eq!(ran.out, whole.out);
+
+    let ran = run(cluster.node(2), "topics --describe --output json");
+    assert!(!ran.is_success && ran.warns("ongoing reassignments"), "{ran:?}");
+    assert_eq!(ran.json()[0]["topic"], "t");
+}

@@ -170,10 +170,7 @@ pub(super) fn run(words: &[String]) -> ExitCode {
     let mut out = String::new();
     let done = carry_out(admin, &arguments, &mut out);
     print(&out);
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(e) => print_failure("Error while executing topic command : ", &e.to_string()),
-    }
+    done.unwrap_or_else(|e| print_failure("Error while executing topic command : ", &e.to_string()))
 }
 
 /// What the arguments must and must not have together.
@@ -245,10 +242,10 @@ fn admin(a: &Arguments) -> Result<Admin, AdminError> {
     Admin::new(&Bootstrap::Servers(servers), properties)
 }
 
-fn carry_out(mut admin: Admin, a: &Arguments, out: &mut String) -> Result<(), AdminError> {
+fn carry_out(mut admin: Admin, a: &Arguments, out: &mut String) -> Result<ExitCode, AdminError> {
     admin::run(async move {
         let action = &a.action;
-        if action.create {
+        let done = if action.create {
             create(&mut admin, a, out).await.map_err(|e| repeats::explain(&admin, e))
         } else if action.list {
             let names: Vec<String> = matching(&mut admin, a.topic.as_deref(), a.exclude_internal)
@@ -262,8 +259,9 @@ fn carry_out(mut admin: Admin, a: &Arguments, out: &mut String) -> Result<(), Ad
         } else if action.alter {
             alter(&mut admin, a).await.map_err(|e| repeats::explain(&admin, e))
         } else {
-            topics_describe::describe(&mut admin, a, out).await
-        }
+            return Box::pin(topics_describe::describe(admin, a, out)).await;
+        };
+        done.map(|()| ExitCode::SUCCESS)
     })
 }
 
