@@ -6,7 +6,7 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use vltava_app::{base::ErrorCode, testing::batches::Batch};
 
 use crate::{
-    harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, requests},
+    harness::{CLUSTER_ID, Cluster, Node, PATIENCE, Roles, eventually, ports::free_port, requests},
     healing::{assert_fails, tool, vltava},
     tiered::{Bucket, now_ms},
 };
@@ -190,6 +190,44 @@ fn a_frozen_broker_is_named_and_the_others_are_checked() {
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
+}
+
+#[test]
+fn a_paused_or_dead_broker_is_not_taken_for_a_wrong_address() {
+    // The controller is the one that fails, so nobody fences it.
+    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker], "");
+    let file = cluster.node(2).dir.join("client.properties");
+    fs::write(&file, "request.timeout.ms=1000\ndefault.api.timeout.ms=1000\n").unwrap();
+    let line = format!("doctor --command-config {}", file.display());
+    // On a busy host, broker 2 can miss the short timeout too.
+    let await_verdict = |node: &Node| {
+        eventually("the cause is named", || {
+            let text = tool(node, &line).unwrap_err();
+            text.contains("node 1 is probably stopped, paused")
+                && !text.contains("advertised.listeners")
+        });
+    };
+
+    cluster.node(1).freeze();
+    await_verdict(cluster.node(2));
+    cluster.node_mut(1).kill();
+    await_verdict(cluster.node(2));
+}
+
+#[test]
+fn the_wrong_address_of_a_running_broker_is_named() {
+    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker], "");
+    let wrong = format!("advertised.listeners=PLAINTEXT://127.0.0.1:{}\n", free_port());
+    let settings = cluster.settings(&wrong);
+    let node = cluster.node_mut(2);
+    node.stop();
+    node.configure(&settings);
+    node.restart();
+
+    eventually("the address is named", || {
+        tool(cluster.node(2), "doctor")
+            .is_err_and(|text| text.contains("set advertised.listeners of node 2"))
+    });
 }
 
 #[test]

@@ -136,7 +136,9 @@ impl Door {
         for access in accesses {
             let mut first = self.visitor(address.clone(), &access.bound)?;
             match within(ANSWER_MAX, first.describe_cluster(false)).await {
-                Ok(cluster) => return self.visit(cluster.brokers, access.advertised, out).await,
+                Ok(cluster) => {
+                    return self.visit(&mut first, cluster.brokers, access.advertised, out).await;
+                }
                 Err(AdminError::NotLetIn { why, .. }) => {
                     if access.must_work {
                         let what = format!("{name}authentication failed at {address}: {why}");
@@ -182,8 +184,10 @@ impl Door {
         Finding::new(what, "start the node, or open the port to this machine")
     }
 
+    /// Dials `nodes`, which `first` has listed, at their advertised addresses.
     async fn visit(
         &self,
+        first: &mut Admin,
         nodes: Vec<DescribeClusterBroker>,
         properties: ClientProperties,
         out: &mut Vec<Finding>,
@@ -192,6 +196,7 @@ impl Door {
         let needs_name = self.identity.as_ref().is_some_and(|i| i.listener.tls.is_some());
         let mut bootstrap = (!needs_name).then(|| self.address.clone());
         let mut is_restricted = false;
+        let (mut failures, mut has_reached_any) = (Vec::new(), false);
         // All at once, so that slow look-ups do not add up.
         nodes.iter().for_each(|node| resolver::prefetch(&node.host));
         for node in nodes {
@@ -219,11 +224,21 @@ impl Door {
                     "{name}node {id} advertises {told}, but cannot be reached there from this \
                      machine: {why}"
                 );
-                out.push(Finding::new(what, cure(id)));
+                failures.push((node, what, is_silence(&why)));
             } else {
+                has_reached_any = true;
                 bootstrap.get_or_insert(told);
             }
         }
+
+        // A node that is down looks like a wrong address. But the one that has listed the nodes is
+        // running, so its address is at fault if it is among the failures.
+        for (node, what, is_silent) in failures {
+            let may_be_down = is_silent && has_reached_any && !self.leads_to(first, &node).await;
+            let fix = if may_be_down { cure_if_down(node.broker_id) } else { cure(node.broker_id) };
+            out.push(Finding::new(what, fix));
+        }
+
         if is_restricted {
             let name = &self.name;
             note(&format!("{name}node ids were not checked: DescribeConfigs was denied"));
@@ -234,6 +249,11 @@ impl Door {
         }
         let client = bootstrap.map(|address| self.client_of(address, properties)).transpose()?;
         Ok(client.map(|client| Session { client, is_restricted }))
+    }
+
+    /// Whether `first`, the client of this listener, is known to be connected to `node`.
+    async fn leads_to(&self, first: &mut Admin, node: &DescribeClusterBroker) -> bool {
+        self.is_for_clients() && within(ANSWER_MAX, Box::pin(is_itself(first, node))).await.is_ok()
     }
 }
 
@@ -249,6 +269,19 @@ fn suits(client: &ClientProperties, listener: &Listener) -> bool {
 
 fn is_denied(error: &AdminError) -> bool {
     error.code() == Some(ErrorCode::ClusterAuthorizationFailed)
+}
+
+/// Whether nothing has responded, as opposed to another node, or one with the wrong certificate.
+fn is_silence(error: &AdminError) -> bool {
+    matches!(error, AdminError::NoNode { .. }) || error.code() == Some(ErrorCode::RequestTimedOut)
+}
+
+fn cure_if_down(id: i32) -> String {
+    format!(
+        "node {id} is probably stopped, paused or overloaded, as other nodes can be reached: start \
+         or resume it, and check its log. If it runs normally, check the firewall and the address \
+         that it advertises"
+    )
 }
 
 fn cure(id: i32) -> String {
