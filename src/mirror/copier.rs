@@ -12,14 +12,14 @@ use super::{
     configs::{self, Wanted},
     freshness::{Freshness, STALE_NOTICE, is_marked_stale},
     groups::Groups,
-    holders,
+    holders, named,
     plan::{self, NewTopic},
     promotion::{Promotion, Wait},
     remote::{self, Remote, SourceError},
     replicas, schemas,
     shortfalls::Shortfalls,
     source,
-    state::{self, SOURCE_ID, answered},
+    state::{self, POSTPONED, SOURCE_ID, answered},
     transactions::Origins,
     view::View,
 };
@@ -224,8 +224,16 @@ impl Progress {
         );
         self.freshness.retain(&there.topics.iter().filter_map(|t| t.name.clone()).collect());
         let is_news = !plan.create.is_empty() || !plan.grow.is_empty();
+        let mut postponed = Vec::new();
         for topics in plan::portions(plan.create) {
-            self.create(topics, source, here, &mut left_out).await?;
+            postponed.extend(self.create(topics, source, here, &mut left_out).await?);
+        }
+        if !postponed.is_empty() {
+            left_out.push(format!(
+                "{POSTPONED}topics {} have no replica on a broker that responds at the source. \
+                 Start their brokers",
+                named(&postponed)
+            ));
         }
         self.shortfalls.left_out = left_out;
         notes.extend(self.shortfalls.publish(source, &mut self.here).await?);
@@ -352,13 +360,14 @@ impl Progress {
     }
 
     /// Creates topics with the ids that they have there. Those that are rejected go to `left_out`.
+    /// Returns those that must wait for a broker of the source.
     async fn create(
         &mut self,
-        mut new: Vec<NewTopic>,
+        new: Vec<NewTopic>,
         source: &mut View<'_>,
         here: &MetadataResponse,
         left_out: &mut Notes,
-    ) -> Result<(), AdminError> {
+    ) -> Result<Vec<String>, AdminError> {
         let brokers = replicas::registered_brokers(&mut self.here).await?;
         let usual = self.usual_replicas(here).await?;
         let producer_id = Self::newest_producer_id(source).await?;
@@ -371,9 +380,12 @@ impl Progress {
             there => there?.accept(&mut Vec::new()),
         };
         // Without a holder there are no records to fetch yet, and the configs would be guesses.
-        new.retain(|t| there.get(&t.name).is_none_or(|topic| !topic.by_broker.is_empty()));
+        let (new, postponed): (Vec<_>, Vec<_>) = new
+            .into_iter()
+            .partition(|t| there.get(&t.name).is_none_or(|topic| !topic.by_broker.is_empty()));
+        let postponed: Vec<String> = postponed.into_iter().map(|t| t.name).collect();
         if new.is_empty() {
-            return Ok(());
+            return Ok(postponed);
         }
         let created_ms = now_ms();
         new.iter().for_each(|t| self.auditor.forget(&t.name));
@@ -409,7 +421,7 @@ impl Progress {
                 Err(e) => left_out.push(format!("topic {} is not mirrored: {e}", t.name)),
             }
         }
-        Ok(())
+        Ok(postponed)
     }
 
     /// How many replicas topics have here if nobody says otherwise.

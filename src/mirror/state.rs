@@ -18,6 +18,8 @@ pub const STOPPED: &str = "stopped: ";
 pub const UNSEEN: &str = "unseen: ";
 /// Starts a line of `LATE` about something that the source has, and that cannot be copied.
 pub const NOT_COPIED: &str = "not copied: ";
+/// Starts the line of `LATE` about the topics that wait for a broker of the source.
+pub const POSTPONED: &str = "not copied yet: ";
 
 /// The longest report, in bytes: a config value holds 32767.
 const REPORT_BYTES_MAX: usize = 30_000;

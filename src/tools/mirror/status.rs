@@ -15,7 +15,7 @@ use vltava_mirror::{
     copier::{copies, partitions, topic_values},
     freshness::{STALE_NOTICE, is_marked_stale},
     promotion::{DIFFERS, Wait},
-    state::{NOT_COPIED, STOPPED, UNSEEN, answered, change, settings},
+    state::{NOT_COPIED, POSTPONED, STOPPED, UNSEEN, answered, change, settings},
 };
 
 use crate::client::{
@@ -190,7 +190,8 @@ pub(super) async fn describe(here: &mut Admin, as_json: bool) -> Result<String, 
     }
 
     let unseen = set.get(LATE).into_iter().flat_map(|text| text.lines());
-    let unseen = unseen.filter_map(|line| line.strip_prefix(UNSEEN));
+    let unseen = unseen
+        .filter_map(|line| line.strip_prefix(UNSEEN).or_else(|| line.strip_prefix(POSTPONED)));
     warn(unseen.map(|line| Gap::Other(line.to_owned())));
     if mirror.stage != Stage::Ending {
         let unknown = behind.values().filter(|lag| lag.is_none()).count();

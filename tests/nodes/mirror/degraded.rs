@@ -111,6 +111,30 @@ fn the_lag_is_unknown_while_a_leader_at_the_source_is_frozen() {
 }
 
 #[test]
+fn a_topic_that_waits_for_a_broker_of_the_source_is_named() {
+    let mut clusters = source_with_a_broker("", |_, settings| settings);
+    clusters.node(1).make(&requests::place("t", &[&[1]]));
+    clusters.node(1).make(&requests::place("u", &[&[2]]));
+    clusters.node_mut(2).stop();
+    await_brokers(clusters.node(1), 1);
+
+    let copy = clusters.node(3);
+    start_mirror(clusters.node(1), copy, "t");
+    let gap = "topics u have no replica on a broker that responds";
+    eventually("status names it", || done(copy, "mirror status").contains(gap));
+    let told = done(copy, "mirror status");
+    assert_line(&told, "not copied yet: ", gap);
+    assert_line(&told, "Warning: the result is incomplete: ", gap);
+    assert_line(&run(copy, "doctor").0, "the mirror of ", gap);
+
+    clusters.node_mut(2).restart();
+    eventually("it is copied", || {
+        let told = done(clusters.node(3), "mirror status");
+        !told.contains(gap) && told.lines().any(|l| l.split_whitespace().eq(["u", "1", "0"]))
+    });
+}
+
+#[test]
 fn a_coordinator_without_a_leader_is_a_difference() {
     let mut clusters = source_with_a_broker("", |_, settings| settings);
     let source = clusters.node(1);
