@@ -183,6 +183,17 @@ impl Shard {
         }
     }
 
+    /// Forgets the untold members that have left, and so will send no heartbeat. One that joins
+    /// again gets its assignment anyway.
+    pub(super) fn prune_untold(&mut self) {
+        let Self { untold, consumers, shares, streams, .. } = self;
+        untold.retain(|(group, member)| {
+            consumers.get(group).is_some_and(|g| g.members.contains_key(member))
+                || shares.get(group).is_some_and(|g| g.members.contains_key(member))
+                || streams.get(group).is_some_and(|g| g.members.contains_key(member))
+        });
+    }
+
     /// The groups that `keep` lets through, by id.
     pub fn list(&self, keep: impl Fn(&ListedGroup) -> bool) -> Vec<ListedGroup> {
         let classic = self.groups.values().map(ClassicGroup::list);
@@ -457,5 +468,40 @@ pub(super) fn finish(records: Vec<Record>, token: Token, reply: Reply, turn: &mu
     match records.is_empty() {
         true => turn.reply(token, reply),
         false => turn.append(records, Then::Replies(vec![(token, reply)])),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::coordinator::group::{
+        consumer::{group::ConsumerGroup, member::ConsumerMember},
+        share::group::{ShareGroup, ShareMember},
+        streams::{group::StreamsGroup, member::StreamsMember},
+    };
+
+    #[test]
+    fn a_sweep_forgets_only_the_untold_members_that_have_left() {
+        let mut shard = Shard::new(Arc::new(Settings::default()));
+        let stays: Arc<str> = "stays".into();
+
+        let mut group = ConsumerGroup::new("consumer".into());
+        group.members.insert(stays.clone(), Arc::new(ConsumerMember::new(stays.clone())));
+        shard.consumers.groups.insert("consumer".into(), Arc::new(group));
+        let mut group = ShareGroup::new("share".into());
+        group.members.insert(stays.clone(), Arc::new(ShareMember::new(stays.clone())));
+        shard.shares.groups.insert("share".into(), Arc::new(group));
+        let mut group = StreamsGroup::new("streams".into());
+        group.members.insert(stays.clone(), Arc::new(StreamsMember::new(stays.clone())));
+        shard.streams.groups.insert("streams".into(), Arc::new(group));
+
+        for group in ["consumer", "share", "streams", "deleted"] {
+            shard.untold.insert((group.into(), stays.clone()));
+            shard.untold.insert((group.into(), "left".into()));
+        }
+        shard.turn(Now::default(), &mut Vec::new(), Shard::sweep);
+
+        let kept: Vec<_> = shard.untold.iter().map(|(g, member)| format!("{g}/{member}")).collect();
+        assert_eq!(kept, ["consumer/stays", "share/stays", "streams/stays"]);
     }
 }

@@ -58,6 +58,7 @@ impl Shard {
     pub(crate) fn sweep(&mut self, turn: &mut Turn<'_>) {
         let interval_ms = turn.settings.retention_check_interval_ms;
         self.sweep_at = turn.now.mono.after_ms(interval_ms);
+        self.prune_untold();
         if self.consumers.image.holds_deletion() {
             return;
         }
