@@ -110,11 +110,15 @@ impl Service {
     /// The points that the bucket has lost, and what it lacks of the newest. The objects of that
     /// one are listed, and the oldest of all points probed.
     pub(super) async fn examine(&self) -> Result<Findings, StoreError> {
-        let Some(known) = self.newest() else { return Ok(Findings::default()) };
         if self.check_enabled(&self.host.image()).is_err() {
             return Ok(Findings::default());
         }
-        let (bucket, number) = (Bucket(&self.tier), known.header.number);
+        let bucket = Bucket(&self.tier);
+        let Some(known) = self.newest() else {
+            let problems = Vec::from_iter(bucket.problem_without_point().await?);
+            return Ok(Findings { problems, notes: Vec::new() });
+        };
+        let number = known.header.number;
 
         let mut defects = match bucket.point(number).await {
             Err(failed @ StoreError::Failed(..)) => return Err(failed),

@@ -8,13 +8,21 @@
 //! The loss of the oldest points is a problem: the history is shorter than configured, and an expiry
 //! that deletes nothing more acknowledges it. A gap between points is only a note, as the points
 //! around it are intact, and only their deletion would close it.
+//!
+//! If all points go while no broker runs, only a marker outside their folder shows that there were
+//! any. It too is advisory. The metadata cannot show it, as points are active before the first is
+//! written. A local file would miss an expiry while its broker is down.
 
 use std::ops::RangeInclusive;
 
-use super::Bucket;
-use crate::net::bucket::StoreError;
+use super::{Bucket, Service};
+use crate::{log::gate::Reason, net::bucket::StoreError};
 
 const EXPIRED: &str = "vltava/expired";
+/// Exists from a cluster's first point until `backup expire --all`, and has the cluster's id.
+const MARKER: &str = "vltava/has-points";
+/// A lifecycle rule would delete a marker that is written only once.
+const MARK_EVERY_MS: i64 = 3_600_000;
 /// So many gaps are named.
 const GAPS_MAX: usize = 5;
 
@@ -69,10 +77,14 @@ impl Losses {
 
     pub(super) fn problem(&self) -> Option<String> {
         let number = self.first_left?;
+        let lost = match number {
+            1 => "all earlier restore points".to_owned(),
+            _ => format!("restore points from before number {number}"),
+        };
         Some(format!(
-            "restore points from before number {number} were deleted before their time: check the \
-             bucket's lifecycle rules. To acknowledge that, run `vltava backup expire --before \
-             {number} --execute`, which keeps the remaining points"
+            "{lost} were deleted before their time: check the bucket's lifecycle rules. To \
+             acknowledge that, run `vltava backup expire --before {number} --execute`, which keeps \
+             the remaining points"
         ))
     }
 
@@ -95,7 +107,59 @@ impl Losses {
     }
 }
 
+fn marker_of(cluster_id: &str) -> String {
+    format!("{cluster_id}\n")
+}
+
+impl Service {
+    /// Writes the marker after a point, if that `has_no_parent` or the marker is old.
+    pub(super) async fn mark_points(&self, has_no_parent: bool) {
+        let now = self.now().mono;
+        let marked_at = self.memory.lock().marked_at;
+        if has_no_parent || marked_at.is_none_or(|at| at.after_ms(MARK_EVERY_MS) <= now) {
+            // After a failure the next point tries again.
+            let put = self.tier.store.put(MARKER, marker_of(self.tier.cluster_id()).into()).await;
+            self.memory.lock().marked_at = put.is_ok().then_some(now);
+        }
+    }
+}
+
 impl Bucket<'_> {
+    async fn is_marked(self) -> Result<bool, StoreError> {
+        match self.0.store.get(MARKER, None).await {
+            Ok(content) => Ok(content == marker_of(self.0.cluster_id())),
+            Err(failed @ StoreError::Failed(..)) => Err(failed),
+            Err(_) => Ok(false),
+        }
+    }
+
+    pub(super) async fn delete_marker(self) -> Result<(), StoreError> {
+        let reason = Reason::PointsExpired { oldest: u64::MAX };
+        self.0.delete_objects("backup", &[MARKER.to_owned()], reason).await
+    }
+
+    /// For a writer that has found no point: whether there were any. If so, the last expiry is
+    /// forgotten, as it would excuse the loss once the numbers begin again. No failure here may
+    /// prevent a point.
+    pub(super) async fn note_total_loss(self) -> bool {
+        let is_lost = self.is_marked().await == Ok(true);
+        if is_lost {
+            _ = self.put_expired(Expired::default()).await;
+        }
+        is_lost
+    }
+
+    /// What is lost, for a broker that knows no point.
+    pub(super) async fn problem_without_point(self) -> Result<Option<String>, StoreError> {
+        // In this order: the marker is written after the first point.
+        if self.is_marked().await? && self.numbers().await?.is_empty() {
+            let problem = "all restore points were deleted before their time: check the bucket's \
+                           lifecycle rules, and run `vltava backup now`";
+            return Ok(Some(problem.to_owned()));
+        }
+        Ok(Box::pin(self.lost_history()).await?.problem())
+    }
+
     pub(super) async fn put_expired(self, expired: Expired) -> Result<(), StoreError> {
         self.0.store.put(EXPIRED, expired.content().into()).await
     }
@@ -160,6 +224,9 @@ mod tests {
         let expired = Expired::parse(sample.as_bytes()).unwrap();
         assert_eq!((expired.before, expired.is_all), (851, true));
         assert_eq!(expired.content(), sample);
+
+        let sample = include_str!("../../../tests/golden/format-13.has-points");
+        assert_eq!(marker_of("hwEq1gZIRtirTVlTszZV0Q"), sample);
 
         // The body of a point, without its checksum or encryption.
         let sample = include_bytes!("../../../tests/golden/format-13.point");

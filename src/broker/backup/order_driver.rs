@@ -300,6 +300,9 @@ impl Service {
         let is_all = order.before == 0;
         let before = if is_all { known.number + 1 } else { order.before };
         let expired = Expired { before, is_all };
+        if is_all {
+            bucket.delete_marker().await.map_err(text)?;
+        }
         let is_recorded = bucket.put_expired(expired).await.is_ok();
         let Swept { objects, .. } = self.sweep(keep).await?;
         // A full store takes an object only after the deletion.

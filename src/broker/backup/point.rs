@@ -175,6 +175,8 @@ pub(super) struct Draft<'a> {
     pub(super) ancestor: Option<&'a Point>,
     /// The lowest number of any point at the last listing, or else its own.
     pub(super) lowest: u64,
+    /// There have been points before it, whether or not any is left.
+    pub(super) had_points: bool,
     /// How long before this cut that of the ancestor was, at most.
     pub(super) since_ms: u64,
     pub(super) erase_before_ms: i64,
@@ -220,8 +222,7 @@ impl Draft<'_> {
         let Header { number, clock_ms, .. } = self.header;
         let is_shortened = match self.parent {
             Some(parent) => self.lowest > parent.header.oldest,
-            // The brokers remember the last number, also if the bucket has no point left.
-            None => number > 1 && self.lowest == number,
+            None => self.had_points && self.lowest == number,
         };
 
         let until_ms = clock_ms.saturating_add(self.retention_ms);

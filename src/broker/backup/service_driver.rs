@@ -88,6 +88,8 @@ pub(super) struct Memory {
     /// Why this broker's last attempt to write a point has failed.
     pub(super) failure: Option<String>,
     pub(super) chores_failure: Option<String>,
+    /// When this broker has last written the marker that the bucket has points.
+    pub(super) marked_at: Option<Mono>,
     /// The partitions whose chains the next round is to replace.
     pub(super) defective: BTreeSet<Key>,
     pub(super) commit_delay: Duration,

@@ -184,6 +184,9 @@ impl Service {
 
         let point = written.as_ref().ok().and_then(Option::as_ref).map(|written| &written.point);
         self.announce(&brokers, round, point.map_or(0, |point| point.header.number)).await;
+        if point.is_some() {
+            self.mark_points(known.parent().is_none()).await;
+        }
         if point.is_some_and(|point| point.header.behind == 0)
             && !Backups::of(self.host.image().tiers()).is_active()
         {
@@ -206,6 +209,9 @@ impl Service {
         round: u64,
         brokers: &[NodeId],
     ) -> Result<Option<Written>, WriteError> {
+        // A running broker remembers the last number, also if the bucket has no point left.
+        let had_points = known.number > 0 || Bucket(&self.tier).note_total_loss().await;
+
         let settings = self.host.settings();
         let before = self.host.image();
         let began = self.now();
@@ -276,6 +282,7 @@ impl Service {
             parent,
             ancestor,
             lowest: known.lowest.unwrap_or_else(|| ancestor.map_or(number, |_| 0)),
+            had_points,
             since_ms: known.age_ms(cut_at.mono),
             erase_before_ms,
             timeline,

@@ -155,6 +155,42 @@ fn no_command_vouches_for_a_point_that_the_bucket_has_lost() {
 }
 
 #[test]
+fn points_that_are_deleted_while_every_broker_is_stopped_are_reported() {
+    let lost = "were deleted before their time";
+    let (mut cluster, bucket, number) = saved("", &[], 100);
+    let node = cluster.node_mut(1);
+    // This expiry must not excuse the loss when the new numbers reach it.
+    tool(node, &format!("backup expire --before {number} --execute")).unwrap();
+    node.stop();
+    fs::remove_dir_all(bucket.path().join("vltava/backup")).unwrap();
+    node.restart();
+    await_doctor(node, lost);
+
+    while point(node) < number {}
+    assert_fails(tool(node, "doctor"), lost);
+    assert_fails(tool(node, "backup status"), "`vltava backup expire --before 1 --execute`");
+
+    // Point 1 may have come before the partition was loaded, and only a complete one can be kept.
+    tool(node, &format!("backup expire --before {} --execute", point(node))).unwrap();
+    eventually("all is well", || tool(node, "backup status").is_ok());
+    assert!(restore(node, "verify").unwrap().contains("verified: 100 records"));
+}
+
+#[test]
+fn points_that_an_operator_has_expired_are_not_reported_after_a_restart() {
+    let age = "vltava.remote.storage.backup.age.ms";
+    let (mut cluster, _bucket, _) = saved("", &[], 100);
+    let node = cluster.node_mut(1);
+    node.alter((requests::BROKER, ""), &[(age, Some("-1"))]);
+    eventually("they are removed", || tool(node, "backup expire --all --execute").is_ok());
+    node.stop();
+    node.restart();
+
+    node.alter((requests::BROKER, ""), &[(age, None)]);
+    await_first_point(node);
+}
+
+#[test]
 fn after_a_start_from_old_disks_nothing_is_cleaned_that_a_point_needs() {
     let (mut cluster, _bucket) = start(1, POINTS);
     let node = cluster.node_mut(1);
