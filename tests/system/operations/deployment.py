@@ -108,7 +108,7 @@ class Deployment:
             if node.broker:
                 self._configure_broker(node)
             if layout.secured:
-                self.configure(node, AUTHORIZER)
+                self.configure(node, AUTHORIZER | {"delegation.token.secret.key": PASSWORD})
             if self.names:
                 self.configure(node, {"controller.quorum.voters": self.names.voters})
             if layout.synced:

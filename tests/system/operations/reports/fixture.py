@@ -1,4 +1,5 @@
 """Something of each kind on every broker and at every coordinator, so that each failure hides some of it."""
+import socket
 import uuid
 from functools import partial
 from typing import Any
@@ -6,7 +7,7 @@ from typing import Any
 from clients.reported import wire
 
 from ..client import GROUP, GROUP_COORDINATOR, TOPIC, Response, encode, ok
-from ..deployment import TENANT
+from ..deployment import PASSWORD, TENANT
 from ..model import Record
 from ..scratch import Scratch
 from ..steps.access import ALLOW, LITERAL, READ
@@ -50,6 +51,7 @@ def create(world: World, brokers: list[int]) -> None:
 
     if world.deployment.layout.secured:
         world.insist("access", partial(set_acls, world, True))
+        world.insist("token", partial(set_token, world, True))
     scratch.await_metadata()
 
 
@@ -93,8 +95,22 @@ def set_acls(world: World, exist: bool) -> None:
             ok("DeleteAcls", world.client.change(31, 3, Filters=[pattern | rule])["FilterResults"][0])
 
 
+def set_token(world: World, exists: bool) -> None:
+    """A delegation token of the tenant. Only a user who has authenticated may ask for tokens."""
+    node = world.sound_brokers()[0]
+    with socket.create_connection((node.host, node.row["replication_port"]), 30) as connection:
+        ask = partial(world.client.exchange, connection)
+        ok("SaslHandshake", ask(17, 1, Mechanism="PLAIN"))
+        ok("SaslAuthenticate", ask(36, 2, AuthBytes=f"\0{TENANT}\0{PASSWORD}".encode()))
+        for token in ok("DescribeDelegationToken", ask(41, 2, Owners=None))["Tokens"]:
+            ok("ExpireDelegationToken", ask(40, 2, Hmac=token["Hmac"], ExpiryTimePeriodMs=-1))
+        if exists:
+            ok("CreateDelegationToken", ask(38, 2, Renewers=[{"PrincipalType": "User", "PrincipalName": "seen-renewer"}], MaxLifetimeMs=-1))
+
+
 def remove(world: World) -> None:
     """Empty groups and transactional ids stay, as those of other steps do."""
     if world.deployment.layout.secured:
+        world.insist("token", partial(set_token, world, False))
         world.insist("access", partial(set_acls, world, False))
     world.part(Scratch).clear()

@@ -19,7 +19,7 @@ GROUPS = "--group seen-group-0 --group seen-group-1"
 
 @dataclass(frozen=True)
 class Report:
-    #: `{up}` is a broker that keeps running, and `{config}` its file. `{away}` is the one that fails.
+    #: `{up}` is a broker that keeps running, and `{config}` its file. `{away}` is the one that fails. `{tenant}` connects by SASL.
     line: str
     #: A pattern for standard output. Each match is a fact, and counts as often as it occurs.
     facts: str = NAMES
@@ -27,7 +27,7 @@ class Report:
     alarms: str = ""
     #: A verdict may be negative in the healthy cluster too.
     is_verdict: bool = False
-    #: What the run must have: `bucket`, `lists`, `points`, `mirror` or `acls`.
+    #: What the run must have: `bucket`, `lists`, `points`, `mirror`, `acls`, `sasl` or `surveys`.
     needs: str = ""
     #: Troubles that it does not mention, by "Incomplete results" in docs/tools.md.
     overlooks: str = ""
@@ -40,6 +40,8 @@ REPORTS = [
     Report("group describe seen-group-0", OFFSETS, overlooks="hidden"),
     Report(f"group reset seen-group-0 --topic {SPREAD} --to latest", OFFSETS),
     Report("user list", ""),
+    Report("user describe broker", "SCRAM-SHA-256", needs="sasl"),
+    Report("delegation-tokens --describe {tenant}", needs="sasl"),
     Report("acl list", needs="acls"),
     Report("topics --list"),
     Report("topics --describe"),
@@ -95,6 +97,8 @@ REPORTS = [
     Report("apply -f {files} --dry-run --prune topics=scratch-(spread|wide|new)", WIDE),
     Report(f"consume {SPREAD}", r"seen-record"),
     Report("takeover verify --bootstrap-server {servers}"),
+    # A recovery restarts all nodes, so only a run that has had one has surveys.
+    Report("recover verify --dir {surveys} --wait 0 --bootstrap-server {servers}", r'has a leader|"ok": ?true', needs="surveys"),
     Report("recover confirm --bootstrap-server {servers}", "", is_verdict=True),
     Report("schemas list", "orders-value"),
     Report("schemas get orders-value", r"\bf\d+\b"),
@@ -136,8 +140,6 @@ NO_REPORTS = {
       for kind in ["console", "avro-console", "protobuf-console", "json-schema-console", "verifiable"]),
     "producer-perf-test", "consumer-perf-test",
 }
-#: Reports that cannot succeed here. They need a secret key for tokens, the surveys of a recovery, and a SCRAM user.
-NOT_RUN = {"delegation-tokens", "recover verify", "user describe"}
 
 
 def list_commands() -> set[str]:
@@ -158,7 +160,7 @@ def list_commands() -> set[str]:
 def check_classified() -> None:
     commands = list_commands()
     reporting = {name for name in commands if any(f"{report.line} ".startswith(f"{name} ") for report in REPORTS)}
-    if unknown := commands - reporting - NO_REPORTS - NOT_RUN:
+    if unknown := commands - reporting - NO_REPORTS:
         raise Violation("unclassified-command", f"add {sorted(unknown)} to REPORTS or NO_REPORTS in operations/reports/table.py")
-    if stale := (NO_REPORTS | NOT_RUN) - (commands - reporting):
+    if stale := NO_REPORTS - (commands - reporting):
         raise Violation("unclassified-command", f"{sorted(stale)} are no commands, or are in REPORTS too")

@@ -30,6 +30,7 @@ from .mirror import Copy
 from .nodes import fail
 from .placement import alter_assignment, assignments, finish_moves
 from .points import write_point
+from .recovery import surveys_of
 
 STATES = ["below-min-isr", "no-coordinator", "no-quorum", "frozen-broker", "failing-bucket", "hidden-topics"]
 WARNING = "the result is incomplete: "
@@ -39,6 +40,8 @@ TIMEOUT_MS = 4000
 TIMEOUTS = {"consume": TIMEOUT_MS // 1000, **dict.fromkeys(["consumer-groups", "share-groups", "streams-groups"], TIMEOUT_MS)}
 #: Most of them wait for that timeout.
 WORKERS = 16
+AS_TENANT = ("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config="
+             f'org.apache.kafka.common.security.plain.PlainLoginModule required username="{TENANT}" password="{PASSWORD}";\n')
 
 
 class Result(NamedTuple):
@@ -70,6 +73,9 @@ class Operator:
         for name, text in files.items():
             (self.folder / f"{name}.json").write_text(text)
         self.values = {"up": up.id, "away": away.id, "config": up.config, **{name: f"{name}.json" for name in files}}
+        self.values["surveys"] = surveys_of(world)
+        self.values["tenant"] = f"--bootstrap-server {up.host}:{up.row['replication_port']} --command-config tenant"
+        self.write_properties("tenant", AS_TENANT)
         if world.has_part(Copy):
             self.values["mirror"] = world.part(Copy).node.bootstrap
         if world.has_part(Bucket) and world.part(Bucket).has_points:
@@ -77,10 +83,13 @@ class Operator:
             self.values["point"] = write_point(world)
         self.sign_in(up.address[1], "")
 
+    def write_properties(self, name: str, properties: str) -> None:
+        (self.folder / name).write_text(f"request.timeout.ms={TIMEOUT_MS}\ndefault.api.timeout.ms={TIMEOUT_MS}\n{properties}")
+
     def sign_in(self, port: int, properties: str) -> None:
         self.values["servers"] = f"{self.up.host}:{port}"
         registry = self.world.part(schemas.Registry).apis[self.up.id]
-        (self.folder / "client").write_text(f"request.timeout.ms={TIMEOUT_MS}\ndefault.api.timeout.ms={TIMEOUT_MS}\n{properties}")
+        self.write_properties("client", properties)
         for line in [f"profile set test --bootstrap-server {{servers}} --command-config client --registry-url http://{registry.host}:{registry.port}",
                      "profile use test"]:
             if (result := self.run(line)).code:
@@ -110,7 +119,9 @@ class Operator:
 
 def applicable(world: World) -> list[Report]:
     mirror = world.part(Copy) if world.has_part(Copy) else None
-    has = {"": True, "acls": world.deployment.layout.secured, "bucket": world.has_part(Bucket),
+    has = {"": True, "acls": world.deployment.layout.secured, "sasl": world.deployment.layout.secured, "bucket": world.has_part(Bucket),
+           # A topic that was deleted since the recovery rightly fails the verification.
+           "surveys": surveys_of(world).exists() and world.tool("recover", "verify", "--dir", surveys_of(world), "--wait", 0).is_ok,
            "lists": any(map(is_tiered, world.model.partitions())),
            "points": world.has_part(Bucket) and world.part(Bucket).has_points,
            "mirror": mirror and mirror.exists and mirror.node.alive() and not mirror.has_forked}
@@ -152,9 +163,7 @@ def coordinators_on(world: World, node: Node) -> Iterator[None]:
 def degraded(world: World, state: str, operator: Operator, away: Node) -> Iterator[set[str]]:
     """Yields the troubles, as `Report.alarms` names them."""
     if state == "hidden-topics":
-        module = "org.apache.kafka.common.security.plain.PlainLoginModule"
-        operator.sign_in(operator.up.row["replication_port"], "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"
-                         f'sasl.jaas.config={module} required username="{TENANT}" password="{PASSWORD}";\n')
+        operator.sign_in(operator.up.row["replication_port"], AS_TENANT)
         yield {"hidden"}
     elif state == "failing-bucket":
         store = world.part(Bucket).store

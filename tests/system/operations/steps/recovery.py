@@ -1,6 +1,7 @@
 """The quorum is lost, and the operator follows "A lost quorum" in docs/runbook.md."""
 import time
 from functools import partial
+from pathlib import Path
 
 from .. import checks
 from ..client import BROKER, TOPIC, Metadata
@@ -67,9 +68,14 @@ def recover(world: World, survivor: str) -> None:
     run_recovery(world)
 
 
+def surveys_of(world: World) -> Path:
+    """The directory with the surveys of the last recovery."""
+    return world.deployment.scratch / "surveys"
+
+
 def run_recovery(world: World) -> None:
     """All nodes are stopped."""
-    backup, nodes, surveys = world.part(Backup), list(world.deployment.nodes.values()), world.deployment.scratch / "surveys"
+    backup, nodes, surveys = world.part(Backup), list(world.deployment.nodes.values()), surveys_of(world)
     clear(surveys)
     for action, node in [("plan", node) for node in nodes] + [("run", node) for node in nodes if node.controller]:
         done = run("recover", action, "-c", node.config, "--dir", surveys)
