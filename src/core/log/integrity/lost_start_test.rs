@@ -90,6 +90,14 @@ fn a_log_that_kafkas_retention_has_emptied_is_no_loss() {
 }
 
 #[test]
+fn an_empty_epoch_file_excuses_no_loss_in_a_log_with_records() {
+    let fs = without_manifest_and_first_segment();
+    fs.write_atomic(&Path::new("/data/t-0").join(names::EPOCHS), b"0\n0\n").unwrap();
+
+    assert_loss_is_noticed(&fs, "the epoch file is from before the first append");
+}
+
+#[test]
 fn a_start_that_is_interrupted_at_any_step_keeps_the_signs_of_the_loss() {
     let broken = without_manifest_and_first_segment();
     for changes in 1.. {

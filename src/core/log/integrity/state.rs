@@ -30,8 +30,8 @@ pub(in crate::log) struct Integrity {
     pub(in crate::log) lost_first_segment: bool,
     /// Loading found that a corrupt segment is gone. Later snapshots may lack its producers.
     pub(in crate::log) lost_holes: bool,
-    /// Loading found an intact epoch file without entries.
-    pub(in crate::log) had_no_epochs: bool,
+    /// Loading found an intact epoch file without entries, and no records.
+    pub(in crate::log) was_emptied: bool,
     /// The highest log end that the directory's manifest may promise.
     pub(in crate::log) recorded_end: Offset,
     /// The log was truncated below that.

@@ -23,7 +23,7 @@ impl Log {
 
         let damaged = parsed.is_err();
         self.epochs = parsed.unwrap_or_default();
-        self.integrity.had_no_epochs = text == Epochs::default().text();
+        self.integrity.was_emptied = text == Epochs::default().text();
         Ok(damaged)
     }
 

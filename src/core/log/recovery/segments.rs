@@ -35,6 +35,8 @@ impl Log {
         let all = files.iter().map(|(base, files)| (*base, *files));
         let (files, orphans): (BTreeMap<Offset, Files>, BTreeMap<Offset, Files>) =
             all.partition(|(_, files)| files.log.is_some());
+        // Beside records, an empty epoch file is only outdated: a flush writes it.
+        self.integrity.was_emptied &= files.values().all(|files| files.log == Some(0));
 
         self.segments.clear();
         if let Some((from, first)) =
@@ -226,7 +228,7 @@ impl Log {
         let is_loss =
             self.integrity.lost_holes || (self.integrity.lost_first_segment && is_recorded);
         // Kafka keeps no epoch for a log that it has emptied.
-        let emptied_at = first_base.filter(|_| self.integrity.had_no_epochs && !is_recorded);
+        let emptied_at = first_base.filter(|_| self.integrity.was_emptied && !is_recorded);
         let by_epochs = self.epochs.first().or(emptied_at);
         let by_epochs = by_epochs.filter(|_| !is_loss).filter(explains_all);
         Some(
