@@ -422,6 +422,26 @@ fn a_drain_names_the_dead_broker_that_it_waits_for_and_ends_when_that_leaves_too
 }
 
 #[test]
+fn a_drain_says_how_to_end_a_cancelled_move_whose_original_broker_is_dead() {
+    let mut f = Fleet::new(&[""; 3], &[&[1]], MIB);
+    f.w.confirms_reverts = true;
+    f.w.set("t", "unclean.leader.election.enable", "true");
+    f.w.reassign("t", 0, Some(&[2]));
+    f.w.isr("t", 0, &[1, 2]);
+    f.disks.remove(&1);
+    f.live(20_000);
+    f.w.reassign("t", 0, None);
+
+    f.manage(Action::Decommission, 1).unwrap();
+    let status = f.manage(Action::Status, -1).unwrap();
+    assert_has(&status.decommissions[0].blockers.join("\n"), "cancelled reassignment of t-0");
+
+    f.w.reassign("t", 0, Some(&[2]));
+    f.w.confirm("t", 0);
+    assert_eq!(numbers(&f.w.partition("t", 0).replicas), [2]);
+}
+
+#[test]
 fn a_run_ends_although_sizes_change_faster_than_its_moves_complete() {
     let brokers: [&[i32]; 4] = [&[1], &[2], &[3], &[4]];
     let mut f = Fleet::new(&[""; 4], &brokers.repeat(6), MIB);

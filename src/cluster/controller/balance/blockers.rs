@@ -71,7 +71,13 @@ impl Turn<'_> {
 
     fn hold_text(&self, key: PartitionKey, hold: Hold) -> String {
         let name = self.partition_name(key);
+        let p = self.image().topics().partition(key.0, key.1);
         match hold {
+            Hold::Busy if p.is_some_and(|p| is_reverting(p)) => format!(
+                "the cancelled reassignment of {name} keeps its new replicas until the original \
+                 ones are in sync and read back: start their brokers, or reassign the partition \
+                 to running ones"
+            ),
             Hold::Busy => format!("{name} is in a manual reassignment: wait for it, or cancel it"),
             Hold::NoLeader => format!(
                 "{name} has no leader to copy from: start its in-sync replicas, run an unclean \
