@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     process::ExitCode,
-    time::Duration,
 };
 
 use serde_json::{Value, json};
@@ -36,9 +35,6 @@ const DEFAULT_CONFIG: i8 = 5;
 const PARTITIONS_PER_RESPONSE: i32 = 2000;
 /// Every page's request repeats all names.
 const TOPICS_PER_REQUEST: usize = 500;
-/// How long the controller may take, unless `default.api.timeout.ms` is set to more. It is enough
-/// for an election.
-const CONTROLLER_TIMEOUT_MS: i32 = 5000;
 const NO_CONTROLLER: &str = "the active controller did not respond in time. Without a controller \
     quorum, leaders and ISRs may be out of date: see vltava doctor";
 
@@ -78,7 +74,7 @@ pub(super) async fn describe(
     let live = admin.describe_cluster(false).await?.brokers;
     let live: BTreeSet<i32> = live.iter().map(|b| b.broker_id).collect();
 
-    let moves = Box::pin(reassignments(admin.silent(), &topics)).await?;
+    let moves = Box::pin(reassignments(&mut admin, &topics)).await?;
     let code = if moves.is_complete() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     let moves = crate::output::accept(moves);
 
@@ -152,31 +148,25 @@ async fn partitions(
 }
 
 /// The reassignments under way; none where the cluster does not tell. Only this request needs
-/// the controller. It takes the client, whose connection may still owe a response afterwards.
+/// the controller. It gets the client's whole timeout, since a busy controller looks like none.
 async fn reassignments(
-    mut admin: Admin,
+    admin: &mut Admin,
     topics: &BTreeMap<String, Topic>,
 ) -> Result<Partial<BTreeMap<String, Moves>>, AdminError> {
     let all = topics.iter().map(|(name, topic)| ListPartitionReassignmentsTopics {
         name: name.clone(),
         partition_indexes: topic.partitions.iter().map(|p| p.partition_index).collect(),
     });
-    let configured = admin.properties().all.get("default.api.timeout.ms");
-    let configured = configured.and_then(|ms| ms.trim().parse::<i32>().ok());
-    let timeout_ms = configured.unwrap_or(0).max(CONTROLLER_TIMEOUT_MS);
-    let request = ListPartitionReassignmentsRequest { timeout_ms, topics: Some(all.collect()) };
-
-    // Apache Kafka's brokers forward the request with a timeout of their own.
-    let limit = Duration::from_millis(u64::from(timeout_ms.unsigned_abs()));
-    let asked = Box::pin(admin.ask(&request, |r| r.error_code));
-    let answer = match tokio::time::timeout(limit, asked).await {
-        Ok(Ok(answer)) if answer.error_code != ErrorCode::RequestTimedOut => answer,
-        Ok(Ok(_) | Err(AdminError::NoNode { .. })) | Err(_) => {
+    let request =
+        ListPartitionReassignmentsRequest { topics: Some(all.collect()), ..Default::default() };
+    let answer = match admin.ask(&request, |r| r.error_code).await {
+        Ok(answer) if answer.error_code != ErrorCode::RequestTimedOut => answer,
+        Ok(_) | Err(AdminError::NoNode { .. }) => {
             let gap = Gap::unchecked("ongoing reassignments", NO_CONTROLLER);
             return Ok(Partial::new(BTreeMap::new(), [gap]));
         }
-        Ok(Err(AdminError::Unsupported(_))) => return Ok(Partial::default()),
-        Ok(Err(e)) => return Err(e),
+        Err(AdminError::Unsupported(_)) => return Ok(Partial::default()),
+        Err(e) => return Err(e),
     };
     match answer.error_code {
         ErrorCode::ClusterAuthorizationFailed => return Ok(Partial::default()),

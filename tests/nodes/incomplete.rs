@@ -1,6 +1,6 @@
 //! Does a report say what it could not see, and keep its exit code?
 
-use std::{fs, process::Command};
+use std::{fs, process::Command, thread, time::Duration};
 
 use serde_json::Value;
 use vltava_app::{
@@ -304,11 +304,37 @@ fn topics_are_described_without_a_controller_quorum() {
     assert!(whole.is_success && !whole.err.contains(WARNING), "{whole:?}");
 
     cluster.node_mut(1).kill();
-    let ran = run(cluster.node(2), "topics --describe");
-    assert!(!ran.is_success && ran.warns("ongoing reassignments"), "{ran:?}");
-    assert_eq!(ran.out, whole.out);
+    let node = cluster.node(2);
+    let file = node.dir.join("client.properties");
+    fs::write(&file, "request.timeout.ms=2000\ndefault.api.timeout.ms=2000\n").unwrap();
+    let line = format!("topics --describe --command-config {}", file.display());
 
-    let ran = run(cluster.node(2), "topics --describe --output json");
-    assert!(!ran.is_success && ran.warns("ongoing reassignments"), "{ran:?}");
-    assert_eq!(ran.json()[0]["topic"], "t");
+    // On a busy host, the broker can miss the short timeout too.
+    eventually("the text has the topic", || {
+        let ran = run(node, &line);
+        assert!(!ran.is_success, "{ran:?}");
+        ran.warns("ongoing reassignments") && ran.out == whole.out
+    });
+    eventually("the JSON has the topic", || {
+        let ran = run(node, &format!("{line} --output json"));
+        assert!(!ran.is_success, "{ran:?}");
+        ran.warns("ongoing reassignments") && ran.json()[0]["topic"] == "t"
+    });
+}
+
+#[test]
+fn a_description_of_topics_waits_for_a_slow_controller() {
+    let cluster = Cluster::with_brokers(1, "");
+    let (controller, broker) = (cluster.node(1), cluster.node(2));
+    broker.create("t", 1);
+
+    controller.freeze();
+    let line = format!("topics --describe --bootstrap-server {}", broker.address());
+    let describing = thread::spawn(move || run_line(&line));
+    thread::sleep(Duration::from_secs(8));
+    controller.thaw();
+
+    let ran = describing.join().unwrap();
+    assert!(ran.is_success && !ran.err.contains(WARNING), "{ran:?}");
+    assert!(ran.out.starts_with("Topic: t"), "{ran:?}");
 }
