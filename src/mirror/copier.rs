@@ -12,7 +12,8 @@ use super::{
     configs::{self, Wanted},
     freshness::{Freshness, STALE_NOTICE, is_marked_stale},
     groups::Groups,
-    holders, named,
+    holders::{self, Described},
+    named,
     plan::{self, NewTopic},
     promotion::{Promotion, Wait},
     remote::{self, Remote, SourceError},
@@ -383,7 +384,9 @@ impl Progress {
         let (new, postponed): (Vec<_>, Vec<_>) = new
             .into_iter()
             .partition(|t| there.get(&t.name).is_none_or(|topic| !topic.by_broker.is_empty()));
-        let postponed: Vec<String> = postponed.into_iter().map(|t| t.name).collect();
+        let mut postponed: Vec<String> = postponed.into_iter().map(|t| t.name).collect();
+        // The others are just being created or deleted, which is no fault.
+        postponed.retain(|name| there.get(name).is_some_and(Described::has_silent_holder));
         if new.is_empty() {
             return Ok(postponed);
         }

@@ -15,7 +15,8 @@ use crate::{
     config::{ConfigSource, topic::keeping_most},
     wire::api::{
         configs::{
-            DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult as Entry,
+            DescribeConfigsRequest, DescribeConfigsResource,
+            DescribeConfigsResourceResult as Entry, DescribeConfigsResult,
         },
         metadata::MetadataResponse,
     },
@@ -31,6 +32,8 @@ pub(super) struct Described {
     pub(super) by_broker: BTreeMap<i32, Vec<Entry>>,
     /// Brokers with a replica that did not describe it.
     pub(super) missing: BTreeSet<i32>,
+    /// Those of `missing` that responded, and do not know it: it was just created or deleted.
+    pub(super) unaware: BTreeSet<i32>,
 }
 
 /// The address of each running broker.
@@ -66,13 +69,9 @@ pub(super) async fn describe(
                 Err(AdminError::NoNode { .. }) => break,
                 response => response?,
             };
-            // A broker may not have heard of a new topic yet.
-            let results = response.results.into_iter();
-            for result in results.filter(|r| r.error_code != ErrorCode::UnknownTopicOrPartition) {
-                AdminError::check(result.error_code, result.error_message)?;
+            for result in response.results {
                 if let Some(topic) = all.get_mut(&result.resource_name) {
-                    topic.missing.remove(&id);
-                    topic.by_broker.insert(id, result.configs);
+                    topic.record(id, result)?;
                 }
             }
         }
@@ -89,6 +88,24 @@ pub(super) fn is_own(entry: &Entry) -> bool {
 }
 
 impl Described {
+    /// Records the `result` of broker `id`.
+    fn record(&mut self, id: i32, result: DescribeConfigsResult) -> Result<(), AdminError> {
+        if result.error_code == ErrorCode::UnknownTopicOrPartition {
+            self.unaware.insert(id);
+            return Ok(());
+        }
+
+        AdminError::check(result.error_code, result.error_message)?;
+        self.missing.remove(&id);
+        self.by_broker.insert(id, result.configs);
+        Ok(())
+    }
+
+    /// Whether a holder is down, or has not responded.
+    pub(super) fn has_silent_holder(&self) -> bool {
+        !self.missing.is_subset(&self.unaware)
+    }
+
     /// One value for each key; `None` if no holder has responded. While a holder is missing, the
     /// values `so_far` stand in for it.
     pub(super) fn merged(&self, so_far: &[Entry]) -> Option<Vec<Entry>> {
@@ -124,12 +141,32 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_holder_that_has_not_heard_of_a_new_topic_is_not_silent() {
+        let unknown = || DescribeConfigsResult {
+            error_code: ErrorCode::UnknownTopicOrPartition,
+            ..Default::default()
+        };
+        let mut topic = Described { missing: [1, 2].into(), ..Described::default() };
+
+        topic.record(1, unknown()).unwrap();
+        assert!(topic.has_silent_holder());
+
+        topic.record(2, unknown()).unwrap();
+        assert!(!topic.has_silent_holder());
+        assert_eq!(topic.merged(&[]), None);
+    }
+
+    #[test]
     fn a_missing_holder_does_not_lower_what_was_copied() {
         let retention = |ms: &str| {
             let (name, value) = ("retention.ms".to_owned(), Some(ms.to_owned()));
             vec![Entry { name, value, ..Default::default() }]
         };
-        let mut topic = Described { by_broker: [(2, retention("5"))].into(), missing: [1].into() };
+        let mut topic = Described {
+            by_broker: [(2, retention("5"))].into(),
+            missing: [1].into(),
+            ..Described::default()
+        };
         assert_eq!(topic.merged(&retention("-1")), Some(retention("-1")));
         topic.missing.clear();
         assert_eq!(topic.merged(&retention("-1")), Some(retention("5")));
