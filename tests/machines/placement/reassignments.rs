@@ -241,7 +241,7 @@ fn moving_with_unclean_elections(min_isr: &str) -> World {
 fn a_cancellation_keeps_the_only_in_sync_replica_although_unclean_elections_are_allowed() {
     let mut w = moving_with_unclean_elections("1");
     w.kill(1);
-    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::RequestTimedOut);
+    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::ReassignmentInProgress);
     assert_eq!(lies(&w), (vec![3, 4, 1, 2], vec![3, 4], vec![3, 4]));
     assert_eq!(w.led("t", 0), (3, vec![3], vec![]));
 
@@ -255,7 +255,7 @@ fn a_cancellation_keeps_the_only_in_sync_replica_although_unclean_elections_are_
 fn a_needed_replica_stays_eligible_after_a_cancellation() {
     let mut w = moving_with_unclean_elections("2");
     assert_eq!(w.isr("t", 0, &[1]), ErrorCode::None);
-    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::RequestTimedOut);
+    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::ReassignmentInProgress);
     assert_eq!(w.led("t", 0), (1, vec![1], vec![3]));
     assert_eq!(w.confirm("t", 0), ErrorCode::IneligibleReplica);
 }
@@ -264,7 +264,7 @@ fn a_needed_replica_stays_eligible_after_a_cancellation() {
 fn an_unclean_election_prefers_an_original_replica_to_a_cancelled_one() {
     let mut w = moving_with_unclean_elections("1");
     w.kill(1);
-    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::RequestTimedOut);
+    assert_eq!(w.reassign("t", 0, None).0, ErrorCode::ReassignmentInProgress);
     w.kill(3);
     assert_eq!(w.led("t", 0).0, 2);
 }
