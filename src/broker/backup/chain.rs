@@ -58,6 +58,8 @@ impl Noted {
 pub(super) struct Found {
     pub(super) batch: Option<Tip>,
     pub(super) epoch: Option<LeaderEpoch>,
+    /// It is a placeholder for lost records, which compaction never writes.
+    pub(super) is_lost: bool,
 }
 
 /// How a chain stands to a log.
@@ -111,7 +113,7 @@ pub(super) fn fit(chain: &Chain, log: &Noted, found: Found) -> Fit {
     let other_tip = tip_to_find(chain, log).filter(|tip| found.batch != Some(*tip));
     if let Some(tip) = other_tip.filter(|_| !mutant(Mutant::ChainIgnoresFork)) {
         let is_cleaned = is_compacted && found.epoch.is_none_or(|epoch| epoch <= tip.epoch);
-        return if is_cleaned { Fit::Outdated } else { Fit::Forked };
+        return if is_cleaned && !found.is_lost { Fit::Outdated } else { Fit::Forked };
     }
 
     let is_overtaken = log.end.cleaned > chain.end.max(chain.cleaned).max(log.start.floor());
@@ -366,7 +368,7 @@ mod tests {
     fn a_log_continues_a_chain_only_if_it_has_its_last_batch() {
         let tip = Tip { base: 90, epoch: 3, crc: 7 };
         let chain = Chain { from: 10, end: 100, tip: Some(tip), ..Chain::default() };
-        let found = |batch| Found { batch: Some(batch), epoch: Some(batch.epoch) };
+        let found = |batch| Found { batch: Some(batch), epoch: Some(batch.epoch), is_lost: false };
 
         assert_eq!(fit(&chain, &log(10, 200), found(tip)), Fit::Continues);
         assert_eq!(fit(&chain, &log(10, 99), found(tip)), Fit::Forked);
@@ -374,6 +376,11 @@ mod tests {
         assert_eq!(fit(&chain, &log(10, 200), found(Tip { crc: 8, ..tip })), Fit::Forked);
         assert_eq!(fit(&chain, &log(9, 200), found(tip)), Fit::Outdated);
         assert_eq!(fit(&chain, &log(100, 200), Found::default()), Fit::Continues);
+
+        let compacted = Chain { is_compacted: true, ..chain };
+        let other = found(Tip { crc: 8, ..tip });
+        assert_eq!(fit(&compacted, &log(10, 200), other), Fit::Outdated);
+        assert_eq!(fit(&compacted, &log(10, 200), Found { is_lost: true, ..other }), Fit::Forked);
     }
 
     #[test]

@@ -270,8 +270,12 @@ impl Work<'_> {
                 epoch: h.partition_leader_epoch,
                 crc: h.crc,
             });
+            // A batch that compaction has emptied keeps its time.
+            let is_lost = header.is_some_and(|h| {
+                h.base_offset <= from && h.records_count == 0 && h.max_timestamp < 0
+            });
             let epoch = table.with_partition(key, |p, now| p.log.epoch_at(from, now))??;
-            Ok::<_, AccessError>(Found { batch, epoch })
+            Ok::<_, AccessError>(Found { batch, epoch, is_lost })
         };
         Ok(self.service.tier.offload(read).await?)
     }

@@ -9,7 +9,11 @@ use std::{
 use serde_json::{Value, json};
 
 use super::{repair::tool, restores::shell};
-use crate::harness::{Node, PATIENCE, eventually};
+use crate::{
+    harness::{Node, PATIENCE, eventually},
+    healing,
+    tiered::Bucket,
+};
 
 const REGISTRY: &str = "vltava.registry.listener=127.0.0.1:HTTP\n";
 
@@ -64,6 +68,33 @@ fn ids_skip_after_a_file_copy_but_not_after_a_crash() {
     shell(&node, "mv data old; mv copy data");
     node.restart();
     assert_skips_once(&mut node);
+}
+
+/// The placeholder and the counter of the skip take the offsets of that schema.
+#[test]
+fn the_backup_reports_the_one_schema_that_a_file_copy_lacks() {
+    let bucket = Bucket::new();
+    let settings = bucket.settings().replace("vltava.http.listener", "vltava.registry.listener");
+    let mut node = Node::alone(&format!("{settings}vltava.remote.storage.backup.age.ms=3600000\n"));
+    let run = |node: &Node, line: &str| eventually(line, || healing::tool(node, line).is_ok());
+
+    node.create("t", 1);
+    register(&node, "int");
+    run(&node, "backup now");
+    node.kill();
+    shell(&node, "cp -a data copy");
+    node.restart();
+    register(&node, "long");
+    run(&node, "backup now");
+
+    node.kill();
+    shell(&node, "mv data old; mv copy data");
+    node.restart();
+    node.await_log("New schema ids skip ahead");
+    run(&node, "bucket claim");
+    run(&node, "backup now");
+    let said = healing::tool(&node, "backup status").unwrap_or_else(|said| said);
+    assert!(said.contains("the log of _schemas-0 has lost records"), "{said}");
 }
 
 #[test]
