@@ -223,11 +223,13 @@ impl Service {
 
         let mut numbers = bucket.numbers().await.map_err(text)?;
         if order.before > 0 {
+            numbers.retain(|number| *number < order.before);
             // It is what will be left.
             let kept = bucket.point(order.before).await.map_err(|e| {
                 format!("point {} cannot be kept: {e}. See `vltava restore list`", order.before)
             })?;
-            if !kept.is_complete() {
+            // Without earlier points this only acknowledges their loss.
+            if !numbers.is_empty() && !kept.is_complete() {
                 return Err(format!(
                     "point {} lacks partitions or group offsets that earlier ones may have: {}. \
                      Keep a later one, once `vltava backup now` succeeds",
@@ -246,7 +248,6 @@ impl Service {
                     order.before
                 ));
             }
-            numbers.retain(|number| *number < order.before);
         }
         let keep = if order.before == 0 { Keep::None } else { Keep::From(order.before) };
         // A restore may have begun during that check.

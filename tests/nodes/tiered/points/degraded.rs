@@ -94,6 +94,29 @@ fn the_last_exact_point_outlasts_an_offline_partition() {
     assert!(!has_exact());
 }
 
+#[test]
+fn a_loss_of_all_points_can_be_acknowledged_although_the_next_is_incomplete() {
+    let bucket = Bucket::new();
+    let mut cluster = Cluster::with(&TWO, &(bucket.settings() + POINTS));
+    plain(cluster.node(1), &[2], &[]);
+    write(cluster.node(2), 0..10);
+    eventually("a point is exact", || tool(cluster.node(1), "backup now").is_ok());
+    cluster.node_mut(2).stop();
+    bucket.of_points("points").iter().for_each(|path| fs::remove_file(path).unwrap());
+    assert_fails(tool(cluster.node(1), "backup now"), "wrote an inexact restore point");
+
+    cluster.node_mut(2).restart();
+    let node = cluster.node(1);
+    eventually("a point is exact", || tool(node, "backup now").is_ok());
+    let oldest = bucket.of_points("points").remove(0);
+    let oldest: u64 = oldest.file_name().unwrap().to_str().unwrap().parse().unwrap();
+    let advice = format!("backup expire --before {oldest} --execute");
+    assert_fails(tool(node, "backup status"), &advice);
+
+    tool(node, &advice).unwrap();
+    eventually("all is well", || tool(node, "backup status").is_ok());
+}
+
 /// A `restore run` in the background.
 pub(super) struct Watcher {
     child: Child,

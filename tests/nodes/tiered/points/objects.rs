@@ -170,8 +170,7 @@ fn points_that_are_deleted_while_every_broker_is_stopped_are_reported() {
     assert_fails(tool(node, "doctor"), lost);
     assert_fails(tool(node, "backup status"), "`vltava backup expire --before 1 --execute`");
 
-    // Point 1 may have come before the partition was loaded, and only a complete one can be kept.
-    tool(node, &format!("backup expire --before {} --execute", point(node))).unwrap();
+    tool(node, "backup expire --before 1 --execute").unwrap();
     eventually("all is well", || tool(node, "backup status").is_ok());
     assert!(restore(node, "verify").unwrap().contains("verified: 100 records"));
 }
