@@ -27,13 +27,18 @@ use crate::{
         Change, Empty, Header, Leadership, Prepare, Request, Upload, change, request::Step,
         response::Kind,
     },
-    tier::backup_driver::ReadError,
+    tier::{
+        backup_driver::ReadError, keeper_driver::awaits_token_for_points, owner_driver::NotOwner,
+    },
 };
 
 /// Below the time after which a broker leaves a silent round.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
+/// A keeper of 0.5.0 never issues the token that the first point waits for.
+const TOKEN_TIMEOUT: Duration = Duration::from_secs(5);
+const TOKEN_POLL: Duration = Duration::from_millis(20);
 /// However short the interval, uploads get this long: a point should be late rather than behind.
 const WINDOW_MS_MIN: i64 = 10_000;
 
@@ -170,6 +175,20 @@ impl Service {
         self.tier.check_owner(image.tiers()).await.map_err(WriteError::NotOwner)
     }
 
+    /// Under its first token, a cluster takes an emptied or unmounted bucket for a new one. So
+    /// the first point waits for the second token, which the keeper issues at once.
+    async fn await_token_for_points(&self) {
+        loop {
+            let image = self.host.image();
+            match self.tier.verify_owner(image.tiers()).await {
+                Ok(()) if awaits_token_for_points(image.tiers()) => {}
+                Err(NotOwner::Waiting) => {}
+                Ok(()) | Err(NotOwner::Denied(_)) => return,
+            }
+            sleep(TOKEN_POLL).await;
+        }
+    }
+
     /// Writes the next point. `None` at a shutdown if it would be inexact, and would add nothing.
     /// The caller holds `writing`, and has just refreshed `known`.
     pub(super) async fn write(
@@ -178,6 +197,11 @@ impl Service {
         occasion: Occasion,
     ) -> Result<Option<Written>, WriteError> {
         self.check_writer().await?;
+        if known.number == 0 && awaits_token_for_points(self.host.image().tiers()) {
+            _ = timeout(TOKEN_TIMEOUT, Box::pin(self.await_token_for_points())).await;
+            self.check_writer().await?;
+        }
+
         let brokers = schedule::members(&self.host.image());
         let round = self.tier.entropy.u64();
         let written = Box::pin(self.write_round(known, occasion, round, &brokers)).await;

@@ -73,6 +73,11 @@ fn may_have_points(tiers: &Tiers, token: Token<'_>) -> bool {
     Backups::of(tiers).is_active() && !token.is_first()
 }
 
+/// Whether the keeper has yet to issue the token that makes [`may_have_points`] true.
+pub(crate) fn awaits_token_for_points(tiers: &Tiers) -> bool {
+    Backups::of(tiers).is_active() && tiers.owner().is_some_and(|t| Token::parse(t).is_first())
+}
+
 impl Tier {
     /// From now on it writes only while the token covers this broker epoch.
     pub fn follow_epoch(&self, epoch: watch::Receiver<i64>) {
@@ -395,8 +400,8 @@ impl Keeper<'_> {
     }
 
     async fn keep(&self) {
-        // The token and the newest broker epoch of the last step, and when the next is due.
-        let mut last = (String::new(), -1, Mono(0));
+        // What the metadata said at the last step, and when the next is due.
+        let mut last = ((String::new(), -1, false), Mono(0));
         while !self.tier.is_read_only() {
             sleep(LOOK_EVERY).await;
             let image = self.metadata.image();
@@ -408,13 +413,15 @@ impl Keeper<'_> {
                 self.tier.round_failures.lock()[0] = None;
                 continue;
             };
-            let (now, seen) = (self.tier.clock.now().mono, token.to_string());
-            if (&last.0, last.1) == (&seen, newest_epoch(&image)) && now < last.2 {
+            let (now, uses_points) =
+                (self.tier.clock.now().mono, Backups::of(image.tiers()).is_active());
+            let seen = (token.to_string(), newest_epoch(&image), uses_points);
+            if last.0 == seen && now < last.1 {
                 continue;
             }
             let done = self.step(&image, token).await;
             let pause = done.as_ref().map_or(PERIOD_MS_MIN, |ms| *ms);
-            last = (seen, newest_epoch(&image), now.after_ms(pause));
+            last = (seen, now.after_ms(pause));
             let failure = done.err().map(|why| format!("failed to renew the ownership: {why}"));
             let before =
                 std::mem::replace(&mut self.tier.round_failures.lock()[0], failure.clone());
