@@ -372,3 +372,23 @@ fn share_state_is_committed_and_pruned_in_one_event() {
 fn a_compacted_segment_is_reverted_to_before_a_truncation() {
     assert_holds(BAD_DISK_SEEDS + 1_942_773);
 }
+
+#[test]
+fn a_merged_segment_is_reverted_after_a_power_cut() {
+    assert_holds(BAD_DISK_SEEDS + 1_966_014);
+}
+
+#[test]
+fn a_flipped_epoch_in_the_first_batch_of_an_epoch_wins_no_election() {
+    assert_holds(BAD_DISK_SEEDS + 1_972_650);
+}
+
+#[test]
+fn a_directory_deleted_on_a_full_disk_keeps_its_log_start_after_a_power_cut() {
+    assert_holds(BAD_DISK_SEEDS + 1_976_870);
+}
+
+#[test]
+fn a_clean_restart_between_a_lost_directory_and_its_repair_keeps_the_producers() {
+    assert_holds(BAD_DISK_SEEDS + 1_993_670);
+}
