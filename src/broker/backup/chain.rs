@@ -6,6 +6,7 @@ use std::ops::Range;
 use crate::{
     base::{LeaderEpoch, Mutant, Offset, mutant},
     pb::backup::{Author, Chain, Link, Partition, Tip},
+    record::batch::BatchHeader,
     replica::partition::backup::{End, Start},
 };
 
@@ -58,8 +59,35 @@ impl Noted {
 pub(super) struct Found {
     pub(super) batch: Option<Tip>,
     pub(super) epoch: Option<LeaderEpoch>,
-    /// It is a placeholder for lost records, which compaction never writes.
-    pub(super) is_lost: bool,
+    /// Of the batch, if it covers the place where the chain's last batch begins.
+    pub(super) shape: Option<Shape>,
+}
+
+/// What a batch's header says about who wrote it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Shape {
+    /// As it was produced.
+    Whole,
+    /// Compaction has rewritten it.
+    Compacted,
+    /// It stands for lost records.
+    Placeholder,
+}
+
+impl Shape {
+    pub(super) fn of(header: &BatchHeader) -> Self {
+        let has_all_records =
+            i64::from(header.records_count) == i64::from(header.last_offset_delta) + 1;
+
+        // A batch that compaction has emptied keeps its time.
+        if header.records_count == 0 && header.max_timestamp < 0 {
+            Self::Placeholder
+        } else if has_all_records && header.delete_horizon_ms().is_none() {
+            Self::Whole
+        } else {
+            Self::Compacted
+        }
+    }
 }
 
 /// How a chain stands to a log.
@@ -113,7 +141,13 @@ pub(super) fn fit(chain: &Chain, log: &Noted, found: Found) -> Fit {
     let other_tip = tip_to_find(chain, log).filter(|tip| found.batch != Some(*tip));
     if let Some(tip) = other_tip.filter(|_| !mutant(Mutant::ChainIgnoresFork)) {
         let is_cleaned = is_compacted && found.epoch.is_none_or(|epoch| epoch <= tip.epoch);
-        return if is_cleaned && !found.is_lost { Fit::Outdated } else { Fit::Forked };
+        let is_same_batch = match found.shape {
+            None | Some(Shape::Compacted) => true,
+            // The chain may have the batch from a replica that was compacted further.
+            Some(Shape::Whole) => chain.cleaned > tip.base,
+            Some(Shape::Placeholder) => false,
+        };
+        return if is_cleaned && is_same_batch { Fit::Outdated } else { Fit::Forked };
     }
 
     let is_overtaken = log.end.cleaned > chain.end.max(chain.cleaned).max(log.start.floor());
@@ -368,7 +402,7 @@ mod tests {
     fn a_log_continues_a_chain_only_if_it_has_its_last_batch() {
         let tip = Tip { base: 90, epoch: 3, crc: 7 };
         let chain = Chain { from: 10, end: 100, tip: Some(tip), ..Chain::default() };
-        let found = |batch| Found { batch: Some(batch), epoch: Some(batch.epoch), is_lost: false };
+        let found = |batch| Found { batch: Some(batch), epoch: Some(batch.epoch), shape: None };
 
         assert_eq!(fit(&chain, &log(10, 200), found(tip)), Fit::Continues);
         assert_eq!(fit(&chain, &log(10, 99), found(tip)), Fit::Forked);
@@ -378,9 +412,13 @@ mod tests {
         assert_eq!(fit(&chain, &log(100, 200), Found::default()), Fit::Continues);
 
         let compacted = Chain { is_compacted: true, ..chain };
-        let other = found(Tip { crc: 8, ..tip });
-        assert_eq!(fit(&compacted, &log(10, 200), other), Fit::Outdated);
-        assert_eq!(fit(&compacted, &log(10, 200), Found { is_lost: true, ..other }), Fit::Forked);
+        let other = |shape| Found { shape: Some(shape), ..found(Tip { crc: 8, ..tip }) };
+        assert_eq!(fit(&compacted, &log(10, 200), other(Shape::Compacted)), Fit::Outdated);
+        assert_eq!(fit(&compacted, &log(10, 200), other(Shape::Placeholder)), Fit::Forked);
+        assert_eq!(fit(&compacted, &log(10, 200), other(Shape::Whole)), Fit::Forked);
+
+        let cleaned = Chain { cleaned: 100, ..compacted };
+        assert_eq!(fit(&cleaned, &log(10, 200), other(Shape::Whole)), Fit::Outdated);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use futures::{StreamExt as _, stream};
 
 use super::{
     Bucket, Service,
-    chain::{self, Fit, Found, Noted, Terms, Upkeep},
+    chain::{self, Fit, Found, Noted, Shape, Terms, Upkeep},
     names,
     point::Point,
     progress::Entry,
@@ -270,12 +270,9 @@ impl Work<'_> {
                 epoch: h.partition_leader_epoch,
                 crc: h.crc,
             });
-            // A batch that compaction has emptied keeps its time.
-            let is_lost = header.is_some_and(|h| {
-                h.base_offset <= from && h.records_count == 0 && h.max_timestamp < 0
-            });
+            let shape = header.filter(|h| h.base_offset <= from).as_ref().map(Shape::of);
             let epoch = table.with_partition(key, |p, now| p.log.epoch_at(from, now))??;
-            Ok::<_, AccessError>(Found { batch, epoch, is_lost })
+            Ok::<_, AccessError>(Found { batch, epoch, shape })
         };
         Ok(self.service.tier.offload(read).await?)
     }

@@ -73,6 +73,16 @@ fn ids_skip_after_a_file_copy_but_not_after_a_crash() {
 /// The placeholder and the counter of the skip take the offsets of that schema.
 #[test]
 fn the_backup_reports_the_one_schema_that_a_file_copy_lacks() {
+    assert_backup_reports_loss(&["long"], &[]);
+}
+
+/// The new schema has the offsets and the leader epoch of the last one in the backup.
+#[test]
+fn the_backup_reports_lost_schemas_after_the_log_has_grown_again() {
+    assert_backup_reports_loss(&["long", "float"], &["double"]);
+}
+
+fn assert_backup_reports_loss(lost: &[&str], added: &[&str]) {
     let bucket = Bucket::new();
     let settings = bucket.settings().replace("vltava.http.listener", "vltava.registry.listener");
     let mut node = Node::alone(&format!("{settings}vltava.remote.storage.backup.age.ms=3600000\n"));
@@ -84,13 +94,18 @@ fn the_backup_reports_the_one_schema_that_a_file_copy_lacks() {
     node.kill();
     shell(&node, "cp -a data copy");
     node.restart();
-    register(&node, "long");
+    for name in lost {
+        register(&node, name);
+    }
     run(&node, "backup now");
 
     node.kill();
     shell(&node, "mv data old; mv copy data");
     node.restart();
     node.await_log("New schema ids skip ahead");
+    for name in added {
+        register(&node, name);
+    }
     run(&node, "bucket claim");
     run(&node, "backup now");
     let said = healing::tool(&node, "backup status").unwrap_or_else(|said| said);
