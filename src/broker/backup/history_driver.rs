@@ -10,13 +10,16 @@
 //! around it are intact, and only their deletion would close it.
 //!
 //! If all points go while no broker runs, only a marker outside their folder shows that there were
-//! any. It too is advisory. The metadata cannot show it, as points are active before the first is
-//! written. A local file would miss an expiry while its broker is down.
+//! any. No deletion depends on it either. The metadata cannot show it, as points are active before
+//! the first is written. A local file would miss an expiry while its broker is down.
 
 use std::ops::RangeInclusive;
 
 use super::{Bucket, Service};
-use crate::{log::gate::Reason, net::bucket::StoreError};
+use crate::{
+    log::gate::Reason,
+    net::bucket::{StoreError, StoreErrorKind},
+};
 
 const EXPIRED: &str = "vltava/expired";
 /// Exists from a cluster's first point until `backup expire --all`, and has the cluster's id.
@@ -128,8 +131,11 @@ impl Bucket<'_> {
     async fn is_marked(self) -> Result<bool, StoreError> {
         match self.0.store.get(MARKER, None).await {
             Ok(content) => Ok(content == marker_of(self.0.cluster_id())),
-            Err(failed @ StoreError::Failed(..)) => Err(failed),
-            Err(_) => Ok(false),
+            Err(error) => match StoreErrorKind::of(&error) {
+                StoreErrorKind::Missing | StoreErrorKind::Corrupt => Ok(false),
+                StoreErrorKind::Archived => Ok(true),
+                StoreErrorKind::Failed => Err(error),
+            },
         }
     }
 
@@ -139,14 +145,14 @@ impl Bucket<'_> {
     }
 
     /// For a writer that has found no point: whether there were any. If so, the last expiry is
-    /// forgotten, as it would excuse the loss once the numbers begin again. No failure here may
-    /// prevent a point.
-    pub(super) async fn note_total_loss(self) -> bool {
-        let is_lost = self.is_marked().await == Ok(true);
+    /// forgotten, as it would excuse the loss once the numbers begin again. A failure must fail the
+    /// round: after the first point, the marker proves nothing.
+    pub(super) async fn note_total_loss(self) -> Result<bool, StoreError> {
+        let is_lost = self.is_marked().await?;
         if is_lost {
-            _ = self.put_expired(Expired::default()).await;
+            self.put_expired(Expired::default()).await?;
         }
-        is_lost
+        Ok(is_lost)
     }
 
     /// What is lost, for a broker that knows no point.

@@ -234,7 +234,7 @@ impl Service {
         brokers: &[NodeId],
     ) -> Result<Option<Written>, WriteError> {
         // A running broker remembers the last number, also if the bucket has no point left.
-        let had_points = known.number > 0 || Bucket(&self.tier).note_total_loss().await;
+        let had_points = known.number > 0 || Bucket(&self.tier).note_total_loss().await?;
 
         let settings = self.host.settings();
         let before = self.host.image();

@@ -176,6 +176,29 @@ fn points_that_are_deleted_while_every_broker_is_stopped_are_reported() {
 }
 
 #[test]
+fn a_failed_request_does_not_hide_that_all_points_were_deleted() {
+    let (mut cluster, bucket, _) = saved("", &[], 100);
+    let node = cluster.node_mut(1);
+    node.stop();
+    fs::remove_dir_all(bucket.path().join("vltava/backup")).unwrap();
+
+    // A link to itself cannot be read, even by root.
+    let marker = bucket.path().join("vltava/has-points");
+    let content = fs::read(&marker).unwrap();
+    fs::remove_file(&marker).unwrap();
+    std::os::unix::fs::symlink(&marker, &marker).unwrap();
+    node.restart();
+    eventually("the point fails", || {
+        tool(node, "backup now").is_err_and(|said| said.contains("has-points"))
+    });
+
+    fs::remove_file(&marker).unwrap();
+    fs::write(&marker, content).unwrap();
+    point(node);
+    assert_fails(tool(node, "backup status"), "were deleted before their time");
+}
+
+#[test]
 fn points_that_an_operator_has_expired_are_not_reported_after_a_restart() {
     let age = "vltava.remote.storage.backup.age.ms";
     let (mut cluster, _bucket, _) = saved("", &[], 100);
