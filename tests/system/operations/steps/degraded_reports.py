@@ -122,8 +122,9 @@ def applicable(world: World) -> list[Report]:
     has = {"": True, "acls": world.deployment.layout.secured, "sasl": world.deployment.layout.secured,
            # A topic that was deleted since the recovery rightly fails the verification.
            "surveys": surveys_of(world).exists() and world.tool("recover", "verify", "--dir", surveys_of(world), "--wait", 0).is_ok,
-           # An empty mount point rightly passes for a bucket that nothing was ever written to.
-           "bucket": world.has_part(Bucket) and bool(world.part(Bucket).store.names()),
+           # An empty mount point rightly passes for a bucket that has never had any data.
+           "bucket": world.has_part(Bucket) and any(not name.startswith(("vltava/owner", "vltava/disks"))
+                                                    for name in world.part(Bucket).store.names()),
            "lists": any(map(is_tiered, world.model.partitions())),
            "points": world.has_part(Bucket) and world.part(Bucket).has_points,
            "mirror": mirror and mirror.exists and mirror.node.alive() and not mirror.has_forked}
