@@ -17,7 +17,7 @@ use crate::{
     admin::{
         Admin, AdminError,
         configs::Kind,
-        partitions::{TopicPartition, leaders},
+        partitions::{EARLIEST, TopicPartition, leaders},
     },
     base::ports::Clock as _,
     config::mirror::{CLIENT, LATE, Mirror, SOURCE, STAGE, TOPICS, UNFINISHED, WATCH},
@@ -124,10 +124,14 @@ impl Watch {
         let selected = plan::select(&there, &pattern)?;
         let sizes: BTreeMap<_, _> =
             known.topics.iter().map(|t| (t.topic_id, t.partitions.len())).collect();
-        let (mut epochs, mut new) = (BTreeMap::new(), BTreeSet::new());
+        let names: BTreeSet<_> = known.topics.iter().map(|t| &t.name).collect();
+        let mut epochs = BTreeMap::new();
+        let (mut missing, mut replaced) = (BTreeSet::new(), BTreeSet::new());
         let mut offline = Vec::new();
         for topic in there.topics.iter().filter(|t| plan::is_copied(t, &selected)) {
             let size = sizes.get(&topic.topic_id).copied().unwrap_or(0);
+            // The switch has reported a name that belongs to another topic here.
+            let is_replaced = size == 0 && names.contains(&topic.name);
             for p in &topic.partitions {
                 let tp = TopicPartition::new(
                     topic.name.as_deref().unwrap_or_default(),
@@ -136,14 +140,17 @@ impl Watch {
                 match usize::try_from(p.partition_index).is_ok_and(|index| index < size) {
                     _ if p.leader_id < 0 => offline.push(tp.to_string()),
                     true => _ = epochs.insert(tp, p.leader_epoch),
-                    false => _ = new.insert(tp),
+                    false if is_replaced => _ = replaced.insert(tp),
+                    false => _ = missing.insert(tp),
                 }
             }
         }
         // What was written here has leader epochs far above the source's.
         let mut copied = reads::epoch_ends(&mut self.here, &epochs).await?;
-        let first_late = reads::records_at(source.client(), &new, switch_ms).await?;
-        copied.extend(first_late.into_iter().map(|(tp, (offset, _))| (tp, offset)));
+        for (partitions, since) in [(&missing, EARLIEST), (&replaced, switch_ms)] {
+            let first_late = reads::records_at(source.client(), partitions, since).await?;
+            copied.extend(first_late.into_iter().map(|(tp, (offset, _))| (tp, offset)));
+        }
 
         // The way back ends with formatting the source, so its list has to say what it lacks.
         let mut gaps = Vec::new();

@@ -357,6 +357,10 @@ fn none() -> AdminError {
 async fn delete(here: &mut Admin, execute: bool) -> Result<String, AdminError> {
     let set = state::settings(here).await?;
     if let Some(former) = Mirror::watched(&set).filter(|m| !m.source.is_empty()) {
+        // The exit code is released. After this command, nothing names those records.
+        if let Some(late) = set.get(LATE) {
+            note(&format!("Warning: keep the source's disks unless you have saved these: {late}"));
+        }
         if !execute {
             return Ok(format!(
                 "The mirror has ended. --execute stops watching {} and deletes no topics\n",

@@ -149,6 +149,14 @@ pub(super) async fn describe(here: &mut Admin, as_json: bool) -> Result<String, 
         let none = "the switch is complete, and no records seen at the source are missing here. \
                     Brokers and partitions that are down are not checked";
         let late = set.get(LATE).map_or(none, |late| late);
+        if as_json {
+            let notes: Vec<_> = late.lines().collect();
+            print(&crate::table::json(serde_json::json!({
+                "source": former.source, "stage": "watching", "topics": [], "notes": notes,
+                "lacksRecords": set.contains_key(LATE),
+            })));
+        }
+
         let text = format!(
             "this cluster is not a mirror any more and is watching {}: {late}",
             former.source

@@ -7,7 +7,10 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer as _},
 };
 
-use super::{assert_line, await_same_ends, clusters, done, refused, run, start_mirror, topic_id};
+use super::{
+    assert_line, await_same_ends, clusters, done, producer, refused, run, send, start_mirror,
+    topic_id,
+};
 use crate::harness::{Cluster, Node, PATIENCE, eventually, read, requests};
 use crate::healing::hold::{back_up_metadata, recover_from_backup};
 
@@ -219,4 +222,26 @@ fn status_and_failover_name_a_topic_that_is_not_mirrored() {
     eventually("status names it", || done(copy, "mirror status").contains(note));
     let told = done(copy, "mirror failover");
     assert!(told.contains("whole topics are missing") && told.contains(note), "{told}");
+}
+
+#[test]
+fn the_way_back_names_a_topic_that_the_mirror_has_never_seen() {
+    let mut clusters = clusters(1, 1, "");
+    clusters.node(1).create("t", 3);
+    start_mirror(clusters.node(1), clusters.node(2), "t");
+    clusters.node_mut(2).stop();
+    clusters.node(1).create("late", 3);
+    send(&producer(clusters.node(1)), "late", 2);
+
+    clusters.node_mut(1).stop();
+    clusters.node_mut(2).restart();
+    done(clusters.node(2), "mirror failover");
+    clusters.node_mut(1).restart();
+
+    let copy = clusters.node(2);
+    let places = "late-0 from offset 0, late-1 from offset 0";
+    eventually("status names it", || refused(copy, "status").contains(places));
+    assert_line(&refused(copy, "status --output json"), "{", "\"lacksRecords\":true");
+    assert_line(&done(copy, "mirror delete"), "Warning: ", places);
+    assert_line(&done(copy, "mirror delete --execute"), "Warning: ", places);
 }
