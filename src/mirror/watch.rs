@@ -83,7 +83,7 @@ impl Watch {
             return Ok(Vec::new());
         }
         // A source that is switched off or replaced is the expected end of a migration.
-        let Ok(Some(late)) = self.late(until - WATCH_MS).await else {
+        let Ok(Some(late)) = self.late().await else {
             return Ok(Vec::new());
         };
         if set.get(LATE) == Some(&late) {
@@ -113,7 +113,7 @@ impl Watch {
     }
 
     /// Describes the records that only the source has, if there are any.
-    async fn late(&mut self, switch_ms: i64) -> Result<Option<String>, SourceError> {
+    async fn late(&mut self) -> Result<Option<String>, SourceError> {
         let source = match &mut self.source {
             Some(source) => source,
             none => none.insert(Remote::new(source::client(&self.mirror)?.0)),
@@ -124,14 +124,10 @@ impl Watch {
         let selected = plan::select(&there, &pattern)?;
         let sizes: BTreeMap<_, _> =
             known.topics.iter().map(|t| (t.topic_id, t.partitions.len())).collect();
-        let names: BTreeSet<_> = known.topics.iter().map(|t| &t.name).collect();
-        let mut epochs = BTreeMap::new();
-        let (mut missing, mut replaced) = (BTreeSet::new(), BTreeSet::new());
+        let (mut epochs, mut missing) = (BTreeMap::new(), BTreeSet::new());
         let mut offline = Vec::new();
         for topic in there.topics.iter().filter(|t| plan::is_copied(t, &selected)) {
             let size = sizes.get(&topic.topic_id).copied().unwrap_or(0);
-            // The switch has reported a name that belongs to another topic here.
-            let is_replaced = size == 0 && names.contains(&topic.name);
             for p in &topic.partitions {
                 let tp = TopicPartition::new(
                     topic.name.as_deref().unwrap_or_default(),
@@ -140,17 +136,14 @@ impl Watch {
                 match usize::try_from(p.partition_index).is_ok_and(|index| index < size) {
                     _ if p.leader_id < 0 => offline.push(tp.to_string()),
                     true => _ = epochs.insert(tp, p.leader_epoch),
-                    false if is_replaced => _ = replaced.insert(tp),
                     false => _ = missing.insert(tp),
                 }
             }
         }
         // What was written here has leader epochs far above the source's.
         let mut copied = reads::epoch_ends(&mut self.here, &epochs).await?;
-        for (partitions, since) in [(&missing, EARLIEST), (&replaced, switch_ms)] {
-            let first_late = reads::records_at(source.client(), partitions, since).await?;
-            copied.extend(first_late.into_iter().map(|(tp, (offset, _))| (tp, offset)));
-        }
+        let starts = reads::records_at(source.client(), &missing, EARLIEST).await?;
+        copied.extend(starts.into_iter().map(|(tp, (offset, _))| (tp, offset)));
 
         // The way back ends with formatting the source, so its list has to say what it lacks.
         let mut gaps = Vec::new();

@@ -29,10 +29,11 @@ use super::{
         configs::{Kind, own_values},
     },
     args,
-    output::note,
+    output::{note, warn},
     topics::remove,
 };
 use crate::bootstrap::Servers;
+use crate::client::partial::Gap;
 use crate::{
     base::ports::Clock as _,
     config::mirror::{CLIENT, LATE, Mirror, PROMOTE, REPORT, SOURCE, STAGE, Stage, TOPICS, WATCH},
@@ -361,6 +362,7 @@ async fn delete(here: &mut Admin, execute: bool) -> Result<String, AdminError> {
         if let Some(late) = set.get(LATE) {
             note(&format!("Warning: keep the source's disks unless you have saved these: {late}"));
         }
+        warn([Gap::Other(status::WATCH_LIMITS.to_owned())]);
         if !execute {
             return Ok(format!(
                 "The mirror has ended. --execute stops watching {} and deletes no topics\n",

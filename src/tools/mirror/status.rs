@@ -42,6 +42,9 @@ const REASON_TIMEOUT: Duration = Duration::from_secs(3);
 const STALL_MIN: Duration = Duration::from_secs(3);
 /// How long an interrupted command tries to withdraw its request.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Why the watch after a switch can find missing records, but cannot rule them out.
+pub(super) const WATCH_LIMITS: &str = "the source was not checked for records of the last \
+                                       minute, or on brokers that are down";
 
 fn lines(report: Option<&String>) -> String {
     report.into_iter().flat_map(|text| text.lines()).map(|line| format!("{line}\n")).collect()
@@ -150,10 +153,11 @@ pub(super) async fn describe(here: &mut Admin, as_json: bool) -> Result<String, 
                     Brokers and partitions that are down are not checked";
         let late = set.get(LATE).map_or(none, |late| late);
         if as_json {
+            warn([Gap::Other(WATCH_LIMITS.to_owned())]);
             let notes: Vec<_> = late.lines().collect();
             print(&crate::table::json(serde_json::json!({
                 "source": former.source, "stage": "watching", "topics": [], "notes": notes,
-                "lacksRecords": set.contains_key(LATE),
+                "lacksRecords": set.contains_key(LATE).then_some(true),
             })));
         }
 

@@ -231,15 +231,23 @@ fn the_way_back_names_a_topic_that_the_mirror_has_never_seen() {
     start_mirror(clusters.node(1), clusters.node(2), "t");
     clusters.node_mut(2).stop();
     clusters.node(1).create("late", 3);
+    clusters.node(1).create("same", 3);
     send(&producer(clusters.node(1)), "late", 2);
+    send(&producer(clusters.node(1)), "same", 1);
 
     clusters.node_mut(1).stop();
     clusters.node_mut(2).restart();
     done(clusters.node(2), "mirror failover");
+    let unknown = refused(clusters.node(2), "status --output json");
+    assert_line(&unknown, "{\"incomplete\"", "\"lacksRecords\":null");
+    assert_line(&done(clusters.node(2), "mirror delete"), "Warning: ", "was not checked");
+
+    // An application of the new cluster takes the name of the second topic.
+    clusters.node(2).create("same", 3);
     clusters.node_mut(1).restart();
 
     let copy = clusters.node(2);
-    let places = "late-0 from offset 0, late-1 from offset 0";
+    let places = "late-0 from offset 0, late-1 from offset 0, same-0 from offset 0";
     eventually("status names it", || refused(copy, "status").contains(places));
     assert_line(&refused(copy, "status --output json"), "{", "\"lacksRecords\":true");
     assert_line(&done(copy, "mirror delete"), "Warning: ", places);
