@@ -1,4 +1,5 @@
 """Who connects, with what, and how many."""
+import os
 import resource
 import socket
 import struct
@@ -71,6 +72,7 @@ def leaked_connections(s):
     node.start(env=surroundings(), preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, 256)))
     wire.create(node.at, "before", 1)
     s.led(node.at, "before")
+    descriptors = len(os.listdir(f"/proc/{node.pid}/fd"))
     with socket.create_connection(node.at) as old:
         leaked = []
         for _ in range(400):
@@ -94,6 +96,8 @@ def leaked_connections(s):
             connection.close()
     check(node.alive(), "the node ended")
     until(lambda: probe.answers(node.at), "new clients are served again")
+    # One free descriptor is enough for that probe, but not for a new topic and its clients.
+    until(lambda: len(os.listdir(f"/proc/{node.pid}/fd")) < descriptors + 20, "the node closes the leaked connections")
     equal(wire.fetch(node.at, "before").end, 20, "records")
     serves(node)
 
