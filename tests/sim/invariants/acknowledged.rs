@@ -72,7 +72,10 @@ impl Recoveries {
 
             let has_waited = old.last_known_elr().first().and_then(age) >= Some(WAIT_US);
             if has_waited && old.replicas.iter().any(|broker| age(broker).is_none()) {
-                self.timed_out.insert(key, (new.leader, old.last_known_elr()[0]));
+                // A winner that crashed before it served has added nothing to the earlier loss.
+                let earlier = self.timed_out.get(&key).map(|(_, last)| *last);
+                let last = earlier.unwrap_or_else(|| old.last_known_elr()[0]);
+                self.timed_out.insert(key, (new.leader, last));
             }
         }
     }
