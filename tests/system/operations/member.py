@@ -3,6 +3,7 @@
 It prints the partition, offset and id of each record before it commits it, and leaves the group on SIGTERM.
 A fatal error ends it with code 1.
 """
+import os
 import signal
 import sys
 import threading
@@ -25,7 +26,8 @@ def main(servers: str, group: str, topic: str, protocol: str) -> None:
         if (error := message.error()) and (error.fatal() or error.code() == KafkaError._FATAL):
             sys.exit(str(error))
         if not error:
-            print(message.partition(), message.offset(), message.headers()[0][0], flush=True)
+            # Members share the file, and an unbuffered `print` would write each part by itself.
+            os.write(sys.stdout.fileno(), f"{message.partition()} {message.offset()} {message.headers()[0][0]}\n".encode())
             consumer.store_offsets(message)
     consumer.close()
 
