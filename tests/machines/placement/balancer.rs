@@ -284,6 +284,27 @@ fn an_undelete_with_too_few_brokers_lowers_the_replication_factor_and_says_so() 
 }
 
 #[test]
+fn a_move_that_an_undelete_resumes_keeps_an_old_replica_for_a_removed_target() {
+    let mut f = Fleet::new(&[""; 5], &[&[3, 4]], MIB);
+    f.w.reassign("t", 0, Some(&[5, 1]));
+    f.w.isr("t", 0, &[3, 4, 5]);
+    f.live(0);
+    f.w.set("", "vltava.topic.undelete.ms", "3600000");
+    let topic_id = bytes(f.w.topic_id("t"));
+    f.w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids: vec![topic_id.clone()] }));
+    for node in [1, 2] {
+        let action = Action::Decommission.into();
+        f.send(pb::Manage { action, node, lose_deleted_topics: true, ..Default::default() })
+            .unwrap();
+    }
+
+    let (action, name) = (Action::Undelete.into(), "t".to_owned());
+    f.send(pb::Manage { action, topic_id, name, ..Default::default() }).unwrap();
+    f.w.confirm("t", 0);
+    assert_eq!(numbers(&f.w.partition("t", 0).replicas), [5, 4]);
+}
+
+#[test]
 fn an_eligible_leader_replica_does_not_replace_the_in_sync_copy_of_a_deleted_topic() {
     let mut f = Fleet::new(&[""; 3], &[&[1, 2]], MIB);
     f.w.set("t", "min.insync.replicas", "2");

@@ -327,3 +327,29 @@ fn two_dead_brokers_are_replaced_one_at_a_time() {
         assert_eq!(lies(&w), (vec![1, 2, 4], vec![], vec![]));
     }
 }
+
+fn delete_and_undelete(w: &mut World) {
+    w.set("", "vltava.topic.undelete.ms", "3600000");
+    let topic_id = super::fleet::bytes(w.topic_id("t"));
+    w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids: vec![topic_id.clone()] }));
+
+    let (action, name) = (pb::manage::Action::Undelete.into(), "t".to_owned());
+    w.submit(SubmitCommand::Manage(pb::Manage { action, topic_id, name, ..Default::default() }));
+}
+
+#[test]
+fn an_undelete_in_a_move_keeps_the_replication_factor() {
+    let mut w = world();
+    assert_eq!(w.reassign("t", 0, Some(&[1, 4, 5])), NONE);
+    delete_and_undelete(&mut w);
+    assert_eq!(lies(&w), (vec![1, 2, 3], vec![], vec![]), "no new replica was in sync");
+
+    assert_eq!(w.reassign("t", 0, Some(&[1, 4, 5])), NONE);
+    assert_eq!(w.isr("t", 0, &[1, 2, 3, 4]), ErrorCode::None);
+    delete_and_undelete(&mut w);
+    assert_eq!(lies(&w), (vec![1, 4, 5, 2, 3], vec![4, 5], vec![2, 3]));
+
+    assert_eq!(w.isr("t", 0, &[1, 2, 3, 4, 5]), ErrorCode::None);
+    assert_eq!(w.confirm("t", 0), ErrorCode::None);
+    assert_eq!(lies(&w), (vec![1, 4, 5], vec![], vec![]));
+}

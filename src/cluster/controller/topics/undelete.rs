@@ -27,9 +27,33 @@ use crate::{
         features::RECORDS_VERSION_MANAGEMENT,
         management::{DeletedTopic, ManagementRecord, Retained},
         record::Partition,
+        reverts::is_reverting,
         topics::Exceptional,
     },
 };
+
+/// Continues the reassignment of `old` if `state` has one of its new replicas. Otherwise the old and
+/// the new replicas would all stay, and raise the replication factor.
+fn resume_reassignment(old: &PartitionRegistration, state: &mut PartitionRegistration) {
+    let present = |nodes: &[NodeId]| -> Vec<NodeId> {
+        nodes.iter().copied().filter(|id| state.has_replica(*id)).collect()
+    };
+    let (adding, mut removing) = (present(old.adding()), present(old.removing()));
+    if adding.is_empty() {
+        return;
+    }
+
+    // An old replica stays for each new one that no broker could take, if possible one in sync.
+    if !is_reverting(old) {
+        let factor = old.replicas.len().saturating_sub(old.removing().len());
+        removing.sort_by_key(|id| state.isr.contains(id));
+        removing.truncate(state.replicas.len().saturating_sub(factor));
+        removing.sort_unstable();
+    }
+
+    let rest = state.exceptional.as_deref().cloned().unwrap_or_default();
+    state.set_exceptional(Exceptional { adding, removing, ..rest });
+}
 
 impl Turn<'_> {
     pub(super) fn delete(&mut self, topic: &Topic) -> Result<(), Refusal> {
@@ -109,7 +133,8 @@ impl Turn<'_> {
         }
         let factors: Vec<_> = states.iter().map(|state| state.replicas.len()).collect();
         self.replace_unregistered(id, &mut states)?;
-        for (partition, state) in (0..).zip(&mut states) {
+        for ((partition, state), old) in (0..).zip(&mut states).zip(&kept.partitions) {
+            resume_reassignment(old, state);
             self.keep_eligible(&kept, partition, state);
         }
         let counts = states.iter().map(|state| state.replicas.len()).zip(factors).enumerate();
@@ -132,8 +157,8 @@ impl Turn<'_> {
         Ok(warning)
     }
 
-    /// `old` in new epochs, led by a replica that had all committed records, and without the
-    /// reassignment that it may have been in.
+    /// `old` in new epochs, led by a replica that had all committed records. It keeps the new
+    /// replicas of a reassignment only if one of them may be needed as such a replica.
     fn revived(
         &self,
         old: &PartitionRegistration,
@@ -154,7 +179,15 @@ impl Turn<'_> {
         } else if isr.is_empty() {
             isr.push(complete.clone().find(serves)?);
         }
-        let stays = |id: &NodeId| !old.adding().contains(id) || isr.contains(id) || is_leaderless;
+
+        let is_moving = is_leaderless || old.adding().iter().any(|id| isr.contains(id));
+        // A removed broker that the reassignment was to leave needs no replacement.
+        let has_left = |id: &NodeId| {
+            let is_awaited = isr.contains(id) || is_leaderless && old.last_known_elr().contains(id);
+            old.removing().contains(id) && !is_awaited && self.image().brokers().get(*id).is_none()
+        };
+        let stays =
+            |id: &NodeId| if is_moving { !has_left(id) } else { !old.adding().contains(id) };
         let replicas: Vec<_> = old.replicas.iter().copied().filter(stays).collect();
         let dirs: Vec<_> = replicas.iter().filter_map(|id| old.directory(*id)).collect();
         let mut state = PartitionRegistration {
