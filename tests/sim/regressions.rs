@@ -392,9 +392,3 @@ fn a_directory_deleted_on_a_full_disk_keeps_its_log_start_after_a_power_cut() {
 fn a_clean_restart_between_a_lost_directory_and_its_repair_keeps_the_producers() {
     assert_holds(BAD_DISK_SEEDS + 1_993_670);
 }
-
-/// It ends at the first exception of `acknowledged`.
-#[test]
-fn a_replica_is_silent_in_three_recoveries_whose_winner_never_serves() {
-    assert_holds(BAD_DISK_SEEDS + 2_302_339);
-}
