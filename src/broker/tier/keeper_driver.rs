@@ -55,17 +55,18 @@ pub(crate) async fn submit(client: &ControllerClient, command: Command) -> Resul
     let reply = reply.map_err(|e| format!("no response from the controller: {e}"))?;
     match i16::try_from(reply.error).map_or(ErrorCode::UnknownServerError, ErrorCode::from_code) {
         ErrorCode::None => Ok(()),
-        code => Err(format!(
-            "the controller responded with {code} {}",
-            reply.error_message.unwrap_or_default()
-        )),
+        code => Err(format!("{} {}", rejection(code), reply.error_message.unwrap_or_default())),
     }
+}
+
+fn rejection(code: ErrorCode) -> String {
+    format!("the controller responded with {code}")
 }
 
 /// Whether [`submit`] failed because another change came first. The released traits that pass its
 /// error on carry only text.
 pub(crate) fn is_conflict(why: &str) -> bool {
-    why.starts_with(&format!("the controller responded with {}", ErrorCode::InvalidUpdateVersion))
+    why.starts_with(&rejection(ErrorCode::InvalidUpdateVersion))
 }
 
 /// Points are active before the cluster has claimed its bucket, so that alone says nothing.
