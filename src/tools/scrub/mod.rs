@@ -172,14 +172,17 @@ async fn scrub(admin: &mut Admin, scope: &Scope) -> Result<Report, AdminError> {
     }));
     report.unchecked.extend(brokers.failed.iter().map(|(id, why)| format!("broker {id}: {why}")));
     if scope.topic.is_none() && !scan.states.is_empty() {
-        // Older versions have no deleted topics.
-        let status = admin.manager().manage(&Default::default()).await.unwrap_or_default();
-        report.notes.extend((!status.deleted.is_empty()).then(|| {
-            let count = status.deleted.len();
-            format!(
-                "{count} deleted topics are not part of this scrub: undelete them to check them"
-            )
-        }));
+        match admin.manager().manage(&Default::default()).await {
+            Ok(status) if !status.deleted.is_empty() => report.notes.push(format!(
+                "{} deleted topics are not part of this scrub: undelete them to check them",
+                status.deleted.len()
+            )),
+            // Older versions have no deleted topics.
+            Ok(_) | Err(AdminError::Unsupported(_)) => {}
+            Err(e) => report.notes.push(format!(
+                "any deleted topics are not part of this scrub, and could not be listed: {e}"
+            )),
+        }
         match quorum::describe(admin).await {
             Ok((quorum, _)) => {
                 let voters = quorum.current_voters.iter().map(|voter| voter.replica_id);
