@@ -265,6 +265,21 @@ fn an_undelete_warns_if_its_scrub_times_out() {
 }
 
 #[test]
+fn a_scrub_says_if_it_cannot_list_the_deleted_topics() {
+    let cluster = Cluster::with(&[Roles::Controller, Roles::Broker], "");
+    let node = cluster.node(2);
+    node.create("t", 1);
+    let file = node.dir.join("client.properties");
+    fs::write(&file, "request.timeout.ms=3000\ndefault.api.timeout.ms=3000\n").unwrap();
+
+    cluster.node(1).freeze();
+    eventually("the scrub has a note", || {
+        let ran = run(node, &format!("scrub --command-config {}", file.display()));
+        ran.out.contains("any deleted topics are not part of this scrub")
+    });
+}
+
+#[test]
 fn the_deletion_hold_stays_on_for_replicas_that_cannot_be_checked() {
     let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker], "");
     cluster.node(1).make(&requests::place("t", &[&[1], &[2]]));

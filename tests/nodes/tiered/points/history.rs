@@ -275,6 +275,25 @@ fn an_operator_erases_records_at_once_and_is_told_what_history_goes() {
 }
 
 #[test]
+fn a_lower_retention_applies_after_the_earlier_points_are_deleted() {
+    let (cluster, _bucket, first) = saved("", &[], 10);
+    let node = cluster.node(1);
+    let lower = [("vltava.remote.storage.backup.retention.ms", Some("1000"))];
+    assert_eq!(node.alter((requests::BROKER, ""), &lower).error_message, None);
+    let kept = point(node);
+    let advice = format!("`vltava backup expire --before {kept}` deletes them");
+    eventually(&advice, || tool(node, "backup status").is_ok_and(|said| said.contains(&advice)));
+    restore(node, &format!("verify --point {first}")).unwrap();
+
+    tool(node, &format!("backup expire --before {kept} --execute")).unwrap();
+    eventually("a later point expires", || {
+        point(node);
+        let verified = restore(node, &format!("verify --point {kept}"));
+        verified.is_err_and(|said| said.contains("the bucket has the points"))
+    });
+}
+
+#[test]
 fn the_tier_keeps_what_a_point_names_until_that_has_expired() {
     let (cluster, bucket) = start(1, POINTS);
     let node = cluster.node(1);
