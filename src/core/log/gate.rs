@@ -20,6 +20,9 @@
 //!   (`replica/dirs/cancelled_driver`). One that a start cannot resume becomes a stray.
 //! - Local retention carries a [`RemoteReadBack`] from `replica/tiered/trim_driver`, and deletes no
 //!   further than that reaches. Total retention is a committed decision.
+//! - A replica that is behind the committed end of tiered storage restarts there, and reads nothing
+//!   back (`replica/partition/tiered`). A follower drops only records that have left its leader's
+//!   disk, so it relies on the read-back of that local retention.
 //! - Between brokers, the controller commits a removal once the leader has confirmed the read-back
 //!   (`replica/handover`), whether the move completes or is cancelled (`metadata/reverts`).
 //! - A descriptor can be a copy too: the scrub saves a deleted file if it fits.
