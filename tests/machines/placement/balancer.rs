@@ -305,6 +305,29 @@ fn a_move_that_an_undelete_resumes_keeps_an_old_replica_for_a_removed_target() {
 }
 
 #[test]
+fn a_move_that_an_undelete_resumes_waits_for_the_replacement_of_a_removed_target() {
+    let mut f = Fleet::new(&[""; 5], &[&[3, 4]], MIB);
+    f.w.reassign("t", 0, Some(&[5, 1]));
+    f.w.isr("t", 0, &[3, 4, 5]);
+    f.live(0);
+    f.w.set("", "vltava.topic.undelete.ms", "3600000");
+    let topic_id = bytes(f.w.topic_id("t"));
+    f.w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids: vec![topic_id.clone()] }));
+    let action = Action::Decommission.into();
+    f.send(pb::Manage { action, node: 1, lose_deleted_topics: true, ..Default::default() })
+        .unwrap();
+
+    let (action, name) = (Action::Undelete.into(), "t".to_owned());
+    f.send(pb::Manage { action, topic_id, name, ..Default::default() }).unwrap();
+    f.w.confirm("t", 0);
+    assert_eq!(numbers(&f.w.partition("t", 0).replicas), [5, 2, 3, 4]);
+
+    f.w.isr("t", 0, &[3, 4, 5, 2]);
+    f.w.confirm("t", 0);
+    assert_eq!(numbers(&f.w.partition("t", 0).replicas), [5, 2]);
+}
+
+#[test]
 fn an_eligible_leader_replica_does_not_replace_the_in_sync_copy_of_a_deleted_topic() {
     let mut f = Fleet::new(&[""; 3], &[&[1, 2]], MIB);
     f.w.set("t", "min.insync.replicas", "2");

@@ -38,13 +38,18 @@ fn resume_reassignment(old: &PartitionRegistration, state: &mut PartitionRegistr
     let present = |nodes: &[NodeId]| -> Vec<NodeId> {
         nodes.iter().copied().filter(|id| state.has_replica(*id)).collect()
     };
-    let (adding, mut removing) = (present(old.adding()), present(old.removing()));
+    let (mut adding, mut removing) = (present(old.adding()), present(old.removing()));
     if adding.is_empty() {
         return;
     }
 
-    // An old replica stays for each new one that no broker could take, if possible one in sync.
     if !is_reverting(old) {
+        // The old replicas also wait for the replacements of new ones whose brokers were removed.
+        let replacements = state.replicas.iter().filter(|id| !old.has_replica(**id));
+        adding.extend(replacements.take(old.adding().len() - adding.len()));
+        adding.sort_unstable();
+
+        // An old replica stays for each new one that no broker could take, if possible one in sync.
         let factor = old.replicas.len().saturating_sub(old.removing().len());
         removing.sort_by_key(|id| state.isr.contains(id));
         removing.truncate(state.replicas.len().saturating_sub(factor));
