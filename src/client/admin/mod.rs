@@ -547,7 +547,7 @@ async fn call<R: Request>(
         |e: &dyn std::fmt::Display| Failure::Final(AdminError::Usage(format!("{}: {e}", R::KEY)));
     let frame = frame::encode_request(correlation_id, Some(client_id), request, version);
     let frame = frame.map_err(|e| cannot(&e))?;
-    let answer = connection.peer.call(frame).await.map_err(Failure::of)?;
+    let answer = connection.peer.call(frame).await.map_err(|e| Failure::of_request(R::KEY, e))?;
     let (_, response) =
         frame::decode_response::<R::Response>(&answer, version).map_err(|e| cannot(&e))?;
     Ok(response)
