@@ -139,6 +139,8 @@ fn reports_name_frozen_brokers_and_offline_coordinators() {
         assert!(!ran.is_success && ran.warns(NO_GROUPS), "{line}: {ran:?}");
         assert!(!ran.out.contains("successful"), "{line}: {ran:?}");
     }
+    let ran = run(node, "transactions find-hanging --broker-id 2");
+    assert!(!ran.is_success && ran.err.contains("broker 2 is down or does not exist"), "{ran:?}");
 }
 
 #[test]
@@ -335,6 +337,23 @@ fn topics_are_described_without_a_controller_quorum() {
         assert!(!ran.is_success, "{ran:?}");
         ran.warns("ongoing reassignments") && ran.json()[0]["topic"] == "t"
     });
+}
+
+#[test]
+fn a_timeout_without_a_quorum_does_not_blame_the_broker_alone() {
+    let mut cluster = Cluster::with_brokers(1, "");
+    cluster.node_mut(1).kill();
+    let node = cluster.node(2);
+    let file = node.dir.join("client.properties");
+    fs::write(&file, "request.timeout.ms=2000\ndefault.api.timeout.ms=2000\n").unwrap();
+
+    for command in ["safe-to-stop 2", "reassign-partitions --list"] {
+        eventually(command, || {
+            let ran = run(node, &format!("{command} --command-config {}", file.display()));
+            assert!(!ran.is_success, "{ran:?}");
+            ran.err.contains("check that a majority of the controllers is running")
+        });
+    }
 }
 
 #[test]

@@ -5,7 +5,10 @@ use std::{process::ExitCode, time::Duration};
 use clap::{ArgGroup, Parser, Subcommand};
 use futures::StreamExt as _;
 use serde_json::{Value, json};
-use vltava_client::admin::{Admin, AdminError, backup::checked_status};
+use vltava_client::{
+    admin::{Admin, AdminError, backup::checked_status},
+    partial::Gap,
+};
 
 use super::{args, bucket::Cluster, fail};
 use crate::{
@@ -107,7 +110,10 @@ async fn status(admin: &mut Admin, wait: Duration, data: &mut Value) -> Result<R
     for (broker, state) in states {
         let id = broker.broker_id;
         match state {
-            Err(why) => report.problems.push(format!("broker {id}: {why}")),
+            Err(why) => {
+                report.problems.push(format!("broker {id}: {why}"));
+                output::warn([Gap::broker(id, why)]);
+            }
             Ok(state) if state.url.is_empty() => {
                 report.problems.push(format!("broker {id} has no {URL}"));
             }

@@ -307,7 +307,8 @@ async fn producers_of_each(
     };
     let brokers = admin.describe_cluster(false).await?.brokers;
     let found = brokers.iter().find(|b| b.broker_id == id);
-    let found = found.ok_or_else(|| AdminError::usage(format!("broker {id} does not exist")))?;
+    let found =
+        found.ok_or_else(|| AdminError::usage(format!("broker {id} is down or does not exist")))?;
     each(admin.ask_node(&address(found)?, &request(partitions)).await?)
         .map(|(tp, p)| {
             AdminError::check(p.error_code, p.error_message).map(|()| (tp, p.active_producers))

@@ -95,6 +95,16 @@ fn the_last_exact_point_outlasts_an_offline_partition() {
 }
 
 #[test]
+fn a_status_is_incomplete_if_a_broker_does_not_respond() {
+    let bucket = Bucket::new();
+    // The frozen broker must stay in the list of brokers.
+    let unfenced = "broker.session.timeout.ms=600000\n";
+    let cluster = Cluster::with(&TWO, &(bucket.settings() + POINTS + unfenced));
+    cluster.node(2).freeze();
+    assert_fails(tool(cluster.node(1), "backup status"), "incomplete: the request to broker 2");
+}
+
+#[test]
 fn a_loss_of_all_points_can_be_acknowledged_although_the_next_is_incomplete() {
     let bucket = Bucket::new();
     let mut cluster = Cluster::with(&TWO, &(bucket.settings() + POINTS));
