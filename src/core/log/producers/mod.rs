@@ -413,6 +413,9 @@ fn check_sequence(
     let Some(entry) = entry else { return Ok(()) };
     let follows = if h.producer_epoch != entry.epoch {
         got == 0 || entry.epoch < 0
+    } else if h.is_transactional() && entry.batches().is_empty() {
+        // A marker has no sequence, and this replica may begin after the batches that it ends.
+        true
     } else {
         entry.epoch < 0 || i64::from(got) == i64::from(last) + 1 || (got == 0 && last == i32::MAX)
     };

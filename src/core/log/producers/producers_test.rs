@@ -167,6 +167,21 @@ fn a_producer_of_version_2_begins_with_sequence_0_and_groups_have_none() {
 }
 
 #[test]
+fn a_marker_alone_does_not_restart_the_sequence() {
+    let (mut p, mut asked) = (Producers::default(), Verifications::default());
+    let marker = Marker { aborted: false, coordinator_epoch: 1 };
+    p.apply(&header(&Batch::marker(7, 0, true, 0)), 497, Some(marker));
+    let next = header(&Batch::of(1, 1, 0).by(7, 0, 6).in_txn());
+    let guard = Origin::Client(Some(asked.begin(7, 6, 0, false, 0)));
+    assert_eq!(p.check(&next, guard, Some(&asked)).unwrap(), None);
+
+    let mut asked = Verifications::default();
+    let guard = Origin::Client(Some(asked.begin(7, 6, 0, true, 0)));
+    let gap = p.check(&next, guard, Some(&asked));
+    assert!(matches!(gap, Err(LogError::OutOfOrderSequence { .. })), "version 2 begins with 0");
+}
+
+#[test]
 fn idle_producers_are_forgotten_but_not_open_transactions() {
     let mut p = Producers::default();
     p.apply(&batch(0, 0), 0, None);
