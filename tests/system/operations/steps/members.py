@@ -50,7 +50,9 @@ def finish(world: World) -> None:
 
     def compare() -> None:
         if any(member.poll() is not None for member in group.members):
-            raise Violation("client-fatal", f"a member has ended: {group.log.read_text().splitlines()[-1:]}")
+            # The lines of librdkafka's log begin with a percent sign.
+            errors = [line for line in group.log.read_text().splitlines() if not line.startswith("%")]
+            raise Violation("client-fatal", f"a member has ended: {errors[-1:]}")
         delivered = group.delivered()
         world.model.expire(now_ms())
         for partition in set(topic.partitions) - world.spoiled:
