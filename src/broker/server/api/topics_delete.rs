@@ -55,7 +55,7 @@ pub(crate) async fn delete_topics(
         let ids = found.keys().map(|id| id.0.to_vec().into()).collect();
         let command = Command::DeleteTopics(pb::DeleteTopics { topic_ids: ids });
         let done = node.submit(command, timeout_ms).await;
-        responses.extend(deleted(done, found));
+        responses.extend(deleted(done, found, &by_id));
     }
     DeleteTopicsResponse { throttle_time_ms: 0, responses }
 }
@@ -157,6 +157,7 @@ async fn image_with(
 fn deleted(
     done: Result<Reply, Failure>,
     mut found: BTreeMap<Uuid, String>,
+    by_id: &BTreeSet<Uuid>,
 ) -> Vec<DeletableTopicResult> {
     match done {
         Ok(Reply::DeleteTopics(reply)) => reply
@@ -164,12 +165,15 @@ fn deleted(
             .into_iter()
             .map(|t| {
                 let id = uuid(&t.topic_id);
-                DeletableTopicResult {
-                    name: found.remove(&id),
-                    topic_id: id,
-                    error_code: code(t.error),
-                    error_message: t.error_message,
-                }
+                let (error_code, error_message) = match code(t.error) {
+                    // The client gave a name, which this broker resolved with outdated metadata.
+                    ErrorCode::UnknownTopicId if !by_id.contains(&id) => {
+                        (ErrorCode::UnknownTopicOrPartition, None)
+                    }
+                    other => (other, t.error_message),
+                };
+                let name = found.remove(&id);
+                DeletableTopicResult { name, topic_id: id, error_code, error_message }
             })
             .collect(),
         other => {
@@ -262,5 +266,21 @@ mod tests {
             "x/0: UnknownTopicOrPartition",
         ];
         assert_eq!(sorted(&entries), (vec!["c".into()], refused.map(String::from).to_vec()));
+    }
+
+    #[test]
+    fn a_topic_that_was_deleted_meanwhile_is_unknown_by_what_the_client_gave() {
+        let ids = [Uuid([1; 16]), Uuid([2; 16])];
+        let topics = ids.map(|id| pb::DeleteTopicResult {
+            topic_id: id.0.to_vec().into(),
+            error: ErrorCode::UnknownTopicId.code().into(),
+            error_message: None,
+        });
+        let reply = Reply::DeleteTopics(pb::DeleteTopicsReply { topics: topics.into() });
+
+        let results =
+            deleted(Ok(reply), ids.map(|id| (id, id.to_string())).into(), &[ids[1]].into());
+        let codes: Vec<_> = results.iter().map(|result| result.error_code).collect();
+        assert_eq!(codes, [ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId]);
     }
 }
