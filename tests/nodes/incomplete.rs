@@ -351,7 +351,8 @@ fn a_timeout_without_a_quorum_does_not_blame_the_broker_alone() {
         eventually(command, || {
             let ran = run(node, &format!("{command} --command-config {}", file.display()));
             assert!(!ran.is_success, "{ran:?}");
-            ran.err.contains("check that a majority of the controllers is running")
+            // Some of Kafka's tools print their errors on standard output.
+            (ran.out + &ran.err).contains("check that a majority of the controllers is running")
         });
     }
 }
