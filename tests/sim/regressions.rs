@@ -392,3 +392,8 @@ fn a_directory_deleted_on_a_full_disk_keeps_its_log_start_after_a_power_cut() {
 fn a_clean_restart_between_a_lost_directory_and_its_repair_keeps_the_producers() {
     assert_holds(BAD_DISK_SEEDS + 1_993_670);
 }
+
+#[test]
+fn a_repair_does_not_replace_a_committed_record_by_one_of_a_newer_epoch() {
+    assert_holds(BAD_DISK_SEEDS + 2_504_418);
+}

@@ -29,6 +29,8 @@ pub(super) struct Fetcher<'a> {
     pub(super) log_end: Offset,
     /// Where the lost tail of the local log begins; its end if there is none.
     pub(super) intact_end: Offset,
+    /// The manifest records that the offsets below this are committed.
+    pub(super) committed_end: Offset,
     pub(super) transferred: u64,
 }
 
@@ -39,7 +41,7 @@ fn epoch_at(epochs: &[(LeaderEpoch, Offset)], offset: Offset) -> Option<LeaderEp
 impl Fetcher<'_> {
     pub(super) fn fetch(&mut self, offsets: &Range<Offset>) -> Part {
         let (count, mut resume) = (self.peers.count(), offsets.end);
-        let mut unconfirmed = None;
+        let (mut unconfirmed, mut divergent) = (None, None);
         let mut responses = 0;
         for peer in (self.preferred..count).chain(0..self.preferred) {
             let Some(read) = self.peers.read(peer, offsets.clone()) else { continue };
@@ -52,15 +54,18 @@ impl Fetcher<'_> {
                     resume = resume.min(readable);
                 }
             } else if self.shares_history(&read, offsets.end) && is_valid(&read, offsets) {
-                if self.is_confirmed(&read, offsets.end) {
+                if self.replaces_committed(&read) {
+                    divergent.get_or_insert((peer, read));
+                } else if self.is_confirmed(&read, offsets.end) {
                     return self.accept(peer, read);
+                } else {
+                    unconfirmed.get_or_insert((peer, read));
                 }
-                unconfirmed.get_or_insert((peer, read));
             }
         }
 
         // Those may be a former leader's uncommitted records, while a silent replica has the right ones.
-        match unconfirmed.filter(|_| responses == count) {
+        match unconfirmed.or(divergent).filter(|_| responses == count) {
             Some((peer, read)) => self.accept(peer, read),
             None => Part::Unavailable(resume),
         }
@@ -69,6 +74,14 @@ impl Fetcher<'_> {
     fn accept(&mut self, peer: usize, read: PeerRead) -> Part {
         self.preferred = peer;
         Part::Records(read.records, read.next)
+    }
+
+    /// Whether the peer has a newer epoch at a committed offset of the lost tail. A leader that was
+    /// elected without that record, and never committed one, has such a log.
+    fn replaces_committed(&self, read: &PeerRead) -> bool {
+        let last = self.committed_end.min(self.log_end).min(read.log_end) - 1;
+        let own = epoch_at(&self.epochs, last);
+        last >= self.intact_end && own.is_some() && epoch_at(&read.epochs, last) > own
     }
 
     /// Whether the peer's log reaches an epoch that this log is known to have at or after `end`.

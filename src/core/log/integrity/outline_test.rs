@@ -5,7 +5,7 @@ use std::{cell::RefCell, path::Path, sync::Arc};
 use super::{
     MANIFEST, Manifest,
     integrity_test::{
-        assert_whole, edit, file, heal, purge, replica, start, stop, with_deleted_key,
+        assert_whole, edit, fetch, file, heal, purge, replica, start, stop, with_deleted_key,
     },
     manifest_file::SYNCED,
     scrub_offline,
@@ -277,4 +277,24 @@ fn the_sample_of_format_14_is_read_and_written() {
     assert_eq!(Manifest::parse(SAMPLE, None).unwrap().logs[&log.tp], entry);
     let written = Manifest::text("", &[(log.tp.clone(), entry)]);
     assert_eq!(written.lines().last(), SAMPLE.lines().last());
+}
+
+#[test]
+fn a_lost_tail_comes_from_the_replica_that_has_its_committed_epoch() {
+    let with_last_epoch = |last| {
+        let fs = sim(1);
+        let mut log = new_log(&fs, &small());
+        for epoch in [4, 4, last] {
+            append(&mut log, &Batch::of(1, 9, 0).at(0, epoch), 0).unwrap();
+        }
+        (fs, RefCell::new(log))
+    };
+    let [(fs, log), (_, good), (_, divergent)] = [4, 4, 5].map(with_last_epoch);
+    let path = file(&log, 0);
+    stop(log.into_inner(), false);
+    edit(&fs, &path, Vec::clear);
+
+    let log = start(&fs, &small());
+    heal(&log, &[&divergent, &good]);
+    assert_eq!(fetch(&log, 2), fetch(&good, 2));
 }

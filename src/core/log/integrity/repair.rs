@@ -45,9 +45,11 @@ pub fn repair(
 ) -> Result<Repaired, Interrupted> {
     // A read finds one hole; the segment should be rewritten once for all of them.
     scrub(log, ScrubScope::Suspects, now, &mut |_| true)?;
-    let (epochs, log_end, intact_end) =
-        log.with(|log| Ok((log.epochs.starts(), log.end, log.intact_end())))?;
-    let mut fetcher = Fetcher { peers, preferred: 0, epochs, log_end, intact_end, transferred: 0 };
+    let (epochs, log_end, intact_end, committed_end) = log.with(|log| {
+        Ok((log.epochs.starts(), log.end, log.intact_end(), log.integrity.recorded_end))
+    })?;
+    let mut fetcher =
+        Fetcher { peers, preferred: 0, epochs, log_end, intact_end, committed_end, transferred: 0 };
     let (mut segments, mut from) = (0, 0);
     while let Some((base, holes)) = log.with(|log| Ok(log.next_corrupt_segment(from)))? {
         from = base + 1;
