@@ -17,7 +17,9 @@ def main(servers: str, group: str, topic: str, protocol: str) -> None:
     timers = {"session.timeout.ms": 6000, "heartbeat.interval.ms": 500} if protocol == "classic" else {}
     consumer = Consumer({"bootstrap.servers": servers, "group.id": group, "group.protocol": protocol, "auto.offset.reset": "earliest",
                          "enable.auto.offset.store": False, "auto.commit.interval.ms": 200, "socket.timeout.ms": 3000,
-                         "topic.metadata.refresh.interval.ms": 1000, "reconnect.backoff.max.ms": 500, "debug": "broker,cgrp", **timers})
+                         "topic.metadata.refresh.interval.ms": 1000, "reconnect.backoff.max.ms": 500, "debug": "broker,cgrp",
+                         # As docs/compatibility.md advises: seed 975052 hung while the client bootstrapped again.
+                         "metadata.recovery.strategy": "none", **timers})
 
     consumer.subscribe([topic])
     while not is_over.is_set():
