@@ -283,8 +283,8 @@ fn an_undelete_with_too_few_brokers_lowers_the_replication_factor_and_says_so() 
     assert_eq!(numbers(&f.w.partition("t", 0).replicas), [4, 3]);
 }
 
-#[test]
-fn a_move_that_an_undelete_resumes_keeps_an_old_replica_for_a_removed_target() {
+/// A move from [3, 4] to [5, 1], with 5 in sync, whose topic is deleted while `removed` leave.
+fn undeleted_in_a_move(removed: &[i32]) -> Fleet {
     let mut f = Fleet::new(&[""; 5], &[&[3, 4]], MIB);
     f.w.reassign("t", 0, Some(&[5, 1]));
     f.w.isr("t", 0, &[3, 4, 5]);
@@ -292,7 +292,7 @@ fn a_move_that_an_undelete_resumes_keeps_an_old_replica_for_a_removed_target() {
     f.w.set("", "vltava.topic.undelete.ms", "3600000");
     let topic_id = bytes(f.w.topic_id("t"));
     f.w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids: vec![topic_id.clone()] }));
-    for node in [1, 2] {
+    for &node in removed {
         let action = Action::Decommission.into();
         f.send(pb::Manage { action, node, lose_deleted_topics: true, ..Default::default() })
             .unwrap();
@@ -300,25 +300,19 @@ fn a_move_that_an_undelete_resumes_keeps_an_old_replica_for_a_removed_target() {
 
     let (action, name) = (Action::Undelete.into(), "t".to_owned());
     f.send(pb::Manage { action, topic_id, name, ..Default::default() }).unwrap();
+    f
+}
+
+#[test]
+fn a_move_that_an_undelete_resumes_keeps_an_old_replica_for_a_removed_target() {
+    let mut f = undeleted_in_a_move(&[1, 2]);
     f.w.confirm("t", 0);
     assert_eq!(numbers(&f.w.partition("t", 0).replicas), [5, 4]);
 }
 
 #[test]
 fn a_move_that_an_undelete_resumes_waits_for_the_replacement_of_a_removed_target() {
-    let mut f = Fleet::new(&[""; 5], &[&[3, 4]], MIB);
-    f.w.reassign("t", 0, Some(&[5, 1]));
-    f.w.isr("t", 0, &[3, 4, 5]);
-    f.live(0);
-    f.w.set("", "vltava.topic.undelete.ms", "3600000");
-    let topic_id = bytes(f.w.topic_id("t"));
-    f.w.submit(SubmitCommand::DeleteTopics(pb::DeleteTopics { topic_ids: vec![topic_id.clone()] }));
-    let action = Action::Decommission.into();
-    f.send(pb::Manage { action, node: 1, lose_deleted_topics: true, ..Default::default() })
-        .unwrap();
-
-    let (action, name) = (Action::Undelete.into(), "t".to_owned());
-    f.send(pb::Manage { action, topic_id, name, ..Default::default() }).unwrap();
+    let mut f = undeleted_in_a_move(&[1]);
     f.w.confirm("t", 0);
     assert_eq!(numbers(&f.w.partition("t", 0).replicas), [5, 2, 3, 4]);
 
