@@ -233,6 +233,16 @@ impl Partition {
             )?;
             return Ok(Followed::Moved { bytes: 0 });
         }
+        let next_epoch = first.map_or(answer.leader_epoch, |(h, _)| h.partition_leader_epoch);
+        if before == answer.log_start && self.may_diverge(next_epoch, now)? {
+            // The leader has deleted the records that could show a divergence. Producer state from
+            // uncommitted batches would outlive them here, and a retry would count as a duplicate.
+            self.start_anew(before, None, Reason::LeaderLogStart(before), now)?;
+            return Ok(Followed::Moved { bytes: 0 });
+        }
+        if let Some(follower) = self.follower_mut() {
+            follower.is_matched = true;
+        }
         // Before the append, after which an unconfirmed log would look confirmed.
         if self.is_tiered() && before == answer.log_start {
             self.take_marks(answer, now)?;
@@ -252,6 +262,16 @@ impl Partition {
             Some(_) => Followed::BackOff(ErrorCode::UnknownLeaderEpoch),
             None => Followed::Same,
         })
+    }
+
+    /// Whether nothing confirms the records above the high watermark, if the leader's log continues
+    /// in `next_epoch`.
+    fn may_diverge(&mut self, next_epoch: LeaderEpoch, now: Now) -> Result<bool, LogError> {
+        // A mirror's leader holds only what its source committed.
+        let is_confirmed = self.leads()
+            || self.follower().is_some_and(|follower| follower.is_matched)
+            || self.high_watermark >= self.log.log_end_offset();
+        Ok(!is_confirmed && self.log.latest_epoch(now)? != Some(next_epoch))
     }
 
     fn take_marks(&mut self, answer: &FetchedPartition, now: Now) -> Result<(), LogError> {

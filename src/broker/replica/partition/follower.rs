@@ -123,6 +123,8 @@ pub struct Follower {
     leader_high_watermark: Offset,
     /// The leader's last response was an error.
     pub(super) is_refused: bool,
+    /// A response of this leader was taken, so the log does not diverge from the leader's.
+    pub(super) is_matched: bool,
 }
 
 impl Follower {
@@ -135,6 +137,7 @@ impl Follower {
             phase: Phase::Fetching,
             leader_high_watermark: -1,
             is_refused: false,
+            is_matched: false,
         }
     }
 
