@@ -371,10 +371,9 @@ impl<'a, W: Ward> Cleaning<'a, W> {
                 None => false,
             };
         // A follower learns from the batches where an epoch began. Told too late a beginning, it would
-        // one day, as a leader, leave another's diverging records in place. Only a replica that is
-        // out of sync can have those.
-        let begins_epoch = self.work.holds_tombstones
-            && group.epoch_boundaries.binary_search(&h.base_offset).is_ok();
+        // one day, as a leader, leave another's diverging records in place. A full ISR does not rule
+        // those out: a former replica can be assigned again with its old log.
+        let begins_epoch = group.epoch_boundaries.binary_search(&h.base_offset).is_ok();
         let header_stays = last_of_producer || ends_segment || begins_epoch;
         let indexed = self.newest.as_ref().is_some_and(|n| h.base_offset < n.end);
         let look = !doomed && (indexed || marker);

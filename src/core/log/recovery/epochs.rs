@@ -147,7 +147,6 @@ mod tests {
             log.append_leader(&bytes, &header, epoch, Origin::Client(None), at(1)).unwrap();
         }
         log.roll(log.log_end_offset(), at(1)).unwrap();
-        log.hold_tombstones(true);
         let (mut log, _) = clean(log, terms(1));
         let batches = read_all(&mut log, 0, 1);
         assert_eq!(batches.len(), 2, "the beginning of epoch 2, and the newest record");
@@ -157,11 +156,6 @@ mod tests {
         }
         let end = follower.end_offset_for(1, at(1)).unwrap().unwrap();
         assert_eq!(end.end, 2);
-        // Once all replicas are in sync, the next cleaning removes the header.
-        log.hold_tombstones(false);
-        log.first_dirty = None;
-        let (mut log, _) = clean(log, terms(1));
-        assert_eq!(read_all(&mut log, 0, 1).len(), 1);
     }
 
     #[test]
