@@ -44,7 +44,7 @@ impl Fetcher<'_> {
         let (mut unconfirmed, mut divergent) = (None, None);
         let mut responses = 0;
         for peer in (self.preferred..count).chain(0..self.preferred) {
-            let Some(read) = self.peers.read(peer, offsets.clone()) else { continue };
+            let Some(read) = self.read(peer, offsets) else { continue };
             responses += 1;
             self.transferred += read.records.len() as u64;
             if read.next <= offsets.start {
@@ -69,6 +69,24 @@ impl Fetcher<'_> {
             Some((peer, read)) => self.accept(peer, read),
             None => Part::Unavailable(resume),
         }
+    }
+
+    /// A peer's log start may lie inside a batch. It counts from the beginning of that batch, so
+    /// that no part ends inside one.
+    fn read(&mut self, peer: usize, offsets: &Range<Offset>) -> Option<PeerRead> {
+        let mut read = self.peers.read(peer, offsets.clone())?;
+        if read.log_start <= offsets.start || read.log_start >= offsets.end {
+            return Some(read);
+        }
+
+        let first = self.peers.read(peer, read.log_start..offsets.end)?;
+        let header = batches(&first.records).next().and_then(Result::ok);
+        let base = header.map_or(read.log_start, |(header, _)| header.base_offset);
+        if base <= offsets.start {
+            return Some(first);
+        }
+        read.log_start = read.log_start.min(base);
+        Some(read)
     }
 
     fn accept(&mut self, peer: usize, read: PeerRead) -> Part {

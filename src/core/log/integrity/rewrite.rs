@@ -203,8 +203,12 @@ impl Output<'_> {
             hole.filter(|h| h.bytes.is_empty() && range.end == self.source.offsets.end);
         let mut limit =
             open_ended.map_or(range.end, |_| range.end.min(self.job.base + i64::from(i32::MAX)));
+        // The rest becomes a segment, which must begin with a batch. The log start may be inside one.
+        let first = (left.start > range.start).then_some(left.start);
         while left.start < limit
-            && (open_ended.is_none() || self.writer.size() < self.source.bytes_max)
+            && (open_ended.is_none()
+                || self.writer.size() < self.source.bytes_max
+                || first == Some(left.start))
         {
             left.start = match (fetcher.fetch(&left), hole) {
                 (Part::Records(records, next), _)
