@@ -397,3 +397,23 @@ fn a_clean_restart_between_a_lost_directory_and_its_repair_keeps_the_producers()
 fn a_repair_does_not_replace_a_committed_record_by_one_of_a_newer_epoch() {
     assert_holds(BAD_DISK_SEEDS + 2_504_418);
 }
+
+#[test]
+fn uncommitted_batches_below_the_leaders_log_start_leave_no_producer_state() {
+    assert_holds(MANAGED_SEEDS + 2_611_323);
+}
+
+#[test]
+fn a_compacted_replica_that_is_assigned_again_truncates_its_uncommitted_records() {
+    assert_holds(MANAGED_SEEDS + 2_603_583);
+}
+
+#[test]
+fn a_lost_segment_is_repaired_from_a_log_start_inside_a_batch() {
+    assert_holds(BAD_DISK_SEEDS + 2_609_475);
+}
+
+#[test]
+fn an_emptied_last_leader_wins_a_second_recovery() {
+    assert_holds(MANAGED_SEEDS + 2_631_881);
+}

@@ -63,9 +63,11 @@ fn rank_logs(
 ) -> Vec<(NodeId, Rank)> {
     let all = || logs.iter().map(|(_, log)| *log);
     let committed = committed_end(p, logs);
-    // An unclean election may have chosen records of an older epoch.
-    let deleted_epoch =
-        |log: &LogPosition| log.deleted_epoch.filter(|e| Some(*e) >= p.unclean_epoch());
+    // An unclean election may have chosen records of an older epoch, but not over the last leader's.
+    let deleted_epoch = |log: &LogPosition| {
+        let is_last_leader = last_leader.is_some_and(|last| std::ptr::eq(last, log));
+        log.deleted_epoch.filter(|e| is_last_leader || Some(*e) >= p.unclean_epoch())
+    };
     let rank = |log: &LogPosition| {
         // A log whose records all expired knows at most a lower bound of its epoch. All that it had
         // was committed, so no shorter log is better.
