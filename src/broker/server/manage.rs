@@ -7,12 +7,12 @@ use super::{
     forward::{Failure, uuid},
 };
 use crate::{
-    base::{ports::Space, space::purge_is_near},
-    metadata::hold,
+    base::{NodeId, ports::Space, space::purge_is_near},
+    metadata::{Image, PartitionRegistration, hold},
     pb::controller::{self as pb, submit_reply::Reply, submit_request::Command},
     wire::manage::{
         BrokerLoad, DirectorySpace, ManageRequest, ManageResponse, NodeRemoval, PartitionMove,
-        RestorableTopic,
+        RestorableTopic, action,
     },
 };
 
@@ -30,6 +30,11 @@ macro_rules! each {
 
 /// VltavaManage.
 pub(super) async fn manage(node: &dyn Admin, _: &Caller, r: ManageRequest) -> ManageResponse {
+    if r.action == action::CHECK_UNREGISTER {
+        let blockers = check_unregister(&node.image(), NodeId(r.node)).into_iter().collect();
+        return ManageResponse { blockers, ..Default::default() };
+    }
+
     let command = Command::Manage(pb::Manage {
         action: r.action.into(),
         node: r.node,
@@ -76,6 +81,27 @@ pub(super) async fn manage(node: &dyn Admin, _: &Caller, r: ManageRequest) -> Ma
             .collect(),
         ..Default::default()
     }
+}
+
+/// Why an undelete needs `broker`. It names no topic, as ACLs may hide those from the caller.
+fn check_unregister(image: &Image, broker: NodeId) -> Option<String> {
+    image.brokers().get(broker)?;
+    let management = image.management();
+    let stays = |id: &NodeId| {
+        *id != broker
+            && image.brokers().get(*id).is_some()
+            && management.decommission(*id).is_none()
+    };
+    let is_sole_holder = |p: &PartitionRegistration| {
+        // A replica of a lower rank can lack acknowledged records.
+        let ranks = [&p.isr[..], p.elr(), p.last_known_elr()];
+        let own = ranks.iter().position(|nodes| nodes.contains(&broker));
+        own.is_some_and(|own| !ranks[..=own].iter().copied().flatten().any(stays))
+    };
+
+    let deleted = management.deleted().values();
+    let count = deleted.filter(|kept| kept.partitions.iter().any(|p| is_sole_holder(p))).count();
+    (count > 0).then(|| format!("it has the only complete replica of {count} deleted topic(s)"))
 }
 
 fn directories(

@@ -6,8 +6,8 @@ use crate::base::{ErrorCode, Uuid};
 /// APIs.
 pub const SOFTWARE: &str = "vltava-manage";
 
-/// The values of [`ManageRequest::action`]. They are those of `Manage.Action` in
-/// `controller.proto`.
+/// The values of [`ManageRequest::action`]. Those for the active controller are also in
+/// `Manage.Action` of `controller.proto`.
 pub mod action {
     /// Changes nothing.
     pub const STATUS: i8 = 0;
@@ -32,6 +32,9 @@ pub mod action {
     pub const CHECK_FACTOR: i8 = 9;
     /// Cancels the reassignment of partition `node` of topic `name`, without a read-back.
     pub const ABORT_MOVE: i8 = 10;
+    /// Changes nothing. `blockers` says what an undelete would lose without the broker `node`. The
+    /// receiver responds from its own metadata.
+    pub const CHECK_UNREGISTER: i8 = 11;
 }
 
 messages! {

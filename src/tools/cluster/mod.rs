@@ -14,9 +14,15 @@ use super::{
     output::{note, print},
     table,
 };
-use crate::wire::api::{
-    cluster::{UnregisterBrokerRequest, UnregisterControllerRequest},
-    metadata::{DescribeClusterBroker, DescribeClusterResponse, MetadataResponseTopic},
+use crate::{
+    base::ErrorCode,
+    wire::{
+        api::{
+            cluster::{UnregisterBrokerRequest, UnregisterControllerRequest},
+            metadata::{DescribeClusterBroker, DescribeClusterResponse, MetadataResponseTopic},
+        },
+        manage::{ManageRequest, action},
+    },
 };
 
 /// The Kafka cluster tool.
@@ -80,6 +86,10 @@ struct Unregister {
     /// The ID of the broker to unregister.
     #[arg(short = 'i', long, value_name = "ID", allow_negative_numbers = true)]
     id: i32,
+    /// Proceed even if the broker has the only complete replica of a deleted topic, which then
+    /// cannot be undeleted.
+    #[arg(long)]
+    lose_deleted_topics: bool,
 }
 
 #[derive(Debug, Args)]
@@ -141,7 +151,7 @@ fn carry_out(command: &Command) -> Result<String, AdminError> {
             }
         }
         Command::ApiVersions(a) => admin::run(versions::of_all_nodes(&mut admin, a.json))?,
-        Command::Unregister(u) => unregister(&mut admin, u.id)?,
+        Command::Unregister(u) => unregister(&mut admin, u.id, u.lose_deleted_topics)?,
         Command::UnregisterController(u) => unregister_controller(&mut admin, u.id)?,
         Command::ListEndpoints(l) => {
             let controllers = admin.speaks_to_controllers();
@@ -194,7 +204,40 @@ fn sole_replicas(topics: &[MetadataResponseTopic], broker: i32) -> Option<String
     ))
 }
 
-fn unregister(admin: &mut Admin, broker_id: i32) -> Result<String, AdminError> {
+/// Fails if an undelete needs `broker`. UnregisterBroker has no field to override such a check, so
+/// the controller cannot make it.
+async fn check_deleted_topics(admin: &Admin, broker: i32) -> Result<(), AdminError> {
+    let request =
+        ManageRequest { action: action::CHECK_UNREGISTER, node: broker, ..Default::default() };
+    let blockers = match admin.manager().manage(&request).await {
+        Ok(response) => response.blockers,
+        // Such a cluster keeps no deleted topics.
+        Err(AdminError::Unsupported(_)) => return Ok(()),
+        // UnregisterBroker needs the same permission, and scripts know its error.
+        Err(e) if e.code() == Some(ErrorCode::ClusterAuthorizationFailed) => return Ok(()),
+        Err(e) if e.code() == Some(ErrorCode::InvalidRequest) => {
+            note(&format!(
+                "WARNING: a node before version 0.6.0 cannot check whether broker {broker} has the \
+                 only replica of a deleted topic. Keep its disks while `vltava undelete` lists any."
+            ));
+            return Ok(());
+        }
+        Err(e) => return Err(e),
+    };
+
+    blockers.first().map_or(Ok(()), |why| {
+        Err(AdminError::Usage(format!(
+            "Cannot unregister broker {broker}: {why}. Restore or purge them with `vltava \
+             undelete`, or pass --lose-deleted-topics."
+        )))
+    })
+}
+
+fn unregister(
+    admin: &mut Admin,
+    broker_id: i32,
+    lose_deleted_topics: bool,
+) -> Result<String, AdminError> {
     // Controllers do not describe topics.
     let topics = admin::run(async {
         let topics = if admin.speaks_to_controllers() {
@@ -202,6 +245,9 @@ fn unregister(admin: &mut Admin, broker_id: i32) -> Result<String, AdminError> {
         } else {
             crate::output::accept(admin.visible_topics(None).await?)
         };
+        if !lose_deleted_topics {
+            check_deleted_topics(admin, broker_id).await?;
+        }
         let request = UnregisterBrokerRequest { broker_id };
         Ok((topics, admin.ask(&request, |r| r.error_code).await))
     });

@@ -128,6 +128,25 @@ fn a_topic_that_is_restored_after_decommissions_works_or_says_what_it_lacks() {
     assert_fails(tool(cluster.node(1), "undelete t --timeout 1"), "t-0 has 1 in-sync replica(s)");
 }
 
+#[test]
+fn the_last_holder_of_a_deleted_topic_is_unregistered_only_with_a_flag() {
+    let roles = [Roles::Both, Roles::Broker, Roles::Broker];
+    let mut cluster = Cluster::with(&roles, &format!("{KEY}=3600000\n"));
+    cluster.node(1).make(&requests::place("t", &[&[2, 3]]));
+    delete(&cluster);
+    cluster.node_mut(2).stop();
+    cluster.node_mut(3).stop();
+    let node = cluster.node(1);
+
+    tool(node, "cluster unregister --id 2").unwrap();
+    let endpoints = "cluster list-endpoints --include-fenced-brokers";
+    eventually("broker 2 is gone", || !tool(node, endpoints).unwrap().contains("\n2 "));
+    assert_fails(tool(node, "cluster unregister --id 3"), "only complete replica of 1 deleted");
+
+    let said = tool(node, "cluster unregister --id 3 --lose-deleted-topics").unwrap();
+    assert!(said.contains("Broker 3 is no longer registered"), "{said}");
+}
+
 fn remove_deleted_dirs(node: &Node) {
     eventually("its log is kept", || deleted_dirs(node) > 0);
     for name in entries(node, "data").iter().filter(|name| name.ends_with("-delete")) {

@@ -274,7 +274,10 @@ impl Audited for ManageRequest {
     fn is_change(&self) -> bool {
         !matches!(
             self.action,
-            manage::action::STATUS | manage::action::PLAN | manage::action::CHECK_FACTOR
+            manage::action::STATUS
+                | manage::action::PLAN
+                | manage::action::CHECK_FACTOR
+                | manage::action::CHECK_UNREGISTER
         )
     }
 
