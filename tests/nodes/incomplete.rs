@@ -267,7 +267,7 @@ fn an_undelete_warns_if_its_scrub_times_out() {
 }
 
 #[test]
-fn a_scrub_says_if_it_cannot_list_the_deleted_topics() {
+fn a_scrub_without_a_quorum_says_what_it_lacks_after_one_timeout() {
     let cluster = Cluster::with(&[Roles::Controller, Roles::Broker], "");
     let node = cluster.node(2);
     node.create("t", 1);
@@ -277,7 +277,9 @@ fn a_scrub_says_if_it_cannot_list_the_deleted_topics() {
     cluster.node(1).freeze();
     eventually("the scrub has a note", || {
         let ran = run(node, &format!("scrub --command-config {}", file.display()));
+        assert!(!ran.out.contains("DescribeQuorum"), "it waited twice: {ran:?}");
         ran.out.contains("any deleted topics are not part of this scrub")
+            && ran.warns("the controllers: the quorum does not respond")
     });
 }
 
@@ -299,6 +301,12 @@ fn the_deletion_hold_stays_on_for_replicas_that_cannot_be_checked() {
     assert_eq!(report["hold"], "on");
     assert_eq!(report["incomplete"][0]["kind"], "broker");
     assert!(report["pendingDeletions"][0].as_str().unwrap().starts_with("unknown"), "{ran:?}");
+
+    assert!(run_line(&format!("cluster unregister --id 2 -b {address}")).is_success);
+    let endpoints = format!("cluster list-endpoints --include-fenced-brokers -b {address}");
+    eventually("it is unregistered", || !run_line(&endpoints).out.contains("\n2 "));
+    let ran = run_line(&format!("recover confirm --bootstrap-server {address}"));
+    assert!(!ran.is_success && ran.warns("broker 2 is down"), "{ran:?}");
 }
 
 #[test]

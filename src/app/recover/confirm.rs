@@ -81,16 +81,16 @@ async fn cleanups(
 ) -> Result<Partial<BTreeMap<String, Cleanup>>, AdminError> {
     let mut gaps = Gaps::new();
     let mut all = BTreeMap::<String, Cleanup>::new();
-    for broker in client.describe_cluster(true).await?.brokers {
+
+    // Only the replicas name a broker that is not registered.
+    let partitions = topics.values().flat_map(|topic| &topic.partitions);
+    let needed: BTreeSet<i32> = partitions.flat_map(|p| &p.replica_nodes).copied().collect();
+    for broker in client.running_brokers(&needed).await?.accept(&mut gaps) {
         let id = broker.broker_id;
         let held = topics
             .iter()
             .filter(|(_, topic)| topic.partitions.iter().any(|p| p.replica_nodes.contains(&id)));
         let names: Vec<_> = held.map(|(name, _)| name.clone()).collect();
-        if broker.is_fenced {
-            gaps.extend((!names.is_empty()).then_some(Gap::BrokerDown(id)));
-            continue;
-        }
         let request = DescribeLogDirsRequest { topics: None };
         let dirs = client.ask_node(&address(&broker)?, &request).await?;
         AdminError::check(dirs.error_code, None)?;

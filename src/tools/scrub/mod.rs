@@ -19,7 +19,7 @@ use super::{
 };
 pub(crate) use crate::admin::scrubbers as brokers;
 use crate::{
-    base::{Offset, Uuid},
+    base::{ErrorCode, Offset, Uuid},
     wire::{api::metadata::MetadataResponsePartition, scrub::ScrubRange},
 };
 
@@ -172,33 +172,50 @@ async fn scrub(admin: &mut Admin, scope: &Scope) -> Result<Report, AdminError> {
     }));
     report.unchecked.extend(brokers.failed.iter().map(|(id, why)| format!("broker {id}: {why}")));
     if scope.topic.is_none() && !scan.states.is_empty() {
-        match admin.manager().manage(&Default::default()).await {
-            Ok(status) if !status.deleted.is_empty() => report.notes.push(format!(
-                "{} deleted topics are not part of this scrub: undelete them to check them",
-                status.deleted.len()
-            )),
-            // Older versions have no deleted topics.
-            Ok(_) | Err(AdminError::Unsupported(_)) => {}
-            Err(e) => report.notes.push(format!(
-                "any deleted topics are not part of this scrub, and could not be listed: {e}"
-            )),
-        }
-        match quorum::describe(admin).await {
-            Ok((quorum, _)) => {
-                let voters = quorum.current_voters.iter().map(|voter| voter.replica_id);
-                let others =
-                    joined(voters.filter(|id| {
-                        !brokers.is_available(*id) && !brokers.failed.contains_key(id)
-                    }));
-                report.notes.extend((!others.is_empty()).then(|| {
-                    format!(
-                        "controller-only nodes ({others}) are not part of this scrub. They scrub \
-                     their metadata in the background: see their /healthz?integrity"
-                    )
-                }));
-            }
-            Err(e) => report.unchecked.push(format!("the controllers: {e}")),
-        }
+        note_omissions(admin, &brokers, &mut report).await;
     }
     Ok(report)
+}
+
+/// Adds what a scrub of the whole cluster leaves out, which only the active controller knows.
+async fn note_omissions(admin: &mut Admin, brokers: &Brokers, report: &mut Report) {
+    match admin.manager().manage(&Default::default()).await {
+        Ok(status) if !status.deleted.is_empty() => report.notes.push(format!(
+            "{} deleted topics are not part of this scrub: undelete them to check them",
+            status.deleted.len()
+        )),
+        // Older versions have no deleted topics.
+        Ok(_) | Err(AdminError::Unsupported(_)) => {}
+        Err(e) => {
+            report.notes.push(format!(
+                "any deleted topics are not part of this scrub, and could not be listed: {e}"
+            ));
+            // The next request would wait for the same controller.
+            if matches!(e, AdminError::NoNode { .. })
+                || e.code() == Some(ErrorCode::RequestTimedOut)
+            {
+                report.unchecked.push(format!(
+                    "the controllers: the quorum does not respond; is a majority of them \
+                     running? {e}"
+                ));
+                return;
+            }
+        }
+    }
+
+    match quorum::describe(admin).await {
+        Ok((quorum, _)) => {
+            let voters = quorum.current_voters.iter().map(|voter| voter.replica_id);
+            let others = joined(
+                voters.filter(|id| !brokers.is_available(*id) && !brokers.failed.contains_key(id)),
+            );
+            report.notes.extend((!others.is_empty()).then(|| {
+                format!(
+                    "controller-only nodes ({others}) are not part of this scrub. They scrub \
+                     their metadata in the background: see their /healthz?integrity"
+                )
+            }));
+        }
+        Err(e) => report.unchecked.push(format!("the controllers: {e}")),
+    }
 }
