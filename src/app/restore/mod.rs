@@ -14,6 +14,7 @@
 mod access;
 mod choice;
 mod destination;
+mod lost_offsets;
 mod plan;
 mod point_plan;
 mod problem;

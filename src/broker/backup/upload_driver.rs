@@ -286,13 +286,14 @@ impl Work<'_> {
         entry.topic_id = names::id_bytes(self.key.0);
         entry.index = self.key.1;
 
+        // A stale chain is compared too: the log can lose its records before it is replaced.
         let was_stale = entry.is_stale;
         let fit = match &entry.chain {
-            Some(chain) if !was_stale => chain::fit(chain, self.log, self.find(chain).await?),
-            _ => Fit::Outdated,
+            Some(chain) => chain::fit(chain, self.log, self.find(chain).await?),
+            None => Fit::Outdated,
         };
         let is_defective = is_inherited && defective.contains(&self.key);
-        entry.is_stale = fit != Fit::Continues || is_defective;
+        entry.is_stale = was_stale || fit != Fit::Continues || is_defective;
 
         let has_records = entry.chain.as_ref().is_some_and(|chain| !chain.links.is_empty());
         if entry.is_stale && upload.is_new_timeline && is_inherited {
@@ -300,13 +301,17 @@ impl Work<'_> {
             let Partition { topic_id, index, .. } = entry;
             entry = Partition { topic_id, index, is_stale: true, ..Partition::default() };
         } else if fit == Fit::Forked && has_records {
+            // Each point has those records until the chain is replaced.
+            let is_known = was_stale && entry.forked_after > 0;
             entry.forked_after = terms.number - 1;
-            tracing::error!(
-                partition = %self.service.name_of(self.key),
-                "The log lacks records that restore point {} has, as after an unclean election or \
-                 the loss of a disk. Later points have the log as it is now",
-                entry.forked_after
-            );
+            if !is_known {
+                tracing::error!(
+                    partition = %self.service.name_of(self.key),
+                    "The log lacks records that restore point {} has, as after an unclean election \
+                     or the loss of a disk. Later points have the log as it is now",
+                    entry.forked_after
+                );
+            }
         }
 
         if let Some(chain) = entry.chain.as_mut().filter(|_| !entry.is_stale) {

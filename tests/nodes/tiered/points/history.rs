@@ -141,6 +141,57 @@ fn each_point_between_unclean_elections_has_the_log_that_was_served() {
 }
 
 #[test]
+fn a_fork_is_reported_while_the_chain_awaits_its_replacement() {
+    let bucket = Bucket::new();
+    let settings = format!("{}{POINTS}offsets.topic.replication.factor=1\n", bucket.settings());
+    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker, Roles::Broker], &settings);
+    plain(cluster.node(1), &[2, 3], &[("unclean.leader.election.enable", "true")]);
+    await_first_point(cluster.node(1));
+    write(cluster.node(2), 0..100);
+    point(cluster.node(1));
+    cluster.node_mut(3).stop();
+    write(cluster.node(2), 100..200);
+    point(cluster.node(1));
+
+    // Without a leader, nothing replaces the chain that has the corrupt piece.
+    cluster.node_mut(2).stop();
+    spoil(&bucket);
+    let said = tool(cluster.node(1), "backup now --verify").unwrap_or_else(|said| said);
+    assert!(said.contains("t-0 is uploaded again"), "{said}");
+
+    cluster.node_mut(3).restart();
+    await_offset(cluster.node(3), LATEST, 100);
+    point(cluster.node(1));
+    let said = tool(cluster.node(1), "backup status").unwrap_or_else(|said| said);
+    assert!(said.contains("the log of t-0 has lost records"), "{said}");
+}
+
+#[test]
+fn a_restore_names_the_last_point_with_group_offsets_that_are_gone() {
+    let (cluster, _bucket, _) = saved("", &[], 100);
+    let node = cluster.node(1);
+    for group in ["gone", "behind", "moving"] {
+        commit(node, group, 50);
+    }
+    point(node);
+    let last = point(node);
+
+    // A point shows this as it shows a loss in `__consumer_offsets`.
+    tool(node, "consumer-groups --delete --group gone").unwrap();
+    commit(node, "behind", 20);
+    commit(node, "moving", 80);
+    for _ in 0..3 {
+        point(node);
+    }
+
+    let said = restore(node, "plan").unwrap();
+    let note = format!("point {last} has offsets of the group(s) behind, gone that");
+    assert!(said.contains(&note), "{said}");
+    let said = restore(node, &format!("plan --point {last}")).unwrap();
+    assert!(!said.contains("has offsets of"), "{said}");
+}
+
+#[test]
 fn the_records_of_a_lost_disk_stay_when_retention_passes_their_offsets() {
     let dirs = "log.dirs=DIR/data\nmetadata.log.dir=DIR/metadata\n";
     let (mut cluster, _bucket, before) = saved(dirs, &[], 100);
