@@ -417,3 +417,8 @@ fn a_lost_segment_is_repaired_from_a_log_start_inside_a_batch() {
 fn an_emptied_last_leader_wins_a_second_recovery() {
     assert_holds(MANAGED_SEEDS + 2_631_881);
 }
+
+#[test]
+fn an_epoch_of_the_previous_segment_is_valid_under_stale_metadata() {
+    assert_holds(HOLDING_SEEDS + 2_633_726);
+}

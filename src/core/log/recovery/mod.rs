@@ -71,10 +71,7 @@ impl Log {
     pub(super) fn recover(&mut self, recovery_point: Offset, now: Now) -> Result<(), LogError> {
         let files = self.survey(now)?;
         let bad_epochs = self.read_epochs()?;
-        // The broker's metadata may be older than its log.
-        let expected = &mut self.integrity.expected;
-        let known = self.epochs.latest().max(expected.last_epoch.map(|(epoch, _)| epoch));
-        expected.epoch_max = expected.epoch_max.map(|max| max.max(known.unwrap_or(max)));
+        self.raise_epoch_max();
         // Names from before a killed process are not durable, either.
         self.entries_changed = self.entries_changed.wrapping_add(1);
         self.open_segments(&files, recovery_point, now)?;
@@ -84,6 +81,7 @@ impl Log {
         let mut at = first;
         while at < self.segments.len() {
             self.rescan(at, recovery_point, now)?;
+            self.raise_epoch_max();
             at += 1;
         }
         self.restore_end(now)?;
@@ -120,6 +118,13 @@ impl Log {
         }
         self.drop_torn_snapshots(rescanned)?;
         self.replay_from(rescanned, now)
+    }
+
+    /// The broker's metadata may be older than its log, so an epoch that the log has is possible.
+    fn raise_epoch_max(&mut self) {
+        let expected = &mut self.integrity.expected;
+        let known = self.epochs.latest().max(expected.last_epoch.map(|(epoch, _)| epoch));
+        expected.epoch_max = expected.epoch_max.map(|max| max.max(known.unwrap_or(max)));
     }
 
     /// Loads the log again if an operator has copied lost segments back while it was open.
