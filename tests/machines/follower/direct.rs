@@ -163,6 +163,23 @@ fn a_follower_that_diverged_inside_the_leaders_first_batch_starts_again() {
 }
 
 #[test]
+fn a_follower_that_diverged_below_the_leaders_log_start_forgets_those_batches() {
+    let (nodes, slots) = three(false);
+    let ([a, b, _], [sa, sb, _]) = (&nodes, &slots);
+    let batch = bytes::Bytes::from(Batch::of(4, 10, 1_000).by(7, 0, 0).bytes());
+    let send = || sa.lock().produce(&batch, false, 9, a.now(), &mut Default::default()).unwrap();
+    assert_eq!(send().base_offset, 0);
+
+    learn(&nodes, &slots, &registration(2, 2));
+    produce(b, sb, 4, 10, 2);
+    sb.lock().log.delete_below(4, vltava_app::log::gate::Reason::DeleteRecords, b.now()).unwrap();
+    a.catch_up(sa, b, sb);
+
+    learn(&nodes, &slots, &registration(1, 3));
+    assert_eq!(send().base_offset, 4, "the retry is no duplicate");
+}
+
+#[test]
 fn the_log_start_follows_the_leaders_up_to_the_high_watermark() {
     let ([a, b, c], [sa, sb, sc]) = three(false);
     produce(&a, &sa, 10, 10, 1);

@@ -237,7 +237,13 @@ impl Partition {
         if before == answer.log_start && self.may_diverge(next_epoch, now)? {
             // The leader has deleted the records that could show a divergence. Producer state from
             // uncommitted batches would outlive them here, and a retry would count as a duplicate.
-            self.start_anew(before, None, Reason::LeaderLogStart(before), now)?;
+            let reason = Reason::LeaderLogStart(before);
+            if self.is_tiered() {
+                // That leads to a restart at the end of the tier, with the producers of its records.
+                self.truncate(self.high_watermark, reason, now)?;
+            } else {
+                self.start_anew(before, None, reason, now)?;
+            }
             return Ok(Followed::Moved { bytes: 0 });
         }
         if let Some(follower) = self.follower_mut() {
@@ -267,11 +273,19 @@ impl Partition {
     /// Whether nothing confirms the records above the high watermark, if the leader's log continues
     /// in `next_epoch`.
     fn may_diverge(&mut self, next_epoch: LeaderEpoch, now: Now) -> Result<bool, LogError> {
+        let end = self.log.log_end_offset();
         // A mirror's leader holds only what its source committed.
         let is_confirmed = self.leads()
             || self.follower().is_some_and(|follower| follower.is_matched)
-            || self.high_watermark >= self.log.log_end_offset();
-        Ok(!is_confirmed && self.log.latest_epoch(now)? != Some(next_epoch))
+            || self.high_watermark >= end;
+        if is_confirmed {
+            return Ok(false);
+        }
+
+        let head = self.head().filter(|head| head.has_segments() && head.end() == end);
+        let remote_epoch = head.map(|head| head.end_epoch);
+        let epoch = self.log.epoch_at(end - 1, now)?;
+        Ok(epoch.is_some_and(|epoch| epoch != next_epoch && Some(epoch) != remote_epoch))
     }
 
     fn take_marks(&mut self, answer: &FetchedPartition, now: Now) -> Result<(), LogError> {
