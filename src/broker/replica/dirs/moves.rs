@@ -214,7 +214,7 @@ impl Partition {
     }
 
     fn align_log(&mut self, copy: &mut Log, now: Now) -> Result<Missing, LogError> {
-        let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
+        let end = self.log.log_end_offset();
         if let Some(epoch) = copy.latest_epoch(now)? {
             let ours = self.log.end_offset_for(epoch, now)?;
             let parts = ours.filter(|o| o.epoch < epoch || o.end < copy.log_end_offset());
@@ -236,11 +236,7 @@ impl Partition {
         if copy.log_end_offset() > end {
             copy.truncate(end, Reason::FutureReplica, now)?;
         }
-        if copy.log_end_offset() < start {
-            copy.truncate_fully(start, None, Reason::FutureReplica, now)?;
-        } else {
-            copy.delete_below(start, Reason::FutureReplica, now)?;
-        }
+        future::follow_start(copy, &mut self.log, now)?;
         let from = copy.log_end_offset();
         if from >= end {
             return Ok(Missing::Nothing);

@@ -7,12 +7,13 @@ use std::{collections::BTreeMap, path::PathBuf, sync::PoisonError};
 
 use super::LogDir;
 use crate::{
-    base::{Mono, TopicPartition, Uuid},
+    base::{Mono, Now, TopicPartition, Uuid},
     log::{
         error::{LogError, is_missing},
         gate::Reason,
         log::Log,
         names::{self, Fate},
+        producers::snapshot,
     },
 };
 
@@ -154,6 +155,29 @@ pub fn drop_set_aside(
     dir.delete_future(tp, &stray, unique, reason, due)
 }
 
+/// Moves the start of `copy` to that of `current`, and begins it again there if it has no later
+/// record.
+///
+/// # Errors
+/// `Full`, `Io`, `Offline`.
+pub fn follow_start(copy: &mut Log, current: &mut Log, now: Now) -> Result<(), LogError> {
+    let start = current.log_start;
+    let is_segment_base = current.segments.first().is_some_and(|first| first.base == start);
+    // Nothing confirms the copy's own producer state then: its last batches may have been truncated.
+    let is_spent = is_segment_base && copy.end == start && copy.log_start < start;
+    if copy.end >= start && !is_spent {
+        return copy.delete_below(start, Reason::FutureReplica, now).map(drop);
+    }
+
+    // Transactions of remote records can end in the copy, which must index those that are aborted.
+    let producers = match is_segment_base {
+        true => snapshot::decode(&current.snapshot_at(start, now)?).unwrap_or_default(),
+        false => Vec::new(),
+    };
+    copy.truncate_fully(start, None, Reason::FutureReplica, now)?;
+    copy.adopt_producers(producers)
+}
+
 impl Log {
     /// Takes the place of `other`, both being logs of one partition: a flush of that one that is
     /// still under way proves nothing about this.
@@ -161,5 +185,38 @@ impl Log {
         self.truncations = other.truncations.wrapping_add(1);
         self.integrity.committed_epoch = other.integrity.committed_epoch;
         self.integrity.is_sole_replica = other.integrity.is_sole_replica;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::fixture::{append, at, new_log, sim, small};
+    use crate::testing::batches::Batch;
+
+    #[test]
+    fn a_copy_begins_with_the_producers_of_the_records_before_it() {
+        let (mut current, mut copy) = (new_log(&sim(1), &small()), new_log(&sim(2), &small()));
+        let open = Batch::of(2, 10, 0).by(7, 0, 0).in_txn().at(0, 0);
+        current.append_follower(&open.bytes(), 0, at(0)).unwrap();
+        current.roll(2, at(0)).unwrap();
+        current.delete_below(2, Reason::DeleteRecords, at(0)).unwrap();
+        current.delete_expired(2, at(0)).unwrap();
+
+        follow_start(&mut copy, &mut current, at(0)).unwrap();
+        let producer = copy.producer(7, at(0)).unwrap();
+        assert_eq!(producer.and_then(|producer| producer.txn_first_offset), Some(0));
+    }
+
+    #[test]
+    fn a_copy_forgets_the_producers_that_the_current_log_has_dropped() {
+        let (mut current, mut copy) = (new_log(&sim(1), &small()), new_log(&sim(2), &small()));
+        for log in [&mut current, &mut copy] {
+            append(log, &Batch::of(2, 10, 0).by(7, 0, 0), 0).unwrap();
+        }
+        current.truncate_fully(2, None, Reason::LeaderLogStart(2), at(0)).unwrap();
+
+        follow_start(&mut copy, &mut current, at(0)).unwrap();
+        assert!(copy.producer(7, at(0)).unwrap().is_none());
     }
 }

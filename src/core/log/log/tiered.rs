@@ -183,12 +183,20 @@ impl Log {
         now: Now,
     ) -> Result<(), LogError> {
         self.truncate_fully(offset, None, Reason::TierEnd(offset), now)?;
+        self.adopt_producers(producers)
+    }
+
+    /// Gives an empty log the producers of the records before it.
+    pub(in crate::log) fn adopt_producers(
+        &mut self,
+        producers: Vec<(i64, crate::log::ProducerEntry)>,
+    ) -> Result<(), LogError> {
         if producers.is_empty() {
             return Ok(());
         }
         producers.into_iter().for_each(|(id, entry)| self.producers.insert(id, entry));
         // No batch here could rebuild it.
-        let path = self.folder().join(names::file(offset, names::SNAPSHOT));
+        let path = self.folder().join(names::file(self.end, names::SNAPSHOT));
         let written = self.dir.fs().write_atomic(&path, &snapshot::encode(self.producers.iter()));
         written.map_err(|e| self.fault("writing", &path, e))
     }
