@@ -225,7 +225,8 @@ fn tombstones_go_once_their_horizon_has_passed() {
     let (mut log, _) = clean(log, terms(1000));
     let keys = |log: &mut Log| rows(log).into_iter().map(|r| (r.2[0], r.1)).collect::<Vec<_>>();
     assert_eq!(keys(&mut log), [(b'a', 20), (b'b', 30)]);
-    assert_eq!(headers(&mut log)[0].delete_horizon_ms(), Some(1000 + DAY));
+    // The first batch stays as the header of its epoch.
+    assert_eq!(headers(&mut log)[1].delete_horizon_ms(), Some(1000 + DAY));
     put(&mut log, one("c", Some(b"3"), 40), 40);
     roll(&mut log, 40);
     let (mut log, _) = clean(log, terms(999 + DAY));

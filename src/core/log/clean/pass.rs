@@ -5,8 +5,8 @@
 //!
 //! Kept besides the newest record of a key (KIP-98, KIP-534): tombstones and the markers of
 //! transactions until their delete horizon, the last batch of every producer, and the last batch of
-//! every segment, if need be as a bare header, so that no offset is in doubt. While a replica is
-//! out of sync, the first batch of each leader epoch also stays as a header.
+//! every segment, if need be as a bare header, so that no offset is in doubt. The first batch of
+//! each leader epoch also stays as a header.
 
 use std::sync::Arc;
 

@@ -260,9 +260,10 @@ impl Log {
         Err(error)
     }
 
-    /// Where one leader epoch ends and another begins, in order.
+    /// Where the leader epochs begin, in order, if some replica may have an older one there.
     pub(in crate::log) fn epoch_boundaries(&self) -> Vec<Offset> {
-        self.epochs.boundaries()
+        let starts = self.epochs.starts().into_iter();
+        starts.filter(|(epoch, _)| *epoch > 0).map(|(_, start)| start).collect()
     }
 
     /// What must be remembered of each producer that is not forgotten.

@@ -149,13 +149,14 @@ mod tests {
         log.roll(log.log_end_offset(), at(1)).unwrap();
         let (mut log, _) = clean(log, terms(1));
         let batches = read_all(&mut log, 0, 1);
-        assert_eq!(batches.len(), 2, "the beginning of epoch 2, and the newest record");
+        assert_eq!(batches.len(), 3, "the beginnings of epochs 1 and 2, and the newest record");
         let mut follower = new_log(&sim(2), &compacting());
         for (_, batch) in batches {
             follower.append_follower(&batch, 3, at(1)).unwrap().unwrap();
         }
         let end = follower.end_offset_for(1, at(1)).unwrap().unwrap();
         assert_eq!(end.end, 2);
+        assert_eq!(follower.end_offset_for(0, at(1)).unwrap().unwrap().end, 0);
     }
 
     #[test]
