@@ -204,7 +204,18 @@ fn settle_deleted(
             }
             // Nothing tells how much of the delay had passed.
             let delay = settings(&leftover.tp.topic).log.file_delete_delay_ms;
-            log_dir.delete_leftover(leftover, Reason::Resumed, now.after_ms(delay));
+            let due = now.after_ms(delay);
+            let Some(key) = key.filter(|(id, _)| image.topics().by_id(*id).is_some()) else {
+                log_dir.delete_leftover(leftover, Reason::Resumed, due);
+                continue;
+            };
+
+            // The replica may be assigned back, and a later start must not adopt what is left of it.
+            log_dir.adopt_shelved(key, leftover.name.clone());
+            let logs = [(key, table.entropy.uuid())];
+            if let Err(e) = log_dir.delete_shelved(&logs, Reason::Resumed, due) {
+                tracing::warn!(dir = dir.name, "Failed to remove {}: {e}", leftover.name);
+            }
         }
     }
 }
@@ -503,6 +514,19 @@ mod tests {
         },
     };
 
+    fn settings() -> Arc<PartitionSettings> {
+        Arc::new(PartitionSettings {
+            rules: Default::default(),
+            log: Arc::default(),
+            min_insync_replicas: 1,
+            lag_max: Default::default(),
+            followers_serve: false,
+            writers: Writers::Clients,
+            unclean_leader_election: false,
+            throttled: Default::default(),
+        })
+    }
+
     /// The directories that lie in `/d` once it was loaded under an image of `records`.
     fn after_loading(fs: &SimFs, records: Vec<Record>) -> Vec<String> {
         let path = Path::new("/d");
@@ -513,9 +537,18 @@ mod tests {
         let (clock, entropy) = (Arc::new(SimClock::new(0)), Arc::new(SimEntropy::new(1)));
         let table = ReplicaTable::new(NodeId(1), vec![dir], 10, clock, entropy);
         let image = image_of(Position { offset: 9, epoch: 1 }, records).unwrap();
-        load_all(&table, &[state], &image, 0, &mut |_| panic!("no partition is this broker's"));
+        load_all(&table, &[state], &image, 0, &mut |_| settings());
         let entries = fs.read_dir(path).unwrap().into_iter();
         entries.filter(|e| e.is_dir).map(|e| e.name).collect()
+    }
+
+    #[test]
+    fn a_shelved_log_loses_its_topic_id_before_it_is_removed() {
+        let (fs, shelved) = (SimFs::new(1), format!("a-0.{}-delete", "01".repeat(16)));
+        fs.create_dir_all(&Path::new("/d").join(&shelved)).unwrap();
+
+        let names = after_loading(&fs, vec![Record::Topic { name: "a".into(), id: Uuid([1; 16]) }]);
+        assert!(names.len() == 1 && names[0] != shelved, "{names:?}");
     }
 
     #[test]
