@@ -31,6 +31,13 @@ macro_rules! each {
 /// VltavaManage.
 pub(super) async fn manage(node: &dyn Admin, _: &Caller, r: ManageRequest) -> ManageResponse {
     if r.action == action::CHECK_UNREGISTER {
+        if let Err(Failure { code, message }) = node.catch_up(TIMEOUT_MS).await {
+            return ManageResponse {
+                error_code: code,
+                error_message: message,
+                ..Default::default()
+            };
+        }
         let blockers = check_unregister(&node.image(), NodeId(r.node)).into_iter().collect();
         return ManageResponse { blockers, ..Default::default() };
     }
@@ -87,21 +94,29 @@ pub(super) async fn manage(node: &dyn Admin, _: &Caller, r: ManageRequest) -> Ma
 fn check_unregister(image: &Image, broker: NodeId) -> Option<String> {
     image.brokers().get(broker)?;
     let management = image.management();
-    let stays = |id: &NodeId| {
-        *id != broker
-            && image.brokers().get(*id).is_some()
-            && management.decommission(*id).is_none()
-    };
     let is_sole_holder = |p: &PartitionRegistration| {
+        // A broker that is down may never return, and its disk is in an unknown state.
+        let stays = |id: &NodeId| {
+            let active = image.brokers().get(*id).filter(|other| other.is_active());
+            *id != broker
+                && management.decommission(*id).is_none()
+                && active
+                    .zip(p.directory(*id))
+                    .is_some_and(|(other, dir)| other.has_online_dir(dir))
+        };
         // A replica of a lower rank can lack acknowledged records.
-        let ranks = [&p.isr[..], p.elr(), p.last_known_elr()];
+        let (last_leader, behind) = p.last_known_elr().split_at(p.last_known_elr().len().min(1));
+        let eligible: Vec<_> = p.elr().iter().copied().filter(|id| !behind.contains(id)).collect();
+        let ranks = [&p.isr[..], &eligible, p.elr(), last_leader];
         let own = ranks.iter().position(|nodes| nodes.contains(&broker));
         own.is_some_and(|own| !ranks[..=own].iter().copied().flatten().any(stays))
     };
 
     let deleted = management.deleted().values();
     let count = deleted.filter(|kept| kept.partitions.iter().any(|p| is_sole_holder(p))).count();
-    (count > 0).then(|| format!("it has the only complete replica of {count} deleted topic(s)"))
+    (count > 0).then(|| {
+        format!("no other active broker has a complete replica of {count} deleted topic(s)")
+    })
 }
 
 fn directories(

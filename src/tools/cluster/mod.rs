@@ -227,8 +227,8 @@ async fn check_deleted_topics(admin: &Admin, broker: i32) -> Result<(), AdminErr
 
     blockers.first().map_or(Ok(()), |why| {
         Err(AdminError::Usage(format!(
-            "Cannot unregister broker {broker}: {why}. Restore or purge them with `vltava \
-             undelete`, or pass --lose-deleted-topics."
+            "Cannot unregister broker {broker}: {why}. Start such a broker, restore or purge the \
+             topics with `vltava undelete`, or pass --lose-deleted-topics."
         )))
     })
 }

@@ -135,13 +135,13 @@ fn the_last_holder_of_a_deleted_topic_is_unregistered_only_with_a_flag() {
     cluster.node(1).make(&requests::place("t", &[&[2, 3]]));
     delete(&cluster);
     cluster.node_mut(2).stop();
+    let needed = "no other active broker has a complete replica of 1 deleted";
+    assert_fails(tool(cluster.node(1), "cluster unregister --id 3"), needed);
+
+    tool(cluster.node(1), "cluster unregister --id 2").unwrap();
     cluster.node_mut(3).stop();
     let node = cluster.node(1);
-
-    tool(node, "cluster unregister --id 2").unwrap();
-    let endpoints = "cluster list-endpoints --include-fenced-brokers";
-    eventually("broker 2 is gone", || !tool(node, endpoints).unwrap().contains("\n2 "));
-    assert_fails(tool(node, "cluster unregister --id 3"), "only complete replica of 1 deleted");
+    assert_fails(tool(node, "cluster unregister --id 3"), needed);
 
     let said = tool(node, "cluster unregister --id 3 --lose-deleted-topics").unwrap();
     assert!(said.contains("Broker 3 is no longer registered"), "{said}");
