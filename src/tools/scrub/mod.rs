@@ -7,7 +7,7 @@ mod report;
 mod scan;
 mod skip;
 
-use std::{collections::BTreeSet, ops::Range, path::Path, process::ExitCode};
+use std::{collections::BTreeSet, ops::Range, path::Path, process::ExitCode, time::Duration};
 
 use self::brokers::Brokers;
 pub use self::report::{CorruptOffsets, Report, Scanned};
@@ -177,8 +177,12 @@ async fn scrub(admin: &mut Admin, scope: &Scope) -> Result<Report, AdminError> {
     Ok(report)
 }
 
+/// How long the quorum may take to respond once a request to the controller has timed out.
+const QUORUM_AFTER_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Adds what a scrub of the whole cluster leaves out, which only the active controller knows.
 async fn note_omissions(admin: &mut Admin, brokers: &Brokers, report: &mut Report) {
+    let mut patience = Duration::MAX;
     match admin.manager().manage(&Default::default()).await {
         Ok(status) if !status.deleted.is_empty() => report.notes.push(format!(
             "{} deleted topics are not part of this scrub: undelete them to check them",
@@ -190,20 +194,21 @@ async fn note_omissions(admin: &mut Admin, brokers: &Brokers, report: &mut Repor
             report.notes.push(format!(
                 "any deleted topics are not part of this scrub, and could not be listed: {e}"
             ));
-            // The next request would wait for the same controller.
+            // A busy controller still describes its quorum at once.
             if matches!(e, AdminError::NoNode { .. })
                 || e.code() == Some(ErrorCode::RequestTimedOut)
             {
-                report.unchecked.push(format!(
-                    "the controllers: the quorum does not respond; is a majority of them \
-                     running? {e}"
-                ));
-                return;
+                patience = QUORUM_AFTER_TIMEOUT;
             }
         }
     }
 
-    match quorum::describe(admin).await {
+    let Ok(described) = tokio::time::timeout(patience, quorum::describe(admin)).await else {
+        let gap =
+            "the controllers: no response; check that a majority of the controllers is running";
+        return report.unchecked.push(gap.to_owned());
+    };
+    match described {
         Ok((quorum, _)) => {
             let voters = quorum.current_voters.iter().map(|voter| voter.replica_id);
             let others = joined(
