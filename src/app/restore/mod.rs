@@ -14,7 +14,6 @@
 mod access;
 mod choice;
 mod destination;
-mod lost_offsets;
 mod plan;
 mod point_plan;
 mod problem;

@@ -9,7 +9,6 @@ use super::{
     Choices, Plan, Problem, Risk, Target,
     access::Original,
     choice::{Chosen, lost_records},
-    lost_offsets,
     plan::{CONCURRENCY, has_acls, id_of, is_topic_tiered},
 };
 use crate::{
@@ -187,7 +186,7 @@ impl Plan {
     }
 
     async fn of_cluster(tier: &Tier, chosen: Chosen, choices: &Choices) -> Result<Self, String> {
-        let Chosen { point, is_named, newest, oldest, problems } = chosen;
+        let Chosen { point, is_named, newest, problems, .. } = chosen;
         let point = Arc::new(point);
         let mut plan = Self::of_point(&point, problems);
         plan.records = records_of(&point)?;
@@ -197,7 +196,6 @@ impl Plan {
         if !is_exact(&point.header) {
             plan.note_flaws(&point, is_named);
         }
-        plan.notes.extend(Box::pin(lost_offsets::find(tier, &point, oldest)).await);
 
         let mut groups = BTreeMap::new();
         plan.lowered = add_offsets(&mut groups, &point, |_| true);

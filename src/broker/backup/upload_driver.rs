@@ -302,7 +302,8 @@ impl Work<'_> {
             entry = Partition { topic_id, index, is_stale: true, ..Partition::default() };
         } else if fit == Fit::Forked && has_records {
             // Each point has those records until the chain is replaced.
-            let is_known = was_stale && entry.forked_after > 0;
+            let is_known =
+                was_stale && entry.forked_after > 0 && entry.forked_after + 2 >= terms.number;
             entry.forked_after = terms.number - 1;
             if !is_known {
                 tracing::error!(

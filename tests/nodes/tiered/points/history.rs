@@ -167,31 +167,6 @@ fn a_fork_is_reported_while_the_chain_awaits_its_replacement() {
 }
 
 #[test]
-fn a_restore_names_the_last_point_with_group_offsets_that_are_gone() {
-    let (cluster, _bucket, _) = saved("", &[], 100);
-    let node = cluster.node(1);
-    for group in ["gone", "behind", "moving"] {
-        commit(node, group, 50);
-    }
-    point(node);
-    let last = point(node);
-
-    // A point shows this as it shows a loss in `__consumer_offsets`.
-    tool(node, "consumer-groups --delete --group gone").unwrap();
-    commit(node, "behind", 20);
-    commit(node, "moving", 80);
-    for _ in 0..3 {
-        point(node);
-    }
-
-    let said = restore(node, "plan").unwrap();
-    let note = format!("point {last} has offsets of the group(s) behind, gone that");
-    assert!(said.contains(&note), "{said}");
-    let said = restore(node, &format!("plan --point {last}")).unwrap();
-    assert!(!said.contains("has offsets of"), "{said}");
-}
-
-#[test]
 fn the_records_of_a_lost_disk_stay_when_retention_passes_their_offsets() {
     let dirs = "log.dirs=DIR/data\nmetadata.log.dir=DIR/metadata\n";
     let (mut cluster, _bucket, before) = saved(dirs, &[], 100);
