@@ -25,7 +25,7 @@ use crate::{
     record::retain::placeholder,
     replica::{
         dirs::space_driver,
-        partition::Partition,
+        partition::{Partition, made_durable},
         settings::{PartitionSettings, Writers},
         table::ReplicaTable,
         upkeep_driver,
@@ -347,7 +347,7 @@ fn open(
         }
         log
     });
-    let opened = opened.and_then(|log| made_durable(table, log, &job.settings));
+    let opened = opened.and_then(|log| made_durable(log, &job.settings, table.clock.now()));
     table.recovery.opened();
     match opened {
         Ok(log) => {
@@ -418,20 +418,6 @@ fn mark_lost_end(log: &mut Log, now: Now) -> Result<(), LogError> {
     let epoch = log.latest_epoch(now)?.unwrap_or(0);
     let batch = placeholder(log.log_end_offset(), 0, epoch);
     log.append_follower(&batch, epoch, now).map(drop)
-}
-
-/// In the durable mode nobody reads past what is on disk: what recovery found is brought there now,
-/// as no append may come to do it.
-fn made_durable(
-    table: &ReplicaTable,
-    mut log: Log,
-    settings: &PartitionSettings,
-) -> Result<Log, LogError> {
-    match settings.durable().then(|| log.flush(table.clock.now())) {
-        // The flush stays due, and is repeated every second.
-        None | Some(Ok(()) | Err(LogError::Full(_))) => Ok(log),
-        Some(Err(e)) => Err(e),
-    }
 }
 
 impl Home<'_> {

@@ -10,7 +10,7 @@ use crate::{
     replica::{
         close_driver::close_logs,
         fetcher::plan::Key,
-        partition::Partition,
+        partition::{Partition, made_durable},
         publish::Published,
         settings::PartitionSettings,
         table::{ReplicaTable, Slot},
@@ -85,8 +85,14 @@ impl ReplicaTable {
         settings: Arc<PartitionSettings>,
     ) -> Option<()> {
         let (log_dir, now) = (&self.dirs()[dir].log_dir, self.clock.now());
-        let (owned, tp, config) = (Arc::clone(log_dir), id.clone(), Arc::clone(&settings.log));
-        match log_dir.run(move || owned.unshelve(tp, topic_id, config, now))? {
+        let (owned, tp, terms) = (Arc::clone(log_dir), id.clone(), Arc::clone(&settings));
+        let open = move || {
+            let found = owned.unshelve(tp, topic_id, Arc::clone(&terms.log), now)?;
+            found
+                .map(|(log, mark)| made_durable(log, &terms, now).map(|log| (log, mark)))
+                .transpose()
+        };
+        match log_dir.run(open)? {
             Ok(Some((log, mark))) => {
                 let partition = Partition::new(Arc::clone(&self.brokers), log, settings, mark);
                 self.add(id, topic_id, dir, partition);

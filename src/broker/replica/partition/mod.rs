@@ -111,6 +111,19 @@ pub struct Partition {
     pub(super) handover: Option<Box<Handover>>,
 }
 
+/// In the durable mode nobody reads past what is on disk, so what a recovery found is flushed at
+/// once: no append may come to do it.
+///
+/// # Errors
+/// `Io`, `Offline`.
+pub fn made_durable(mut log: Log, settings: &PartitionSettings, now: Now) -> Result<Log, LogError> {
+    match settings.durable().then(|| log.flush(now)) {
+        // The flush stays due, and is repeated every second.
+        None | Some(Ok(()) | Err(LogError::Full(_))) => Ok(log),
+        Some(Err(e)) => Err(e),
+    }
+}
+
 /// A flush of this partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Flush {
