@@ -1,7 +1,7 @@
 //! The logs of deleted topics that can still be restored. Each is closed and renamed like any
 //! deleted log, but with its topic id in the name. So older versions and Kafka simply remove it.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 
 use super::{LogDir, SMALL_FILE_BYTES_MAX, state::Leftover};
 use crate::{
@@ -85,6 +85,12 @@ impl LogDir {
         self.check()?;
         for (tp, topic_id, marks) in logs {
             let (from, name) = (self.folder(tp), names::doomed_dir(tp, *topic_id, Fate::Delete));
+            if !marks.is_clean {
+                match self.sync_segments_in(&from, marks.recovery_point) {
+                    Err(e) if is_missing(&e) => {}
+                    done => done.map_err(|e| self.fault("syncing", &from, e))?,
+                }
+            }
             let file = self.fs.open(&from.join(names::SHELVED), OpenMode::Truncate);
             // On a full disk the default marks must do.
             _ = file.and_then(|file| file.write_all_at(&[marks.text().as_bytes()], 0));
@@ -95,6 +101,22 @@ impl LogDir {
             self.put_on_shelf((*topic_id, tp.partition), name, *marks);
         }
         self.sync_dir(&self.path)
+    }
+
+    /// Syncs the segments in `folder` from `offset` on. Nothing else would before a clean shutdown,
+    /// which promises that all records are on disk.
+    fn sync_segments_in(&self, folder: &Path, offset: Offset) -> io::Result<()> {
+        let entries = self.fs.read_dir(folder)?;
+        let files = entries.iter().filter_map(|entry| names::parse_file(&entry.name));
+        let bases: Vec<_> =
+            files.filter(|(_, suffix)| *suffix == names::LOG).map(|(base, _)| base).collect();
+        let first = bases.iter().copied().filter(|base| *base <= offset).max().unwrap_or(0);
+
+        for base in bases.into_iter().filter(|base| *base >= first) {
+            let path = folder.join(names::file(base, names::LOG));
+            self.fs.open(&path, OpenMode::ReadWrite)?.sync()?;
+        }
+        self.fs.sync_dir(folder)
     }
 
     /// Takes over the directory `name`, which an earlier run has shelved.
