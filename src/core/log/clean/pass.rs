@@ -461,7 +461,11 @@ impl<'a, W: Ward> Cleaning<'a, W> {
             return Ok(());
         }
         let file = self.create(group, names::LOG)?;
-        group.writer.begin(file, source).map_err(|e| self.failed("copying", group, e))
+        group.writer.begin(file, source).map_err(|e| match e.kind() {
+            // The segment was truncated since it was read, which the next pass reports.
+            std::io::ErrorKind::UnexpectedEof => CleanError::Aborted,
+            _ => self.failed("copying", group, e),
+        })
     }
 
     fn create(&self, group: &Group<'_>, suffix: &str) -> Result<Arc<dyn File>, CleanError> {
