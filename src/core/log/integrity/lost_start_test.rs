@@ -10,6 +10,7 @@ use crate::{
     base::ports::{Fs, OpenMode},
     log::{
         fixture::{at, small},
+        gate::Reason,
         names,
     },
     testing::fs::SimFs,
@@ -119,4 +120,20 @@ fn a_scrub_restores_a_deleted_start_marker() {
 
     heal(&log, &[]);
     assert!(fs.stat(marker).unwrap().is_some());
+}
+
+#[test]
+fn a_segment_that_is_repaired_from_the_log_start_does_not_count_as_compacted() {
+    let [(fs, log), (_, good)] = [replica(), replica()];
+    for log in [&log, &good] {
+        // Inside the third batch.
+        log.borrow_mut().delete_below(6, Reason::DeleteRecords, at(400)).unwrap();
+    }
+    let first = file(&log, 0);
+    stop(log.into_inner(), true);
+    fs.remove_file(&first).unwrap();
+
+    let log = start(&fs, &small());
+    assert_eq!(heal(&log, &[&good]).segments, 1);
+    assert_eq!(log.borrow_mut().uncompacted_from(at(400)).unwrap(), 6);
 }

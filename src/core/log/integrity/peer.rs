@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::scrub::{Interrupted, LogAccess};
 use crate::{
     base::{LeaderEpoch, Now, Offset},
-    log::{Log, LogError, ReadSlices},
+    log::{Log, LogError, ReadSlices, segment::summary::EpochRun},
     record::batch::{CRC_FROM, batches, crc32c},
 };
 
@@ -131,9 +131,14 @@ impl Log {
     /// `Io` or `Offline` if the log must first be loaded.
     pub fn uncompacted_from(&mut self, now: Now) -> Result<Offset, LogError> {
         self.load(now)?;
+        let is_cleaned = self.config.compact || self.first_dirty.is_some();
         let compacted = self.segments.iter().rfind(|s| {
             let ends_early = |next| s.contents.end.map_or(s.may_have_gaps, |end| end < next);
-            s.contents.compacted || s.next.is_some_and(ends_early)
+            // A repair leaves out the batches below the log start offset.
+            let begins_late =
+                |first: &EpochRun| (s.base + 1..=self.log_start).contains(&first.first);
+            let is_repaired = !is_cleaned && s.contents.epochs.first().is_some_and(begins_late);
+            (s.contents.compacted && !is_repaired) || s.next.is_some_and(ends_early)
         });
         let from = compacted.map_or(0, |s| s.next.unwrap_or(self.end));
         Ok(from.max(self.first_dirty.unwrap_or(0)).min(self.end).max(self.log_start))
