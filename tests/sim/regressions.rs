@@ -422,3 +422,24 @@ fn an_emptied_last_leader_wins_a_second_recovery() {
 fn an_epoch_of_the_previous_segment_is_valid_under_stale_metadata() {
     assert_holds(HOLDING_SEEDS + 2_633_726);
 }
+
+#[test]
+fn a_log_that_an_undelete_recovers_is_flushed_in_the_durable_mode() {
+    assert_holds(MANAGED_SEEDS + 2_707_314);
+    assert_holds(MANAGED_SEEDS + 2_707_435);
+}
+
+#[test]
+fn a_segment_that_is_truncated_during_its_compaction_takes_no_disk_offline() {
+    assert_holds(BAD_DISK_SEEDS + 2_716_348);
+}
+
+#[test]
+fn a_log_that_is_shelved_after_a_crash_survives_a_clean_stop_and_a_power_cut() {
+    assert_holds(MANAGED_SEEDS + 2_718_185);
+}
+
+#[test]
+fn a_compacted_replica_is_repaired_from_one_whose_first_epoch_begins_late() {
+    assert_holds(BAD_DISK_SEEDS + 2_717_208);
+}

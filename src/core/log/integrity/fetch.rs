@@ -107,7 +107,16 @@ impl Fetcher<'_> {
         // Within a lost tail, only the last epoch is certain.
         let witness = if end < self.intact_end { end } else { self.log_end - 1 };
         let own = epoch_at(&self.epochs, witness);
-        own.is_some() && epoch_at(&read.epochs, witness.min(read.log_end - 1)) >= own
+        (own.is_some() && epoch_at(&read.epochs, witness.min(read.log_end - 1)) >= own)
+            || self.agrees_later(read, end)
+    }
+
+    /// Whether both logs have the same epoch at their last common offset, if that is after `end`.
+    /// Epochs that were learned from a compacted log begin late, so one in a gap may differ.
+    fn agrees_later(&self, read: &PeerRead, end: Offset) -> bool {
+        let newest = self.intact_end.min(read.log_end) - 1;
+        let own = epoch_at(&self.epochs, newest);
+        newest > end && own.is_some() && epoch_at(&read.epochs, newest) == own
     }
 
     /// Whether any replica has any record of `offsets`.
@@ -132,14 +141,10 @@ impl Fetcher<'_> {
         let continues = last >= self.intact_end
             && agree(self.intact_end - 1)
             && epoch_at(&read.epochs, last) >= epoch_at(&self.epochs, last);
-        // Epochs that were rebuilt from a compacted log begin late, so one in a gap may differ.
-        let newest = self.intact_end.min(read.log_end) - 1;
-        let agrees_later =
-            newest > end && epoch_at(&self.epochs, newest).is_some() && agree(newest);
         (end < self.log_end.min(read.log_end) && agree(end))
             || agree(last)
             || continues
-            || agrees_later
+            || self.agrees_later(read, end)
     }
 }
 
