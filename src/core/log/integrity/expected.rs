@@ -90,6 +90,8 @@ pub struct Manifest {
     /// The logs that had a directory.
     pub logs: BTreeMap<TopicPartition, ManifestEntry>,
     valid: bool,
+    /// A power failure has destroyed it, which is no sign that another broker has written here.
+    is_torn: bool,
     writes_survived: bool,
     /// It was copied at another time than the logs, so its offsets prove nothing.
     is_copy: bool,
@@ -163,7 +165,7 @@ impl Manifest {
                      rebuilt, but this start cannot detect missing log files",
                     path.display()
                 );
-                return Ok(Self::default());
+                return Ok(Self { is_torn: !state.clean && !dir.is_copy(), ..Self::default() });
             }
             Stored::Missing => {
                 remove(dir, SYNCED)?;
@@ -240,7 +242,7 @@ impl Manifest {
             in_range.then_some((tp, entry))
         };
         let logs = lines.map(entry).collect::<Option<_>>()?;
-        Some(Self { logs, valid: true, writes_survived, is_copy: false })
+        Some(Self { logs, valid: true, writes_survived, ..Self::default() })
     }
 
     pub(super) fn text(first_line: &str, logs: &[(TopicPartition, ManifestEntry)]) -> String {
@@ -324,7 +326,7 @@ impl Manifest {
         known: Option<CleanEntry>,
         config: Arc<LogConfig>,
     ) -> (LogInit, Expected) {
-        let (writes_survived, foreign) = (self.writes_survived, !self.valid);
+        let (writes_survived, foreign) = (self.writes_survived, !self.valid && !self.is_torn);
         let mut expected = Expected { writes_survived, foreign, ..Expected::default() };
         let mut known =
             known.filter(|k| k.topic_id.is_zero() || topic_id.is_none_or(|id| id == k.topic_id));

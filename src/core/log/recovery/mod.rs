@@ -199,7 +199,7 @@ impl Log {
                 "Truncating the whole log: it ends below its log start offset"
             );
             // Only a checkpoint without a checksum says so.
-            if self.integrity.expected.foreign {
+            if self.integrity.expected.foreign || self.integrity.expected.start.is_none() {
                 match self.quarantine_tail(0, 0, now) {
                     Err(LogError::Full(_)) => {}
                     done => done?,
