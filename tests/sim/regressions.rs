@@ -443,3 +443,13 @@ fn a_log_that_is_shelved_after_a_crash_survives_a_clean_stop_and_a_power_cut() {
 fn a_compacted_replica_is_repaired_from_one_whose_first_epoch_begins_late() {
     assert_holds(BAD_DISK_SEEDS + 2_717_208);
 }
+
+#[test]
+fn a_torn_manifest_does_not_excuse_a_truncated_compacted_segment() {
+    assert_holds(BAD_DISK_SEEDS + 2_739_073);
+}
+
+#[test]
+fn a_corrupt_range_that_an_index_rebuild_finds_stops_the_read_that_caused_it() {
+    assert_holds(BAD_DISK_SEEDS + 2_747_155);
+}

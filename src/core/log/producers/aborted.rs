@@ -75,12 +75,21 @@ impl Log {
         upper: Offset,
     ) -> Result<Vec<TxnEntry>, LogError> {
         let mut out = Vec::new();
-        let mut at = self.skip_plain_segments(self.segment_at(from).unwrap_or(0));
+        let first = self.segment_at(from).unwrap_or(0);
+        let mut at = self.skip_plain_segments(first);
         while at < self.segments.len() {
+            let (changes, corruption) = (self.entries_changed, self.dir.corrupt_logs().version());
             let entries = match self.segments[at].may_abort_from(from) {
                 true => self.txn_entries(at, may_wait)?,
                 false => Vec::new(),
             };
+            // Rebuilding the index may have found a corrupt range in a segment that was passed.
+            if self.entries_changed != changes && self.dir.corrupt_logs().version() != corruption {
+                out.clear();
+                at = self.skip_plain_segments(first);
+                continue;
+            }
+
             let segment = &self.segments[at];
             let mut holes = segment.holes().iter();
             if let Some(hole) =
