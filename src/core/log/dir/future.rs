@@ -161,6 +161,7 @@ pub fn drop_set_aside(
 /// # Errors
 /// `Full`, `Io`, `Offline`.
 pub fn follow_start(copy: &mut Log, current: &mut Log, now: Now) -> Result<(), LogError> {
+    current.load(now)?;
     let start = current.log_start;
     let is_segment_base = current.segments.first().is_some_and(|first| first.base == start);
     // Nothing confirms the copy's own producer state then: its last batches may have been truncated.
@@ -170,7 +171,8 @@ pub fn follow_start(copy: &mut Log, current: &mut Log, now: Now) -> Result<(), L
     }
 
     // Transactions of remote records can end in the copy, which must index those that are aborted.
-    let producers = match is_segment_base {
+    // Other logs may have lost the markers of those transactions to compaction.
+    let producers = match is_segment_base && current.config.tier.is_some() {
         true => snapshot::decode(&current.snapshot_at(start, now)?).unwrap_or_default(),
         false => Vec::new(),
     };
@@ -193,10 +195,11 @@ mod tests {
     use super::*;
     use crate::log::fixture::{append, at, new_log, sim, small};
     use crate::testing::batches::Batch;
+    use crate::{base::Offset, config::tier::TierConfig, log::LogConfig};
 
-    #[test]
-    fn a_copy_begins_with_the_producers_of_the_records_before_it() {
-        let (mut current, mut copy) = (new_log(&sim(1), &small()), new_log(&sim(2), &small()));
+    /// The transaction that is open in a new copy, if the log starts after its first batch.
+    fn open_in_copy(config: &LogConfig) -> Option<Offset> {
+        let (mut current, mut copy) = (new_log(&sim(1), config), new_log(&sim(2), config));
         let open = Batch::of(2, 10, 0).by(7, 0, 0).in_txn().at(0, 0);
         current.append_follower(&open.bytes(), 0, at(0)).unwrap();
         current.roll(2, at(0)).unwrap();
@@ -204,8 +207,23 @@ mod tests {
         current.delete_expired(2, at(0)).unwrap();
 
         follow_start(&mut copy, &mut current, at(0)).unwrap();
-        let producer = copy.producer(7, at(0)).unwrap();
-        assert_eq!(producer.and_then(|producer| producer.txn_first_offset), Some(0));
+        copy.producer(7, at(0)).unwrap()?.txn_first_offset
+    }
+
+    #[test]
+    fn only_the_copy_of_a_tiered_log_begins_with_the_producers_of_earlier_records() {
+        let tier = Some(TierConfig {
+            retention_ms: -1,
+            retention_bytes: -1,
+            local_ms: -1,
+            local_bytes: -1,
+            copies: true,
+            copy_lag_ms: 0,
+            copy_lag_bytes: 0,
+            max_age_ms: -1,
+        });
+        assert_eq!(open_in_copy(&LogConfig { tier, ..small() }), Some(0));
+        assert_eq!(open_in_copy(&small()), None);
     }
 
     #[test]
