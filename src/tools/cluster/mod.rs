@@ -86,8 +86,8 @@ struct Unregister {
     /// The ID of the broker to unregister.
     #[arg(short = 'i', long, value_name = "ID", allow_negative_numbers = true)]
     id: i32,
-    /// Proceed even if the broker has the only complete replica of a deleted topic, which then
-    /// cannot be undeleted.
+    /// Proceed even if no other active broker has a complete replica of a deleted topic. Its
+    /// undelete may then be impossible.
     #[arg(long)]
     lose_deleted_topics: bool,
 }

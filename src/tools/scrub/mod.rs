@@ -182,7 +182,7 @@ const QUORUM_AFTER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Adds what a scrub of the whole cluster leaves out, which only the active controller knows.
 async fn note_omissions(admin: &mut Admin, brokers: &Brokers, report: &mut Report) {
-    let mut patience = Duration::MAX;
+    let mut timeout = Duration::MAX;
     match admin.manager().manage(&Default::default()).await {
         Ok(status) if !status.deleted.is_empty() => report.notes.push(format!(
             "{} deleted topics are not part of this scrub: undelete them to check them",
@@ -198,12 +198,12 @@ async fn note_omissions(admin: &mut Admin, brokers: &Brokers, report: &mut Repor
             if matches!(e, AdminError::NoNode { .. })
                 || e.code() == Some(ErrorCode::RequestTimedOut)
             {
-                patience = QUORUM_AFTER_TIMEOUT;
+                timeout = QUORUM_AFTER_TIMEOUT;
             }
         }
     }
 
-    let Ok(described) = tokio::time::timeout(patience, quorum::describe(admin)).await else {
+    let Ok(described) = tokio::time::timeout(timeout, quorum::describe(admin)).await else {
         let gap =
             "the controllers: no response; check that a majority of the controllers is running";
         return report.unchecked.push(gap.to_owned());
