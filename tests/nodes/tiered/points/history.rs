@@ -106,15 +106,21 @@ fn a_log_that_has_forked_starts_a_new_chain_and_the_old_one_stays() {
     assert!(!tool(node, "backup status").unwrap().contains("has lost records"));
 }
 
-/// The second log ends within a batch of the first, which is then elected again.
-#[test]
-fn each_point_between_unclean_elections_has_the_log_that_was_served() {
+/// A topic on brokers 2 and 3 with 100 records.
+fn with_unclean_elections() -> (Bucket, Cluster) {
     let bucket = Bucket::new();
     let settings = format!("{}{POINTS}offsets.topic.replication.factor=1\n", bucket.settings());
-    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker, Roles::Broker], &settings);
+    let cluster = Cluster::with(&[Roles::Both, Roles::Broker, Roles::Broker], &settings);
     plain(cluster.node(1), &[2, 3], &[("unclean.leader.election.enable", "true")]);
     await_first_point(cluster.node(1));
     write(cluster.node(2), 0..100);
+    (bucket, cluster)
+}
+
+/// The second log ends within a batch of the first, which is then elected again.
+#[test]
+fn each_point_between_unclean_elections_has_the_log_that_was_served() {
+    let (_bucket, mut cluster) = with_unclean_elections();
     cluster.node_mut(3).stop();
     write(cluster.node(2), 100..200);
     point(cluster.node(1));
@@ -142,12 +148,7 @@ fn each_point_between_unclean_elections_has_the_log_that_was_served() {
 
 #[test]
 fn a_fork_is_reported_while_the_chain_awaits_its_replacement() {
-    let bucket = Bucket::new();
-    let settings = format!("{}{POINTS}offsets.topic.replication.factor=1\n", bucket.settings());
-    let mut cluster = Cluster::with(&[Roles::Both, Roles::Broker, Roles::Broker], &settings);
-    plain(cluster.node(1), &[2, 3], &[("unclean.leader.election.enable", "true")]);
-    await_first_point(cluster.node(1));
-    write(cluster.node(2), 0..100);
+    let (bucket, mut cluster) = with_unclean_elections();
     point(cluster.node(1));
     cluster.node_mut(3).stop();
     write(cluster.node(2), 100..200);
