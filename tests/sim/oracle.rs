@@ -108,8 +108,11 @@ impl World {
         let mut added = Vec::new();
         if !keys().eq(life.seen.keys().copied()) {
             added.extend(keys().filter(|key| !life.seen.contains_key(key)));
-            let last_seen = |key| (key, life.seen.get(&key).copied().unwrap_or_default());
-            life.seen = keys().map(last_seen).collect();
+            let mut gone = std::mem::take(&mut life.seen);
+            life.seen = keys().map(|key| (key, gone.remove(&key).unwrap_or_default())).collect();
+            let deleted = life.loader.image().management().deleted();
+            life.deleted.retain(|key, _| !life.seen.contains_key(key));
+            life.deleted.extend(gone.into_iter().filter(|(key, _)| deleted.contains_key(&key.0)));
             assert!(keys().eq(life.seen.keys().copied()), "the table is sorted by key");
         }
 

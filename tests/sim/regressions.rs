@@ -453,3 +453,8 @@ fn a_torn_manifest_does_not_excuse_a_truncated_compacted_segment() {
 fn a_corrupt_range_that_an_index_rebuild_finds_stops_the_read_that_caused_it() {
     assert_holds(BAD_DISK_SEEDS + 2_747_155);
 }
+
+#[test]
+fn a_follower_that_fails_to_shelve_its_log_still_has_its_records() {
+    assert_holds(MANAGED_SEEDS + 2_769_085);
+}

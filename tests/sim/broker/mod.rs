@@ -168,6 +168,8 @@ pub struct Life {
     pub following: Following,
     pub handovers: Handovers,
     pub seen: BTreeMap<Key, Seen>,
+    /// The replicas of deleted topics. Their logs are still on disk, also if shelving them failed.
+    pub deleted: BTreeMap<Key, Seen>,
     /// Under which epoch it was last looked at as a leader that serves.
     pub serves: BTreeMap<Key, i32>,
     pub coordination: Coordination,
@@ -236,7 +238,7 @@ impl Broker {
     fn remember_logs(&mut self, tail_lost: bool, durable: bool) {
         let Some(life) = &self.life else { return };
         self.shelved = life.table.dirs()[0].log_dir.shelved().iter().map(|(key, _)| *key).collect();
-        for (key, seen) in &life.seen {
+        for (key, seen) in life.deleted.iter().chain(&life.seen) {
             let known = match (tail_lost, durable) {
                 (false, _) => Some(seen.end),
                 (true, true) => Some(seen.flushed),
@@ -365,6 +367,7 @@ impl World {
             following: Following::default(),
             handovers: Handovers::default(),
             seen: BTreeMap::new(),
+            deleted: BTreeMap::new(),
             serves: BTreeMap::new(),
             coordination,
             shares: Shares::default(),
