@@ -172,7 +172,7 @@ pub fn follow_start(copy: &mut Log, current: &mut Log, now: Now) -> Result<(), L
 
     // Transactions of remote records can end in the copy, which must index those that are aborted.
     // Other logs may have lost the markers of those transactions to compaction.
-    let producers = match is_segment_base && current.config.tier.is_some() {
+    let producers = match current.config.tier.is_some() {
         true => snapshot::decode(&current.snapshot_at(start, now)?).unwrap_or_default(),
         false => Vec::new(),
     };
@@ -198,15 +198,21 @@ mod tests {
     use crate::{base::Offset, config::tier::TierConfig, log::LogConfig};
 
     /// The transaction that is open in a new copy, if the log starts after its first batch.
-    fn open_in_copy(config: &LogConfig) -> Option<Offset> {
+    /// `rolls`: a segment begins there.
+    fn open_in_copy(config: &LogConfig, rolls: bool) -> Option<Offset> {
         let (mut current, mut copy) = (new_log(&sim(1), config), new_log(&sim(2), config));
         let open = Batch::of(2, 10, 0).by(7, 0, 0).in_txn().at(0, 0);
         current.append_follower(&open.bytes(), 0, at(0)).unwrap();
-        current.roll(2, at(0)).unwrap();
+        if rolls {
+            current.roll(2, at(0)).unwrap();
+        }
+        let later = Batch::of(2, 10, 0).by(8, 0, 0).in_txn().at(2, 0);
+        current.append_follower(&later.bytes(), 0, at(0)).unwrap();
         current.delete_below(2, Reason::DeleteRecords, at(0)).unwrap();
         current.delete_expired(2, at(0)).unwrap();
 
         follow_start(&mut copy, &mut current, at(0)).unwrap();
+        assert!(copy.producer(8, at(0)).unwrap().is_none());
         copy.producer(7, at(0)).unwrap()?.txn_first_offset
     }
 
@@ -222,8 +228,11 @@ mod tests {
             copy_lag_bytes: 0,
             max_age_ms: -1,
         });
-        assert_eq!(open_in_copy(&LogConfig { tier, ..small() }), Some(0));
-        assert_eq!(open_in_copy(&small()), None);
+        let tiered = LogConfig { tier, ..small() };
+        for rolls in [true, false] {
+            assert_eq!(open_in_copy(&tiered, rolls), Some(0));
+            assert_eq!(open_in_copy(&small(), rolls), None);
+        }
     }
 
     #[test]
