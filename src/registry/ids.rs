@@ -19,6 +19,9 @@
 //!
 //! Outside that period, or after imports into different clusters, two copies with 100 new schemas
 //! each share an id with a chance of 1 in 84,000.
+//!
+//! Within that period, the ids of two copies differ as long as each assigns at most 16 ids for
+//! every second between the two skips, up to a million.
 
 use md5::{Digest as _, Md5};
 

@@ -1,5 +1,8 @@
 //! The SCRAM salt and iteration count that an unknown user is shown. Each tool writes salts in its own
 //! format, so a decoy imitates one of the cluster's real credentials.
+//!
+//! A decoy can be recognized: it imitates only the first 128 credentials, and changes when the
+//! broker with the lowest id gets another first log directory.
 
 use ring::hmac;
 

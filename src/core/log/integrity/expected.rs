@@ -7,6 +7,12 @@
 //! Without a manifest, a short log is corrupt only after a clean shutdown, and otherwise causes a
 //! warning. After a kill, a `vltava-start-*` file that was renamed to a higher offset cannot be
 //! told from a `DeleteRecords` request.
+//!
+//! The loss of a log's first segments can pass for retention in two cases:
+//! - The replica loses its directory, and then its first segment and that segment's `.corrupt` file
+//!   before the repair.
+//! - The segments are lost together with the log's `vltava-start-*` file, the power fails before a
+//!   scrub has restored that file, and no checkpoint has included the log yet.
 
 use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
 

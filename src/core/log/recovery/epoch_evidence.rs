@@ -4,6 +4,10 @@
 //! diverge. The manifest has a checksum, but only the last committed epoch. The epoch file has all
 //! epochs, but may itself be corrupt or stale, so it overrules only a batch that breaks the order.
 //! The partition's leader epoch in the metadata is an upper bound.
+//!
+//! A flipped bit goes unnoticed if the result is plausible: an epoch that the partition has had, or
+//! may have had since the broker's last metadata. The same holds for an offset that only leaves a
+//! gap in a compacted topic.
 
 use std::ops::Range;
 

@@ -4,6 +4,9 @@
 //! file is shorter than it was, or that a `.txnindex` is gone. The summary does. A roll does not sync
 //! it: a segment without a valid one is checked by weaker rules until the scrubber has written it
 //! again. Compaction and repair sync it before they swap the segment in.
+//!
+//! A power failure can take the summary of a merged segment only just after a recovery or a repair
+//! has written it again.
 
 use std::{fmt::Write as _, ops::Range};
 
