@@ -7,8 +7,9 @@ use std::{collections::BTreeMap, path::PathBuf, sync::PoisonError};
 
 use super::LogDir;
 use crate::{
-    base::{Mono, Now, TopicPartition, Uuid},
+    base::{Mono, Now, Offset, TopicPartition, Uuid},
     log::{
+        ProducerEntry,
         error::{LogError, is_missing},
         gate::Reason,
         log::Log,
@@ -171,13 +172,31 @@ pub fn follow_start(copy: &mut Log, current: &mut Log, now: Now) -> Result<(), L
     }
 
     // Transactions of remote records can end in the copy, which must index those that are aborted.
-    // Other logs may have lost the markers of those transactions to compaction.
-    let producers = match current.config.tier.is_some() {
-        true => snapshot::decode(&current.snapshot_at(start, now)?).unwrap_or_default(),
+    // A start inside a segment is that of the whole log, so no remote record precedes it.
+    let producers = match is_segment_base && current.config.tier.is_some() {
+        true => producers_at(current, start, now)?,
         false => Vec::new(),
     };
     copy.truncate_fully(start, None, Reason::FutureReplica, now)?;
     copy.adopt_producers(producers)
+}
+
+/// The producers of the records before `start`. A transaction stays open only if `log` shows that it
+/// is unstable or aborted: its marker may have been compacted or skipped, and would then never come.
+fn producers_at(
+    log: &mut Log,
+    start: Offset,
+    now: Now,
+) -> Result<Vec<(i64, ProducerEntry)>, LogError> {
+    let mut producers = snapshot::decode(&log.snapshot_at(start, now)?).unwrap_or_default();
+    let aborted = log.aborted_between(true, start, start + 1)?;
+
+    for (_, entry) in &mut producers {
+        entry.txn_first_offset.take_if(|first| {
+            !log.producers.is_unstable(*first) && aborted.iter().all(|t| t.first_offset != *first)
+        });
+    }
+    Ok(producers)
 }
 
 impl Log {
@@ -195,24 +214,24 @@ mod tests {
     use super::*;
     use crate::log::fixture::{append, at, new_log, sim, small};
     use crate::testing::batches::Batch;
-    use crate::{base::Offset, config::tier::TierConfig, log::LogConfig};
+    use crate::{config::tier::TierConfig, log::LogConfig};
 
     /// The transaction that is open in a new copy, if the log starts after its first batch.
-    /// `rolls`: a segment begins there.
-    fn open_in_copy(config: &LogConfig, rolls: bool) -> Option<Offset> {
+    /// `commits`: what its marker says, if the log has one.
+    fn open_in_copy(config: &LogConfig, commits: Option<bool>) -> Option<Offset> {
         let (mut current, mut copy) = (new_log(&sim(1), config), new_log(&sim(2), config));
         let open = Batch::of(2, 10, 0).by(7, 0, 0).in_txn().at(0, 0);
         current.append_follower(&open.bytes(), 0, at(0)).unwrap();
-        if rolls {
-            current.roll(2, at(0)).unwrap();
+        current.roll(2, at(0)).unwrap();
+        if let Some(commits) = commits {
+            let marker = Batch::marker(7, 0, commits, 0).at(2, 0);
+            current.append_follower(&marker.bytes(), 0, at(0)).unwrap();
+            current.producers.on_high_watermark(3);
         }
-        let later = Batch::of(2, 10, 0).by(8, 0, 0).in_txn().at(2, 0);
-        current.append_follower(&later.bytes(), 0, at(0)).unwrap();
         current.delete_below(2, Reason::DeleteRecords, at(0)).unwrap();
         current.delete_expired(2, at(0)).unwrap();
 
         follow_start(&mut copy, &mut current, at(0)).unwrap();
-        assert!(copy.producer(8, at(0)).unwrap().is_none());
         copy.producer(7, at(0)).unwrap()?.txn_first_offset
     }
 
@@ -229,10 +248,10 @@ mod tests {
             max_age_ms: -1,
         });
         let tiered = LogConfig { tier, ..small() };
-        for rolls in [true, false] {
-            assert_eq!(open_in_copy(&tiered, rolls), Some(0));
-            assert_eq!(open_in_copy(&small(), rolls), None);
-        }
+        assert_eq!(open_in_copy(&tiered, None), Some(0));
+        assert_eq!(open_in_copy(&tiered, Some(false)), Some(0));
+        assert_eq!(open_in_copy(&tiered, Some(true)), None, "its marker may be gone");
+        assert_eq!(open_in_copy(&small(), None), None);
     }
 
     #[test]

@@ -139,8 +139,8 @@ impl Log {
             .collect())
     }
 
-    /// The snapshot of the producers at `offset`. Snapshots are taken where a segment ends, are not
-    /// synced, and are skipped on a full disk, so it may have to be rebuilt.
+    /// The snapshot of the producers at `offset`, where a segment ends. Snapshots are not synced,
+    /// and are skipped on a full disk, so it may have to be rebuilt.
     ///
     /// # Errors
     /// `Io`, `Offline`.
@@ -156,7 +156,7 @@ impl Log {
         }
         let (home, at) = (Home::of(&self.dir, &self.tp), self.segment_at(from).unwrap_or(0));
         for segment in self.segments.iter_mut().skip(at).take_while(|s| s.base < offset) {
-            producers.replay(segment, home, from..offset, Offset::MAX, Taint::Producers)?;
+            producers.replay(segment, home, from, Offset::MAX, Taint::Producers)?;
         }
         Ok(snapshot::encode(producers.iter()))
     }

@@ -159,7 +159,7 @@ impl Log {
             self.segments[at].reset_txns(home)?;
             for segment in &mut self.segments[first..=at] {
                 let taint = if segment.base == base { Taint::TxnIndex } else { Taint::Producers };
-                producers.replay(segment, home, from..Offset::MAX, base, taint)?;
+                producers.replay(segment, home, from, base, taint)?;
             }
             producers.on_high_watermark(Offset::MAX);
             let segment = &mut self.segments[at];

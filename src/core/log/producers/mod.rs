@@ -371,6 +371,11 @@ impl Producers {
         open.into_iter().chain(ended).min().copied()
     }
 
+    /// Whether the transaction that began at `first_offset` is open, or its marker not replicated.
+    pub(super) fn is_unstable(&self, first_offset: Offset) -> bool {
+        self.ongoing.contains_key(&first_offset) || self.unreplicated.contains_key(&first_offset)
+    }
+
     /// Transactions whose marker lies below `offset` are stable.
     pub(super) fn on_high_watermark(&mut self, offset: Offset) {
         self.unreplicated.retain(|_, marker| *marker >= offset);

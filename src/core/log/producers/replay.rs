@@ -1,8 +1,6 @@
 //! The producers' state of a log that is loaded or was truncated: from a snapshot and the batches
 //! after it (`ProducerStateManager.truncateAndReload`, `UnifiedLog.rebuildProducerState`).
 
-use std::ops::Range;
-
 use super::{Producers, snapshot};
 use crate::{
     base::{Mutant, Now, Offset, mutant},
@@ -164,7 +162,7 @@ impl Log {
             return Ok(());
         }
         for segment in self.segments.iter_mut().skip(first) {
-            self.producers.replay(segment, home, from..Offset::MAX, txns_from, Taint::Producers)?;
+            self.producers.replay(segment, home, from, txns_from, Taint::Producers)?;
         }
         self.producers.map_end = self.end;
         Ok(())
@@ -172,17 +170,16 @@ impl Log {
 }
 
 impl Producers {
-    /// Applies the batches of `segment` that end in `offsets`, and indexes the transactions that
-    /// were aborted from `txns_from` on. Holes get `taint`.
+    /// Applies the batches of `segment` from `from` on, and indexes the transactions that were
+    /// aborted from `txns_from` on. Holes get `taint`.
     pub(in crate::log) fn replay(
         &mut self,
         segment: &mut Segment,
         home: Home<'_>,
-        offsets: Range<Offset>,
+        from: Offset,
         txns_from: Offset,
         taint: Taint,
     ) -> Result<(), LogError> {
-        let from = offsets.start;
         let mut walk = segment.walk(home, from)?;
         let base = segment.base;
         let fault = |e| home.fault("reading", base, names::LOG, e);
@@ -195,7 +192,6 @@ impl Producers {
 
             let Some(item) = walk.next_item().map_err(fault)? else { return Ok(()) };
             match item {
-                Item::Batch(_, h) if h.last_offset() >= offsets.end => return Ok(()),
                 Item::Batch(pos, h) if h.last_offset() >= from => {
                     let marker = if h.is_control() {
                         read_marker(&h, walk.body(pos, &h).map_err(fault)?)
