@@ -9,7 +9,7 @@ use crate::{
     log::{
         Log, LogConfig, LogInit, Recovery,
         checkpoint::{checksummed, field, verified},
-        error::{LogError, is_full, is_missing},
+        error::{LogError, is_missing},
         gate::Reason,
         integrity::Expected,
         names::{self, Fate},
@@ -87,9 +87,8 @@ impl LogDir {
             let (from, name) = (self.folder(tp), names::doomed_dir(tp, *topic_id, Fate::Delete));
             if !marks.is_clean {
                 match self.sync_segments_in(&from, marks.recovery_point) {
-                    // A full disk must not keep the log from the shelf, whose purge frees space.
-                    Err(e) if is_missing(&e) || is_full(&e) => {}
-                    done => done.map_err(|e| self.fault("syncing", &from, e))?,
+                    Err(e) if is_missing(&e) => {}
+                    done => done.map_err(|e| self.fatal("syncing a deleted topic in", e))?,
                 }
             }
             let file = self.fs.open(&from.join(names::SHELVED), OpenMode::Truncate);
