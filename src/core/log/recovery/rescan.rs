@@ -11,7 +11,7 @@ use crate::{
         names,
         segment::{
             holes::{Cause, Hole, Taint},
-            summary::EpochRun,
+            summary::{Contents, EpochRun},
             walk::{Item, Layout, SUSPECT_GAP, Walk},
             window::Access,
         },
@@ -177,6 +177,18 @@ impl Log {
             let permit = Reason::OutdatedSegment.permit(&self.tp, what);
             self.segments[at].cut(Home::of(&self.dir, &self.tp), pos, &permit)?;
             return self.rescan(at, recovery_point, now);
+        }
+        // The same holds for a closed segment, whose summary a full disk may have prevented.
+        let lost_end = holes.last().filter(|h| h.bytes.is_empty()).map(|h| h.offsets.end);
+        if let Some(next) = segment.next.filter(|next| lost_end == Some(*next))
+            && overruled.is_some()
+            && summarized.epochs.is_empty()
+        {
+            let epochs = runs_in(&self.epochs, &(base..next));
+            if !epochs.is_empty() {
+                *segment.contents = Contents { end: Some(next), epochs, ..Contents::default() };
+                return self.rescan(at, recovery_point, now);
+            }
         }
         segment.set_holes(home, holes)?;
         segment.may_be_tainted = false;
