@@ -458,3 +458,13 @@ fn a_corrupt_range_that_an_index_rebuild_finds_stops_the_read_that_caused_it() {
 fn a_follower_that_fails_to_shelve_its_log_still_has_its_records() {
     assert_holds(MANAGED_SEEDS + 2_769_085);
 }
+
+#[test]
+fn a_reverted_closed_segment_is_found_without_its_summary() {
+    assert_holds(BAD_DISK_SEEDS + 2_801_727);
+}
+
+#[test]
+fn a_stop_on_a_full_disk_still_shows_that_a_directory_is_lost() {
+    assert_holds(BAD_DISK_SEEDS + 2_808_484);
+}

@@ -14,7 +14,11 @@
 //! - The segments are lost together with the log's `vltava-start-*` file, the power fails before a
 //!   scrub has restored that file, and no checkpoint has included the log yet.
 
-use std::{collections::BTreeMap, fmt::Write as _, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write as _,
+    sync::Arc,
+};
 
 use super::{
     manifest_file::{SYNCED, Stored, remove},
@@ -198,10 +202,28 @@ impl Manifest {
             [MANIFEST, SYNCED].into_iter().try_for_each(|name| remove(dir, name))?;
             return Ok(Self::default());
         }
-        Ok(manifest)
+        Ok(manifest.with_closed_logs(Self::of_clean_shutdown(dir, state)?, state))
     }
 
-    /// What the clean shutdown of a version without manifests has recorded.
+    /// Adds what a clean shutdown has `closed`. A full disk may have kept it from this manifest.
+    fn with_closed_logs(mut self, closed: Self, state: &DirState) -> Self {
+        let found: BTreeSet<_> = state.partitions.iter().map(|found| &found.tp).collect();
+        for (tp, closed) in closed.logs {
+            let own = self.logs.get_mut(&tp).filter(|own| own.topic_id == closed.topic_id);
+            let recorded = own.as_ref().map_or(closed.start, |own| own.acknowledged);
+            match own {
+                // The epochs of an older entry would not describe the newer records.
+                _ if recorded < closed.acknowledged && !found.contains(&tp) => {
+                    self.logs.insert(tp, closed);
+                }
+                Some(own) => own.durable = own.durable.max(recorded.min(closed.acknowledged)),
+                None => {}
+            }
+        }
+        self
+    }
+
+    /// What a clean shutdown has recorded beside the manifest, as do versions without one.
     fn of_clean_shutdown(dir: &LogDir, state: &DirState) -> Result<Self, LogError> {
         let known = if state.clean { dir.read_clean_logs(state)? } else { BTreeMap::new() };
         let entry = |(tp, known): (TopicPartition, CleanEntry)| {

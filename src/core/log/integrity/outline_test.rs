@@ -13,7 +13,7 @@ use super::{
 use crate::{
     base::{Offset, ports::Fs},
     log::{
-        DirState, FileCache, Log, LogDir,
+        DirState, FileCache, Log, LogDir, OffsetFile,
         clean::clean_test::compacting,
         fixture::{TOPIC_ID, append, at, dir, new_log, sim, small},
         gate::Reason,
@@ -182,6 +182,43 @@ fn an_older_version_of_a_segment_that_was_closed_after_the_manifest_is_found() {
 
     edit(&fs, &path, |bytes| *bytes = older_fs.read(&path, u64::MAX).unwrap());
     assert_eq!(corrupt(&start(&fs, &small())), [1, 2]);
+}
+
+#[test]
+fn an_older_version_of_a_closed_segment_without_a_summary_is_found() {
+    let ((fs, log), (older_fs, _)) = (with_epochs(&[0, 1, 1]), with_epochs(&[0, 0]));
+    let path = file(&log, 0);
+    let mut log = log.into_inner();
+    log.roll(3, at(0)).unwrap();
+    log.append_follower(&Batch::of(1, 10, 0).at(3, 2).bytes(), 2, at(0)).unwrap();
+    log.save_epochs(4, false).unwrap();
+    stop(log, false);
+
+    edit(&fs, &path, |bytes| *bytes = older_fs.read(&path, u64::MAX).unwrap());
+    edit(&fs, &path.with_extension("summary"), Vec::clear);
+    assert_eq!(corrupt(&start(&fs, &small())), [1, 2]);
+}
+
+#[test]
+fn a_clean_shutdown_completes_a_manifest_that_a_full_disk_kept_it_from_writing() {
+    let manifest = Path::new("/data").join(MANIFEST);
+    for high_watermark in [1, 3] {
+        let (fs, log) = with_epochs(&[0, 0, 0]);
+        let mut log = log.into_inner();
+        let (tp, entry) = (log.tp.clone(), log.manifest_entry(high_watermark).unwrap());
+        let stale = Manifest::text("another boot", &[(tp.clone(), entry)]);
+        let marks = [(tp.clone(), 3)].into();
+        log.dir.write_offsets(OffsetFile::HighWatermark, &marks).unwrap();
+        stop(log, true);
+        edit(&fs, &manifest, |bytes| *bytes = stale.into());
+        fs.remove_dir_all(Path::new("/data/t-0")).unwrap();
+
+        let files = Arc::new(FileCache::new(4));
+        let (dir, state) = LogDir::open(Arc::new(fs), Path::new("/data"), files).unwrap();
+        let read = Manifest::read(&dir, &state).unwrap();
+        let (_, expected) = read.plan(&state, &tp, Some(TOPIC_ID), None, Arc::new(small()));
+        assert_eq!(expected.end, 3, "recorded at {high_watermark}");
+    }
 }
 
 #[test]
