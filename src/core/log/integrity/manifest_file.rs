@@ -69,7 +69,9 @@ impl Manifest {
             return Ok(Stored::Missing);
         }
 
-        let synced = read_text(dir, SYNCED)?.and_then(|text| Self::parse(&text, None));
+        // Without a reboot since the checkpoint, no power cut explains this, or a short log.
+        let synced = read_text(dir, SYNCED)?;
+        let synced = synced.and_then(|text| Self::parse(&text, cache_id.as_deref()));
         Ok(synced.map_or(Stored::Corrupt, Stored::Synced))
     }
 

@@ -281,6 +281,23 @@ fn a_power_cut_leaves_a_manifest() {
 }
 
 #[test]
+fn a_corrupt_manifest_is_no_sign_of_a_power_cut_without_a_reboot() {
+    let (fs, log) = with_epochs(&[0, 0, 0]);
+    fs.set_cache_id(1);
+    let tp = log.borrow().tp.clone();
+    stop(log.into_inner(), false);
+    edit(&fs, &Path::new("/data").join(MANIFEST), |bytes| bytes.fill(b'x'));
+
+    for (cache_id, end) in [(1, 3), (2, 0)] {
+        fs.set_cache_id(cache_id);
+        let state = DirState::default();
+        let manifest = Manifest::read(&dir(&fs), &state).unwrap();
+        let (_, expected) = manifest.plan(&state, &tp, Some(TOPIC_ID), None, Arc::new(small()));
+        assert_eq!(expected.end, end);
+    }
+}
+
+#[test]
 fn an_offline_scrub_finds_the_lost_end_of_a_compacted_segment() {
     let (fs, log) = with_deleted_key();
     let log = RefCell::new(purge(log));
