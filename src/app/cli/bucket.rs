@@ -63,7 +63,7 @@ pub(super) struct Cluster {
     /// A broker.
     #[arg(long, value_name = "HOST:PORT")]
     bootstrap_server: String,
-    /// Client properties. With ACLs, those of a super user.
+    /// Client properties. With ACLs, their user needs Alter and ClusterAction on the cluster.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
 }

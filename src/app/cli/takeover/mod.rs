@@ -53,8 +53,8 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show what would be kept, changed and rejected. Writes nothing to the node's directories, and
-    /// works while Apache Kafka is running.
+    /// Show what would be kept, changed and rejected. Writes nothing to the directories of Apache
+    /// Kafka, and works while it is running.
     #[command(arg = args::json_flag())]
     Plan(Plan),
     /// List the contents of a stopped node or a running cluster, or compare them with earlier
