@@ -1,6 +1,10 @@
 //! The manifest as the last evidence: after a power cut has taken a summary, or the manifest itself.
 
-use std::{cell::RefCell, path::Path, sync::Arc};
+use std::{
+    cell::RefCell,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use super::{
     MANIFEST, Manifest,
@@ -184,19 +188,38 @@ fn an_older_version_of_a_segment_that_was_closed_after_the_manifest_is_found() {
     assert_eq!(corrupt(&start(&fs, &small())), [1, 2]);
 }
 
-#[test]
-fn an_older_version_of_a_closed_segment_without_a_summary_is_found() {
-    let ((fs, log), (older_fs, _)) = (with_epochs(&[0, 1, 1]), with_epochs(&[0, 0]));
+/// A killed log with a closed segment of the epochs 0, 1 and 1, which has no summary, and a batch of
+/// epoch 2. The manifest ends at `high_watermark`.
+fn killed_on_a_full_disk(high_watermark: Offset) -> (SimFs, PathBuf) {
+    let (fs, log) = with_epochs(&[0, 1, 1]);
     let path = file(&log, 0);
     let mut log = log.into_inner();
     log.roll(3, at(0)).unwrap();
     log.append_follower(&Batch::of(1, 10, 0).at(3, 2).bytes(), 2, at(0)).unwrap();
     log.save_epochs(4, false).unwrap();
-    stop(log, false);
+    let entry = log.manifest_entry(high_watermark).unwrap();
+    Manifest::write(&log.dir, &[(log.tp.clone(), entry)], false).unwrap();
 
-    edit(&fs, &path, |bytes| *bytes = older_fs.read(&path, u64::MAX).unwrap());
-    edit(&fs, &path.with_extension("summary"), Vec::clear);
-    assert_eq!(corrupt(&start(&fs, &small())), [1, 2]);
+    edit(&fs, &path.with_extension(names::SUMMARY), Vec::clear);
+    (fs, path)
+}
+
+#[test]
+fn an_older_version_of_a_closed_segment_without_a_summary_is_found() {
+    for high_watermark in [0, 1] {
+        let ((fs, path), (older_fs, _)) =
+            (killed_on_a_full_disk(high_watermark), with_epochs(&[0, 0]));
+        edit(&fs, &path, |bytes| *bytes = older_fs.read(&path, u64::MAX).unwrap());
+        assert_eq!(corrupt(&start(&fs, &small())), [1, 2], "{high_watermark}");
+    }
+}
+
+#[test]
+fn a_stale_epoch_file_does_not_refute_the_intact_part_of_a_truncated_segment() {
+    let ((fs, path), (shorter_fs, _)) = (killed_on_a_full_disk(1), with_epochs(&[0, 1]));
+    edit(&fs, &path, |bytes| *bytes = shorter_fs.read(&path, u64::MAX).unwrap());
+    edit(&fs, &path.with_file_name(names::EPOCHS), |bytes| *bytes = b"0\n2\n0 0\n4 1\n".into());
+    assert_eq!(corrupt(&start(&fs, &small())), [2]);
 }
 
 #[test]

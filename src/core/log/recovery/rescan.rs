@@ -35,6 +35,32 @@ fn is_displaced(
 }
 
 impl Log {
+    /// What is `known` of closed segment `at`, with the epoch file's runs for the rest. `None` if that
+    /// adds nothing, or if the next batch does not confirm the file, which may predate a truncation.
+    fn with_filed_epochs(
+        &mut self,
+        at: usize,
+        known: Contents,
+    ) -> Result<Option<Contents>, LogError> {
+        let from = known.epochs.last().map_or(self.segments[at].base, |run| run.last + 1);
+        let home = Home::of(&self.dir, &self.tp);
+        let Some(next) = self.segments.get_mut(at + 1).filter(|next| from < next.base) else {
+            return Ok(None);
+        };
+
+        let mut walk = Walk::new(next.log_file(home)?, next.layout(), Access::Blocking);
+        let first = walk.peek().map_err(|e| home.fault("reading", next.base, names::LOG, e))?;
+        let runs = runs_in(&self.epochs, &(from..next.base));
+        if runs.last().zip(first).is_none_or(|(run, h)| h.partition_leader_epoch < run.epoch) {
+            return Ok(None);
+        }
+
+        let mut contents =
+            Contents { end: Some(next.base), epochs: known.epochs, ..Contents::default() };
+        runs.into_iter().for_each(|run| contents.add_run(run));
+        Ok(Some(contents))
+    }
+
     /// Verifies segment `at` and rebuilds its indexes and epochs. The log ends at a write that the
     /// crash tore.
     pub(super) fn rescan(
@@ -180,16 +206,14 @@ impl Log {
         }
         // The same holds for a closed segment, whose summary a full disk may have prevented.
         let lost_end = holes.last().filter(|h| h.bytes.is_empty()).map(|h| h.offsets.end);
-        if let Some(next) = segment.next.filter(|next| lost_end == Some(*next))
-            && overruled.is_some()
-            && summarized.epochs.is_empty()
+        if overruled.is_some()
+            && lost_end == segment.next
+            && let Some(contents) = self.with_filed_epochs(at, summarized)?
         {
-            let epochs = runs_in(&self.epochs, &(base..next));
-            if !epochs.is_empty() {
-                *segment.contents = Contents { end: Some(next), epochs, ..Contents::default() };
-                return self.rescan(at, recovery_point, now);
-            }
+            *self.segments[at].contents = contents;
+            return self.rescan(at, recovery_point, now);
         }
+        let (home, segment) = (Home::of(&self.dir, &self.tp), &mut self.segments[at]);
         segment.set_holes(home, holes)?;
         segment.may_be_tainted = false;
         // Who was killed may have left space that was set aside.
