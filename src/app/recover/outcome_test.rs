@@ -183,14 +183,30 @@ fn a_broker_that_missed_decisions_does_not_undo_them() {
     assert_eq!(topics(&missed_undelete), (vec![("t".to_owned(), T)], vec![]));
 }
 
-#[test]
-fn a_topic_that_was_restored_and_deleted_again_keeps_what_the_disks_have() {
+/// With topic `t` deleted, but restorable.
+fn with_deleted_topic(replicas: &[i32]) -> Image {
     use crate::metadata::management::{DeletedTopic, ManagementRecord};
 
-    let (live, configs) = (image(1, (3, 90), &[1]), std::sync::Arc::default());
+    let (live, configs) = (image(1, (3, 90), replicas), std::sync::Arc::default());
     let kept = DeletedTopic { id: T, name: "t".into(), configs, deleted_ms: 1, expires_ms: 2 };
     let gone = [ManagementRecord::DeletedTopic(kept.into()).into(), Record::RemoveTopic { id: T }];
-    let old = image_of(live.position, live.to_records().chain(gone)).unwrap();
+    image_of(live.position, live.to_records().chain(gone)).unwrap()
+}
+
+#[test]
+fn a_restored_topic_gets_no_replica_on_a_broker_that_was_removed_before() {
+    let (old, log) = (with_deleted_topic(&[1, 5]), [("t", T, 0, 2, 20)]);
+    let replicas = |surveys: &[Survey]| first(&Outcome::of(surveys).unwrap(), "t").replicas;
+
+    let surveys = [node(1, &old, &log), node(2, &old, &[]), node(3, &old, &log)];
+    assert_eq!(*replicas(&surveys), [NodeId(1), NodeId(3)]);
+    assert_eq!(*replicas(&surveys[..2]), [NodeId(1), NodeId(2)]);
+    assert_eq!(*replicas(&surveys[..1]), [NodeId(1)]);
+}
+
+#[test]
+fn a_topic_that_was_restored_and_deleted_again_keeps_what_the_disks_have() {
+    let old = with_deleted_topic(&[1]);
     let logs = [("shelved", T, 0, 5, 20), ("shelved", T, 1, 0, 3)];
 
     let outcome = Outcome::of(&[node(1, &old, &[]), node(2, &old, &logs)]).unwrap();

@@ -153,7 +153,10 @@ impl Recovery<'_> {
 
     /// Adds a topic under `name`. That differs from `wanted` if another topic has that name.
     fn keep_live(&mut self, id: Uuid, name: &Arc<str>, wanted: &str, holders: &Holders<'_>) {
-        let known = Known::of(self.image, id);
+        let mut known = Known::of(self.image, id);
+        if let Some(known) = known.as_mut().filter(|known| known.is_deleted) {
+            self.replace_removed(&mut known.partitions, holders);
+        }
         let partitions = known.as_ref().map_or(&[][..], |known| &known.partitions);
         let count = self.add(name, id, partitions, holders);
 
@@ -193,6 +196,31 @@ impl Recovery<'_> {
         } else if count > partitions.len() {
             let line = format!("found on disk: topic {name} has {count} or more partitions");
             self.out.report.push(line);
+        }
+    }
+
+    /// Replaces the replicas on brokers that were removed while the topic was deleted, as its undelete
+    /// did. Brokers that have a log come first.
+    fn replace_removed(&self, known: &mut [Arc<PartitionRegistration>], holders: &Holders<'_>) {
+        let is_removed =
+            |id: NodeId| self.image.brokers().get(id).is_none() && self.survey(id).is_none();
+        for (partition, (at, p)) in (0..).zip(known.iter_mut().enumerate()) {
+            let here = holders.get(&partition).map_or(&[][..], Vec::as_slice);
+            let brokers = self.assign(at, here, usize::MAX).replicas;
+            let mut spare = brokers.iter().copied().filter(|id| !p.has_replica(*id));
+            let replace = |id: &NodeId| if is_removed(*id) { spare.next() } else { Some(*id) };
+            let replicas: Box<[_]> = p.replicas.iter().filter_map(replace).collect();
+            if replicas.is_empty() || replicas == p.replicas {
+                continue;
+            }
+
+            let directory = |id: &NodeId| p.directory(*id).unwrap_or(Uuid::UNASSIGNED_DIR);
+            let directories = replicas.iter().map(directory).collect();
+            let mut rest = p.exceptional.as_deref().cloned().unwrap_or_default();
+            (rest.adding, rest.removing) = (Vec::new(), Vec::new());
+            let mut replaced = PartitionRegistration { replicas, directories, ..(**p).clone() };
+            replaced.set_exceptional(rest);
+            *p = Arc::new(replaced);
         }
     }
 
