@@ -468,3 +468,8 @@ fn a_reverted_closed_segment_is_found_without_its_summary() {
 fn a_stop_on_a_full_disk_still_shows_that_a_directory_is_lost() {
     assert_holds(BAD_DISK_SEEDS + 2_808_484);
 }
+
+#[test]
+fn a_repair_across_the_log_start_leaves_no_gap() {
+    assert_holds(BAD_DISK_SEEDS + 2_820_329);
+}

@@ -88,6 +88,11 @@ impl World {
         if compacted && sight.before.is_none() {
             self.note_lost_tombstones(b, key, sight.now.end);
         }
+        // A repair leaves out deleted records, and the log may have forgotten its start since.
+        if self.plan.bad_disk.is_some() && from == sight.now.start {
+            let deleted = self.oracle.deleted.get(&key).copied().unwrap_or(0);
+            next = content.first().map_or(to, |(first, _)| *first).min(deleted).max(from);
+        }
         for (offset, rec) in content {
             if offset != next && (!compacted || offset > self.oracle.committed_end(key)) {
                 self.violate(ID, format!("broker {b} {key:?}: {offset} follows {next}"));

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::{
     MANIFEST,
-    integrity_test::{file, heal, replica, start, stop},
+    integrity_test::{edit, file, heal, replica, start, stop},
 };
 use crate::{
     base::ports::{Fs, OpenMode},
@@ -13,6 +13,7 @@ use crate::{
         gate::Reason,
         names,
     },
+    record::batch::batches,
     testing::fs::SimFs,
 };
 
@@ -136,4 +137,20 @@ fn a_segment_that_is_repaired_from_the_log_start_does_not_count_as_compacted() {
     let log = start(&fs, &small());
     assert_eq!(heal(&log, &[&good]).segments, 1);
     assert_eq!(log.borrow_mut().uncompacted_from(at(400)).unwrap(), 6);
+}
+
+#[test]
+fn a_repair_keeps_no_deleted_record_before_a_range_that_it_cannot_fill() {
+    let [(fs, log), (_, good)] = [replica(), replica()];
+    for log in [&log, &good] {
+        log.borrow_mut().delete_below(6, Reason::DeleteRecords, at(400)).unwrap();
+    }
+    let first = file(&log, 0);
+    stop(log.into_inner(), true);
+    let first_batch = |bytes: &[u8]| batches(bytes).next().unwrap().unwrap().0;
+    edit(&fs, &first, |bytes| bytes.truncate(first_batch(bytes).size));
+
+    assert_eq!(heal(&start(&fs, &small()), &[&good]).segments, 1);
+    let kept = first_batch(&fs.read(&first, u64::MAX).unwrap());
+    assert!((kept.base_offset..kept.next_offset()).contains(&6), "{kept:?}");
 }

@@ -121,7 +121,11 @@ impl Output<'_> {
                 .ok_or(Interrupted::Changed)
         };
         self.writer.begin(create(names::LOG)?, None).map_err(fault)?;
-        let (mut ranges, mut done) = (source.ranges(self.job.replace), base);
+        // No peer fills a hole below the log start, so the batches before it go too. A power cut can
+        // bring deleted records back, and these would lack their tombstones and markers.
+        let first_hole = source.holes.first().map(|hole| hole.offsets.start);
+        let mut done = first_hole.filter(|start| *start < source.log_start).unwrap_or(base);
+        let mut ranges = source.ranges(self.job.replace);
         loop {
             let item = walk.next_item().map_err(fault)?;
             let end = match &item {
@@ -130,7 +134,7 @@ impl Output<'_> {
                 None => Offset::MAX,
             };
             while let Some((range, hole)) = ranges.pop_front_if(|(r, _)| r.start < end) {
-                done = range.end;
+                done = done.max(range.end);
                 self.fill(fetcher, range, hole)?;
             }
             match item {
