@@ -222,7 +222,8 @@ fn seeds_with_a_bad_disk_that_once_failed() {
         710_355,
         // The directory of a compacted log is deleted again before its repair.
         710_462,
-        // A new leader's log ends below the committed offset.
+        // The last leader loses records that are newer than its manifest, and the other replica
+        // stays down: the first exception of `acknowledged`.
         710_584,
         // An unclean recovery times out.
         710_700,
@@ -233,7 +234,8 @@ fn seeds_with_a_bad_disk_that_once_failed() {
     assert_eq!(bad, []);
 }
 
-/// A segment of `__share_group_state` was unreadable.
+/// A replica was moved away from a full disk, whose manifest kept it. When it was assigned back, a
+/// start took its records for lost.
 #[test]
 fn a_managed_seed_that_once_failed() {
     assert_eq!(run_all(MANAGED_SEEDS + 710_418, 1, 1), []);
