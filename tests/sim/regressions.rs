@@ -473,3 +473,8 @@ fn a_stop_on_a_full_disk_still_shows_that_a_directory_is_lost() {
 fn a_repair_across_the_log_start_leaves_no_gap() {
     assert_holds(BAD_DISK_SEEDS + 2_820_329);
 }
+
+#[test]
+fn a_truncation_that_a_power_cut_interrupted_leaves_no_corrupt_range() {
+    assert_holds(BAD_DISK_SEEDS + 2_844_546);
+}

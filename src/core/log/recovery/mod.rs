@@ -284,6 +284,24 @@ mod tests {
     }
 
     #[test]
+    fn a_truncation_that_a_power_cut_interrupted_is_completed() {
+        let fs = sim(1);
+        let mut log = new_log(&fs, &small());
+        append(&mut log, &Batch::of(1, 600, 0), 0).unwrap();
+        let kept = log.size();
+        (1..4).for_each(|n| _ = append(&mut log, &Batch::of(1, 600, n), 0).unwrap());
+        drop(log);
+
+        // Zeros from the start of the sector are corruption.
+        for (from, end) in [(kept, 1), (512, 4)] {
+            let left = fs.killed();
+            let file = left.open(&segment(0, names::LOG), OpenMode::ReadWrite).unwrap();
+            file.write_all_at(&[&vec![0; 1024 - from as usize]], from).unwrap();
+            assert_eq!(unclean(&left, 4).log_end_offset(), end);
+        }
+    }
+
+    #[test]
     fn damage_is_cut_only_past_the_recovery_point_and_ends_the_log() {
         let fs = sim(1);
         drop(filled(&fs));

@@ -147,9 +147,14 @@ impl Log {
                 Item::Corrupt(hole) => hole,
             };
             let is_tail = segment.next.is_none() && hole.bytes.end == size;
+            // The recovery point is lowered only after a truncation.
+            let was_truncated = segment.next.is_none()
+                && !expected.writes_survived
+                && hole.offsets.start >= expected.acknowledged
+                && walk.is_partial_truncation(hole.bytes.start).map_err(fault)?;
             let was_on_disk = hole.offsets.start < expected.end
                 || segment.holes().iter().any(|known| known.overlaps(&hole.offsets))
-                || (!is_tail && hole.offsets.end <= recovery_point);
+                || (!is_tail && !was_truncated && hole.offsets.end <= recovery_point);
             let interrupted = is_tail
                 && (self.config.preallocate
                     || walk.is_partial_write(hole.bytes.start).map_err(fault)?);
