@@ -202,6 +202,11 @@ fn a_restored_topic_gets_no_replica_on_a_broker_that_was_removed_before() {
     assert_eq!(*replicas(&surveys), [NodeId(1), NodeId(3)]);
     assert_eq!(*replicas(&surveys[..2]), [NodeId(1), NodeId(2)]);
     assert_eq!(*replicas(&surveys[..1]), [NodeId(1)]);
+
+    // Unless only that broker was in sync.
+    let old = with_deleted_topic(&[5, 1]);
+    let surveys = [node(1, &old, &[("t", T, 0, 0, 5), ("t", T, 1, 0, 1)]), node(2, &old, &[])];
+    assert_eq!(*replicas(&surveys), [NodeId(5), NodeId(1)]);
 }
 
 #[test]

@@ -206,6 +206,14 @@ impl Recovery<'_> {
             |id: NodeId| self.image.brokers().get(id).is_none() && self.survey(id).is_none();
         for (partition, (at, p)) in (0..).zip(known.iter_mut().enumerate()) {
             let here = holders.get(&partition).map_or(&[][..], Vec::as_slice);
+            // An undelete waits for a removed broker that has the only complete replica.
+            let mut complete = p.isr.iter().chain(p.elr()).chain(p.last_known_elr());
+            if complete.all(|id| is_removed(*id))
+                && here.iter().all(|(_, log)| log.last_epoch <= p.leader_epoch)
+            {
+                continue;
+            }
+
             let brokers = self.assign(at, here, usize::MAX).replicas;
             let mut spare = brokers.iter().copied().filter(|id| !p.has_replica(*id));
             let replace = |id: &NodeId| if is_removed(*id) { spare.next() } else { Some(*id) };
