@@ -123,7 +123,9 @@ impl Output<'_> {
         self.writer.begin(create(names::LOG)?, None).map_err(fault)?;
         // No peer fills a hole below the log start, so the batches before it go too. A power cut can
         // bring deleted records back, and these would lack their tombstones and markers.
+        // A tiered log replays them on the producers of its remote records, and needs the markers.
         let first_hole = source.holes.first().map(|hole| hole.offsets.start);
+        let first_hole = first_hole.filter(|_| source.work.config.tier.is_none());
         let mut done = first_hole.filter(|start| *start < source.log_start).unwrap_or(base);
         let mut ranges = source.ranges(self.job.replace);
         loop {

@@ -292,12 +292,23 @@ mod tests {
         (1..4).for_each(|n| _ = append(&mut log, &Batch::of(1, 600, n), 0).unwrap());
         drop(log);
 
-        // Zeros from the start of the sector are corruption.
-        for (from, end) in [(kept, 1), (512, 4)] {
+        // It is corruption without a manifest, or if the rest of the sector is not zeros.
+        for (byte, start, end) in [(0, Some(0), 1), (0, None, 4), (0xff, Some(0), 4)] {
             let left = fs.killed();
             let file = left.open(&segment(0, names::LOG), OpenMode::ReadWrite).unwrap();
-            file.write_all_at(&[&vec![0; 1024 - from as usize]], from).unwrap();
-            assert_eq!(unclean(&left, 4).log_end_offset(), end);
+            file.write_all_at(&[&vec![byte; 1024 - kept as usize]], kept).unwrap();
+
+            let init = LogInit {
+                tp: crate::base::TopicPartition::new("t", 0),
+                topic_id: None,
+                config: std::sync::Arc::new(small()),
+                log_start: 0,
+                first_dirty: None,
+                recovery: Recovery::Unclean { recovery_point: 4 },
+            };
+            let expected = Expected { start, ..Expected::default() };
+            let log = Log::open_expecting(dir(&left), init, expected, at(0)).unwrap();
+            assert_eq!(log.log_end_offset(), end, "{byte} {start:?}");
         }
     }
 

@@ -51,7 +51,9 @@ impl Log {
         let mut walk = Walk::new(next.log_file(home)?, next.layout(), Access::Blocking);
         let first = walk.peek().map_err(|e| home.fault("reading", next.base, names::LOG, e))?;
         let runs = runs_in(&self.epochs, &(from..next.base));
-        if runs.last().zip(first).is_none_or(|(run, h)| h.partition_leader_epoch < run.epoch) {
+        let confirms =
+            |h: BatchHeader| self.epochs.epoch_at(h.base_offset) == Some(h.partition_leader_epoch);
+        if runs.is_empty() || !first.is_some_and(confirms) {
             return Ok(None);
         }
 
@@ -147,9 +149,11 @@ impl Log {
                 Item::Corrupt(hole) => hole,
             };
             let is_tail = segment.next.is_none() && hole.bytes.end == size;
-            // The recovery point is lowered only after a truncation.
+            // The recovery point is lowered only after a truncation. Only a manifest tells which
+            // records none can have removed.
             let was_truncated = segment.next.is_none()
                 && !expected.writes_survived
+                && expected.start.is_some()
                 && hole.offsets.start >= expected.acknowledged
                 && walk.is_partial_truncation(hole.bytes.start).map_err(fault)?;
             let was_on_disk = hole.offsets.start < expected.end
@@ -234,7 +238,7 @@ impl Log {
             self.end, torn.cause,
         );
         // A batch with a valid CRC was only suspected, so its bytes are kept.
-        if self.end < expected.acknowledged || has_valid_crc {
+        if self.end < expected.acknowledged.max(recovery_point) || has_valid_crc {
             match self.quarantine_tail(at, torn.bytes.start, now) {
                 Err(LogError::Full(_)) => {}
                 done => done?,
