@@ -38,11 +38,18 @@ def offsets(bootstrap: str, topic: str, kind: str) -> list[int]:
 
 
 def await_remote(bootstrap: str, topic: str, seconds: int = 120) -> list[int]:
-    """Waits until no partition has local records. Returns their ends."""
-    def is_remote() -> bool:
-        ends = offsets(bootstrap, topic, "latest")
-        return bool(ends) and offsets(bootstrap, topic, "earliest-local") == ends
-    until(is_remote, seconds, f"the upload of {topic}", pause=0.3)
+    """Waits until no partition has local records, and `seconds` for each advance. Returns their ends.
+
+    The backlog has a segment for each roll, so it grows with the time that the test's earlier steps took."""
+    uploaded, is_remote = -1, False
+
+    def has_advanced() -> bool:
+        nonlocal uploaded, is_remote
+        ends, starts = offsets(bootstrap, topic, "latest"), offsets(bootstrap, topic, "earliest-local")
+        before, uploaded, is_remote = uploaded, max(uploaded, sum(starts)), bool(ends) and starts == ends
+        return is_remote or uploaded > before
+    while not is_remote:
+        until(has_advanced, seconds, f"the upload of {topic}", pause=0.3)
     return offsets(bootstrap, topic, "latest")
 
 
