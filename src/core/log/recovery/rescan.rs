@@ -34,6 +34,22 @@ fn is_displaced(
     (h.base_offset ^ from).count_ones() == 1 && (fits_manifest || is_suspect)
 }
 
+/// What a pass over a segment found.
+struct Scan {
+    holes: Vec<Hole>,
+    torn: Option<Torn>,
+    /// The position of the first batch that is older than the epoch recorded for its offset.
+    overruled: Option<u64>,
+    /// What the segment was believed to contain before.
+    summarized: Contents,
+}
+
+/// A write that the crash interrupted.
+struct Torn {
+    hole: Hole,
+    has_valid_crc: bool,
+}
+
 impl Log {
     /// What is `known` of closed segment `at`, with the epoch file's runs for the rest. `None` if that
     /// adds nothing, or if the next batch does not confirm the file, which may predate a truncation.
@@ -77,9 +93,28 @@ impl Log {
             self.drop_snapshots(|offset| offset > base)?;
         }
 
+        let mut scan = self.scan(at, recovery_point)?;
+        while self.correct_reverted(at, &scan, now)? {
+            scan = self.scan(at, recovery_point)?;
+        }
+
+        let (home, segment) = (Home::of(&self.dir, &self.tp), &mut self.segments[at]);
+        segment.set_holes(home, scan.holes)?;
+        segment.may_be_tainted = false;
+        // A killed process may have left preallocated space.
+        segment.tail_dirty = true;
+        self.end = segment.contents.end.unwrap_or(segment.base);
+        self.closed_unsynced = true;
+        match scan.torn {
+            Some(torn) => self.truncate_torn(at, &torn, recovery_point, now),
+            None if segment.next.is_some() => segment.seal(home),
+            None => Ok(()),
+        }
+    }
+
+    /// Indexes segment `at` anew, up to its end or its first torn write.
+    fn scan(&mut self, at: usize, recovery_point: Offset) -> Result<Scan, LogError> {
         let (home, expected) = (Home::of(&self.dir, &self.tp), self.integrity.expected);
-        let epoch_before = self.segments[..at].last().and_then(|s| s.contents.epochs.last());
-        let epoch_before = epoch_before.map(|run| run.epoch);
         let segment = &mut self.segments[at];
         let (base, size) = (segment.base, segment.size);
         let fault = |e| home.fault("reading", base, names::LOG, e);
@@ -164,7 +199,7 @@ impl Log {
                     || walk.is_partial_write(hole.bytes.start).map_err(fault)?);
             let is_copied = self.dir.is_copy() && segment.next.is_some();
             if !was_on_disk && !is_copied && (interrupted || !expected.writes_survived) {
-                torn = Some((hole, has_valid_crc));
+                torn = Some(Torn { hole, has_valid_crc });
                 break;
             }
             // A later scrub has only these epochs to tell that the batches are still wrong.
@@ -198,47 +233,63 @@ impl Log {
                 _ => holes.push(hole),
             }
         }
-        // A file that is too short and also contradicts the epochs is an older version of itself,
-        // with records that were truncated since. So is one that the segment before it contradicts too,
-        // unless a power cut may have taken that one's summary.
+        Ok(Scan { holes, torn, overruled, summarized })
+    }
+
+    /// Handles a segment that the disk has reverted to an older version of itself, with records that
+    /// were truncated since. Returns whether it must be scanned again.
+    fn correct_reverted(&mut self, at: usize, scan: &Scan, now: Now) -> Result<bool, LogError> {
+        let Some(pos) = scan.overruled else { return Ok(false) };
+        let (segment, expected) = (&self.segments[at], self.integrity.expected);
+
+        // A full disk may have prevented a closed segment's summary.
+        if let Some(next) = segment.next {
+            let lost = scan.holes.last().filter(|h| h.bytes.is_empty() && h.offsets.end == next);
+            if lost.is_some()
+                && let Some(contents) = self.with_filed_epochs(at, scan.summarized.clone())?
+            {
+                *self.segments[at].contents = contents;
+                return Ok(true);
+            }
+            return Ok(false);
+        }
+
+        // Besides contradicting the epochs, the last segment must be too short, or contradict the
+        // segment before it, unless a power cut may have taken that one's summary.
         let is_short = segment.contents.end < Some(expected.end);
+        let before = self.segments[..at].last().and_then(|s| s.contents.epochs.last());
         // All of its batches must be older, so that one flipped bit cuts no intact batch.
         let newest = segment.contents.epochs.iter().map(|run| run.epoch).max();
         let goes_back = expected.writes_survived
-            && newest.is_some_and(|newest| newest >= 0 && Some(newest) < epoch_before);
-        if let Some(pos) = overruled.filter(|_| segment.next.is_none() && (is_short || goes_back)) {
-            self.quarantine_tail(at, pos, now)?;
-            let what = format_args!("segment {base} from position {pos}");
-            let permit = Reason::OutdatedSegment.permit(&self.tp, what);
-            self.segments[at].cut(Home::of(&self.dir, &self.tp), pos, &permit)?;
-            return self.rescan(at, recovery_point, now);
+            && newest.is_some_and(|newest| newest >= 0 && Some(newest) < before.map(|r| r.epoch));
+        if !is_short && !goes_back {
+            return Ok(false);
         }
-        // The same holds for a closed segment, whose summary a full disk may have prevented.
-        let lost_end = holes.last().filter(|h| h.bytes.is_empty()).map(|h| h.offsets.end);
-        if overruled.is_some()
-            && lost_end == segment.next
-            && let Some(contents) = self.with_filed_epochs(at, summarized)?
-        {
-            *self.segments[at].contents = contents;
-            return self.rescan(at, recovery_point, now);
-        }
-        let (home, segment) = (Home::of(&self.dir, &self.tp), &mut self.segments[at]);
-        segment.set_holes(home, holes)?;
-        segment.may_be_tainted = false;
-        // Who was killed may have left space that was set aside.
-        segment.tail_dirty = true;
-        self.end = segment.contents.end.unwrap_or(base);
-        self.closed_unsynced = true;
-        let Some((torn, has_valid_crc)) = torn else {
-            return if segment.next.is_some() { segment.seal(home) } else { Ok(()) };
-        };
+
+        let base = segment.base;
+        self.quarantine_tail(at, pos, now)?;
+        let what = format_args!("segment {base} from position {pos}");
+        let permit = Reason::OutdatedSegment.permit(&self.tp, what);
+        self.segments[at].cut(Home::of(&self.dir, &self.tp), pos, &permit)?;
+        Ok(true)
+    }
+
+    /// Ends the log at a torn write in segment `at`.
+    fn truncate_torn(
+        &mut self,
+        at: usize,
+        Torn { hole: torn, has_valid_crc }: &Torn,
+        recovery_point: Offset,
+        now: Now,
+    ) -> Result<(), LogError> {
+        let (base, expected) = (self.segments[at].base, self.integrity.expected);
         tracing::warn!(
             partition = %self.tp, base,
             "Truncating to offset {} after an unclean shutdown: {}",
             self.end, torn.cause,
         );
         // A batch with a valid CRC was only suspected, so its bytes are kept.
-        if self.end < expected.acknowledged.max(recovery_point) || has_valid_crc {
+        if self.end < expected.acknowledged.max(recovery_point) || *has_valid_crc {
             match self.quarantine_tail(at, torn.bytes.start, now) {
                 Err(LogError::Full(_)) => {}
                 done => done?,
