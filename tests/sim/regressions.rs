@@ -478,3 +478,8 @@ fn a_repair_across_the_log_start_leaves_no_gap() {
 fn a_truncation_that_a_power_cut_interrupted_leaves_no_corrupt_range() {
     assert_holds(BAD_DISK_SEEDS + 2_844_546);
 }
+
+#[test]
+fn records_of_a_failed_sync_do_not_survive_in_the_page_cache() {
+    assert_holds(BAD_DISK_SEEDS + 2_866_033);
+}

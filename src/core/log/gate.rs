@@ -151,8 +151,8 @@ impl Permit {
         fs.remove_file(path)
     }
 
-    /// Truncates a file of records, durably.
+    /// Truncates a file of records.
     pub(super) fn truncate(&self, file: &dyn File, len: u64) -> io::Result<()> {
-        file.set_len(len).and_then(|()| file.sync())
+        file.set_len(len)
     }
 }

@@ -573,12 +573,13 @@ impl World {
             .as_ref()
             .and_then(|l| l.table.dirs().iter().find_map(|d| d.log_dir.offline_reason()));
         if let Some(reason) = offline {
+            // Without a reboot, the page cache still has what a sync failed to write.
+            let keeps_cache = reason.contains("sync") && self.now.is_multiple_of(2);
             if !self.brokers[b].disk_armed {
                 self.violate("healthy-disk", format!("broker {b} gave its disk up: {reason}"));
             }
-            // Its only directory is gone: the process ends. A disk that failed to write is not
-            // trusted before the machine was started anew.
-            let how = self.end_of_disk();
+            // Its only directory is gone: the process ends.
+            let how = if keeps_cache { End::Killed } else { self.end_of_disk() };
             let down = self.between(SECOND, 2 * SECOND);
             self.end_broker(b, how, down);
         }

@@ -9,6 +9,7 @@ pub(super) mod assigned;
 mod barrier;
 mod copy;
 pub mod created;
+mod failed_sync;
 pub mod flush_driver;
 pub mod future;
 pub mod held;
@@ -182,6 +183,9 @@ impl LogDir {
         });
         let state = dir.read_state()?;
         dir.is_copy.fetch_or(opener == Opener::AcceptCopy, Ordering::AcqRel);
+        if opener == Opener::Node {
+            dir.rewrite_failed_syncs()?;
+        }
         dir.replay_journal(opener, state.clean)?;
         dir.replay_ring(opener, state.clean)?;
         // An operator or an older version may have removed their files.

@@ -1,7 +1,7 @@
 //! The logs of deleted topics that can still be restored. Each is closed and renamed like any
 //! deleted log, but with its topic id in the name. So older versions and Kafka simply remove it.
 
-use std::{collections::BTreeMap, io, path::Path, sync::Arc};
+use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 use super::{LogDir, SMALL_FILE_BYTES_MAX, state::Leftover};
 use crate::{
@@ -86,10 +86,7 @@ impl LogDir {
         for (tp, topic_id, marks) in logs {
             let (from, name) = (self.folder(tp), names::doomed_dir(tp, *topic_id, Fate::Delete));
             if !marks.is_clean {
-                match self.sync_segments_in(&from, marks.recovery_point) {
-                    Err(e) if is_missing(&e) => {}
-                    done => done.map_err(|e| self.fatal("syncing a deleted topic in", e))?,
-                }
+                self.sync_segments_in(&from, marks.recovery_point)?;
             }
             let file = self.fs.open(&from.join(names::SHELVED), OpenMode::Truncate);
             // On a full disk the default marks must do.
@@ -105,8 +102,12 @@ impl LogDir {
 
     /// Syncs the segments in `folder` from `offset` on. Nothing else would before a clean shutdown,
     /// which promises that all records are on disk.
-    fn sync_segments_in(&self, folder: &Path, offset: Offset) -> io::Result<()> {
-        let entries = self.fs.read_dir(folder)?;
+    fn sync_segments_in(&self, folder: &Path, offset: Offset) -> Result<(), LogError> {
+        let fatal = |e| self.fatal("syncing a deleted topic in", e);
+        let entries = match self.fs.read_dir(folder) {
+            Err(e) if is_missing(&e) => return Ok(()),
+            listed => listed.map_err(fatal)?,
+        };
         let files = entries.iter().filter_map(|entry| names::parse_file(&entry.name));
         let bases: Vec<_> =
             files.filter(|(_, suffix)| *suffix == names::LOG).map(|(base, _)| base).collect();
@@ -114,9 +115,15 @@ impl LogDir {
 
         for base in bases.into_iter().filter(|base| *base >= first) {
             let path = folder.join(names::file(base, names::LOG));
-            self.fs.open(&path, OpenMode::ReadWrite)?.sync()?;
+            match self.fs.open(&path, OpenMode::ReadWrite) {
+                Err(e) if is_missing(&e) => {}
+                file => self.sync_log_file(&*file.map_err(fatal)?, &path)?,
+            }
         }
-        self.fs.sync_dir(folder)
+        match self.fs.sync_dir(folder) {
+            Err(e) if is_missing(&e) => Ok(()),
+            done => done.map_err(fatal),
+        }
     }
 
     /// Takes over the directory `name`, which an earlier run has shelved.

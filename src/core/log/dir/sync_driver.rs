@@ -75,7 +75,7 @@ impl LogDir {
             let cached =
                 self.files().get(&mut file.clone(), || Err(io::ErrorKind::NotFound.into()));
             match cached.or_else(|_| self.fs().open(path, OpenMode::ReadWrite)) {
-                Ok(file) => self.sync_file(&*file)?,
+                Ok(file) => self.sync_log_file(&*file, path)?,
                 Err(e) if is_missing(&e) => missing.push(path.as_path()),
                 Err(e) => return Err(self.fatal("opening a file in", e)),
             }

@@ -476,11 +476,13 @@ impl Segment {
         pos: u64,
         permit: &Permit,
     ) -> Result<(), LogError> {
-        home.dir.uncover(&home.path(self.base, names::LOG))?;
+        let path = home.path(self.base, names::LOG);
+        home.dir.uncover(&path)?;
         let file = self.log_file(home)?;
         permit
             .truncate(&*file, pos)
             .map_err(|e| home.fault("cutting", self.base, names::LOG, e))?;
+        home.dir.sync_log_file(&*file, &path)?;
         self.stop_holding();
         self.size = pos;
         self.opened_at_size = self.opened_at_size.min(pos);

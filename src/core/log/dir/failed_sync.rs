@@ -1,0 +1,196 @@
+//! Writes a file again whose sync failed in the previous process.
+//!
+//! Linux reports a failed write-back once, and keeps the pages in its cache as clean. A restart
+//! without a reboot would verify those records, sync them without an error, and lose them when the
+//! pages are evicted. So a marker names the file. Like those pages, it only has to survive in the
+//! cache: a disk that rejects even that has usually been aborted, and must be mounted again.
+
+use std::{io, path::Path};
+
+use super::{LogDir, SMALL_FILE_BYTES_MAX};
+use crate::{
+    base::ports::{File, OpenMode},
+    log::{
+        LogError,
+        error::{is_full, is_missing},
+    },
+    record::batch::crc32c,
+};
+
+/// Followed by a checksum of the file's path, because syncs fail side by side.
+const MARKER: &str = ".vltava_failed_sync.";
+const CHUNK_BYTES: usize = 1 << 20;
+
+impl LogDir {
+    /// As [`LogDir::sync_file`], for a file that the next start would read again.
+    pub(in crate::log) fn sync_log_file(
+        &self,
+        file: &dyn File,
+        path: &Path,
+    ) -> Result<(), LogError> {
+        self.sync_file(file).inspect_err(|_| self.note_failed_sync(path))
+    }
+
+    fn note_failed_sync(&self, file: &Path) {
+        let Some(name) = file.strip_prefix(&self.path).ok().and_then(Path::to_str) else { return };
+        let marker = self.path.join(format!("{MARKER}{:08x}", crc32c(name.as_bytes())));
+        let text = format!("{}{name}", self.marker_prefix());
+
+        let marker = self.fs.open(&marker, OpenMode::Truncate);
+        if let Err(e) = marker.and_then(|marker| marker.write_all_at(&[text.as_bytes()], 0)) {
+            tracing::error!(
+                "Cannot record the failed sync of {}: {e}. Reboot before you start this node again: \
+                 the page cache can have records that the disk lacks",
+                file.display(),
+            );
+        }
+    }
+
+    /// # Errors
+    /// `Io` if a file still cannot be written. Its marker then stays.
+    pub(super) fn rewrite_failed_syncs(&self) -> Result<(), LogError> {
+        let entries = self.fs.read_dir(&self.path);
+        let entries = entries.map_err(|e| self.fault("listing", &self.path, e))?;
+
+        for entry in entries.iter().filter(|entry| entry.name.starts_with(MARKER)) {
+            let marker = self.path.join(&entry.name);
+            let text = self.fs.read(&marker, SMALL_FILE_BYTES_MAX).unwrap_or_default();
+            let text = String::from_utf8_lossy(&text);
+            // After a reboot, the pages are gone, and recovery sees what the disk has.
+            let name = text.strip_prefix(&self.marker_prefix()).filter(|name| {
+                entry.name[MARKER.len()..] == format!("{:08x}", crc32c(name.as_bytes()))
+            });
+
+            if let Some(file) = name.map(|name| self.path.join(name)) {
+                match self.rewrite(&file) {
+                    Ok(()) => tracing::warn!("Rewrote {} after a failed sync", file.display()),
+                    Err(e) if is_missing(&e) => {}
+                    // Only a running node can free space.
+                    Err(e) if is_full(&e) => {
+                        tracing::error!(
+                            "Cannot rewrite {} after a failed sync: {e}. Its last records may not \
+                             be on the disk. Free space, and restart this node",
+                            file.display(),
+                        );
+                        continue;
+                    }
+                    Err(e) => return Err(self.fault("rewriting", &file, e)),
+                }
+            }
+            self.fs.remove_file(&marker).map_err(|e| self.fault("removing", &marker, e))?;
+        }
+        Ok(())
+    }
+
+    /// Names the boot. The rest of a cache id can change while the pages stay.
+    fn marker_prefix(&self) -> String {
+        let cache_id = self.fs.cache_id(&self.path).unwrap_or_default();
+        format!("{}\n", cache_id.split(' ').next().unwrap_or_default())
+    }
+
+    fn rewrite(&self, path: &Path) -> io::Result<()> {
+        let file = self.fs.open(path, OpenMode::ReadWrite)?;
+        let (mut chunk, mut pos) = (vec![0; CHUNK_BYTES], 0);
+        while let len @ 1.. = file.read_at(&mut chunk, pos)? {
+            file.write_all_at(&[&chunk[..len]], pos)?;
+            pos += len as u64;
+        }
+        file.sync()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::{
+        base::ports::Fs,
+        log::{
+            FileCache, Recovery,
+            fixture::{append, at, dir, new_log, open, sim, small},
+        },
+        testing::{
+            batches::Batch,
+            fs::{Op, SimFs},
+        },
+    };
+
+    /// Two batches whose sync failed, as the next process finds them.
+    fn after_failed_sync(cache_id: u64) -> SimFs {
+        let fs = sim(1);
+        fs.set_cache_id(1);
+        let mut log = new_log(&fs, &small());
+        (0..2).for_each(|n| _ = append(&mut log, &Batch::of(1, 600, n), 0).unwrap());
+        let ticket = log.flush_ticket().unwrap().unwrap();
+        fs.fail_next(Op::Sync, ".log", io::ErrorKind::Other);
+        assert!(ticket.sync().is_err());
+
+        let left = fs.killed();
+        left.set_cache_id(cache_id);
+        left
+    }
+
+    fn recovered_end(fs: &SimFs) -> i64 {
+        let mut log = open(&dir(fs), &small(), Recovery::Unclean { recovery_point: 0 }).unwrap();
+        log.flush(at(0)).unwrap();
+        log.log_end_offset()
+    }
+
+    fn has_marker(fs: &SimFs) -> bool {
+        fs.read_dir(Path::new("/data")).unwrap().iter().any(|e| e.name.starts_with(MARKER))
+    }
+
+    fn opens(fs: &SimFs) -> bool {
+        LogDir::open(Arc::new(fs.clone()), Path::new("/data"), Arc::new(FileCache::new(1))).is_ok()
+    }
+
+    #[test]
+    fn records_that_a_restart_recovers_from_the_cache_reach_the_disk() {
+        let fs = after_failed_sync(1);
+
+        assert_eq!(recovered_end(&fs), 2);
+        assert!(!has_marker(&fs));
+        (0..10).for_each(|_| assert_eq!(recovered_end(&fs.crash()), 2));
+    }
+
+    #[test]
+    fn a_rewrite_that_fails_is_repeated_by_the_next_start() {
+        let fs = after_failed_sync(1);
+        fs.fail_next(Op::Sync, ".log", io::ErrorKind::Other);
+        assert!(!opens(&fs));
+
+        assert_eq!(recovered_end(&fs), 2);
+        (0..10).for_each(|_| assert_eq!(recovered_end(&fs.crash()), 2));
+    }
+
+    #[test]
+    fn a_full_disk_does_not_prevent_the_start() {
+        let fs = after_failed_sync(1);
+        fs.fail_next(Op::Write, ".log", io::ErrorKind::StorageFull);
+
+        assert!(opens(&fs));
+        assert!(has_marker(&fs));
+    }
+
+    #[test]
+    fn a_truncation_whose_sync_finds_the_disk_full_is_final() {
+        let fs = sim(1);
+        let mut log = new_log(&fs, &small());
+        (0..2).for_each(|n| _ = append(&mut log, &Batch::of(1, 600, n), 0).unwrap());
+        fs.fail_next(Op::Sync, ".log", io::ErrorKind::StorageFull);
+
+        assert!(log.truncate_to(1, at(0)).is_err());
+        assert!(log.dir().offline_reason().is_some());
+        assert!(has_marker(&fs));
+    }
+
+    #[test]
+    fn nothing_is_rewritten_after_a_reboot() {
+        let fs = after_failed_sync(2);
+        fs.fail_always(Op::Write, ".log", io::ErrorKind::Other);
+
+        assert!(opens(&fs));
+        assert!(!has_marker(&fs));
+    }
+}
