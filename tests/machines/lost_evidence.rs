@@ -127,6 +127,20 @@ fn a_last_batch_that_begins_an_epoch_cannot_exceed_the_metadata_after_a_power_cu
 }
 
 #[test]
+fn an_implausible_epoch_in_the_only_batch_of_an_unrecorded_epoch_is_found_after_a_kill() {
+    let kill = Expected { epoch_max: Some(6), writes_survived: true, ..manifest(&[5, 5]) };
+    let corrupt = |epoch: i32| {
+        let files = [(SEGMENT, &segment(&[5, 5, epoch])[..]), (EPOCHS, b"0\n1\n5 0\n")];
+        corrupt_offsets(&recover(&files, kill))
+    };
+
+    assert!(corrupt(6).is_empty());
+    for bit in [1, 2].into_iter().chain(10..32) {
+        assert_eq!(corrupt(6 ^ (1 << bit)), [2], "bit {bit}");
+    }
+}
+
+#[test]
 fn metadata_that_is_older_than_the_log_refutes_no_epoch() {
     let written = [0, 0, 2];
     let expected = Expected { epoch_max: Some(1), writes_survived: true, ..manifest(&written) };

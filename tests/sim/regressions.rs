@@ -483,3 +483,13 @@ fn a_truncation_that_a_power_cut_interrupted_leaves_no_corrupt_range() {
 fn records_of_a_failed_sync_do_not_survive_in_the_page_cache() {
     assert_holds(BAD_DISK_SEEDS + 2_866_033);
 }
+
+#[test]
+fn an_epoch_that_the_partition_never_had_wins_no_election() {
+    assert_holds(BAD_DISK_SEEDS + 3_004_982);
+}
+
+#[test]
+fn a_failed_sync_is_recorded_on_a_full_disk() {
+    assert_holds(BAD_DISK_SEEDS + 3_009_745);
+}

@@ -72,6 +72,8 @@ fn unclean_recovery_elects_the_most_complete_log() {
         ("a branch that the last leader overruled", [upto(9), log(&[(1, 4)], 5), upto(9)], 1),
         ("a lost tail", [lost_tail(8), upto(8), upto(7)], 2),
         ("committed offsets are not reused", [lost_tail(9), upto(8), upto(7)], 1),
+        ("a flipped epoch", [log(&[(16, 0)], 9), upto(9), upto(8)], 2),
+        ("an epoch that two logs have", [log(&[(16, 0)], 9), log(&[(16, 0)], 8), upto(9)], 1),
         ("all records expired", [log(&[], 9), upto(8), upto(7)], 1),
     ];
     for elr in [true, false] {

@@ -50,6 +50,29 @@ fn branches_off(log: &LogPosition, base: &LogPosition) -> bool {
     })
 }
 
+/// The true epoch and the offset of the last batch of `log`, if a flipped bit has raised its epoch
+/// above the partition's. No CRC covers it, and the broker's own metadata may be too old to tell.
+fn flipped_epoch(
+    p: &PartitionRegistration,
+    log: &LogPosition,
+    logs: &[(NodeId, &LogPosition)],
+) -> Option<(LeaderEpoch, Offset)> {
+    let last = log.epochs.first().filter(|last| last.epoch > p.leader_epoch)?;
+    let mut all = logs.iter().flat_map(|(_, other)| &other.epochs);
+    // Then it is the controller's metadata that is old.
+    let is_shared = all.clone().filter(|e| e.epoch == last.epoch).count() > 1;
+    if is_shared || log.high_watermark > last.start_offset {
+        return None;
+    }
+
+    let original = all.find(|e| {
+        e.start_offset == last.start_offset
+            && e.epoch <= p.leader_epoch
+            && (e.epoch ^ last.epoch).count_ones() == 1
+    })?;
+    Some((original.epoch, last.start_offset))
+}
+
 fn committed_end(p: &PartitionRegistration, logs: &[(NodeId, &LogPosition)]) -> Offset {
     // An unclean election voids the high watermarks from before it.
     let current = logs.iter().filter(|(_, log)| last_epoch(log) >= p.unclean_epoch());
@@ -75,11 +98,13 @@ fn rank_logs(
         let shorter =
             shorter.filter_map(|other| last_epoch(other).or_else(|| deleted_epoch(other)));
         let epoch = last_epoch(log).or_else(|| shorter.max());
+        let (last_epoch, intact_end) =
+            flipped_epoch(p, log, logs).unwrap_or_else(|| (epoch.unwrap_or(-1), log.intact_end));
         Rank {
             covers_committed: log.log_end >= committed,
             agrees_with_last_leader: !last_leader.is_some_and(|base| branches_off(log, base)),
-            last_epoch: epoch.unwrap_or(-1),
-            intact_end: log.intact_end,
+            last_epoch,
+            intact_end,
         }
     };
     logs.iter().map(|(id, log)| (*id, rank(log))).collect()

@@ -7,7 +7,7 @@
 
 use std::{io, path::Path};
 
-use super::{LogDir, SMALL_FILE_BYTES_MAX};
+use super::LogDir;
 use crate::{
     base::ports::{File, OpenMode},
     log::{
@@ -17,12 +17,17 @@ use crate::{
     record::batch::crc32c,
 };
 
-/// Followed by a checksum of the file's path, because syncs fail side by side.
+/// Followed by [`tag_of`] and the file's name. It is empty, as the disk may be full.
 const MARKER: &str = ".vltava_failed_sync.";
 const CHUNK_BYTES: usize = 1 << 20;
 
+/// Stands for a partition's directory in one boot. Its name may be too long for a marker's.
+fn tag_of(boot: &str, folder: &str) -> String {
+    format!("{:08x}", crc32c(format!("{boot}/{folder}").as_bytes()))
+}
+
 impl LogDir {
-    /// As [`LogDir::sync_file`], for a file that the next start would read again.
+    /// As [`LogDir::sync_file`], for a partition's file that the next start would read again.
     pub(in crate::log) fn sync_log_file(
         &self,
         file: &dyn File,
@@ -32,12 +37,11 @@ impl LogDir {
     }
 
     fn note_failed_sync(&self, file: &Path) {
-        let Some(name) = file.strip_prefix(&self.path).ok().and_then(Path::to_str) else { return };
-        let marker = self.path.join(format!("{MARKER}{:08x}", crc32c(name.as_bytes())));
-        let text = format!("{}{name}", self.marker_prefix());
+        let [name, folder] = [Some(file), file.parent()].map(|path| path?.file_name()?.to_str());
+        let (Some(name), Some(folder)) = (name, folder) else { return };
 
-        let marker = self.fs.open(&marker, OpenMode::Truncate);
-        if let Err(e) = marker.and_then(|marker| marker.write_all_at(&[text.as_bytes()], 0)) {
+        let marker = self.path.join(format!("{MARKER}{}.{name}", tag_of(&self.boot(), folder)));
+        if let Err(e) = self.fs.open(&marker, OpenMode::Truncate) {
             tracing::error!(
                 "Cannot record the failed sync of {}: {e}. Reboot before you start this node again: \
                  the page cache can have records that the disk lacks",
@@ -52,16 +56,14 @@ impl LogDir {
         let entries = self.fs.read_dir(&self.path);
         let entries = entries.map_err(|e| self.fault("listing", &self.path, e))?;
 
-        for entry in entries.iter().filter(|entry| entry.name.starts_with(MARKER)) {
-            let marker = self.path.join(&entry.name);
-            let text = self.fs.read(&marker, SMALL_FILE_BYTES_MAX).unwrap_or_default();
-            let text = String::from_utf8_lossy(&text);
-            // After a reboot, the pages are gone, and recovery sees what the disk has.
-            let name = text.strip_prefix(&self.marker_prefix()).filter(|name| {
-                entry.name[MARKER.len()..] == format!("{:08x}", crc32c(name.as_bytes()))
-            });
+        for entry in &entries {
+            let noted = entry.name.strip_prefix(MARKER).and_then(|rest| rest.split_once('.'));
+            let Some((tag, name)) = noted else { continue };
 
-            if let Some(file) = name.map(|name| self.path.join(name)) {
+            // After a reboot no tag matches: the pages are gone, and recovery sees what the disk has.
+            let boot = self.boot();
+            let folder = entries.iter().find(|folder| tag_of(&boot, &folder.name) == tag);
+            if let Some(file) = folder.map(|folder| self.path.join(&folder.name).join(name)) {
                 match self.rewrite(&file) {
                     Ok(()) => tracing::warn!("Rewrote {} after a failed sync", file.display()),
                     Err(e) if is_missing(&e) => {}
@@ -77,15 +79,16 @@ impl LogDir {
                     Err(e) => return Err(self.fault("rewriting", &file, e)),
                 }
             }
+            let marker = self.path.join(&entry.name);
             self.fs.remove_file(&marker).map_err(|e| self.fault("removing", &marker, e))?;
         }
         Ok(())
     }
 
-    /// Names the boot. The rest of a cache id can change while the pages stay.
-    fn marker_prefix(&self) -> String {
+    /// The rest of a cache id can change while the pages stay.
+    fn boot(&self) -> String {
         let cache_id = self.fs.cache_id(&self.path).unwrap_or_default();
-        format!("{}\n", cache_id.split(' ').next().unwrap_or_default())
+        cache_id.split(' ').next().unwrap_or_default().to_owned()
     }
 
     fn rewrite(&self, path: &Path) -> io::Result<()> {
@@ -123,6 +126,7 @@ mod tests {
         let mut log = new_log(&fs, &small());
         (0..2).for_each(|n| _ = append(&mut log, &Batch::of(1, 600, n), 0).unwrap());
         let ticket = log.flush_ticket().unwrap().unwrap();
+        fs.fill_disk();
         fs.fail_next(Op::Sync, ".log", io::ErrorKind::Other);
         assert!(ticket.sync().is_err());
 

@@ -109,17 +109,20 @@ impl EpochEvidence {
         max.map_or(plausible, |max| max.min(plausible))
     }
 
-    /// For a segment's only batch, which has no neighbour to compare with.
+    /// For a segment's last batch. If it has a predecessor, the metadata must be too far below it to
+    /// be merely stale.
     fn by_metadata(
         &self,
         found: LeaderEpoch,
         following: Option<LeaderEpoch>,
     ) -> Option<LeaderEpoch> {
-        let is_alone = self.previous.is_none() && following.is_none();
-        let max = self.expected.epoch_max.filter(|max| is_alone && found > *max)?;
+        let max = self.expected.epoch_max.filter(|max| following.is_none() && found > *max)?;
+        if self.previous.is_some() && found < max.saturating_add(SUSPECT_RISE / 2) {
+            return None;
+        }
 
         let unflipped = (0..LeaderEpoch::BITS - 1).map(|bit| found & !(1 << bit));
-        let mut possible = unflipped.filter(|epoch| *epoch <= max);
+        let mut possible = unflipped.filter(|epoch| *epoch <= max && Some(*epoch) >= self.previous);
         possible.next().filter(|_| possible.next().is_none())
     }
 }

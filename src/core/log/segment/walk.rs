@@ -428,7 +428,12 @@ impl Walk {
         let (low, high) =
             (self.previous_epoch.unwrap_or(-1), following.unwrap_or(self.layout.epoch_max));
         let one_bit = neighbours.iter().flatten().any(|n| (n ^ epoch).count_ones() == 1);
-        epoch < -1 || (one_bit && low <= high && !(low..=high).contains(&epoch))
+        // The first batch of an epoch has no neighbour to resemble if it also ends the log.
+        let ends_log = self.layout.next.is_none() && self.pos + h.size as u64 == self.layout.size;
+        let is_lowered = ends_log
+            && (0..low).contains(&epoch)
+            && (0..LeaderEpoch::BITS - 1).any(|bit| (low..=high).contains(&(epoch | 1 << bit)));
+        epoch < -1 || is_lowered || (one_bit && low <= high && !(low..=high).contains(&epoch))
     }
 
     /// Position and base offset of the first valid batch after the corrupt one at `pos`.
