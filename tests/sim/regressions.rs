@@ -493,3 +493,18 @@ fn an_epoch_that_the_partition_never_had_wins_no_election() {
 fn a_failed_sync_is_recorded_on_a_full_disk() {
     assert_holds(BAD_DISK_SEEDS + 3_009_745);
 }
+
+#[test]
+fn a_reverted_last_segment_is_found_after_a_power_cut() {
+    assert_holds(BAD_DISK_SEEDS + 3_082_068);
+}
+
+#[test]
+fn a_known_flipped_offset_stays_corrupt_when_its_successor_is_lost() {
+    assert_holds(BAD_DISK_SEEDS + 3_111_255);
+}
+
+#[test]
+fn a_successor_may_still_lead_in_an_earlier_epoch() {
+    assert_holds(BAD_DISK_SEEDS + 3_100_100);
+}

@@ -101,7 +101,9 @@ impl World {
         let Some(slot) = life.and_then(|life| life.table.by_id(key.0, key.1)) else { return };
 
         let partition = slot.lock();
-        let end = partition.leader().map(|leader| leader.epoch_start());
+        // A successor whose metadata lags may still lead in an earlier epoch.
+        let leader = partition.leader().filter(|_| partition.leader_epoch() > epoch);
+        let end = leader.map(|leader| leader.epoch_start());
         let end = end.unwrap_or_else(|| partition.log.log_end_offset());
         if partition.leader_epoch() <= epoch + 1 && end < acked {
             let text =

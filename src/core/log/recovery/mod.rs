@@ -78,9 +78,9 @@ impl Log {
         self.end = self.segments.first().map_or(self.log_start, |s| s.base);
         let first = self.segment_at(recovery_point).unwrap_or(0);
         let rescanned = self.segments.get(first).map_or(self.end, |s| s.base);
-        let mut at = first;
+        let (mut at, filed) = (first, self.epochs.clone());
         while at < self.segments.len() {
-            self.rescan(at, recovery_point, now)?;
+            self.rescan(at, recovery_point, &filed, now)?;
             self.raise_epoch_max();
             at += 1;
         }

@@ -4,6 +4,7 @@ use super::epoch_evidence::{EpochEvidence, runs_in};
 use crate::{
     base::{Now, Offset},
     log::{
+        epochs::Epochs,
         error::LogError,
         gate::Reason,
         integrity::Expected,
@@ -32,6 +33,14 @@ fn is_displaced(
         expected.acknowledged.max(recovery_point) <= from + i64::from(h.last_offset_delta);
     let is_suspect = is_unconfirmed && !has_gaps && h.base_offset - from >= SUSPECT_GAP;
     (h.base_offset ^ from).count_ones() == 1 && (fits_manifest || is_suspect)
+}
+
+/// Whether the batch at `pos` is one that was `known` to have a flipped offset. Its successor, which
+/// showed that, may have been lost since.
+fn is_still_displaced(known: &Hole, pos: u64, h: &BatchHeader) -> bool {
+    known.bytes == (pos..pos + h.size as u64)
+        && h.next_offset() > known.offsets.end
+        && (h.base_offset ^ known.offsets.start).count_ones() == 1
 }
 
 /// What a pass over a segment found.
@@ -80,11 +89,12 @@ impl Log {
     }
 
     /// Verifies segment `at` and rebuilds its indexes and epochs. The log ends at a write that the
-    /// crash tore.
+    /// crash tore. `filed` has the epochs as the file had them.
     pub(super) fn rescan(
         &mut self,
         at: usize,
         recovery_point: Offset,
+        filed: &Epochs,
         now: Now,
     ) -> Result<(), LogError> {
         // A hole is forgotten here if its repair was interrupted, or its file was restored.
@@ -94,7 +104,7 @@ impl Log {
         }
 
         let mut scan = self.scan(at, recovery_point)?;
-        while self.correct_reverted(at, &scan, now)? {
+        while self.correct_reverted(at, &scan, filed, now)? {
             scan = self.scan(at, recovery_point)?;
         }
 
@@ -155,6 +165,16 @@ impl Log {
                 {
                     let cause = format!("wrong base offset at position {pos}");
                     Hole::new(from..from + i64::from(h.last_offset_delta) + 1, pos..size, cause)
+                }
+                Item::Batch(pos, h)
+                    if h.next_offset() <= expected.end
+                        && segment
+                            .holes()
+                            .iter()
+                            .any(|known| is_still_displaced(known, pos, &h)) =>
+                {
+                    let cause = format!("wrong base offset at position {pos}");
+                    Hole::new(from..h.next_offset(), pos..pos + h.size as u64, cause)
                 }
                 Item::Batch(pos, h) => {
                     // The epoch file may be as old as the segment.
@@ -238,7 +258,13 @@ impl Log {
 
     /// Handles a segment that the disk has reverted to an older version of itself, with records that
     /// were truncated since. Returns whether it must be scanned again.
-    fn correct_reverted(&mut self, at: usize, scan: &Scan, now: Now) -> Result<bool, LogError> {
+    fn correct_reverted(
+        &mut self,
+        at: usize,
+        scan: &Scan,
+        filed: &Epochs,
+        now: Now,
+    ) -> Result<bool, LogError> {
         let Some(pos) = scan.overruled else { return Ok(false) };
         let (segment, expected) = (&self.segments[at], self.integrity.expected);
 
@@ -255,13 +281,16 @@ impl Log {
         }
 
         // Besides contradicting the epochs, the last segment must be too short, or contradict the
-        // segment before it, unless a power cut may have taken that one's summary.
+        // segment before it.
         let is_short = segment.contents.end < Some(expected.end);
         let before = self.segments[..at].last().and_then(|s| s.contents.epochs.last());
+        // A power cut may have taken that one's summary, so that a flipped epoch passed.
+        let before = before
+            .filter(|run| expected.writes_survived || filed.epoch_at(run.last) == Some(run.epoch));
         // All of its batches must be older, so that one flipped bit cuts no intact batch.
         let newest = segment.contents.epochs.iter().map(|run| run.epoch).max();
-        let goes_back = expected.writes_survived
-            && newest.is_some_and(|newest| newest >= 0 && Some(newest) < before.map(|r| r.epoch));
+        let goes_back =
+            newest.is_some_and(|newest| newest >= 0 && Some(newest) < before.map(|r| r.epoch));
         if !is_short && !goes_back {
             return Ok(false);
         }
