@@ -41,13 +41,11 @@ impl LogDir {
         let (Some(name), Some(folder)) = (name, folder) else { return };
 
         let marker = self.path.join(format!("{MARKER}{}.{name}", tag_of(&self.boot(), folder)));
-        if let Err(e) = self.fs.open(&marker, OpenMode::Truncate) {
-            tracing::error!(
-                "Cannot record the failed sync of {}: {e}. Reboot before you start this node again: \
-                 the page cache can have records that the disk lacks",
-                file.display(),
-            );
-        }
+        let fix = match self.fs.open(&marker, OpenMode::Truncate) {
+            Ok(_) => "Check the disk, and restart this node, which then rewrites the file",
+            Err(_) => "Check the disk, and remount it before you restart this node",
+        };
+        tracing::error!("Failed to sync {}, so the disk may lack its end. {fix}", file.display());
     }
 
     /// # Errors
@@ -76,7 +74,13 @@ impl LogDir {
                         );
                         continue;
                     }
-                    Err(e) => return Err(self.fault("rewriting", &file, e)),
+                    Err(e) => {
+                        let why = format!(
+                            "{e}, as in its last sync. Repair or replace the disk, or reboot to \
+                             start with what the disk has"
+                        );
+                        return Err(self.fault("rewriting", &file, io::Error::other(why)));
+                    }
                 }
             }
             let marker = self.path.join(&entry.name);

@@ -32,6 +32,7 @@
 //! | `.vltava_running` | its own inode number and birth time, which reveal a copy |
 //! | `.vltava_assigned` | the metadata position of the last run |
 //! | `.vltava_created` | the logs that the last run created |
+//! | `.vltava_failed_sync.TAG.FILE` | empty: it names a file that the next start rewrites |
 //! | `.vltava_scrub_position` | the progress of the background scrub |
 //! | `PARTITION/BASE.summary` | the size, offsets, epochs and checksums of a closed segment |
 //! | `PARTITION/BASE.corrupt` | the segment's corrupt ranges |
