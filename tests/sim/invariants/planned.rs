@@ -101,10 +101,12 @@ impl World {
         let Some(slot) = life.and_then(|life| life.table.by_id(key.0, key.1)) else { return };
 
         let partition = slot.lock();
-        // A successor whose metadata lags may still lead in an earlier epoch.
-        let leader = partition.leader().filter(|_| partition.leader_epoch() > epoch);
-        let end = leader.map(|leader| leader.epoch_start());
-        let end = end.unwrap_or_else(|| partition.log.log_end_offset());
+        let end = match partition.leader() {
+            Some(leader) if partition.leader_epoch() > epoch => leader.epoch_start(),
+            // Its metadata lags, so it still leads in an earlier epoch, and its tail may diverge.
+            Some(leader) => leader.epoch_start().max(partition.high_watermark()),
+            None => partition.log.log_end_offset(),
+        };
         if partition.leader_epoch() <= epoch + 1 && end < acked {
             let text =
                 format!("{successor} takes {key:?} at {end}; epoch {epoch} acknowledged {acked}");

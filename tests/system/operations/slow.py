@@ -4,6 +4,7 @@ import fcntl
 import os
 import select
 import struct
+import subprocess
 import threading
 import time
 from collections import deque
@@ -17,6 +18,8 @@ from pressure.network import IFF_TUN_NO_PI, OUTSIDE, TUNSETIFF, NameServer, addr
 from pressure.syncs import SyncGate
 
 LINK, TABLE = "slow", 100
+#: An IPv6 router that does not exist, and its MAC address.
+NO_ROUTER, NO_MAC = "fe80::1", "02:00:00:00:00:01"
 
 
 class Disks:
@@ -41,6 +44,7 @@ class Names:
     """The nodes find the controllers by name. Brokers advertise addresses, by which the model knows them."""
 
     def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
         address = address_of(OUTSIDE, 4)
         run("ip", "address", "add", address, "dev", "lo")
         run("ip", "-n", cluster.net.router, "route", "add", address, "via", cluster.net.outside)
@@ -61,6 +65,32 @@ class Names:
 
     def count_hits(self) -> int:
         return self.server.hits.total()
+
+    @contextmanager
+    def with_silent_ipv6(self, nodes: Collection[Node]) -> Iterator[None]:
+        """The names also get IPv6 addresses, which `nodes` prefer, and to which their packets vanish."""
+        spaces = {node.id: self.cluster.net.namespace(node.id) for node in nodes}
+        for number, space in spaces.items():
+            run("ip", "-n", space, "address", "add", address_of(number, 6), "dev", "eth0", "nodad")
+            run("ip", "-n", space, "neighbour", "replace", NO_ROUTER, "lladdr", NO_MAC, "dev", "eth0")
+            run("ip", "-n", space, "-6", "route", "add", "default", "via", NO_ROUTER, "dev", "eth0")
+        self.server.versions = (4, 6)
+        try:
+            yield
+        finally:
+            self.server.versions = (4,)
+            for number, space in spaces.items():
+                run("ip", "-n", space, "-6", "route", "del", "default")
+                run("ip", "-n", space, "address", "del", address_of(number, 6), "dev", "eth0")
+
+    def count_ipv6_packets(self) -> int:
+        """The unicast packets that the nodes have sent."""
+        total = 0
+        for number in self.cluster.nodes:
+            command = ["nsenter", f"--net=/run/netns/{self.cluster.net.namespace(number)}", "cat", "/proc/net/snmp6"]
+            counters = dict(line.split() for line in subprocess.check_output(command, text=True).splitlines())
+            total += int(counters["Ip6OutRequests"]) - int(counters["Ip6OutMcastPkts"])
+        return total
 
 
 class Links:

@@ -24,7 +24,7 @@ from .producers import abort_all
 
 #: The amounts are milliseconds, and percent of packets. A written script can have others.
 SLOW_DISKS = ["sync-100", "sync-400", "sync-1500"]
-SLOW_NETWORKS = ["lookup-1000", "lookup-5000", "lookup-fails", "trip-50", "trip-300", "loss-5"]
+SLOW_NETWORKS = ["lookup-1000", "lookup-5000", "lookup-fails", "trip-50", "trip-300", "loss-5", "silent-ipv6"]
 PAUSE_SECONDS = (0.0005, 1)
 #: After the last fault of a burst. The longer ones outlast a failover.
 HOLD_SECONDS = (0.05, 5)
@@ -49,6 +49,8 @@ def slowed(world: World, slow: str, nodes: list[Node]) -> Iterator[None]:
         condition, count_hits = disks.delayed(nodes, int(amount) / 1000), disks.count_hits
     elif kind == "lookup" and (names := deployment.names):
         condition, count_hits = names.delayed(nodes, int(amount) / 1000), names.count_hits
+    elif slow == "silent-ipv6" and (names := deployment.names):
+        condition, count_hits = names.with_silent_ipv6(nodes), names.count_ipv6_packets
     elif kind in ("trip", "loss") and (links := deployment.links):
         condition = links.impaired(nodes, loss=int(amount) / 100) if kind == "loss" else links.impaired(nodes, int(amount) / 1000)
         count_hits = links.count_hits
@@ -62,8 +64,8 @@ def slowed(world: World, slow: str, nodes: list[Node]) -> Iterator[None]:
         yield
     world.patience = patience
     world.log(f"{slow} has ended, after {count_hits() - before} hits")
-    # A node that keeps its connections needs no look-up.
-    if count_hits() == before and kind != "lookup":
+    # A node that keeps its connections needs no look-up, and tries no other address.
+    if count_hits() == before and kind not in ("lookup", "silent"):
         raise RuntimeError(f"{slow} did not reach the nodes")
 
 
