@@ -60,6 +60,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("src/core/log/dir/assigned.rs:note_assigned", "its note"),
     ("src/core/log/dir/barrier.rs:lift_barrier", "an empty directory"),
     ("src/core/log/dir/created.rs:begin_run", "its list"),
+    ("src/core/log/dir/failed_sync.rs:", "its empty markers"),
     ("src/core/log/segment/rescue.rs:write_copy", "an unfinished copy"),
     ("src/core/log/dir/future.rs:drop_future", "unused; passes the gate without a reason"),
     ("src/core/log/dir/copy.rs:", "its marker, and the checkpoints of a copy"),

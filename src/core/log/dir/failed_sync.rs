@@ -3,7 +3,7 @@
 //! Linux reports a failed write-back once, and keeps the pages in its cache as clean. A restart
 //! without a reboot would verify those records, sync them without an error, and lose them when the
 //! pages are evicted. So a marker names the file. Like those pages, it only has to survive in the
-//! cache: a disk that rejects even that has usually been aborted, and must be mounted again.
+//! cache. If the file system cannot create it, the error asks for a remount, which drops the pages.
 
 use std::{io, path::Path};
 
@@ -17,7 +17,7 @@ use crate::{
     record::batch::crc32c,
 };
 
-/// Followed by [`tag_of`] and the file's name. It is empty, as the disk may be full.
+/// Followed by [`tag_of`] and the file's name. It is empty, so it needs no free block.
 const MARKER: &str = ".vltava_failed_sync.";
 const CHUNK_BYTES: usize = 1 << 20;
 
@@ -130,7 +130,8 @@ mod tests {
         let mut log = new_log(&fs, &small());
         (0..2).for_each(|n| _ = append(&mut log, &Batch::of(1, 600, n), 0).unwrap());
         let ticket = log.flush_ticket().unwrap().unwrap();
-        fs.fill_disk();
+        // Enough for an empty file.
+        fs.set_room(Some(1));
         fs.fail_next(Op::Sync, ".log", io::ErrorKind::Other);
         assert!(ticket.sync().is_err());
 
