@@ -49,7 +49,7 @@ struct Scan {
     torn: Option<Torn>,
     /// The position of the first batch that is older than the epoch recorded for its offset.
     overruled: Option<u64>,
-    /// What the segment was believed to contain before.
+    /// The segment's contents before the scan, from its summary or the epoch file.
     summarized: Contents,
 }
 
@@ -122,7 +122,7 @@ impl Log {
         }
     }
 
-    /// Indexes segment `at` anew, up to its end or its first torn write.
+    /// Rebuilds the indexes of segment `at`, up to its end or its first torn write.
     fn scan(&mut self, at: usize, recovery_point: Offset) -> Result<Scan, LogError> {
         let (home, expected) = (Home::of(&self.dir, &self.tp), self.integrity.expected);
         let segment = &mut self.segments[at];
