@@ -95,7 +95,8 @@ external:
   # The advertised host; {id} is the broker id. The default is the IP address of the Kubernetes
   # node, or the address of the load balancer.
   host: ""
-  # For NodePort: the bootstrap port. Broker N has nodePort + 1 + N.
+  # For NodePort: the bootstrap port. Broker N has nodePort + 1 + N. For a new release, choose
+  # ports from 30000 to 30085: Kubernetes may already have given a higher one to another Service.
   nodePort: 30090
   # For LoadBalancer.
   port: 9094

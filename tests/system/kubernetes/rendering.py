@@ -60,7 +60,7 @@ ACCEPTED: dict[str, tuple[str, Json]] = {
                      "loadBalancerSourceRanges": ["10.0.0.0/8"], "brokerAnnotations": {"a": "{id}"}}}),
     "separate roles, node ports and the longest name": ("1." + "long-" * 10 + "x", {
         **TLS, "roles": "separate", "broker": {"replicas": 11}, "auth": {"type": "mtls", "nodeSecret": "nodes"},
-        "external": {"type": "NodePort", "nodePort": 31000}}),
+        "external": {"type": "NodePort", "nodePort": 30020}}),
     "Google Cloud Storage": ("kafka", {
         "roles": "separate", "tieredStorage": {"url": "gs://logs", "credentialsSecret": "keys"},
         "serviceAccount": {"annotations": {"example.com/role": "a: b"}}}),
@@ -124,6 +124,12 @@ def offline(plane: ControlPlane) -> Iterator[str]:
     ids = [re.findall(r"cluster-id: (.*)", text) for text in (first, other)]
     assert first == again and ids[0] != ids[1], ids
     yield "helm template is repeatable, and the cluster id differs between namespaces"
+
+    # The other checks choose node ports up to 30085, as values.yaml advises: they share an API server, which
+    # gives any higher port to a load balancer at random. The default stays, because clients of a release use it.
+    ports = re.findall(r"nodePort: (\d+)", render(plane, "kafka", {"external": {"type": "NodePort"}}))
+    assert sorted(ports) == ["30090", "30091", "30092", "30093"], ports
+    yield "the default node ports are 30090 to 30093"
 
 
 def dry_runs(plane: ControlPlane) -> Iterator[str]:

@@ -175,16 +175,16 @@ def separate(release: Release) -> Iterator[str]:
     release.set_secret("nodes", {"password": "secret\n"})
     release.apply({**TLS, "roles": "separate", "auth": {"type": "mtls", "nodeSecret": "nodes"},
                    "acls": {"enabled": True, "superUsers": ["User:CN=alice"]},
-                   "external": {"type": "NodePort", "host": "b{id}.kafka.test",
+                   "external": {"type": "NodePort", "nodePort": 30000, "host": "b{id}.kafka.test",
                                 "bootstrapAnnotations": {EXTERNAL_DNS: "all.kafka.test"},
                                 "brokerAnnotations": {EXTERNAL_DNS: "b{id}.kafka.test"}}})
     release.wait_ready()
     voters = re.findall(r"CurrentVoters:.*", release.admin("metadata-quorum describe --status"))[0]
     assert re.findall(r'"id": ?(\d+)', voters) == ["1000", "1001", "1002"], voters
     release.create_topic()
-    client = release.client("all.kafka.test:30090", identity=release.issue("alice"))
-    assert client.brokers() == {id_: f"b{id_}.kafka.test:{30091 + id_}" for id_ in range(3)}
-    for bootstrap in ("all.kafka.test:30090", ""):
+    client = release.client("all.kafka.test:30000", identity=release.issue("alice"))
+    assert client.brokers() == {id_: f"b{id_}.kafka.test:{30001 + id_}" for id_ in range(3)}
+    for bootstrap in ("all.kafka.test:30000", ""):
         assert "certificate required" in release.client(bootstrap).rejection()
     yield "separate roles form a cluster; node ports and the client listener need a certificate"
 
@@ -196,12 +196,12 @@ def separate(release: Release) -> Iterator[str]:
 
 def single(release: Release) -> Iterator[str]:
     """One node."""
-    release.apply({**SINGLE, "external": {"type": "NodePort", "nodePort": 30190}})
+    release.apply({**SINGLE, "external": {"type": "NodePort", "nodePort": 30010}})
     release.wait_ready()
     release.create_topic()
     nodes = release.plane.addresses.nodes
-    client = release.client(join(nodes["worker-b"], 30190), tls=False)
-    assert client.brokers() == {0: join(nodes["worker-a"], 30191)}
+    client = release.client(join(nodes["worker-b"], 30010), tls=False)
+    assert client.brokers() == {0: join(nodes["worker-a"], 30011)}
     with client.load():
         first = release.pod(0)
         restart_all(release, {"podAnnotations": {"restarted": "once"}})
