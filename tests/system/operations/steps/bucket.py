@@ -31,6 +31,8 @@ class Bucket:
         self.backs_up = self.has_points = deployment.layout.backup != "old"
         #: The metadata is from before the bucket was taken back from a restored cluster.
         self.lost_claim = False
+        #: `bucket repair` has failed to write deleted lists again.
+        self.lost_lists = False
         self.expired_before = 0
         self.store = S3(deployment) if deployment.layout.store == "s3" else Directory(deployment.mount("bucket", 512))
         self.keys = self.store.keys | {"vltava.remote.storage.max.age.ms": "500"} | BACKUPS[deployment.layout.backup]
@@ -178,7 +180,7 @@ def lose_objects(world: World, what: str) -> None:
     world.part(Bucket).lost_owner |= what == "owner"
     if what == "lists":
         world.await_replicas()
-        world.tool("bucket", "repair")
+        world.part(Bucket).lost_lists = not world.tool("bucket", "repair").is_ok
 
 
 @step("bucket", 1)

@@ -64,8 +64,9 @@ def slowed(world: World, slow: str, nodes: list[Node]) -> Iterator[None]:
         yield
     world.patience = patience
     world.log(f"{slow} has ended, after {count_hits() - before} hits")
-    # A node that keeps its connections needs no look-up, and tries no other address.
-    if count_hits() == before and kind not in ("lookup", "silent"):
+    # A node that keeps its connections needs no look-up, and tries no other address. A broker can go minutes without a sync.
+    must_hit = kind in ("trip", "loss") or (kind == "sync" and any(node.controller for node in nodes))
+    if must_hit and count_hits() == before:
         raise RuntimeError(f"{slow} did not reach the nodes")
 
 

@@ -93,8 +93,10 @@ def restore(world: World, source: str, lost: str) -> None:
         restored.create(keys | {"vltava.remote.storage.read.only": "true"})
     else:
         store = copy_bucket(world)
-        for path in sorted(store.path.rglob("*.rsm-manifest"))[-1:] if lost == "manifest" else []:
-            path.unlink()
+        # Only its list and its manifest describe a segment. Without both, a restore rightly refuses.
+        if lost == "manifest" and not world.part(Bucket).lost_lists:
+            for path in sorted(store.path.rglob("*.rsm-manifest"))[-1:]:
+                path.unlink()
         if lost == "lists":
             store.remove("vltava/lists")
         restored.create(store.keys)
