@@ -91,7 +91,11 @@ pub(super) async fn ask(
     let mut running: Vec<_> = all.iter().filter(|b| !b.is_fenced).map(|b| b.broker_id).collect();
     let responding = examine_brokers(client, &all, out).await;
     let ids: Vec<_> = responding.iter().map(|broker| broker.broker_id).collect();
-    out.extend(super::reports::examine(client, &responding).await);
+    let (log_dirs, reports) = tokio::join!(
+        Box::pin(super::log_dirs::examine(client, &responding)),
+        Box::pin(super::reports::examine(client, &responding)),
+    );
+    out.extend(log_dirs.into_iter().chain(reports));
 
     let all_respond = responding.len() == all.len();
     if !Box::pin(examine_controllers(client, &all, all_respond, out)).await {

@@ -6,6 +6,7 @@ mod bundle;
 mod cluster;
 mod embedded;
 mod listeners;
+mod log_dirs;
 mod log_ends;
 mod mirror;
 mod node;

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// A broker waits 5 s for a peer, and may have to load its logs.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(25);
+pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(25);
 const OLDER: &str = "a version before 0.5.0";
 
 /// By broker id.

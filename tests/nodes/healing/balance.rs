@@ -286,6 +286,11 @@ fn the_replicas_of_a_failed_log_directory_are_rebuilt_and_survive_its_return() {
         });
         assert!(tool(node, "balance run").unwrap().contains("The cluster is balanced.\n"));
         eventually("all replicas are in sync", || in_sync(node) == 4);
+
+        let dir = cluster.node(id).dir.join("b");
+        let offline = format!("log directory {} of broker {id} is offline", dir.display());
+        let said = tool(node, "doctor").unwrap_err();
+        assert!(said.contains(&offline), "{said}");
     }
     write(&cluster, "t", 4, 400..800);
     let node = cluster.node_mut(3);

@@ -148,6 +148,8 @@ def fault_is_reported(world: World) -> None:
         status, text = world.deployment.get(fault.node, "/healthz?disk")
         if status == 200 and (fault.name == "break_directory" or world.deployment.used_percent(fault.node.id) > 99):
             raise Pending("unreported-disk", f"after {fault.name}, node {fault.node.id} says {text.strip()}")
+        if fault.name == "break_directory" and f"of broker {fault.node.id} is offline" not in (said := world.tool("doctor").text):
+            raise Pending("unreported-disk", f"doctor does not name the offline directory of broker {fault.node.id}: {said}")
 
     def node() -> None:
         assert fault and fault.node

@@ -12,7 +12,7 @@ use crate::{
     coordinator::transaction::calls::{InitCall, Producer},
     metadata::features::METADATA_VERSION_CORDONED,
     pb::controller::{self as pb, submit_reply::Reply, submit_request::Command},
-    replica::slot::Usage,
+    replica::{slot::Usage, table::Dir},
     server::{
         context::{Admin, Broker, Caller},
         forward::{Failure, code},
@@ -112,23 +112,38 @@ pub(crate) fn describe_log_dirs(
     // Below that version the controller does not know of cordons, and places replicas regardless.
     let has_cordons =
         broker.image().features().metadata_version() >= Some(METADATA_VERSION_CORDONED);
-    let results = broker.replicas.dirs().iter().zip(by_dir).map(|(dir, topics)| {
-        let space = dir.log_dir.space().ok();
-        let error_code = match dir.log_dir.offline_reason() {
-            Some(_) => ErrorCode::KafkaStorageError,
-            None => ErrorCode::None,
-        };
+    let offline = |path: &Path| DescribeLogDirsResult {
+        error_code: ErrorCode::KafkaStorageError,
+        log_dir: path.display().to_string(),
+        total_bytes: -1,
+        usable_bytes: -1,
+        ..Default::default()
+    };
+    let dirs = broker.replicas.dirs();
+    let opened = dirs.iter().zip(by_dir).map(|(Dir { log_dir, id, .. }, topics)| {
+        let is_cordoned = has_cordons && broker.replicas.is_cordoned(*id);
+        if log_dir.offline_reason().is_some() {
+            return DescribeLogDirsResult { is_cordoned, ..offline(log_dir.path()) };
+        }
+
+        // A stalled file system may not return.
+        let space =
+            if log_dir.is_stalled() { None } else { log_dir.fs().space(log_dir.path()).ok() };
         let bytes = |n: Option<u64>| n.and_then(|n| i64::try_from(n).ok()).unwrap_or(-1);
         DescribeLogDirsResult {
-            error_code,
-            log_dir: dir.log_dir.path().display().to_string(),
-            topics: if error_code == ErrorCode::None { topics } else { Vec::new() },
+            error_code: ErrorCode::None,
+            log_dir: log_dir.path().display().to_string(),
+            topics,
             total_bytes: bytes(space.map(|s| s.total)),
             usable_bytes: bytes(space.map(|s| s.usable)),
-            is_cordoned: has_cordons && broker.replicas.is_cordoned(dir.id),
+            is_cordoned,
         }
     });
-    DescribeLogDirsResponse { results: results.collect(), ..Default::default() }
+
+    let is_open = |path: &Path| dirs.iter().any(|dir| Path::new(&dir.name) == path);
+    let failed_at_startup = broker.settings.log_dirs.iter().filter(|path| !is_open(path));
+    let results = opened.chain(failed_at_startup.map(|path| offline(path))).collect();
+    DescribeLogDirsResponse { results, ..Default::default() }
 }
 
 /// UpdateFeatures.
