@@ -12,7 +12,7 @@ use crate::{
     },
     node::identity::holds_stray_metadata,
     os::OsFs,
-    preflight,
+    preflight::{self, shell::quoted},
     record::bootstrap::DynamicVoter,
     takeover,
 };
@@ -167,25 +167,9 @@ fn storage_tool_beside(called: &str) -> String {
     }
 }
 
-/// `text` as one word of a shell.
-pub(super) fn quoted(text: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:@%+=,".contains(c);
-    if !text.is_empty() && text.chars().all(plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', "'\\''"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn words_are_quoted_where_a_shell_would_split_them() {
-        assert_eq!(quoted("config/kraft/server.properties"), "config/kraft/server.properties");
-        assert_eq!(quoted("a b"), "'a b'");
-        assert_eq!(quoted("a'b"), "'a'\\''b'");
-    }
 
     #[test]
     fn the_storage_tool_is_called_as_the_reader_called_this_one() {

@@ -2,6 +2,8 @@
 //! `doctor` and `takeover` share it, so that they agree. Loading the configuration has already checked
 //! JAAS and plug-in classes; `takeover::StoppedNode::plan` compares partitions with Kafka's metadata.
 
+pub(crate) mod shell;
+
 use std::{
     io,
     net::{IpAddr, TcpListener},
@@ -169,12 +171,19 @@ fn directory(dir: &Path) -> Option<String> {
     paths.find_map(|path| {
         let error =
             access::check_writable(&path).err().filter(|e| e.kind() != io::ErrorKind::NotFound)?;
+        if error.kind() == io::ErrorKind::ReadOnlyFilesystem {
+            let path = path.display();
+            return Some(format!(
+                "{path} is on a read-only file system: check dmesg, and remount it"
+            ));
+        }
+
         let user = access::user();
         Some(format!(
             "user {user} cannot read and write {0}: {error}. Run as the user of the node, or fix \
              owner and mode: chown -R {user} {1} && chmod -R u+rwX {1}",
             path.display(),
-            dir.display()
+            shell::quoted(&dir.to_string_lossy())
         ))
     })
 }

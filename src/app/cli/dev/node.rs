@@ -13,12 +13,13 @@ use tokio::time::{Instant, sleep};
 use super::{janitor::Watched, listeners::Address};
 use crate::{
     base::ports::{Fs as _, OpenMode},
-    cli::{server, start_check::quoted},
+    cli::server,
     config::ServerConfig,
     os::{
         OsFs,
         process::{self, Signal},
     },
+    preflight::shell::quoted,
 };
 
 const POLL: Duration = Duration::from_millis(2);

@@ -1,7 +1,7 @@
 //! What a person reads when the cluster is ready. Scripts wait for its last line.
 
 use super::{cluster::Cluster, layout, node::Node};
-use crate::cli::start_check::quoted;
+use crate::preflight::shell::quoted;
 
 pub(super) fn text(cluster: &Cluster) -> String {
     let mut out = "The cluster is ready.\n".to_owned();
