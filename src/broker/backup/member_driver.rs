@@ -397,6 +397,19 @@ impl Service {
         }
     }
 
+    /// After a round that needed no point.
+    async fn unpin_saved(&self, noted: Arc<BTreeMap<Key, Noted>>) {
+        let table = Arc::clone(&self.table);
+        let unpin = move || {
+            table.each_partition(|key, partition| {
+                if let Some(log) = noted.get(&key) {
+                    partition.unpin_if_saved(log.end.high_watermark);
+                }
+            });
+        };
+        self.tier.offload(unpin).await;
+    }
+
     async fn finish(self: &Arc<Self>, round: u64, number: u64) -> Result<(), String> {
         self.host.resume_commits(round);
         let is_known = self.newest().is_some_and(|point| point.header.number >= number);
@@ -408,6 +421,12 @@ impl Service {
         };
         // Before the session ends, or this broker would take the next point for overdue.
         let learned = learned.await;
+        let skipped = self.in_session(round, |session| {
+            (1..session.number).contains(&number).then(|| Arc::clone(&session.attempt.noted))
+        });
+        if let Ok(Some(noted)) = skipped {
+            self.unpin_saved(noted).await;
+        }
         _ = self.in_session(round, |session| {
             session.heard = None;
             session.upload = None;

@@ -207,7 +207,9 @@ impl Service {
         let written = Box::pin(self.write_round(known, occasion, round, &brokers)).await;
 
         let point = written.as_ref().ok().and_then(Option::as_ref).map(|written| &written.point);
-        self.announce(&brokers, round, point.map_or(0, |point| point.header.number)).await;
+        // A round that needs no point ends with its parent, so that retention does not wait for one.
+        let last = point.map(Arc::as_ref).or_else(|| known.parent().filter(|_| written.is_ok()));
+        self.announce(&brokers, round, last.map_or(0, |point| point.header.number)).await;
         if point.is_some() {
             self.mark_points(known.parent().is_none()).await;
         }

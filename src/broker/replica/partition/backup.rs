@@ -134,6 +134,13 @@ impl Partition {
         self.backup.get_or_insert_default().pin = Some((from, until));
     }
 
+    /// Drops the pin if a round that cut the log at `end` had nothing to upload.
+    pub(crate) fn unpin_if_saved(&mut self, end: Offset) {
+        if let Some(backup) = &mut self.backup {
+            backup.pin.take_if(|(from, _)| end <= *from);
+        }
+    }
+
     /// Takes over what a new point has.
     pub(crate) fn note_point(&mut self, cleanable_below: Offset, saved: Saved) {
         let backup = self.backup.get_or_insert_default();

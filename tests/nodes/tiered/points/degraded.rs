@@ -274,3 +274,25 @@ fn a_stop_closes_no_partition_of_a_broker_that_registered_with_it() {
     cluster.node_mut(stops).stop();
     write(cluster.node(stays), 10..20);
 }
+
+#[test]
+fn retention_does_not_wait_for_the_point_that_a_stop_has_skipped() {
+    let bucket = Bucket::new();
+    let roles = [Roles::Controller, Roles::Broker, Roles::Broker, Roles::Broker];
+    let mut cluster = Cluster::with(&roles, &(bucket.settings() + POINTS));
+    plain(cluster.node(2), &[2], &[("retention.ms", "1")]);
+    cluster.node(2).make(&requests::place("offline", &[&[3]]));
+    await_first_point(cluster.node(2));
+    let number = point(cluster.node(2));
+
+    // The stop's point would be inexact, and have nothing new.
+    cluster.node_mut(3).kill();
+    eventually("it is offline", || {
+        cluster.node(2).partition("offline", 0).is_some_and(|p| p.leader_id < 0)
+    });
+    cluster.node_mut(4).stop();
+    assert!(bucket.of_points("points").pop().unwrap().ends_with(format!("{number:020}")));
+
+    write(cluster.node(2), 0..200);
+    await_offset(cluster.node(2), EARLIEST, 200);
+}

@@ -1,5 +1,6 @@
 """Tiered storage and the backup: uploads, store errors, and lost objects."""
 import re
+import time
 from collections.abc import Collection
 
 from clients.reported import wire
@@ -102,9 +103,12 @@ def await_offload(world: World, partition: Partition) -> None:
         local, end = (world.client.offset(at, name, index, which) for which in [EARLIEST_LOCAL, LATEST])
         if local < end:
             claim_if_advised(world)
+            # After a failed point, such as that of a stop, retention waits for the next one.
+            if world.deployment.layout.backup == "rare" and time.monotonic() > began + world.patience / 6:
+                world.tool("backup", "now")
             raise Pending("not-uploaded", f"{partition} has {local}..{end} on its leader")
 
-    name, index = partition.topic.name, partition.index
+    name, index, began = partition.topic.name, partition.index, time.monotonic()
     world.insist("uploads", check)
 
 
