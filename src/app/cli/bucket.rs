@@ -11,6 +11,8 @@ use crate::tools::output;
 use crate::wire::tier::{TierRequest, action};
 
 const CLAIM_PAUSE: Duration = Duration::from_millis(250);
+const AFTER_CLAIM: &str = "If the backup is on, run `vltava backup now`: a restore uses the newest \
+                           point, which may be the other cluster's.";
 
 /// Claim the cluster's bucket, repair its lists of segments, or remove unknown objects. `vltava
 /// doctor` says when one is needed.
@@ -91,7 +93,7 @@ async fn claim(cluster: &Cluster, force: bool) -> Result<ExitCode, AdminError> {
     loop {
         let response = admin.tier(&request).await?;
         if response.is_owner {
-            let text = format!("{}\n", response.notes.join("\n"));
+            let text = format!("{}\n{AFTER_CLAIM}\n", response.notes.join("\n"));
             return Ok(output::report(&text, || json!({ "owner": true, "notes": response.notes })));
         } else if !std::mem::replace(&mut is_announced, true) {
             eprintln!("Waiting up to 31 s to see whether another cluster is using the bucket");

@@ -2,6 +2,10 @@
 //! have left the disks would be hidden, and a backup would take them for expired. The bucket tells.
 //! It also shows restore points that began later: without them in the metadata, no more would be
 //! written, and retention would delete remote segments that they need.
+//!
+//! After a recovery the leaders adopt the uploads that their heads lack. Those of a cluster from
+//! which the bucket was taken back would replace this cluster's records, and no object names its
+//! writer. So the heads stay if such uploads may exist, and the metadata is known to be recent.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::survey::Survey;
 use crate::{
-    backup::Bucket,
+    backup::{Bucket, point::Point},
     base::Uuid,
     config::{
         ServerConfig,
@@ -25,11 +29,11 @@ use crate::{
         features::{RECORDS_VERSION, RECORDS_VERSION_POINTS},
         management::{DeletedTopic, ManagementRecord},
         record::Partition,
-        tiers::{ENABLE, Head, TierRecord, is_tiered},
+        tiers::{self, ENABLE, Head, Key, TierRecord, is_tiered},
     },
     node::tier_driver::with_bucket,
     pb::backup::State,
-    tier::{names, ownership::Token},
+    tier::{names, owner_driver::Owner, ownership::Token},
 };
 
 /// What a broker has found in its bucket.
@@ -46,6 +50,17 @@ pub(super) struct Seen {
     /// The timeline of those points, which is 0 unless the cluster was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     timeline: Option<u64>,
+    /// The owner's token, if it has taken the bucket back and still has points from before. Until
+    /// those expire, `bucket clean` leaves the other cluster's uploads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    taken_back_by: Option<String>,
+}
+
+/// Whether another cluster had the bucket between two times of its owner. `owners` is oldest first.
+fn is_taken_back(owners: &[Owner]) -> bool {
+    let Some(owner) = owners.last() else { return false };
+    let mut since = owners.iter().skip_while(|other| other.cluster_id != owner.cluster_id);
+    since.any(|other| other.cluster_id != owner.cluster_id)
 }
 
 fn has_config(image: &Image, id: Uuid) -> bool {
@@ -59,8 +74,8 @@ pub(super) fn look(config: &ServerConfig, cluster_id: &str, image: &Image) -> Re
     let failed =
         |e| format!("the bucket, so topics that were tiered lately are not recognized: {e}");
     with_bucket(config, async |tier| {
-        let owner = tier.owners().await.map_err(failed)?.pop();
-        let owner = owner.filter(|owner| owner.cluster_id == cluster_id);
+        let owners = tier.owners().await.map_err(failed)?;
+        let owner = owners.last().filter(|owner| owner.cluster_id == cluster_id);
         let lineage = owner.map(|owner| Token::parse(&owner.token).lineage.to_owned());
         let lists = tier.store.list(names::LISTS, &|_| true).await.map_err(failed)?;
         let keys: BTreeMap<_, _> =
@@ -73,10 +88,18 @@ pub(super) fn look(config: &ServerConfig, cluster_id: &str, image: &Image) -> Re
 
         let newest = Bucket(tier).newest().await.map_err(failed)?;
         let has_points = lineage.is_some() && !newest.numbers.is_empty();
-        let own = newest.point.filter(|point| {
+        let is_own = |point: &Point| {
             point.body.metadata.as_ref().is_some_and(|m| Some(&m.lineage) == lineage.as_ref())
-        });
-        Ok(Seen { tiered, lineage, has_points, timeline: own.map(|point| point.body.timeline) })
+        };
+        let mut taken_back_by = None;
+        if let Some(oldest) = newest.numbers.first().filter(|_| is_taken_back(&owners))
+            && !Bucket(tier).point(*oldest).await.is_ok_and(|point| is_own(&point))
+        {
+            taken_back_by = owner.map(|owner| owner.token.clone());
+        }
+
+        let timeline = newest.point.filter(is_own).map(|point| point.body.timeline);
+        Ok(Seen { tiered, lineage, has_points, timeline, taken_back_by })
     })
 }
 
@@ -134,7 +157,7 @@ fn resume_points(image: &Image, surveys: &[Survey]) -> [Record; 2] {
 }
 
 /// The records that give the topics of `image` their remote logs and the cluster its bucket, and
-/// lines for the report. The heads are left to `tiers::unsettled`.
+/// lines for the report. The heads are left to [`unsettle`].
 pub(super) fn recover(image: &Image, surveys: &[Survey]) -> (Vec<Record>, Vec<String>) {
     let (mut records, mut lines) = (Vec::new(), Vec::new());
     let ids: BTreeSet<_> = surveys.iter().flat_map(|survey| &survey.bucket.tiered).collect();
@@ -170,6 +193,29 @@ pub(super) fn recover(image: &Image, surveys: &[Survey]) -> (Vec<Record>, Vec<St
     records
         .extend(token.map(|t| Record::Tier(TierRecord::Owner(t.of_recovery().to_string().into()))));
     (records, lines)
+}
+
+/// The records that make the leaders in `recovered` search the bucket, and a line for the report.
+/// `source` is the surviving metadata.
+pub(super) fn unsettle(
+    source: &Image,
+    recovered: &Image,
+    surveys: &[Survey],
+) -> (Vec<Record>, Option<String>) {
+    let mut records = tiers::unsettled(recovered, tiers::State::Recovered);
+    // The token changes whenever a broker restarts, so old disks have another.
+    let token = source.tiers().owner().map(|token| &**token);
+    if token.is_none() || surveys.iter().all(|s| s.bucket.taken_back_by.as_deref() != token) {
+        return (records, None);
+    }
+
+    let is_known = |key: &Key| source.tiers().heads().get(key).is_some_and(|head| !head.is_backup);
+    records.retain(
+        |record| !matches!(record, Record::Tier(TierRecord::Head(key, _)) if is_known(key)),
+    );
+    let line = "found in the bucket: it was taken back from another cluster, so remote segments \
+                that this metadata lacks are not adopted. `vltava doctor` will name their partitions";
+    (records, Some(line.to_owned()))
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use crate::{
     base::{LeaderEpoch, NodeId, Uuid, civil::Civil},
     metadata::{
         History, Image, Position, Record, ResourceType, features::KRAFT_VERSION, hold,
-        loader::image_of, management::ManagementRecord, tiers,
+        loader::image_of, management::ManagementRecord,
     },
     quorum::{AtRest, Voter},
     record::{batch::crc32c, bootstrap::DynamicVoter},
@@ -203,7 +203,7 @@ impl Outcome {
         if !found.is_empty() {
             recovered = with(&recovered, found)?;
         }
-        let heads = tiers::unsettled(&recovered, tiers::State::Recovered);
+        let (heads, not_adopted) = super::bucket::unsettle(&image, &recovered, surveys);
         if !heads.is_empty() {
             recovered = with(&recovered, heads)?;
         }
@@ -228,7 +228,7 @@ impl Outcome {
             findings.map(|(node, finding)| format!("unreadable on node {node}: {finding}")),
         );
         report.extend(mirror.line);
-        report.extend(topics.report.into_iter().chain(in_bucket));
+        report.extend(topics.report.into_iter().chain(in_bucket).chain(not_adopted));
         Ok(Self {
             cluster_id: source.cluster_id.clone(),
             history,

@@ -105,6 +105,39 @@ fn a_restore_takes_the_bucket_of_a_live_cluster_only_by_force_which_can_be_undon
 }
 
 #[test]
+fn a_recovery_does_not_take_the_list_of_a_cluster_that_had_the_bucket_meanwhile() {
+    let (mut production, bucket) = filled("");
+    let own = bucket.objects(".root").remove(0);
+    let content = fs::read(&own).unwrap();
+
+    let staging = Cluster::of(1, &bucket.settings());
+    run(staging.node(1), " --force").unwrap();
+    write(staging.node(1), 360..600);
+    await_offset(staging.node(1), LOCAL, 540);
+    drop(staging);
+    let foreign = bucket.objects(".root").pop().unwrap();
+    let stale = fs::read(&foreign).unwrap();
+    // Restore points would keep both roots.
+    fs::write(&own, content).unwrap();
+
+    let node = production.node_mut(1);
+    eventually("it takes the bucket back", || tool(node, "bucket claim --force").is_ok());
+    await_doctor(node, "that this log lacks");
+    tool(node, "bucket clean --execute --discard-records").unwrap();
+    node.stop();
+    fs::write(&foreign, stale).unwrap();
+    node.restart();
+    write(node, 400..500);
+    await_offset(node, LOCAL, 450);
+    assert!(bucket.objects(".root").pop().unwrap() > foreign);
+
+    node.stop();
+    recover_stopped(node);
+    node.restart();
+    assert_reads(&production, 0..500);
+}
+
+#[test]
 fn a_read_only_cluster_serves_beside_production_and_follows_its_retention() {
     let (production, bucket) = filled("");
     let staging = Cluster::of(1, &(bucket.settings() + READ_ONLY));

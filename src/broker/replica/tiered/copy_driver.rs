@@ -168,6 +168,8 @@ impl Worker<'_> {
             }
         };
         let (new, garbage) = changed.inspect_err(|_| backlog.survey_by(later()))?;
+        // A survey makes the first root sort last.
+        backlog.is_surveyed &= head.has_segments();
         backlog.known = (new.root.clone(), new.released());
         backlog.garbage.push_back((later(), garbage));
         Ok(true)

@@ -1,6 +1,7 @@
 //! The survey: a leader compares its head with what the bucket holds, before its first upload and
-//! then now and again. It deletes what `verdict` allows, rewrites a list that is lost, and adopts
-//! segments that its metadata has missed. It also has bad segments uploaded again.
+//! then now and again. It deletes what `verdict` allows, rewrites a list that is lost or does not
+//! sort last, and adopts segments that its metadata has missed. It also has bad segments uploaded
+//! again.
 
 use std::collections::BTreeSet;
 
@@ -43,6 +44,13 @@ impl Survey {
     /// Whether no root has the list.
     pub(super) const fn is_list_lost(&self) -> bool {
         self.own.root.is_none() && !self.own.list.segments.is_empty()
+    }
+
+    /// Whether another root sorts after ours: that of a failed commit, or of a cluster that has
+    /// owned the bucket meanwhile. A recovery or a restore would begin with it.
+    fn has_later_root(&self) -> bool {
+        let last = self.own.inventory.lists.iter().rfind(|name| names::is_root(name));
+        self.own.root.as_ref().zip(last).is_some_and(|((own, _), last)| last > own)
     }
 }
 
@@ -291,6 +299,15 @@ impl Worker<'_> {
                 "Rebuilt the list of remote segments from the segments"
             );
             return Ok(true);
+        }
+        // Its commit is a fence too.
+        if survey.has_later_root() && !mutant(Mutant::TierSweepsUnfenced) {
+            let Found { list, inventory, .. } = &survey.own;
+            match self.replace_list(view, head, inventory.sequence(), list.clone()).await {
+                Ok(()) => return Ok(true),
+                // Deletions must go on in a full store. A failed upload brings the next survey.
+                Err(why) => tracing::debug!("Failed to write a list that sorts last: {why}"),
+            }
         }
         match Box::pin(self.reupload(view, head, &survey.own, backlog)).await {
             Ok(None) => {}
