@@ -39,6 +39,8 @@ class Copy:
         # The source has gone back to old disks, and may have other records at offsets that were copied.
         self.has_forked = False
         self.was_stopped = False
+        #: The source's processes when the mirror was created.
+        self.source_pids: set[int | None] = set()
         self.has_lost_power = False
         self.has_all_topics = True
         deployment.stack.callback(self.node.kill)
@@ -70,6 +72,10 @@ class Copy:
         return done
 
 
+def source_pids(world: World) -> set[int | None]:
+    return {node.pid for node in world.deployment.brokers()}
+
+
 @step("mirror", 4, selection=["all", "all", "named"])
 def start_mirror(world: World, selection: str) -> None:
     """`named`: every topic of the model, but not that of the registry."""
@@ -85,6 +91,7 @@ def start_mirror(world: World, selection: str) -> None:
     mirror.create({LISTENER: f"{mirror.registry.host}:{mirror.registry.port}"})
     mirror.has_all_topics = selection == "all"
     world.insist("mirror", create)
+    mirror.source_pids = source_pids(world)
 
 
 def catches_up(world: World, seconds: float) -> bool:
@@ -147,7 +154,8 @@ def conclude_promotion(world: World, done: Output, worst: str) -> None:
         compare_promoted(world)
     elif mirror.has_forked and "does not end at the same offset" in done.text:
         world.log("the copy of a source that went back is not promoted")
-    elif "the source may have deleted its marker" in done.text and mirror.was_stopped:
+    elif "the source may have deleted its marker" in done.text and (mirror.was_stopped or mirror.source_pids != source_pids(world)):
+        # A restart on either side outlasts delete.retention.ms.
         world.log("a copy that has missed a marker is not promoted")
     elif "differs:" not in done.text and not world.model.deletions:
         world.report(Violation("promote-without-end", done.text))

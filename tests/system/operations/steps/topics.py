@@ -90,7 +90,9 @@ def await_policy(world: World) -> None:
 def note_deletion(world: World, topic: Topic) -> None:
     topic.is_deleted = True
     world.model.deletions += 1
-    topic.must_be_restorable = not world.leaving and all(peak < 85 for peak in world.deployment.peaks.values())
+    # The peaks are sampled, and may not show a disk that was just filled.
+    is_filled = any(fault.name == "fill" for fault in world.faults)
+    topic.must_be_restorable = not world.leaving and not is_filled and all(peak < 85 for peak in world.deployment.peaks.values())
     # Its followers stop fetching, and any of them may lead it after an undelete.
     for partition in topic.partitions:
         partition.endangered_until = max(partition.endangered_until, micros())
