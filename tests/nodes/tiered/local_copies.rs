@@ -50,10 +50,7 @@ fn local_retention_first_replaces_missing_and_corrupt_objects() {
 fn an_emptied_bucket_stops_local_retention_and_is_filled_again_after_a_claim() {
     let (cluster, bucket) = uploaded(2, &[1, 2], "");
     let node = cluster.node(1);
-    // Its directory stays: another in its place would count as not mounted.
-    for entry in fs::read_dir(bucket.path()).unwrap().flatten() {
-        fs::rename(entry.path(), bucket.path().with_file_name(entry.file_name())).unwrap();
-    }
+    bucket.empty();
     await_doctor(node, "lacks this cluster's object");
 
     expire_locally(node);

@@ -71,6 +71,13 @@ impl Bucket {
         fs::rename(self.0.path().join("away"), self.path()).unwrap();
     }
 
+    /// Its directory stays: another in its place would count as not mounted.
+    fn empty(&self) {
+        for entry in fs::read_dir(self.path()).unwrap().flatten() {
+            fs::rename(entry.path(), self.path().with_file_name(entry.file_name())).unwrap();
+        }
+    }
+
     /// The objects of segments and lists whose names end with `suffix`, in order.
     fn objects(&self, suffix: &str) -> Vec<PathBuf> {
         fn below(dir: &Path) -> Vec<PathBuf> {

@@ -94,7 +94,8 @@ fn what_cannot_be_restored_is_named_and_changes_nothing() {
 #[test]
 fn a_restore_deletes_no_record_by_retention_and_replaces_no_password() {
     const DAY_MS: i64 = 86_400_000;
-    let (old, bucket) = start(1, &format!("{KEY}log.retention.hours=8760\n"));
+    let defaults = "log.retention.hours=8760\nlog.cleaner.min.compaction.lag.ms=3600000\n";
+    let (old, bucket) = start(1, &format!("{KEY}{defaults}"));
     let users = |node: &Node, names: &[&str], credential| {
         for name in names {
             tool(node, &format!("configs --alter --user {name} --add-config {credential}"))
@@ -113,7 +114,9 @@ fn a_restore_deletes_no_record_by_retention_and_replaces_no_password() {
     let pinned = format!("retention.ms={}", 365 * DAY_MS);
     assert!(plan(node).unwrap().contains(&pinned));
     assert!(run(node, "").unwrap().contains("user \"admin\" keeps the password"));
-    assert!(tool(node, "configs --describe --topic t").unwrap().contains(&pinned));
+    let configs = tool(node, "configs --describe --topic t").unwrap();
+    assert!(configs.contains(&pinned), "{configs}");
+    assert!(configs.contains("min.compaction.lag.ms=3600000"), "{configs}");
     let has_old = |name| {
         tool(node, &format!("configs --describe --user {name}")).unwrap().contains("SHA-256")
     };

@@ -15,6 +15,9 @@
 //! In the third, a flipped bit moves a batch within a gap that compaction has left. The result is a
 //! valid segment in Kafka's format. Only the sum of all its base offsets refutes it, as in a scrub,
 //! and a fetch cannot wait for a whole segment to be read.
+//!
+//! The second and third end a run only at a batch that a disk has flipped. Records that differ for
+//! any other reason still violate this invariant, so `SkipEpochTruncation` is still found.
 
 use std::ops::Range;
 

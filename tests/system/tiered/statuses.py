@@ -155,6 +155,7 @@ def checks_of_points(folder: Path) -> None:
         with double.lock:
             double.objects = {key: content for key, content in double.objects.items() if double.DATA not in key}
         fails("backup status", "cannot be restored")
+        fails("doctor --strict", "cannot be restored")
         fails("backup status --wait 0", "incomplete")
         double.is_slow = False
 

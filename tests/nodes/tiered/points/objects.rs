@@ -281,6 +281,25 @@ fn an_empty_mount_point_is_not_taken_for_a_new_bucket() {
 }
 
 #[test]
+fn a_bucket_that_is_emptied_while_running_fails_the_checks_until_a_claim() {
+    let (cluster, bucket, _) = saved("", &[], 10);
+    let node = cluster.node(1);
+    node.freeze();
+    bucket.empty();
+    node.thaw();
+
+    assert!(tool(node, "backup status").is_err());
+    await_doctor(node, "lacks this cluster's object");
+    // Until the broker has noticed, this would write a complete point.
+    assert!(tool(node, "backup now").is_err());
+    assert_fails(tool(node, "bucket claim"), "lacks this cluster's restore points");
+
+    tool(node, "bucket claim --force").unwrap();
+    eventually("points go on", || tool(node, "backup now").is_ok());
+    assert!(restore(node, "verify").unwrap().contains("verified: 10 records"));
+}
+
+#[test]
 fn a_point_that_is_lost_between_others_costs_no_other() {
     let (cluster, bucket, first) = saved("", &[], 100);
     let node = cluster.node(1);

@@ -401,6 +401,13 @@ fn a_point_is_readable_behind_any_number_of_unreadable_ones() {
 }
 
 #[test]
+fn a_time_long_after_the_last_point_is_not_taken_for_that_point() {
+    let (cluster, _bucket, _) = saved("", &[], 10);
+    let plan = restore(cluster.node(1), "plan --point 2100-01-01T00:00:00Z");
+    assert_fails(plan, "has written no point since");
+}
+
+#[test]
 fn a_corrupt_tiered_segment_stops_a_copy_and_a_whole_restore() {
     let (old, bucket) = start(1, POINTS);
     let node = old.node(1);
