@@ -31,6 +31,7 @@ use crate::{
         record::Partition,
         tiers::{self, ENABLE, Head, Key, TierRecord, is_tiered},
     },
+    net::bucket::StoreError,
     node::tier_driver::with_bucket,
     pb::backup::State,
     tier::{names, owner_driver::Owner, ownership::Token},
@@ -50,10 +51,26 @@ pub(super) struct Seen {
     /// The timeline of those points, which is 0 unless the cluster was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     timeline: Option<u64>,
-    /// The owner's token, if it has taken the bucket back and still has points from before. Until
-    /// those expire, `bucket clean` leaves the other cluster's uploads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    taken_back_by: Option<String>,
+    taken_back: Option<TakenBack>,
+}
+
+/// The owner has taken the bucket back, and still has points from before. Until those expire,
+/// `bucket clean` leaves the other cluster's uploads.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct TakenBack {
+    /// It changes whenever a broker restarts.
+    token: String,
+    /// Of the newest point since, or 0.
+    metadata_offset: i64,
+}
+
+impl TakenBack {
+    /// Whether nothing shows that `image` is from old disks or a snapshot.
+    fn is_recent(&self, image: &Image) -> bool {
+        image.tiers().owner().is_some_and(|token| **token == *self.token)
+            && self.metadata_offset <= image.position.offset
+    }
 }
 
 /// Whether another cluster had the bucket between two times of its owner. `owners` is oldest first.
@@ -91,15 +108,27 @@ pub(super) fn look(config: &ServerConfig, cluster_id: &str, image: &Image) -> Re
         let is_own = |point: &Point| {
             point.body.metadata.as_ref().is_some_and(|m| Some(&m.lineage) == lineage.as_ref())
         };
-        let mut taken_back_by = None;
-        if let Some(oldest) = newest.numbers.first().filter(|_| is_taken_back(&owners))
-            && !Bucket(tier).point(*oldest).await.is_ok_and(|point| is_own(&point))
-        {
-            taken_back_by = owner.map(|owner| owner.token.clone());
-        }
+        let has_earlier_points = match newest.numbers.first().filter(|_| is_taken_back(&owners)) {
+            None => false,
+            Some(oldest) => match Bucket(tier).point(*oldest).await {
+                Err(e @ StoreError::Failed(..)) => return Err(failed(e)),
+                point => !point.is_ok_and(|point| is_own(&point)),
+            },
+        };
 
-        let timeline = newest.point.filter(is_own).map(|point| point.body.timeline);
-        Ok(Seen { tiered, lineage, has_points, timeline, taken_back_by })
+        let own = newest.point.filter(is_own).map(|point| point.body);
+        let metadata = own.as_ref().and_then(|body| body.metadata.as_ref());
+        let taken_back = owner.filter(|_| has_earlier_points).map(|owner| TakenBack {
+            token: owner.token.clone(),
+            metadata_offset: metadata.map_or(0, |metadata| metadata.metadata_offset),
+        });
+        Ok(Seen {
+            tiered,
+            lineage,
+            has_points,
+            timeline: own.map(|body| body.timeline),
+            taken_back,
+        })
     })
 }
 
@@ -203,9 +232,7 @@ pub(super) fn unsettle(
     surveys: &[Survey],
 ) -> (Vec<Record>, Option<String>) {
     let mut records = tiers::unsettled(recovered, tiers::State::Recovered);
-    // The token changes whenever a broker restarts, so old disks have another.
-    let token = source.tiers().owner().map(|token| &**token);
-    if token.is_none() || surveys.iter().all(|s| s.bucket.taken_back_by.as_deref() != token) {
+    if !surveys.iter().flat_map(|s| &s.bucket.taken_back).any(|taken| taken.is_recent(source)) {
         return (records, None);
     }
 
@@ -214,7 +241,9 @@ pub(super) fn unsettle(
         |record| !matches!(record, Record::Tier(TierRecord::Head(key, _)) if is_known(key)),
     );
     let line = "found in the bucket: it was taken back from another cluster, so remote segments \
-                that this metadata lacks are not adopted. `vltava doctor` will name their partitions";
+                that this metadata lacks may not be adopted. If `vltava doctor` names some that \
+                are this cluster's, run `vltava backup now`, `vltava backup expire`, and \
+                recover again";
     (records, Some(line.to_owned()))
 }
 
