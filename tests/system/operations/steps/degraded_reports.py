@@ -34,6 +34,10 @@ from .recovery import surveys_of
 
 STATES = ["below-min-isr", "no-coordinator", "no-quorum", "frozen-broker", "failing-bucket", "hidden-topics"]
 WARNING = "the result is incomplete: "
+DOWN = r"broker \d+|leader|coordinator|in sync|cannot connect|respon[ds]|unavailable|lag of .* is unknown"
+#: A failure or a warning must name one of the troubles, or what follows from it.
+CAUSES = {"broker": DOWN, "fenced": DOWN, "quorum": f"controller|quorum|{DOWN}", "bucket": r"bucket|(file|s3)://",
+          "hidden": "ACL|authoriz|hidden|needs Describe"}
 #: Of a tool's requests. The default would only make each wait longer.
 TIMEOUT_MS = 4000
 #: These have a timeout of their own.
@@ -193,13 +197,23 @@ def check_fenced(world: World, witness: Node, node: Node) -> None:
         raise Pending("not-fenced", f"broker {witness.id} still lists broker {node.id}, which has stopped")
 
 
+def names_cause(healthy: Result, result: Result, troubles: set[str]) -> bool:
+    """In a line that the healthy cluster did not get."""
+    lines = set(f"{result.stdout}\n{result.stderr}".splitlines()) - set(f"{healthy.stdout}\n{healthy.stderr}".splitlines())
+    # Progress is no result.
+    said = "\n".join(line for line in lines if not line.startswith("waiting for"))
+    return any(re.search(CAUSES[trouble], said, re.IGNORECASE) for trouble in troubles)
+
+
 def find_fault(report: Report, healthy: Result, result: Result, troubles: set[str]) -> tuple[str, str] | None:
     """The kind of violation, and its reason."""
     if result.code not in (0, 1) or "panicked" in result.stderr:
         return "report-hangs" if result.code == -1 else "report-crashes", "it must end with a result or an error"
-    if result.code:
-        return None if result.stdout or result.stderr else ("silent-failure", "it gives no reason")
-    if WARNING in result.stderr or troubles <= set(report.overlooks.split()):
+    if (result.code or WARNING in result.stderr) and names_cause(healthy, result, troubles):
+        return None
+    if result.code > healthy.code:
+        return "unexplained-failure", f"it mentions no trouble with {sorted(troubles)}"
+    if troubles <= set(report.overlooks.split()):
         return None
     if lacking := healthy.facts(report) - result.facts(report):
         return "silent-gap", f"it lacks {dict(lacking)}"
