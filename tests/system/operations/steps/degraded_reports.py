@@ -37,7 +37,7 @@ WARNING = "the result is incomplete: "
 DOWN = r"broker \d+|leader|coordinator|in sync|cannot connect|respon[ds]|unavailable|lag of .* is unknown"
 #: A failure or a warning must name one of the troubles, or what follows from it.
 CAUSES = {"broker": DOWN, "fenced": DOWN, "quorum": f"controller|quorum|{DOWN}", "bucket": r"bucket|(file|s3)://",
-          "hidden": "ACL|authoriz|hidden|needs Describe"}
+          "hidden": "ACL|authoriz|hidden|(needs|may) describe"}
 #: Of a tool's requests. The default would only make each wait longer.
 TIMEOUT_MS = 4000
 #: These have a timeout of their own.
