@@ -34,9 +34,10 @@ from .recovery import surveys_of
 
 STATES = ["below-min-isr", "no-coordinator", "no-quorum", "frozen-broker", "failing-bucket", "hidden-topics"]
 WARNING = "the result is incomplete: "
-DOWN = r"broker \d+|leader|coordinator|in sync|cannot connect|respon[ds]|unavailable|lag of .* is unknown"
+#: A broker can be a controller too.
+DOWN = r"broker \d+|controller|quorum|leader|coordinator|in sync|cannot connect|respon[ds]|unavailable|lag of .* is unknown"
 #: A failure or a warning must name one of the troubles, or what follows from it.
-CAUSES = {"broker": DOWN, "fenced": DOWN, "quorum": f"controller|quorum|{DOWN}", "bucket": r"bucket|(file|s3)://",
+CAUSES = {"broker": DOWN, "fenced": DOWN, "quorum": DOWN, "bucket": r"bucket|(file|s3)://",
           "hidden": "ACL|authoriz|hidden|(needs|may) describe"}
 #: Of a tool's requests. The default would only make each wait longer.
 TIMEOUT_MS = 4000
