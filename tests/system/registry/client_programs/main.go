@@ -18,7 +18,7 @@ import (
 	"github.com/hamba/avro/v2"
 	"github.com/jhump/protoreflect/desc"
 	"github.com/jhump/protoreflect/desc/protoparse"
-	validator "github.com/santhosh-tekuri/jsonschema/v5"
+	validator "github.com/santhosh-tekuri/jsonschema/v6"
 	"github.com/twmb/franz-go/pkg/sr"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -174,7 +174,9 @@ func franzRead(url string, _ Job, data []byte) any {
 		var value any
 		check(json.Unmarshal(data, &value))
 		compiler := validator.NewCompiler()
-		walk(client, "main", schema, func(name, text string) { check(compiler.AddResource(name, strings.NewReader(text))) })
+		walk(client, "main", schema, func(name, text string) {
+			check(compiler.AddResource(name, must(validator.UnmarshalJSON(strings.NewReader(text)))))
+		})
 		check(must(compiler.Compile("main")).Validate(value))
 		return value
 	}
