@@ -1,7 +1,7 @@
 """The npm packages."""
 from .project import BROKER_LOG, REPEATS, Project, expect, repeat_cases
 
-TOOLS = "jest@30.5.2 vitest@3.2.4 vite@6.4.1 typescript@5.9.3 @types/node@20.19.25"
+TOOLS = "jest@30.5.2 vitest@5.1.2 vite@8.4.6 typescript@7.1.2 @types/node@26.6.13"
 #: A timeout is the commonest failure of a test that waits for a record.
 HANGING = """
 import { test } from '%s';

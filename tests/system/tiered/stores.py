@@ -100,11 +100,11 @@ def minio(folder: Path) -> Iterator[Store]:
 
 @contextmanager
 def azurite(folder: Path) -> Iterator[Store]:
-    secret, (port,), home = base64.b64encode(SECRET.encode()).decode(), free_ports(1), CACHE / "azurite-3.37.0"
-    env = {"PATH": f"{conda('node', 'nodejs>=22')}:{os.environ['PATH']}", "APPLICATION_INSIGHTS_NO_STATSBEAT": "true",
-           "AZURITE_ACCOUNTS": f"{KEY}:{secret}"}
+    secret, (port,), home = base64.b64encode(SECRET.encode()).decode(), free_ports(1), CACHE / "azurite-3.38.0"
+    env = {"APPLICATION_INSIGHTS_NO_STATSBEAT": "true", "AZURITE_ACCOUNTS": f"{KEY}:{secret}"}
+    packages.need("node", "npm")
     if not (home / ".complete").exists():
-        packages.fetch("npm", "npm", "install", "--prefix", home, "azurite@3.37.0", env=env)
+        packages.fetch("npm", "npm", "install", "--prefix", home, "azurite@3.38.0", env=env)
         packages.complete(home)
     words: list[str | Path] = [home / "node_modules/.bin/azurite-blob", "--blobHost", "127.0.0.1", "--blobPort", str(port),
                                "--location", folder, "--disableTelemetry", "--skipApiVersionCheck", "--silent"]

@@ -5,7 +5,7 @@ from harness import packages
 from harness.browser import Browser
 from harness.node import CACHE, ROOT
 
-VERSION = "4.14.1"
+VERSION = "4.14.2"
 #: The views that are checked in every run: one of each layout.
 SAMPLE = {"overview", "record-opened", "sign-in-failed", "delete-topic-tenant", "connector"}
 #: Only these rules depend on the color scheme, and on the width.

@@ -82,9 +82,11 @@ test('faults, waits and a reset work in a secure cluster, while a consumer runs'
 
 test('disposal removes the directory, and later requests fail', async () => {
   const cluster = await startCluster();
-  assert.ok(existsSync(cluster.nodes[0].logFile));
+  {
+    await using running = cluster;
+    assert.ok(existsSync(running.nodes[0].logFile));
+  }
 
-  await cluster[Symbol.asyncDispose]();
   assert.ok(!existsSync(cluster.directory));
   await assert.rejects(cluster.restart(1), /closed/);
   assert.match(await cluster.logs(), /closed/);
